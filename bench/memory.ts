@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { noReply } from '../src/store/reply.ts';
-import { Store } from '../src/store/store.ts';
+import { StateMachine } from '../src/store/state-machine.ts';
 import { dataCommandOf } from '../src/store/table.ts';
 
 type Command = readonly string[];
@@ -84,7 +84,7 @@ async function memoryOfOurs(
   command: (at: number) => Command,
 ): Promise<{ taken: number; told: number }> {
   const before = await settled();
-  const store = new Store();
+  const store = new StateMachine();
   for (let at = 0; at < count; at += AT_ONCE) {
     store.beginEntry(at + 1, 1_700_000_000_000);
     for (let each = at; each < at + AT_ONCE; each++) {

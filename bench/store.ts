@@ -5,7 +5,7 @@
 import { BatchEncoder } from '../src/store/encoding/batch.ts';
 import type { DataCommand } from '../src/store/command.ts';
 import { noReply } from '../src/store/reply.ts';
-import { Store } from '../src/store/store.ts';
+import { StateMachine } from '../src/store/state-machine.ts';
 import { dataCommands } from '../src/store/table.ts';
 
 const KEYS = Number(process.argv[2] ?? 100_000);
@@ -69,7 +69,7 @@ function calls(make: (at: number) => readonly string[]): (entry: number) => Call
     Array.from({ length: OPERATIONS_PER_ENTRY }, (_, at) => make(entry * OPERATIONS_PER_ENTRY + at));
 }
 
-const store = new Store();
+const store = new StateMachine();
 
 function execute(name: string): (prepared: Calls) => void {
   const spec = command(name);
@@ -110,7 +110,7 @@ const encode = (prepared: Calls): Uint8Array => {
   return encoder.finish(TIME);
 };
 measure('batch: encode a SET', set, encode);
-const follower = new Store();
+const follower = new StateMachine();
 measure(
   'batch: decode and apply a SET',
   (entry) => encode(set(entry)),
@@ -135,7 +135,7 @@ measureWhole('snapshot: encode a key', store.size, () => {
 });
 console.log(`  slowest slice of 256 KiB: ${(slowest / 1e6).toFixed(2)} ms`);
 measureWhole('snapshot: restore a key', store.size, () => {
-  const decoder = new Store().beginRestore();
+  const decoder = new StateMachine().beginRestore();
   for (const block of blocks) decoder.push(block);
   decoder.finish();
 });

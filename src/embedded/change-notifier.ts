@@ -6,7 +6,7 @@
  * The key index, the eviction order and the recent entries are updated at once.
  */
 import type { EventEmitter } from 'node:events';
-import type { Store as StateMachine } from '../store/store.ts';
+import type { StateMachine } from '../store/state-machine.ts';
 import type { EvictionOrder } from './eviction.ts';
 import type { RecentEntries } from './recent-entries.ts';
 import { allKeys, KeyIndex } from './scan.ts';

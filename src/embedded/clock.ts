@@ -1,6 +1,6 @@
 /** The store's clock. */
 import { LogTime } from '../store/keyspace/log-time.ts';
-import type { Store as StateMachine } from '../store/store.ts';
+import type { StateMachine } from '../store/state-machine.ts';
 
 /** Returns a clock in ms since 1970 that continues to advance when the machine's clock is set back. */
 export function clockOf(machine: StateMachine): () => number {

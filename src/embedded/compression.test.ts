@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { compressBlock, expandBlock } from './compression.ts';
 import { FormatError } from '../store/base/bytes.ts';
 import { FRAME_BYTES_MAX } from '../store/encoding/snapshot.ts';
-import { Store as StateMachine } from '../store/store.ts';
+import { StateMachine } from '../store/state-machine.ts';
 import { open, type Store, StoreError } from './index.ts';
 import { GROUP } from './journal.ts';
 import { writeSnapshotFile } from './snapshot-file.ts';

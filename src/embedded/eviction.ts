@@ -1,5 +1,5 @@
 /** The order in which entries are evicted. */
-import type { Store as StateMachine } from '../store/store.ts';
+import type { StateMachine } from '../store/state-machine.ts';
 import type { Eviction } from './options.ts';
 
 export interface EvictionOrder {

@@ -7,7 +7,7 @@ import { type Entry, type Format, Unrepresentable } from '../formats/format.ts';
 import type { KeyspaceView } from '../store/keyspace/view.ts';
 import { isExpired } from '../store/keyspace/keyspace.ts';
 import { dumpOf } from '../store/rdb/dump.ts';
-import type { Store as StateMachine } from '../store/store.ts';
+import type { StateMachine } from '../store/state-machine.ts';
 import { isString, textOf } from '../store/types/value.ts';
 import { nodeStorage } from '../wal/node-storage.ts';
 import { StoreError } from './errors.ts';

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { asIndex, asTerm, type Entry, EntryType, type SnapshotMeta } from '../raft/types.ts';
 import { FormatError } from '../store/base/bytes.ts';
 import { BatchEncoder } from '../store/encoding/batch.ts';
-import type { Store as StateMachine } from '../store/store.ts';
+import type { StateMachine } from '../store/state-machine.ts';
 import { snapshotName } from '../wal/snapshots.ts';
 import { CorruptError } from '../wal/errors.ts';
 import { IDENTITY_FILE } from '../wal/identity.ts';

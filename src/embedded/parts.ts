@@ -1,6 +1,6 @@
 /** The parts of a store that its classes share. */
 import type { HeapRoom } from '../memory/heap-room.ts';
-import type { Store as StateMachine } from '../store/store.ts';
+import type { StateMachine } from '../store/state-machine.ts';
 import type { ChangeNotifier } from './change-notifier.ts';
 import type { EvictionOrder } from './eviction.ts';
 import type { Journal } from './journal.ts';

@@ -4,7 +4,7 @@
  */
 import { type Entry, isPlain } from '../store/keyspace/entry.ts';
 import { isExpired } from '../store/keyspace/keyspace.ts';
-import type { Store as StateMachine } from '../store/store.ts';
+import type { StateMachine } from '../store/state-machine.ts';
 import { Tree } from '../store/base/tree.ts';
 import { isString, type Value } from '../store/types/value.ts';
 import type { Range, RangeOptions } from './range.ts';

@@ -2,7 +2,7 @@
  * Writes snapshots into the directory of a store or into other files, and restores stores from snapshots.
  * Only one task runs at a time.
  */
-import { Store as StateMachine } from '../store/store.ts';
+import { StateMachine } from '../store/state-machine.ts';
 import { StoreError } from './errors.ts';
 import { GROUP, Journal, refusal } from './journal.ts';
 import type { Parts } from './parts.ts';

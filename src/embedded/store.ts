@@ -21,7 +21,7 @@ import { memoryThere } from '../memory/process-memory.ts';
 import { hasArity } from '../store/arity.ts';
 import { keysOf } from '../store/command.ts';
 import { type Entry, isPlain, notePlain, TimedEntry } from '../store/keyspace/entry.ts';
-import { Store as StateMachine } from '../store/store.ts';
+import { StateMachine } from '../store/state-machine.ts';
 import { dataCommandOf } from '../store/table.ts';
 import { bytesOf, isString, textOf, type Value as StoredValue } from '../store/types/value.ts';
 import { Batch } from './batch.ts';

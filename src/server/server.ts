@@ -22,7 +22,7 @@ import {
   type Recovered,
 } from '../raft/types.ts';
 import { FORMAT_MAX } from '../store/entry-format.ts';
-import { Store } from '../store/store.ts';
+import { StateMachine } from '../store/state-machine.ts';
 import { Guard } from '../transport/identity.ts';
 import { Transport } from '../transport/transport.ts';
 import { claimDirectory, Wal, type WalOptions } from '../wal/wal.ts';
@@ -174,7 +174,7 @@ class Server {
       await notes.saved();
     }
     const { wal, recovered } = await this.#openLog(beginning);
-    const store = new Store();
+    const store = new StateMachine();
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
     const configuration = configurationOf(recovered);
     if (configuration !== null) this.#checkMembers(configuration);

@@ -114,7 +114,7 @@ export interface Call {
   readonly args: readonly string[];
 }
 
-/** A key that must still have this version when the transaction runs; see `Store.version`. */
+/** A key that must still have this version when the transaction runs; see `StateMachine.version`. */
 export interface Watch {
   readonly key: string;
   readonly version: number;

@@ -8,8 +8,8 @@ import { commandOf, Source } from '../../test/differential/group.ts';
 import { loadGroups } from '../../test/differential/groups.ts';
 import { ENDLESS, GREEDY, UNCOMPILABLE } from '../../test/replicas/scripts.ts';
 import type * as Arity from './arity.ts';
-import type { Store } from './store.ts';
-import type * as Stores from './store.ts';
+import type { StateMachine } from './state-machine.ts';
+import type * as Stores from './state-machine.ts';
 import type * as Table from './table.ts';
 import type * as Testing from './testing/harness.ts';
 import type { Harness, Reply } from './testing/harness.ts';
@@ -21,7 +21,7 @@ async function newProcess(): Promise<Process> {
   vi.resetModules();
   const [arity, stores, table, testing] = await Promise.all([
     import('./arity.ts'),
-    import('./store.ts'),
+    import('./state-machine.ts'),
     import('./table.ts'),
     import('./testing/harness.ts'),
   ]);
@@ -108,7 +108,7 @@ const OPENINGS = [
 /** Runs the command in its own entry, even a read. Returns undefined for requests that no entry can hold. */
 function enter(
   { dataCommandOf, hasArity, Recorder }: Process,
-  store: Store,
+  store: StateMachine,
   time: number,
   args: string[],
 ): Reply | undefined {
@@ -127,7 +127,7 @@ test('entries do the same in a store that has lived long and in one of a new pro
   timeout: 120_000,
 }, async () => {
   const old = await newProcess();
-  const long = new old.Store();
+  const long = new old.StateMachine();
   let time = 1_700_000_000_000;
   let processes = 0;
   await fc.assert(

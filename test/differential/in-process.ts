@@ -6,7 +6,7 @@ import { RespWriter } from '../../src/server/resp/writer.ts';
 import { BatchEncoder } from '../../src/store/encoding/batch.ts';
 import type { Call, Watch } from '../../src/store/command.ts';
 import { wrongArity } from '../../src/store/errors.ts';
-import { Store } from '../../src/store/store.ts';
+import { StateMachine } from '../../src/store/state-machine.ts';
 import { hasArity } from '../../src/store/arity.ts';
 import { dataCommands } from '../../src/store/table.ts';
 import { PAUSE_MS, type Step } from './generate.ts';
@@ -18,8 +18,8 @@ interface Connection {
 }
 
 export class InProcess {
-  readonly leader: Store = new Store();
-  readonly follower: Store = new Store();
+  readonly leader: StateMachine = new StateMachine();
+  readonly follower: StateMachine = new StateMachine();
   readonly #batch = new BatchEncoder();
   readonly #connections: readonly Connection[];
   #now: number;

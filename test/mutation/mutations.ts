@@ -480,7 +480,7 @@ export const MUTATIONS: readonly Mutation[] = [
     fault: 'a write with an unknown outcome is reported as not done',
     file: 'server/engine/requests.ts',
     find: 'if (isWrite(request)) tellUnknown(request.client);',
-    replace: 'if (isWrite(request)) refuse(request);',
+    replace: 'if (isWrite(request)) answerNotRun(request);',
     world: 'node',
   },
   {
@@ -504,7 +504,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'lot-of-the-entry',
     fault: 'what a write draws depends on how much was read from the node before',
-    file: 'store/store.ts',
+    file: 'store/state-machine.ts',
     find: 'this.#writes.seed(this.#entry, this.#ordinal++);',
     replace: 'this.#writes.seed(this.#entry, this.#readCount);',
     world: 'node',
@@ -512,7 +512,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'lot-of-kept-replies',
     fault: 'a read whose reply is kept draws what each node’s own reads do',
-    file: 'store/store.ts',
+    file: 'store/state-machine.ts',
     find: '    if (this.#everywhere) this.#reads.seed(this.#entry, this.#ordinal++);\n    else this.#reads',
     replace: '    this.#reads',
     world: 'node',
@@ -584,7 +584,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'eviction-order',
     fault: 'followers evict after the commands of an entry, the leader before them',
-    file: 'store/store.ts',
+    file: 'store/state-machine.ts',
     find: '    for (const run of runs) {\n',
     replace:
       "    for (const run of runs.toSorted((a, b) => Number(a.kind === 'evict') - Number(b.kind === 'evict'))) {\n",

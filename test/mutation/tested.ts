@@ -87,7 +87,7 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'log-read-as-written',
     fault: 'a node can’t read from the log what a leader writes into it for a session',
-    file: 'store/store.ts',
+    file: 'store/state-machine.ts',
     find: '  const command = loggedCommand(args, reads);',
     replace: '  const command = loggedCommand(args, false);',
     test: 'src/server/engine/requests.test.ts',
@@ -125,7 +125,7 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'not-run-leaves-number',
     fault: 'a write that was refused and not run takes its number',
-    file: 'store/store.ts',
+    file: 'store/state-machine.ts',
     find: '        if (refused && this.#writes.format >= FORMAT_WITH_USERS) return false;\n',
     replace: '        if (refused && this.#writes.format < 0) return false;\n',
     test: 'src/store/replicated/exactly-once.test.ts',
@@ -202,7 +202,7 @@ export const TESTED: readonly TestedMutation[] = [
     name: 'admitted-again',
     fault: 'who was let in by a password of the past stays',
     file: 'server/clients/client-port.ts',
-    find: '        for (const connection of this.sessions.values()) connection.identity.admitAgain();\n',
+    find: '        for (const connection of this.connections.values()) connection.identity.admitAgain();\n',
     replace: '',
     test: 'src/server/clients/early.test.ts',
     title: 'who was let in by a password of the past',

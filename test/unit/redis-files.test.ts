@@ -13,7 +13,7 @@ import { settingsOf } from '../../src/embedded/options.ts';
 import { Store } from '../../src/embedded/store.ts';
 import { HeapRoom } from '../../src/memory/heap-room.ts';
 import { crc64 } from '../../src/store/rdb/crc64.ts';
-import { Store as StateMachine } from '../../src/store/store.ts';
+import { StateMachine } from '../../src/store/state-machine.ts';
 import { bulkOf, NEWER, SAMPLES } from '../differential/dumps.ts';
 import { Link } from '../differential/link.ts';
 import { meaningOf } from '../differential/meaning.ts';

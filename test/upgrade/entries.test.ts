@@ -13,7 +13,7 @@ import { FORMAT_OF_ALL } from '../../src/store/entry-format.ts';
 import { loggedCommand } from '../../src/store/encoding/logged.ts';
 import type { Once } from '../../src/store/replicated/exactly-once.ts';
 import { settings } from '../../src/store/replicated/settings.ts';
-import { Store } from '../../src/store/store.ts';
+import { StateMachine } from '../../src/store/state-machine.ts';
 import * as table from '../../src/store/table.ts';
 import { commandOf, type Group, Source } from '../differential/group.ts';
 import { replicatedGroups } from '../replicas/commands.ts';
@@ -26,12 +26,12 @@ const SNAPSHOT_AT = 30;
 const START = 1_700_000_000_000;
 
 let before: ReleaseBefore;
-let StoreBefore: typeof Store;
+let StoreBefore: typeof StateMachine;
 let groups: readonly Group[];
 
 beforeAll(async () => {
   before = await ReleaseBefore.checkOut();
-  ({ Store: StoreBefore } = await before.load<{ Store: typeof Store }>('store/store.ts'));
+  ({ Store: StoreBefore } = await before.load<{ Store: typeof StateMachine }>('store/store.ts'));
   groups = await replicatedGroups();
 });
 
@@ -98,7 +98,7 @@ function nameOf(source: Source): Once {
   return { kind: 'session', session: 1, sequence: 1 + source.below(20) };
 }
 
-function copyOf(from: Store, To: typeof Store): Store {
+function copyOf(from: StateMachine, To: typeof StateMachine): StateMachine {
   const encoder = from.startSnapshot();
   const copy = new To();
   const decoder = copy.beginRestore();
@@ -112,7 +112,7 @@ test('both releases make the same of all writes, and read the snapshots of the o
     const source = new Source(seed);
     const encoder = new BatchEncoder();
     const chosen = [source.pick(groups), source.pick(groups)];
-    let [old, now] = [new StoreBefore(), new Store()];
+    let [old, now] = [new StoreBefore(), new StateMachine()];
     let time = START;
     encoder.addCommand(['KVORUM.SESSION', 'OPEN']);
     for (let index = 1; index <= ENTRIES; index += 1) {
@@ -121,7 +121,7 @@ test('both releases make the same of all writes, and read the snapshots of the o
       const payload = encoder.finish(time);
       old.applyBatch(index, payload);
       now.applyBatch(index, payload);
-      if (index === SNAPSHOT_AT) [old, now] = [copyOf(now, StoreBefore), copyOf(old, Store)];
+      if (index === SNAPSHOT_AT) [old, now] = [copyOf(now, StoreBefore), copyOf(old, StateMachine)];
       expect(now.digest(), `seed ${seed}, entry ${index}: ${JSON.stringify(asked)}`).toBe(old.digest());
     }
   }

@@ -105,7 +105,7 @@ describe('MONITOR', () => {
     one.request('MONITOR');
     await one.expect('+OK');
     one.socket.destroy();
-    while (port.sessions.size > 1) await new Promise((resolve) => setImmediate(resolve));
+    while (port.connections.size > 1) await new Promise((resolve) => setImmediate(resolve));
     expect(port.engine.activity.monitors.none).toBe(true);
   });
 });

@@ -142,7 +142,7 @@ describe('a connection that waits', () => {
     redis.request('BLPOP k 0');
     await engine.whenOpen(1);
     redis.socket.end();
-    while (port.sessions.size === 1 && !redis.socket.readableEnded) {
+    while (port.connections.size === 1 && !redis.socket.readableEnded) {
       engine.settle();
       await new Promise((resolve) => setImmediate(resolve));
     }

@@ -139,7 +139,7 @@ test('subscribers that do not read are closed, and those that do hear everything
     expect((await reader.through(heard)) === heard).toBe(true);
   }
   expect(memory.evicted).toBeGreaterThan(3);
-  expect(port.sessions.size).toBe(11 - memory.evicted);
+  expect(port.connections.size).toBe(11 - memory.evicted);
   reader.request('PING');
   await reader.expect('*2\r\n$4\r\npong\r\n$0\r\n');
 });
@@ -178,10 +178,10 @@ test('requests that do not go on are closed, and CLIENT NO-EVICT spares one', as
   const whole = encode(['SET', 'a', 'x'.repeat(900_000)]);
   for (const client of uploads) client.send(whole.slice(0, 800_000));
   await expect
-    .poll(() => [...port.sessions.values()].reduce((sum, { inputBytes }) => sum + inputBytes, 0))
+    .poll(() => [...port.connections.values()].reduce((sum, { inputBytes }) => sum + inputBytes, 0))
     .toBeGreaterThan(3_100_000);
   pass(12);
-  await expect.poll(() => port.sessions.size).toBe(2);
+  await expect.poll(() => port.connections.size).toBe(2);
   expect(memory.evicted).toBe(2);
   spared!.send(whole.slice(800_000));
   await spared!.expect('+OK');

@@ -1082,7 +1082,7 @@ describe('limits', () => {
     redis.socket.pause();
     const count = 20_000;
     redis.send(encode(['GET', 'a']).repeat(count));
-    const session = [...port.sessions.values()][0]!;
+    const session = [...port.connections.values()][0]!;
     // The server goes on until its output is full; then neither output nor input grows.
     let before = -1;
     while (session.outputBytes !== before || session.outputBytes === 0) {
@@ -1142,7 +1142,7 @@ describe('limits', () => {
     engine.holding = true;
     const flood = encode(['SET', 'a', 'x'.repeat(1_000)]).repeat(100);
     for (let round = 0; round < 300; round += 1) redis.send(flood);
-    const session = [...port.sessions.values()][0]!;
+    const session = [...port.connections.values()][0]!;
     let before = -1;
     while (engine.open !== before || engine.open === 0) {
       before = engine.open;
@@ -1160,9 +1160,9 @@ describe('limits', () => {
     const redis = await client();
     redis.request('SET a 1', 'CLIENT ID');
     await engine.whenOpen(1);
-    const session = [...port.sessions.values()][0]!;
+    const session = [...port.connections.values()][0]!;
     redis.socket.resetAndDestroy();
-    while (port.sessions.size > 0) await new Promise((resolve) => setImmediate(resolve));
+    while (port.connections.size > 0) await new Promise((resolve) => setImmediate(resolve));
     engine.settle();
     await new Promise((resolve) => setImmediate(resolve));
     expect(session.outputBytes).toBe(0);

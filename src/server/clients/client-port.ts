@@ -79,7 +79,7 @@ export class ClientPort implements ConnectionOwner {
   readonly aclLog: AclLog;
   readonly memory: ClientMemory;
   readonly statistics: PortStatistics;
-  readonly sessions: Map<number, Connection> = new Map();
+  readonly connections: Map<number, Connection> = new Map();
   settings: PortSettings;
 
   readonly #options: ClientPortOptions;
@@ -111,7 +111,7 @@ export class ClientPort implements ConnectionOwner {
     this.aclLog = new AclLog(() => engine.setting(ACL_LOG_SETTING));
     this.proxy = options.proxy;
     this.forwarder = options.forwarder;
-    this.tracking = new Tracking(engine.events, this.sessions);
+    this.tracking = new Tracking(engine.events, this.connections);
     this.#listenToStore();
     this.#nodeId = engine.status().id;
     this.settings = { host, port, maxClients, maxRequestBytes, followerReads, unknownOutcome };
@@ -179,14 +179,14 @@ export class ClientPort implements ConnectionOwner {
   async close(): Promise<void> {
     this.#closing = true;
     for (const server of this.#servers) server.close();
-    for (const connection of this.sessions.values()) connection.quit();
-    if (this.sessions.size > 0) {
+    for (const connection of this.connections.values()) connection.quit();
+    if (this.connections.size > 0) {
       await new Promise<void>((resolve) => {
         this.#onEmpty = resolve;
         setTimeout(resolve, CLOSE_MS).unref();
       });
     }
-    for (const connection of this.sessions.values()) connection.destroy();
+    for (const connection of this.connections.values()) connection.destroy();
     clearInterval(this.#sampler);
     if (this.#poller !== null) clearInterval(this.#poller);
     if (this.#pauseTimer !== null) clearTimeout(this.#pauseTimer);
@@ -226,7 +226,7 @@ export class ClientPort implements ConnectionOwner {
 
   /** Lets every connection continue if it may. */
   #touchAll(): void {
-    for (const connection of this.sessions.values()) this.touch(connection);
+    for (const connection of this.connections.values()) this.touch(connection);
   }
 
   #setPauseTimer(until: number): void {
@@ -284,7 +284,7 @@ export class ClientPort implements ConnectionOwner {
     this.#tellIfOverruled();
     engine.events.watch({
       caughtUp: () => {
-        for (const connection of this.sessions.values()) connection.identity.admitAgain();
+        for (const connection of this.connections.values()) connection.identity.admitAgain();
         this.#endStart();
       },
       // Every node that runs the script reports the refusal, and none of them knows the client.
@@ -314,7 +314,7 @@ export class ClientPort implements ConnectionOwner {
    * to them.
    */
   #endListening(): void {
-    for (const connection of this.sessions.values()) if (connection.listens) connection.destroy();
+    for (const connection of this.connections.values()) if (connection.listens) connection.destroy();
   }
 
   /** Logs why the password of the configuration is refused, for operators who look for the reason. */
@@ -328,7 +328,7 @@ export class ClientPort implements ConnectionOwner {
   }
 
   #ofUser(user: User): Connection[] {
-    return [...this.sessions.values()].filter(({ identity }) => identity.user === user);
+    return [...this.connections.values()].filter(({ identity }) => identity.user === user);
   }
 
   readonly #turn = (): void => {
@@ -369,7 +369,7 @@ export class ClientPort implements ConnectionOwner {
       socket.destroy();
       return;
     }
-    if (this.sessions.size >= this.settings.maxClients) {
+    if (this.connections.size >= this.settings.maxClients) {
       this.statistics.rejectedConnections += 1;
       // Nothing is read from the socket: a rejected client must not cost anything more.
       socket.on('error', () => {});
@@ -379,13 +379,13 @@ export class ClientPort implements ConnectionOwner {
     socket.setKeepAlive(true, KEEPALIVE_MS, KEEPALIVE_MS / KEEPALIVE_PROBES, KEEPALIVE_PROBES);
     const connection = new Connection(this, socket, this.#nextId);
     this.#nextId += 1;
-    this.sessions.set(connection.id, connection);
+    this.connections.set(connection.id, connection);
     socket.on('close', () => {
-      this.sessions.delete(connection.id);
+      this.connections.delete(connection.id);
       this.subscriptions.forget(connection);
       this.engine.activity.monitors.delete(connection);
       if (connection.tracker !== null) this.tracking.end(connection.tracker);
-      if (this.sessions.size === 0) this.#onEmpty?.();
+      if (this.connections.size === 0) this.#onEmpty?.();
     });
   }
 }

@@ -23,7 +23,7 @@ import type { Denial } from '../../store/acl/rights.ts';
 import { type CommandSpec, type DataCommand, type Watch, runCommand } from '../../store/command.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { type Asker, permittedTo } from '../access/permission.ts';
-import type { Command, LocalCommand, PortContext, Session } from '../commands/context.ts';
+import type { Command, LocalCommand, PortContext, ClientConnection } from '../commands/context.ts';
 import { type Ending, GONE, LEADER_LOST } from '../engine/blocked-clients.ts';
 import type { Client, Request } from '../engine/request.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
@@ -67,7 +67,7 @@ export interface ConnectionOwner extends PortContext {
   warn(connection: Connection, what: string): void;
 }
 
-export class Connection implements Client, Session, Asker, Holder {
+export class Connection implements Client, ClientConnection, Asker, Holder {
   readonly id: number;
   readonly port: ConnectionOwner;
   readonly remoteAddress: string;

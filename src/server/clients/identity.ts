@@ -53,7 +53,7 @@ export class Identity {
     });
   }
 
-  /** See `Session.authenticate`. */
+  /** See `ClientConnection.authenticate`. */
   authenticate(name: string, password: string, command: string): boolean {
     const { port, transaction } = this.#connection;
     const user = port.users.authenticate(name, password);

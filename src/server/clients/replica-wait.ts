@@ -16,7 +16,7 @@ export interface ReplicaWait {
 
 const countAlone: ReplicaWait['answer'] = (have, reply) => reply.integer(have);
 
-/** See `Session.waitForReplicas`. A transaction does not wait. */
+/** See `ClientConnection.waitForReplicas`. A transaction does not wait. */
 export function waitForReplicas(
   connection: Connection,
   count: number,

@@ -15,7 +15,7 @@ import { NOTHING, ONE_NODE } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { AclLogEntry } from '../access/acl-log.ts';
 import { wrongSubcommand } from '../errors.ts';
-import type { LocalCommand, Session } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import type { User } from '../access/users.ts';
 import { container, proposing, type SubcommandSpec } from './container.ts';
 
@@ -158,13 +158,13 @@ export const aclCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Returns the user of this connection.',
         complexity: 'O(1)',
-        run: (session, _args, reply) => reply.bulk(session.userName),
+        run: (connection, _args, reply) => reply.bulk(connection.userName),
       },
     ],
   ),
 ];
 
-function cat({ port: { users } }: Session, args: readonly string[], reply: ReplyWriter): void {
+function cat({ port: { users } }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   if (args.length > 3) refuse(wrongSubcommand('acl', args[1] ?? ''));
   const category = args[2];
   if (category === undefined) {
@@ -178,7 +178,7 @@ function cat({ port: { users } }: Session, args: readonly string[], reply: Reply
   for (const { spec } of commands) reply.bulk(spec.name);
 }
 
-function generatePassword(_session: Session, args: readonly string[], reply: ReplyWriter): void {
+function generatePassword(_session: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   if (args.length > 3) refuse(wrongSubcommand('acl', args[1] ?? ''));
   const bits = args[2] === undefined ? GENPASS_BITS : parseInteger(args[2]);
   if (bits === undefined) reply.error(NOT_AN_INTEGER);
@@ -249,7 +249,11 @@ function describeSelector(selector: Selector, commands: string): string {
   return [...selector.keyRules(), ...reset, ...channels, commands].join(' ');
 }
 
-function dryRun({ port: { users, commands } }: Session, args: readonly string[], reply: ReplyWriter): void {
+function dryRun(
+  { port: { users, commands } }: ClientConnection,
+  args: readonly string[],
+  reply: ReplyWriter,
+): void {
   const [, , name = '', ...request] = args;
   const user = users.get(name);
   if (user === undefined) refuse(`ERR User '${name}' not found`);
@@ -277,7 +281,7 @@ function forbidden({ reason, position }: Denial, command: string, request: reado
 
 // --- The log -----------------------------------------------------------------------------------------------
 
-function log({ port }: Session, args: readonly string[], reply: ReplyWriter): void {
+function log({ port }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   if (args.length > 3) refuse(wrongSubcommand('acl', args[1] ?? ''));
   const option = args[2];
   const logs = new Set([port.aclLog, port.users.aclLog]);

@@ -2,7 +2,7 @@
 import { NOT_AN_INTEGER, SYNTAX_ERROR, refuse } from '../../store/errors.ts';
 import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import type { Session } from './context.ts';
+import type { ClientConnection } from './context.ts';
 import type { Tracker, TrackingOptions } from '../pubsub/tracking.ts';
 import type { SubcommandSpec } from './container.ts';
 
@@ -38,7 +38,7 @@ export const trackingSubcommands: readonly SubcommandSpec[] = [
     arity: 2,
     summary:
       'Returns the ID of the connection that gets the invalidations; 0 without REDIRECT, -1 without tracking.',
-    run: (session, _args, reply) => reply.integer(redirectOf(session)),
+    run: (connection, _args, reply) => reply.integer(redirectOf(connection)),
   },
   {
     ...shared,
@@ -51,15 +51,15 @@ export const trackingSubcommands: readonly SubcommandSpec[] = [
 ];
 
 /** Returns the connection that gets the invalidations, as CLIENT LIST shows it. */
-export function redirectOf({ tracker }: Session): number {
+export function redirectOf({ tracker }: ClientConnection): number {
   return tracker === null ? -1 : tracker.options.redirect;
 }
 
-function track(session: Session, args: readonly string[], reply: ReplyWriter): void {
-  const wanted = wantedOf(session, args);
+function track(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
+  const wanted = wantedOf(connection, args);
   if (typeof wanted === 'string') refuse(wanted);
-  const { tracking } = session.port;
-  const { tracker } = session;
+  const { tracking } = connection.port;
+  const { tracker } = connection;
   switch ((args[2] ?? '').toLowerCase()) {
     case 'on': {
       const refusal = refusalOf(tracker, wanted);
@@ -67,13 +67,13 @@ function track(session: Session, args: readonly string[], reply: ReplyWriter): v
       const { redirect, broadcast, optIn, optOut, noLoop, prefixes } = wanted;
       const choice = optIn ? 'in' : optOut ? 'out' : null;
       const options: TrackingOptions = { redirect, broadcast, choice, noLoop };
-      session.tracker = tracking.start(tracker, session, options, prefixes);
+      connection.tracker = tracking.start(tracker, connection, options, prefixes);
       reply.ok();
       break;
     }
     case 'off':
       if (tracker !== null) tracking.end(tracker);
-      session.tracker = null;
+      connection.tracker = null;
       reply.ok();
       break;
     default:
@@ -91,7 +91,7 @@ interface Wanted {
 }
 
 /** Returns the options, or the text of the error. */
-function wantedOf({ port }: Session, args: readonly string[]): Wanted | string {
+function wantedOf({ port }: ClientConnection, args: readonly string[]): Wanted | string {
   const wanted: Wanted = {
     redirect: 0,
     broadcast: false,
@@ -108,7 +108,8 @@ function wantedOf({ port }: Session, args: readonly string[]): Wanted | string {
       const id = parseInteger(value);
       if (id === undefined) return NOT_AN_INTEGER;
       wanted.redirect = clampInteger(id);
-      if (!port.sessions.has(wanted.redirect)) return 'ERR The client ID you want redirect to does not exist';
+      if (!port.connections.has(wanted.redirect))
+        return 'ERR The client ID you want redirect to does not exist';
       at += 1;
     } else if (option === 'prefix' && value !== undefined) {
       wanted.prefixes.push(value);
@@ -149,7 +150,7 @@ function collisionOf(existing: ReadonlySet<string>, prefixes: readonly string[])
   return null;
 }
 
-function caching({ tracker }: Session, args: readonly string[], reply: ReplyWriter): void {
+function caching({ tracker }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const answer = (args[2] ?? '').toLowerCase();
   if (tracker === null)
     reply.error(
@@ -166,8 +167,8 @@ function caching({ tracker }: Session, args: readonly string[], reply: ReplyWrit
   }
 }
 
-function info(session: Session, _args: readonly string[], reply: ReplyWriter): void {
-  const { tracker } = session;
+function info(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  const { tracker } = connection;
   const flags = flagsOf(tracker);
   const prefixes = [...(tracker?.prefixes ?? [])].sort();
   reply.map(3);
@@ -175,7 +176,7 @@ function info(session: Session, _args: readonly string[], reply: ReplyWriter): v
   reply.set(flags.length);
   for (const flag of flags) reply.bulk(flag);
   reply.bulk('redirect');
-  reply.integer(redirectOf(session));
+  reply.integer(redirectOf(connection));
   reply.bulk('prefixes');
   reply.array(prefixes.length);
   for (const prefix of prefixes) reply.bulk(prefix);

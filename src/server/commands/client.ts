@@ -8,7 +8,7 @@ import { ONE_NODE } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { TIMED_OUT, UNBLOCKED } from '../engine/blocked-clients.ts';
 import { wrongSubcommand } from '../errors.ts';
-import type { LocalCommand, Session } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import { redirectOf, trackingSubcommands } from './client-tracking.ts';
 import { container } from './container.ts';
 
@@ -48,7 +48,7 @@ export const clientCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Returns the ID of this connection.',
         since: '5.0.0',
-        run: (session, _args, reply) => reply.integer(session.id),
+        run: (connection, _args, reply) => reply.integer(connection.id),
       },
       {
         ...shared,
@@ -58,10 +58,10 @@ export const clientCommands: readonly LocalCommand[] = [
         arity: 3,
         summary: 'Names this connection; an empty name removes the name.',
         since: '2.6.9',
-        run(session, args, reply) {
+        run(connection, args, reply) {
           const name = args[2] ?? '';
           if (!isPlainName(name)) refuse(PLAIN_NAME_ERROR);
-          session.name = name;
+          connection.name = name;
           reply.ok();
         },
       },
@@ -72,7 +72,7 @@ export const clientCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Returns the name of this connection.',
         since: '2.6.9',
-        run: (session, _args, reply) => reply.bulk(session.name === '' ? null : session.name),
+        run: (connection, _args, reply) => reply.bulk(connection.name === '' ? null : connection.name),
       },
       {
         ...shared,
@@ -103,7 +103,7 @@ export const clientCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Describes this connection, as a line of CLIENT LIST.',
         since: '6.2.0',
-        run: (session, _args, reply) => reply.verbatim('txt', `${describeSession(session)}\n`),
+        run: (connection, _args, reply) => reply.verbatim('txt', `${describeSession(connection)}\n`),
       },
       {
         ...shared,
@@ -138,8 +138,8 @@ export const clientCommands: readonly LocalCommand[] = [
         summary: 'Ends CLIENT PAUSE.',
         since: '6.2.0',
         complexity: 'O(n) in the connections',
-        run(session, _args, reply) {
-          session.port.unpause();
+        run(connection, _args, reply) {
+          connection.port.unpause();
           reply.ok();
         },
       },
@@ -175,9 +175,9 @@ export const clientCommands: readonly LocalCommand[] = [
         summary: 'Chooses whether this connection may be closed when clients use too much memory.',
         differs: 'See [Clients](clients.md#what-clients-may-hold).',
         since: '7.0.0',
-        run(session, args, reply) {
+        run(connection, args, reply) {
           const on = onOrOff(args, reply);
-          if (on !== null) session.noEvict = on;
+          if (on !== null) connection.noEvict = on;
         },
       },
       {
@@ -187,9 +187,9 @@ export const clientCommands: readonly LocalCommand[] = [
         arity: 3,
         summary: 'Chooses whether the commands of this connection update the last use of keys.',
         since: '7.2.0',
-        run(session, args, reply) {
+        run(connection, args, reply) {
           const on = onOrOff(args, reply);
-          if (on !== null) session.noTouch = on;
+          if (on !== null) connection.noTouch = on;
         },
       },
     ],
@@ -209,35 +209,35 @@ function onOrOff(args: readonly string[], reply: ReplyWriter): boolean | null {
   return word === 'on';
 }
 
-function setInfo(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function setInfo(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const [, , option = '', value = ''] = args;
   const attribute = option.toLowerCase();
   if (attribute !== 'lib-name' && attribute !== 'lib-ver') refuse(`ERR Unrecognized option '${option}'`);
   if (!isPlainName(value)) refuse(`ERR ${attribute} cannot contain spaces, newlines or special characters.`);
-  if (attribute === 'lib-name') session.libraryName = value;
-  else session.libraryVersion = value;
+  if (attribute === 'lib-name') connection.libraryName = value;
+  else connection.libraryVersion = value;
   reply.ok();
 }
 
-function setReplies(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function setReplies(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   switch ((args[2] ?? '').toLowerCase()) {
     case 'on':
-      session.muteReplies('none');
+      connection.muteReplies('none');
       // Not written to `reply`, which may have been muted.
-      session.reply.ok();
+      connection.reply.ok();
       break;
     case 'off':
-      session.muteReplies('all');
+      connection.muteReplies('all');
       break;
     case 'skip':
-      session.muteReplies('next');
+      connection.muteReplies('next');
       break;
     default:
       reply.error(SYNTAX_ERROR);
   }
 }
 
-function pause(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function pause(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const [, name = '', timeout = '', what = 'all'] = args;
   const mode = what.toLowerCase();
   const ms = parseInteger(timeout);
@@ -247,11 +247,11 @@ function pause(session: Session, args: readonly string[], reply: ReplyWriter): v
   else if (ms < 0) reply.error('ERR timeout is negative');
   else {
     reply.ok();
-    session.port.pause(mode === 'all' ? 'all' : 'writes', Number(ms));
+    connection.port.pause(mode === 'all' ? 'all' : 'writes', Number(ms));
   }
 }
 
-function unblock(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function unblock(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const [, name = '', text = '', reason = 'timeout'] = args;
   const how = reason.toLowerCase();
   const id = parseInteger(text);
@@ -260,7 +260,7 @@ function unblock(session: Session, args: readonly string[], reply: ReplyWriter):
     reply.error('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR');
   else if (id === undefined) reply.error(NOT_AN_INTEGER);
   else {
-    const target = session.port.sessions.get(Number(id));
+    const target = connection.port.connections.get(Number(id));
     const ended = target?.unblock(how === 'timeout' ? TIMED_OUT : UNBLOCKED) ?? false;
     reply.integer(ended ? 1 : 0);
   }
@@ -268,34 +268,34 @@ function unblock(session: Session, args: readonly string[], reply: ReplyWriter):
 
 // --- CLIENT KILL -------------------------------------------------------------------------------------------
 
-type Filter = (session: Session) => boolean;
+type Filter = (connection: ClientConnection) => boolean;
 
-function kill(session: Session, args: readonly string[], reply: ReplyWriter): void {
-  const sessions = [...session.port.sessions.values()];
+function kill(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
+  const connections = [...connection.port.connections.values()];
   if (args.length === 3) {
-    const victim = sessions.find(({ remoteAddress }) => remoteAddress === args[2]);
+    const victim = connections.find(({ remoteAddress }) => remoteAddress === args[2]);
     if (victim === undefined) reply.error('ERR No such client');
     else {
       reply.ok();
-      end(victim, session);
+      end(victim, connection);
     }
     return;
   }
-  const filters = filtersOf(session, args);
+  const filters = filtersOf(connection, args);
   if (typeof filters === 'string') refuse(filters);
-  const victims = sessions.filter((each) => filters.every((filter) => filter(each)));
+  const victims = connections.filter((each) => filters.every((filter) => filter(each)));
   reply.integer(victims.length);
-  for (const victim of victims) end(victim, session);
+  for (const victim of victims) end(victim, connection);
 }
 
 /** Closes a connection. The connection that asks gets its reply first. */
-function end(victim: Session, asking: Session): void {
+function end(victim: ClientConnection, asking: ClientConnection): void {
   if (victim === asking) victim.quit();
   else victim.destroy();
 }
 
 /** Returns the filters that a connection must pass to be closed, or the text of the error. */
-function filtersOf(session: Session, args: readonly string[]): Filter[] | string {
+function filtersOf(connection: ClientConnection, args: readonly string[]): Filter[] | string {
   const filters: Filter[] = [];
   let skipMe = true;
   for (let at = 2; at < args.length; at += 2) {
@@ -321,7 +321,7 @@ function filtersOf(session: Session, args: readonly string[]): Filter[] | string
         filters.push((each) => each.localAddress === value);
         break;
       case 'user':
-        if (session.port.users.get(value) === undefined) return `ERR No such user '${value}'`;
+        if (connection.port.users.get(value) === undefined) return `ERR No such user '${value}'`;
         filters.push((each) => each.userName === value);
         break;
       case 'skipme':
@@ -332,30 +332,30 @@ function filtersOf(session: Session, args: readonly string[]): Filter[] | string
         return SYNTAX_ERROR;
     }
   }
-  if (skipMe) filters.push((each) => each !== session);
+  if (skipMe) filters.push((each) => each !== connection);
   return filters;
 }
 
 // --- CLIENT LIST -------------------------------------------------------------------------------------------
 
-function typeOf(session: Session): 'normal' | 'pubsub' {
-  return listens(session) ? 'pubsub' : 'normal';
+function typeOf(connection: ClientConnection): 'normal' | 'pubsub' {
+  return listens(connection) ? 'pubsub' : 'normal';
 }
 
-function list(session: Session, args: readonly string[], reply: ReplyWriter): void {
-  const { sessions } = session.port;
+function list(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
+  const { connections } = connection.port;
   const option = (args[2] ?? '').toLowerCase();
-  let chosen: Session[] = [];
-  if (args.length === 2) chosen = [...sessions.values()];
+  let chosen: ClientConnection[] = [];
+  if (args.length === 2) chosen = [...connections.values()];
   else if (option === 'type' && args.length === 4) {
     const type = (args[3] ?? '').toLowerCase();
     if (!TYPES.has(type)) refuse(`ERR Unknown client type '${args[3] ?? ''}'`);
-    chosen = [...sessions.values()].filter((each) => typeOf(each) === type);
+    chosen = [...connections.values()].filter((each) => typeOf(each) === type);
   } else if (option === 'id' && args.length > 3) {
     for (const text of args.slice(3)) {
       const id = parseInteger(text);
       if (id === undefined) refuse('ERR Invalid client ID');
-      const found = sessions.get(Number(id));
+      const found = connections.get(Number(id));
       if (found !== undefined) chosen.push(found);
     }
   } else {
@@ -365,7 +365,7 @@ function list(session: Session, args: readonly string[], reply: ReplyWriter): vo
   reply.verbatim('txt', chosen.map((each) => `${describeSession(each)}\n`).join(''));
 }
 
-function listens({ subscribed }: Session): boolean {
+function listens({ subscribed }: ClientConnection): boolean {
   return subscribed.channels.size + subscribed.patterns.size + subscribed.shards.size > 0;
 }
 
@@ -373,23 +373,23 @@ function listens({ subscribed }: Session): boolean {
  * Describes a connection in one line, with all of Redis's fields in its order: some tools count them. Fields
  * that mean nothing here are 0 or -1: no buffers wait to be filled, and there are no descriptors.
  */
-export function describeSession(session: Session): string {
-  const now = session.port.monotonic();
-  const { inputBytes, outputBytes, queuedBytes } = session;
+export function describeSession(connection: ClientConnection): string {
+  const now = connection.port.monotonic();
+  const { inputBytes, outputBytes, queuedBytes } = connection;
   const fields: [string, string | number][] = [
-    ['id', session.id],
-    ['addr', session.remoteAddress],
-    ['laddr', session.localAddress],
+    ['id', connection.id],
+    ['addr', connection.remoteAddress],
+    ['laddr', connection.localAddress],
     ['fd', -1],
-    ['name', session.name],
-    ['age', Math.floor((now - session.connectedAt) / 1000)],
-    ['idle', Math.floor((now - session.activeAt) / 1000)],
-    ['flags', flagsOf(session)],
+    ['name', connection.name],
+    ['age', Math.floor((now - connection.connectedAt) / 1000)],
+    ['idle', Math.floor((now - connection.activeAt) / 1000)],
+    ['flags', flagsOf(connection)],
     ['db', 0],
-    ['sub', session.subscribed.channels.size],
-    ['psub', session.subscribed.patterns.size],
-    ['ssub', session.subscribed.shards.size],
-    ['multi', session.queuedCommands],
+    ['sub', connection.subscribed.channels.size],
+    ['psub', connection.subscribed.patterns.size],
+    ['ssub', connection.subscribed.shards.size],
+    ['multi', connection.queuedCommands],
     ['qbuf', inputBytes],
     ['qbuf-free', 0],
     ['argv-mem', 0],
@@ -401,28 +401,28 @@ export function describeSession(session: Session): string {
     ['omem', outputBytes],
     ['tot-mem', inputBytes + queuedBytes + outputBytes],
     ['events', outputBytes === 0 ? 'r' : 'rw'],
-    ['cmd', session.lastCommand],
-    ['user', session.userName],
-    ['redir', redirectOf(session)],
-    ['resp', session.protocol],
-    ['lib-name', session.libraryName],
-    ['lib-ver', session.libraryVersion],
+    ['cmd', connection.lastCommand],
+    ['user', connection.userName],
+    ['redir', redirectOf(connection)],
+    ['resp', connection.protocol],
+    ['lib-name', connection.libraryName],
+    ['lib-ver', connection.libraryVersion],
   ];
   return fields.map(([name, value]) => `${name}=${value}`).join(' ');
 }
 
 /** Redis's letters, in Redis's order. */
-function flagsOf(session: Session): string {
-  let flags = session.port.engine.activity.monitors.has(session) ? 'O' : '';
-  if (listens(session)) flags += 'P';
-  if (session.queuedCommands >= 0) flags += 'x';
-  if (session.blocked) flags += 'b';
-  if (session.tracker !== null) flags += 't';
-  if (session.tracker?.redirectBroken === true) flags += 'R';
-  if (session.tracker?.options.broadcast === true) flags += 'B';
-  if (session.closing) flags += 'c';
-  if (session.readsHere) flags += 'r';
-  if (session.noEvict) flags += 'e';
-  if (session.noTouch) flags += 'T';
+function flagsOf(connection: ClientConnection): string {
+  let flags = connection.port.engine.activity.monitors.has(connection) ? 'O' : '';
+  if (listens(connection)) flags += 'P';
+  if (connection.queuedCommands >= 0) flags += 'x';
+  if (connection.blocked) flags += 'b';
+  if (connection.tracker !== null) flags += 't';
+  if (connection.tracker?.redirectBroken === true) flags += 'R';
+  if (connection.tracker?.options.broadcast === true) flags += 'B';
+  if (connection.closing) flags += 'c';
+  if (connection.readsHere) flags += 'r';
+  if (connection.noEvict) flags += 'e';
+  if (connection.noTouch) flags += 'T';
   return flags === '' ? 'N' : flags;
 }

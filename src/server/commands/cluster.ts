@@ -10,7 +10,7 @@ import { createHash } from 'node:crypto';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { MemberStatus, NodeStatus } from '../status.ts';
 import { clusterDown } from '../errors.ts';
-import type { LocalCommand, PortContext, Session } from './context.ts';
+import type { LocalCommand, PortContext, ClientConnection } from './context.ts';
 import { keySlot, SLOTS } from './slot.ts';
 import { clusterKeyCommands } from './cluster-keys.ts';
 import { container } from './container.ts';
@@ -62,7 +62,7 @@ export const clusterCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Lists the nodes, one per line.',
         differs: 'One shard has all slots; the leader is its master.',
-        run: (session, _args, reply) => reply.verbatim('txt', nodes(session)),
+        run: (connection, _args, reply) => reply.verbatim('txt', nodes(connection)),
       },
       {
         ...shared,
@@ -70,7 +70,7 @@ export const clusterCommands: readonly LocalCommand[] = [
         early: true,
         arity: 2,
         summary: 'Returns the state of the cluster as this node sees it.',
-        run: (session, _args, reply) => reply.verbatim('txt', info(session.port)),
+        run: (connection, _args, reply) => reply.verbatim('txt', info(connection.port)),
       },
       {
         ...shared,
@@ -79,7 +79,7 @@ export const clusterCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Returns the ID of this node.',
         complexity: 'O(1)',
-        run: (session, _args, reply) => reply.bulk(nodeName(session.port.engine.status().id)),
+        run: (connection, _args, reply) => reply.bulk(nodeName(connection.port.engine.status().id)),
       },
       {
         ...shared,
@@ -118,9 +118,11 @@ export const clusterCommands: readonly LocalCommand[] = [
         arity: 3,
         summary: 'Returns 0: nodes do not report failures of others, they elect a leader.',
         differs: 'Always 0.',
-        run(session, args, reply) {
+        run(connection, args, reply) {
           const id = args[2] ?? '';
-          const known = reachable(session, session.port.engine.status()).some(({ name }) => name === id);
+          const known = reachable(connection, connection.port.engine.status()).some(
+            ({ name }) => name === id,
+          );
           if (known) reply.integer(0);
           else reply.error(`ERR Unknown node ${id}`);
         },
@@ -166,8 +168,8 @@ interface Reachable {
 }
 
 /** Returns the nodes whose client address is known, first the one that stands for the leader. */
-function reachable(session: Session, status: NodeStatus): Reachable[] {
-  const { engine } = session.port;
+function reachable(connection: ClientConnection, status: NodeStatus): Reachable[] {
+  const { engine } = connection.port;
   const leader = engine.leaderAddress()?.id ?? null;
   const head = status.members.find(({ id, self }) => (leader === null ? self : id === leader));
   return status.members
@@ -176,7 +178,7 @@ function reachable(session: Session, status: NodeStatus): Reachable[] {
         ? []
         : [
             {
-              ...addressOf(session, member, member.client),
+              ...addressOf(connection, member, member.client),
               name: nodeName(member.id),
               head: member === head,
               member,
@@ -188,7 +190,7 @@ function reachable(session: Session, status: NodeStatus): Reachable[] {
 
 /** Returns a node's client address. If this node listens on every address, the one the client came by. */
 function addressOf(
-  { localAddress }: Session,
+  { localAddress }: ClientConnection,
   { self }: MemberStatus,
   client: NonNullable<MemberStatus['client']>,
 ): NonNullable<MemberStatus['client']> {
@@ -202,11 +204,11 @@ function addressOf(
  * that knows no leader can't tell which nodes are down. It names all, because clients forget the nodes that
  * it leaves out, and then have nobody else to ask.
  */
-function slots(session: Session, _args: readonly string[], reply: ReplyWriter): void {
-  const { engine } = session.port;
+function slots(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  const { engine } = connection.port;
   const status = engine.status();
   const cutOff = engine.leaderAddress() === null;
-  const known = reachable(session, status);
+  const known = reachable(connection, status);
   if (cutOff && knowsNobody(status, known)) refuse(clusterDown(status.state));
   const nodes = known.filter(({ head, member }) => cutOff || head || member.connected);
   reply.array(1);
@@ -227,10 +229,10 @@ function knowsNobody({ members }: NodeStatus, known: readonly Reachable[]): bool
   return members.length !== 1 && known.every(({ member }) => member.self);
 }
 
-function shards(session: Session, _args: readonly string[], reply: ReplyWriter): void {
-  const { engine } = session.port;
+function shards(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  const { engine } = connection.port;
   const status = engine.status();
-  const nodes = reachable(session, status);
+  const nodes = reachable(connection, status);
   if (engine.leaderAddress() === null && knowsNobody(status, nodes)) refuse(clusterDown(status.state));
   reply.array(1);
   reply.map(2);
@@ -257,9 +259,9 @@ function shards(session: Session, _args: readonly string[], reply: ReplyWriter):
  * `<id> <host:port@peer port> <flags> <master> <ping> <pong> <epoch> <link> <slots>`.
  * There are no pings; the epoch is the term.
  */
-function nodes(session: Session): string {
-  const status = session.port.engine.status();
-  const all = reachable(session, status);
+function nodes(connection: ClientConnection): string {
+  const status = connection.port.engine.status();
+  const all = reachable(connection, status);
   const head = all.find((node) => node.head);
   return all
     .map((node) => {
@@ -283,22 +285,22 @@ function nodes(session: Session): string {
 }
 
 /** Writes the lines of the nodes that follow the one with the id. Only the leader has followers. */
-function replicas(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function replicas(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const id = args[2] ?? '';
-  const all = reachable(session, session.port.engine.status());
+  const all = reachable(connection, connection.port.engine.status());
   const node = all.find(({ name }) => name === id);
   if (node === undefined) reply.error(`ERR Unknown node ${id}`);
   else if (!node.head) reply.error('ERR The specified node is not a master');
   else {
-    const lines = nodes(session).split('\n');
+    const lines = nodes(connection).split('\n');
     const found = lines.filter((line) => line !== '' && !line.startsWith(id));
     reply.array(found.length);
     for (const line of found) reply.bulk(line);
   }
 }
 
-function links(session: Session, _args: readonly string[], reply: ReplyWriter): void {
-  const others = reachable(session, session.port.engine.status()).filter(
+function links(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  const others = reachable(connection, connection.port.engine.status()).filter(
     ({ member }) => !member.self && member.connected,
   );
   reply.array(others.length);

@@ -6,7 +6,7 @@ import { matchesGlob } from '../../store/base/glob.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { hasArity } from '../../store/arity.ts';
 import { type Argument, argumentsOf } from './arguments.ts';
-import type { Command, CommandTable, LocalCommand, Session } from './context.ts';
+import type { Command, CommandTable, LocalCommand, ClientConnection } from './context.ts';
 import { container } from './container.ts';
 
 const shared = {
@@ -29,7 +29,7 @@ export const commandCommands: readonly LocalCommand[] = [
       differs: 'Lists only supported commands.',
       since: '2.8.13',
       complexity: 'O(n) in the commands',
-      run: (session, _args, reply) => writeInfos(allOf(session.port.commands), reply),
+      run: (connection, _args, reply) => writeInfos(allOf(connection.port.commands), reply),
     },
     [
       {
@@ -39,7 +39,7 @@ export const commandCommands: readonly LocalCommand[] = [
         summary: 'Returns the number of commands.',
         since: '2.8.13',
         complexity: 'O(1)',
-        run: (session, _args, reply) => reply.integer(allOf(session.port.commands).length),
+        run: (connection, _args, reply) => reply.integer(allOf(connection.port.commands).length),
       },
       {
         ...shared,
@@ -48,8 +48,8 @@ export const commandCommands: readonly LocalCommand[] = [
         arity: -2,
         summary: 'Returns arity, flags, key positions and categories of the given commands, or of all.',
         since: '2.8.13',
-        run(session, args, reply) {
-          const { commands } = session.port;
+        run(connection, args, reply) {
+          const { commands } = connection.port;
           writeInfos(
             args.length > 2 ? args.slice(2).map((name) => find(commands, name)) : allOf(commands),
             reply,
@@ -216,8 +216,8 @@ function writeTyped(
 
 // --- DOCS --------------------------------------------------------------------------------------------------
 
-function docs(session: Session, args: readonly string[], reply: ReplyWriter): void {
-  const { commands } = session.port;
+function docs(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
+  const { commands } = connection.port;
   const specs: readonly (CommandSpec | undefined)[] =
     args.length > 2 ? args.slice(2).map((name) => find(commands, name)) : allOf(commands);
   writeDocs(
@@ -268,8 +268,8 @@ function writeArguments(all: readonly Argument[], reply: ReplyWriter): void {
 
 // --- LIST and GETKEYS --------------------------------------------------------------------------------------
 
-function list(session: Session, args: readonly string[], reply: ReplyWriter): void {
-  const all = allOf(session.port.commands).flatMap((command): CommandSpec[] => [
+function list(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
+  const all = allOf(connection.port.commands).flatMap((command): CommandSpec[] => [
     command,
     ...subcommandsOf(command),
   ]);

@@ -60,9 +60,9 @@ export const configCommands: readonly LocalCommand[] = [
         differs: 'Knows only the parameters of Redis that apply here.',
         since: '2.0.0',
         complexity: 'O(n) in the parameters, times the patterns',
-        run(session, args, reply) {
+        run(connection, args, reply) {
           const patterns = args.slice(2).map((pattern) => pattern.toLowerCase());
-          const found = parameters(session.port).flatMap(([name, value]): [string, string][] => {
+          const found = parameters(connection.port).flatMap(([name, value]): [string, string][] => {
             const which = patterns.findIndex((pattern) => matchesGlob(pattern, name));
             if (which < 0) return [];
             // The name as the client wrote it: a client that asks for one parameter looks for that name.

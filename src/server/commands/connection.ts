@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SYNTAX_ERROR, refuse } from '../../store/errors.ts';
 import { parseInteger } from '../../store/base/integer.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { type LocalCommand, REDIS_VERSION, type Session } from './context.ts';
+import { type LocalCommand, REDIS_VERSION, type ClientConnection } from './context.ts';
 import { isPlainName, PLAIN_NAME_ERROR } from './client.ts';
 import { localCommands } from './container.ts';
 
@@ -39,14 +39,14 @@ export const connectionCommands: readonly LocalCommand[] = localCommands('connec
     complexity: 'O(1)',
     fresh: () => true,
     alone: true,
-    run(session, args, reply) {
+    run(connection, args, reply) {
       if (args.length > 3) reply.error(SYNTAX_ERROR);
-      else if (args.length === 2 && session.port.users.default.rules.nopass) reply.error(NO_PASSWORD_SET);
+      else if (args.length === 2 && connection.port.users.default.rules.nopass) reply.error(NO_PASSWORD_SET);
       else {
         const [name = ''] = args;
         const [user = '', password = ''] = args.length === 2 ? ['default', args[1]] : args.slice(1);
-        if (session.authenticate(user, password, name)) reply.ok();
-        else refuseLogin(session, WRONG_PASSWORD, reply);
+        if (connection.authenticate(user, password, name)) reply.ok();
+        else refuseLogin(connection, WRONG_PASSWORD, reply);
       }
     },
   },
@@ -59,9 +59,9 @@ export const connectionCommands: readonly LocalCommand[] = localCommands('connec
     summary: 'Closes the connection after its outstanding replies are sent',
     since: '1.0.0',
     complexity: 'O(1)',
-    run(session, _args, reply) {
+    run(connection, _args, reply) {
       reply.ok();
-      session.quit();
+      connection.quit();
     },
   },
   {
@@ -72,61 +72,62 @@ export const connectionCommands: readonly LocalCommand[] = localCommands('connec
     summary: 'Returns the connection to its initial state',
     since: '6.2.0',
     complexity: 'O(1)',
-    run(session) {
-      session.reset();
+    run(connection) {
+      connection.reset();
       // Not written to the earlier writer, which may have been muted.
-      session.reply.simple('RESET');
+      connection.reply.simple('RESET');
     },
   },
 ]);
 
 /** Answers a failed login: late after many wrong passwords from one address. */
-function refuseLogin(session: Session, text: string, reply: ReplyWriter): void {
-  const { port, remoteAddress } = session;
+function refuseLogin(connection: ClientConnection, text: string, reply: ReplyWriter): void {
+  const { port, remoteAddress } = connection;
   const host = remoteAddress.slice(0, remoteAddress.lastIndexOf(':'));
   const ms = text === WRONG_PASSWORD ? port.users.refusals.wrongPassword(host, 'a wrong password') : 0;
   if (ms === 0) reply.error(text);
-  else session.later(sleep(ms, undefined, { ref: false }).then(() => (later) => later.error(text)));
+  else connection.later(sleep(ms, undefined, { ref: false }).then(() => (later) => later.error(text)));
 }
 
-function hello(session: Session, args: readonly string[], reply: ReplyWriter): void {
-  const protocol = args.length > 1 ? parseInteger(args[1] ?? '') : session.protocol;
+function hello(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
+  const protocol = args.length > 1 ? parseInteger(args[1] ?? '') : connection.protocol;
   if (protocol === undefined) refuse('ERR Protocol version is not an integer or out of range');
   if (protocol !== 2 && protocol !== 3) refuse('NOPROTO unsupported protocol version');
-  const refusal = helloOptions(session, args);
+  const refusal = helloOptions(connection, args);
   if (refusal !== null) {
-    refuseLogin(session, refusal, reply);
+    refuseLogin(connection, refusal, reply);
     return;
   }
-  session.protocol = protocol;
+  connection.protocol = protocol;
   reply.map(7);
   field(reply, 'server', 'redis');
   field(reply, 'version', REDIS_VERSION);
   reply.bulk('proto');
   reply.integer(protocol);
   reply.bulk('id');
-  reply.integer(session.id);
+  reply.integer(connection.id);
   field(reply, 'mode', 'cluster');
-  field(reply, 'role', session.port.engine.leading ? 'master' : 'replica');
+  field(reply, 'role', connection.port.engine.leading ? 'master' : 'replica');
   reply.bulk('modules');
   reply.array(0);
 }
 
 /** Carries out AUTH and SETNAME. Returns the error if one fails or the client has not authenticated. */
-function helloOptions(session: Session, args: readonly string[]): string | null {
+function helloOptions(connection: ClientConnection, args: readonly string[]): string | null {
   for (let at = 2; at < args.length; ) {
     const option = (args[at] ?? '').toLowerCase();
     if (option === 'auth' && at + 2 < args.length) {
-      if (!session.authenticate(args[at + 1] ?? '', args[at + 2] ?? '', args[0] ?? '')) return WRONG_PASSWORD;
+      if (!connection.authenticate(args[at + 1] ?? '', args[at + 2] ?? '', args[0] ?? ''))
+        return WRONG_PASSWORD;
       at += 3;
     } else if (option === 'setname' && at + 1 < args.length) {
       const name = args[at + 1] ?? '';
       if (!isPlainName(name)) return PLAIN_NAME_ERROR;
-      session.name = name;
+      connection.name = name;
       at += 2;
     } else return `ERR Syntax error in HELLO option '${args[at] ?? ''}'`;
   }
-  return session.authenticated ? null : HELLO_NEEDS_AUTH;
+  return connection.authenticated ? null : HELLO_NEEDS_AUTH;
 }
 
 function field(reply: ReplyWriter, name: string, value: string): void {

@@ -41,10 +41,10 @@ export function proposing(
     since,
     complexity,
     proposal,
-    run(session, args, reply) {
-      const call = proposal(session.port.users, args);
+    run(connection, args, reply) {
+      const call = proposal(connection.port.users, args);
       if (typeof call === 'string') reply.error(call);
-      else session.submit(call.command, call.args);
+      else connection.submit(call.command, call.args);
     },
   };
 }

@@ -18,7 +18,7 @@ import type { Users } from '../access/users.ts';
 export const REDIS_VERSION = '7.0.15';
 
 /** One client connection. */
-export interface Session extends Subscriber {
+export interface ClientConnection extends Subscriber {
   /** Never given to another connection while the process lives. */
   readonly id: number;
   readonly port: PortContext;
@@ -120,7 +120,7 @@ export interface PortContext {
   readonly subscriptions: Subscriptions;
   /** Client-side caching on this node. */
   readonly tracking: Tracking;
-  readonly sessions: ReadonlyMap<number, Session>;
+  readonly connections: ReadonlyMap<number, ClientConnection>;
   /** The memory that clients make this node hold. */
   readonly memory: ClientMemory;
   readonly statistics: PortStatistics;
@@ -141,7 +141,7 @@ export interface PortSettings {
   readonly host: string;
   /** The bound port, even if 0 was asked for. */
   readonly port: number;
-  /** Whether connections begin with reads on this node, see {@link Session.readsHere}. */
+  /** Whether connections begin with reads on this node, see {@link ClientConnection.readsHere}. */
   readonly followerReads: boolean;
   /** How a client learns that a write's outcome is unknown: by `-UNKNOWN`, or the end of its connection. */
   readonly unknownOutcome: UnknownOutcome;
@@ -185,7 +185,7 @@ export interface LocalCommand extends CommandSpec {
   readonly alone?: true;
   /** For a write that this node checks before it is logged: returns what is proposed, or the error. */
   readonly proposal?: (users: Users, args: readonly string[]) => Call | string;
-  readonly run: (session: Session, args: readonly string[], reply: ReplyWriter) => void;
+  readonly run: (connection: ClientConnection, args: readonly string[], reply: ReplyWriter) => void;
 }
 
 /**

@@ -69,16 +69,16 @@ export const infoCommands: readonly LocalCommand[] = localCommands('server', [
     differs: `${ONE_NODE} Adds a section Raft; leaves out fields that do not apply here.`,
     since: '1.0.0',
     complexity: 'O(n) in the nodes',
-    run(session, args, reply) {
+    run(connection, args, reply) {
       const wanted = args.slice(1).map((name) => name.toLowerCase());
       const all = wanted.some((name) => EVERYTHING.includes(name));
       const usual = wanted.length === 0 || wanted.includes('default');
-      const status = session.port.engine.status();
+      const status = connection.port.engine.status();
       const texts: string[] = [];
       for (const [title, section] of SECTIONS) {
         const name = title.toLowerCase();
         if (!all && !wanted.includes(name) && (!usual || LONG.includes(name))) continue;
-        const lines = section(session.port, status).map(([field, value]) => `${field}:${value}\r\n`);
+        const lines = section(connection.port, status).map(([field, value]) => `${field}:${value}\r\n`);
         texts.push(`# ${title}\r\n${lines.join('')}`);
       }
       reply.verbatim('txt', texts.join('\r\n'));
@@ -117,13 +117,13 @@ function server(port: PortContext, status: NodeStatus): Fields {
 
 function clients(port: PortContext): Fields {
   let [input, output, waiting] = [0, 0, 0];
-  for (const { inputBytes, outputBytes, blocked } of port.sessions.values()) {
+  for (const { inputBytes, outputBytes, blocked } of port.connections.values()) {
     if (blocked) waiting += 1;
     input = Math.max(input, inputBytes);
     output = Math.max(output, outputBytes);
   }
   return [
-    ['connected_clients', port.sessions.size],
+    ['connected_clients', port.connections.size],
     ['cluster_connections', 0],
     ['maxclients', port.settings.maxClients],
     ['client_recent_max_input_buffer', input],

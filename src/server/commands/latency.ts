@@ -3,7 +3,7 @@ import type { CommandSpec } from '../../store/command.ts';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { LatencySeries } from '../activity/latency.ts';
-import type { LocalCommand, Session } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import { container } from './container.ts';
 
 const shared = {
@@ -62,7 +62,7 @@ export const latencyCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Explains in words which events were slow.',
         differs: ONE_NODE,
-        run: (session, _args, reply) => reply.verbatim('txt', report(session)),
+        run: (connection, _args, reply) => reply.verbatim('txt', report(connection)),
       },
       {
         ...shared,
@@ -79,7 +79,7 @@ export const latencyCommands: readonly LocalCommand[] = [
   ),
 ];
 
-function latest({ port }: Session, _args: readonly string[], reply: ReplyWriter): void {
+function latest({ port }: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
   const { events } = port.engine.activity.latency;
   reply.array(events.size);
   for (const [name, { samples, maxMs }] of events) {
@@ -92,7 +92,7 @@ function latest({ port }: Session, _args: readonly string[], reply: ReplyWriter)
   }
 }
 
-function history({ port }: Session, args: readonly string[], reply: ReplyWriter): void {
+function history({ port }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const samples = port.engine.activity.latency.events.get(args[2] ?? '')?.samples ?? [];
   reply.array(samples.length);
   for (const { at, ms } of samples) {
@@ -105,7 +105,7 @@ function history({ port }: Session, args: readonly string[], reply: ReplyWriter)
 /** Height of a graph in lines. */
 const LINES = 4;
 
-function graph({ port }: Session, args: readonly string[], reply: ReplyWriter): void {
+function graph({ port }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const name = args[2] ?? '';
   const series = port.engine.activity.latency.events.get(name);
   if (series === undefined) reply.error(`ERR No samples available for event '${name}'`);
@@ -147,7 +147,7 @@ const ADVICE: Readonly<Record<string, string>> = {
     'The disk was slow to sync the log, and every write waits for that: give the node a faster disk, or a disk of its own.',
 };
 
-function report({ port }: Session): string {
+function report({ port }: ClientConnection): string {
   const { latency } = port.engine.activity;
   if (latency.threshold === 0)
     return 'Latency monitoring is disabled: use CONFIG SET latency-monitor-threshold <milliseconds> to enable it. 100 is a good value to start with.\n';
@@ -163,7 +163,7 @@ function report({ port }: Session): string {
   return `${lines.join('\n')}\n`;
 }
 
-function histogram({ port }: Session, args: readonly string[], reply: ReplyWriter): void {
+function histogram({ port }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const { commands } = port.engine.activity;
   const names =
     args.length > 2 ? args.slice(2).flatMap((name) => withSubcommands(port, name)) : commands.keys();
@@ -187,7 +187,7 @@ function histogram({ port }: Session, args: readonly string[], reply: ReplyWrite
   }
 }
 
-function withSubcommands({ commands }: Session['port'], name: string): string[] {
+function withSubcommands({ commands }: ClientConnection['port'], name: string): string[] {
   const wanted = name.toLowerCase();
   const subcommands: readonly CommandSpec[] = commands.get(wanted)?.subcommands ?? [];
   return subcommands.length > 0 ? subcommands.map((each) => each.name) : [wanted];

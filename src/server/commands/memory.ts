@@ -3,7 +3,7 @@ import { getHeapSpaceStatistics, getHeapStatistics } from 'node:v8';
 import { memorySubcommands } from '../../store/commands/objects.ts';
 import { NOTHING, ONE_NODE } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import type { LocalCommand, PortContext, Session } from './context.ts';
+import type { LocalCommand, PortContext, ClientConnection } from './context.ts';
 import { container } from './container.ts';
 
 const shared = { flags: [], complexity: 'O(1)', since: '4.0.0' } as const;
@@ -68,12 +68,12 @@ export function usedMemory(): number {
 /** Bytes of requests that are not yet run and of replies that are not yet fetched, for all clients. */
 export function clientBytes(port: PortContext): number {
   let bytes = 0;
-  for (const { inputBytes, outputBytes, queuedBytes } of port.sessions.values())
+  for (const { inputBytes, outputBytes, queuedBytes } of port.connections.values())
     bytes += inputBytes + outputBytes + queuedBytes;
   return bytes;
 }
 
-function stats({ port }: Session, _args: readonly string[], reply: ReplyWriter): void {
+function stats({ port }: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
   const { engine, statistics } = port;
   const { heapTotal, rss, heapUsed, external } = process.memoryUsage();
   const used = heapUsed + external;

@@ -14,8 +14,8 @@ export const monitorCommands: readonly LocalCommand[] = localCommands('server', 
     // The right to see the commands of others may have been taken away a moment ago.
     fresh: () => true,
     alone: true,
-    run(session, _args, reply) {
-      session.port.engine.activity.monitors.add(session);
+    run(connection, _args, reply) {
+      connection.port.engine.activity.monitors.add(connection);
       reply.ok();
     },
   },

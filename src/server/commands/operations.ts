@@ -5,7 +5,7 @@
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../store/errors.ts';
 import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import type { LocalCommand, Session } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import { container, localCommands } from './container.ts';
 import { notApplicableModuleSubcommands } from './not-applicable.ts';
 
@@ -27,7 +27,7 @@ export const operationCommands: readonly LocalCommand[] = [
       since: '1.0.0',
       complexity: 'O(n) in the keys',
       alone: true,
-      run: (session) => session.later(saved(session)),
+      run: (connection) => connection.later(saved(connection)),
     },
     {
       ...administrative,
@@ -113,12 +113,16 @@ export const operationCommands: readonly LocalCommand[] = [
   ),
 ];
 
-async function saved({ port }: Session): Promise<(reply: ReplyWriter) => void> {
+async function saved({ port }: ClientConnection): Promise<(reply: ReplyWriter) => void> {
   const ok = await port.engine.takeSnapshot();
   return (reply) => (ok ? reply.ok() : reply.error(NOT_SAVED));
 }
 
-function saveInBackground({ port: { engine } }: Session, args: readonly string[], reply: ReplyWriter): void {
+function saveInBackground(
+  { port: { engine } }: ClientConnection,
+  args: readonly string[],
+  reply: ReplyWriter,
+): void {
   const scheduled = args.length === 2 && args[1]?.toLowerCase() === 'schedule';
   const { inProgress } = engine.snapshots;
   if (args.length > 1 && !scheduled) reply.error(SYNTAX_ERROR);
@@ -138,9 +142,9 @@ interface FailOver {
   abort: boolean;
 }
 
-function failOver(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function failOver(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const wanted = failOverOf(args);
-  const { engine } = session.port;
+  const { engine } = connection.port;
   if (typeof wanted === 'string') reply.error(wanted);
   else if (wanted.abort) reply.error('ERR No failover in progress.');
   else if (!engine.leading) reply.error('ERR FAILOVER is not valid when server is a replica.');
@@ -157,7 +161,7 @@ function failOver(session: Session, args: readonly string[], reply: ReplyWriter)
     else if (target !== null && found === undefined)
       reply.error('ERR FAILOVER target HOST and PORT is not a replica.');
     else {
-      session.later(
+      connection.later(
         engine
           .transfer(found?.id ?? null)
           .then(
@@ -197,7 +201,7 @@ function failOverOf(args: readonly string[]): FailOver | string {
 /** NOW and FORCE change nothing: only the next leader is waited for, and nothing unsaved can be lost. */
 const SHUTDOWN_OPTIONS: ReadonlySet<string> = new Set(['save', 'nosave', 'now', 'force', 'abort']);
 
-function shutDown(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function shutDown(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const options = args.slice(1).map((option) => option.toLowerCase());
   const has = (option: string): boolean => options.includes(option);
   if (
@@ -207,11 +211,11 @@ function shutDown(session: Session, args: readonly string[], reply: ReplyWriter)
   )
     reply.error(SYNTAX_ERROR);
   else if (has('abort')) reply.error('ERR No shutdown in progress.');
-  else if (!has('save')) session.port.shutDown();
+  else if (!has('save')) connection.port.shutDown();
   else {
-    session.later(
-      session.port.engine.takeSnapshot().then((ok) => {
-        if (ok) session.port.shutDown();
+    connection.later(
+      connection.port.engine.takeSnapshot().then((ok) => {
+        if (ok) connection.port.shutDown();
         return (later) => {
           if (!ok) later.error('ERR Errors trying to SHUTDOWN. Check logs.');
         };

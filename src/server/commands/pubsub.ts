@@ -3,44 +3,44 @@ import { matchesGlob } from '../../store/base/glob.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { ALL_KEYS } from '../../store/commands/positions.ts';
 import { ONE_NODE } from '../../store/commands/rows.ts';
-import type { LocalCommand, Session } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import type { Space } from '../pubsub/subscriptions.ts';
 import { container, localCommands, type LocalSpec } from './container.ts';
 
 /** Returns the count in a confirmation: of channels and patterns together, or of shard channels. */
-function countOf({ subscribed }: Session, space: Space): number {
+function countOf({ subscribed }: ClientConnection, space: Space): number {
   if (space === 'shards') return subscribed.shards.size;
   return subscribed.channels.size + subscribed.patterns.size;
 }
 
-function confirm(session: Session, kind: string, space: Space, name: string | null): void {
-  const reply = session.openPush(3);
+function confirm(connection: ClientConnection, kind: string, space: Space, name: string | null): void {
+  const reply = connection.openPush(3);
   reply.bulk(kind);
   reply.bulk(name);
-  reply.integer(countOf(session, space));
+  reply.integer(countOf(connection, space));
 }
 
 /** `fresh`: a node that is behind would deliver messages that were published before. */
 function subscribe(kind: string, space: Space): Pick<LocalSpec, 'fresh' | 'run'> {
   return {
     fresh: () => true,
-    run: (session, args) => {
+    run: (connection, args) => {
       for (const name of args.slice(1)) {
-        session.port.subscriptions.subscribe(session, space, name);
-        confirm(session, kind, space, name);
+        connection.port.subscriptions.subscribe(connection, space, name);
+        confirm(connection, kind, space, name);
       }
     },
   };
 }
 
 function unsubscribe(kind: string, space: Space): LocalSpec['run'] {
-  return (session, args) => {
-    const names = args.length > 1 ? args.slice(1) : [...session.subscribed[space]];
+  return (connection, args) => {
+    const names = args.length > 1 ? args.slice(1) : [...connection.subscribed[space]];
     for (const name of names) {
-      session.port.subscriptions.unsubscribe(session, space, name);
-      confirm(session, kind, space, name);
+      connection.port.subscriptions.unsubscribe(connection, space, name);
+      confirm(connection, kind, space, name);
     }
-    if (names.length === 0) confirm(session, kind, space, null);
+    if (names.length === 0) confirm(connection, kind, space, null);
   };
 }
 
@@ -92,12 +92,17 @@ function replyNames(names: readonly string[], reply: ReplyWriter): void {
   for (const name of names) reply.bulk(name);
 }
 
-function replyCounts(session: Session, space: Space, names: readonly string[], reply: ReplyWriter): void {
+function replyCounts(
+  connection: ClientConnection,
+  space: Space,
+  names: readonly string[],
+  reply: ReplyWriter,
+): void {
   // An array in RESP3, too, as in Redis.
   reply.array(2 * names.length);
   for (const name of names) {
     reply.bulk(name);
-    reply.integer(session.port.subscriptions.count(space, name));
+    reply.integer(connection.port.subscriptions.count(space, name));
   }
 }
 
@@ -138,7 +143,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         differs: ONE_NODE,
         since: '2.8.0',
         complexity: 'O(N) where N is the number of channels',
-        run: (session, args, reply) => replyCounts(session, 'channels', args.slice(2), reply),
+        run: (connection, args, reply) => replyCounts(connection, 'channels', args.slice(2), reply),
       },
       {
         ...about,
@@ -171,7 +176,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         differs: ONE_NODE,
         since: '7.0.0',
         complexity: 'O(N) where N is the number of channels',
-        run: (session, args, reply) => replyCounts(session, 'shards', args.slice(2), reply),
+        run: (connection, args, reply) => replyCounts(connection, 'shards', args.slice(2), reply),
       },
     ],
   ),

@@ -3,7 +3,7 @@ import { NOT_AN_INTEGER } from '../../store/errors.ts';
 import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import { NOTHING } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import type { LocalCommand, Session } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import { localCommands } from './container.ts';
 
 export const replicationCommands: readonly LocalCommand[] = [
@@ -58,8 +58,8 @@ export const replicationCommands: readonly LocalCommand[] = [
       differs: 'Redis may return stale data; see [Clients](clients.md#reads-on-followers).',
       since: '3.0.0',
       complexity: 'O(1)',
-      run(session, _args, reply) {
-        session.readsHere = true;
+      run(connection, _args, reply) {
+        connection.readsHere = true;
         reply.ok();
       },
     },
@@ -73,8 +73,8 @@ export const replicationCommands: readonly LocalCommand[] = [
         'Ends reads from a follower on this connection, whether READONLY or --follower-reads allowed them',
       since: '3.0.0',
       complexity: 'O(1)',
-      run(session, _args, reply) {
-        session.readsHere = false;
+      run(connection, _args, reply) {
+        connection.readsHere = false;
         reply.ok();
       },
     },
@@ -93,8 +93,8 @@ export const replicationCommands: readonly LocalCommand[] = [
   ]),
 ];
 
-function role(session: Session, _args: readonly string[], reply: ReplyWriter): void {
-  const { engine } = session.port;
+function role(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  const { engine } = connection.port;
   const status = engine.status();
   if (engine.leading) {
     const others = status.members.filter(
@@ -121,21 +121,21 @@ function role(session: Session, _args: readonly string[], reply: ReplyWriter): v
   reply.integer(status.appliedIndex);
 }
 
-function wait(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function wait(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const count = parseInteger(args[1] ?? '');
   const timeout = parseInteger(args[2] ?? '');
   if (count === undefined) reply.error(NOT_AN_INTEGER);
   else if (timeout === undefined) reply.error('ERR timeout is not an integer or out of range');
   else if (timeout < 0) reply.error('ERR timeout is negative');
-  else session.waitForReplicas(clampInteger(count), clampInteger(timeout), reply);
+  else connection.waitForReplicas(clampInteger(count), clampInteger(timeout), reply);
 }
 
 /** With `--fsync always`, a write is on this node's disk before the node answers it. */
-function waitForLogs(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function waitForLogs(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const local = parseInteger(args[1] ?? '');
   const count = parseInteger(args[2] ?? '');
   const timeout = parseInteger(args[3] ?? '');
-  const always = session.port.engine.status().fsync === 'always';
+  const always = connection.port.engine.status().fsync === 'always';
   if (local === undefined) reply.error(NOT_AN_INTEGER);
   else if (local < 0 || local > 1) reply.error('ERR value is out of range, value must between 0 and 1');
   else if (count === undefined) reply.error(NOT_AN_INTEGER);
@@ -146,10 +146,10 @@ function waitForLogs(session: Session, args: readonly string[], reply: ReplyWrit
     reply.error(
       'ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled. Start the node with --fsync always',
     );
-  else if (local === 1 && !session.port.engine.leading)
+  else if (local === 1 && !connection.port.engine.leading)
     reply.error('ERR WAITAOF cannot be used with numlocal on a node that does not lead. Ask the leader');
   else {
-    session.waitForReplicas(clampInteger(count), clampInteger(timeout), reply, (have, writer) => {
+    connection.waitForReplicas(clampInteger(count), clampInteger(timeout), reply, (have, writer) => {
       writer.array(2);
       writer.integer(always ? 1 : 0);
       writer.integer(have);

@@ -6,7 +6,7 @@ import { sessionCommands as replicated } from '../../store/commands/sessions.ts'
 import { NOT_AN_INTEGER, refuse } from '../../store/errors.ts';
 import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import type { LocalCommand, Session } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import { container } from './container.ts';
 
 export const sessionCommands: readonly LocalCommand[] = [
@@ -36,13 +36,13 @@ export const sessionCommands: readonly LocalCommand[] = [
   ),
 ];
 
-function resume(session: Session, args: readonly string[], reply: ReplyWriter): void {
+function resume(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const id = parseInteger(args[2] ?? '');
   const sequence = parseInteger(args[3] ?? '');
   if (id === undefined || sequence === undefined) refuse(NOT_AN_INTEGER);
   const [first, next] = [clampInteger(id), clampInteger(sequence)];
   if (first < 1 || next < 1 || first === Number.MAX_SAFE_INTEGER || next === Number.MAX_SAFE_INTEGER)
     refuse('ERR session and sequence are whole numbers from 1 on, below 2^53 - 1');
-  session.resume(first, next);
+  connection.resume(first, next);
   reply.ok();
 }

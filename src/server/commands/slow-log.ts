@@ -4,7 +4,7 @@ import { wrongSubcommand } from '../errors.ts';
 import { parseInteger } from '../../store/base/integer.ts';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import type { LocalCommand, Session } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import { container } from './container.ts';
 
 const SHOWN_BY_DEFAULT = 10;
@@ -56,7 +56,7 @@ export const slowLogCommands: readonly LocalCommand[] = [
   ),
 ];
 
-function get({ port }: Session, args: readonly string[], reply: ReplyWriter): void {
+function get({ port }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   if (args.length > 3) refuse(wrongSubcommand('slowlog', args[1] ?? ''));
   const count = args.length > 2 ? parseInteger(args[2] ?? '') : SHOWN_BY_DEFAULT;
   if (count === undefined || count < -1) refuse('ERR count should be greater than or equal to -1');

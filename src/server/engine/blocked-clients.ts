@@ -34,7 +34,7 @@ import { forOneKey, groupOf } from '../../store/commands/one-key.ts';
 import type { Wait } from '../../store/context.ts';
 import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import type { Store } from '../../store/store.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
 import { List } from '../../store/types/list.ts';
 import { SortedSet } from '../../store/types/sorted-set.ts';
 import { Stream } from '../../store/types/stream.ts';
@@ -114,7 +114,7 @@ interface Line {
 
 /** All blocked clients of this node. */
 export class BlockedClients {
-  readonly #store: Store;
+  readonly #store: StateMachine;
   readonly #clock: Clock;
   readonly #waiters = new Set<Waiter>();
   /** By key, then by what the clients wait for. */
@@ -127,7 +127,7 @@ export class BlockedClients {
   #lookScheduled = false;
   #alarmSet = false;
 
-  constructor(options: { store: Store; clock: Clock; events: StoreEvents }) {
+  constructor(options: { store: StateMachine; clock: Clock; events: StoreEvents }) {
     this.#store = options.store;
     this.#clock = options.clock;
     options.events.watch({
@@ -416,7 +416,7 @@ export class Waiter extends StandIn implements Client, Waits {
  * false if the client waits and has no answer.
  */
 export function runOrWait(
-  store: Store,
+  store: StateMachine,
   { command, args, client }: CommandRequest,
   waits: Waits,
   now: number,

@@ -5,7 +5,7 @@ import { FaultyStorage, kernelError } from '../../../test/unit/wal/faulty-storag
 import { CONFIGURATION, options } from '../../../test/unit/wal/model.ts';
 import { asGroupId } from '../../raft/types.ts';
 import { noReply } from '../../store/reply.ts';
-import { Store } from '../../store/store.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import { dataCommands } from '../../store/table.ts';
 import { Wal } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
@@ -42,7 +42,7 @@ async function start(): Promise<World> {
       return driver;
     },
   };
-  const store = new Store();
+  const store = new StateMachine();
   const driver: Driver = new Driver(
     {
       id,

@@ -14,7 +14,7 @@ import {
 } from '../../raft/types.ts';
 import { BatchEncoder } from '../../store/encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
-import { Store } from '../../store/store.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import type { Wal } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
 import { Driver, type DriverOptions, type Peers } from './driver.ts';
@@ -61,7 +61,7 @@ const configuration = {
 };
 
 let log: HeldLog;
-let store: Store;
+let store: StateMachine;
 let fatal: unknown[];
 /** Calls of `setPeers`: ids of the peers, and of former members. */
 let told: string[];
@@ -80,7 +80,7 @@ beforeEach(() => {
     },
     { index: asIndex(2), term, type: EntryType.batch, payload: encoder.finish(1000) },
   ]);
-  store = new Store();
+  store = new StateMachine();
   fatal = [];
   told = [];
   passedMs = 0;

@@ -19,7 +19,7 @@ import { settingRefused } from '../../store/commands/settings.ts';
 import { evictionPolicy, excessBytes, mayEvict } from '../../store/replicated/memory.ts';
 import { Random } from '../../store/base/random.ts';
 import { settings, type EvictionPolicy } from '../../store/replicated/settings.ts';
-import type { KeyUse, Store } from '../../store/store.ts';
+import type { KeyUse, StateMachine } from '../../store/state-machine.ts';
 import { bytesOf } from '../../store/types/value.ts';
 import type { Request } from './request.ts';
 import { outOfMemory } from '../errors.ts';
@@ -39,7 +39,7 @@ export type Room = Pick<HeapRoom, 'limit' | 'reserve'>;
 const UNSEEN_BYTES: number = 4 * 2 ** 20;
 
 export interface EvictionOptions {
-  readonly store: Store;
+  readonly store: StateMachine;
   /** The room in this process; without it the only limit is `maxmemory`. */
   readonly heap: Room | null;
   /** The nodes that have the least room. */

@@ -2,7 +2,7 @@ import { pino } from 'pino';
 import { beforeEach, expect, test } from 'vitest';
 import { asNodeId, type NodeId } from '../../raft/types.ts';
 import { noReply } from '../../store/reply.ts';
-import { Store } from '../../store/store.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import { type Clock, systemClock } from '../clock.ts';
 import { ReplicaCheck } from './replica-check.ts';
@@ -11,7 +11,7 @@ const EVERY_MS = 1000;
 
 interface Member {
   readonly id: NodeId;
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly check: ReplicaCheck;
   /** Results that the check has logged: peers, and whether they hold the same data. */
   readonly said: string[];
@@ -32,7 +32,7 @@ beforeEach(() => {
 
 function member(name: string): Member {
   const id = asNodeId(name);
-  const store = new Store();
+  const store = new StateMachine();
   const said: string[] = [];
   const write = (line: string): void => {
     const { msg, peer } = JSON.parse(line) as { msg: string; peer: string };

@@ -17,7 +17,7 @@ import type { Logger } from 'pino';
 import type { NodeId } from '../../raft/types.ts';
 import { asNodeId } from '../../raft/types.ts';
 import { ByteReader, ByteWriter } from '../../store/base/bytes.ts';
-import type { Store } from '../../store/store.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 
 /** The name of the question between nodes. A digest that is computed in another way needs another name. */
@@ -44,7 +44,7 @@ const ANSWER = { unknown: 0, same: 1, different: 2 } as const;
 
 export interface ReplicaCheckOptions {
   readonly self: NodeId;
-  readonly store: Pick<Store, 'time' | 'appliedIndex' | 'startDigest'>;
+  readonly store: Pick<StateMachine, 'time' | 'appliedIndex' | 'startDigest'>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** The period in ms of the log's time, the same on all nodes; 0 for never. */

@@ -126,7 +126,7 @@ export function isTry(request: Request): request is CommandRequest {
 }
 
 /** Answers a request that was not run and never will be. */
-export function refuse(request: Request): void {
+export function answerNotRun(request: Request): void {
   if (request.kind === 'text' && request.refused !== undefined) request.refused();
   else request.client.refused(request);
 }

@@ -4,7 +4,7 @@ import { decodeBatch } from '../../store/encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import { loggedCommand } from '../../store/encoding/logged.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import { Store } from '../../store/store.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import { dataCommandOf, dataCommands, dataSubcommands } from '../../store/table.ts';
 import { Activity } from '../activity/activity.ts';
 import { BlockedClients } from './blocked-clients.ts';
@@ -42,7 +42,7 @@ class Listener implements Client {
   }
 }
 
-let store: Store;
+let store: StateMachine;
 let wall: number;
 let steady: number;
 /** By how many ms each reading moves the monotonic clock on: more than any batch waits for others. */
@@ -68,7 +68,7 @@ let log: Uint8Array[];
 let room: { bytes: number; reserve: number };
 
 beforeEach(() => {
-  store = new Store();
+  store = new StateMachine();
   wall = 1_000_000;
   steady = 0;
   pace = 5;
@@ -202,7 +202,7 @@ describe('the log lane', () => {
     for (const line of ['SET a 1', 'GET a', 'INCR a', 'SET b 2 PX 50', 'DEL nothing'])
       requests.submit('log', command(line));
     requests.flush();
-    const other = new Store();
+    const other = new StateMachine();
     other.applyBatch(1, proposals[0]!.payload);
     commit();
     expect(other.digest()).toBe(store.digest());
@@ -697,7 +697,7 @@ describe('clients that wait', () => {
   });
 
   test('the entries of tries give followers the same state', () => {
-    const follower = new Store();
+    const follower = new StateMachine();
     const all = [waits('BLPOP k l 0'), waits('BLMOVE k l LEFT RIGHT 0'), waits('BLPOP l 0')];
     requests.submit('log', command('RPUSH k a b'));
     for (let left = 6; left > 0; left--) {
@@ -754,7 +754,7 @@ describe('beyond maxmemory', () => {
     ['volatile-lru', (at: number) => (at % 2 === 0 ? 'EX 100000' : '')],
   ] as const)('with %s keys go until there is room, the same on every node', (policy, deadline) => {
     fill(policy, deadline);
-    const follower = new Store();
+    const follower = new StateMachine();
     for (let turn = 0; turn < 5; turn++) {
       requests.expire();
       requests.flush();
@@ -887,8 +887,8 @@ describe('what an entry holds', () => {
     const args = ['kvorum.as', 'default', 'KVORUM.SESSION', 'OPEN'];
     return { kind: 'command', client, command: loggedCommand(args, false)!, args, once: null };
   };
-  const follower = (): Store => {
-    const other = new Store();
+  const follower = (): StateMachine => {
+    const other = new StateMachine();
     log.forEach((payload, at) => other.applyBatch(at + 1, payload));
     return other;
   };

@@ -39,7 +39,7 @@ import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_WITH_USERS } from '../../store/entry-
 import { LogTime } from '../../store/keyspace/log-time.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import { keepsReply } from '../../store/encoding/logged.ts';
-import type { CallObserver, Store } from '../../store/store.ts';
+import type { CallObserver, StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
 import { type BlockedClients, runOrWait } from './blocked-clients.ts';
 import type { Clock } from '../clock.ts';
@@ -52,7 +52,7 @@ import {
   type Lane,
   looksAtAllKeys,
   permitted,
-  refuse,
+  answerNotRun,
   refusedWith,
   type Request,
   sizeOf,
@@ -133,7 +133,7 @@ export interface Proposer {
 }
 
 export class Requests {
-  readonly #store: Store;
+  readonly #store: StateMachine;
   readonly #clock: Clock;
   readonly #proposer: Proposer;
   readonly #blocked: BlockedClients;
@@ -164,7 +164,7 @@ export class Requests {
   readonly #eviction: Eviction;
 
   constructor(options: {
-    store: Store;
+    store: StateMachine;
     clock: Clock;
     proposer: Proposer;
     blocked: BlockedClients;
@@ -337,7 +337,7 @@ export class Requests {
       else {
         this.#answer(batch, (request) => {
           if (isWrite(request)) tellUnknown(request.client);
-          else refuse(request);
+          else answerNotRun(request);
           return true;
         });
       }
@@ -653,7 +653,7 @@ export class Requests {
   #refuse(batch: Batch, reason: Rejection): void {
     this.#answer(batch, (request) => {
       const elsewhere = reason === 'notLeader' || reason === 'transferring';
-      if (request.kind === 'text' || elsewhere || isTry(request)) refuse(request);
+      if (request.kind === 'text' || elsewhere || isTry(request)) answerNotRun(request);
       else request.client.reply.error(reason === 'busy' ? busy(this.#pendingBytes) : diskFull());
       return true;
     });

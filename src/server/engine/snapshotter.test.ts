@@ -2,7 +2,7 @@ import { pino } from 'pino';
 import { expect, test } from 'vitest';
 import { asIndex, asNodeId, asTerm, type SnapshotMeta } from '../../raft/types.ts';
 import { noReply } from '../../store/reply.ts';
-import { Store } from '../../store/store.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import { dataCommands } from '../../store/table.ts';
 import { type Wal, WalError, type WalErrorCode } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
@@ -18,7 +18,7 @@ const state = {
 /** A snapshotter whose core is never asked where its log stands. */
 function snapshotterWith(options: Partial<SnapshotterOptions>): Snapshotter {
   return new Snapshotter({
-    store: new Store(),
+    store: new StateMachine(),
     wal: {} as Wal,
     node: {} as SnapshotterOptions['node'],
     disk: { freeBytesWhileLow: null },
@@ -38,10 +38,10 @@ function snapshotterWith(options: Partial<SnapshotterOptions>): Snapshotter {
 /** A store with a key in it and a disk that fails with `code` when a snapshot is written. */
 function onFailingDisk(code: WalErrorCode): {
   snapshotter: Snapshotter;
-  store: Store;
+  store: StateMachine;
   aborted: () => boolean;
 } {
-  const store = new Store();
+  const store = new StateMachine();
   store.beginEntry(1, 1);
   store.execute(dataCommands.get('set')!, ['SET', 'a', '1'], noReply);
   store.endEntry();
@@ -87,7 +87,7 @@ test('on a disk that is nearly full a snapshot is due where it has room and lets
 });
 
 test('a snapshot that is asked for is the one under way, or none where nothing is new', async () => {
-  const store = new Store();
+  const store = new StateMachine();
   store.beginEntry(1, 1);
   store.endEntry();
   const finished = Promise.withResolvers<SnapshotMeta>();
@@ -175,7 +175,7 @@ test('a snapshot that can not be fetched is said once, however often it is tried
 });
 
 test('a snapshot that turns out to be damaged when it is sent is replaced by one at a newer entry, once', async () => {
-  const store = new Store();
+  const store = new StateMachine();
   const write = (index: number): void => {
     store.beginEntry(index, 1);
     store.execute(dataCommands.get('set')!, ['SET', 'a', '1'], noReply);
@@ -220,7 +220,7 @@ test('a snapshot that turns out to be damaged when it is sent is replaced by one
 });
 
 test('a snapshot whose sync ends after a newer one was restored does not count', async () => {
-  const store = new Store();
+  const store = new StateMachine();
   store.beginEntry(1, 1);
   store.endEntry();
   const [begun, synced] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
@@ -232,7 +232,10 @@ test('a snapshot whose sync ends after a newer one was restored does not count',
       return synced.promise.then(() => own);
     },
   };
-  const empty = { [Symbol.asyncIterator]: () => blocksOf(new Store()), close: () => Promise.resolve() };
+  const empty = {
+    [Symbol.asyncIterator]: () => blocksOf(new StateMachine()),
+    close: () => Promise.resolve(),
+  };
   const snapshotter = snapshotterWith({
     store,
     wal: {
@@ -255,7 +258,7 @@ test('a snapshot whose sync ends after a newer one was restored does not count',
   expect(snapshotter.isDue(null)).toBe(true);
 });
 
-async function* blocksOf(store: Store): AsyncGenerator<Uint8Array, void, void> {
+async function* blocksOf(store: StateMachine): AsyncGenerator<Uint8Array, void, void> {
   const encoder = store.startSnapshot();
   for (let block = encoder.next(1e6); block !== null; block = encoder.next(1e6)) yield Buffer.from(block);
 }

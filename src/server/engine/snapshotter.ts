@@ -7,7 +7,7 @@ import { FitCheck } from '../../memory/fit-check.ts';
 import type { Node } from '../../raft/node.ts';
 import { asIndex, type Index, type NodeId, type SnapshotMeta } from '../../raft/types.ts';
 import type { SnapshotEncoder } from '../../store/encoding/snapshot.ts';
-import type { Store } from '../../store/store.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { CorruptError, type SnapshotId, type Wal, WalError } from '../../wal/wal.ts';
 import type { Clock } from '../clock.ts';
@@ -24,7 +24,7 @@ const KEPT_TAIL_SHARE = 0.5;
 type AppliedState = Omit<SnapshotMeta, 'bytes' | 'checksum'>;
 
 export interface SnapshotterOptions {
-  readonly store: Store;
+  readonly store: StateMachine;
   readonly wal: Wal;
   /** The core, which knows the log. */
   readonly node: Pick<Node, 'log' | 'appliedIndex' | 'restoring'>;
@@ -319,7 +319,7 @@ export class Snapshotter {
  * room for it.
  */
 export async function restoreStore(
-  store: Store,
+  store: StateMachine,
   wal: Wal,
   snapshot: SnapshotMeta,
   clock: Clock,

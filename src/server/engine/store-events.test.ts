@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { noReply } from '../../store/reply.ts';
-import { Store } from '../../store/store.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import { dataCommands } from '../../store/table.ts';
 import { StoreEvents } from './store-events.ts';
 
 /** Applies one command as an entry of its own. */
-function run(store: Store, line: string): void {
+function run(store: StateMachine, line: string): void {
   const args = line.split(' ');
   store.beginEntry(store.appliedIndex + 1, 1000);
   store.execute(dataCommands.get(args[0]!.toLowerCase())!, args, noReply);
@@ -13,7 +13,7 @@ function run(store: Store, line: string): void {
 }
 
 test('every watcher is told what it asked for, in the order in which they came, until it is removed', () => {
-  const store = new Store();
+  const store = new StateMachine();
   const events = new StoreEvents(store);
   const told: string[] = [];
   const remove = events.watch({ changed: (key) => told.push(`one: ${key}`) });
@@ -35,7 +35,7 @@ test('every watcher is told what it asked for, in the order in which they came, 
 });
 
 test('receivers of a message are counted together', () => {
-  const events = new StoreEvents(new Store());
+  const events = new StoreEvents(new StateMachine());
   expect(events.message('c', 'm', false)).toBe(0);
   events.watch({ message: (channel) => (channel === 'c' ? 2 : 0) });
   events.watch({ message: () => 3 });

@@ -4,7 +4,7 @@
  * came. A watcher must not touch the store: it takes a note and looks when the entry is applied.
  */
 import type { EventClass, StoreListener } from '../../store/keyspace/listener.ts';
-import type { Store } from '../../store/store.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
 
 /** All events of a node's store. */
 export interface StoreNews extends StoreListener {
@@ -29,7 +29,7 @@ export class StoreEvents implements StoreNews {
   };
 
   /** Takes the store's only place for a listener. */
-  constructor(store: Store) {
+  constructor(store: StateMachine) {
     store.listener = this;
   }
 

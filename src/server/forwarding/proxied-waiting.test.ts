@@ -2,7 +2,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import { Store } from '../../store/store.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import { AskError } from '../../transport/ask.ts';
 import { BlockedClients, LEADER_LOST, TIMED_OUT, type Waiter } from '../engine/blocked-clients.ts';
@@ -25,7 +25,7 @@ interface Question {
 let clock: ManualClock;
 let leader: FakeEngine;
 /** The state of the node that forwards. */
-let store: Store;
+let store: StateMachine;
 let blocked: BlockedClients;
 const users = new Users(null, catalogue);
 let forwarder: Forwarder;
@@ -74,7 +74,7 @@ class Listener implements Client {
 beforeEach(() => {
   clock = new ManualClock();
   leader = new FakeEngine(clock);
-  store = new Store();
+  store = new StateMachine();
   blocked = new BlockedClients({ store, clock, events: new StoreEvents(store) });
   leading = false;
   own = [];

@@ -10,13 +10,13 @@
  */
 import type { NodeId } from '../../raft/types.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
-import type { Store } from '../../store/store.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Upgrade } from '../status.ts';
 import type { Members, MembersOptions } from './members.ts';
 
 export interface ClusterVersionOptions extends Pick<MembersOptions, 'id' | 'logger' | 'notes'> {
-  readonly store: Store;
+  readonly store: StateMachine;
   /** Whether this node has founded the cluster, which begins at the newest version but lacks it yet. */
   readonly founds?: boolean | undefined;
 }

@@ -128,7 +128,7 @@ test('the client that should be told is gone: the one that reads hears of that',
   reader.request('GET a');
   await reader.expect('_');
   writer.socket.destroy();
-  while (port.sessions.size > 1) await new Promise((resolve) => setImmediate(resolve));
+  while (port.connections.size > 1) await new Promise((resolve) => setImmediate(resolve));
   apply('SET a 1');
   await reader.expect('>2', '$21', 'tracking-redir-broken', ':2');
   reader.request('CLIENT TRACKINGINFO');
@@ -141,7 +141,7 @@ test('who is gone is forgotten, and nothing is listened to when nobody tracks', 
   await reader.expect('_');
   expect([port.tracking.clients, port.tracking.keys, port.tracking.items]).toEqual([1, 1, 1]);
   reader.socket.destroy();
-  while (port.sessions.size > 1) await new Promise((resolve) => setImmediate(resolve));
+  while (port.connections.size > 1) await new Promise((resolve) => setImmediate(resolve));
   expect([port.tracking.clients, port.tracking.keys, port.tracking.items]).toEqual([0, 0, 0]);
 });
 

@@ -2,7 +2,7 @@
 import { asNodeId, type NodeId } from '../../raft/types.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { settings } from '../../store/replicated/settings.ts';
-import { Store } from '../../store/store.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import { Activity } from '../activity/activity.ts';
 import type { Alarm } from '../status.ts';
 import { BlockedClients, runOrWait } from '../engine/blocked-clients.ts';
@@ -15,7 +15,7 @@ import {
   isWrite,
   type Lane,
   permitted,
-  refuse,
+  answerNotRun,
   type Request,
   tellUnknown,
 } from '../engine/request.ts';
@@ -25,7 +25,7 @@ export const SELF: NodeAddress = { id: asNodeId('n1'), host: '127.0.0.1', port: 
 export const OTHER: NodeAddress = { id: asNodeId('n2'), host: '127.0.0.1', port: 7002 };
 
 export class FakeEngine implements Engine {
-  readonly store: Store = new Store();
+  readonly store: StateMachine = new StateMachine();
   get dataBytes(): number {
     return this.store.bytes;
   }
@@ -169,7 +169,7 @@ export class FakeEngine implements Engine {
     for (const lane of ['read', 'log'] as const) {
       const others = this.#queues[lane].splice(count);
       this.#answer(lane, (request) => {
-        refuse(request);
+        answerNotRun(request);
         return true;
       });
       this.#queues[lane].push(...others);
@@ -183,7 +183,7 @@ export class FakeEngine implements Engine {
     for (const lane of ['read', 'log'] as const) {
       this.#answer(lane, (request) => {
         if (isWrite(request)) tellUnknown(request.client);
-        else refuse(request);
+        else answerNotRun(request);
         return true;
       });
     }

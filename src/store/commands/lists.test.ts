@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { keysOf } from '../command.ts';
 import { WRONG_TYPE } from '../errors.ts';
-import { Store } from '../store.ts';
+import { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
 
 const MILLION = 1_000_000;
@@ -155,7 +155,7 @@ describe('with nothing to give', () => {
     [['BLMPOP', '-0.0001', '2', 'one', 'two', 'LEFT', 'COUNT', '3'], ['one', 'two'], 0],
   ];
   test.each(nothing)('%j waits for %j', (args, keys, timeoutMs) => {
-    const store = new Store();
+    const store = new StateMachine();
     const reply = new Recorder();
     store.beginEntry(1, 1000);
     expect(store.executeOrWait(call(...args).command, args, reply)).toEqual({ keys, timeoutMs, retry: args });

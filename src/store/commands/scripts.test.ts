@@ -1,7 +1,7 @@
 /** Scripts, beyond the comparison with Redis: limits, the same state everywhere, what runs leave behind. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { FORMAT_WITH_USERS } from '../entry-format.ts';
-import type { Store } from '../store.ts';
+import type { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
 function evaluate(harness: Harness, script: string, ...args: string[]): Reply {
@@ -24,7 +24,11 @@ function expectSameEverywhere(harness: Harness): void {
 }
 
 /** Runs commands by the rules of the newest format, all in one entry. */
-function inNewEntry(...commands: readonly string[][]): { store: Store; replies: Reply[]; reply: Reply } {
+function inNewEntry(...commands: readonly string[][]): {
+  store: StateMachine;
+  replies: Reply[];
+  reply: Reply;
+} {
   const { store, now } = new Harness();
   const recorder = new Recorder();
   store.beginEntry(1, now, FORMAT_WITH_USERS);

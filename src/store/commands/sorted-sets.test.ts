@@ -3,7 +3,7 @@ import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { keysOf } from '../command.ts';
 import { WRONG_TYPE } from '../errors.ts';
-import { Store } from '../store.ts';
+import { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
 /** Returns a harness with sorted sets, given by their keys: `a 1 b 2`. */
@@ -245,7 +245,7 @@ describe('taking out', () => {
     [['BZPOPMAX', 'nothing', '0'], ['nothing'], 0],
     [['BZMPOP', '1', '2', 'nothing', 'other', 'MIN', 'COUNT', '2'], ['nothing', 'other'], 1000],
   ])('%j waits for %j', (args, keys, timeoutMs) => {
-    const store = new Store();
+    const store = new StateMachine();
     const reply = new Recorder();
     store.beginEntry(1, 1000);
     expect(store.executeOrWait(call(...args).command, args, reply)).toEqual({ keys, timeoutMs, retry: args });

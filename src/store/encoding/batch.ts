@@ -32,7 +32,7 @@
  * refused as "not run".
  *
  * Until all members of the cluster read version 5, version 3 is written, or 4 for entries with a kind 5: see
- * `Store.format`.
+ * `StateMachine.format`.
  */
 import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
 import type { Call, Watch } from '../command.ts';

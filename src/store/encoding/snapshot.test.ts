@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { FormatError } from '../base/bytes.ts';
-import { Store } from '../store.ts';
+import { StateMachine } from '../state-machine.ts';
 import { FRAME_BYTES_MIN } from './snapshot.ts';
 import { Harness, restored, snapshotOf } from '../testing/harness.ts';
 
@@ -21,7 +21,7 @@ function filled(): Harness {
 }
 
 /** All state that a snapshot must preserve. */
-function stateOf(store: Store): unknown {
+function stateOf(store: StateMachine): unknown {
   return {
     digest: store.digest(),
     size: store.size,
@@ -74,7 +74,7 @@ describe('a snapshot', () => {
   });
 
   test('of an empty store is a snapshot', () => {
-    const copy = restored(snapshotOf(new Store()));
+    const copy = restored(snapshotOf(new StateMachine()));
     expect(copy.size).toBe(0);
     expect(copy.appliedIndex).toBe(0);
   });
@@ -210,7 +210,7 @@ test('no string is made of the whole encoding of a long element, for a snapshot 
 });
 
 test('a snapshot does not start inside an entry', () => {
-  const store = new Store();
+  const store = new StateMachine();
   store.beginEntry(1, 1);
   expect(() => store.startSnapshot()).toThrow('inside entry 1');
 });
@@ -236,7 +236,7 @@ describe('a damaged snapshot', () => {
   });
 
   test('never takes effect, whatever the caller does after the error', () => {
-    const store = new Store();
+    const store = new StateMachine();
     const decoder = store.beginRestore();
     const damaged = Buffer.from(whole);
     damaged[20]! ^= 1;

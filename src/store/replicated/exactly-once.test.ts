@@ -8,13 +8,13 @@ import { FORMAT_MAX, FORMAT_OF_ALL } from '../entry-format.ts';
 import { KEPT_REPLY_BYTES_MAX, KEYS_MAX, type Once, ExactlyOnceTable, SESSIONS_MAX } from './exactly-once.ts';
 import { keepsReply } from '../encoding/logged.ts';
 import { loggedCommand } from '../encoding/logged.ts';
-import { Store } from '../store.ts';
+import { StateMachine } from '../state-machine.ts';
 import { dataCommandOf } from '../table.ts';
 import { call, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
 /** A leader that runs named writes, one per entry, and keeps its log. */
 class Leader {
-  readonly store = new Store();
+  readonly store = new StateMachine();
   readonly payloads: Uint8Array[] = [];
   /** Whether the last reply was the one kept from the first run. */
   repeated = false;
@@ -63,14 +63,14 @@ class Leader {
   }
 
   /** A store that applied the same log from its bytes. */
-  follower(): Store {
-    const store = new Store();
+  follower(): StateMachine {
+    const store = new StateMachine();
     this.payloads.forEach((payload, at) => store.applyBatch(at + 1, payload));
     return store;
   }
 
   /** Continues with another store, as the next leader does. */
-  next(store: Store): Leader {
+  next(store: StateMachine): Leader {
     const leader = new Leader();
     Object.assign(leader, { store });
     leader.payloads.push(...this.payloads);
@@ -330,7 +330,7 @@ function entryOf(write: (writer: ByteWriter) => void): Uint8Array {
 
 describe('a log that holds what older releases could not read themselves', () => {
   test('opens with a transaction in which another database was asked for', () => {
-    const store = new Store();
+    const store = new StateMachine();
     store.applyBatch(
       1,
       entryOf((writer) => {

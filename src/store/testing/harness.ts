@@ -2,7 +2,7 @@
 import { BatchEncoder } from '../encoding/batch.ts';
 import type { Call } from '../command.ts';
 import type { ReplyWriter } from '../reply.ts';
-import { Store } from '../store.ts';
+import { StateMachine } from '../state-machine.ts';
 import { dataCommandOf } from '../table.ts';
 import type { CompressedString } from '../types/compressed-string.ts';
 
@@ -91,7 +91,7 @@ export function call(...args: string[]): Call {
 
 /** A store with a clock. Each write is a separate entry, and `payloads` is the log. */
 export class Harness {
-  readonly store: Store = new Store();
+  readonly store: StateMachine = new StateMachine();
   readonly payloads: Uint8Array[] = [];
   /** Milliseconds since 1970. */
   now = 1_000_000;
@@ -125,8 +125,8 @@ export class Harness {
   }
 
   /** A store that applied the same log from its bytes. */
-  follower(): Store {
-    const store = new Store();
+  follower(): StateMachine {
+    const store = new StateMachine();
     this.payloads.forEach((payload, at) => store.applyBatch(at + 1, payload));
     return store;
   }
@@ -141,7 +141,7 @@ export class Harness {
 }
 
 /** Records the store's events from now on, as `<class> <event> <key>`. `receivers`: number per message. */
-export function eventsOf(store: Store, receivers = 0): string[] {
+export function eventsOf(store: StateMachine, receivers = 0): string[] {
   const events: string[] = [];
   store.listener = {
     changed() {},
@@ -156,7 +156,7 @@ export function eventsOf(store: Store, receivers = 0): string[] {
 }
 
 /** The blocks of a whole snapshot. */
-export function snapshotOf(store: Store, blockBytes = 1024): Uint8Array[] {
+export function snapshotOf(store: StateMachine, blockBytes = 1024): Uint8Array[] {
   const snapshot = store.startSnapshot();
   const blocks: Uint8Array[] = [];
   for (let block = snapshot.next(blockBytes); block !== null; block = snapshot.next(blockBytes))
@@ -165,8 +165,8 @@ export function snapshotOf(store: Store, blockBytes = 1024): Uint8Array[] {
 }
 
 /** A fresh store with the snapshot's state. */
-export function restored(blocks: readonly Uint8Array[]): Store {
-  const store = new Store();
+export function restored(blocks: readonly Uint8Array[]): StateMachine {
+  const store = new StateMachine();
   const decoder = store.beginRestore();
   for (const block of blocks) decoder.push(block);
   decoder.finish();

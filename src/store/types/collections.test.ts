@@ -2,7 +2,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { EventClass } from '../keyspace/listener.ts';
-import { Store } from '../store.ts';
+import { StateMachine } from '../state-machine.ts';
 import { call, Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
 import { bytesOf } from './value.ts';
 
@@ -46,7 +46,7 @@ test('a snapshot shows one moment, whatever happens to its collections while it 
 
 test('listeners hear of changes and events on every node', () => {
   const heard: string[] = [];
-  const store = new Store();
+  const store = new StateMachine();
   store.listener = {
     changed: (key) => void heard.push(`changed ${key}`),
     cleared: () => void heard.push('cleared'),

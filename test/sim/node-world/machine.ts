@@ -22,7 +22,7 @@ import {
 } from '../../../src/raft/types.ts';
 import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
 import type { Driver } from '../../../src/server/engine/driver.ts';
-import type { Store } from '../../../src/store/store.ts';
+import type { StateMachine } from '../../../src/store/state-machine.ts';
 import type { Reply } from '../../../src/store/testing/harness.ts';
 import { type Wal, WalError } from '../../../src/wal/wal.ts';
 import type { Subject } from '../checks.ts';
@@ -61,7 +61,7 @@ export class Machine implements Subject, Process {
   /** Set when the node takes part. */
   driver: Driver | null = null;
   wal: Wal | null = null;
-  store: Store | null = null;
+  store: StateMachine | null = null;
   /** The core; set after its first step. */
   node: Node | null = null;
   /** Index of the last entry passed to the store, and a hash over all entries. */
@@ -161,7 +161,7 @@ export class Machine implements Subject, Process {
     this.disk.reopened(recovered);
     world.recovered(this, recovered);
     this.disk.watch(wal);
-    const store = new program.Store();
+    const store = new program.StateMachine();
     world.watchStore(this, store);
     if (recovered.snapshot !== null) {
       world.coverage.count('starts from a snapshot');

@@ -2,7 +2,7 @@
  * Everything that commands show of a store, key by key, and whether a snapshot restores all of it. A digest
  * is computed from the bytes of a snapshot, so it can't notice data that snapshots leave out; commands can.
  */
-import type { Store } from '../../../src/store/store.ts';
+import type { StateMachine } from '../../../src/store/state-machine.ts';
 import { call, Recorder, type Reply, restored, snapshotOf } from '../../../src/store/testing/harness.ts';
 import { check, Failure } from '../failure.ts';
 
@@ -10,22 +10,23 @@ import { check, Failure } from '../failure.ts';
 const BLOCK_BYTES = 1000;
 
 /** Commands that show a whole value, by type. */
-const LOOKS: Readonly<Record<string, (store: Store, key: string) => readonly (readonly string[])[]>> = {
-  string: (_store, key) => [['GET', key]],
-  list: (_store, key) => [['LRANGE', key, '0', '-1']],
-  set: (_store, key) => [['SMEMBERS', key]],
-  zset: (_store, key) => [['ZRANGE', key, '0', '-1', 'WITHSCORES']],
-  stream: (_store, key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
-  'MBbloom--': (_store, key) => [['BF.INFO', key]],
-  hash: (store, key) => {
-    const fields = texts(ask(store, 'HKEYS', key));
-    const deadlines = ['HPEXPIRETIME', key, 'FIELDS', String(fields.length), ...fields];
-    return [['HGETALL', key], ...(fields.length > 0 ? [deadlines] : [])];
-  },
-};
+const LOOKS: Readonly<Record<string, (store: StateMachine, key: string) => readonly (readonly string[])[]>> =
+  {
+    string: (_store, key) => [['GET', key]],
+    list: (_store, key) => [['LRANGE', key, '0', '-1']],
+    set: (_store, key) => [['SMEMBERS', key]],
+    zset: (_store, key) => [['ZRANGE', key, '0', '-1', 'WITHSCORES']],
+    stream: (_store, key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
+    'MBbloom--': (_store, key) => [['BF.INFO', key]],
+    hash: (store, key) => {
+      const fields = texts(ask(store, 'HKEYS', key));
+      const deadlines = ['HPEXPIRETIME', key, 'FIELDS', String(fields.length), ...fields];
+      return [['HGETALL', key], ...(fields.length > 0 ? [deadlines] : [])];
+    },
+  };
 
 /** Returns the visible contents of each key, and of the whole store under a name that no key has. */
-export function portraitOf(store: Store): ReadonlyMap<string, string> {
+export function portraitOf(store: StateMachine): ReadonlyMap<string, string> {
   const { size, expiring, bytes } = store;
   const portrait = new Map([['the whole', show([size, expiring, bytes])]]);
   for (const key of texts(ask(store, 'KEYS', '*'))) {
@@ -61,7 +62,7 @@ export function differenceOf(
  * SM: a snapshot that is read and written again has the same bytes, and the restored store is equal to the
  * written one.
  */
-export function checkRoundTrip(store: Store, name: string): void {
+export function checkRoundTrip(store: StateMachine, name: string): void {
   const blocks = snapshotOf(store, BLOCK_BYTES);
   const copy = readBack(blocks, `${name} at ${store.appliedIndex}`);
   check(
@@ -83,7 +84,7 @@ export function checkRoundTrip(store: Store, name: string): void {
   );
 }
 
-function readBack(blocks: readonly Uint8Array[], where: string): Store {
+function readBack(blocks: readonly Uint8Array[], where: string): StateMachine {
   try {
     return restored(blocks);
   } catch (error) {
@@ -92,7 +93,7 @@ function readBack(blocks: readonly Uint8Array[], where: string): Store {
 }
 
 /** Reads at the time of the log, like any client. */
-export function ask(store: Store, ...args: readonly string[]): Reply {
+export function ask(store: StateMachine, ...args: readonly string[]): Reply {
   const { command } = call(...args);
   const recorder = new Recorder();
   store.read(command, args, recorder, store.time);

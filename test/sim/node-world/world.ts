@@ -34,7 +34,7 @@ import {
   type Recovered,
   type SnapshotMeta,
 } from '../../../src/raft/types.ts';
-import type { Store } from '../../../src/store/store.ts';
+import type { StateMachine } from '../../../src/store/state-machine.ts';
 import { WalError } from '../../../src/wal/wal.ts';
 import type { Operation } from '../../linearizability/history.ts';
 import { Checks } from '../checks.ts';
@@ -458,7 +458,7 @@ export class NodeWorld {
   }
 
   /** Observes the moments at which the state is saved. */
-  watchStore(machine: Machine, store: Store): void {
+  watchStore(machine: Machine, store: StateMachine): void {
     const end = store.endEntry.bind(store);
     store.endEntry = () => {
       end();
@@ -475,7 +475,7 @@ export class NodeWorld {
   }
 
   /** Checks a store that was restored from a snapshot; `null` for a store that begins empty. */
-  restored(machine: Machine, store: Store, snapshot: SnapshotMeta | null): void {
+  restored(machine: Machine, store: StateMachine, snapshot: SnapshotMeta | null): void {
     if (snapshot === null) return;
     check(
       store.appliedIndex === snapshot.index,
@@ -487,7 +487,7 @@ export class NodeWorld {
   }
 
   /** TI and SM: checks the store after each entry. */
-  #compareOutlines({ id }: Machine, { appliedIndex, time, size, expiring, bytes }: Store): void {
+  #compareOutlines({ id }: Machine, { appliedIndex, time, size, expiring, bytes }: StateMachine): void {
     const aheadMs = time - EPOCH_MS - this.now;
     if (this.options.soundClocks && aheadMs > CLOCKS_AGREE_MS)
       this.fail('TI', `entry ${appliedIndex} is ${aheadMs} ms ahead of the clocks of a majority`);
@@ -507,7 +507,7 @@ export class NodeWorld {
   }
 
   /** SM: stores at the same index must be equal. */
-  #compare(machine: Machine, store: Store, occasion: NodeScenario | null = null): void {
+  #compare(machine: Machine, store: StateMachine, occasion: NodeScenario | null = null): void {
     const { appliedIndex } = store;
     const digest = store.digest();
     const other = this.#digests.get(appliedIndex);
@@ -525,7 +525,7 @@ export class NodeWorld {
   }
 
   /** SM: commands must show the same of equal stores. */
-  #comparePortraits(machine: Machine, store: Store): void {
+  #comparePortraits(machine: Machine, store: StateMachine): void {
     const { appliedIndex } = store;
     const other = this.#portraits.get(appliedIndex);
     const portrait = machine.program.portraitOf(store);
@@ -543,7 +543,7 @@ export class NodeWorld {
   }
 
   /** SM: a snapshot must hold everything. */
-  #roundTrip(machine: Machine, store: Store): void {
+  #roundTrip(machine: Machine, store: StateMachine): void {
     this.coverage.count('snapshots read and written again');
     machine.program.checkRoundTrip(store, machine.id);
   }

@@ -10,7 +10,7 @@ import { Keyspace } from './keyspace/keyspace.ts';
 import { Meta } from './replicated/meta.ts';
 import { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import { noReply } from './reply.ts';
-import { Store } from './store.ts';
+import { StateMachine } from './state-machine.ts';
 import { call, Harness, Recorder } from './testing/harness.ts';
 
 describe('entries', () => {
@@ -61,7 +61,7 @@ describe('entries', () => {
     });
     fc.assert(
       fc.property(fc.array(put, { maxLength: 12 }), (puts) => {
-        const [one, other] = [new Store(), new Store()];
+        const [one, other] = [new StateMachine(), new StateMachine()];
         let time = 1000;
         puts.forEach(({ key, value, lives, passes, known }, at) => {
           time += passes;
@@ -79,7 +79,7 @@ describe('entries', () => {
   });
 
   test('an entry counts as applied when it has ended', () => {
-    const store = new Store();
+    const store = new StateMachine();
     store.beginEntry(7, 1000);
     expect(store.appliedIndex).toBe(0);
     store.endEntry();
@@ -88,14 +88,14 @@ describe('entries', () => {
   });
 
   test('writes belong into an entry', () => {
-    const store = new Store();
+    const store = new StateMachine();
     const { command, args } = call('SET', 'a', '1');
     expect(() => store.execute(command, args, noReply)).toThrow('set outside an entry');
     expect(() => store.read(command, args, noReply, 0)).toThrow('set writes and needs an entry');
   });
 
   test('a malformed or unknown batch changes nothing', () => {
-    const store = new Store();
+    const store = new StateMachine();
     const encoder = new BatchEncoder();
     encoder.addCommand(['SET', 'a', '1']);
     const payload = encoder.finish(5);
@@ -127,7 +127,7 @@ describe('reads between the writes of an entry', () => {
   };
 
   function rolled(readsBetween: number): string[] {
-    const store = new Store();
+    const store = new StateMachine();
     const randomKey = call('RANDOMKEY');
     const recorder = new Recorder();
     store.beginEntry(9, 1000);
@@ -161,7 +161,7 @@ describe('reads between the writes of an entry', () => {
   });
 
   test('see the writes before them and a clock that is never behind the entry', () => {
-    const store = new Store();
+    const store = new StateMachine();
     const recorder = new Recorder();
     store.beginEntry(1, 5000);
     const set = call('SET', 'k', 'v', 'PX', '100');
@@ -254,7 +254,7 @@ describe('transactions', () => {
   });
 
   test('a change later in the same entry is a change', () => {
-    const store = new Store();
+    const store = new StateMachine();
     const set = call('SET', 'k', '1');
     store.beginEntry(1, 1000);
     store.execute(set.command, set.args, noReply);

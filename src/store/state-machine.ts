@@ -140,7 +140,7 @@ class StoreContext implements Context {
   }
 }
 
-export class Store {
+export class StateMachine {
   #keyspace: Keyspace;
   #once = new ExactlyOnceTable();
   #meta = new Meta();
@@ -575,7 +575,7 @@ export class Store {
   }
 
   /** Replaces everything by the contents of another store, which must not be used afterwards. */
-  takeOver(other: Store): void {
+  takeOver(other: StateMachine): void {
     invariant(this.#entry === 0, `a store is replaced inside entry ${this.#entry}`);
     this.#restored(
       { keyspace: other.#keyspace, once: other.#once, meta: other.#meta },
