@@ -50,6 +50,8 @@ export interface CommandSpec {
   readonly keySpecs: readonly KeySpec[];
   /** Finds the keys where `keySpecs` misses some or is wrong in some cases. Arguments may be malformed. */
   readonly findKeys?: (args: readonly string[]) => readonly KeyReference[];
+  /** What differs for scripts in entries of older formats, which must do the same in every release. */
+  readonly beforeFormat5?: Pick<CommandSpec, 'findKeys'>;
   /** ACL categories without `@`. */
   readonly categories: readonly string[];
   readonly summary: string;

@@ -127,6 +127,19 @@ test('both releases make the same of all writes, and read the snapshots of the o
   }
 });
 
+test('a script finds the keys of SORT in the same way in both releases', () => {
+  const encoder = new BatchEncoder();
+  encoder.addCommand(['SET', 'secret', 'v']);
+  encoder.addCommand(['ACL', 'SETUSER', 'ann', 'on', '~b*', '+@all']);
+  const script = "redis.call('SET', 'b', 1) redis.call('SORT', 'b1', 'STORE', 'by', 'STORE', 'secret')";
+  encoder.addCommand(['kvorum.as', 'ann', 'EVAL', script, '0']);
+  const payload = encoder.finish(START);
+  const [old, now] = [new StoreBefore(), new StateMachine()];
+  for (const store of [old, now]) store.applyBatch(1, payload);
+  expect(now.peek('b')).toBeDefined();
+  expect(now.digest()).toBe(old.digest());
+});
+
 test('each release opens the stores of the library that the other has written', async () => {
   const { open } = await before.load<typeof library>('embedded/index.ts');
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-library-'));

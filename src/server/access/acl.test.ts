@@ -216,6 +216,24 @@ describe('a user', () => {
     expect(await client.closed()).toBe('');
   });
 
+  test.each(['by', 'get', 'limit'])(
+    'SORT is checked for its last STORE behind a key named %s',
+    async (key) => {
+      await setUser(`ann on nopass ~l ~${key} +@all`);
+      await be('ann');
+      client.request(`SORT l STORE ${key} STORE secret`, `SORT l STORE secret STORE ${key}`);
+      await client.expect(NO_KEY, ':0');
+      client.send(
+        encode([
+          'EVAL',
+          `return redis.acl_check_cmd('SORT', 'l', 'STORE', '${key}', 'STORE', 'secret')`,
+          '0',
+        ]),
+      );
+      await client.expect('$-1');
+    },
+  );
+
   test('SORT says which option is refused, in a transaction too', async () => {
     await setUser('ann on nopass ~l +@all');
     await be('ann');

@@ -12,7 +12,7 @@ import type { Context } from '../context.ts';
 import { parseDouble } from '../base/double.ts';
 import { SYNTAX_ERROR, WRONG_TYPE, refuse } from '../errors.ts';
 import { clampInteger } from '../base/integer.ts';
-import { keyReference, type KeyReference, keysAt, unknownKeys } from '../key-specs.ts';
+import { keyReference, keysAt, unknownKeys } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { Hash } from '../types/hash.ts';
@@ -282,28 +282,21 @@ function store(
   reply.integer(results.length);
 }
 
-/** Number of arguments behind each option of SORT that has any. */
-const ARGUMENTS_OF_SORT: ReadonlyMap<string, number> = new Map([
-  ['limit', 2],
-  ['get', 1],
-  ['by', 1],
-]);
-
-/** Returns the position of the key behind the last STORE, which is the one that counts. */
-function targetOfSort(args: readonly string[]): number | null {
-  let target: number | null = null;
-  for (let position = 2; position < args.length; position++) {
-    const word = (args[position] ?? '').toLowerCase();
-    if (word === 'store' && position + 1 < args.length) target = position + 1;
-    position += ARGUMENTS_OF_SORT.get(word) ?? 0;
-  }
-  return target;
-}
-
-function keysOfSort(args: readonly string[]): readonly KeyReference[] {
-  const target = targetOfSort(args);
-  const source = keyReference(1, 'RO access');
-  return target === null ? [source] : [source, keyReference(target, 'OW update')];
+/**
+ * Returns a function that finds the source, and the key behind the last STORE, which is the one that counts.
+ * `options`: the number of arguments behind each option that has any.
+ */
+function keysOfSort(options: Readonly<Record<string, number>>): NonNullable<DataCommand['findKeys']> {
+  const counts = new Map(Object.entries(options));
+  return (args) => {
+    const keys = [keyReference(1, 'RO access')];
+    for (let position = 2; position < args.length; position++) {
+      const word = (args[position] ?? '').toLowerCase();
+      if (word === 'store' && position + 1 < args.length) keys[1] = keyReference(position + 1, 'OW update');
+      position += counts.get(word) ?? 0;
+    }
+    return keys;
+  };
 }
 
 const SORTED = [
@@ -333,7 +326,9 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
         "For the optional STORE keyword. It is marked 'unknown' because the keyword can appear anywhere in the argument array",
       ),
     ],
-    findKeys: keysOfSort,
+    findKeys: keysOfSort({ limit: 2, get: 1, by: 1, store: 1 }),
+    // As in Redis 7.0, a destination that is named like an option hides a later STORE.
+    beforeFormat5: { findKeys: keysOfSort({ limit: 2, get: 1, by: 1 }) },
     scriptSteps: allUnderKeys,
     writesUnseen: true,
     categories: ['write', 'set', 'sortedset', 'list', 'slow', 'dangerous'],

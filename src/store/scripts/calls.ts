@@ -186,10 +186,13 @@ export class ScriptCalls implements ScriptHost {
     return command !== undefined && this.#rights.check(command, args) === null;
   }
 
-  /** Returns the command if every node of the cluster has it. */
+  /** Returns the command as every node of the cluster has it. */
   #find(args: readonly string[]): DataCommand | undefined {
     const command = this.#finder.find(args);
-    return command !== undefined && isKnownAt(command, this.#context.format) ? command : undefined;
+    const { format } = this.#context;
+    if (command === undefined || !isKnownAt(command, format)) return undefined;
+    const older = format < FORMAT_WITH_USERS ? command.beforeFormat5 : undefined;
+    return older === undefined ? command : { ...command, ...older };
   }
 
   /** Returns the reason why the user who runs the script may not run this command, or null. */
