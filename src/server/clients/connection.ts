@@ -445,8 +445,9 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
 
   #onEnd(): void {
     this.inputEnded = true;
-    // A client that has closed its side does not wait any more.
-    if (this.keyWait.waiter !== null || this.backPressure.replicaWait !== null) this.#socket.destroy();
+    // A client that has closed its side does not wait any more, except for the node to start.
+    const awaitsStart = this.backPressure.postponed !== null && this.port.paused === null;
+    if (this.blocked && !awaitsStart) this.#socket.destroy();
     else this.port.touch(this);
   }
 

@@ -31,6 +31,7 @@ export function dispatch(connection: Connection, args: readonly string[]): void 
   if (refusal !== null) return reject(connection, command, refusal);
   if (isPaused(connection, command, args)) {
     connection.backPressure.postponed = args;
+    if (connection.inputEnded) connection.quit();
     return;
   }
   switch (command.kind) {

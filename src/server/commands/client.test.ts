@@ -205,6 +205,16 @@ describe('PAUSE', () => {
     expect(await flags()).toBe('N');
   });
 
+  test('drops the request of a client that has gone', async () => {
+    one.request('RPUSH jobs a', 'CLIENT PAUSE 100000 WRITE');
+    await one.expect(':1', '+OK');
+    two.request('BLPOP jobs 0');
+    two.socket.end();
+    await expect.poll(() => port.connections.size).toBe(1);
+    one.request('CLIENT UNPAUSE', 'LLEN jobs');
+    await one.expect('+OK', ':1');
+  });
+
   test('of a transaction holds the writes in it, and EXEC when there are any', async () => {
     two.request('MULTI', 'SET a 1');
     await two.expect('+OK', '+QUEUED');
