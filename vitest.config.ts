@@ -1,19 +1,18 @@
+import { availableParallelism } from 'node:os';
 import { defineConfig, type ViteUserConfig } from 'vitest/config';
 
 const setupFiles = ['test/fast-check.ts'];
-const PROCESSES = {
-  setupFiles,
-  testTimeout: 120_000,
-  hookTimeout: 60_000,
-  maxWorkers: 1,
-  fileParallelism: false,
-};
+const PROCESSES = { setupFiles, testTimeout: 120_000, hookTimeout: 60_000 };
+/** One file at a time has the machine to itself. */
+const ALONE = { ...PROCESSES, maxWorkers: 1, fileParallelism: false };
 
 /** Tests live beside what they test (`src`, unit) or in a folder per kind of environment (`test`). */
 const config: ViteUserConfig = defineConfig({
   test: {
     // How long something may take says what the machine does besides.
     expect: { poll: { timeout: 15_000 } },
+    // By default one core is left free, which is half of a small machine.
+    maxWorkers: availableParallelism(),
     projects: [
       {
         test: {
@@ -24,16 +23,15 @@ const config: ViteUserConfig = defineConfig({
         },
       },
       { test: { name: 'sim', include: ['test/sim/**/*.test.ts'], setupFiles, testTimeout: 120_000 } },
-      // Real processes: one file at a time has the machine to itself.
       { test: { name: 'integration', include: ['test/integration/**/*.test.ts'], ...PROCESSES } },
       {
         test: {
           name: 'system',
           include: ['test/system/**/*.test.ts', 'test/upgrade/**/*.test.ts'],
-          ...PROCESSES,
+          ...ALONE,
         },
       },
-      { test: { name: 'libraries', include: ['test/libraries/**/*.test.ts'], ...PROCESSES } },
+      { test: { name: 'libraries', include: ['test/libraries/**/*.test.ts'], ...ALONE } },
       {
         // Containers: an image is built first, and one cluster at a time has the machine to itself.
         test: {
