@@ -1,21 +1,20 @@
 /** A disk that is really full: a small file system in memory, filled and emptied while nodes run. */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster, type NodeProcess, until } from './cluster.ts';
 import { ReplyError, RespClient, type WireReply } from './resp-client.ts';
+import { present } from './tools.ts';
 
 const MiB = 1024 * 1024;
 const REPLY_MS_MAX = 20_000;
 
-/** Whether this process may mount a file system. Prints a warning if not. */
+/** Not every root may mount: in a container it mostly may not. */
 function canMount(): boolean {
-  if (process.platform === 'linux' && process.getuid?.() === 0) return true;
-  console.warn(
-    '\n*** SKIPPED: only root on Linux can mount a small disk, so the tests of a full one do not run ***\n',
-  );
-  return false;
+  const tried = spawnSync('unshare', ['--mount', 'mount', '-t', 'tmpfs', 'kvorum-test', tmpdir()]);
+  return present('the right to mount', tried.status === 0);
 }
 
 /** Gives a node's directory its own disk. */

@@ -7,7 +7,7 @@ import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster, type NodeProcess, until } from './cluster.ts';
-import { encode, exchange } from './tools.ts';
+import { encode, exchange, present } from './tools.ts';
 
 const MAIN = resolve(import.meta.dirname, '../../src/cli/main.ts');
 
@@ -95,11 +95,10 @@ test.each([
 const AS_PROCESS_ONE = ['--pid', '--fork', '--kill-child', '--mount-proc'];
 
 function canStartProcessOne(): boolean {
-  if (spawnSync('unshare', [...AS_PROCESS_ONE, 'true']).status === 0) return true;
-  console.warn(
-    '\n*** SKIPPED: only root on Linux can start a process 1, so the tests of one do not run ***\n',
+  return present(
+    'the right to start a process 1',
+    spawnSync('unshare', [...AS_PROCESS_ONE, 'true']).status === 0,
   );
-  return false;
 }
 
 const SIGNAL = "process.kill(process.pid, 'SIGTERM')";

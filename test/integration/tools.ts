@@ -14,9 +14,8 @@ export function hasTool(name: string): boolean {
  */
 export function present(name: string, found: boolean): boolean {
   if (found) return true;
-  if (process.env['KVORUM_REQUIRE_REDIS'] === '1')
-    throw new Error(`${name} is required here and is not installed`);
-  console.warn(`\n*** SKIPPED: ${name} is not installed, so the tests that use it do not run ***\n`);
+  if (process.env['KVORUM_REQUIRE_REDIS'] === '1') throw new Error(`${name} is required here and is missing`);
+  console.warn(`\n*** SKIPPED: ${name} is missing, so the tests that use it do not run ***\n`);
   return false;
 }
 
