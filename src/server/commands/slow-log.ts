@@ -39,7 +39,7 @@ export const slowLogCommands: readonly LocalCommand[] = [
         ...shared,
         name: 'len',
         arity: 2,
-        summary: 'Returns the number of entries in the slow log.',
+        summary: 'Counts the commands that the slow log holds.',
         run: ({ port }, _args, reply) => reply.integer(port.engine.activity.slowLog.entries.length),
       },
       {

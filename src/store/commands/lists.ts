@@ -234,7 +234,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
     flags: ['readonly', 'fast'],
     keyUse: 'RO',
     usage: '<key>',
-    summary: 'Returns the length of a list',
+    summary: 'Counts the elements of a list',
     since: '1.0.0',
     complexity: 'O(1)',
     run: runLlen,

@@ -230,7 +230,7 @@ export const streamGroupSubcommands: readonly DataCommand[] = commandsOf('stream
     arity: 5,
     flags: ['write', 'denyoom'],
     keyUse: 'RW insert',
-    summary: 'Creates a consumer in a consumer group.',
+    summary: 'Adds a consumer to a group.',
     since: '6.2.0',
     complexity: 'O(log N)',
     run: runCreateConsumer,
