@@ -1,4 +1,4 @@
-/** All commands over the keyspace. A new command is an entry in a file of `commands/` and nothing else. */
+/** All commands over the keyspace. A command is a row in a file of `commands/`; each file is listed here. */
 import { ScriptRights } from './acl/script-rights.ts';
 import { type CommandSpec, type DataCommand, NAME_MAX } from './command.ts';
 import { bitFieldCommands } from './commands/bitfields.ts';

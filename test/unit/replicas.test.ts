@@ -27,5 +27,5 @@ test('clients of the replica test send every command that writes', async () => {
   const groups = await replicatedGroups();
   const source = new Source(1);
   for (let scenes = 0; scenes < 5000; scenes += 1) await play(source, caller, groups);
-  expect([...missing]).toEqual([]);
+  expect([...missing], 'add these to test/differential/groups or test/replicas/commands.ts').toEqual([]);
 });

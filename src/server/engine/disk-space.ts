@@ -2,8 +2,9 @@
  * A full disk, and how a node recovers from it without help.
  *
  * There are two lines of defence. The first is a check of the free space once a second. Long before the disk
- * is full, the core turns writes away with an error that says so, while reads go on. The remaining space is
- * for writes under way and for a snapshot, which is taken at once if it frees a part of the log.
+ * is full, the core turns writes away (`onPropose` in `raft/node.ts`) with an error that says so, while reads
+ * go on. The remaining space is for writes under way and for a snapshot, which is taken at once if it frees a
+ * part of the log.
  *
  * The second is for another program that takes the rest between two checks. The log then finds no room for
  * its next segment and has written nothing. The same write is repeated until it succeeds. To the core that is

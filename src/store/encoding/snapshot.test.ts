@@ -1,6 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { FormatError } from '../base/bytes.ts';
+import { FORMAT_MAX } from '../entry-format.ts';
 import { StateMachine } from '../state-machine.ts';
 import { FRAME_BYTES_MIN } from './snapshot.ts';
 import { Harness, restored, snapshotOf } from '../testing/harness.ts';
@@ -245,4 +246,11 @@ describe('a damaged snapshot', () => {
     expect(() => decoder.finish()).toThrow('damaged');
     expect(store.size).toBe(0);
   });
+});
+
+test('a snapshot keeps the newest version of a cluster', () => {
+  const store = new StateMachine();
+  store.beginEntry(1, 1000, FORMAT_MAX);
+  store.endEntry();
+  expect(restored(snapshotOf(store)).format).toBe(FORMAT_MAX);
 });
