@@ -2,25 +2,16 @@
 import { Command, Option } from 'commander';
 
 import { type Format, FORMATS } from '../formats/format.ts';
-import {
-  ConfigError,
-  type Config,
-  SETTINGS,
-  type Setting,
-  readConfig,
-  readOne,
-  variableOf,
-} from '../server/config.ts';
+import { ConfigError, SETTINGS, readConfig, readOne, variableOf } from '../server/config.ts';
 import { VERSION } from '../server/version.ts';
-import type { Target } from './cluster.ts';
 import { CommandError } from './command-error.ts';
+import { DEFAULT_URLS, flagsOf, optionOf, targetOf, type TargetOptions, urlOption } from './options.ts';
 import { DEFAULT_CLIENT_ADDRESS } from './transfer/addresses.ts';
 import type { Credentials } from './transfer/node-link.ts';
 import { note } from './visible.ts';
 
 const ADDRESS = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/]*):\d+$/;
 const REPL_OPTIONS_WITH_VALUES: ReadonlySet<string> = new Set(['--file', '--user', '--password-file']);
-const DEFAULT_URLS: readonly string[] = ['http://127.0.0.1:7380'];
 /**
  * Exit code of `status --check` and `check` if they have checked nothing: "unknown" for monitoring plugins.
  */
@@ -318,22 +309,6 @@ function passwordOption(): Option {
   return new Option('--password <text>', `password of that user (${variable}, default: none)`);
 }
 
-interface TargetOptions {
-  readonly url?: readonly string[];
-  readonly clusterSecret?: string;
-}
-
-function targetOf({ url = DEFAULT_URLS, clusterSecret }: TargetOptions): Target {
-  return { urls: url, secret: readOne('clusterSecret', clusterSecret, process.env) };
-}
-
-function urlOption(): Option {
-  const description = 'HTTP address of any node, or several: they are asked in turn until one answers';
-  return new Option('--url <url,…>', `${description} (default: ${DEFAULT_URLS.join()})`).argParser(
-    (text, before: readonly string[] | undefined) => [...(before ?? []), ...text.split(',')],
-  );
-}
-
 function serveCommand(prepare: PrepareProcess): Command {
   const command = new Command('serve').description('Run one node of a cluster, or a cluster of one.');
   for (const setting of Object.values(SETTINGS)) command.addOption(optionOf(setting));
@@ -347,24 +322,4 @@ function serveCommand(prepare: PrepareProcess): Command {
     const { serve } = await import('./serve.ts');
     await serve(config);
   });
-}
-
-function optionOf(setting: Setting<unknown>): Option {
-  const { flag, argument, description } = setting;
-  const fallback = setting.defaultNote ?? (argument === null ? undefined : setting.default);
-  const notes = [variableOf(setting), ...(fallback === undefined ? [] : [`default: ${fallback}`])];
-  const flags = argument === null ? `--${flag}` : `--${flag} ${argument}`;
-  return new Option(flags, `${description} (${notes.join(', ').replaceAll('`', '')})`);
-}
-
-/** Commander stores a value under the flag in camel case; the table of settings has its own names. */
-function flagsOf(
-  given: Readonly<Record<string, string | true>>,
-): Partial<Record<keyof Config, string | true>> {
-  const flags: Partial<Record<keyof Config, string | true>> = {};
-  for (const name of Object.keys(SETTINGS) as (keyof Config)[]) {
-    const value = given[optionOf(SETTINGS[name]).attributeName()];
-    if (value !== undefined) flags[name] = value;
-  }
-  return flags;
 }

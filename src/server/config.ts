@@ -704,6 +704,17 @@ function sizeText(bytes: number): string {
   return bytes % 2 ** 20 === 0 ? `${bytes / 2 ** 20}mb` : `${bytes / 2 ** 10}kb`;
 }
 
+const MS_PER: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** Reads a time like `90s`, `15m`, `1h` or `7d`, into ms. The result may be too long for one timer. */
+export function readDuration(text: string): number {
+  const match = /^(\d{1,6})([smhd])$/i.exec(text);
+  const ms = Number(match?.[1] ?? 0) * (MS_PER[match?.[2]?.toLowerCase() ?? ''] ?? 0);
+  if (ms === 0)
+    throw new Refusal('is not a duration; use a whole number from 1 on with s, m, h or d, for example 15m');
+  return ms;
+}
+
 function gigabytes(bytes: number): string {
   return `${Number((bytes / 2 ** 30).toFixed(1))}gb`;
 }

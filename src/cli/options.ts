@@ -1,0 +1,42 @@
+/** Options that several verbs have: the cluster to ask, and the settings of a node. */
+import { Option } from 'commander';
+import { type Config, readOne, type Setting, SETTINGS, variableOf } from '../server/config.ts';
+import type { Target } from './cluster.ts';
+
+export const DEFAULT_URLS: readonly string[] = ['http://127.0.0.1:7380'];
+
+export interface TargetOptions {
+  readonly url?: readonly string[];
+  readonly clusterSecret?: string;
+}
+
+export function targetOf({ url = DEFAULT_URLS, clusterSecret }: TargetOptions): Target {
+  return { urls: url, secret: readOne('clusterSecret', clusterSecret, process.env) };
+}
+
+export function urlOption(): Option {
+  const description = 'HTTP address of any node, or several: they are asked in turn until one answers';
+  return new Option('--url <url,…>', `${description} (default: ${DEFAULT_URLS.join()})`).argParser(
+    (text, before: readonly string[] | undefined) => [...(before ?? []), ...text.split(',')],
+  );
+}
+
+export function optionOf(setting: Setting<unknown>): Option {
+  const { flag, argument, description } = setting;
+  const fallback = setting.defaultNote ?? (argument === null ? undefined : setting.default);
+  const notes = [variableOf(setting), ...(fallback === undefined ? [] : [`default: ${fallback}`])];
+  const flags = argument === null ? `--${flag}` : `--${flag} ${argument}`;
+  return new Option(flags, `${description} (${notes.join(', ').replaceAll('`', '')})`);
+}
+
+/** Commander stores a value under the flag in camel case; the table of settings has its own names. */
+export function flagsOf(
+  given: Readonly<Record<string, string | true>>,
+): Partial<Record<keyof Config, string | true>> {
+  const flags: Partial<Record<keyof Config, string | true>> = {};
+  for (const name of Object.keys(SETTINGS) as (keyof Config)[]) {
+    const value = given[optionOf(SETTINGS[name]).attributeName()];
+    if (value !== undefined) flags[name] = value;
+  }
+  return flags;
+}
