@@ -18,7 +18,7 @@ wrong setting ends the process with exit code 1 and one line that names the sett
 `;
 
 const TAIL = `
-Sizes are bytes, or bytes with a unit of 1024: \`64kb\`, \`64mb\`, \`1gb\`.
+Sizes are bytes, or bytes with a unit of 1024: \`64kb\`, \`64mb\`, \`1gb\`. Durations have a unit: \`90s\`, \`15m\`, \`1h\`, \`7d\`.
 
 The log names every other variable that begins with \`KVORUM_\`, because it may be a misspelt one. Those that Kubernetes sets for a
 Service called \`kvorum\` or \`kvorum-…\` (\`KVORUM_PORT=tcp://…\` and others) are passed over.
@@ -101,7 +101,8 @@ address that the others reach; the log warns where \`--host\` does not fit the U
 The kernel drops a signal that reaches process 1 of a container while Node.js is being loaded, some 50 ms at the start and again half a second
 later. Where that matters, have Docker put a process before it: \`docker run --init\`, or \`init: true\` in a compose file.
 
-The log is written to the standard output, a line of JSON for each message, with its [level as a number](monitoring.md#alarms). A slow
+The log is written to the standard output: text in local time on a terminal, elsewhere (\`--log-format\`)
+a line of JSON for each message, with its [level as a number](monitoring.md#alarms). A slow
 reader of the log does not hold a node up: up to 1 MiB of lines wait for the reader or a full disk, later ones are dropped, and the log
 says how many.
 

@@ -4,6 +4,7 @@
  * loaded: the verbs are in `program.ts`, each with a file of its own.
  */
 import module from 'node:module';
+import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { hearSignals } from './process-one.ts';
 
 hearSignals();
@@ -21,8 +22,7 @@ if (major < NODE_MAJOR_MIN) {
   console.error(
     `kvorum: this is Node ${process.versions.node}, kvorum needs Node ${NODE_MAJOR_MIN} or newer; install it, or start a checkout through npm, which brings its own`,
   );
-  // Not 1 for a check: scripts take that for the state of the cluster or directory; see `program.ts`.
-  process.exitCode = process.argv[2] === 'check' || process.argv.includes('--check') ? 3 : 1;
+  process.exitCode = isCheck(process.argv) ? EXIT_UNKNOWN : 1;
 } else {
   // Takes effect until the pool is used for the first time.
   process.env['UV_THREADPOOL_SIZE'] ??= `${POOL_THREADS}`;

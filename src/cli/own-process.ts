@@ -16,6 +16,11 @@ import { signalsHandled } from './process-one.ts';
 const NO_DEBUGGER = '--disable-sigusr1';
 const HEAP_FLAGS = ['--max-old-space-size', '--max-old-space-size-percentage', '--max-heap-size'];
 
+/** Returns the flag by which Node was told the size of its heap, if any. */
+export function heapFlagGiven(): string | undefined {
+  return HEAP_FLAGS.find((name) => nodeFlag(name) !== undefined);
+}
+
 /**
  * Replaces this process, unless it has all flags. `memory`: bytes that the process may take; `null`: the
  * machine's default. Returns why the process could not be replaced, for the operator; `null` if there is
@@ -27,7 +32,7 @@ export async function withNodeFlags(memory: number | null): Promise<string | nul
   const heap = heapFlags(
     memory ?? Math.max(memoryOfMachine(), memoryFor(getHeapStatistics().heap_size_limit)),
   );
-  const given = HEAP_FLAGS.find((name) => nodeFlag(name) !== undefined);
+  const given = heapFlagGiven();
   if (given === undefined) flags.push(...heap);
   else if (memory !== null && !heap.every((flag) => process.execArgv.includes(flag)))
     throw new ConfigError(

@@ -4,6 +4,8 @@ import { Command, Option } from 'commander';
 import { type Format, FORMATS } from '../formats/format.ts';
 import { ConfigError, SETTINGS, readConfig, readOne, variableOf } from '../server/config.ts';
 import { VERSION } from '../server/version.ts';
+import type { DevFlags } from './dev/dev.ts';
+import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { CommandError } from './command-error.ts';
 import { DEFAULT_URLS, flagsOf, optionOf, targetOf, type TargetOptions, urlOption } from './options.ts';
 import { DEFAULT_CLIENT_ADDRESS } from './transfer/addresses.ts';
@@ -12,10 +14,6 @@ import { note } from './visible.ts';
 
 const ADDRESS = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/]*):\d+$/;
 const REPL_OPTIONS_WITH_VALUES: ReadonlySet<string> = new Set(['--file', '--user', '--password-file']);
-/**
- * Exit code of `status --check` and `check` if they have checked nothing: "unknown" for monitoring plugins.
- */
-const EXIT_UNKNOWN = 3;
 
 /**
  * Prepares the process for a node that may take `memory` bytes; `null`: the machine's default. Returns a note
@@ -25,7 +23,7 @@ export type PrepareProcess = (memory: number | null) => Promise<string | null>;
 
 /** Runs the command line to its end; the outcome is in `process.exitCode`. */
 export async function run(argv: readonly string[], prepare?: PrepareProcess): Promise<void> {
-  const checks = argv[2] === 'check' || (argv.includes('--check') && argv[2] !== 'repl');
+  const checks = isCheck(argv);
   const kvorum = program(prepare);
   if (checks) exitAsUnknown(kvorum);
   try {
@@ -55,7 +53,9 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   // options.
   kvorum.enablePositionalOptions();
   kvorum.addCommand(serveCommand(prepare));
+  kvorum.addCommand(devCommand());
   kvorum.addCommand(statusCommand());
+  kvorum.addCommand(doctorCommand());
   kvorum.addCommand(clusterCommand());
   kvorum.addCommand(checkCommand());
   kvorum.addCommand(recoverCommand());
@@ -87,6 +87,45 @@ function statusCommand(): Command {
       // Only digests need the secret: without them not even a wrong secret matters.
       const secret = digest ? targetOf(options).secret : null;
       await status(url, json, { digest, secret, check });
+    });
+}
+
+function devCommand(): Command {
+  return new Command('dev')
+    .description('Run a cluster on this machine, with one log for all nodes, until Ctrl-C.')
+    .argument('[settings...]', 'behind --: flags of kvorum serve for every node, for example -- --proxy')
+    .option('--nodes <count>', 'number of nodes', '3')
+    .option(
+      '--port <port>',
+      'client port of the first node; the next nodes take the next ports, and HTTP is 1000 above',
+      '6381',
+    )
+    .option('--data-dir <path>', 'directory for the data directories of all nodes', './data-dev')
+    .action(async (settings: string[], flags: DevFlags) => {
+      const { dev } = await import('./dev/dev.ts');
+      await dev(flags, settings);
+    });
+}
+
+function doctorCommand(): Command {
+  return new Command('doctor')
+    .description(
+      'Examine disks, clocks, memory, versions and addresses of a running cluster. Exits as status --check does.',
+    )
+    .addOption(urlOption())
+    .addOption(optionOf(SETTINGS.clusterSecret))
+    .addOption(
+      new Option(
+        '--data-dir <path>',
+        'instead: examine this machine for a node that will keep its data there, with the settings in KVORUM_* variables',
+      ).conflicts('url'),
+    )
+    .option('--json', 'print JSON instead of text')
+    .action(async (options: TargetOptions & { dataDir?: string; json?: true }) => {
+      const { doctorOfCluster, doctorOfMachine } = await import('./doctor.ts');
+      const { dataDir, json = false } = options;
+      if (dataDir === undefined) await doctorOfCluster(targetOf(options), json);
+      else await doctorOfMachine(readConfig({ dataDir }, process.env), json);
     });
 }
 
@@ -188,6 +227,12 @@ function clusterCommand(): Command {
       .addOption(urlOption())
       .addOption(optionOf(SETTINGS.clusterSecret));
   cluster.addCommand(statusCommand());
+  verb('alarms', 'Name each trouble of the cluster with its remedy. Exits as status --check does.')
+    .option('--json', 'print JSON instead of text')
+    .action(async (options: TargetOptions & { json?: true }) => {
+      const { alarms } = await import('./alarms.ts');
+      await alarms(targetOf(options).urls, options.json ?? false);
+    });
   verb('add <node-url>', 'Add the node that waits at this HTTP address (kvorum serve --join wait).')
     .option('--learner', 'no vote until it is promoted')
     .option('--replace <id>', 'the voter that the new node replaces when it has caught up')

@@ -54,7 +54,7 @@ export interface StatusOptions {
 }
 
 /** Exit codes of `--check`, as monitoring plugins use them. */
-const HEALTH = { ok: 0, warning: 1, error: 2 } as const;
+export const HEALTH = { ok: 0, warning: 1, error: 2 } as const;
 
 /**
  * Prints the report of the first node that answers, with digests if wanted. Sets exit code 1 if none answers,
@@ -81,7 +81,7 @@ export async function status(
  * Returns the reports of the first node that gives its status. `null`: none does, and the reasons are
  * printed.
  */
-async function askInTurn(urls: readonly string[]): Promise<NodeReport[] | null> {
+export async function askInTurn(urls: readonly string[]): Promise<NodeReport[] | null> {
   const silent: string[] = [];
   for (const url of urls) {
     const reports = await ask(url);
@@ -98,7 +98,7 @@ async function askInTurn(urls: readonly string[]): Promise<NodeReport[] | null> 
   return null;
 }
 
-function healthOf(report: NodeReport): keyof typeof HEALTH {
+export function healthOf(report: NodeReport): keyof typeof HEALTH {
   if (!report.reachable) return report.seen === undefined ? 'warning' : 'ok';
   const { state, leader, recovering, diskLow, alarms = [] } = report.status;
   if (state !== 'member' || leader === null || recovering || diskLow) return 'error';
@@ -215,7 +215,7 @@ function row(report: NodeReport, commit: number): string[] {
   ];
 }
 
-function stateOf({ state, leader, recovering, diskLow, alarms = [] }: StatusReply): string {
+export function stateOf({ state, leader, recovering, diskLow, alarms = [] }: StatusReply): string {
   const troubles = [
     ...(state === 'member' ? [] : [state]),
     ...(leader === null && state === 'member' ? ['no leader'] : []),
@@ -229,17 +229,29 @@ function stateOf({ state, leader, recovering, diskLow, alarms = [] }: StatusRepl
   return troubles.length === 0 ? 'ok' : [...new Set(troubles)].join(', ');
 }
 
-/** Each alarm once, with the nodes that have it. */
-function alarmLines(reports: readonly NodeReport[]): string[] {
-  const lines = new Map<string, string[]>();
+/** An alarm with the nodes that have it. */
+export interface SharedAlarm extends Omit<Alarm, 'member'> {
+  readonly member: string | null;
+  readonly nodes: readonly string[];
+}
+
+/** Returns each alarm once. */
+export function alarmsIn(reports: readonly NodeReport[]): SharedAlarm[] {
+  const found = new Map<string, SharedAlarm>();
   for (const report of reports) {
     if (!report.reachable) continue;
-    for (const { level, message, remedy } of report.status.alarms ?? []) {
-      const text = `${level}: ${message}. What to do: ${remedy}`;
-      lines.set(text, [...(lines.get(text) ?? []), report.id]);
+    for (const alarm of report.status.alarms ?? []) {
+      const key = `${alarm.message}${alarm.remedy}`;
+      found.set(key, { ...alarm, nodes: [...(found.get(key)?.nodes ?? []), report.id] });
     }
   }
-  const found = Array.from(lines, ([text, ids]) => `${ids.join(', ')}: ${text}`);
+  return [...found.values()];
+}
+
+function alarmLines(reports: readonly NodeReport[]): string[] {
+  const found = alarmsIn(reports).map(
+    ({ nodes, level, message, remedy }) => `${nodes.join(', ')}: ${level}: ${message}. What to do: ${remedy}`,
+  );
   return found.length === 0 ? [] : ['', ...found];
 }
 

@@ -4,20 +4,13 @@
  * can only stand in its strings.
  */
 import { isUtf8 } from 'node:buffer';
+import { visible } from '../server/log-text.ts';
 
-/** Control characters except tab and line end, and characters that change the direction of writing. */
-const UNSEEN = /(?![\t\n]|\r\n)[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu;
-
-export function visible(text: string): string {
-  return text.replaceAll(
-    UNSEEN,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
-}
+export { visible };
 
 /**
- * The same for a byte string. A string that is not UTF-8 keeps its bytes, except those that terminals without
- * UTF-8 execute.
+ * {@link visible} for a byte string. A string that is not UTF-8 keeps its bytes, except those that terminals
+ * without UTF-8 execute.
  */
 export function visibleBytes(bytes: string): string {
   const buffer = Buffer.from(bytes, 'latin1');

@@ -42,6 +42,8 @@ describe('where a value comes from', () => {
       join: null,
       learner: false,
       replace: null,
+      removeLearnersAfterMs: 86_400_000,
+      removeVotersAfterMs: Infinity,
       httpUrl: null,
       announce: null,
       fsync: 'always',
@@ -61,6 +63,7 @@ describe('where a value comes from', () => {
       proxy: false,
       unknownOutcome: 'error',
       logLevel: 'info',
+      logFormat: 'auto',
     });
   });
 

@@ -33,6 +33,9 @@ export interface Config {
   readonly learner: boolean;
   /** The voter whose place this node takes when it has joined and caught up. */
   readonly replace: NodeId | null;
+  /** Silence after which a leader removes a learner that never came, or a voter; `Infinity`: never. */
+  readonly removeLearnersAfterMs: number;
+  readonly removeVotersAfterMs: number;
   /** Where the other nodes reach this one; `null`: the address that the HTTP port is bound to. */
   readonly httpUrl: string | null;
   /** Where clients are sent when this node leads; `null`: the address that the client port is bound to. */
@@ -65,6 +68,7 @@ export interface Config {
   /** How a client learns that the outcome of its write is unknown. */
   readonly unknownOutcome: UnknownOutcome;
   readonly logLevel: LogLevel;
+  readonly logFormat: 'auto' | 'json' | 'text';
 }
 
 export interface HostPort {
@@ -107,18 +111,18 @@ export class ConfigError extends Error {
 /** The reason why a text is no value for a setting; {@link readConfig} adds the flag and the text. */
 class Refusal extends Error {}
 
-const PORT_MAX = 65_535;
+export const PORT_MAX = 65_535;
 /** Distance from the client port to the HTTP port when that is not given: 6380 → 7380. */
-const HTTP_PORT_OFFSET = 1000;
+export const HTTP_PORT_OFFSET = 1000;
 /** More voters make every write slower without making loss much less likely. */
-const PEERS_MAX = 9;
+export const PEERS_MAX = 9;
 /** The election timeout is ten heartbeats, so 10 s: the longest chosen time without a leader. */
 const HEARTBEAT_MS_MAX = 1000;
 /** Below this, timer granularity and a busy event loop alone would cause elections. */
 const HEARTBEAT_MS_MIN = 10;
 const SECRET_CHARS_MAX = 512;
 /** A node without data takes half of this. */
-const MEMORY_BYTES_MIN: number = 128 * 2 ** 20;
+export const MEMORY_BYTES_MIN: number = 128 * 2 ** 20;
 
 export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Config[Name]>> } = {
   id: {
@@ -188,6 +192,22 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description: 'With --join: replace this voter, which is removed when the new node has caught up.',
     defaultNote: 'none',
     read: readId,
+  },
+  removeLearnersAfterMs: {
+    flag: 'remove-learners-after',
+    argument: '<duration>',
+    description:
+      'While this node leads, remove a learner that has not finished joining and has been silent for this long, or "never".',
+    default: '1d',
+    read: durationOrNever,
+  },
+  removeVotersAfterMs: {
+    flag: 'remove-voters-after',
+    argument: '<duration>',
+    description:
+      'While this node leads, remove a voter that has been silent for this long, if three voters remain. A removal is final.',
+    default: 'never',
+    read: durationOrNever,
   },
   httpUrl: {
     flag: 'http-url',
@@ -344,6 +364,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: 'info',
     read: oneOf(LOG_LEVELS),
   },
+  logFormat: {
+    flag: 'log-format',
+    argument: '<format>',
+    description:
+      'Form of the log: "text" for people, "json" for programs, "auto" for text on a terminal and JSON elsewhere.',
+    default: 'auto',
+    read: oneOf(['auto', 'json', 'text']),
+  },
 };
 
 const VARIABLE_PREFIX = 'KVORUM_';
@@ -385,6 +413,8 @@ export function readConfig(
     join: optional('join'),
     learner: required('learner'),
     replace: optional('replace'),
+    removeLearnersAfterMs: required('removeLearnersAfterMs'),
+    removeVotersAfterMs: required('removeVotersAfterMs'),
     httpUrl,
     announce: optional('announce'),
     fsync: required('fsync'),
@@ -404,6 +434,7 @@ export function readConfig(
     proxy: required('proxy'),
     unknownOutcome: required('unknownOutcome'),
     logLevel: required('logLevel'),
+    logFormat: required('logFormat'),
   };
   checkTogether(config);
   return config;
@@ -713,6 +744,10 @@ export function readDuration(text: string): number {
   if (ms === 0)
     throw new Refusal('is not a duration; use a whole number from 1 on with s, m, h or d, for example 15m');
   return ms;
+}
+
+function durationOrNever(text: string): number {
+  return text.toLowerCase() === 'never' ? Infinity : readDuration(text);
 }
 
 function gigabytes(bytes: number): string {

@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { closeSync, constants, mkdtempSync, openSync, readFileSync, readSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
 import { pino } from 'pino';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { LogOutput } from './log.ts';
@@ -66,4 +67,13 @@ test('a file has all lines in order, those before a fatal one at once', async ()
   logger.fatal('the end');
   await expect.poll(messages).toHaveLength(1002);
   expect(messages()).toContain('the end');
+});
+
+test('as text a message can neither steer the terminal nor forge a line', async () => {
+  const path = join(folder, 'text');
+  const output = new LogOutput(opened(path, constants.O_WRONLY | constants.O_CREAT), true);
+  pino({ base: { node: 'n1' } }, output).warn({ peer: 'n2', user: 'a b\u202e' }, 'one\x1b]0;\ntwo');
+  await expect
+    .poll(() => stripVTControlCharacters(readFileSync(path, 'utf8')).replace(/^\S+ \S+ /, ''))
+    .toBe('n1 warn  one\\u001b]0;\n    two peer=n2 user="a b\\u202e"\n');
 });

@@ -1,5 +1,5 @@
 /**
- * The log of a node: JSON lines on standard output.
+ * The log of a node: lines of JSON or text on standard output.
  *
  * No node depends on the reader of its log. Unread lines wait up to a limit; later ones are dropped and
  * counted. A full disk, a closed terminal or a reader that has gone neither ends the node nor keeps it from
@@ -8,6 +8,7 @@
 import { constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import { type DestinationStream, type Logger, pino } from 'pino';
 import type { Config } from './config.ts';
+import { type LogRecord, logText } from './log-text.ts';
 
 /** Characters of the lines that wait behind those being written. A line has a few hundred. */
 const WAITING_CHARS_MAX = 2 ** 20;
@@ -26,14 +27,22 @@ const SLEEPER: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuf
 let output: LogOutput | null = null;
 
 /** All loggers of a process share one output, so that their lines don't mix. */
-export function newLogger({ id, logLevel }: Pick<Config, 'id' | 'logLevel'>): Logger {
-  output ??= new LogOutput(standardOutput());
+export function newLogger({
+  id,
+  logLevel,
+  logFormat,
+}: Pick<Config, 'id' | 'logLevel' | 'logFormat'>): Logger {
+  output ??= new LogOutput(
+    standardOutput(),
+    logFormat === 'auto' ? process.stdout.isTTY : logFormat === 'text',
+  );
   return pino({ level: logLevel, base: { node: id } }, output);
 }
 
 /** Writes lines to an open file, which must not block unless it is a regular one. */
 export class LogOutput implements DestinationStream {
   readonly #fd: number;
+  readonly #asText: boolean;
   /** Writing to a regular file may wait for its disk, so a thread does it. */
   readonly #isFile: boolean;
   /** Lines behind those in `#rest`. */
@@ -44,14 +53,15 @@ export class LogOutput implements DestinationStream {
   /** Whether a thread is writing, or a timer will try again. */
   #busy = false;
 
-  constructor(fd: number) {
+  constructor(fd: number, asText = false) {
+    this.#asText = asText;
     this.#fd = fd;
     this.#isFile = fstatSync(fd).isFile();
   }
 
   write(line: string): void {
     if (this.#waiting !== '' && this.#waiting.length + line.length > WAITING_CHARS_MAX) this.#dropped += 1;
-    else this.#waiting += line;
+    else this.#add(line);
     if (!this.#busy) this.#advance();
   }
 
@@ -73,6 +83,10 @@ export class LogOutput implements DestinationStream {
         Atomics.wait(SLEEPER, 0, 0, FLUSH_RETRY_MS);
       }
     }
+  }
+
+  #add(json: string): void {
+    this.#waiting += this.#asText ? logText(JSON.parse(json) as LogRecord) : json;
   }
 
   #advance(): void {
@@ -103,7 +117,7 @@ export class LogOutput implements DestinationStream {
     if (this.#rest.length > 0) return true;
     if (this.#dropped > 0) {
       const msg = `${this.#dropped} lines of this log were dropped here: nobody took them in time`;
-      this.#waiting += `${JSON.stringify({ level: pino.levels.values['warn'], time: Date.now(), msg })}\n`;
+      this.#add(`${JSON.stringify({ level: pino.levels.values['warn'], time: Date.now(), msg })}\n`);
       this.#dropped = 0;
     }
     this.#rest = Buffer.from(this.#waiting);

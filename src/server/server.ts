@@ -43,7 +43,9 @@ import { keepHttpRules } from './http/rules.ts';
 import { addAbilitiesRoute } from './cluster/abilities.ts';
 import { addJoiningRoutes, announce, Joining } from './cluster/joining.ts';
 import { newLogger } from './log.ts';
-import { addMembershipRoutes, isAt, STRICT } from './cluster/membership.ts';
+import { addMembershipRoutes, isAt, type MembershipOptions, STRICT } from './cluster/membership.ts';
+import { DEAD_CHECK_MS, DeadMembers } from './cluster/dead-members.ts';
+import { addDoctorRoute } from './http/doctor-route.ts';
 import { Notes } from './health/notes.ts';
 import { clientsMax, httpConnectionsMax, openFilesMax } from './clients/open-files.ts';
 import { turnPagesAway } from './http/browser-guard.ts';
@@ -136,6 +138,7 @@ class Server {
   #port: ClientPort | null = null;
   /** Whether another cluster is being asked if it misses this node. */
   #asksRival = false;
+  #endDeadChecks: (() => void) | null = null;
 
   constructor(config: Config, onFatal: (error: unknown) => void) {
     this.#config = config;
@@ -204,6 +207,8 @@ class Server {
     });
     driver.start();
     void this.#checkUrl(driver).catch(this.#onFatal);
+    const dead = new DeadMembers(driver, this.#config, this.#logger);
+    this.#endDeadChecks = systemClock.every(DEAD_CHECK_MS, () => void dead.check().catch(this.#onFatal));
     if (beginning === null) this.#announce(driver, incarnation);
     if (this.#config.resetDefault) this.#resetDefault(forwarder);
     return { address, httpAddress: this.#httpAddress, stop: () => this.stop() };
@@ -228,6 +233,7 @@ class Server {
   /** Closes everything, even when one step fails. Rejects with the first failure. */
   async stop(): Promise<void> {
     const steps: readonly (() => unknown)[] = [
+      () => this.#endDeadChecks?.(),
       async () => (await this.#driver?.handOver()) === true && sleep(REDIRECT_MS),
       () => this.#port?.close(),
       () => this.#forwarder?.stop(),
@@ -381,12 +387,14 @@ class Server {
     addJoiningRoutes(this.#http, this.#guard, () =>
       this.#stage.name === 'joining' ? this.#stage.joining : null,
     );
-    addMembershipRoutes(this.#http, {
+    const membership: MembershipOptions = {
       guard: this.#guard,
       driver: () => this.#serving,
       waiting: () => (this.#stage.name === 'joining' ? this.#stage.joining.refusal : waiting()),
       url: () => this.#url(),
-    });
+    };
+    addMembershipRoutes(this.#http, membership);
+    addDoctorRoute(this.#http, membership, this.#config);
     await this.#http.listen({ host, port: httpPort });
     const bound = this.#http.server.address();
     if (typeof bound === 'object' && bound !== null) this.#httpAddress = { host, port: bound.port };

@@ -116,7 +116,8 @@ async function reached(directory: string): Promise<{ base: string; close: () => 
   return { base, close: () => handle.close() };
 }
 
-async function isShared(directory: string): Promise<boolean> {
+/** Whether several machines may have mounted the file system. */
+export async function isShared(directory: string): Promise<boolean> {
   return process.platform === 'linux' && !LOCAL_FILE_SYSTEMS.has((await statfs(directory)).type);
 }
 

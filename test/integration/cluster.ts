@@ -333,7 +333,7 @@ export async function answered<T>(send: () => Promise<T>): Promise<T> {
   }
 }
 
-async function isFree(port: number): Promise<boolean> {
+export async function isFree(port: number): Promise<boolean> {
   const server = createServer();
   try {
     server.listen(port, '127.0.0.1');

@@ -223,7 +223,11 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
 // --- At the leader -----------------------------------------------------------------------------------------
 
 /** Returns the driver if the request has the cluster secret, or `null` after refusing the request. */
-function knowing(request: FastifyRequest, reply: FastifyReply, options: MembershipOptions): Driver | null {
+export function knowing(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  options: MembershipOptions,
+): Driver | null {
   if (!options.guard.admits(request.headers)) {
     send(reply.header('www-authenticate', 'Bearer'), refusal(401, 'secret', REFUSALS.secret.text));
     return null;

@@ -1,0 +1,188 @@
+/** `kvorum dev`: a cluster of real processes on this machine, with one log for all. */
+import { existsSync } from 'node:fs';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { memoryOfMachine } from '../../memory/process-memory.ts';
+import { lookAt } from '../../server/cluster/node-request.ts';
+import { HTTP_PORT_OFFSET, MEMORY_BYTES_MIN, PEERS_MAX, PORT_MAX } from '../../server/config.ts';
+import { type LogRecord, logText } from '../../server/log-text.ts';
+import { columns } from '../columns.ts';
+import { CommandError } from '../command-error.ts';
+import { heapFlagGiven } from '../own-process.ts';
+import { say } from '../visible.ts';
+import { DevNode, type Place } from './dev-node.ts';
+
+const HOST = '127.0.0.1';
+/** Time to watch the cluster go on without a node that was killed. */
+const RESTART_AFTER_MS = 10_000;
+const READY_EVERY_MS = 100;
+const [INFO, ERROR] = [30, 50];
+
+export interface DevFlags {
+  readonly nodes: string;
+  readonly port: string;
+  readonly dataDir: string;
+}
+
+/** Runs until a signal comes or a node fails. `settings`: further flags for every node. */
+export async function dev(flags: DevFlags, settings: readonly string[]): Promise<void> {
+  const places = placesOf(flags);
+  for (const { port } of places) for (const each of [port, port + HTTP_PORT_OFFSET]) await checkFree(each);
+  await claim(flags, places);
+  const share = Math.max(MEMORY_BYTES_MIN, Math.floor(memoryOfMachine() / places.length));
+  const shared = [
+    ...(heapFlagGiven() === undefined ? [`--memory=${share}`] : []),
+    ...settings,
+    `--peers=${places.map(({ id, url }) => `${id}=${url}`).join()}`,
+    '--log-format=json',
+  ];
+  const nodes = places.map((place) => {
+    const own = [`--id=${place.id}`, `--port=${place.port}`, `--data-dir=${join(flags.dataDir, place.id)}`];
+    return new DevNode(place, [...shared, ...own]);
+  });
+  await new DevCluster(nodes, flags.dataDir).run();
+}
+
+class DevCluster {
+  readonly #nodes: readonly DevNode[];
+  readonly #directory: string;
+  readonly #stopping = new AbortController();
+  /** While all nodes start or stop they miss each other, which is not worth reading. */
+  #quiet = true;
+
+  constructor(nodes: readonly DevNode[], directory: string) {
+    this.#nodes = nodes;
+    this.#directory = directory;
+  }
+
+  async run(): Promise<void> {
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => this.#stop());
+    process.stdout.on('error', () => this.#stop());
+    say(`Starting ${this.#nodes.map(({ place }) => place.id).join(', ')} …`);
+    await Promise.all([...this.#nodes.map((node) => this.#keepRunning(node)), this.#greet()]);
+    say(`Stopped. The data stays in ${this.#directory}.`);
+  }
+
+  #stop(): void {
+    this.#quiet = true;
+    this.#stopping.abort();
+    for (const node of this.#nodes) node.stop();
+  }
+
+  /** Resolves to whether the cluster still runs. */
+  #wait(ms: number): Promise<boolean> {
+    return sleep(ms, true, { signal: this.#stopping.signal }).catch(() => false);
+  }
+
+  async #keepRunning(node: DevNode): Promise<void> {
+    const { id } = node.place;
+    do {
+      const running = node.run((record) => this.#log(record));
+      this.#tell(INFO, `${id} starts as process ${node.pid}`);
+      const end = await running;
+      if (this.#stopping.signal.aborted) return;
+      if (typeof end === 'number' && end !== 0) {
+        this.#tell(ERROR, `${id} has failed with exit code ${end}; the reason stands above`);
+        process.exitCode = 1;
+        return this.#stop();
+      }
+      const how = end === 0 ? 'has stopped' : `was killed by ${end}`;
+      this.#tell(INFO, `${id} ${how}, and starts again in ${RESTART_AFTER_MS / 1000} s`);
+    } while (await this.#wait(RESTART_AFTER_MS));
+  }
+
+  async #greet(): Promise<void> {
+    while (await this.#wait(READY_EVERY_MS)) {
+      const answers = await Promise.all(this.#nodes.map(({ place }) => lookAt(place.url, '/readyz')));
+      const states = answers.map((answer) => (answer?.body ?? {}) as { status?: string; role?: string });
+      const leader = this.#nodes[states.findIndex(({ role }) => role === 'leader')];
+      const ready = answers.every((answer, at) => answer?.status === 200 || states[at]?.status === 'removed');
+      if (leader === undefined || !ready) continue;
+      this.#quiet = false;
+      return say(greeting(this.#nodes, leader));
+    }
+  }
+
+  #tell(level: number, msg: string): void {
+    this.#log({ level, time: Date.now(), node: '--', msg });
+  }
+
+  #log(record: LogRecord): void {
+    if (!this.#quiet || record.level >= ERROR) process.stdout.write(logText(record));
+  }
+}
+
+function greeting(nodes: readonly DevNode[], leader: DevNode): string {
+  const { port, url } = (nodes.find((node) => node !== leader) ?? leader).place;
+  const { npm_package_name: project, npm_command: npm } = process.env;
+  const kvorum = project === 'kvorum' ? 'npm run -s kvorum --' : npm === undefined ? 'kvorum' : 'npx kvorum';
+  const table = columns([
+    ['NODE', 'CLIENTS', 'HTTP', 'PROCESS'],
+    ...nodes.map(({ place, pid }) => [place.id, `${HOST}:${place.port}`, place.url, `${pid}`]),
+  ]);
+  const tries = columns([
+    [`${kvorum} repl :${port} SET greeting hello`, `# or redis-cli -c -p ${port}`],
+    [`kill -9 ${leader.pid}`, `# the leader: watch here`],
+    [`${kvorum} repl :${port} GET greeting`, '# nothing is lost'],
+    [`${kvorum} status --url ${url}`],
+  ]);
+  const block = (lines: readonly string[]): string => lines.map((line) => `  ${line}\n`).join('');
+  return [
+    `The cluster is ready, and ${leader.place.id} leads.\n`,
+    block(table),
+    'Try in another shell:\n',
+    block(tries),
+    `A node that ends starts again after ${RESTART_AFTER_MS / 1000} s. Ctrl-C stops all.\n`,
+  ].join('\n');
+}
+
+function placesOf(flags: DevFlags): Place[] {
+  const length = wholeNumber('--nodes', flags.nodes, PEERS_MAX);
+  const first = wholeNumber('--port', flags.port, PORT_MAX - HTTP_PORT_OFFSET - length + 1);
+  return Array.from({ length }, (_, at) => ({
+    id: `n${at + 1}`,
+    port: first + at,
+    url: `http://${HOST}:${first + at + HTTP_PORT_OFFSET}`,
+  }));
+}
+
+function wholeNumber(flag: string, text: string, max: number): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
+  throw new CommandError(`${flag}: ${JSON.stringify(text)} is not a whole number from 1 to ${max}`);
+}
+
+/** Refuses a port in use: another cluster there would be taken for this one. */
+function checkFree(port: number): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const server = createServer().on('error', ({ code }: NodeJS.ErrnoException) => {
+      reject(
+        new CommandError(
+          `port ${port} is not free (${code}); stop what uses it, or choose others with --port`,
+        ),
+      );
+    });
+    server.listen(port, HOST, () => server.close(() => resolve()));
+  });
+}
+
+/** Refuses a directory whose cluster has other members or ports: its log names both. */
+async function claim({ dataDir }: DevFlags, places: readonly Place[]): Promise<void> {
+  const file = join(dataDir, 'flags.txt');
+  const wanted = `--nodes ${places.length} --port ${places[0]?.port}`;
+  let founded: string;
+  try {
+    await mkdir(dataDir, { recursive: true });
+    if (!existsSync(file) || !existsSync(join(dataDir, 'n1'))) await writeFile(file, `${wanted}\n`);
+    founded = (await readFile(file, 'utf8')).trim();
+  } catch (error) {
+    throw new CommandError(
+      `--data-dir: ${(error as Error).message}; give a directory that this user may write`,
+    );
+  }
+  if (founded !== wanted)
+    throw new CommandError(
+      `${dataDir} holds a cluster that was started with ${founded}; give these flags, or another --data-dir, or delete the directory`,
+    );
+}

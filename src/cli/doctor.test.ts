@@ -1,0 +1,48 @@
+import { expect, test } from 'vitest';
+import { type Disk, type Finding, judgeDisk } from '../server/health/machine.ts';
+import { type Examined, judgeClock, judgeCluster } from './doctor.ts';
+
+const GIB = 2 ** 30;
+
+function troubles(findings: readonly Finding[]): string[] {
+  return findings.filter(({ level }) => level !== 'ok').map(({ message }) => message);
+}
+
+function member(id: string, { version = '1', machine = id, memory = GIB, learner = false } = {}): Examined {
+  return {
+    report: { id, learner, reachable: true, status: { version } },
+    examination: { machine, memory, machineMemory: 1.5 * GIB },
+  } as Examined;
+}
+
+test.each([
+  [{}, []],
+  [{ version: '2' }, ['1 on a, b; 2 on c']],
+  [{ learner: true }, ['0 of 2 voters may fail']],
+  [
+    { machine: 'a' },
+    ['a, c share a machine, and fail together', "a, c may take 2.0 GiB of their machine's 1.5 GiB"],
+  ],
+  [{ memory: GIB / 2 }, ['the smallest node limits the data of all: a 1.0 GiB, b 1.0 GiB, c 512.0 MiB']],
+])('a third member with %j', (third, expected) => {
+  expect(troubles(judgeCluster([member('a'), member('b'), member('c', third)]))).toEqual(expected);
+});
+
+test.each<[Partial<Disk>, string[]]>([
+  [{}, []],
+  [{ syncsMs: [11, 12, 13] }, ['a sync takes 12.0 ms, the slowest of 3 took 13.0 ms']],
+  [{ syncsMs: [1, 1, 400] }, ['a sync takes 1.0 ms, the slowest of 3 took 400.0 ms']],
+  [{ freeBytes: 2 * GIB }, ['2.0 GiB are free']],
+  [{ kind: 'memory' }, ['the data directory is in memory (tmpfs), so a reboot loses it']],
+])('a disk with %j under 1 GiB of data', (disk, expected) => {
+  expect(
+    troubles(judgeDisk({ syncsMs: [1, 2, 50], freeBytes: 3 * GIB, kind: 'local', ...disk }, 100, GIB)),
+  ).toEqual(expected);
+});
+
+test('a clock is off against the majority, or with all of them against this machine', () => {
+  const levels = [judgeClock(20, -300), judgeClock(-300, 0), judgeClock(0, -60_000)].map(
+    ({ level }) => level,
+  );
+  expect(levels).toEqual(['ok', 'warning', 'warning']);
+});

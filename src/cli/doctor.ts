@@ -1,0 +1,203 @@
+/** `kvorum doctor`: looks for what will hurt later, in a running cluster or on a machine without a node. */
+import { existsSync } from 'node:fs';
+import { connect } from 'node:net';
+import { dirname, resolve } from 'node:path';
+import { askNode, errorOf, secretHeaders } from '../server/cluster/node-request.ts';
+import { type Config, hostOf, type HostPort, isLoopback } from '../server/config.ts';
+import { sizeOf } from '../server/health/alarms.ts';
+import { examineMachine, type Finding, finding } from '../server/health/machine.ts';
+import { DOCTOR_PATH, type Examination } from '../server/http/doctor-route.ts';
+import { nameOf } from './address.ts';
+import { troublesOf } from './alarms.ts';
+import type { Target } from './cluster.ts';
+import { columns } from './columns.ts';
+import { askInTurn, HEALTH, type NodeReport } from './status.ts';
+import { say } from './visible.ts';
+
+const ANSWER_MS_MAX = 20_000;
+const CONNECT_MS_MAX = 2000;
+/** Half of what raises the alarm `clock-off`. */
+const CLOCK_OFF_MS = 250;
+/** Against the machine that asks. The way of the answer is part of the difference. */
+const CLOCK_FAR_MS = 2000;
+/** Machines of one kind differ a little. */
+const MEMORY_RATIO_MAX = 1.25;
+
+interface Line extends Finding {
+  readonly node: string;
+}
+
+/** A member, with its examination if it gave one. */
+export interface Examined {
+  readonly report: NodeReport;
+  readonly examination: Examination | null;
+  readonly findings: readonly Finding[];
+}
+
+/**
+ * Examines the machine of this process. A directory that is missing is judged by the place where it would be.
+ */
+export async function doctorOfMachine(config: Config, json: boolean): Promise<void> {
+  let dataDir = resolve(config.dataDir);
+  while (!existsSync(dataDir)) dataDir = dirname(dataDir);
+  print(about('here', await examineMachine({ ...config, dataDir }, 0)), json);
+}
+
+export async function doctorOfCluster({ urls, secret }: Target, json: boolean): Promise<void> {
+  const reports = await askInTurn(urls);
+  if (reports === null) {
+    process.exitCode = HEALTH.error;
+    return;
+  }
+  const members: Examined[] = [];
+  // In turn, so that the disks of a majority are free for the log.
+  for (const report of reports) members.push(await examine(report, secret));
+  const alarms = troublesOf(reports).map(({ nodes, level, message, remedy }): Line => {
+    return { node: nodes.join(), topic: 'alarms', level, message, remedy };
+  });
+  const lines = members.flatMap(({ report, findings }) => about(report.id, findings));
+  print([...lines, ...about('all', judgeCluster(members)), ...alarms], json);
+}
+
+async function examine(report: NodeReport, secret: string | null): Promise<Examined> {
+  const skipped = (why: string, remedy: string): Examined => {
+    return {
+      report,
+      examination: null,
+      findings: [finding('members', `not examined: ${why}`, true, remedy)],
+    };
+  };
+  const remedy = `see that it runs, and that this machine reaches ${report.url}`;
+  if (!report.reachable) return skipped(report.reason, remedy);
+  const question = {
+    method: 'GET',
+    path: DOCTOR_PATH,
+    headers: secretHeaders(secret),
+    timeoutMs: ANSWER_MS_MAX,
+  } as const;
+  const answer = await askNode(report.url, question).catch((error: Error) => error);
+  if (answer instanceof Error) return skipped(answer.message, 'check whether its disk hangs');
+  if (answer.status === 404) return skipped('its release is too old', 'upgrade the node');
+  if (answer.status !== 200)
+    return skipped(errorOf(answer).message, answer.status === 401 ? 'give --cluster-secret' : remedy);
+  const examination = answer.body as Examination;
+  const findings = [
+    ...examination.findings,
+    judgeClock(report.status.clockOffsetMs, examination.now - Date.now()),
+  ];
+  if (report.client !== null) findings.push(await examineAddress(report.client, report.url));
+  return { report, examination, findings };
+}
+
+export function judgeClock(toMajorityMs: number, toHereMs: number): Finding {
+  const [majority, here] = [Math.abs(toMajorityMs), Math.abs(toHereMs)];
+  return finding(
+    'clock',
+    `${majority} ms from the clocks of a majority, ${here} ms from this machine's`,
+    majority >= CLOCK_OFF_MS || here >= CLOCK_FAR_MS,
+    'synchronize all clocks with NTP (chrony, systemd-timesyncd)',
+  );
+}
+
+/** Tries the address that redirects name. */
+async function examineAddress(client: HostPort, url: string): Promise<Finding> {
+  const sent = `clients are sent to ${nameOf(client)}`;
+  const remedy = 'unless all clients reach the node there, name their way to it with --announce';
+  if (isLoopback(client.host) && !isLoopback(hostOf(url)))
+    return finding('addresses', `${sent}, which is each client's own machine`, true, remedy);
+  const problem = await new Promise<string | null>((done) => {
+    const socket = connect({ host: client.host, port: client.port, timeout: CONNECT_MS_MAX });
+    const end = (reason: string | null): void => {
+      socket.destroy();
+      done(reason);
+    };
+    socket.on('connect', () => end(null)).on('timeout', () => end('no answer'));
+    socket.on('error', (error: NodeJS.ErrnoException) => end(error.code ?? error.message));
+  });
+  const message = problem === null ? sent : `${sent}, which this machine does not reach (${problem})`;
+  return finding('addresses', message, problem !== null, remedy);
+}
+
+/** Returns what shows only when the members are compared. */
+export function judgeCluster(members: readonly Examined[]): Finding[] {
+  const reports = members.map(({ report }) => report);
+  const voters = reports.filter(({ learner }) => !learner).length;
+  const spare = Math.floor((voters - 1) / 2);
+  const releases = Map.groupBy(
+    reports.filter((report) => report.reachable),
+    ({ status }) => status.version,
+  );
+  const findings = [
+    finding(
+      'members',
+      `${spare} of ${voters} voters may fail`,
+      voters < 3 || voters % 2 === 0,
+      'use three or five voters: see docs/membership.md',
+    ),
+    finding(
+      'versions',
+      Array.from(releases, ([version, nodes]) => `${version} on ${idsOf(nodes)}`).join('; '),
+      releases.size > 1,
+      'finish the upgrade: see docs/upgrading.md',
+    ),
+  ];
+  const nodes = members.flatMap(({ report, examination }) =>
+    examination === null ? [] : [{ ...report, ...examination }],
+  );
+  for (const together of Map.groupBy(nodes, ({ machine }) => machine).values()) {
+    if (together.length === 1) continue;
+    const voting = together.filter(({ learner }) => !learner);
+    if (voting.length > 1)
+      findings.push(
+        finding(
+          'members',
+          `${idsOf(voting)} share a machine, and fail together`,
+          true,
+          'give each voter a machine of its own',
+        ),
+      );
+    const [taken, there] = [
+      together.reduce((sum, { memory }) => sum + memory, 0),
+      together[0]?.machineMemory ?? 0,
+    ];
+    findings.push(
+      finding(
+        'memory',
+        `${idsOf(together)} may take ${sizeOf(taken)} of their machine's ${sizeOf(there)}`,
+        taken > there,
+        'give each a smaller --memory',
+      ),
+    );
+  }
+  const sizes = nodes.map(({ memory }) => memory);
+  if (nodes.length > 1 && Math.max(...sizes) > Math.min(...sizes) * MEMORY_RATIO_MAX) {
+    const each = nodes.map(({ id, memory }) => `${id} ${sizeOf(memory)}`).join(', ');
+    findings.push(
+      finding(
+        'memory',
+        `the smallest node limits the data of all: ${each}`,
+        true,
+        'give all nodes the same --memory',
+      ),
+    );
+  }
+  return findings;
+}
+
+function idsOf(nodes: readonly { readonly id: string }[]): string {
+  return nodes.map(({ id }) => id).join(', ');
+}
+
+function about(node: string, findings: readonly Finding[]): Line[] {
+  return findings.map((one) => ({ node, ...one }));
+}
+
+function print(findings: readonly Line[], json: boolean): void {
+  process.exitCode = Math.max(...findings.map(({ level }) => HEALTH[level]));
+  if (json) return say(JSON.stringify({ findings }, null, 2));
+  const rows = findings.flatMap(({ node, topic, level, message, remedy }) => [
+    [level === 'ok' ? level : level.toUpperCase(), node, topic, message],
+    ...(remedy === undefined ? [] : [['', '', '', `What to do: ${remedy}`]]),
+  ]);
+  say(columns(rows).join('\n'));
+}

@@ -1,0 +1,9 @@
+/** Verbs whose exit code tells the state of a cluster, a machine or a directory. */
+
+/** Exit code of such a verb if it has checked nothing: "unknown" for monitoring plugins. */
+export const EXIT_UNKNOWN = 3;
+
+export function isCheck([, , verb, ...args]: readonly string[]): boolean {
+  if (verb === 'check' || verb === 'doctor' || (verb === 'cluster' && args[0] === 'alarms')) return true;
+  return verb !== 'repl' && [verb, ...args].includes('--check');
+}

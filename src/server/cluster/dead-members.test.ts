@@ -1,0 +1,87 @@
+import { pino } from 'pino';
+import { expect, test } from 'vitest';
+import { readConfig } from '../config.ts';
+import type { ClusterView } from '../engine/status-view.ts';
+import { DEAD_CHECK_MS, DeadMembers } from './dead-members.ts';
+
+function clusterOf(
+  flags: Parameters<typeof readConfig>[0],
+  voters: string[],
+  learners: { id: string; promote: boolean }[] = [],
+) {
+  const state = {
+    term: 1,
+    leading: true,
+    down: [] as string[],
+    unmet: [] as string[],
+    removed: [] as string[],
+  };
+  const stays = ({ id }: { id: string }): boolean => !state.removed.includes(id);
+  const dead = new DeadMembers(
+    {
+      get leading() {
+        return state.leading;
+      },
+      clusterView: () => {
+        const configuration = {
+          voters: voters.map((id) => ({ id })).filter(stays),
+          learners: learners.filter(stays),
+        };
+        const members = [...configuration.voters, ...configuration.learners].map(({ id }) => ({
+          id,
+          connected: !state.down.includes(id),
+          client: state.unmet.includes(id) ? null : {},
+        }));
+        return { term: state.term, changing: false, configuration, members } as unknown as ClusterView;
+      },
+      changeMembership: async (change) => {
+        if (change.type === 'remove') state.removed.push(change.id);
+        return { ok: true };
+      },
+    },
+    readConfig(flags, {}),
+    pino({ level: 'silent' }),
+  );
+  const pass = async (seconds: number): Promise<string[]> => {
+    for (let ms = 0; ms < seconds * 1000; ms += DEAD_CHECK_MS) await dead.check();
+    return state.removed;
+  };
+  return { state, pass };
+}
+
+const FIVE = ['a', 'b', 'c', 'd', 'e'];
+
+test('by default learners that never came go after a day; voters and replicas stay', async () => {
+  const { state, pass } = clusterOf({}, FIVE, [
+    { id: 'joiner', promote: true },
+    { id: 'replica', promote: false },
+    { id: 'typo', promote: false },
+  ]);
+  state.down = ['e', 'joiner', 'replica', 'typo'];
+  state.unmet = ['typo'];
+  expect(await pass(86_400)).toEqual([]);
+  expect(await pass(10)).toEqual(['joiner', 'typo']);
+});
+
+test('dead voters go until three are left', async () => {
+  const { state, pass } = clusterOf({ removeVotersAfterMs: '1m' }, FIVE);
+  state.down = ['d', 'e'];
+  expect(await pass(62)).toEqual(['d', 'e']);
+  state.down = ['c'];
+  expect(await pass(600)).toEqual(['d', 'e']);
+});
+
+test('an answer or a new term begins the count again, and followers do not count', async () => {
+  const { state, pass } = clusterOf({ removeVotersAfterMs: '1m' }, FIVE);
+  for (const change of [
+    { down: ['e'] },
+    { down: [] },
+    { down: ['e'] },
+    { leading: false },
+    { leading: true, term: 3 },
+  ]) {
+    Object.assign(state, change);
+    expect(await pass(59)).toEqual([]);
+  }
+  expect(await pass(2)).toEqual(['e']);
+});

@@ -1,0 +1,70 @@
+/**
+ * `GET /v1/doctor`: the node examines its disk, memory, settings and links, for `kvorum doctor`. Needs the
+ * cluster secret, because it uses the disk and tells weak settings.
+ */
+import { readFile } from 'node:fs/promises';
+import { hostname, totalmem } from 'node:os';
+import type { FastifyInstance } from 'fastify';
+import { memoryOfMachine } from '../../memory/process-memory.ts';
+import { knowing, type MembershipOptions } from '../cluster/membership.ts';
+import { lookAt } from '../cluster/node-request.ts';
+import type { Config } from '../config.ts';
+import type { Driver } from '../engine/driver.ts';
+import { examineMachine, type Finding, finding } from '../health/machine.ts';
+import type { MemberStatus } from '../status.ts';
+
+export const DOCTOR_PATH = '/v1/doctor';
+
+export interface Examination {
+  readonly findings: readonly Finding[];
+  /** The same for all nodes on one kernel, in containers too. */
+  readonly machine: string;
+  /** Bytes of memory that the machine has, and that the node may take. */
+  readonly machineMemory: number;
+  readonly memory: number;
+  /** The node's clock when it answered, in ms since 1970. */
+  readonly now: number;
+}
+
+/** The fastest of so many requests is the round trip: the first one also opens a connection. */
+const ROUND_TRIPS = 3;
+
+export function addDoctorRoute(app: FastifyInstance, options: MembershipOptions, config: Config): void {
+  // Requests at the same time share one examination, so that they can't keep the disk from the log.
+  let underWay: Promise<Examination> | null = null;
+  app.get(DOCTOR_PATH, async (request, reply) => {
+    const driver = knowing(request, reply, options);
+    if (driver === null) return reply;
+    underWay ??= examine(driver, config).finally(() => {
+      underWay = null;
+    });
+    return underWay;
+  });
+}
+
+async function examine(driver: Driver, config: Config): Promise<Examination> {
+  const memory = config.memory ?? memoryOfMachine();
+  const others = driver.status().members.filter(({ self }) => !self);
+  const findings = [
+    ...(await examineMachine(config, driver.dataBytes)),
+    ...(await Promise.all(others.map((member) => examineLink(member, config)))),
+  ];
+  const machine = await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => hostname());
+  return { findings, machine: machine.trim(), machineMemory: totalmem(), memory, now: Date.now() };
+}
+
+async function examineLink({ id, url }: MemberStatus, { heartbeatMs }: Config): Promise<Finding> {
+  let fastest = Infinity;
+  for (let trip = 0; trip < ROUND_TRIPS; trip += 1) {
+    const began = performance.now();
+    if ((await lookAt(url, '/livez')) !== null) fastest = Math.min(fastest, performance.now() - began);
+  }
+  if (fastest === Infinity)
+    return finding('network', `${id} does not answer at ${url}`, true, `start ${id}, or open the way to it`);
+  return finding(
+    'network',
+    `a round trip to ${id} takes ${fastest.toFixed(1)} ms`,
+    fastest > heartbeatMs,
+    `give all nodes a --heartbeat that is longer than this; it is ${heartbeatMs} ms`,
+  );
+}

@@ -1,0 +1,137 @@
+/** `kvorum dev`, `doctor`, `cluster alarms`, and the removal of dead members, with real processes. */
+import { execFile, spawn } from 'node:child_process';
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import type { Finding } from '../../src/server/health/machine.ts';
+import { Cluster, isFree, MAIN, until, urlOf } from '../integration/cluster.ts';
+import { voters } from '../integration/members.ts';
+import { hasTool } from '../integration/tools.ts';
+import { TypedTerminal } from './terminal.ts';
+
+function kvorum(...args: string[]): Promise<{ code: unknown; output: string }> {
+  return new Promise((resolve) => {
+    execFile(process.execPath, [MAIN, ...args], (error, out, err) =>
+      resolve({ code: error?.code ?? 0, output: out + err }),
+    );
+  });
+}
+
+/** Returns a node that is not started, for its directory and ports. */
+async function place() {
+  const cluster = await Cluster.prepare();
+  onTestFinished(() => cluster.stop());
+  return cluster.add('n1');
+}
+
+async function areFree(first: number): Promise<boolean> {
+  return (await Promise.all([0, 1, 2, 1000, 1001, 1002].map((at) => isFree(first + at)))).every(Boolean);
+}
+
+test('dev: what it suggests works, a killed node comes back, and no node outlives it', async () => {
+  let { directory, port } = await place();
+  while (!(await areFree(port))) port += 3;
+  const flags = ['dev', '--data-dir', directory, '--port', `${port}`];
+  const child = spawn(process.execPath, [MAIN, ...flags], { env: { KVORUM_PASSWORD: 'of-another-cluster' } });
+  onTestFinished(() => void child.kill());
+  let shown = '';
+  child.stdout.on('data', (text) => (shown += text));
+  await until('the greeting', () => shown.includes('Ctrl-C'));
+  const [set, get, status] = Array.from(shown.matchAll(/^ {2}kvorum ([^#\n]+)/gm), ([, words]) =>
+    words!.trim().split(' '),
+  );
+
+  await until('the write', async () => (await kvorum(...set!)).code === 0);
+  process.kill(Number(/kill -9 (\d+)/.exec(shown)![1]), 'SIGKILL');
+  await until('another leader', () => /\d\d:\d\d:\d\d\.\d{3} n\d info {2}this node leads/.test(shown));
+  await until('the read', async () => (await kvorum(...get!)).output.includes('hello'));
+  expect((await kvorum(...flags)).output).toContain('is not free (EADDRINUSE)');
+  await until('the restart', () => /was killed by SIGKILL.*starts as process.*is ready/s.test(shown));
+  await until('all to be well', async () => (await kvorum(...status!, '--check')).code === 0);
+
+  child.kill('SIGKILL');
+  await until('the nodes to stop', () => areFree(port));
+  expect((await kvorum(...flags, '--nodes', '1')).output).toContain(`started with --nodes 3 --port ${port}`);
+  expect(await kvorum(...flags, '--', '--fsync', 'x')).toEqual({
+    code: 1,
+    output: expect.stringContaining('--fsync: "x" is not known'),
+  });
+});
+
+test.runIf(hasTool('python3'))('on a terminal the log is text', async () => {
+  const { directory } = await place();
+  const terminal = new TypedTerminal(
+    [process.execPath, MAIN, 'serve', '--port', '0', '--data-dir', directory],
+    { env: process.env },
+  );
+  await terminal.shows('is ready');
+  terminal.type('\x03');
+  expect(await terminal.ended()).toBe(0);
+  expect(terminal.screen).toMatch(/^\d{4}-\d\d-\d\d [\d:.]+ n1 info {2}stopped$/m);
+});
+
+test('a learner that never came and a dead voter are removed; doctor and alarms name what is left', async () => {
+  const secret = ['--cluster-secret', 's'];
+  const cluster = await Cluster.start(4, [
+    ...secret,
+    '--remove-learners-after',
+    '2s',
+    '--remove-voters-after',
+    '6s',
+  ]);
+  onTestFinished(() => cluster.stop());
+  const [n1, , n3, n4] = cluster.nodes;
+  const url = ['--url', urlOf(n1!)];
+  await until('no alarms', async () => (await kvorum('cluster', 'alarms', ...url)).output === 'no alarms\n');
+
+  const body = JSON.stringify({
+    id: 'ghost',
+    url: urlOf(await cluster.add('ghost')),
+    incarnation: '0'.repeat(16),
+  });
+  const headers = { authorization: 'Bearer s', 'content-type': 'application/json' };
+  await until(
+    'the learner',
+    async () => (await fetch(`${urlOf(n1!)}/v1/cluster/members`, { method: 'POST', headers, body })).ok,
+  );
+  await cluster.kill(n4!);
+  await voters(cluster, ['n1', 'n2', 'n3']);
+  expect(cluster.nodes.map((node) => cluster.logOf(node)).join()).toContain('ghost was removed after');
+
+  await cluster.kill(n3!);
+  await until('the alarm', async () => {
+    const { code, output } = await kvorum('cluster', 'alarms', ...url);
+    return (
+      code === 1 &&
+      /^warning: member-silent \(n\d\)\n {2}n3 has not answered.*\n {2}What to do: start it/m.test(output)
+    );
+  });
+  expect((await fetch(`${urlOf(n1!)}/v1/doctor`)).status).toBe(401);
+  const { findings } = JSON.parse((await kvorum('doctor', '--json', ...url, ...secret)).output) as {
+    findings: (Finding & { node: string })[];
+  };
+  const lines = findings.map(({ level, node, message }) => `${level} ${node} ${message}`).join('\n');
+  for (const expected of [
+    'n2 a sync takes',
+    'n1 a round trip to n2',
+    'warning n1 n3 does not answer',
+    'warning n1 --password: there is none',
+    `ok n1 clients are sent to 127.0.0.1:${n1!.port}`,
+    'warning n3 not examined: ECONNREFUSED',
+    'warning all n1, n2 share a machine',
+    'ok all 1 of 3 voters may fail',
+  ])
+    expect(lines).toContain(expected);
+  expect(readdirSync(n1!.directory).join()).not.toContain('doctor');
+});
+
+test('doctor examines a machine without a node, and leaves nothing behind', async () => {
+  const { directory } = await place();
+  expect((await kvorum('doctor', '--data-dir', join(directory, 'data'))).output).toContain('a sync takes');
+  expect(existsSync(directory)).toBe(false);
+  expect(await kvorum('doctor', '--data-dir', MAIN)).toEqual({
+    code: 2,
+    output: expect.stringContaining("can't be written"),
+  });
+  expect((await kvorum('doctor', '--dta-dir')).code).toBe(3);
+});
