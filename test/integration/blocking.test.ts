@@ -5,7 +5,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test
 import { Cluster, type NodeProcess, until } from './cluster.ts';
 import { ReplyError, RespClient, type WireReply } from './resp-client.ts';
 
-const PATIENCE_MS = 20_000;
+/** As long as a test may take: the first blocked client waits while all the others connect. */
+const PATIENCE_MS = 120_000;
 const LOST = 'the connection was lost';
 
 let cluster: Cluster;
@@ -128,7 +129,7 @@ test('two thousand clients, each served once and in order', async () => {
   const asking: Asking[] = [];
   while (asking.length < count) {
     // Clients of one wave may overtake each other on their way.
-    for (let left = wave; left > 0; left -= 1) asking.push(await ask('BLPOP k 0'));
+    asking.push(...(await Promise.all(Array.from({ length: wave }, () => ask('BLPOP k 0')))));
     await until('all to wait', async () => (await blockedClients(control)) === asking.length);
   }
   const values = Array.from({ length: count }, (_, at) => `${at}`);
