@@ -4,7 +4,7 @@ import { NodeCoverage, type NodeScenario } from './coverage.ts';
 import { type NodeRunResult, runNodes } from './run.ts';
 import { NodeWorld } from './world.ts';
 
-const SEEDS = 40;
+const SEEDS = Array.from({ length: 40 }, (_, at) => at + 1);
 const STEPS = 6000;
 /** Too rare for so few seeds; these scenarios have their own tests. */
 const RARE: readonly NodeScenario[] = [
@@ -23,13 +23,17 @@ function story(seed: number, { failure, records }: NodeRunResult): string {
   return failure === null ? '' : [...records.map(formatRecord), failure.message, again].join('\n');
 }
 
-test(`${SEEDS} seeds break no invariant, and every scenario occurs in them`, async () => {
+const covered = new Map<number, NodeCoverage>();
+
+test.each(SEEDS)('seed %i breaks no invariant', async (seed) => {
+  const result = await runSeed(seed);
+  covered.set(seed, result.coverage);
+  expect(story(seed, result)).toBe('');
+});
+
+test('every scenario occurs in these seeds', async () => {
   const total = new NodeCoverage();
-  for (let seed = 1; seed <= SEEDS; seed += 1) {
-    const result = await runSeed(seed);
-    expect(story(seed, result)).toBe('');
-    total.add(result.coverage);
-  }
+  for (const seed of SEEDS) total.add(covered.get(seed) ?? (await runSeed(seed)).coverage);
   expect(total.missing().filter((scenario) => !RARE.includes(scenario))).toEqual([]);
 });
 
