@@ -12,9 +12,11 @@
  */
 import type { CommandSpec } from '../../store/command.ts';
 import type { Clock } from '../clock.ts';
+import { type Distribution, Durations } from './durations.ts';
 import { Histogram } from './histogram.ts';
 import { LatencyMonitor } from './latency.ts';
 import { Monitors } from './monitors.ts';
+import { RefusalCounts } from './refusal-counts.ts';
 import { SlowLog } from './slow-log.ts';
 
 /** Quick commands that share one call of the clock, at most. */
@@ -55,12 +57,29 @@ export class CommandStatistics {
     this.histogram ??= new Histogram();
     this.histogram.add(bucket);
   }
+
+  /** `undefined` for a command that was never timed. */
+  get durations(): Distribution | undefined {
+    const { histogram, microseconds } = this;
+    if (histogram === null) return undefined;
+    return { buckets: histogram.quadruplings(), count: histogram.total, sumSeconds: microseconds / 1e6 };
+  }
 }
 
 export class Activity {
   readonly slowLog: SlowLog = new SlowLog();
   readonly latency: LatencyMonitor = new LatencyMonitor();
   readonly monitors: Monitors = new Monitors();
+  /** Never reset, like `durations`: only `/metrics` shows the two. */
+  readonly refusals: RefusalCounts = new RefusalCounts();
+  readonly durations: Readonly<Record<'fsync' | 'commit' | 'apply' | 'readRound', Durations>> = {
+    fsync: new Durations(),
+    commit: new Durations(),
+    apply: new Durations(),
+    readRound: new Durations(),
+  };
+  /** Called before CONFIG RESETSTAT resets any statistics of this node. */
+  beforeReset: (() => void) | null = null;
   readonly #clock: Pick<Clock, 'monotonic' | 'wall'>;
   #commands = new Map<string, CommandStatistics>();
   #errors = new Map<string, number>();
@@ -101,6 +120,7 @@ export class Activity {
   }
 
   reset(): void {
+    this.beforeReset?.();
     this.#commands = new Map();
     this.#errors = new Map();
     this.#errorCount = 0;
@@ -172,13 +192,15 @@ export class Activity {
     this.#errorCount += 1;
     const end = text.indexOf(' ');
     const name = end === -1 ? text : text.slice(0, end);
+    this.refusals.add(name, text);
     const count = this.#errors.get(name);
     if (count !== undefined || this.#errors.size < ERROR_NAMES_MAX) this.#errors.set(name, (count ?? 0) + 1);
   };
 
-  /** Notes the time of an event that is not a command. */
-  took(event: 'aof-fsync-always', ms: number): void {
-    if (this.latency.threshold > 0) this.latency.add(event, ms, this.#seconds());
+  /** Notes how long a write of the log took, with its sync. */
+  synced(ms: number): void {
+    this.durations.fsync.add(ms);
+    if (this.latency.threshold > 0) this.latency.add('aof-fsync-always', ms, this.#seconds());
   }
 
   #endRun(): void {

@@ -2,6 +2,7 @@
  * Counts times in buckets that grow with the time: eight buckets for each doubling, from a nanosecond to four
  * seconds, so that no percentile is off by more than an eighth.
  */
+import type { Distribution } from './durations.ts';
 
 const SUB_BITS = 3;
 const SUBS: number = 1 << SUB_BITS;
@@ -11,7 +12,8 @@ const NANOSECONDS_MAX: number = 2 ** 32 - 1;
 const FIRST_SHOWN_BITS = 10;
 
 export class Histogram {
-  readonly #counts = new Uint32Array(32 * SUBS);
+  /** A busy node would overflow 32 bits within hours. */
+  readonly #counts = new Float64Array(32 * SUBS);
   #total = 0;
 
   get total(): number {
@@ -39,6 +41,17 @@ export class Histogram {
       if (left <= 0) return upperOf(at) / 1000;
     }
     return 0;
+  }
+
+  /** Returns the number of times up to each quadrupling, from about a microsecond to about a second. */
+  quadruplings(): Distribution['buckets'] {
+    const buckets: [seconds: number, count: number][] = [];
+    let [at, sum] = [0, 0];
+    for (let bits = FIRST_SHOWN_BITS; bits < 32; bits += 2) {
+      for (; at < bits * SUBS; at += 1) sum += this.#counts[at] ?? 0;
+      buckets.push([2 ** bits / 1e9, sum]);
+    }
+    return buckets;
   }
 
   /** Returns the number of times up to each doubling that has any, as LATENCY HISTOGRAM shows them. */

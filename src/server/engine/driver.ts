@@ -48,6 +48,7 @@ import type { NodeAddress, NodeStatus, SnapshotStatus, Upgrade } from '../status
 import { BlockedClients } from './blocked-clients.ts';
 import { DiskSpace } from './disk-space.ts';
 import type { Engine } from './engine.ts';
+import { EntryAges } from './entry-ages.ts';
 import { type MembershipOutcome, PendingChanges, STOPPED } from './pending-changes.ts';
 import { ReplicaCheck, type ReplicaCheckOptions, type StateDigest } from './replica-check.ts';
 import type { Client, Lane, Request } from './request.ts';
@@ -121,6 +122,7 @@ export class Driver implements Engine {
   readonly #leadership: LeadershipLog;
   readonly #view: StatusView;
   readonly #changes = new PendingChanges();
+  readonly #entryAges = new EntryAges();
   readonly #fitCheck: FitCheck;
   readonly #events: Plain<Event>[] = [];
   #stepping = false;
@@ -240,6 +242,7 @@ export class Driver implements Engine {
       clock.every(heartbeatMs / TICKS_PER_HEARTBEAT, () => this.#tick()),
       clock.every(EXPIRE_EVERY_MS, () => {
         this.#lookAtHeap();
+        this.#noteEntryAges();
         this.#requests.expire();
         this.#version.log();
         if (this.leading && this.#replicaCheck.waits(this.#requests.now())) this.#requests.moveTimeOn();
@@ -260,6 +263,13 @@ export class Driver implements Engine {
     if (heap === undefined) return;
     heap.smallest = this.#members.smallestHeap.bytes;
     heap.look(store.bytes + this.#requests.pendingBytes);
+  }
+
+  #noteEntryAges(): void {
+    const { role, log, now } = this.#node;
+    if (role.name !== 'leader') return;
+    const matches = Array.from(role.progress.values(), ({ match }) => match);
+    this.#entryAges.note(log.lastIndex, matches, now);
   }
 
   #tick(): void {
@@ -512,6 +522,23 @@ export class Driver implements Engine {
     });
   }
 
+  // --- For metrics -----------------------------------------------------------------------------------------
+
+  /** Changes of leader that this node has seen, by reason. */
+  get leaderChanges(): ReadonlyMap<string, number> {
+    return this.#leadership.changes;
+  }
+
+  /** Writes are refused when less disk space is free. */
+  get diskNeededBytes(): number {
+    return this.#diskSpace.neededBytes;
+  }
+
+  /** Leader only. Returns the age of the entry behind `match`, in ms; 0 if there is none. */
+  entryAgeMs(match: number): number {
+    return this.#entryAges.ageMs(match, this.#node.now);
+  }
+
   // --- Events in, effects out ------------------------------------------------------------------------------
 
   #step(event: Plain<Event>): void {
@@ -591,6 +618,7 @@ export class Driver implements Engine {
         break;
       case 'leadership':
         this.#leadership.changed(effect, event);
+        this.#entryAges.clear();
         if (effect.role !== 'leader') this.#requests.leadershipLost();
         this.#askWhatIsCommitted();
         break;
@@ -615,7 +643,7 @@ export class Driver implements Engine {
     this.#writing.then(
       () => {
         this.#diskBusy = false;
-        this.activity.took('aof-fsync-always', clock.monotonic() - startedAt);
+        this.activity.synced(clock.monotonic() - startedAt);
         // A busy node learns late that a sync has ended, which says nothing about its disk.
         this.#fitness.synced(clock.waited() - waitedBefore);
         if (this.#stopped) return;

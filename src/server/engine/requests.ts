@@ -92,6 +92,8 @@ class Batch {
   /** Set once the batch is proposed: the index and term of its entry. */
   index = 0;
   term = 0;
+  /** When the batch was proposed or its read round was asked for, by the monotonic clock. */
+  leftAt = 0;
   /** The time of the entry, and the rules by which it is run. */
   time = 0;
   format: number = FORMAT_OF_ALL;
@@ -267,6 +269,7 @@ export class Requests {
     batch.term = term;
     this.#lastProposedIndex = index;
     this.#proposedAt = this.#clock.monotonic();
+    batch.leftAt = this.#proposedAt;
     this.#proposed.push(batch);
   }
 
@@ -297,7 +300,12 @@ export class Requests {
   }
 
   readsReady(ids: readonly number[]): void {
-    for (const id of ids) this.#take(this.#reading, id).confirmed = true;
+    const now = this.#clock.monotonic();
+    for (const id of ids) {
+      const batch = this.#take(this.#reading, id);
+      batch.confirmed = true;
+      this.#activity.durations.readRound.add(now - batch.leftAt);
+    }
     this.#answerReads();
   }
 
@@ -313,16 +321,20 @@ export class Requests {
 
   /** Runs a committed batch. Answers its clients if this node proposed it in its current leadership. */
   apply(entry: Entry): void {
+    const { durations } = this.#activity;
+    const startedAt = this.#clock.monotonic();
     const own = this.#proposed[0];
     if (own === undefined || own.index !== entry.index || own.term !== entry.term) {
       this.#store.applyBatch(entry.index, entry.payload);
     } else {
       this.#proposed.shift();
+      durations.commit.add(startedAt - own.leftAt);
       this.#execute(own, entry);
       this.#answerRefused();
       this.#cohort = Math.max(this.#cohort, own.requests.length + this.#gathered());
       if (this.#gatheringWrites.length > 0 || this.#tries.length > 0) this.#schedule();
     }
+    durations.apply.add(this.#clock.monotonic() - startedAt);
     this.#blocked.applied();
     if (this.#reads.length > 0) this.#answerReads();
   }
@@ -389,6 +401,7 @@ export class Requests {
     const batch = this.#gatheringReads;
     if (batch === null) return;
     this.#gatheringReads = null;
+    batch.leftAt = this.#clock.monotonic();
     const id = this.#nextId++;
     this.#reading.set(id, batch);
     this.#reads.push(batch);

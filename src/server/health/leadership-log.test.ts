@@ -1,7 +1,8 @@
+import { pino } from 'pino';
 import { expect, test } from 'vitest';
 import { openNode, step, type Node } from '../../raft/node.ts';
 import { asIndex, asNodeId, asTerm, type Event, type Recovered } from '../../raft/types.ts';
-import { leadershipText } from './leadership-log.ts';
+import { LeadershipLog, leadershipText } from './leadership-log.ts';
 
 const [n1, n2, n3] = ['n1', 'n2', 'n3'].map(asNodeId) as [
   ReturnType<typeof asNodeId>,
@@ -91,4 +92,41 @@ test('a leader that nobody answers says so, and a new leader is named with the o
   expect(after(node, { type: 'tick', diskLow: false, now: 1500 })).toBe(
     'no leader: no majority of the voters has answered this node for 1000 ms',
   );
+});
+
+/**
+ * Returns the changes of leader that a follower counts, which first hears n3 in term 3 and then the events.
+ */
+function changesAfter(...events: Event[]): Record<string, number> {
+  const node = follower();
+  const log = new LeadershipLog(node, pino({ level: 'silent' }));
+  for (const event of [heard(n3, 3, 20), ...events])
+    for (const effect of step(node, event)) if (effect.type === 'leadership') log.changed(effect, event);
+  return Object.fromEntries([...log.changes].filter(([, count]) => count > 0));
+}
+
+function heard(from: typeof n1, term: number, now = 3000): Event {
+  const empty = { commit: asIndex(0), match: asIndex(0), matchTerm: asTerm(0), round: 0 };
+  return { type: 'message', from, message: { type: 'heartbeat', term: asTerm(term), ...empty }, now };
+}
+
+test('a change of leader counts once, by the reason for which the last leader was lost', () => {
+  const silence: Event = { type: 'tick', diskLow: false, now: 2600 };
+  const handOver: Event = {
+    type: 'message',
+    from: n3,
+    message: { type: 'timeoutNow', term: asTerm(3) },
+    now: 40,
+  };
+  expect(changesAfter()).toEqual({});
+  expect(changesAfter(silence, heard(n3, 3))).toEqual({});
+  expect(changesAfter(silence, heard(n2, 4), heard(n2, 4))).toEqual({ leader_silent: 1 });
+  expect(changesAfter({ type: 'peerDown', peer: n3, now: 30 }, silence, heard(n2, 4))).toEqual({
+    leader_gone: 1,
+  });
+  expect(changesAfter(heard(n2, 4))).toEqual({ unknown: 1 });
+  expect(changesAfter(handOver, heard(n2, 5))).toEqual({ handover: 1 });
+  expect(changesAfter({ type: 'fitness', unfit: new Set([n3]), now: 30 }, handOver, heard(n2, 5))).toEqual({
+    unfit: 1,
+  });
 });

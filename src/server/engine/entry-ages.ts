@@ -1,0 +1,42 @@
+/**
+ * How old the oldest entry is that a member lacks. The time since the member's last acknowledgement does not
+ * tell: a slow member acknowledges all the time while it falls further behind.
+ */
+
+/** When there are more marks, every second one is dropped: ages then come out somewhat too low. */
+export const MARKS_MAX = 1024;
+
+/** The log had reached `index` at the time `at`. */
+interface Mark {
+  readonly index: number;
+  readonly at: number;
+}
+
+export class EntryAges {
+  /** Oldest first. */
+  #marks: Mark[] = [];
+
+  /** Leader only; call regularly. `matches`: the last entry that each of the other members has. */
+  note(lastIndex: number, matches: readonly number[], now: number): void {
+    if (lastIndex !== this.#marks.at(-1)?.index) this.#marks.push({ index: lastIndex, at: now });
+    const least = Math.min(...matches);
+    this.#marks = this.#marks.filter(({ index }) => index > least);
+    if (this.#marks.length <= MARKS_MAX) return;
+    const inUse = matches.map((match) => this.#firstAfter(match));
+    this.#marks = this.#marks.filter((mark, at) => at % 2 === 0 || inUse.includes(mark));
+  }
+
+  /** Call when leadership changes: another leader may replace entries. */
+  clear(): void {
+    this.#marks = [];
+  }
+
+  /** Returns the age of the entry behind `match`, in ms; 0 if there is none. */
+  ageMs(match: number, now: number): number {
+    return now - (this.#firstAfter(match)?.at ?? now);
+  }
+
+  #firstAfter(match: number): Mark | undefined {
+    return this.#marks.find(({ index }) => index > match);
+  }
+}
