@@ -46,6 +46,7 @@ import { newLogger } from './log.ts';
 import { addMembershipRoutes, isAt, type MembershipOptions, STRICT } from './cluster/membership.ts';
 import { DEAD_CHECK_MS, DeadMembers } from './cluster/dead-members.ts';
 import { addDoctorRoute } from './http/doctor-route.ts';
+import { Metrics } from './metrics/metrics.ts';
 import { Notes } from './health/notes.ts';
 import { clientsMax, httpConnectionsMax, openFilesMax } from './clients/open-files.ts';
 import { turnPagesAway } from './http/browser-guard.ts';
@@ -119,6 +120,7 @@ class Server {
   readonly #guard: Guard;
   readonly #users: Users;
   readonly #http: FastifyInstance;
+  readonly #metrics: Metrics;
   readonly #filesMax = openFilesMax();
   readonly #heap = new HeapRoom();
   readonly #clientMemory = new ClientMemory(this.#heap.forClients);
@@ -148,6 +150,7 @@ class Server {
     this.#users = new Users(config.password, catalogue);
     this.#httpAddress = { host: config.host, port: config.httpPort };
     this.#clientAddress = config.announce ?? { host: config.host, port: config.port };
+    this.#metrics = new Metrics({ id: config.id, dataDir: config.dataDir, stage: () => this.#stage });
     const logger: FastifyBaseLogger = this.#logger;
     this.#http = fastify({
       loggerInstance: logger,
@@ -382,6 +385,7 @@ class Server {
       waiting,
     });
     addRoutes(this.#http, () => this.#stage);
+    this.#metrics.addRoute(this.#http);
     addAbilitiesRoute(this.#http, { logFormat: FORMAT_MAX, heapBytes: this.#heap.bytes });
     addFoundingRoute(this.#http, GROUP, this.#guard, node);
     addJoiningRoutes(this.#http, this.#guard, () =>
@@ -539,6 +543,7 @@ class Server {
       // Stops the node as its operator would, through the program that runs it.
       onShutDown: () => process.kill(process.pid, 'SIGTERM'),
     });
+    this.#metrics.attach(this.#port);
     const address = await this.#port.listen();
     this.#clientAddress = announce ?? address;
     return address;

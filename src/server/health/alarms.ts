@@ -272,6 +272,9 @@ const RULES: readonly Rule[] = [
 /** The names of all alarms; each has a row in docs/monitoring.md. */
 export const ALARM_NAMES: readonly string[] = RULES.map(({ name }) => name);
 
+/** All alarms that there can be. */
+export const ALARM_KINDS: readonly Pick<Alarm, 'name' | 'level'>[] = RULES;
+
 /** Returns the current alarms, the worst first. */
 export function alarmsOf(facts: AlarmFacts): Alarm[] {
   return RULES.flatMap((rule): Alarm[] => {

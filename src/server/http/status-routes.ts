@@ -59,7 +59,7 @@ function healthOf(stage: Stage): { readonly code: 200 | 503; readonly body: obje
  * Returns the answer of `/health`, but 503 until the entries that were committed before the start are
  * applied: clients are refused until then.
  */
-function readinessOf(stage: Stage): ReturnType<typeof healthOf> {
+export function readinessOf(stage: Stage): ReturnType<typeof healthOf> {
   const health = healthOf(stage);
   if (health.code !== 200 || stage.name !== 'running' || stage.driver.caughtUp) return health;
   const message = 'this node was started and has not caught up with the cluster yet';

@@ -1,0 +1,139 @@
+/**
+ * `npm run bench:metrics`: what metrics cost a node under pipelined load. The same node is measured with and
+ * without scrapes, in turns. `--against` adds a node of another checkout, which shows the cost of counting.
+ * Differences are medians over the rounds; the node's CPU per command is steadier than its throughput.
+ *
+ * Options: --rounds N (12), --against <folder of a checkout with its node_modules>.
+ */
+import { join, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import { Redis } from 'ioredis';
+import { measure, type Workload, WORKLOADS } from './load.ts';
+import { freePorts, freshFolder, HOST, removeFolder, start, stop, until } from './processes.ts';
+import { askResp, connectResp, fillResp } from './resp-load.ts';
+
+/** Length of a run. A run has one scrape, which is 15 times as often as usual. */
+const SECONDS = 1;
+/** Processes of the same program differ in speed, so new ones are started after this many rounds. */
+const ROUNDS_PER_PROCESS = 4;
+const IDLE_SCRAPES = 100;
+const PIPELINED = WORKLOADS.filter(({ pipeline }) => pipeline > 1);
+
+interface Node {
+  readonly port: number;
+  readonly scrape: () => Promise<string>;
+  readonly cpuMs: () => Promise<number>;
+  readonly stop: () => Promise<void>;
+}
+
+interface Run {
+  readonly perSecond: number;
+  readonly cpuNs: number;
+}
+
+const { values: options } = parseArgs({
+  options: { rounds: { type: 'string', default: '12' }, against: { type: 'string' } },
+});
+const rounds = Number(options.rounds);
+if (!Number.isInteger(rounds) || rounds < 1)
+  throw new Error(`--rounds: ${options.rounds} is not a positive whole number`);
+const variants = [...(options.against === undefined ? [] : ['other']), 'not scraped', 'scraped'];
+const runs = new Map<string, Run[]>();
+
+for (let first = 0; first < rounds; first += ROUNDS_PER_PROCESS) {
+  const own = await startNode(join(import.meta.dirname, '..'));
+  const other = options.against === undefined ? null : await startNode(resolve(options.against));
+  for (const workload of PIPELINED) {
+    for (const node of other === null ? [own] : [own, other]) await runOn(node, workload, node === own);
+    for (let round = first; round < Math.min(rounds, first + ROUNDS_PER_PROCESS); round += 1)
+      for (const variant of round % 2 === 0 ? variants : variants.toReversed()) {
+        const run = await runOn(variant === 'other' ? (other ?? own) : own, workload, variant === 'scraped');
+        const key = `${workload.verb} ${variant}`;
+        runs.set(key, [...(runs.get(key) ?? []), run]);
+      }
+  }
+  await reportScrape(own);
+  await Promise.all([own.stop(), other?.stop()]);
+}
+for (const { verb } of PIPELINED) for (const variant of variants) report(verb, variant);
+
+async function startNode(checkout: string): Promise<Node> {
+  const folder = freshFolder('metrics');
+  const [port = 0, httpPort = 0] = await freePorts(2);
+  const args = ['--port', `${port}`, '--http-port', `${httpPort}`, '--data-dir', join(folder, 'data')];
+  const child = start(process.execPath, [join(checkout, 'src/cli/main.ts'), 'serve', ...args], folder);
+  await until('the node leads', async () =>
+    (await askResp(HOST, port, ['SET', 'a', '1'])) === '+OK' ? true : null,
+  );
+  await fillResp(HOST, port);
+  const redis = new Redis(port, HOST);
+  return {
+    port,
+    async scrape() {
+      const answer = await fetch(`http://${HOST}:${httpPort}/metrics`);
+      if (!answer.ok) throw new Error(`/metrics answers ${answer.status}`);
+      return answer.text();
+    },
+    async cpuMs() {
+      const times = (await redis.info('cpu')).matchAll(/used_cpu_(?:sys|user):(\S+)/g);
+      return [...times].reduce((sum, [, seconds]) => sum + Number(seconds) * 1000, 0);
+    },
+    async stop() {
+      redis.disconnect();
+      await stop(child);
+      removeFolder(folder);
+    },
+  };
+}
+
+async function runOn(node: Node, workload: Workload, scraped: boolean): Promise<Run> {
+  let [commands, scrape] = [0, null as Promise<string> | null];
+  const before = await node.cpuMs();
+  const { opsPerSecond } = await measure(
+    async () => {
+      const connection = await connectResp(HOST, node.port);
+      return {
+        close: () => connection.close(),
+        send(verb, first, count, done) {
+          if (scraped) scrape ??= node.scrape();
+          commands += count;
+          connection.send(verb, first, count, done);
+        },
+      };
+    },
+    workload,
+    SECONDS,
+  );
+  await scrape;
+  return { perSecond: opsPerSecond, cpuNs: (((await node.cpuMs()) - before) * 1e6) / commands };
+}
+
+async function reportScrape(node: Node): Promise<void> {
+  const { length } = await node.scrape();
+  const before = await node.cpuMs();
+  for (let count = 0; count < IDLE_SCRAPES; count += 1) await node.scrape();
+  const ms = ((await node.cpuMs()) - before) / IDLE_SCRAPES;
+  console.log(`one scrape: ${length} bytes, ${ms.toFixed(2)} ms of CPU`);
+}
+
+/** Prints medians, and the differences to the first variant in the same round, with their quartiles. */
+function report(verb: string, variant: string): void {
+  const own = runs.get(`${verb} ${variant}`) ?? [];
+  const base = runs.get(`${verb} ${variants[0]}`) ?? [];
+  const column = (field: keyof Run, unit: string): string => {
+    const values = own.map((run) => run[field]);
+    const changes = values.map((value, at) => 100 * (value / (base[at]?.[field] ?? Number.NaN) - 1));
+    const [low, middle, high] = [0.25, 0.5, 0.75].map((share) => quantile(changes, share).toFixed(1));
+    const change = own === base ? '' : `, ${middle} % (${low} to ${high})`;
+    return `${Math.round(quantile(values, 0.5))}${unit}${change}`;
+  };
+  console.log(
+    `${verb} ${variant.padEnd(12)} ${column('perSecond', '/s').padEnd(36)} ${column('cpuNs', ' ns of CPU each')}`,
+  );
+}
+
+function quantile(values: readonly number[], share: number): number {
+  const sorted = values.toSorted((a, b) => a - b);
+  const at = (sorted.length - 1) * share;
+  return ((sorted[Math.floor(at)] ?? 0) + (sorted[Math.ceil(at)] ?? 0)) / 2;
+}

@@ -1,0 +1,108 @@
+# Alerts for kvorum. Targets need the labels job="kvorum" and `cluster`: see prometheus.yml.
+# critical: clients are refused, or data is at risk. warning: the next failure may lead there.
+groups:
+  - name: kvorum
+    rules:
+      - alert: KvorumNoLeader
+        # A node that does not answer counts as one without a leader.
+        expr: max by (cluster) (kvorum_has_leader or 0 * up{job="kvorum"}) == 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: 'No node of {{ $labels.cluster }} reports a leader: no writes and no reads.'
+          description: Start the voters that are down, or repair the network between them; kvorum status names them.
+
+      - alert: KvorumWritesRefused
+        expr: sum by (cluster, reason) (rate(kvorum_refused_requests_total{reason=~"memory_full|disk_full|busy"}[1m])) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.cluster }} refuses {{ $value | printf "%.2f" }} requests a second: {{ $labels.reason }}.'
+          description: For memory_full delete keys or raise the limit; for disk_full free space; for busy send less at once.
+
+      - alert: KvorumNodeDown
+        expr: up{job="kvorum"} == 0 or kvorum_ready == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} of {{ $labels.cluster }} does not answer, or cannot serve clients.'
+          description: Start the node; if it runs, its /readyz says what it waits for.
+
+      - alert: KvorumMemberBehind
+        # In a cluster without writes, a member that is cut off lacks no entries.
+        expr: |
+          count by (cluster, peer) (
+            kvorum_peer_lag_seconds > 5 or (kvorum_peer_lag_seconds and kvorum_peer_connected == 0)
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.peer }} of {{ $labels.cluster }} is more than 5 s behind its leader, or does not answer it.'
+          description: Check the process, disk and network of the member; restart no other node until it has caught up.
+
+      - alert: KvorumLeaderUnstable
+        # A rolling restart causes hand-overs, which learners count as unknown. increase() gives no whole numbers.
+        expr: |
+          max by (cluster) (
+            sum without (reason) (increase(kvorum_leader_changes_total{reason!~"handover|unknown"}[15m]))
+          ) > 2.5
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.cluster }} has lost its leader {{ $value | printf "%.0f" }} times in 15 minutes.'
+          description: Read the reasons in the logs ("no leader"); on slow disks or links give all nodes a longer --heartbeat.
+
+      - alert: KvorumDiskFilling
+        # The next snapshot is written before the last one is removed.
+        expr: |
+          kvorum_disk_free_bytes < 0.1 * kvorum_disk_size_bytes
+            or kvorum_disk_free_bytes < 2 * (kvorum_disk_needed_bytes + kvorum_snapshot_bytes)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} of {{ $labels.cluster }} has {{ $value | humanize1024 }}B of disk space left.'
+          description: Free or add space in the file system of --data-dir; never delete files of the log or snapshots.
+
+      - alert: KvorumMemoryFilling
+        # Unlike a ratio of bytes, the alarms know that a cache which evicts keys is meant to be full.
+        expr: max by (cluster) (kvorum_alarm{alarm=~"memory-nearly-full|memory-full"}) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The data of {{ $labels.cluster }} take more than 80 % of their limit, and no key may be evicted.'
+          description: Delete keys, set a maxmemory-policy, or raise maxmemory or --memory; kvorum status says which limit counts.
+
+      - alert: KvorumDiskSlow
+        expr: histogram_quantile(0.5, rate(kvorum_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Most syncs of the log take more than 100 ms on {{ $labels.instance }} of {{ $labels.cluster }}.'
+          description: Find what else uses the disk (iostat -x), or move --data-dir to a faster one.
+
+      - alert: KvorumNodeStalls
+        expr: rate(kvorum_event_loop_delay_seconds_sum[5m]) > 0.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} of {{ $labels.cluster }} stands still {{ $value | humanizePercentage }} of the time.'
+          description: Look for long commands with SLOWLOG GET; if there are none, check the CPU limit and swapping.
+
+      - alert: KvorumAlarm
+        # Every alarm that the rules above do not cover.
+        expr: kvorum_alarm{alarm!~"no-leader|memory-nearly-full|memory-full|member-silent|member-behind"} == 1
+        for: 2m
+        labels:
+          severity: '{{ if eq $labels.level "error" }}critical{{ else }}warning{{ end }}'
+        annotations:
+          summary: '{{ $labels.instance }} of {{ $labels.cluster }} raises the alarm {{ $labels.alarm }}.'
+          description: Run kvorum status, which shows the alarm with its figures and its remedy.

@@ -1,0 +1,16 @@
+# Collects the metrics of the three nodes that the README starts on one machine. See docs/monitoring.md.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files:
+  - alerts.yml
+
+scrape_configs:
+  # The alerts and the dashboard rely on this name and on the label `cluster`.
+  - job_name: kvorum
+    static_configs:
+      # One group for each cluster, with the HTTP port of every node.
+      - targets: ['127.0.0.1:7001', '127.0.0.1:7002', '127.0.0.1:7003']
+        labels:
+          cluster: main

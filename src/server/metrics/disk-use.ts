@@ -1,0 +1,64 @@
+/** Sizes of the files in the data directory, and of their file system. */
+import { readdir, stat, statfs } from 'node:fs/promises';
+import { extname, join } from 'node:path';
+import type { Clock } from '../clock.ts';
+
+/** Longest wait for the disk. Metrics must be served while a disk hangs. */
+export const DISK_WAIT_MS = 250;
+
+export interface DiskUse {
+  readonly logBytes: number;
+  readonly snapshotBytes: number;
+  /** Both are missing for a file system without a limit of its own, such as ramfs. */
+  readonly sizeBytes?: number;
+  readonly freeBytes?: number;
+}
+
+export async function diskUseOf(directory: string): Promise<DiskUse> {
+  const names = await readdir(directory);
+  const bytesOf = async (extension: string): Promise<number> => {
+    let sum = 0;
+    // One file at a time: the log needs the same few threads for its syncs.
+    for (const name of names.filter((each) => extname(each) === extension)) {
+      // A compaction may have removed the file meanwhile.
+      const file = await stat(join(directory, name)).catch(() => null);
+      sum += file?.size ?? 0;
+    }
+    return sum;
+  };
+  const { blocks, bavail, frsize, bsize } = await statfs(directory);
+  const blockBytes = frsize || bsize;
+  return {
+    logBytes: await bytesOf('.log'),
+    snapshotBytes: await bytesOf('.snap'),
+    ...(blocks > 0 && { sizeBytes: blocks * blockBytes, freeBytes: bavail * blockBytes }),
+  };
+}
+
+/** Keeps at most one measurement under way, so that a hanging disk holds one thread only. */
+export class DiskMeter {
+  /** `undefined` before the first measurement, and after one that failed. */
+  last: DiskUse | undefined;
+  readonly #measure: () => Promise<DiskUse>;
+  readonly #clock: Pick<Clock, 'after'>;
+  #waiting: Promise<void> | null = null;
+
+  constructor(measure: () => Promise<DiskUse>, clock: Pick<Clock, 'after'>) {
+    this.#measure = measure;
+    this.#clock = clock;
+  }
+
+  /** Resolves when {@link last} is new, or after {@link DISK_WAIT_MS}. */
+  refresh(): Promise<void> {
+    return (this.#waiting ??= new Promise((resolve) => {
+      const cancel = this.#clock.after(DISK_WAIT_MS, resolve);
+      const keep = (use?: DiskUse): void => {
+        this.last = use;
+        this.#waiting = null;
+        cancel();
+        resolve();
+      };
+      this.#measure().then(keep, () => keep());
+    }));
+  }
+}

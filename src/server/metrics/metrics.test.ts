@@ -1,0 +1,174 @@
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import fastify from 'fastify';
+import { Redis } from 'ioredis';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Durations } from '../activity/durations.ts';
+import { Histogram } from '../activity/histogram.ts';
+import { RefusalCounts } from '../activity/refusal-counts.ts';
+import { httpUrlOf, readConfig } from '../config.ts';
+import { ERRORS, errorText } from '../errors.ts';
+import { startServer } from '../server.ts';
+import { ManualClock } from '../testing/clock.ts';
+import { DISK_WAIT_MS, DiskMeter, type DiskUse } from './disk-use.ts';
+import { Metrics } from './metrics.ts';
+import { METRICS } from './table.ts';
+
+type Scrape = Record<string, number>;
+
+function parse(text: string): Scrape {
+  const lines = text.matchAll(/^(\w.*) (\S+)$/gm);
+  return Object.fromEntries(Array.from(lines, ([, series = '', value]) => [series, Number(value)]));
+}
+
+/** Starts a node alone, with a password. */
+async function start(): Promise<{ redis: Redis; scrape: () => Promise<Scrape> }> {
+  const dataDir = mkdtempSync(join(tmpdir(), 'kvorum-metrics-'));
+  const password = 'private-password';
+  const node = await startServer(
+    readConfig({ dataDir, password, port: '0', httpPort: '0', logLevel: 'silent' }, {}),
+  );
+  const scrape = async (): Promise<Scrape> =>
+    parse(await (await fetch(`${httpUrlOf(node.httpAddress)}/metrics`)).text());
+  const redis = new Redis({ ...node.address, password, lazyConnect: true });
+  onTestFinished(async () => {
+    redis.disconnect();
+    await node.stop();
+    rmSync(dataDir, { recursive: true });
+  });
+  await expect.poll(scrape).toMatchObject({ kvorum_ready: 1, kvorum_snapshot_bytes: 0 });
+  await redis.connect();
+  return { redis, scrape };
+}
+
+test('counters begin at 0, count what happens, and count on after CONFIG RESETSTAT', async () => {
+  const { redis, scrape } = await start();
+  const after = (rounds: number): Scrape => ({
+    'kvorum_commands_total{command="set"}': rounds,
+    'kvorum_commands_total{command="client|id"}': rounds,
+    kvorum_keyspace_hits_total: rounds,
+    kvorum_keyspace_misses_total: 2 * rounds,
+  });
+  expect(await scrape()).toMatchObject(after(0));
+  for (const rounds of [1, 2, 3]) {
+    await redis.pipeline().set('a', 'x').mget('a', 'b', 'c').incr('a').client('ID').exec();
+    const before = await scrape();
+    await redis.config('RESETSTAT');
+    const now = await scrape();
+    expect(now).toMatchObject({
+      ...after(rounds),
+      'kvorum_command_errors_total{command="incr"}': rounds,
+      'kvorum_command_duration_seconds_bucket{command="set",le="+Inf"}': rounds,
+    });
+    const counters = Object.keys(before).filter((series) => /_(total|bucket|sum|count)\b/.test(series));
+    expect(counters.filter((series) => !(now[series]! >= before[series]!))).toEqual([]);
+  }
+  expect(await redis.info('commandstats')).not.toContain('cmdstat_set');
+  await redis.save();
+  await expect.poll(async () => (await scrape())['kvorum_snapshot_bytes']).toBeGreaterThan(0);
+  const last = await scrape();
+  expect(last).toMatchObject({ kvorum_keys: 1, kvorum_clients: 1, 'kvorum_role{role="leader"}': 1 });
+  expect(last['kvorum_log_bytes']).toBeGreaterThan(0);
+  for (const step of ['fsync', 'commit', 'apply', 'read_round'])
+    expect(last[`kvorum_${step}_duration_seconds_count`], step).toBeGreaterThan(0);
+});
+
+test('no text of a client becomes a label, and errors of scripts are no refusals', async () => {
+  const { redis, scrape } = await start();
+  for (const [name = '', ...args] of [
+    ['private-command'],
+    ['CLIENT', 'private-subcommand'],
+    ['AUTH', 'private-user', 'wrong'],
+    ['EVAL', 'return {err="PRIVATE error"}', '0'],
+    ['EVAL', 'return {err="BUSY the lock is taken"}', '0'],
+  ])
+    await expect(redis.call(name, args)).rejects.toThrow(/./);
+  const found = await scrape();
+  expect(Object.keys(found).join()).not.toMatch(/private/i);
+  expect(found).toMatchObject({
+    'kvorum_refused_requests_total{reason="busy"}': 0,
+    'kvorum_refused_requests_total{reason="unauthenticated"}': 1,
+  });
+});
+
+test('rules, dashboard and documents name only what is served', async () => {
+  const { redis, scrape } = await start();
+  await redis.set('a', '1');
+  const series = Object.keys(await scrape());
+  // A node alone has no peers; `alerts.test.ts` finds these metrics in a cluster.
+  const ofPeers = METRICS.filter(({ labels }) => labels?.includes('peer')).map(({ name }) => name);
+  const served = new Set([...ofPeers, ...series.map((each) => each.replace(/\{.*/, ''))]);
+  const rules = readFileSync('deploy/prometheus/alerts.yml', 'utf8');
+  const page = readFileSync('docs/monitoring.md', 'utf8');
+  const all = rules + page + readFileSync('deploy/grafana/kvorum.json', 'utf8');
+  const names = all.match(/\b(?:kvorum|process)_\w+/g)!;
+  expect(names.filter((name) => !served.has(name) && !served.has(`${name}_bucket`))).toEqual([]);
+  const text = series.join('\n');
+  for (const [, label, values = ''] of all.matchAll(/\b(reason|alarm|role)[=!]~?\\?"([\w|-]+)/g))
+    for (const value of values.split('|')) expect(text).toContain(`${label}="${value}"`);
+  for (const [, reason] of text.matchAll(/reason="(\w+)"/g)) expect(page).toContain(`| \`${reason}\` |`);
+  expect(page.match(/(?<=^\| `)Kvorum\w+/gm)).toEqual(rules.match(/(?<=alert: )\w+/g));
+});
+
+test('a node that starts answers with what it knows', async () => {
+  const app = fastify();
+  onTestFinished(() => app.close());
+  const dataDir = join(import.meta.dirname, 'missing');
+  new Metrics({ id: 'a"\\\n', dataDir, stage: () => ({ name: 'starting' }) }).addRoute(app);
+  const { statusCode, headers, body } = await app.inject('/metrics');
+  expect([statusCode, headers['content-type']]).toEqual([200, 'text/plain; version=0.0.4; charset=utf-8']);
+  expect(parse(body)).toMatchObject({
+    kvorum_ready: 0,
+    kvorum_has_leader: 0,
+    'kvorum_role{role="starting"}': 1,
+  });
+  expect(body).toContain(String.raw`kvorum_info{node="a\"\\\n",cluster_id="",`);
+  expect(body).not.toMatch(/kvorum_keys|kvorum_disk|NaN/);
+});
+
+test('a disk that hangs is asked once, and holds no scrape up', async () => {
+  const clock = new ManualClock();
+  const { promise, resolve } = Promise.withResolvers<DiskUse>();
+  const measure = vi.fn(() => promise);
+  const meter = new DiskMeter(measure, clock);
+  const first = meter.refresh();
+  clock.pass(DISK_WAIT_MS);
+  await first;
+  await meter.refresh();
+  expect(measure).toHaveBeenCalledTimes(1);
+  resolve({ logBytes: 1, snapshotBytes: 2 });
+  await promise;
+  await meter.refresh();
+  expect([measure.mock.calls.length, meter.last?.logBytes]).toEqual([2, 1]);
+});
+
+test('buckets count all durations up to their bound, in seconds', () => {
+  const [durations, histogram] = [new Durations(), new Histogram()];
+  for (const ms of [0, 1, 1.25, 60_000]) {
+    durations.add(ms);
+    histogram.add(Histogram.bucketOf(ms * 1000));
+  }
+  expect(Object.fromEntries(durations.buckets)).toMatchObject({ 0.0005: 1, 0.001: 2, 0.0025: 3, 10: 3 });
+  expect([durations.count, durations.sumSeconds]).toEqual([4, 60.00225]);
+  expect(Object.fromEntries(histogram.quadruplings())).toMatchObject({
+    0.000262144: 1,
+    0.001048576: 2,
+    1.073741824: 3,
+  });
+});
+
+test('each refusal counts under its reason', () => {
+  const counts = new RefusalCounts();
+  for (const error of Object.values(ERRORS)) counts.add(error.code, errorText(error, { bytes: 9, port: 1 }));
+  expect(Object.fromEntries(counts.byReason)).toEqual({
+    redirected: 1,
+    memory_full: 1,
+    disk_full: 1,
+    busy: 1,
+    no_leader: 1,
+    not_ready: 3,
+    unauthenticated: 1,
+    forbidden: 0,
+  });
+});

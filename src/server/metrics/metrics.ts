@@ -1,0 +1,89 @@
+/**
+ * `GET /metrics`. The parts of a node keep plain numbers, most of them for INFO too. A scrape reads these
+ * numbers by the rows of `table.ts`, so a command that succeeds does no work for metrics. A scrape asks no
+ * other node: it is answered while a node starts, has no leader, or has a disk that hangs.
+ */
+import type { FastifyInstance } from 'fastify';
+import { Durations } from '../activity/durations.ts';
+import { systemClock } from '../clock.ts';
+import type { PortContext } from '../commands/context.ts';
+import { readinessOf, type Stage } from '../http/status-routes.ts';
+import { DiskMeter, diskUseOf } from './disk-use.ts';
+import { addReading, CONTENT_TYPE, type Samples, textOf } from './exposition.ts';
+import { type Metric, type MetricFacts, METRICS } from './table.ts';
+
+export const METRICS_PATH = '/metrics';
+
+/** Period of the timer whose lateness is the delay of the event loop. */
+const LOOP_PROBE_MS = 50;
+
+export interface MetricsOptions {
+  readonly id: string;
+  readonly dataDir: string;
+  readonly stage: () => Stage;
+}
+
+export class Metrics {
+  readonly #options: MetricsOptions;
+  readonly #disk: DiskMeter;
+  readonly #loopDelay = new Durations();
+  /** Counts up to the last CONFIG RESETSTAT. A counter of Prometheus must not go back. */
+  readonly #carried = new Map<Metric, Samples>();
+  #port: PortContext | undefined;
+
+  constructor(options: MetricsOptions) {
+    this.#options = options;
+    this.#disk = new DiskMeter(() => diskUseOf(options.dataDir), systemClock);
+  }
+
+  /** Adds the route. As for `/v1/status`, no password is needed: metrics show no keys, values or users. */
+  addRoute(app: FastifyInstance): void {
+    app.get(METRICS_PATH, async (_request, reply) => {
+      await this.#disk.refresh();
+      const facts = this.#facts();
+      reply.type(CONTENT_TYPE);
+      return METRICS.map((metric) => textOf(metric, this.#samples(metric, facts))).join('');
+    });
+    const endProbe = this.#probeLoop();
+    app.addHook('onClose', async () => endProbe());
+  }
+
+  /** Call when the client port exists. */
+  attach(port: PortContext): void {
+    this.#port = port;
+    port.engine.activity.beforeReset = () => {
+      const facts = this.#facts();
+      for (const metric of METRICS)
+        if (metric.resets === true) this.#carried.set(metric, this.#samples(metric, facts));
+    };
+  }
+
+  #probeLoop(): () => void {
+    let last = systemClock.monotonic();
+    return systemClock.every(LOOP_PROBE_MS, () => {
+      const now = systemClock.monotonic();
+      this.#loopDelay.add(Math.max(0, now - last - LOOP_PROBE_MS));
+      last = now;
+    });
+  }
+
+  #samples(metric: Metric, facts: MetricFacts): Samples {
+    const samples = new Map(this.#carried.get(metric));
+    addReading(samples, metric, metric.read(facts));
+    return samples;
+  }
+
+  #facts(): MetricFacts {
+    const stage = this.#options.stage();
+    const driver = 'driver' in stage ? stage.driver : undefined;
+    return {
+      id: this.#options.id,
+      ready: readinessOf(stage).code === 200,
+      loopDelay: this.#loopDelay,
+      disk: this.#disk.last,
+      driver,
+      status: driver?.status(),
+      port: this.#port,
+    };
+  }
+}

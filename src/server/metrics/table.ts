@@ -1,0 +1,445 @@
+/**
+ * All metrics. To add one, add its row to {@link METRICS} and the facts that the row needs to {@link
+ * MetricFacts}, then run `npm run docs`. Units are seconds and bytes, and the name of a counter ends in
+ * `_total`. Values of labels come from fixed lists or from the membership, never from clients.
+ */
+import { heapBytes, heapUse } from '../../memory/heap.ts';
+import type { CommandStatistics } from '../activity/activity.ts';
+import type { Distribution } from '../activity/durations.ts';
+import type { PortContext } from '../commands/context.ts';
+import { commandTable } from '../commands/table.ts';
+import type { Driver } from '../engine/driver.ts';
+import { ALARM_KINDS } from '../health/alarms.ts';
+import type { MemberStatus, NodeStatus } from '../status.ts';
+import { VERSION } from '../version.ts';
+import type { DiskUse } from './disk-use.ts';
+import type { Description, Reading, Value } from './exposition.ts';
+
+/** The facts that the rows read. Parts of a node are `undefined` while it starts. */
+export interface MetricFacts {
+  readonly id: string;
+  readonly ready: boolean;
+  readonly loopDelay: Distribution;
+  readonly disk: DiskUse | undefined;
+  readonly driver: Driver | undefined;
+  readonly status: NodeStatus | undefined;
+  readonly port: PortContext | undefined;
+}
+
+export interface Metric extends Description {
+  /** CONFIG RESETSTAT resets the numbers that `read` returns; the metric counts on. */
+  readonly resets?: true;
+  readonly read: (facts: MetricFacts) => Reading;
+}
+
+const ROLES = ['leader', 'follower', 'learner', 'candidate', 'starting', 'removed'] as const;
+
+/** Prometheus sees the first call of a command, such as a single FLUSHALL, only as a step up from 0. */
+const NO_CALLS = [...new Set(commandTable.values())]
+  .flatMap((command) => [command, ...(command.subcommands?.values() ?? [])])
+  .map(({ name }) => [name, 0] as const);
+
+export const METRICS: readonly Metric[] = [
+  // --- The node --------------------------------------------------------------------------------------------
+  {
+    name: 'kvorum_info',
+    type: 'gauge',
+    labels: ['node', 'cluster_id', 'version'],
+    help: 'Always 1. The id of the cluster is empty until the node has read its log.',
+    read: ({ id, status }) => [[[id, status?.clusterId ?? '', VERSION], 1]],
+  },
+  {
+    name: 'kvorum_ready',
+    type: 'gauge',
+    help: '1 if the node can serve or redirect requests, as /readyz says.',
+    read: ({ ready }) => ready,
+  },
+  {
+    name: 'kvorum_alarm',
+    type: 'gauge',
+    labels: ['alarm', 'level'],
+    help: '1 while the node raises the alarm.',
+    read: ({ status }) =>
+      status &&
+      ALARM_KINDS.map(({ name, level }) => [
+        [name, level],
+        status.alarms.some((alarm) => alarm.name === name),
+      ]),
+  },
+  {
+    name: 'kvorum_cluster_version',
+    type: 'gauge',
+    help: 'Version of the cluster. It rises when an upgrade is finalized.',
+    read: ({ status }) => status?.clusterVersion,
+  },
+  {
+    name: 'kvorum_clock_offset_seconds',
+    type: 'gauge',
+    help: 'How far the clock of the node is ahead of those of a majority.',
+    read: ({ status }) => status && status.clockOffsetMs / 1000,
+  },
+
+  // --- Consensus -------------------------------------------------------------------------------------------
+  {
+    name: 'kvorum_role',
+    type: 'gauge',
+    labels: ['role'],
+    help: '1 for the role of the node: leader, follower, learner, candidate, starting or removed.',
+    read: ({ status }) => ROLES.map((role) => [role, role === roleOf(status)]),
+  },
+  {
+    name: 'kvorum_has_leader',
+    type: 'gauge',
+    help: '1 if the node leads or knows a leader.',
+    read: ({ status }) => status !== undefined && status.leader !== null,
+  },
+  {
+    name: 'kvorum_term',
+    type: 'gauge',
+    help: 'Current Raft term.',
+    read: ({ status }) => status?.term,
+  },
+  {
+    name: 'kvorum_leader_changes_total',
+    type: 'counter',
+    labels: ['reason'],
+    help: 'Changes of leader, by the reason that this node saw. The first leader after a start is no change.',
+    read: ({ driver }) => driver?.leaderChanges,
+  },
+  {
+    name: 'kvorum_voters',
+    type: 'gauge',
+    help: 'Members that vote.',
+    read: ({ status }) => status?.members.filter(({ role }) => role !== 'learner').length,
+  },
+  {
+    name: 'kvorum_learners',
+    type: 'gauge',
+    help: 'Members that get the log and do not vote.',
+    read: ({ status }) => status?.members.filter(({ role }) => role === 'learner').length,
+  },
+  {
+    name: 'kvorum_last_index',
+    type: 'gauge',
+    help: 'Index of the last entry in the log.',
+    read: ({ status }) => status?.lastIndex,
+  },
+  {
+    name: 'kvorum_commit_index',
+    type: 'gauge',
+    help: 'Index of the last entry known to be committed.',
+    read: ({ status }) => status?.commitIndex,
+  },
+  {
+    name: 'kvorum_applied_index',
+    type: 'gauge',
+    help: 'Index of the last applied entry.',
+    read: ({ status }) => status?.appliedIndex,
+  },
+  {
+    name: 'kvorum_peer_connected',
+    type: 'gauge',
+    labels: ['peer'],
+    help: '1 if the other member answers this node.',
+    read: ({ status }) => peersOf(status).map(({ id, connected }) => [id, connected]),
+  },
+  {
+    name: 'kvorum_peer_lag_entries',
+    type: 'gauge',
+    labels: ['peer'],
+    help: 'Entries that the member has not acknowledged. Leader only.',
+    read: ({ status }) => status && matchesOf(status).map(([id, match]) => [id, status.lastIndex - match]),
+  },
+  {
+    name: 'kvorum_peer_lag_seconds',
+    type: 'gauge',
+    labels: ['peer'],
+    help: 'Age of the oldest entry that the member has not acknowledged. Leader only.',
+    read: ({ status, driver }) =>
+      driver && matchesOf(status).map(([id, match]) => [id, driver.entryAgeMs(match) / 1000]),
+  },
+  {
+    name: 'kvorum_fsync_duration_seconds',
+    type: 'histogram',
+    help: 'Time of a write to the log, including its sync if --fsync is always.',
+    read: ({ driver }) => driver?.activity.durations.fsync,
+  },
+  {
+    name: 'kvorum_commit_duration_seconds',
+    type: 'histogram',
+    help: 'Time from proposing a batch of writes on this node until a majority has it on disk.',
+    read: ({ driver }) => driver?.activity.durations.commit,
+  },
+  {
+    name: 'kvorum_apply_duration_seconds',
+    type: 'histogram',
+    help: 'Time to run a committed batch of writes.',
+    read: ({ driver }) => driver?.activity.durations.apply,
+  },
+  {
+    name: 'kvorum_read_round_duration_seconds',
+    type: 'histogram',
+    help: 'Time that a batch of reads waits until a majority has confirmed the leader.',
+    read: ({ driver }) => driver?.activity.durations.readRound,
+  },
+
+  // --- Commands and clients --------------------------------------------------------------------------------
+  {
+    name: 'kvorum_commands_total',
+    type: 'counter',
+    labels: ['command'],
+    resets: true,
+    help: 'Commands that the node has run for clients.',
+    read: ({ driver }) => driver && [...NO_CALLS, ...byCommand(driver, ({ calls }) => calls)],
+  },
+  {
+    name: 'kvorum_command_errors_total',
+    type: 'counter',
+    labels: ['command'],
+    resets: true,
+    help: 'Commands that ran and answered with an error. A series begins with the first use of its command.',
+    read: ({ driver }) => driver && byCommand(driver, ({ failed }) => failed),
+  },
+  {
+    name: 'kvorum_command_duration_seconds',
+    type: 'histogram',
+    labels: ['command'],
+    resets: true,
+    help: 'Time to run a command, without waits for disk or network. A series begins with the first use of its command.',
+    read: ({ driver }) => driver && byCommand(driver, ({ durations }) => durations),
+  },
+  {
+    name: 'kvorum_refused_requests_total',
+    type: 'counter',
+    labels: ['reason'],
+    help: 'Writes and other requests that were refused, on the node that the client asked.',
+    read: ({ driver }) => driver?.activity.refusals.byReason,
+  },
+  {
+    name: 'kvorum_error_replies_total',
+    type: 'counter',
+    resets: true,
+    help: 'Error replies of all kinds, refusals included.',
+    read: ({ driver }) => driver?.activity.errorCount,
+  },
+  {
+    name: 'kvorum_pending_request_bytes',
+    type: 'gauge',
+    help: 'Requests that are accepted and not yet answered.',
+    read: ({ driver }) => driver?.pendingBytes,
+  },
+  {
+    name: 'kvorum_clients',
+    type: 'gauge',
+    help: 'Open connections of Redis clients.',
+    read: ({ port }) => port?.connections.size,
+  },
+  {
+    name: 'kvorum_clients_limit',
+    type: 'gauge',
+    help: 'Most connections that the node accepts from Redis clients.',
+    read: ({ port }) => port?.settings.maxClients,
+  },
+  {
+    name: 'kvorum_blocked_clients',
+    type: 'gauge',
+    help: 'Clients that wait for a key, as in BLPOP.',
+    read: ({ driver }) => driver?.blocked.size,
+  },
+  {
+    name: 'kvorum_connections_total',
+    type: 'counter',
+    resets: true,
+    help: 'Connections that Redis clients have opened.',
+    read: ({ port }) => port?.statistics.connections,
+  },
+  {
+    name: 'kvorum_rejected_connections_total',
+    type: 'counter',
+    resets: true,
+    help: 'Connections that were turned away at the limit.',
+    read: ({ port }) => port?.statistics.rejectedConnections,
+  },
+  {
+    name: 'kvorum_evicted_clients_total',
+    type: 'counter',
+    resets: true,
+    help: 'Connections that were closed because clients held too much memory.',
+    read: ({ port }) => port?.memory.evicted,
+  },
+  {
+    name: 'kvorum_client_received_bytes_total',
+    type: 'counter',
+    resets: true,
+    help: 'Bytes received from Redis clients.',
+    read: ({ port }) => port?.statistics.inputBytes,
+  },
+  {
+    name: 'kvorum_client_sent_bytes_total',
+    type: 'counter',
+    resets: true,
+    help: 'Bytes sent to Redis clients.',
+    read: ({ port }) => port?.statistics.outputBytes,
+  },
+
+  // --- Keys ------------------------------------------------------------------------------------------------
+  {
+    name: 'kvorum_keys',
+    type: 'gauge',
+    help: 'Keys in the store.',
+    read: ({ status }) => status?.keys,
+  },
+  {
+    name: 'kvorum_expiring_keys',
+    type: 'gauge',
+    help: 'Keys that have a TTL.',
+    read: ({ status }) => status?.keysWithExpiry,
+  },
+  {
+    name: 'kvorum_expired_keys_total',
+    type: 'counter',
+    resets: true,
+    help: 'Keys that have expired. Every node counts each key.',
+    read: ({ port }) => port?.statistics.expiredKeys,
+  },
+  {
+    name: 'kvorum_evicted_keys_total',
+    type: 'counter',
+    resets: true,
+    help: 'Keys that were evicted. Every node counts each key.',
+    read: ({ port }) => port?.statistics.evictedKeys,
+  },
+  {
+    name: 'kvorum_keyspace_hits_total',
+    type: 'counter',
+    resets: true,
+    help: 'Reads that found their key.',
+    read: ({ driver }) => driver?.lookups.hits,
+  },
+  {
+    name: 'kvorum_keyspace_misses_total',
+    type: 'counter',
+    resets: true,
+    help: 'Reads that did not find their key.',
+    read: ({ driver }) => driver?.lookups.misses,
+  },
+  {
+    name: 'kvorum_data_bytes',
+    type: 'gauge',
+    help: 'Estimated memory of keys and values.',
+    read: ({ driver }) => driver?.dataBytes,
+  },
+  {
+    name: 'kvorum_data_limit_bytes',
+    type: 'gauge',
+    help: 'Memory that keys and values may take: maxmemory, or what the smallest voter has room for.',
+    read: ({ driver }) => driver?.memoryLimit,
+  },
+
+  // --- Disk ------------------------------------------------------------------------------------------------
+  {
+    name: 'kvorum_log_bytes',
+    type: 'gauge',
+    help: 'Size of the files of the log.',
+    read: ({ disk }) => disk?.logBytes,
+  },
+  {
+    name: 'kvorum_snapshot_bytes',
+    type: 'gauge',
+    help: 'Size of the finished snapshots in the data directory.',
+    read: ({ disk }) => disk?.snapshotBytes,
+  },
+  {
+    name: 'kvorum_snapshots_total',
+    type: 'counter',
+    help: 'Snapshots that the node has taken.',
+    read: ({ driver }) => driver?.snapshots.taken,
+  },
+  {
+    name: 'kvorum_snapshot_failed',
+    type: 'gauge',
+    help: '1 if the last attempt to take a snapshot failed.',
+    read: ({ driver }) => driver && !driver.snapshots.lastOk,
+  },
+  {
+    name: 'kvorum_disk_size_bytes',
+    type: 'gauge',
+    help: 'Size of the file system of the data directory.',
+    read: ({ disk }) => disk?.sizeBytes,
+  },
+  {
+    name: 'kvorum_disk_free_bytes',
+    type: 'gauge',
+    help: 'Free space in the file system of the data directory.',
+    read: ({ disk }) => disk?.freeBytes,
+  },
+  {
+    name: 'kvorum_disk_needed_bytes',
+    type: 'gauge',
+    help: 'Free space below which a leader refuses writes.',
+    read: ({ driver }) => driver?.diskNeededBytes,
+  },
+
+  // --- The process -----------------------------------------------------------------------------------------
+  {
+    name: 'kvorum_heap_used_bytes',
+    type: 'gauge',
+    help: 'Old generation of the JavaScript heap in use, garbage included.',
+    read: () => heapUse().used,
+  },
+  {
+    name: 'kvorum_heap_limit_bytes',
+    type: 'gauge',
+    help: 'Limit of the old generation of the JavaScript heap; follows from --memory.',
+    read: heapBytes,
+  },
+  {
+    name: 'kvorum_event_loop_delay_seconds',
+    type: 'histogram',
+    help: 'Lateness of a regular timer. The rate of the sum is about the share of time in which the node stood still.',
+    read: ({ loopDelay }) => loopDelay,
+  },
+  {
+    name: 'process_cpu_seconds_total',
+    type: 'counter',
+    help: 'CPU time of the process, in user and system mode.',
+    read: cpuSeconds,
+  },
+  {
+    name: 'process_resident_memory_bytes',
+    type: 'gauge',
+    help: 'Resident memory of the process.',
+    read: () => process.memoryUsage.rss(),
+  },
+  {
+    name: 'process_start_time_seconds',
+    type: 'gauge',
+    help: 'Start of the process, since 1970.',
+    read: () => performance.timeOrigin / 1000,
+  },
+];
+
+function roleOf(status: NodeStatus | undefined): (typeof ROLES)[number] {
+  if (status === undefined || status.state === 'joining') return 'starting';
+  if (status.state === 'removed') return 'removed';
+  if (status.members.some(({ self, role }) => self && role === 'learner')) return 'learner';
+  return status.role === 'preCandidate' ? 'candidate' : status.role;
+}
+
+function peersOf(status: NodeStatus | undefined): MemberStatus[] {
+  return status?.state === 'member' ? status.members.filter(({ self }) => !self) : [];
+}
+
+/** Returns the last entry of each other member. Only a leader knows any. */
+function matchesOf(status: NodeStatus | undefined): (readonly [peer: string, match: number])[] {
+  return peersOf(status).flatMap(({ id, match }) => (match === null ? [] : [[id, match] as const]));
+}
+
+function byCommand(driver: Driver, read: (statistics: CommandStatistics) => Value): [string, Value][] {
+  return Array.from(driver.activity.commands, ([name, statistics]) => [name, read(statistics)]);
+}
+
+function cpuSeconds(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1e6;
+}
