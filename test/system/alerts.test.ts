@@ -1,0 +1,240 @@
+/** The alerts and the dashboard of deploy/, with two clusters of real nodes in one real Prometheus. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdirSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { Cluster, type NodeProcess, until, urlOf } from '../integration/cluster.ts';
+import { change } from '../integration/members.ts';
+import { hasTool, present, run } from '../integration/tools.ts';
+import { Prometheus } from './prometheus.ts';
+
+const MiB = 2 ** 20;
+const LOAD_EVERY_MS = 100;
+const ANSWER_MS_MAX = 5000;
+
+let trio: Cluster;
+let solo: Cluster;
+let prometheus: Prometheus;
+const mounted: NodeProcess[] = [];
+const loads: (() => Promise<void>)[] = [];
+
+function canRun(): boolean {
+  const mount = spawnSync('unshare', ['--mount', 'mount', '-t', 'tmpfs', 'kvorum-test', tmpdir()]);
+  return hasTool('prometheus') && hasTool('promtool') && present('the right to mount', mount.status === 0);
+}
+
+const instanceOf = ({ httpPort }: NodeProcess): string => `127.0.0.1:${httpPort}`;
+const switchOf = ({ logFile }: NodeProcess, trouble: string): string => `${logFile}.${trouble}`;
+const metricsOf = async (node: NodeProcess): Promise<string> =>
+  (await fetch(`${urlOf(node)}/metrics`)).text();
+
+/** Each node has a file system of its own, which is healthy however full and busy the machine's disk is. */
+async function start(cluster: Cluster, ids: readonly string[]): Promise<void> {
+  for (const id of ids) await cluster.add(id);
+  for (const node of cluster.nodes) {
+    mkdirSync(node.directory);
+    execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${256 * MiB}`, 'kvorum-test', node.directory]);
+    mounted.push(node);
+    writeFileSync(switchOf(node, 'wrong-clock'), '0');
+    node.entry = ['--peers', cluster.nodes.map((each) => `${each.id}=${urlOf(each)}`).join()];
+    node.nodeArgs = ['wrong-clock', 'slow-disk'].map(
+      (name) => `--import=${new URL(`${name}.ts?${switchOf(node, name)}`, import.meta.url).href}`,
+    );
+  }
+  await Promise.all(cluster.nodes.map((node) => cluster.launch(node)));
+  await cluster.converged();
+  loads.push(load(cluster, ['SET', 'a', '1']), load(cluster, ['GET', 'a']));
+}
+
+/** Resolves to whether the command has succeeded. */
+async function send(node: NodeProcess, args: readonly string[]): Promise<boolean> {
+  const answer = await fetch(`${urlOf(node)}/v1/command`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(args),
+    signal: AbortSignal.timeout(ANSWER_MS_MAX),
+  }).catch(() => null);
+  await answer?.text().catch(() => null);
+  return answer?.ok === true;
+}
+
+function ask({ nodes }: Cluster, ...args: string[]): Promise<void> {
+  return until(`an answer to ${args[0]}`, () => send(nodes[0]!, args));
+}
+
+/** Sends the command to the nodes in turn. Returns a function that ends the load. */
+function load({ nodes }: Cluster, args: readonly string[]): () => Promise<void> {
+  const end = new AbortController();
+  const running = (async () => {
+    for (let at = 0; !end.signal.aborted; at += 1) {
+      await send(nodes[at % nodes.length]!, args);
+      await sleep(LOAD_EVERY_MS);
+    }
+  })();
+  return () => {
+    end.abort();
+    return running;
+  };
+}
+
+/** Waits until the alert fires with these labels. Resolves to its summary. */
+async function fires(alertname: string, labels: Readonly<Record<string, string>>): Promise<string> {
+  let summary = '';
+  await until(`${alertname} to fire with ${JSON.stringify(labels)}`, async () => {
+    const alerts = await prometheus.alerts({ alertname, ...labels });
+    summary = alerts.find(({ state }) => state === 'firing')?.annotations['summary'] ?? '';
+    return summary !== '';
+  });
+  // A label that the expression has dropped leaves a gap.
+  expect(summary).not.toMatch(/^ | [ .:]|error expanding/);
+  return summary;
+}
+
+describe.runIf(canRun())('Prometheus', () => {
+  beforeAll(async () => {
+    [trio, solo] = [await Cluster.prepare(), await Cluster.prepare()];
+    await Promise.all([start(trio, ['n1', 'n2', 'n3']), start(solo, ['n1'])]);
+    prometheus = new Prometheus({ trio, solo });
+  });
+
+  afterAll(async () => {
+    for (const cluster of [trio, solo]) for (const node of cluster.nodes) await cluster.kill(node);
+    await Promise.all(loads.map((end) => end()));
+    for (const { directory } of mounted) execFileSync('umount', [directory]);
+    await Promise.all([trio.stop(), solo.stop()]);
+    await prometheus.stop();
+  });
+
+  test('promtool accepts the configuration, the rules and the metrics', async () => {
+    const checked = await run('promtool', ['check', 'config', 'deploy/prometheus/prometheus.yml']);
+    expect(checked).toContain('SUCCESS: 10 rules found');
+    await ask(trio, 'SET', 'b', '1');
+    for (const node of trio.nodes) {
+      const input = await metricsOf(node);
+      const { status, stderr } = spawnSync('promtool', ['check', 'metrics'], { input, encoding: 'utf8' });
+      expect({ status, stderr }).toEqual({ status: 0, stderr: '' });
+    }
+  });
+
+  test('no alert fires on healthy clusters under load, though leaders hand over', async () => {
+    await prometheus.sees('sum(kvorum_ready) == 4');
+    await until('three hand-overs', async () => {
+      await change(trio, '', 'POST', '/v1/cluster/transfer');
+      return Number(/reason="handover"\} (\d+)/.exec(await metricsOf(trio.nodes[0]!))?.[1]) >= 3;
+    });
+    await prometheus.sees('min_over_time(kvorum_leader_changes_total{reason="handover"}[5s]) >= 3');
+    expect(await prometheus.query('count_over_time(ALERTS{alertstate="firing"}[1h])')).toEqual([]);
+    // Former leaders report no lag.
+    await prometheus.sees('count(kvorum_peer_lag_entries) == 2');
+  });
+
+  test('every query of the dashboard has data, and none for another cluster', async () => {
+    const { panels } = JSON.parse(readFileSync('deploy/grafana/kvorum.json', 'utf8')) as {
+      panels: { targets?: { expr: string; legendFormat: string }[] }[];
+    };
+    for (const { expr, legendFormat } of panels.flatMap(({ targets = [] }) => targets)) {
+      const query = expr.replaceAll('$__rate_interval', '1m');
+      const label = /\{\{(\w+)\}\}/.exec(legendFormat)?.[1];
+      await until(`numbers with a legend from ${query}`, async () => {
+        const found = await prometheus.query(query.replaceAll('$cluster', 'trio'));
+        return found.some(
+          ({ metric, value }) => value[1] !== 'NaN' && (label === undefined || label in metric),
+        );
+      });
+      expect(await prometheus.query(query.replaceAll('$cluster', 'other')), query).toEqual([]);
+    }
+  });
+
+  // The two clusters have their troubles at the same time, each one after the other.
+  describe('a node alone', { concurrent: true }, () => {
+    const cluster = 'solo';
+
+    test('has a slow disk', { concurrent: false }, async () => {
+      const slow = switchOf(solo.nodes[0]!, 'slow-disk');
+      writeFileSync(slow, '');
+      await fires('KvorumDiskSlow', { cluster });
+      rmSync(slow);
+    });
+
+    test('is held up by long scripts', { concurrent: false }, async () => {
+      // A script takes about a quarter of a second on any machine, so that scrapes get their turn.
+      const script = (rounds: number): string[] => ['EVAL', `for i = 1, ${rounds} do end`, '0'];
+      const stalled = fires('KvorumNodeStalls', { cluster });
+      const end = new AbortController();
+      void Promise.allSettled([stalled]).then(() => end.abort());
+      for (let rounds = 1e6; !end.signal.aborted; ) {
+        const before = performance.now();
+        await send(solo.nodes[0]!, script(rounds));
+        rounds = Math.min(9e7, Math.ceil(rounds * (performance.now() - before < 250 ? 1.5 : 0.8)));
+      }
+      await stalled;
+    });
+
+    test('runs out of memory', { concurrent: false }, async () => {
+      await ask(solo, 'CONFIG', 'SET', 'maxmemory', '1000000');
+      await ask(solo, 'SET', 'large', 'x'.repeat(880_000));
+      await fires('KvorumMemoryFilling', { cluster });
+      expect(await prometheus.alerts({ alertname: 'KvorumWritesRefused', cluster })).toEqual([]);
+      await ask(solo, 'SET', 'larger', 'x'.repeat(200_000));
+      await fires('KvorumWritesRefused', { cluster, reason: 'memory_full' });
+      await ask(solo, 'DEL', 'large', 'larger');
+    });
+
+    test('runs out of disk space', { concurrent: false }, async () => {
+      const { directory } = solo.nodes[0]!;
+      const { bavail, frsize } = statfsSync(directory);
+      writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * frsize - 100 * MiB));
+      expect(await fires('KvorumDiskFilling', { cluster })).toContain('has 100MiB');
+      writeFileSync(join(directory, 'more'), Buffer.alloc(60 * MiB));
+      await fires('KvorumWritesRefused', { cluster, reason: 'disk_full' });
+      await fires('KvorumAlarm', { cluster, alarm: 'disk-nearly-full', severity: 'critical' });
+    });
+  });
+
+  describe('a cluster of three', { concurrent: true }, () => {
+    const cluster = 'trio';
+
+    test('has a wrong clock', { concurrent: false }, async () => {
+      const node = await trio.follower();
+      writeFileSync(switchOf(node, 'wrong-clock'), '60000');
+      await fires('KvorumAlarm', { instance: instanceOf(node), alarm: 'clock-off', severity: 'warning' });
+      await prometheus.sees('kvorum_clock_offset_seconds > 50 < 70');
+      writeFileSync(switchOf(node, 'wrong-clock'), '0');
+    });
+
+    test('has leaders that freeze', { concurrent: false }, async () => {
+      while ((await prometheus.alerts({ alertname: 'KvorumLeaderUnstable' })).length === 0) {
+        const leader = await trio.leader();
+        const other = trio.nodes.find((node) => node !== leader)!;
+        leader.process?.kill('SIGSTOP');
+        await until(
+          'another leader',
+          async () => ((await trio.status(other))?.leader ?? leader.id) !== leader.id,
+        );
+        leader.process?.kill('SIGCONT');
+        await trio.converged();
+      }
+      await fires('KvorumLeaderUnstable', { cluster });
+    });
+
+    test('loses a member, and removes it', { concurrent: false }, async () => {
+      const node = await trio.follower();
+      await trio.kill(node);
+      await fires('KvorumNodeDown', { instance: instanceOf(node) });
+      await fires('KvorumMemberBehind', { cluster, peer: node.id });
+      await prometheus.sees(`kvorum_peer_lag_seconds{peer="${node.id}"} > 5 and kvorum_peer_lag_entries > 0`);
+      await change(trio, '', 'DELETE', `/v1/cluster/members/${node.id}`);
+      await prometheus.sees(`absent({peer="${node.id}", __name__=~"kvorum_.+"})`);
+    });
+
+    test('loses its majority, while the other cluster has a leader', { concurrent: false }, async () => {
+      await trio.kill(await trio.leader());
+      const survivor = trio.nodes.find((node) => node.process !== null)!;
+      await fires('KvorumNoLeader', { cluster });
+      await fires('KvorumNodeDown', { instance: instanceOf(survivor) });
+      expect(await metricsOf(survivor)).toContain('\nkvorum_has_leader 0\n');
+    });
+  });
+});

@@ -1,0 +1,86 @@
+/** A real Prometheus with the files of deploy/prometheus. Only the targets and the durations are replaced. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type Cluster, until } from '../integration/cluster.ts';
+
+type Labels = Readonly<Record<string, string>>;
+
+export interface Series {
+  readonly metric: Labels;
+  readonly value: readonly [time: number, value: string];
+}
+
+export interface Alert {
+  readonly labels: Labels;
+  readonly annotations: Labels;
+  readonly state: 'pending' | 'firing';
+}
+
+export class Prometheus {
+  readonly #folder = mkdtempSync(join(tmpdir(), 'kvorum-prometheus-'));
+  readonly #process: ChildProcess;
+  #log = '';
+
+  /** `clusters`: by the value of their label. */
+  constructor(clusters: Readonly<Record<string, Cluster>>) {
+    const groups = Object.entries(clusters).map(([cluster, { nodes }]) => ({
+      targets: nodes.map(({ httpPort }) => `127.0.0.1:${httpPort}`),
+      labels: { cluster },
+    }));
+    this.#copy('prometheus.yml', (text) =>
+      text.replaceAll('15s', '1s').replace(/static_configs:.*/s, `static_configs: ${JSON.stringify(groups)}`),
+    );
+    this.#copy('alerts.yml', (text) =>
+      text.replaceAll(/for: \w+/g, 'for: 2s').replaceAll(/\[[15]m\]/g, '[5s]'),
+    );
+    this.#process = spawn(
+      'prometheus',
+      ['--config.file=prometheus.yml', '--storage.tsdb.path=data', '--web.listen-address=127.0.0.1:0'],
+      { cwd: this.#folder, stdio: ['ignore', 'ignore', 'pipe'] },
+    );
+    this.#process.stderr?.on('data', (chunk: Buffer) => (this.#log += chunk.toString()));
+  }
+
+  #copy(name: string, change: (text: string) => string): void {
+    writeFileSync(join(this.#folder, name), change(readFileSync(join('deploy/prometheus', name), 'utf8')));
+  }
+
+  get #address(): string | undefined {
+    return /"Listening on".* address=(\S+)/.exec(this.#log)?.[1];
+  }
+
+  async #ask<T>(path: string): Promise<T> {
+    await until('Prometheus to start', () => {
+      if (this.#process.exitCode !== null) throw new Error(`Prometheus has ended:\n${this.#log}`);
+      return this.#address !== undefined && this.#log.includes('Server is ready');
+    });
+    const answer = await fetch(`http://${this.#address}/api/v1/${path}`);
+    if (!answer.ok) throw new Error(`${decodeURIComponent(path)}: ${await answer.text()}`);
+    return ((await answer.json()) as { data: T }).data;
+  }
+
+  async query(expression: string): Promise<Series[]> {
+    return (await this.#ask<{ result: Series[] }>(`query?query=${encodeURIComponent(expression)}`)).result;
+  }
+
+  /** Waits until the expression has a result. */
+  sees(expression: string): Promise<void> {
+    return until(expression, async () => (await this.query(expression)).length > 0);
+  }
+
+  /** Returns the pending and firing alerts that have these labels. */
+  async alerts(wanted: Labels): Promise<Alert[]> {
+    const { alerts } = await this.#ask<{ alerts: Alert[] }>('alerts');
+    return alerts.filter(({ labels }) =>
+      Object.entries(wanted).every(([name, value]) => labels[name] === value),
+    );
+  }
+
+  async stop(): Promise<void> {
+    if (this.#process.kill('SIGKILL')) await once(this.#process, 'exit');
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+}
