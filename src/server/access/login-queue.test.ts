@@ -1,0 +1,58 @@
+import { beforeEach, expect, test } from 'vitest';
+import { ManualClock } from '../testing/clock.ts';
+import { LoginQueue, NAMES_MAX, PAUSE_MS, QUEUED_MAX } from './login-queue.ts';
+import { ADDRESSES_MAX, ANSWERED_AT_ONCE, FORGOTTEN_MS } from './refusals.ts';
+
+let clock: ManualClock;
+let queue: LoginQueue;
+let checked: number;
+
+beforeEach(() => {
+  clock = new ManualClock();
+  queue = new LoginQueue(clock);
+  checked = 0;
+});
+
+function login(password: string, name = 'ann', address = 'one'): Promise<boolean> | null {
+  return queue.turn(address, { name, password }, () => {
+    checked += 1;
+    return password === 'right';
+  });
+}
+
+function guess(count: number, name = 'ann'): void {
+  for (let at = 0; at < count; at += 1) void login(`${at}`, name);
+}
+
+test('guesses that come together are checked one in each pause; right passwords cause none', async () => {
+  guess(ANSWERED_AT_ONCE + 1);
+  const good = [login('right')!, login('right')!];
+  expect(checked).toBe(ANSWERED_AT_ONCE);
+  clock.pass(PAUSE_MS);
+  expect(checked).toBe(ANSWERED_AT_ONCE + 1);
+  clock.pass(PAUSE_MS);
+  expect(await Promise.all(good)).toEqual([true, true]);
+  expect(login('right')).toBeNull();
+  clock.pass(FORGOTTEN_MS);
+  expect([login('a'), login('b')]).toEqual([null, null]);
+});
+
+test('a full queue refuses without a check, and holds up no other user or address', async () => {
+  guess(ANSWERED_AT_ONCE + QUEUED_MAX);
+  expect(await login('right')).toBe(false);
+  expect(checked).toBe(ANSWERED_AT_ONCE);
+  expect([login('right', 'bob'), login('right', 'ann', 'two')]).toEqual([null, null]);
+});
+
+test('clients with an outdated password hold up nobody', () => {
+  for (let at = 0; at < 1000; at += 1) expect(login('outdated')).toBeNull();
+});
+
+test('names and addresses are bounded, and other names push no queue out', () => {
+  guess(ANSWERED_AT_ONCE);
+  for (let at = 0; at < 100; at += 1) guess(1, `user${at}`);
+  expect(checked).toBe(2 * ANSWERED_AT_ONCE + NAMES_MAX - 1);
+  expect(login('right')).not.toBeNull();
+  for (let at = 0; at < ADDRESSES_MAX; at += 1) void login('wrong', 'ann', `${at}`);
+  expect(login('right')).toBeNull();
+});

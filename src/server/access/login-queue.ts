@@ -1,0 +1,108 @@
+/**
+ * Limits how fast passwords can be guessed. A late answer alone does not: a client can take the silence for a
+ * no, and try the next password on another connection. So after some wrong passwords the *checks* take turns,
+ * with a pause behind each wrong one, whichever connection and port they come from.
+ *
+ * Each address has a queue for each user, so other addresses and other users never wait. A right password
+ * causes no pause, nor does a wrong one that was tried just before: an outdated client is not guessing.
+ */
+import { hash } from 'node:crypto';
+import type { Clock } from '../clock.ts';
+import { ADDRESSES_MAX, ANSWERED_AT_ONCE, FORGOTTEN_MS } from './refusals.ts';
+
+export const PAUSE_MS = 100;
+/** Logins that may wait in one queue, and in all. Further ones are refused without a check. */
+export const QUEUED_MAX = 256;
+const ALL_QUEUED_MAX = 10_000;
+/** Users of one address with a queue of their own. All further names share one. */
+export const NAMES_MAX = 16;
+const OTHER_NAMES = '';
+/** Wrong passwords that a queue recognises. */
+const REMEMBERED_MAX = 4;
+
+export const TOO_MANY_LOGINS =
+  'too many logins from this address wait behind wrong passwords; this one was not checked, try again later';
+
+const REFUSED = Promise.resolve(false);
+
+export interface Login {
+  readonly name: string;
+  readonly password: string;
+}
+
+interface Queue {
+  /** Number of guesses, and the time of the last one. */
+  count: number;
+  at: number;
+  /** Digests of the last guesses. */
+  guesses: readonly string[];
+  paused: boolean;
+  readonly waiting: (() => void)[];
+}
+
+export class LoginQueue {
+  readonly #clock: Clock;
+  /** By address, the one with the newest guess last; then by a digest of the name, which may be long. */
+  readonly #queues = new Map<string, Map<string, Queue>>();
+  #queued = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Returns `null` if the login may be answered now. Otherwise resolves to true in its turn, or at once to
+   * false when too many wait: then the client must learn nothing about the password.
+   */
+  turn(address: string, login: Login, isRight: () => boolean): Promise<boolean> | null {
+    const queue = this.#find(address, login.name);
+    if (queue?.paused !== true) {
+      if (!isRight()) this.#onWrong(this.#keep(address, login.name, queue), login);
+      return null;
+    }
+    if (queue.waiting.length >= QUEUED_MAX || this.#queued >= ALL_QUEUED_MAX) return REFUSED;
+    this.#queued += 1;
+    return new Promise((resolve) => {
+      queue.waiting.push(() => {
+        this.#queued -= 1;
+        if (!isRight()) this.#onWrong(queue, login);
+        resolve(true);
+      });
+    });
+  }
+
+  #find(address: string, name: string): Queue | undefined {
+    const queues = this.#queues.get(address);
+    if (queues === undefined) return undefined;
+    const now = this.#clock.monotonic();
+    for (const [key, { at }] of queues) if (now - at > FORGOTTEN_MS) queues.delete(key);
+    return queues.get(hash('sha256', name)) ?? queues.get(OTHER_NAMES);
+  }
+
+  /** Makes the address the newest. Returns `known`, or else a new queue for the name. */
+  #keep(address: string, name: string, known: Queue | undefined): Queue {
+    const queues = this.#queues.get(address) ?? new Map<string, Queue>();
+    this.#queues.delete(address);
+    this.#queues.set(address, queues);
+    const [oldest] = this.#queues.keys();
+    if (this.#queues.size > ADDRESSES_MAX && oldest !== undefined) this.#queues.delete(oldest);
+    if (known !== undefined) return known;
+    const queue: Queue = { count: 0, at: 0, guesses: [], paused: false, waiting: [] };
+    queues.set(queues.size < NAMES_MAX ? hash('sha256', name) : OTHER_NAMES, queue);
+    return queue;
+  }
+
+  #onWrong(queue: Queue, { name, password }: Login): void {
+    const guess = hash('sha256', `${name.length} ${name}${password}`);
+    if (queue.guesses.includes(guess)) return;
+    queue.guesses = [guess, ...queue.guesses].slice(0, REMEMBERED_MAX);
+    queue.count += 1;
+    queue.at = this.#clock.monotonic();
+    if (queue.count < ANSWERED_AT_ONCE) return;
+    queue.paused = true;
+    this.#clock.after(PAUSE_MS, () => {
+      queue.paused = false;
+      while (!queue.paused && queue.waiting.length > 0) queue.waiting.shift()?.();
+    });
+  }
+}
