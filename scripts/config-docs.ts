@@ -74,7 +74,7 @@ secret notice that, and there is the [alarm](monitoring.md#alarms) \`settings-di
 
 A node on a loopback address (the default) needs no secrets. On any other address, \`0.0.0.0\` and \`::\` included, it
 starts only with a cluster secret **and** a password, or with \`--insecure\`; then its log says who can get in.
-The traffic itself is not encrypted: put nodes and clients on a network that you trust.
+The traffic itself is encrypted only with [TLS](tls.md).
 
 A node of a cluster that binds \`0.0.0.0\` or \`::\` also needs \`--announce\`, the address at which clients reach it, because redirects
 have to name one. To join a cluster such a node needs \`--http-url\`, its address for the other nodes.

@@ -1,4 +1,7 @@
-/** Addresses of servers, and failed connections to them. */
+/** Addresses of servers, and connections to them. */
+import { once } from 'node:events';
+import { connect, type Socket } from 'node:net';
+import type { Secure } from '../server/tls/client.ts';
 
 export interface Address {
   readonly host: string;
@@ -7,6 +10,27 @@ export interface Address {
 
 /** Time for a connection, and for the first answer on it: a machine that is off does not even refuse. */
 export const CONNECT_MS_MAX = 5000;
+
+let secure: Secure | null = null;
+
+/** Makes all further connections use TLS. */
+export function secureWith(how: Secure): void {
+  secure = how;
+}
+
+/** Connects to the client port of a server. For the errors see {@link reasonOf}. */
+export async function connectTo(address: Address): Promise<Socket> {
+  const socket = connect({ ...address, noDelay: true, keepAlive: true });
+  const timer = setTimeout(
+    () => socket.destroy(new Error(`no answer in ${CONNECT_MS_MAX} ms`)),
+    CONNECT_MS_MAX,
+  );
+  await once(socket, 'connect').finally(() => clearTimeout(timer));
+  return secure === null ? socket : secure(socket, address.host, CONNECT_MS_MAX);
+}
+
+/** Beginning of the last words of a node with TLS to a client without. */
+export const NEEDS_TLS = 'ERR this port needs TLS';
 
 /** Remedy when no server answers. */
 export const ADDRESS_REMEDY = 'give the address for clients of a running node, <host>:<port>';

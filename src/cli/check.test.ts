@@ -165,7 +165,7 @@ test.each<[string, string[], string]>([
   [
     'with a wrong URL',
     ['--id', 'n1', '--url', 'a', '--force-new-cluster'],
-    '--url: "a" is not an http:// URL',
+    '--url: "a" is not an http:// or https:// URL',
   ],
   ['on an empty directory', [...ARGS, '--force-new-cluster'], 'no cluster was ever set up here'],
 ])('recover %s changes nothing', async (_what, args, message) => {

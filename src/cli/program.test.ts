@@ -105,6 +105,6 @@ test.each([
 test('a member can only move to a URL', async () => {
   expect(await mistyped('cluster move n3 127.0.0.1:7380')).toEqual({
     code: 1,
-    text: 'kvorum: <node-url>: "127.0.0.1:7380" is not an http:// URL without a path; use for example http://10.0.0.1:7380',
+    text: 'kvorum: <node-url>: "127.0.0.1:7380" is not an http:// or https:// URL without a path; use for example http://10.0.0.1:7380',
   });
 });

@@ -8,12 +8,18 @@ import type { DevFlags } from './dev/dev.ts';
 import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { CommandError } from './command-error.ts';
 import { DEFAULT_URLS, flagsOf, optionOf, targetOf, type TargetOptions, urlOption } from './options.ts';
+import { addTlsOptions, TLS_FILE_FLAGS } from './tls.ts';
 import { DEFAULT_CLIENT_ADDRESS } from './transfer/addresses.ts';
 import type { Credentials } from './transfer/node-link.ts';
 import { note } from './visible.ts';
 
 const ADDRESS = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/]*):\d+$/;
-const REPL_OPTIONS_WITH_VALUES: ReadonlySet<string> = new Set(['--file', '--user', '--password-file']);
+const REPL_OPTIONS_WITH_VALUES: ReadonlySet<string> = new Set([
+  '--file',
+  '--user',
+  '--password-file',
+  ...TLS_FILE_FLAGS,
+]);
 
 /**
  * Prepares the process for a node that may take `memory` bytes; `null`: the machine's default. Returns a note
@@ -62,6 +68,7 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   kvorum.addCommand(replCommand());
   kvorum.addCommand(importCommand());
   kvorum.addCommand(exportCommand());
+  addTlsOptions(kvorum);
   return kvorum;
 }
 

@@ -57,6 +57,12 @@ describe('where a value comes from', () => {
       password: null,
       resetDefault: false,
       insecure: false,
+      tlsCert: null,
+      tlsKey: null,
+      tlsCa: null,
+      tlsPort: null,
+      tlsAllowPlain: false,
+      tlsCertUsers: false,
       maxClients: 10_000,
       maxRequestBytes: 32 * 2 ** 20,
       followerReads: false,
@@ -198,10 +204,10 @@ describe('peers', () => {
     ['n2=http://127.0.0.1:1', 'names n2 but not this node, n1; add n1=<url> or correct --id'],
     ['n1=http://a:1,n1=http://b:1', 'names node n1 twice'],
     ['n1=http://a:1,n2=http://a:1/', 'gives n1 and n2 the same URL http://a:1'],
-    ['n1=https://a:1', 'has no http:// URL'],
-    ['n1=a:1', 'has no http:// URL'],
-    ['n1=http://u:p@a:1', 'has no http:// URL'],
-    ['n1=http://a:1/x', 'has no http:// URL, without a path, for node n1'],
+    ['n1=ftp://a:1', 'has no http:// or https:// URL'],
+    ['n1=a:1', 'has no http:// or https:// URL'],
+    ['n1=http://u:p@a:1', 'has no http:// or https:// URL'],
+    ['n1=http://a:1/x', 'has no http:// or https:// URL, without a path, for node n1'],
     ['http://a:1', 'has the part "http://a:1" without a valid node id'],
     ['n1=http://a:1,', 'has the part "" without a valid node id'],
     [Array.from({ length: 10 }, (_, at) => `n${at}=http://a:${at + 1}`).join(), 'names 10 nodes'],
@@ -224,7 +230,7 @@ describe('joining', () => {
   });
 
   test.each<[string, Flags, string]>([
-    ['a path', { join: 'http://a:1/x' }, '--join: "http://a:1/x" is not an http:// URL'],
+    ['a path', { join: 'http://a:1/x' }, '--join: "http://a:1/x" is not an http:// or https:// URL'],
     ['founding, too', { join: 'http://a:1', peers: THREE }, '--join: --peers is given too'],
     ['a learner that replaces', { join: 'http://a:1', learner: true, replace: 'n2' }, '--learner: a learner'],
     ['no cluster for a learner', { learner: true }, '--learner: has no effect without --join'],
@@ -397,4 +403,13 @@ describe('warnings', () => {
       '--fsync never: acknowledged writes can be lost',
     );
   });
+});
+
+test('half of the settings for TLS never start a plain node', () => {
+  expect(() => readConfig({ tlsCert: 'c' }, {})).toThrow('give --tls-key, --tls-ca');
+  for (const flags of [{ tlsPort: '0' }, { tlsCertUsers: 'true' }, { join: 'https://a' }])
+    expect(() => readConfig(flags, {})).toThrow('give --tls-cert, --tls-key, --tls-ca');
+  const files = { tlsCert: 'c', tlsKey: 'k', tlsCa: 'a' };
+  expect(() => readConfig({ ...files, tlsPort: '7380' }, {})).toThrow('7380 is also --http-port');
+  expect(readConfig({ ...files, httpUrl: 'https://a' }, {}).httpPort).toBe(443);
 });

@@ -58,6 +58,14 @@ export interface Config {
   /** Give the user `default` this password and all rights, whatever the log says. */
   readonly resetDefault: boolean;
   readonly insecure: boolean;
+  /** Paths of PEM files; all three are `null` without TLS. */
+  readonly tlsCert: string | null;
+  readonly tlsKey: string | null;
+  readonly tlsCa: string | null;
+  /** TCP port for Redis clients with TLS; `null`: they use `port`. */
+  readonly tlsPort: number | null;
+  readonly tlsAllowPlain: boolean;
+  readonly tlsCertUsers: boolean;
   readonly maxClients: number;
   /** The longest request that a client may send, all its arguments together. */
   readonly maxRequestBytes: number;
@@ -315,6 +323,52 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: 'false',
     read: readSwitch,
   },
+  tlsCert: {
+    flag: 'tls-cert',
+    argument: '<file>',
+    description:
+      'PEM file with the certificate of this node, followed by any intermediate CAs. Turns TLS on for clients, the HTTP API and the other nodes. The three TLS files are read again when they change.',
+    defaultNote: 'none',
+    read: nonEmpty,
+  },
+  tlsKey: {
+    flag: 'tls-key',
+    argument: '<file>',
+    description: 'PEM file with the private key of --tls-cert, without a passphrase.',
+    defaultNote: 'none',
+    read: nonEmpty,
+  },
+  tlsCa: {
+    flag: 'tls-ca',
+    argument: '<file>',
+    description: 'PEM file with the CAs that sign the certificates of nodes and clients.',
+    defaultNote: 'none',
+    read: nonEmpty,
+  },
+  tlsPort: {
+    flag: 'tls-port',
+    argument: '<port>',
+    description:
+      'Separate TCP port for Redis clients with TLS. --port is then open only with --tls-allow-plain.',
+    defaultNote: 'none: clients with TLS use `--port`',
+    read: wholeNumber(0, PORT_MAX),
+  },
+  tlsAllowPlain: {
+    flag: 'tls-allow-plain',
+    argument: null,
+    description:
+      'While a running cluster changes to TLS: also talk to clients and nodes that have no TLS yet.',
+    default: 'false',
+    read: readSwitch,
+  },
+  tlsCertUsers: {
+    flag: 'tls-cert-users',
+    argument: null,
+    description:
+      'Log a client in as the user that the common name (CN) of its certificate names, without a password.',
+    default: 'false',
+    read: readSwitch,
+  },
   maxClients: {
     flag: 'max-clients',
     argument: '<count>',
@@ -428,6 +482,12 @@ export function readConfig(
     password: optional('password'),
     resetDefault: required('resetDefault'),
     insecure: required('insecure'),
+    tlsCert: optional('tlsCert'),
+    tlsKey: optional('tlsKey'),
+    tlsCa: optional('tlsCa'),
+    tlsPort: optional('tlsPort'),
+    tlsAllowPlain: required('tlsAllowPlain'),
+    tlsCertUsers: required('tlsCertUsers'),
     maxClients: required('maxClients'),
     maxRequestBytes: required('maxRequestBytes'),
     followerReads: required('followerReads'),
@@ -652,20 +712,23 @@ function readPeer(text: string): MemberAddress {
   if (!isValidId(id))
     throw new Refusal(`has the part ${JSON.stringify(text)} without a valid node id; ${form}`);
   const url = readOrigin(text.slice(at + 1).trim());
-  if (url === null) throw new Refusal(`has no http:// URL, without a path, for node ${id}; ${form}`);
+  if (url === null)
+    throw new Refusal(`has no http:// or https:// URL, without a path, for node ${id}; ${form}`);
   return { id: asNodeId(id), url };
 }
 
 function readUrl(text: string): string {
   const url = readOrigin(text);
   if (url === null)
-    throw new Refusal('is not an http:// URL without a path; use for example http://10.0.0.1:7380');
+    throw new Refusal(
+      'is not an http:// or https:// URL without a path; use for example http://10.0.0.1:7380',
+    );
   return url;
 }
 
 function readOrigin(text: string): string | null {
   const url = URL.parse(text);
-  if (url === null || url.protocol !== 'http:' || url.username !== '') return null;
+  if (url === null || !/^https?:$/.test(url.protocol) || url.username !== '') return null;
   return url.pathname === '/' && url.search === '' && url.hash === '' ? url.origin : null;
 }
 
@@ -757,8 +820,7 @@ function gigabytes(bytes: number): string {
 // --- Settings together -------------------------------------------------------------------------------------
 
 function defaultHttpPort(port: number, httpUrl: string | null): number {
-  // A URL without a port means port 80.
-  if (httpUrl !== null) return Number(new URL(httpUrl).port || 80);
+  if (httpUrl !== null) return portOf(httpUrl);
   if (port === 0) return 0;
   if (port + HTTP_PORT_OFFSET > PORT_MAX) {
     throw new ConfigError(
@@ -783,6 +845,7 @@ function checkTogether(config: Config): void {
     );
   }
   checkJoin(config);
+  checkTls(config);
   if (port !== 0 && port === httpPort) {
     throw new ConfigError(`--http-port: ${httpPort} is also the client port; give two different ports`);
   }
@@ -828,6 +891,23 @@ function checkJoin({ peers, join, learner, replace }: Config): void {
   }
 }
 
+function checkTls(config: Config): void {
+  const { tlsPort, port, httpPort, httpUrl, join, peers } = config;
+  const files = ['tlsCert', 'tlsKey', 'tlsCa'] as const;
+  const missing = files.filter((name) => config[name] === null).map((name) => `--${SETTINGS[name].flag}`);
+  const given = [...files, 'tlsPort', 'tlsAllowPlain', 'tlsCertUsers'] as const;
+  const flag = given.find((name) => config[name] !== null && config[name] !== false);
+  const urls = [httpUrl, join, ...(peers ?? []).map(({ url }) => url)];
+  const asking =
+    flag === undefined ? urls.find((url) => url?.startsWith('https:')) : `--${SETTINGS[flag].flag}`;
+  if (asking !== undefined && missing.length > 0)
+    throw new ConfigError(`${asking}: TLS needs a certificate, its key and a CA; give ${missing.join(', ')}`);
+  if (tlsPort !== 0 && (tlsPort === httpPort || (tlsPort === port && config.tlsAllowPlain))) {
+    const other = tlsPort === httpPort ? '--http-port' : '--port';
+    throw new ConfigError(`--tls-port: ${tlsPort} is also ${other}; give another port, or leave it out`);
+  }
+}
+
 function missingSecrets(config: Config): string[] {
   const missing: string[] = [];
   if (config.clusterSecret === null) missing.push(SETTINGS.clusterSecret.flag);
@@ -843,6 +923,11 @@ export function httpUrlOf({ host, port }: HostPort): string {
 /** The name or address in a URL, as `--host` takes it. */
 export function hostOf(url: string): string {
   return new URL(url).hostname.replace(/^\[|\]$/g, '');
+}
+
+/** The port in a URL, or that of its scheme. */
+export function portOf(url: string): number {
+  return Number(URL.parse(url)?.port || (url.startsWith('https:') ? 443 : 80));
 }
 
 /** An IPv6 address goes into brackets in a URL. */

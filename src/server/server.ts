@@ -23,7 +23,7 @@ import {
 } from '../raft/types.ts';
 import { FORMAT_MAX } from '../store/entry-format.ts';
 import { StateMachine } from '../store/state-machine.ts';
-import { Guard } from '../transport/identity.ts';
+import { type ClientAddress, Guard } from '../transport/identity.ts';
 import { Transport } from '../transport/transport.ts';
 import { claimDirectory, Wal, type WalOptions } from '../wal/wal.ts';
 import { ClientMemory } from './clients/client-memory.ts';
@@ -56,6 +56,9 @@ import { findRival } from './cluster/rival.ts';
 import { sharedSettings } from './health/shared-settings.ts';
 import { catalogue } from './commands/table.ts';
 import { Users } from './access/users.ts';
+import { addGate } from './http/gate.ts';
+import { listenWithTls } from './tls/https.ts';
+import { NodeTls } from './tls/node-tls.ts';
 
 /** The one replicated log of this release. */
 const GROUP = asGroupId('main');
@@ -126,7 +129,8 @@ class Server {
   readonly #clientMemory = new ClientMemory(this.#heap.forClients);
   #stage: Stage = { name: 'starting' };
   #httpAddress: HostPort;
-  #clientAddress: HostPort;
+  #clientAddress: ClientAddress;
+  #tls: NodeTls | null = null;
   /**
    * The URL at which the cluster looked for this node when it started. The node's own settings outdate this
    * URL. `null`: not known yet.
@@ -164,6 +168,8 @@ class Server {
 
   async start(): Promise<RunningServer> {
     const { id, dataDir } = this.#config;
+    this.#tls = await NodeTls.open(this.#config, this.#logger);
+    this.#tls?.start(() => this.#url());
     const claim = await claimDirectory({ directory: dataDir, nodeId: id, group: GROUP });
     const { incarnation } = claim.state === 'founded' ? claim.identity : claim;
     const transport = this.#newTransport(incarnation);
@@ -243,6 +249,7 @@ class Server {
       () => this.#driver?.stop(),
       () => this.#transport?.close(),
       () => this.#http.close(),
+      () => this.#tls?.stop(),
       () => this.#wal?.close(),
       () => this.#notes?.saved(),
     ];
@@ -270,7 +277,7 @@ class Server {
     if (known !== null && this.#outdatedUrl !== null && known !== this.#outdatedUrl) return known;
     const bound = httpUrlOf(this.#httpAddress);
     const elsewhere = known !== null && new URL(known).hostname !== new URL(bound).hostname;
-    return this.#config.httpUrl ?? (elsewhere ? known : bound);
+    return this.#config.httpUrl ?? (elsewhere ? known : (this.#tls?.urlOf(bound, known) ?? bound));
   }
 
   /**
@@ -367,9 +374,13 @@ class Server {
     const node: AskedNode = { id, incarnation, stage: () => this.#foundingStage() };
     const waiting = (): string => waitingFor(this.#stage);
     const clients = clientsMax(this.#config.maxClients, this.#filesMax);
-    limitConnections(this.#http, httpConnectionsMax(clients, this.#filesMax));
+    const connectionsMax = httpConnectionsMax(clients, this.#filesMax);
+    limitConnections(this.#http, connectionsMax);
     countRequests(this.#http, this.#clientMemory);
     keepHttpRules(this.#http);
+    const tls = this.#tls;
+    if (tls !== null)
+      addGate(this.#http, { tls, users: this.#users, guard: clusterSecret === null ? null : this.#guard });
     if (clusterSecret === null) turnPagesAway(this.#http);
     transport.routes(this.#http);
     transport.serve(this.#http, COMPARE_QUESTION, COMPARE_BYTES_MAX, async (question) =>
@@ -381,6 +392,7 @@ class Server {
     addCommandEndpoint(this.#http, {
       users: this.#users,
       maxRequestBytes,
+      tls,
       target: () => this.#commandTarget(),
       waiting,
     });
@@ -399,7 +411,8 @@ class Server {
     };
     addMembershipRoutes(this.#http, membership);
     addDoctorRoute(this.#http, membership, this.#config);
-    await this.#http.listen({ host, port: httpPort });
+    if (tls === null) await this.#http.listen({ host, port: httpPort });
+    else await listenWithTls(this.#http, tls, { host, port: httpPort, connectionsMax });
     const bound = this.#http.server.address();
     if (typeof bound === 'object' && bound !== null) this.#httpAddress = { host, port: bound.port };
   }
@@ -505,6 +518,7 @@ class Server {
         snapshotBytes,
         fsync,
         heap: this.#heap,
+        tls: this.#tls,
         seed: randomInt(SEEDS),
         clientAddress: () => this.#clientAddress,
         compare: {
@@ -534,6 +548,8 @@ class Server {
       users: this.#users,
       maxClients,
       memory: this.#clientMemory,
+      tls: this.#tls,
+      tlsPort: this.#config.tlsPort,
       maxRequestBytes,
       followerReads,
       forwarder,
@@ -545,7 +561,7 @@ class Server {
     });
     this.#metrics.attach(this.#port);
     const address = await this.#port.listen();
-    this.#clientAddress = announce ?? address;
+    this.#clientAddress = this.#port.announced(announce ?? address);
     return address;
   }
 }

@@ -1,11 +1,15 @@
 /** The status of a node and of its cluster. */
 import type { NodeId } from '../raft/types.ts';
+import type { ClientAddress } from '../transport/identity.ts';
 
 /** The address of a node for clients. */
-export interface NodeAddress {
+export interface NodeAddress extends ClientAddress {
   readonly id: NodeId;
-  readonly host: string;
-  readonly port: number;
+}
+
+/** Returns the port of a node that fits the client's own connection. */
+export function portFor({ secure }: { readonly secure: boolean }, node: ClientAddress | null): number {
+  return (secure ? node?.tlsPort : undefined) ?? node?.port ?? 0;
 }
 
 /** A member of the cluster as this node knows it. */
@@ -13,7 +17,7 @@ export interface MemberStatus {
   readonly id: NodeId;
   readonly url: string;
   /** Address for clients; `null` until the member has announced it. */
-  readonly client: { readonly host: string; readonly port: number } | null;
+  readonly client: ClientAddress | null;
   readonly role: 'leader' | 'follower' | 'learner' | 'unknown';
   readonly self: boolean;
   /** Whether the member answered within the last election timeout, as seen here. True for this node. */
@@ -70,8 +74,24 @@ export interface NodeStatus {
   readonly clusterVersion: number;
   /** `null` when there is nothing to finalize. */
   readonly upgrade: Upgrade | null;
+  /** Missing without TLS. */
+  readonly tls?: TlsStatus;
   /** Current problems, the worst first. */
   readonly alarms: readonly Alarm[];
+}
+
+export interface TlsStatus {
+  /** Serial number of the certificate in use, as `openssl x509 -serial` prints it. */
+  readonly serial: string;
+  /** When the certificate or a CA above it expires, in ms since 1970, and which of the two. */
+  readonly expiresAt: number;
+  readonly expiresFirst: 'node' | 'ca';
+  /** Whether that time is near or past. */
+  readonly expiring: boolean;
+  /** Why the files on disk are not the ones in use. */
+  readonly problem: string | null;
+  /** Open connections without TLS, and the address of the oldest; `null` when none are allowed. */
+  readonly plain: { readonly connections: number; readonly from: string | null } | null;
 }
 
 /** The snapshots of this node since it was started. */

@@ -1,6 +1,7 @@
 /** Questions to a peer outside of Raft: one `POST` and one answer each, on a connection of their own. */
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Client } from 'undici';
+import { HandshakeError } from './handshake.ts';
 import { REFUSAL } from './identity.ts';
 import { connectionTo, type LinkProblem } from './incoming.ts';
 
@@ -78,6 +79,7 @@ export class AskConnection {
 
 function failedToConnect(error: unknown): boolean {
   if (error instanceof AggregateError) return error.errors.every(failedToConnect);
+  if (error instanceof HandshakeError) return true;
   if (!(error instanceof Error)) return false;
   const { syscall, code } = error as NodeJS.ErrnoException;
   return syscall === 'connect' || syscall === 'getaddrinfo' || code === 'UND_ERR_CONNECT_TIMEOUT';

@@ -20,6 +20,13 @@ const SECOND_SECRET = 'x-kvorum-second-secret';
 export interface ClientAddress {
   readonly host: string;
   readonly port: number;
+  /** The port for clients with TLS, if that is another one. */
+  readonly tlsPort?: number;
+}
+
+/** Returns the address alone, without other facts. */
+export function clientAddressIn({ host, port, tlsPort }: ClientAddress): ClientAddress {
+  return tlsPort === undefined ? { host, port } : { host, port, tlsPort };
 }
 
 /** What a node can read and hold. */
@@ -99,6 +106,7 @@ export class Guard {
 /** Why a node refuses another one. */
 export type Refusal =
   | 'secret'
+  | 'certificate'
   | 'version'
   | 'starting'
   | 'cluster'
@@ -118,6 +126,12 @@ export const REFUSALS: Readonly<Record<Refusal, { readonly status: number; reado
   secret: {
     status: 401,
     text: 'the cluster secret is missing or differs; give all nodes the same --cluster-secret',
+  },
+  certificate: {
+    status: 403,
+    text:
+      'the certificate of the node is missing or not accepted; give every node a --tls-cert that is signed by a CA in the ' +
+      '--tls-ca of all nodes, has not expired, names the host of its URL, and has extendedKeyUsage=serverAuth,clientAuth',
   },
   version: {
     status: 426,
@@ -199,6 +213,7 @@ const URL_HEADER = 'x-kvorum-url';
 const TO = 'x-kvorum-to';
 const VERSION = 'x-kvorum-version';
 const CLIENT = 'x-kvorum-client';
+const TLS_PORT = 'x-kvorum-tls-port';
 const LOG_FORMAT = 'x-kvorum-log-format';
 const SETTINGS = 'x-kvorum-settings';
 const HEAP = 'x-kvorum-heap';
@@ -226,7 +241,7 @@ export class Identity {
   /** Headers of an answer. */
   responseHeaders(): Record<string, string> {
     const { self, clusterId, url, clientAddress, logFormat, settings, heapBytes } = this.#options;
-    const { host, port } = clientAddress();
+    const { host, port, tlsPort } = clientAddress();
     return {
       [CLUSTER]: clusterId() ?? '',
       [GROUP]: self.group,
@@ -235,6 +250,7 @@ export class Identity {
       [URL_HEADER]: url(),
       [VERSION]: String(PROTOCOL_VERSION),
       [CLIENT]: `${host}:${port}`,
+      ...(tlsPort === undefined ? {} : { [TLS_PORT]: String(tlsPort) }),
       [LOG_FORMAT]: String(logFormat),
       [SETTINGS]: settings,
       ...(heapBytes === undefined ? {} : { [HEAP]: String(heapBytes) }),
@@ -309,9 +325,11 @@ function factsIn(headers: IncomingHttpHeaders): PeerFacts | null {
   const address = parseAddress(headers[CLIENT]);
   const format = Number(headers[LOG_FORMAT]);
   const heap = Number(headers[HEAP]);
+  const tlsPort = Number(headers[TLS_PORT]);
   return (
     address && {
       ...address,
+      ...(Number.isInteger(tlsPort) ? { tlsPort } : {}),
       logFormat: Number.isInteger(format) ? format : LOG_FORMAT_UNSAID,
       settings: String(headers[SETTINGS] ?? ''),
       heapBytes: Number.isSafeInteger(heap) ? heap : undefined,

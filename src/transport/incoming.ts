@@ -2,8 +2,9 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { Client, type Dispatcher } from 'undici';
 import { type ConditionHandler, FrameDecoder, FrameError, type FrameHandler } from './codec.ts';
+import { connector } from './dial.ts';
+import { HandshakeError } from './handshake.ts';
 import type { Cause } from './identity.ts';
-import { names } from './names.ts';
 
 /** Time for a TCP connection to be made. */
 export const CONNECT_MS_MAX = 1000;
@@ -22,7 +23,7 @@ export function redialDelay(failures: number): number {
 export function connectionTo(url: string, silenceMsMax: number): Client {
   return new Client(url, {
     pipelining: 1,
-    connect: { timeout: CONNECT_MS_MAX, noDelay: true, lookup: names.lookup },
+    connect: connector(CONNECT_MS_MAX),
     headersTimeout: silenceMsMax,
     bodyTimeout: silenceMsMax,
   });
@@ -279,6 +280,8 @@ function isRefused(error: unknown): boolean {
 function causeOf(error: unknown, answered: boolean): Cause {
   if (error instanceof Refused) return error.problem.cause;
   if (isRefused(error)) return 'down';
+  if (error instanceof HandshakeError && error.kind !== 'broken')
+    return error.kind === 'silent' ? 'hangs' : 'certificate';
   const code = codeOf(error);
   if (code === 'UND_ERR_HEADERS_TIMEOUT') return 'hangs';
   // Closed without an answer, or answered in another protocol than HTTP: the port for clients does that.

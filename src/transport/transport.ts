@@ -35,7 +35,8 @@
  * configuration that this node has. Guests are heard because a joining node, or one that was away while all
  * others were replaced, knows no other node to learn from. Only the secret protects from false guests: the
  * cluster's id is no secret, and without a secret the port is only for networks of trusted machines. A guest
- * without a stream is forgotten after a minute.
+ * without a stream is forgotten after a minute. Over TLS a caller also needs the certificate of a node, for
+ * the host at which it is dialled.
  *
  * The modules: `codec` (frames), `identity` (headers and refusals), `outgoing` and `incoming` (the two ends
  * of a stream), `snapshot` (files in chunks), `ask` (questions), `peer` (all streams with one node) and this
@@ -55,6 +56,7 @@ import type { Logger } from 'pino';
 import { NOBODY, type Standing, standingOf } from '../raft/configuration.ts';
 import type { Configuration, GroupId, Member, Message, NodeId, SnapshotMeta } from '../raft/types.ts';
 import { AskError } from './ask.ts';
+import { mayBeNodeAt } from './certificate.ts';
 import {
   type Caller,
   type Cause,
@@ -156,7 +158,7 @@ type Server<Log extends FastifyBaseLogger> = FastifyInstance<
   RawReplyDefaultExpression,
   Log
 >;
-type Request = Pick<FastifyRequest, 'headers' | 'params' | 'query'>;
+type Request = Pick<FastifyRequest, 'headers' | 'params' | 'query' | 'socket'>;
 type Reply = Pick<FastifyReply, 'raw' | 'hijack' | 'code' | 'headers' | 'send'>;
 
 interface Guest {
@@ -457,7 +459,7 @@ export class Transport {
   /** Returns the peer that asks, or `null` after refusing the request. */
   #admit(request: Request, reply: Reply): Peer | null {
     const caller = this.#identity.checkRequest(request.headers);
-    const peer = typeof caller === 'string' ? caller : this.#peerOf(caller);
+    const peer = typeof caller === 'string' ? caller : this.#peerOf(caller, request);
     if (typeof peer !== 'string') return peer;
     this.#refuse(reply, peer, request);
     const rival = peer === 'cluster' || peer === 'unknown' ? this.#identity.rivalOf(request.headers) : null;
@@ -465,15 +467,22 @@ export class Transport {
     return null;
   }
 
-  #peerOf(caller: Caller): Peer | Refusal {
+  #peerOf(caller: Caller, { socket }: Request): Peer | Refusal {
     if (this.#closed) return 'closing';
     const standing = this.#standing(caller);
     if (standing === 'impostor' || standing === 'removed') return standing;
+    if (!mayBeNodeAt(socket, standing === 'member' ? this.#urlsOf(caller.id) : [caller.url]))
+      return 'certificate';
     if (standing === 'stranger' && (this.#options.knowsAll() || !this.#welcome(caller))) return 'unknown';
     const peer = this.#peers.get(caller.id);
     if (peer?.hasTwin(caller.url) === true) return 'twin';
     peer?.noteFacts(caller.facts);
     return peer ?? 'unknown';
+  }
+
+  /** URLs of a member by the configuration and the operator, not by its own word. */
+  #urlsOf(id: NodeId): string[] {
+    return [this.#peers.get(id)?.member.url, this.#options.urls.get(id)].filter((url) => url !== undefined);
   }
 
   /**

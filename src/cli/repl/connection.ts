@@ -1,6 +1,6 @@
 /** A connection to one server: one request at a time, and messages that the server pushes. */
-import { connect, type Socket } from 'node:net';
-import { type Address, CONNECT_MS_MAX, ConnectionLost, nameOf, reasonOf } from '../address.ts';
+import type { Socket } from 'node:net';
+import { type Address, CONNECT_MS_MAX, ConnectionLost, connectTo, nameOf, reasonOf } from '../address.ts';
 import { ProtocolError, type Reply, ReplyDecoder } from './reply.ts';
 
 interface Waiting {
@@ -36,26 +36,12 @@ export class Connection {
    * Rejects with {@link ConnectionLost}. `onPush` gets everything that is no answer, including the output of
    * MONITOR.
    */
-  static open(address: Address, onPush: (reply: Reply) => void): Promise<Connection> {
+  static async open(address: Address, onPush: (reply: Reply) => void): Promise<Connection> {
     const name = nameOf(address);
-    return new Promise((resolve, reject) => {
-      const socket = connect({ ...address, noDelay: true, keepAlive: true });
-      const fail = (reason: string): void => {
-        socket.destroy();
-        reject(new ConnectionLost(`no connection to ${name}: ${reason}`, true));
-      };
-      const timer = setTimeout(() => fail(`no answer in ${CONNECT_MS_MAX} ms`), CONNECT_MS_MAX);
-      const failed = (error: Error & { readonly code?: string }): void => {
-        clearTimeout(timer);
-        fail(reasonOf(error));
-      };
-      socket.once('error', failed);
-      socket.once('connect', () => {
-        clearTimeout(timer);
-        socket.off('error', failed);
-        resolve(new Connection(name, socket, onPush));
-      });
+    const socket = await connectTo(address).catch((error: Error) => {
+      throw new ConnectionLost(`no connection to ${name}: ${reasonOf(error)}`, true);
     });
+    return new Connection(name, socket, onPush);
   }
 
   get closed(): boolean {

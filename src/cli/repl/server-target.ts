@@ -4,7 +4,7 @@
  * run is never sent twice: if the connection breaks during a command, the error says so.
  */
 import { CommandError } from '../command-error.ts';
-import { type Address, ADDRESS_REMEDY, addressOf, ConnectionLost, nameOf } from '../address.ts';
+import { type Address, ADDRESS_REMEDY, addressOf, ConnectionLost, nameOf, NEEDS_TLS } from '../address.ts';
 import { Connection } from './connection.ts';
 import type { Described } from './hints.ts';
 import type { Reply } from './reply.ts';
@@ -155,6 +155,7 @@ export class ServerTarget implements Target {
   /** Switches to RESP3 and sends the password. With a server that knows no HELLO, RESP2 goes on. */
   async #greet(connection: Connection): Promise<void> {
     const reply = await connection.greet(['HELLO', '3', ...this.#auth()]);
+    if (startsWith(reply, NEEDS_TLS)) throw new CommandError(textOf(reply));
     if (startsWith(reply, 'NOAUTH ')) {
       await this.#authenticate();
       return;

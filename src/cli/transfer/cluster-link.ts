@@ -5,7 +5,14 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CommandError } from '../command-error.ts';
-import { type Address, ADDRESS_REMEDY, CONNECT_MS_MAX, ConnectionLost, nameOf } from '../address.ts';
+import {
+  type Address,
+  ADDRESS_REMEDY,
+  CONNECT_MS_MAX,
+  ConnectionLost,
+  nameOf,
+  NEEDS_TLS,
+} from '../address.ts';
 import { bytesOf } from '../repl/words.ts';
 import { type Credentials, NodeLink, type Reply, ReplyError } from './node-link.ts';
 
@@ -174,6 +181,8 @@ export class ClusterLink {
     const [slots] = await node.ask([['CLUSTER', 'SLOTS']], CONNECT_MS_MAX);
     if (slots instanceof ReplyError && slots.code === 'NOAUTH')
       throw new CommandError(`${nameOf(address)} says: ${slots.text} Give --password.`);
+    if (slots instanceof ReplyError && slots.text.startsWith(NEEDS_TLS))
+      throw new CommandError(`${nameOf(address)} says: ${slots.text}`);
     for (const other of nodesIn(slots ?? null))
       if (!this.#addresses.some((known) => same(known, other))) this.#addresses.push(other);
   }

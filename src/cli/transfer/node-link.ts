@@ -2,9 +2,8 @@
  * A connection to one node, for many requests at once. Replies are read as files are; see
  * `src/formats/input.ts`.
  */
-import { once } from 'node:events';
-import { connect, type Socket } from 'node:net';
-import { type Address, CONNECT_MS_MAX, ConnectionLost, nameOf, reasonOf } from '../address.ts';
+import type { Socket } from 'node:net';
+import { type Address, CONNECT_MS_MAX, ConnectionLost, connectTo, nameOf, reasonOf } from '../address.ts';
 import { type Cursor, DamagedFile, Input, RECORD_BYTES_MAX } from '../../formats/input.ts';
 import { encodeCommand } from '../../formats/resp.ts';
 
@@ -44,18 +43,12 @@ export class NodeLink {
 
   /** Rejects with {@link ConnectionLost} if nobody answers. */
   static async to(address: Address): Promise<NodeLink> {
-    const socket = connect({ ...address, noDelay: true });
     const name = nameOf(address);
+    const socket = await connectTo(address).catch((error: Error) => {
+      throw new ConnectionLost(`${name}: ${reasonOf(error)}`, true);
+    });
     socket.once('timeout', () => socket.destroy(new Error(`no answer in ${socket.timeout} ms`)));
     socket.setTimeout(CONNECT_MS_MAX);
-    try {
-      await once(socket, 'connect');
-    } catch (error) {
-      throw new ConnectionLost(
-        `${name}: ${error instanceof Error ? reasonOf(error) : 'no connection'}`,
-        true,
-      );
-    }
     // The reader of the replies gets the error, too.
     socket.on('error', () => {});
     return new NodeLink(name, socket);

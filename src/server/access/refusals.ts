@@ -2,8 +2,8 @@
  * Logs refused users of both ports in the log of the node, and delays the answers to wrong passwords. For ACL
  * LOG see `acl-log.ts`.
  *
- * The more wrong passwords come from one address, the later they are answered. A correct password is never
- * delayed, so no client can lock out others behind the same address.
+ * The more wrong passwords come from one address, the later they are answered. That slows down clients that
+ * retry in a loop. For clients that do not wait for the answer see `login-queue.ts`.
  */
 import type { Clock } from '../clock.ts';
 

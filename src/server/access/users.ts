@@ -26,6 +26,7 @@ import { initialPassword } from '../../store/commands/users.ts';
 import { ACL_LOG_SETTING, AclLog } from './acl-log.ts';
 import { systemClock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
+import { type Login, LoginQueue } from './login-queue.ts';
 import { Refusals } from './refusals.ts';
 
 /** A user. The object is the same for as long as the user exists. */
@@ -87,6 +88,7 @@ export class Users {
   /** Refused requests that came over HTTP, or from clients of other nodes. */
   readonly aclLog: AclLog = new AclLog(() => this.#engine?.setting(ACL_LOG_SETTING));
   readonly refusals: Refusals = new Refusals(systemClock);
+  readonly #logins = new LoginQueue(systemClock);
   readonly #passwordHash: string | null;
   readonly #users = new Map<string, User>();
   #engine: Pick<Engine, 'users' | 'setting' | 'appliedIndex' | 'caughtUp'> | null = null;
@@ -167,13 +169,30 @@ export class Users {
     return user?.admits(password) === true ? user : null;
   }
 
+  /** Returns the user that a client's certificate names, unless the user is missing or switched off. */
+  certified(name: string | null): User | null {
+    const user = name === null ? undefined : this.#users.get(name);
+    return user?.rules.enabled === true ? user : null;
+  }
+
+  /** Call before a client can learn whether its password is right; see {@link LoginQueue.turn}. */
+  turn(address: string, login: Login): Promise<boolean> | null {
+    return this.#logins.turn(address, login, () => this.authenticate(login.name, login.password) !== null);
+  }
+
+  /** The same for the header `authorization`. */
+  turnOverHttp(address: string, authorization: string | undefined): Promise<boolean> | null {
+    const login = credentialsOf(authorization);
+    return login && this.#logins.turn(address, login, () => this.shownBy(authorization) !== null);
+  }
+
   /**
-   * Returns the user of an HTTP request by its header `authorization`. Without credentials this is `default`,
-   * if `default` needs no password.
+   * Returns the user of an HTTP request by its header `authorization`. Without credentials this is the user
+   * that the certificate names, or `default` if that user needs no password.
    */
-  shownBy(authorization: string | undefined): User | null {
+  shownBy(authorization: string | undefined, certified: string | null = null): User | null {
     const shown = credentialsOf(authorization);
-    if (shown === null) return this.open ? this.default : null;
+    if (shown === null) return this.certified(certified) ?? (this.open ? this.default : null);
     const { name, password } = shown;
     // Passwords are kept as UTF-8. Some clients send headers as UTF-8, and some as Latin-1.
     return this.authenticate(name, password) ?? this.authenticate(utf8Of(name), utf8Of(password));
@@ -260,16 +279,11 @@ export class Users {
   }
 }
 
-interface Credentials {
-  readonly name: string;
-  readonly password: string;
-}
-
 /**
  * Returns name and password as byte strings. `Bearer <password>` is the user `default`, `Basic` any user.
  * Returns `null` for other schemes and for a missing header.
  */
-export function credentialsOf(authorization: string = ''): Credentials | null {
+export function credentialsOf(authorization: string = ''): Login | null {
   // Everything after the first space belongs to the password, further spaces included.
   const [, scheme = '', credentials = ''] = /^(\S+) ?(.*)$/.exec(authorization) ?? [];
   switch (scheme.toLowerCase()) {

@@ -25,6 +25,10 @@ import { commandTable } from '../commands/table.ts';
 import { pollReplicas } from './replica-wait.ts';
 import { TABLE_SETTING, Tracking } from '../pubsub/tracking.ts';
 import type { User, Users } from '../access/users.ts';
+import type { ClientAddress } from '../../transport/identity.ts';
+import { portFor } from '../status.ts';
+import { Acceptor } from '../tls/acceptor.ts';
+import type { NodeTls } from '../tls/node-tls.ts';
 
 /** Connections that may wait to be accepted. */
 const BACKLOG = 511;
@@ -42,6 +46,7 @@ const SAMPLE_MS = 1_000;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /** How long `close` waits for replies that are still open. */
 const CLOSE_MS = 5_000;
+const PLAIN_REFUSAL = '-ERR this port needs TLS; connect with rediss://, redis-cli --tls, or --tls-ca\r\n';
 
 export interface ClientPortOptions {
   readonly engine: Engine;
@@ -49,6 +54,9 @@ export interface ClientPortOptions {
   readonly host: string;
   /** 0 takes a free port. */
   readonly port: number;
+  readonly tls?: NodeTls | null;
+  /** A port for TLS alone. `port` is then bound only while plain clients are allowed. */
+  readonly tlsPort?: number | null;
   readonly users: Users;
   readonly maxClients: number;
   /** See {@link PortContext.memory}; without it there is no limit. */
@@ -86,6 +94,9 @@ export class ClientPort implements ConnectionOwner {
   readonly #nodeId: NodeId;
   /** One server for each address. */
   readonly #servers: Server[] = [];
+  readonly #acceptor: Acceptor | null;
+  /** The bound port for TLS alone. */
+  #tlsPort: number | null = null;
   #nextId = 1;
   #touched: Connection[] = [];
   #polled = new Set<Connection>();
@@ -103,7 +114,15 @@ export class ClientPort implements ConnectionOwner {
 
   constructor(options: ClientPortOptions) {
     const { engine, host, port, users, maxClients, maxRequestBytes, followerReads } = options;
-    const { unknownOutcome = 'error' } = options;
+    const { unknownOutcome = 'error', tls = null } = options;
+    this.#acceptor =
+      tls &&
+      new Acceptor({
+        tls,
+        plainRefusal: PLAIN_REFUSAL,
+        room: () => this.settings.maxClients - this.connections.size,
+        onConnection: (socket) => this.#accept(socket),
+      });
     this.#options = options;
     this.engine = engine;
     this.users = users;
@@ -139,27 +158,46 @@ export class ClientPort implements ConnectionOwner {
    * first one. Rejects with the system's error when the port can't be bound.
    */
   async listen(): Promise<{ host: string; port: number }> {
-    const { host, logger } = this.#options;
-    const { address, port } = await this.#bind(host, this.#options.port);
+    const { host, tls, tlsPort = null } = this.#options;
+    const allowPlain = tls?.allowPlain ?? true;
+    if (tlsPort !== null) this.#tlsPort = await this.#listenAt(tlsPort, false);
+    const port =
+      this.#tlsPort === null || allowPlain
+        ? await this.#listenAt(this.#options.port, allowPlain)
+        : this.#tlsPort;
     this.settings = { ...this.settings, port };
+    return { host, port };
+  }
+
+  /** Returns where clients are sent, given the address that stands for `--port`. Call after `listen`. */
+  announced(address: ClientAddress): ClientAddress {
+    const tlsPort = this.#tlsPort;
+    if (tlsPort === null) return address;
+    return tlsPort === this.settings.port ? { ...address, port: tlsPort } : { ...address, tlsPort };
+  }
+
+  async #listenAt(wanted: number, allowPlain: boolean): Promise<number> {
+    const { host, logger } = this.#options;
+    const { address, port } = await this.#bind(host, wanted, allowPlain);
     const all = host === 'localhost' ? await lookup(host, { all: true }) : [];
     const others = new Set(all.map((entry) => entry.address));
     others.delete(address);
     for (const other of others)
-      await this.#bind(other, port).catch((error: unknown) =>
+      await this.#bind(other, port, allowPlain).catch((error: unknown) =>
         logger.warn(`clients are served at ${address} alone, not at ${other}: ${String(error)}`),
       );
-    return { host, port };
+    return port;
   }
 
-  #bind(host: string, port: number): Promise<AddressInfo> {
+  #bind(host: string, port: number, allowPlain: boolean): Promise<AddressInfo> {
     const server = createServer(
       {
         // Because `printf … | nc` closes its side before it reads the replies.
         allowHalfOpen: true,
         noDelay: true,
       },
-      (socket) => this.#accept(socket),
+      (socket) =>
+        this.#acceptor === null ? this.#accept(socket) : this.#acceptor.accept(socket, allowPlain),
     );
     return new Promise((resolve, reject) => {
       server.once('error', reject);
@@ -179,6 +217,7 @@ export class ClientPort implements ConnectionOwner {
   async close(): Promise<void> {
     this.#closing = true;
     for (const server of this.#servers) server.close();
+    this.#acceptor?.close();
     for (const connection of this.connections.values()) connection.quit();
     if (this.connections.size > 0) {
       await new Promise<void>((resolve) => {
@@ -254,8 +293,11 @@ export class ClientPort implements ConnectionOwner {
     this.#poller ??= setInterval(() => this.#pollAll(), POLL_MS);
   }
 
-  redirection(slot: number): string {
-    return redirection(slot, this.engine.leaderAddress(), this.#nodeId) ?? this.clusterDown();
+  redirection(slot: number, connection: Connection): string {
+    const leader = this.engine.leaderAddress();
+    const fitting =
+      connection.secure && leader !== null ? { ...leader, port: portFor(connection, leader) } : leader;
+    return redirection(slot, fitting, this.#nodeId) ?? this.clusterDown();
   }
 
   clusterDown(): string {
@@ -380,6 +422,8 @@ export class ClientPort implements ConnectionOwner {
     const connection = new Connection(this, socket, this.#nextId);
     this.#nextId += 1;
     this.connections.set(connection.id, connection);
+    const certified = this.#options.tls?.userOf(socket) ?? null;
+    if (certified !== null) connection.identity.certify(certified);
     socket.on('close', () => {
       this.connections.delete(connection.id);
       this.subscriptions.forget(connection);

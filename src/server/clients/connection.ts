@@ -60,7 +60,7 @@ export interface ConnectionOwner extends PortContext {
   /** Which requests a pause holds back. */
   readonly paused: 'all' | 'writes' | null;
   /** Returns the error that tells a client where to send a request for `slot`. For nodes that do not lead. */
-  redirection(slot: number): string;
+  redirection(slot: number, connection: Connection): string;
   /** Returns the error for a cluster without a known leader. */
   clusterDown(): string;
   /** Logs something that no client should do. */
@@ -72,6 +72,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   readonly port: ConnectionOwner;
   readonly remoteAddress: string;
   readonly localAddress: string;
+  readonly secure: boolean;
   readonly connectedAt: number;
   activeAt: number;
   name = '';
@@ -124,6 +125,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.id = id;
     this.remoteAddress = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
     this.localAddress = `${socket.localAddress ?? '?'}:${socket.localPort ?? 0}`;
+    this.secure = 'encrypted' in socket;
     this.connectedAt = port.monotonic();
     this.activeAt = this.connectedAt;
     this.#parser = new RequestParser(port.settings.maxRequestBytes);

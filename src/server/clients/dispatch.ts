@@ -144,7 +144,7 @@ function data(connection: Connection, named: DataCommand, args: readonly string[
     if (write) transaction.noteWrite();
   }
   if (!pipeline.takes(command, args, write))
-    return reject(connection, command, port.redirection(keySlot(keysOf(command, args)[0] ?? '')));
+    return reject(connection, command, port.redirection(keySlot(keysOf(command, args)[0] ?? ''), connection));
   connection.show(command, args);
   if (transaction.open) queue(connection, command, args);
   else if (mayWait(command, args)) connection.keyWait.run(command, args);

@@ -17,6 +17,8 @@ export class Identity {
   #doubt: object | null = null;
   /** The credentials that let the client in before this node had caught up. */
   #shown: { readonly name: string; readonly password: string } | null = null;
+  /** The user that the client's certificate names. */
+  #certified: string | null = null;
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -69,11 +71,25 @@ export class Identity {
     return true;
   }
 
+  /** Logs a new connection in by its certificate. Its requests wait for the current users, as behind AUTH. */
+  certify(name: string): void {
+    this.#certified = name;
+    this.#connection.pipeline.whenFresh(() => {
+      this.admitAgain();
+      if (!this.authenticated)
+        this.#noteRefusal({ reason: 'auth', context: 'toplevel', object: 'TLS', user: name });
+    });
+  }
+
   /** Lets the client in by the current users: with the credentials it has shown, otherwise as `default`. */
   admitAgain(): void {
     const { users } = this.#connection.port;
-    const user = this.#shown === null ? null : users.authenticate(this.#shown.name, this.#shown.password);
+    const user =
+      this.#shown === null
+        ? users.certified(this.#certified)
+        : users.authenticate(this.#shown.name, this.#shown.password);
     this.#shown = null;
+    this.#doubt = null;
     this.user = user ?? users.default;
     if (user === null) this.#letIn();
     else this.authenticated = true;

@@ -82,7 +82,7 @@ function tooLarge({ port }: Connection): string {
 function watch(connection: Connection, keys: readonly string[]): void {
   const { port, transaction, pipeline, backPressure } = connection;
   if (!port.engine.leading && !pipeline.passesOn(false))
-    return pipeline.answerError(port.redirection(keySlot(keys[0] ?? '')));
+    return pipeline.answerError(port.redirection(keySlot(keys[0] ?? ''), connection));
   if (!transaction.canWatch(keys)) return pipeline.answerError(tooLarge(connection));
   pipeline.add({ kind: 'watch', client: connection, keys }, false);
   // The next request may be the EXEC that needs the answer.
@@ -98,7 +98,7 @@ function exec(connection: Connection): void {
   const request: Request = { kind: 'transaction', client: connection, calls, watches, once };
   if (failed) return pipeline.answerError(errorText(ERRORS.execAbort));
   const [key] = port.engine.leading || pipeline.passesOn(writes) ? [] : keysRead(request);
-  if (key !== undefined) pipeline.answerError(port.redirection(keySlot(key)));
+  if (key !== undefined) pipeline.answerError(port.redirection(keySlot(key), connection));
   else if (nodeCalls.length > 0) execMixed(connection, request, nodeCalls, writes);
   else if (calls.length === 0 && watches.length === 0) pipeline.answer(NO_CALLS);
   else pipeline.add(request, writes);

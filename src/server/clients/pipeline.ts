@@ -284,7 +284,11 @@ export class Pipeline {
     if (goesOn && !forwarded) this.#returned.push(request);
     else if (request.kind === 'text') request.write(this.reply);
     else
-      this.reply.error(forwarded || key === undefined ? port.clusterDown() : port.redirection(keySlot(key)));
+      this.reply.error(
+        forwarded || key === undefined
+          ? port.clusterDown()
+          : port.redirection(keySlot(key), this.#connection),
+      );
   }
 
   /** Refuses the returned requests. Something behind them is being answered, so their order is lost. */

@@ -269,7 +269,7 @@ test('a field that is not as it should be is answered with what it should be', a
   const node = await start();
   const answer = await node.ask('PATCH', '/v1/cluster/members/n2', { url: '127.0.0.1:7380' });
   expect(errorOf(answer).message).toBe(
-    'body/url must be an http:// URL without a path, for example http://10.0.0.1:7380',
+    'body/url must be an http:// or https:// URL without a path, for example http://10.0.0.1:7380',
   );
 });
 

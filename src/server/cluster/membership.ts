@@ -87,13 +87,13 @@ interface Answer {
 }
 
 const ID = { type: 'string', pattern: ID_PATTERN } as const;
-/** An `http://` URL without a path. */
-export const URL_SCHEMA = { type: 'string', pattern: '^http://[^/?#@\\s]+$', maxLength: 256 } as const;
+/** An `http://` or `https://` URL without a path. */
+export const URL_SCHEMA = { type: 'string', pattern: '^https?://[^/?#@\\s]+$', maxLength: 256 } as const;
 const INCARNATION = { type: 'string', pattern: '^[0-9a-f]{16}$' } as const;
 /** Descriptions of the patterns, for errors. */
 const MEANINGS: Readonly<Record<string, string>> = {
   [ID.pattern]: 'a node id: 1 to 64 of A-Z a-z 0-9 _ . -',
-  [URL_SCHEMA.pattern]: 'an http:// URL without a path, for example http://10.0.0.1:7380',
+  [URL_SCHEMA.pattern]: 'an http:// or https:// URL without a path, for example http://10.0.0.1:7380',
   [INCARNATION.pattern]: '16 digits of 0-9 a-f',
 };
 const PARAMS = { type: 'object', properties: { id: ID } } as const;

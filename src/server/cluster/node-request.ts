@@ -3,8 +3,9 @@
  * talk to a cluster.
  */
 import { Agent, request } from 'undici';
+import { connector } from '../../transport/dial.ts';
+import { HandshakeError } from '../../transport/handshake.ts';
 import { Guard } from '../../transport/identity.ts';
-import { names } from '../../transport/names.ts';
 
 /** An answer with any status. */
 export interface NodeAnswer {
@@ -36,8 +37,17 @@ const CONNECT_MS_MAX = 2000;
 /** A node that does not answer {@link lookAt} within this time counts as down. */
 const LOOK_MS_MAX = 1_000;
 
-/** Joining nodes ask several times a second. Unknown names must not be looked up as often: see `names.ts`. */
-const agent = new Agent({ connect: { lookup: names.lookup, timeout: CONNECT_MS_MAX } });
+/** The dispatcher for every request to a node: it knows the TLS of this process, and shares lookups. */
+const agent = new Agent({ connect: connector(CONNECT_MS_MAX) });
+
+let alwaysShown: Readonly<Record<string, string>> = {};
+
+/**
+ * Adds the secret to all further questions. Only for a process that dials with TLS: even a status needs it.
+ */
+export function alwaysShow(secret: string | null): void {
+  alwaysShown = secretHeaders(secret);
+}
 
 /** Errors of a connection that was never made. */
 const UNSENT = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'EHOSTUNREACH', 'ENETUNREACH'];
@@ -68,7 +78,11 @@ export async function askNode(
       const answer = await request(target, {
         dispatcher: agent,
         method,
-        headers: { ...headers, ...(body === undefined ? {} : { 'content-type': 'application/json' }) },
+        headers: {
+          ...alwaysShown,
+          ...headers,
+          ...(body === undefined ? {} : { 'content-type': 'application/json' }),
+        },
         body: body === undefined ? null : JSON.stringify(body),
         signal,
       });
@@ -125,6 +139,7 @@ function parse(text: string): unknown {
 
 function noAnswer(error: unknown, timeoutMs: number): NoAnswer {
   if (!(error instanceof Error)) return new NoAnswer(String(error), false);
+  if (error instanceof HandshakeError) return new NoAnswer(error.message, true);
   if (error.name === 'TimeoutError') return new NoAnswer(`no answer within ${timeoutMs} ms`, false);
   // The code alone tells a closed port from an unknown name.
   const { code = '' } = error as NodeJS.ErrnoException;

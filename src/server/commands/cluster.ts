@@ -8,7 +8,8 @@ import { NOTHING } from '../../store/commands/rows.ts';
 import { refuse } from '../../store/errors.ts';
 import { createHash } from 'node:crypto';
 import type { ReplyWriter } from '../../store/reply.ts';
-import type { MemberStatus, NodeStatus } from '../status.ts';
+import { portOf } from '../config.ts';
+import { type MemberStatus, type NodeStatus, portFor } from '../status.ts';
 import { clusterDown } from '../errors.ts';
 import type { LocalCommand, PortContext, ClientConnection } from './context.ts';
 import { keySlot, SLOTS } from './slot.ts';
@@ -179,6 +180,7 @@ function reachable(connection: ClientConnection, status: NodeStatus): Reachable[
         : [
             {
               ...addressOf(connection, member, member.client),
+              port: portFor(connection, member.client),
               name: nodeName(member.id),
               head: member === head,
               member,
@@ -243,9 +245,11 @@ function shards(connection: ClientConnection, _args: readonly string[], reply: R
   reply.bulk('nodes');
   reply.array(nodes.length);
   for (const { name, host, port, head, member } of nodes) {
-    reply.map(7);
+    reply.map(connection.secure ? 8 : 7);
     writeText(reply, 'id', name);
     writeNumber(reply, 'port', port);
+    // Some clients with TLS read the one field, some the other.
+    if (connection.secure) writeNumber(reply, 'tls-port', port);
     writeText(reply, 'ip', host);
     writeText(reply, 'endpoint', host);
     writeText(reply, 'role', head ? 'master' : 'replica');
@@ -266,7 +270,7 @@ function nodes(connection: ClientConnection): string {
   return all
     .map((node) => {
       const { member } = node;
-      const peerPort = URL.parse(member.url)?.port || '80';
+      const peerPort = portOf(member.url);
       const role = node.head ? 'master' : 'slave';
       return [
         node.name,

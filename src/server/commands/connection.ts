@@ -4,6 +4,7 @@ import { SYNTAX_ERROR, refuse } from '../../store/errors.ts';
 import { parseInteger } from '../../store/base/integer.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { type LocalCommand, REDIS_VERSION, type ClientConnection } from './context.ts';
+import { type Login, TOO_MANY_LOGINS } from '../access/login-queue.ts';
 import { isPlainName, PLAIN_NAME_ERROR } from './client.ts';
 import { localCommands } from './container.ts';
 
@@ -45,8 +46,11 @@ export const connectionCommands: readonly LocalCommand[] = localCommands('connec
       else {
         const [name = ''] = args;
         const [user = '', password = ''] = args.length === 2 ? ['default', args[1]] : args.slice(1);
-        if (connection.authenticate(user, password, name)) reply.ok();
-        else refuseLogin(connection, WRONG_PASSWORD, reply);
+        logIn(connection, [{ name: user, password }], reply, (writer) => {
+          if (!connection.authenticate(user, password, name)) return WRONG_PASSWORD;
+          writer.ok();
+          return null;
+        });
       }
     },
   },
@@ -80,24 +84,58 @@ export const connectionCommands: readonly LocalCommand[] = localCommands('connec
   },
 ]);
 
-/** Answers a failed login: late after many wrong passwords from one address. */
-function refuseLogin(connection: ClientConnection, text: string, reply: ReplyWriter): void {
+/**
+ * Runs `attempt` when all its logins have had their turn. `attempt` writes the reply or returns the error,
+ * which comes late after many wrong passwords from one address.
+ */
+function logIn(
+  connection: ClientConnection,
+  logins: readonly Login[],
+  reply: ReplyWriter,
+  attempt: (reply: ReplyWriter) => string | null,
+): void {
   const { port, remoteAddress } = connection;
   const host = remoteAddress.slice(0, remoteAddress.lastIndexOf(':'));
-  const ms = text === WRONG_PASSWORD ? port.users.refusals.wrongPassword(host, 'a wrong password') : 0;
-  if (ms === 0) reply.error(text);
-  else connection.later(sleep(ms, undefined, { ref: false }).then(() => (later) => later.error(text)));
+  const answer = (writer: ReplyWriter, waited: boolean): void => {
+    const text = attempt(writer);
+    if (text === null) return;
+    const ms = text === WRONG_PASSWORD ? port.users.refusals.wrongPassword(host, 'a wrong password') : 0;
+    if (ms === 0 || waited) writer.error(text);
+    else connection.later(sleep(ms, undefined, { ref: false }).then(() => (later) => later.error(text)));
+  };
+  const turns = logins.flatMap((login) => port.users.turn(host, login) ?? []);
+  if (turns.length === 0) return answer(reply, false);
+  connection.later(
+    Promise.all(turns).then(
+      (had) => (later) =>
+        had.includes(false) ? later.error(`BUSY ${TOO_MANY_LOGINS}`) : answer(later, true),
+    ),
+  );
 }
 
 function hello(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const protocol = args.length > 1 ? parseInteger(args[1] ?? '') : connection.protocol;
   if (protocol === undefined) refuse('ERR Protocol version is not an integer or out of range');
   if (protocol !== 2 && protocol !== 3) refuse('NOPROTO unsupported protocol version');
-  const refusal = helloOptions(connection, args);
-  if (refusal !== null) {
-    refuseLogin(connection, refusal, reply);
-    return;
+  logIn(connection, loginsIn(args), reply, (writer) => {
+    const refusal = helloOptions(connection, args);
+    if (refusal === null) greet(connection, protocol, writer);
+    return refusal;
+  });
+}
+
+/** Returns all logins of a HELLO: the option may be repeated. */
+function loginsIn(args: readonly string[]): Login[] {
+  const logins: Login[] = [];
+  for (let at = 2; at + 2 < args.length; ) {
+    const isLogin = args[at]?.toLowerCase() === 'auth';
+    if (isLogin) logins.push({ name: args[at + 1] ?? '', password: args[at + 2] ?? '' });
+    at += isLogin ? 3 : 2;
   }
+  return logins;
+}
+
+function greet(connection: ClientConnection, protocol: 2 | 3, reply: ReplyWriter): void {
   connection.protocol = protocol;
   reply.map(7);
   field(reply, 'server', 'redis');

@@ -37,6 +37,8 @@ export interface ClientConnection extends Subscriber {
   /** `host:port` of the client, and of this end. */
   readonly remoteAddress: string;
   readonly localAddress: string;
+  /** Whether the connection uses TLS. */
+  readonly secure: boolean;
   /** Milliseconds of {@link PortContext.monotonic}. */
   readonly connectedAt: number;
   readonly activeAt: number;

@@ -152,7 +152,10 @@ function failOver(connection: ClientConnection, args: readonly string[], reply: 
     const others = engine.status().members.filter(({ self, role }) => !self && role !== 'learner');
     const { target } = wanted;
     const found = others.find(
-      ({ client }) => client !== null && client.host === target?.host && client.port === target.port,
+      ({ client }) =>
+        client !== null &&
+        client.host === target?.host &&
+        [client.port, client.tlsPort].includes(target.port),
     );
     if (others.length === 0) reply.error('ERR FAILOVER requires connected replicas.');
     else if (engine.successor !== null) reply.error('ERR FAILOVER already in progress.');

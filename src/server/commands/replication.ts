@@ -3,6 +3,7 @@ import { NOT_AN_INTEGER } from '../../store/errors.ts';
 import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import { NOTHING } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
+import { portFor } from '../status.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
 import { localCommands } from './container.ts';
 
@@ -107,7 +108,7 @@ function role(connection: ClientConnection, _args: readonly string[], reply: Rep
     for (const { client, match } of others) {
       reply.array(3);
       reply.bulk(client?.host ?? '');
-      reply.bulk(String(client?.port ?? 0));
+      reply.bulk(String(portFor(connection, client)));
       reply.bulk(String(match ?? 0));
     }
     return;
@@ -116,7 +117,7 @@ function role(connection: ClientConnection, _args: readonly string[], reply: Rep
   reply.array(5);
   reply.bulk('slave');
   reply.bulk(leader?.host ?? '');
-  reply.integer(leader?.port ?? 0);
+  reply.integer(portFor(connection, leader));
   reply.bulk(leader === null ? 'connect' : status.fetching ? 'sync' : 'connected');
   reply.integer(status.appliedIndex);
 }

@@ -44,7 +44,7 @@ import { Fitness } from '../health/fitness.ts';
 import { LeadershipLog } from '../health/leadership-log.ts';
 import { Members, type MembersOptions } from '../health/members.ts';
 import { ClusterVersion, type ClusterVersionOptions } from '../health/upgrade.ts';
-import type { NodeAddress, NodeStatus, SnapshotStatus, Upgrade } from '../status.ts';
+import type { NodeAddress, NodeStatus, SnapshotStatus, TlsStatus, Upgrade } from '../status.ts';
 import { BlockedClients } from './blocked-clients.ts';
 import { DiskSpace } from './disk-space.ts';
 import type { Engine } from './engine.ts';
@@ -89,6 +89,7 @@ export interface DriverOptions
   readonly group: GroupId;
   readonly clusterId: string;
   readonly recovered: Recovered;
+  readonly tls?: { status(): TlsStatus } | null;
   readonly heartbeatMs: number;
   /** How members compare their data; without it they don't. */
   readonly compare?: Pick<ReplicaCheckOptions, 'everyMs' | 'ask'>;

@@ -164,6 +164,7 @@ export class StatusView {
       diskLow: diskSpace.low,
       clockOffsetMs: Math.round(fitness.clockOffsetMs),
       differing: replicaCheck.differing.filter((peer) => members.some((member) => member.id === peer)),
+      ...(options.tls && { tls: options.tls.status() }),
       clusterVersion: store.format,
       upgrade: version.upgrade,
     };

@@ -217,6 +217,30 @@ const RULES: readonly Rule[] = [
     remedy: 'check the disk and what else uses it; the node leads only if no other node can',
   },
   {
+    name: 'certificate-expiring',
+    level: 'warning',
+    message: ({ status: { tls } }) =>
+      tls?.expiring === true
+        ? `the certificate of ${tls.expiresFirst === 'ca' ? 'the CA' : 'this node'} is valid only until ${new Date(tls.expiresAt).toISOString()}: after that no client or node can connect`
+        : null,
+    remedy: 'renew the certificate and replace its file; the node reads it without a restart (docs/tls.md)',
+  },
+  {
+    name: 'certificate-not-loaded',
+    level: 'warning',
+    message: ({ status: { tls } }) => tls?.problem ?? null,
+    remedy: 'correct the TLS files before the next start; until then the node uses the last good ones',
+  },
+  {
+    name: 'plain-allowed',
+    level: 'warning',
+    message: ({ status: { tls } }) =>
+      tls?.plain
+        ? `connections without TLS are allowed: ${tls.plain.connections} open${tls.plain.from === null ? '' : `, the oldest from ${tls.plain.from}`}`
+        : null,
+    remedy: 'when all nodes and clients use TLS, restart the nodes one by one without --tls-allow-plain',
+  },
+  {
     name: 'settings-differ',
     level: 'warning',
     messageOf: ({ id }, { settingsUnlike }) => settingsUnlike(id),
@@ -340,6 +364,7 @@ function remedyForSilence({ id, url }: MemberStatus, cause: Cause | null): strin
       return 'wait until it has read its data; its /health says what it waits for';
     case 'closing':
       return 'start it again when it has stopped';
+    case 'certificate':
     case 'cluster':
     case 'unknown':
     case 'impostor':

@@ -4,7 +4,7 @@ import type { HeapRoom } from '../../memory/heap-room.ts';
 import { membersOf } from '../../raft/configuration.ts';
 import { configurationOf, type Node } from '../../raft/node.ts';
 import type { Configuration, Member, NodeId } from '../../raft/types.ts';
-import type { ClientAddress, PeerFacts } from '../../transport/identity.ts';
+import { type ClientAddress, clientAddressIn, type PeerFacts } from '../../transport/identity.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Notes } from './notes.ts';
 
@@ -77,7 +77,7 @@ export class Members {
   clientAddressOf(id: NodeId): ClientAddress | null {
     if (id === this.#options.id) return this.#options.clientAddress();
     const facts = this.#facts.get(id);
-    return facts === undefined ? null : { host: facts.host, port: facts.port };
+    return facts === undefined ? null : clientAddressIn(facts);
   }
 
   /**

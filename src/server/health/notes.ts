@@ -6,19 +6,20 @@
  */
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import type { NodeId } from '../../raft/types.ts';
-import type { HostPort } from '../config.ts';
+import { type ClientAddress, clientAddressIn } from '../../transport/identity.ts';
 
 const FILE = 'notes.json';
 
 interface Content {
-  readonly clients: Readonly<Record<string, HostPort>>;
+  readonly clients: Readonly<Record<string, ClientAddress>>;
   readonly beginsAt: number | null;
 }
 
 export class Notes {
   readonly #path: string;
-  readonly #clients: Map<string, HostPort>;
+  readonly #clients: Map<string, ClientAddress>;
   #beginsAt: number | null;
   /** The newest write; one more may wait behind it. */
   #writing: Promise<void> = Promise.resolve();
@@ -36,15 +37,15 @@ export class Notes {
   }
 
   /** Returns where clients reached this member when it was last heard. */
-  clientAddress(member: NodeId): HostPort | null {
+  clientAddress(member: NodeId): ClientAddress | null {
     return this.#clients.get(member) ?? null;
   }
 
   /** Notes the client address of a member. Forgets the addresses of nodes that are not among `members`. */
-  noteClientAddress(member: NodeId, { host, port }: HostPort, members: readonly NodeId[]): void {
-    const known = this.#clients.get(member);
-    if (known?.host === host && known.port === port) return;
-    this.#clients.set(member, { host, port });
+  noteClientAddress(member: NodeId, given: ClientAddress, members: readonly NodeId[]): void {
+    const address = clientAddressIn(given);
+    if (isDeepStrictEqual(this.#clients.get(member), address)) return;
+    this.#clients.set(member, address);
     for (const id of this.#clients.keys())
       if (id !== member && !members.some((other) => other === id)) this.#clients.delete(id);
     this.#write();
@@ -83,12 +84,13 @@ export class Notes {
 }
 
 function contentOf(text: string): Content {
-  const clients: Record<string, HostPort> = {};
+  const clients: Record<string, ClientAddress> = {};
   try {
     const { clients: given, beginsAt } = JSON.parse(text) as Record<string, unknown>;
     for (const [id, value] of Object.entries(given ?? {})) {
-      const { host, port } = (value ?? {}) as Record<string, unknown>;
-      if (typeof host === 'string' && typeof port === 'number') clients[id] = { host, port };
+      const { host, port, tlsPort } = (value ?? {}) as Record<string, unknown>;
+      if (typeof host === 'string' && typeof port === 'number')
+        clients[id] = { host, port, ...(typeof tlsPort === 'number' ? { tlsPort } : {}) };
     }
     return { clients, beginsAt: typeof beginsAt === 'number' ? beginsAt : null };
   } catch {

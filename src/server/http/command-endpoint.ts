@@ -35,12 +35,15 @@ import { quoted } from '../resp/quoted.ts';
 import type { Command, PureCommand } from '../commands/context.ts';
 import { resolve } from '../commands/table.ts';
 import { credentialsOf, type User, type Users } from '../access/users.ts';
+import { TOO_MANY_LOGINS } from '../access/login-queue.ts';
+import type { NodeTls } from '../tls/node-tls.ts';
 
 export const COMMAND_PATH = '/v1/command';
 
 /** Bytes that are kept of the SHA-256 of a command: half of it is plenty against accidents. */
 const FINGERPRINT_BYTES = 16;
 
+const NOT_SERVING = 'this node does not serve clients now; its log says why';
 const NOT_CAUGHT_UP = 'this node was started and has not caught up with the cluster yet; retry in a moment';
 
 /** Pause before looking for a leader again. */
@@ -67,6 +70,7 @@ export interface CommandTarget {
 
 export interface CommandEndpointOptions {
   readonly users: Users;
+  readonly tls?: NodeTls | null;
   /** Length of the longest body. */
   readonly maxRequestBytes: number;
   /** `null` while this node is not part of a cluster yet. */
@@ -76,20 +80,24 @@ export interface CommandEndpointOptions {
 }
 
 export function addCommandEndpoint(app: FastifyInstance, options: CommandEndpointOptions): void {
-  const { users, maxRequestBytes, target, waiting } = options;
+  const { users, tls, maxRequestBytes, target, waiting } = options;
   users.refusals.logTo(app.log);
   void app.register((scope, _options, done) => {
     scope.removeContentTypeParser(['text/plain']);
     // Checked before the body, which may be long: strangers can't send one.
     scope.addHook('onRequest', async (request, reply) => {
       const node = target();
-      if (node === null) return fail(reply, 503, 'CLUSTERDOWN', waiting());
+      // With TLS strangers learn nothing about the cluster.
+      if (node === null) return fail(reply, 503, 'CLUSTERDOWN', tls ? NOT_SERVING : waiting());
       const { engine } = node;
-      // A user that this node does not know may just have been created on another node.
-      if (!engine.caughtUp || users.shownBy(request.headers.authorization) === null) await upToDate(engine);
       // A node that has not caught up knows only old users.
+      if (!engine.caughtUp) await upToDate(engine);
       if (!engine.caughtUp) return fail(reply, 503, 'CLUSTERDOWN', NOT_CAUGHT_UP);
-      return (await admitted(users, request, reply)) === null ? reply : undefined;
+      if (!(await hadTurn(users, request, reply))) return reply;
+      const certified = tls?.userOf(request.socket);
+      // A user that this node does not know may just have been created on another node.
+      if (users.shownBy(request.headers.authorization, certified) === null) await upToDate(engine);
+      return (await admitted(users, request, reply, certified)) === null ? reply : undefined;
     });
     scope.post(COMMAND_PATH, { bodyLimit: maxRequestBytes }, (request, reply) =>
       serve(options, request, reply),
@@ -98,10 +106,28 @@ export function addCommandEndpoint(app: FastifyInstance, options: CommandEndpoin
   });
 }
 
+/** Requests whose password may be checked, as often as needed. */
+const turnsTaken = new WeakSet<FastifyRequest>();
+
+/** Waits behind wrong passwords, see `login-queue.ts`. Returns false after refusing the request. */
+export async function hadTurn(users: Users, request: FastifyRequest, reply: FastifyReply): Promise<boolean> {
+  if (turnsTaken.has(request)) return true;
+  const had = (await users.turnOverHttp(request.ip, request.headers.authorization)) !== false;
+  if (had) turnsTaken.add(request);
+  else fail(reply, 429, 'BUSY', TOO_MANY_LOGINS);
+  return had;
+}
+
 /** Returns the user of the request, as this node knows it now, or `null` after refusing the request. */
-async function admitted(users: Users, request: FastifyRequest, reply: FastifyReply): Promise<User | null> {
+async function admitted(
+  users: Users,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  certified: string | null = null,
+): Promise<User | null> {
+  if (!(await hadTurn(users, request, reply))) return null;
   const { authorization, origin } = request.headers;
-  const user = users.shownBy(authorization);
+  const user = users.shownBy(authorization, certified);
   if (user === null) {
     await noteWrongPassword(users, request);
     reply.header('www-authenticate', 'Basic realm="kvorum"');
@@ -119,7 +145,7 @@ async function admitted(users: Users, request: FastifyRequest, reply: FastifyRep
 }
 
 /** Notes a wrong password. Resolves when the client may get the answer. */
-async function noteWrongPassword(users: Users, request: FastifyRequest): Promise<void> {
+export async function noteWrongPassword(users: Users, request: FastifyRequest): Promise<void> {
   const shown = credentialsOf(request.headers.authorization);
   // A request without credentials is no guess.
   if (shown === null) return;
@@ -196,7 +222,7 @@ async function serve(
   // The body may have taken long to arrive. The rights that count are those of now, when the command runs.
   if (command.kind !== 'pure' && !(await upToDate(engine)))
     return send(reply, failed(clusterDown(engine.status().state)));
-  const user = await admitted(users, request, reply);
+  const user = await admitted(users, request, reply, options.tls?.userOf(request.socket));
   if (user === null) return reply;
   const denial = user.restricted ? user.rights.check(command, args) : null;
   if (denial !== null) {

@@ -68,7 +68,7 @@ export function readinessOf(stage: Stage): ReturnType<typeof healthOf> {
 
 /**
  * Adds the public routes. No password is needed: the answers show the state of the cluster and the amount of
- * data, never the data.
+ * data, never the data. With TLS see `gate.ts`.
  */
 export function addRoutes(app: FastifyInstance, stage: () => Stage): void {
   const startedAt = performance.now();

@@ -1,0 +1,60 @@
+/** Gives the TLS options to every verb that talks to a node, and applies them before the verb runs. */
+import { type Command, Option } from 'commander';
+import { readOne, SETTINGS, variableOf } from '../server/config.ts';
+import { secureWith } from './address.ts';
+import { optionOf, type TargetOptions, urlOption } from './options.ts';
+
+/** Verbs that talk to the client port. The others are known by their {@link urlOption}. */
+const CLIENT_VERBS: readonly string[] = ['repl', 'import', 'export'];
+
+const FILES = [
+  [SETTINGS.tlsCa, 'use TLS, and trust the CAs in this PEM file'],
+  [SETTINGS.tlsCert, 'use TLS, and show this client certificate'],
+  [SETTINGS.tlsKey, 'private key of --tls-cert'],
+] as const;
+
+/** The TLS options that take a value. */
+export const TLS_FILE_FLAGS: readonly string[] = FILES.map(([{ flag }]) => `--${flag}`);
+
+interface TlsOptions extends TargetOptions {
+  readonly tls?: true;
+  readonly tlsCa?: string;
+  readonly tlsCert?: string;
+  readonly tlsKey?: string;
+}
+
+/** Call when all verbs are added. */
+export function addTlsOptions(command: Command): void {
+  for (const verb of command.commands) addTlsOptions(verb);
+  const overHttp = command.options.some(({ flags }) => flags === urlOption().flags);
+  if (!overHttp && !CLIENT_VERBS.includes(command.name())) return;
+  const options = [
+    overHttp ? optionOf(SETTINGS.clusterSecret) : new Option('--tls', 'use TLS, and trust the public CAs'),
+    ...FILES.map(([row, text]) => new Option(`--${row.flag} <file>`, `${text} (${variableOf(row)})`)),
+  ];
+  for (const option of options)
+    if (!command.options.some(({ long }) => long === option.long)) command.addOption(option);
+  command.hook('preAction', (_hooked, running) =>
+    running === command ? apply(command, overHttp) : undefined,
+  );
+}
+
+async function apply(command: Command, overHttp: boolean): Promise<void> {
+  const given = command.opts<TlsOptions>();
+  const files = {
+    tlsCa: readOne('tlsCa', given.tlsCa, process.env),
+    tlsCert: readOne('tlsCert', given.tlsCert, process.env),
+    tlsKey: readOne('tlsKey', given.tlsKey, process.env),
+  };
+  const asked =
+    given.tls === true || given.url?.some((url) => URL.parse(url)?.protocol === 'https:') === true;
+  if (!asked && Object.values(files).every((file) => file === null)) return;
+  const { useTls } = await import('../server/tls/client.ts');
+  secureWith(await useTls(files));
+  if (!overHttp) return;
+  const secret = readOne('clusterSecret', given.clusterSecret, process.env);
+  // The secret may have come through a pipe, which the verb could not read again.
+  if (secret !== null) command.setOptionValue('clusterSecret', secret);
+  const { alwaysShow } = await import('../server/cluster/node-request.ts');
+  alwaysShow(secret);
+}

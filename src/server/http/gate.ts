@@ -1,0 +1,77 @@
+/**
+ * Closes the HTTP port of a node with TLS. One hook decides before any route runs, and a route that is not
+ * named here is for operators alone. The routes' own checks apply on top of this one.
+ */
+import { TLSSocket } from 'node:tls';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { certificateOf, isForNode } from '../../transport/certificate.ts';
+import { type Guard, REFUSAL, REFUSALS } from '../../transport/identity.ts';
+import type { Users } from '../access/users.ts';
+import type { NodeTls } from '../tls/node-tls.ts';
+import { COMMAND_PATH, hadTurn, noteWrongPassword } from './command-endpoint.ts';
+import { NODE_PATH } from './connections.ts';
+
+/** Routes that give strangers their status code and one word. */
+const PROBES: ReadonlySet<string> = new Set(['/livez', '/readyz', '/health']);
+/** Routes that every user may read: they show the state of the cluster, never the data. */
+const STATUS_ROUTES: ReadonlySet<string> = new Set(['/v1/status', '/v1/cluster', '/v1/doctor', '/metrics']);
+
+const FOR_USERS =
+  'give a client certificate (--tls-cert), the cluster secret (--cluster-secret), or the password of a user';
+const FOR_OPERATORS =
+  'give the cluster secret (--cluster-secret); where there is none, the certificate of a node';
+
+export interface GateOptions {
+  readonly tls: NodeTls;
+  readonly users: Users;
+  /** `null` without a cluster secret. */
+  readonly guard: Guard | null;
+}
+
+/** Call before the routes are added. */
+export function addGate(app: FastifyInstance, options: GateOptions): void {
+  const { tls, users, guard } = options;
+  const strangers = new WeakSet<FastifyRequest>();
+
+  app.addHook('onRequest', async (request, reply) => {
+    const { socket, headers, method } = request;
+    // Nodes and monitors that have no TLS yet show no credentials either.
+    if (tls.allowPlain && !(socket instanceof TLSSocket)) return undefined;
+    // The route that was found, not the path, which has many spellings.
+    const route = request.routeOptions.url ?? '';
+    if (route === COMMAND_PATH || isForNode(certificateOf(socket))) return undefined;
+    if (route.startsWith(NODE_PATH)) {
+      const { status, text } = REFUSALS.certificate;
+      tls.refusals.note(request.ip, `${route} without the certificate of a node`);
+      return refuse(reply.header(REFUSAL, 'certificate'), status, 'certificate', text);
+    }
+    if (guard?.admits(headers) === true) return undefined;
+    const forUsers =
+      (method === 'GET' || method === 'HEAD') && (PROBES.has(route) || STATUS_ROUTES.has(route));
+    if (!forUsers) return refuse(reply, 401, 'secret', FOR_OPERATORS);
+    if (showsCertificate(request, options)) return undefined;
+    if (!(await hadTurn(users, request, reply))) return reply;
+    // Any password is right for a user that needs none, and proves nothing.
+    if (users.shownBy(headers.authorization)?.rules.nopass === false) return undefined;
+    await noteWrongPassword(users, request);
+    if (!PROBES.has(route))
+      return refuse(reply.header('www-authenticate', 'Basic realm="kvorum"'), 401, 'NOAUTH', FOR_USERS);
+    strangers.add(request);
+    return undefined;
+  });
+
+  app.addHook('onSend', (request, reply, payload, next) => {
+    if (!strangers.has(request)) return next(null, payload);
+    reply.type('text/plain');
+    return next(null, reply.statusCode === 200 ? 'ok\n' : 'unavailable\n');
+  });
+}
+
+/** Where certificates name users, a certificate is worth nothing without its user. */
+function showsCertificate({ socket }: FastifyRequest, { tls, users }: GateOptions): boolean {
+  return tls.namesUsers ? users.certified(tls.userOf(socket)) !== null : certificateOf(socket) !== null;
+}
+
+function refuse(reply: FastifyReply, status: number, code: string, message: string): FastifyReply {
+  return reply.code(status).send({ error: { code, message } });
+}

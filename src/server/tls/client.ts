@@ -1,0 +1,28 @@
+/** TLS of the command line, which talks to nodes and is none. */
+import type { Socket } from 'node:net';
+import { dialWith } from '../../transport/dial.ts';
+import { shakeHands } from '../../transport/handshake.ts';
+import { type Config, ConfigError } from '../config.ts';
+import { contextOf, pairIn, readTlsFile, trustIn } from './files.ts';
+
+/** Starts TLS on a connection to `host`, within `msMax`. */
+export type Secure = (socket: Socket, host: string, msMax: number) => Promise<Socket>;
+
+/**
+ * Makes all HTTP requests of this process to nodes use TLS, and returns the same for the client port.
+ * Without `tlsCa` the CAs of Node are trusted.
+ */
+export async function useTls(files: Pick<Config, 'tlsCa' | 'tlsCert' | 'tlsKey'>): Promise<Secure> {
+  const { tlsCa, tlsCert, tlsKey } = files;
+  if ((tlsCert === null) !== (tlsKey === null))
+    throw new ConfigError('--tls-cert and --tls-key belong together; give both or neither');
+  const context = contextOf({
+    ...(tlsCa === null ? {} : trustIn(await readTlsFile('--tls-ca', tlsCa))),
+    ...(tlsCert === null || tlsKey === null
+      ? {}
+      : pairIn(await readTlsFile('--tls-cert', tlsCert), await readTlsFile('--tls-key', tlsKey))),
+  });
+  const how = { context: () => context };
+  dialWith(how);
+  return (socket, host, msMax) => shakeHands(socket, host, how, msMax);
+}

@@ -1,0 +1,102 @@
+/** Reads the PEM files of `--tls-cert`, `--tls-key` and `--tls-ca`, and says what is wrong with them. */
+import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+import { readFile, stat } from 'node:fs/promises';
+import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
+import { ConfigError } from '../config.ts';
+
+/** Four times a bundle of all public CAs. */
+const FILE_BYTES_MAX: number = 1024 * 1024;
+
+export interface TlsFile {
+  /** The flag and the path, for messages. */
+  readonly name: string;
+  readonly bytes: Buffer;
+}
+
+/** Like all functions here, fails with a {@link ConfigError}. */
+export async function readTlsFile(flag: string, path: string): Promise<TlsFile> {
+  const name = `${flag}: ${path}`;
+  try {
+    // A pipe could not be read a second time.
+    const found = await stat(path);
+    if (found.isFile() && found.size <= FILE_BYTES_MAX) return { name, bytes: await readFile(path) };
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    throw new ConfigError(`${name} can't be read (${code}); check the path, and that this user may read it`);
+  }
+  throw new ConfigError(`${name} is not a regular file of at most ${FILE_BYTES_MAX} bytes; give a PEM file`);
+}
+
+/** Returns the certificates of a file in their order. OpenSSL would skip a damaged CA without a word. */
+export function certificatesIn(file: TlsFile): [X509Certificate, ...X509Certificate[]] {
+  const [first, ...others] = blocksIn(file, 'CERTIFICATE', 'x509').map((block, at) => {
+    try {
+      return new X509Certificate(block);
+    } catch {
+      throw new ConfigError(`${file.name} has a damaged certificate, number ${at + 1}; copy the file again`);
+    }
+  });
+  if (first === undefined)
+    throw new ConfigError(`${file.name} has no certificate; give a file with -----BEGIN CERTIFICATE-----`);
+  return [first, ...others];
+}
+
+/** Returns the trusted CAs as options of TLS. */
+export function trustIn(ca: TlsFile): SecureContextOptions {
+  return { ca: certificatesIn(ca).map(String) };
+}
+
+/** Returns a certificate with its chain and key as options of TLS. */
+export function pairIn(cert: TlsFile, key: TlsFile): SecureContextOptions {
+  const chain = certificatesIn(cert);
+  const secret = keyIn(key);
+  if (!chain[0].checkPrivateKey(secret)) {
+    throw new ConfigError(
+      `${key.name} is not the key of the first certificate in ${cert.name}; give the key that the certificate was made with`,
+    );
+  }
+  return { cert: chain.join(''), key: secret.export({ type: 'pkcs8', format: 'pem' }) };
+}
+
+export function contextOf(options: SecureContextOptions): SecureContext {
+  try {
+    return createSecureContext({ minVersion: 'TLSv1.2', ...options });
+  } catch (error) {
+    throw new ConfigError(
+      `--tls-cert: OpenSSL refuses the certificate (${String(error)}); use SHA-256, and a key of P-256 or of RSA with 2048 bits or more`,
+    );
+  }
+}
+
+function keyIn(file: TlsFile): KeyObject {
+  const [block] = blocksIn(file, 'PRIVATE KEY', 'pkey');
+  if (block === undefined)
+    throw new ConfigError(`${file.name} has no private key; give a file with -----BEGIN PRIVATE KEY-----`);
+  if (/BEGIN ENCRYPTED|4,ENCRYPTED/.test(block))
+    throw new ConfigError(
+      `${file.name} is encrypted; remove the passphrase: openssl pkey -in <file> -out <new file>`,
+    );
+  try {
+    return createPrivateKey(block);
+  } catch {
+    throw new ConfigError(`${file.name} has a key that is damaged or not made for TLS; copy the file again`);
+  }
+}
+
+/** Returns the PEM blocks whose label ends with `label`. `tool`: the openssl command that converts them. */
+function blocksIn({ name, bytes }: TlsFile, label: string, tool: string): string[] {
+  // PEM is ASCII, so this reads UTF-16 of both byte orders, too. A BOM is text outside the blocks.
+  const text = bytes.toString('latin1').replaceAll('\0', '');
+  const parts = text.split(/(?=-----BEGIN )/).filter((part) => part.startsWith('-----BEGIN '));
+  // DER begins with the tag of a sequence.
+  if (parts.length === 0 && bytes[0] === 0x30) {
+    throw new ConfigError(
+      `${name} is DER or PKCS #12, not PEM; convert it: openssl ${tool} -inform der -in <file> -out <new file>, or openssl pkcs12 -noenc -in <file> -out <new file>`,
+    );
+  }
+  return parts.flatMap((part) => {
+    const [block, found] = /^-----BEGIN ([A-Z\d ]{1,64})-----.*?-----END \1-----/s.exec(part) ?? [];
+    if (block === undefined) throw new ConfigError(`${name} breaks off before -----END; copy the file again`);
+    return found?.endsWith(label) === true ? [block] : [];
+  });
+}

@@ -1,0 +1,50 @@
+/** Puts TLS in front of the HTTP server. */
+import type { Socket } from 'node:net';
+import type { FastifyInstance } from 'fastify';
+import { REFUSAL } from '../../transport/identity.ts';
+import { Acceptor } from './acceptor.ts';
+import type { NodeTls } from './node-tls.ts';
+
+const MESSAGE = 'this port needs TLS; use https:// and --tls-ca, and start nodes with --tls-cert';
+const BODY = JSON.stringify({ error: { code: 'tls', message: MESSAGE } });
+const PLAIN_REFUSAL = [
+  'HTTP/1.1 400 Bad Request',
+  'connection: close',
+  'content-type: application/json',
+  `content-length: ${BODY.length}`,
+  `${REFUSAL}: certificate`,
+  '',
+  BODY,
+].join('\r\n');
+
+/**
+ * Listens in place of `app.listen`. The server and its listeners get each connection after its handshake.
+ * `connectionsMax`: the port's limit; handshakes may take half as many files again.
+ */
+export async function listenWithTls(
+  app: FastifyInstance,
+  tls: NodeTls,
+  {
+    host,
+    port,
+    connectionsMax,
+  }: { readonly host: string; readonly port: number; readonly connectionsMax: number },
+): Promise<void> {
+  const { server } = app;
+  const listeners = server.listeners('connection');
+  const acceptor = new Acceptor({
+    tls,
+    plainRefusal: PLAIN_REFUSAL,
+    room: () => Math.floor(connectionsMax / 2),
+    onConnection: (socket) => listeners.forEach((listener) => listener.call(server, socket)),
+  });
+  server.removeAllListeners('connection');
+  server.on('connection', (socket: Socket) => acceptor.accept(socket, tls.allowPlain));
+  app.addHook('preClose', async () => acceptor.close());
+  // For the second address of `localhost` fastify would start another server, without TLS.
+  await app.listen({
+    host: host === 'localhost' ? '127.0.0.1' : host,
+    port,
+    listenTextResolver: (url) => `Server listening at ${url.replace('http:', 'https:')}`,
+  });
+}

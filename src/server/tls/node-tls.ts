@@ -1,0 +1,174 @@
+/**
+ * TLS of a node. With a certificate both ports speak TLS, and so do all connections that the node makes.
+ * `--tls-allow-plain` is the one step between a plain cluster and that: the ports take both, and nodes that
+ * have no certificate yet are dialled in plain text.
+ *
+ * | question | file |
+ * |---|---|
+ * | which certificate is in use, and when are the files read again? | this one |
+ * | what is wrong with the files? | `files.ts`, `credentials.ts` |
+ * | what becomes of a new connection? | `acceptor.ts` |
+ * | who may use which HTTP route? | `../http/gate.ts` |
+ * | how are other nodes dialled and recognised? | `dial.ts`, `certificate.ts` of `src/transport` |
+ *
+ * The files are polled and compared by content. That works however they are replaced: in place, by a rename,
+ * or by the swap of a symbolic link above them, which a watch on the file would miss.
+ */
+import type { Socket } from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
+import type { Logger } from 'pino';
+import { certificateOf, isForNode, isValidFor, wrongName } from '../../transport/certificate.ts';
+import { dialWith } from '../../transport/dial.ts';
+import { NOT_FOR_NODE } from '../../transport/handshake.ts';
+import { Refusals } from '../access/refusals.ts';
+import { systemClock } from '../clock.ts';
+import { type Config, ConfigError, hostOf } from '../config.ts';
+import type { TlsStatus } from '../status.ts';
+import { type Credentials, credentialsIn, type TlsFiles } from './credentials.ts';
+import { readTlsFile } from './files.ts';
+
+/** Time between two looks at the files. */
+const LOOK_EVERY_MS = 1000;
+/** A certificate is about to expire in its last 30 days… */
+const EXPIRING_MS: number = 30 * 86_400_000;
+/** …or in this share of its life, if that is less. Tools renew by themselves when a third is left. */
+const EXPIRING_SHARE = 0.2;
+
+export class NodeTls {
+  readonly allowPlain: boolean;
+  /** Whether the certificate of a client names its user. */
+  readonly namesUsers: boolean;
+  /** Logs refused connections, in a line now and then. */
+  readonly refusals: Refusals = new Refusals(systemClock);
+  readonly #read: () => Promise<TlsFiles>;
+  readonly #logger: Logger;
+  readonly #plain = new Set<Socket>();
+  #credentials: Credentials;
+  /** The files at the last look, or why they could not be read. */
+  #seen: TlsFiles | string;
+  #problem: string | null = null;
+  #timer: NodeJS.Timeout | null = null;
+
+  private constructor(config: Config, logger: Logger, read: () => Promise<TlsFiles>, first: Credentials) {
+    this.allowPlain = config.tlsAllowPlain;
+    this.namesUsers = config.tlsCertUsers;
+    this.#read = read;
+    this.#logger = logger;
+    this.#credentials = first;
+    this.#seen = first.files;
+    this.refusals.logTo(logger);
+  }
+
+  /** Returns `null` for a node without TLS. Rejects with a {@link ConfigError} if the files are of no use. */
+  static async open(config: Config, logger: Logger): Promise<NodeTls | null> {
+    const { tlsCert, tlsKey, tlsCa, peers, join, httpUrl, host } = config;
+    if (tlsCert === null || tlsKey === null || tlsCa === null) return null;
+    const read = async (): Promise<TlsFiles> => ({
+      cert: await readTlsFile('--tls-cert', tlsCert),
+      key: await readTlsFile('--tls-key', tlsKey),
+      ca: await readTlsFile('--tls-ca', tlsCa),
+    });
+    const credentials = await credentialsIn(await read());
+    const [lack] = lacksOf(credentials, httpUrl === null ? host : hostOf(httpUrl)).filter(Boolean);
+    if (lack && (join !== null || (peers?.length ?? 1) > 1)) throw new ConfigError(lack);
+    if (lack) logger.warn(`other nodes would refuse this one: ${lack}`);
+    return new NodeTls(config, logger, read, credentials);
+  }
+
+  /** Makes this process dial with TLS, and follows the files. `url` returns where peers reach this node. */
+  start(url: () => string): void {
+    dialWith({ context: () => this.#credentials.context, nodesOnly: true, allowPlain: this.allowPlain });
+    this.#logCertificate('TLS is on');
+    const look = (): void => void this.look(hostOf(url())).then(() => this.#timer?.refresh());
+    this.#timer = setTimeout(look, LOOK_EVERY_MS).unref();
+  }
+
+  /** Stops following the files. Requests that are still to be made keep using TLS. */
+  stop(): void {
+    if (this.#timer !== null) clearTimeout(this.#timer);
+    this.#timer = null;
+  }
+
+  /** The last good credentials. */
+  get credentials(): Credentials {
+    return this.#credentials;
+  }
+
+  /**
+   * Takes changed files into use when two looks in a row have found the same: half a list of CAs is a valid
+   * file, too. Refused files are tried again, because a certificate may become valid. Never rejects.
+   */
+  async look(host: string): Promise<void> {
+    const before = this.#seen;
+    const seen = (this.#seen = await this.#read().catch(messageOf));
+    if (!isDeepStrictEqual(seen, before)) return;
+    if (typeof seen === 'string') this.#problem = seen;
+    else if (isDeepStrictEqual(seen, this.#credentials.files)) this.#problem = null;
+    else this.#problem = await this.#take(seen, host).catch(messageOf);
+  }
+
+  /** Returns why the files are refused, or `null`. A node alone may go on lacking what only peers need. */
+  async #take(files: TlsFiles, host: string): Promise<string | null> {
+    const next = await credentialsIn(files);
+    const had = lacksOf(this.#credentials, host);
+    const lack = lacksOf(next, host).find((text, at) => text !== null && had[at] === null);
+    if (lack) return lack;
+    this.#credentials = next;
+    this.#logCertificate('the changed TLS files are in use');
+    return null;
+  }
+
+  #logCertificate(what: string): void {
+    const { serialNumber, validToDate } = this.#credentials.certificate;
+    this.#logger.info(`${what}: certificate ${serialNumber}, valid until ${validToDate.toISOString()}`);
+  }
+
+  /** Counts a connection without TLS until it closes. */
+  notePlain(socket: Socket): void {
+    this.#plain.add(socket);
+    socket.once('close', () => this.#plain.delete(socket));
+  }
+
+  /** Returns the user that the client's certificate names, as a byte string; otherwise `null`. */
+  userOf(socket: Socket): string | null {
+    if (!this.namesUsers) return null;
+    // Several common names come as an array, and name nobody.
+    const name: unknown = certificateOf(socket)?.toLegacyObject().subject?.CN;
+    return typeof name === 'string' ? Buffer.from(name).toString('latin1') : null;
+  }
+
+  /** Returns the URL of the bound port. A URL that the cluster knows stays, if only its scheme differs. */
+  urlOf(bound: string, known: string | null): string {
+    const secure = bound.replace(/^http:/, 'https:');
+    if (known === bound || known === secure) return known;
+    return this.allowPlain ? bound : secure;
+  }
+
+  status(): TlsStatus {
+    const { certificate, firstToExpire } = this.#credentials;
+    const expiresAt = firstToExpire.validToDate.getTime();
+    const lifeMs = expiresAt - firstToExpire.validFromDate.getTime();
+    const [oldest] = this.#plain;
+    return {
+      serial: certificate.serialNumber,
+      expiresAt,
+      expiresFirst: firstToExpire === certificate ? 'node' : 'ca',
+      expiring: expiresAt - Date.now() < Math.min(EXPIRING_MS, lifeMs * EXPIRING_SHARE),
+      problem: this.#problem,
+      plain: this.allowPlain ? { connections: this.#plain.size, from: oldest?.remoteAddress ?? null } : null,
+    };
+  }
+}
+
+/** Returns what peers would miss in the certificate: its usages, and its name. `null` where all is well. */
+function lacksOf({ certificate, files }: Credentials, host: string): (string | null)[] {
+  const named = host === '0.0.0.0' || host === '::' || isValidFor(certificate, host);
+  return [
+    isForNode(certificate) ? null : `${files.cert.name} ${NOT_FOR_NODE}`,
+    named ? null : `${files.cert.name} ${wrongName(certificate, host)}`,
+  ];
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

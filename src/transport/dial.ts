@@ -1,0 +1,45 @@
+/**
+ * Outgoing connections to nodes. A process is one node or one command, so it has one setting for TLS. With
+ * that setting every connection uses TLS, also to an `http://` URL: the log keeps the URLs from the time
+ * before TLS, and no URL that somebody names can make this process send plain text.
+ */
+import type { Socket } from 'node:net';
+import { callbackify, promisify } from 'node:util';
+import { buildConnector } from 'undici';
+import { type Dialling, HandshakeError, shakeHands } from './handshake.ts';
+import { names } from './names.ts';
+
+/** Time for the TLS handshake, once there is a TCP connection. */
+const HANDSHAKE_MS_MAX = 2000;
+
+/** A connector in the form that `promisify` knows. */
+type Connect = (options: buildConnector.Options, done: (error: Error | null, socket: Socket) => void) => void;
+
+let dialling: Dialling | null = null;
+
+/** Sets how new connections of this process use TLS; `null`: only for `https://`, with the CAs of Node. */
+export function dialWith(how: Dialling | null): void {
+  dialling = how;
+}
+
+/** Returns the `connect` option for undici. `connectMsMax`: time for the TCP connection. */
+export function connector(connectMsMax: number): buildConnector.connector {
+  const connect = buildConnector({ timeout: connectMsMax, lookup: names.lookup });
+  const open = promisify<buildConnector.Options, Socket>(connect as Connect);
+  const dial = callbackify(async (options: buildConnector.Options): Promise<Socket> => {
+    const how = dialling ?? {};
+    const https = options.protocol === 'https:';
+    const plain = { ...options, protocol: 'http:', port: options.port || (https ? '443' : '80') };
+    try {
+      return await shakeHands(await open(plain), options.hostname, how, HANDSHAKE_MS_MAX);
+    } catch (error) {
+      const lacksTls = error instanceof HandshakeError && error.kind === 'plain';
+      if (lacksTls && !https && how.allowPlain === true) return open(plain);
+      throw error;
+    }
+  });
+  return (options, callback) => {
+    if (dialling === null && options.protocol === 'http:') return connect(options, callback);
+    return dial(options, (error, socket) => (error ? callback(error, null) : callback(null, socket)));
+  };
+}
