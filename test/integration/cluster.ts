@@ -10,6 +10,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Agent } from 'undici';
 import type { StatusReply } from '../../src/cli/status.ts';
 
 /** Program that nodes run by default. */
@@ -24,6 +25,8 @@ const POLL_MS = 25;
 /** Time limit for the nodes to reach the same index at the end of a test, in ms. */
 const SAME_INDEX_MS = 5_000;
 const ANSWER_MS = 1_000;
+
+type Answer = Pick<Response, 'ok' | 'json'>;
 
 export interface NodeProcess {
   readonly id: string;
@@ -43,8 +46,11 @@ export interface NodeProcess {
 
 export class Cluster {
   readonly nodes: NodeProcess[];
+  /** The CAs of the nodes that have `--tls-cert`. */
+  ca = '';
   readonly #root: string;
   readonly #args: readonly string[];
+  #agent: Agent | null = null;
 
   private constructor(root: string, nodes: NodeProcess[], args: readonly string[]) {
     this.#root = root;
@@ -171,13 +177,19 @@ export class Cluster {
 
   async status(node: NodeProcess): Promise<StatusReply | null> {
     try {
-      const reply = await fetch(`http://127.0.0.1:${node.httpPort}/v1/status`, {
-        signal: AbortSignal.timeout(2000),
-      });
+      const reply = await this.#get(node, '/v1/status', 2000);
       return reply.ok ? ((await reply.json()) as StatusReply) : null;
     } catch {
       return null;
     }
+  }
+
+  async #get(node: NodeProcess, path: string, ms: number): Promise<Answer> {
+    const options = { headers: this.#headersFor(node), signal: AbortSignal.timeout(ms) };
+    if (![...node.entry, ...this.#args].includes('--tls-cert')) return fetch(urlOf(node) + path, options);
+    const undici = await import('undici');
+    const dispatcher = (this.#agent ??= new undici.Agent({ connect: { ca: this.ca } }));
+    return undici.fetch(`https://127.0.0.1:${node.httpPort}${path}`, { ...options, dispatcher });
   }
 
   /** Waits for a leader that can commit, and returns it. */
@@ -246,9 +258,9 @@ export class Cluster {
     const deadline = performance.now() + SAME_INDEX_MS;
     while (performance.now() < deadline) {
       const running = this.nodes.filter((node) => node.process !== null);
-      const found = (await Promise.all(running.map((node) => digestOf(node, this.#headersFor(node))))).filter(
-        (digest) => digest !== null,
-      );
+      const found = (
+        await Promise.all(running.map((node) => digestOf(this.#get(node, '/v1/digest', ANSWER_MS))))
+      ).filter((digest) => digest !== null);
       if (found.length < 2) return;
       const [first] = found;
       if (found.every(({ index }) => index === first?.index)) {
@@ -280,13 +292,9 @@ export class Cluster {
  * Returns a hash over the node's data; `null` if the node does not answer because it is frozen, cut off or
  * starting.
  */
-async function digestOf(
-  node: NodeProcess,
-  headers: Record<string, string>,
-): Promise<{ index: number; digest: string } | null> {
+async function digestOf(asked: Promise<Answer>): Promise<{ index: number; digest: string } | null> {
   try {
-    const signal = AbortSignal.timeout(ANSWER_MS);
-    const answer = await fetch(`${urlOf(node)}/v1/digest`, { headers, signal });
+    const answer = await asked;
     return answer.ok ? ((await answer.json()) as { index: number; digest: string }) : null;
   } catch {
     return null;

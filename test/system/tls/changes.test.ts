@@ -1,0 +1,169 @@
+/**
+ * Three nodes under load, with a recording proxy before each port: from plain text to TLS, and to a new CA.
+ */
+import { X509Certificate } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { Cluster, type NodeProcess, until } from '../../integration/cluster.ts';
+import { hasTool } from '../../integration/tools.ts';
+import { AS_CA, AS_CLIENT, AS_NODE, flagsFor, issue, mounted, type Pair, swap } from './certificates.ts';
+import { Load, VALUE } from './load.ts';
+import { http, isTls, resp, Tap } from './wire.ts';
+
+const SECRET = 'the-cluster-secret';
+const password = 'the-password';
+
+interface Place {
+  readonly node: NodeProcess;
+  readonly clients: Tap;
+  readonly peers: Tap;
+  readonly files: string;
+  pair: Pair;
+}
+
+/** Each test goes on where the one before has ended. */
+describe.runIf(hasTool('openssl'))('a running cluster', { timeout: 300_000 }, () => {
+  const places: Place[] = [];
+  let root: string;
+  let cluster: Cluster;
+  let oldCa: Pair;
+  let newCa: Pair;
+  let both: { ca: string };
+
+  beforeAll(async () => {
+    root = mkdtempSync(join(tmpdir(), 'kvorum-tls-'));
+    [oldCa, newCa] = [issue(root, null, 'old', AS_CA), issue(root, null, 'new', AS_CA)];
+    both = { ca: oldCa.cert + newCa.cert };
+    // A busy machine must cause no election: that leaves writes with an unknown outcome.
+    cluster = await Cluster.prepare([
+      '--cluster-secret',
+      SECRET,
+      '--password',
+      password,
+      '--heartbeat',
+      '300',
+    ]);
+    cluster.ca = both.ca;
+    for (const id of ['n1', 'n2', 'n3']) {
+      const node = await cluster.add(id);
+      const pair = issue(root, oldCa, id, AS_NODE);
+      const files = mounted(root, { ...pair, ca: oldCa.cert });
+      places.push({
+        node,
+        pair,
+        files,
+        clients: await Tap.before(node.port),
+        peers: await Tap.before(node.httpPort),
+      });
+    }
+    await Promise.all(places.map((place) => launch(place, [])));
+    await cluster.leader();
+  }, 180_000);
+
+  afterAll(async () => {
+    await cluster.stop();
+    for (const tap of taps()) tap.close();
+    rmSync(root, { recursive: true });
+  });
+
+  const taps = (): Tap[] => places.flatMap(({ clients, peers }) => [clients, peers]);
+  const ports = (): number[] => places.map(({ clients }) => clients.port);
+  const overheard = (port: 'clients' | 'peers'): string[] =>
+    [SECRET, password, VALUE].filter((word) =>
+      places.some((place) => place[port].streams.some((bytes) => bytes.includes(word))),
+    );
+  const alarms = async (node: NodeProcess): Promise<unknown> =>
+    (await cluster.status(node))?.alarms?.map(({ name }) => name);
+
+  function launch({ node, clients }: Place, flags: readonly string[]): Promise<void> {
+    const urls = places.map(({ node: { id }, peers }) => `${id}=http://127.0.0.1:${peers.port}`);
+    node.entry = ['--peers', urls.join(), '--announce', `127.0.0.1:${clients.port}`, ...flags];
+    return cluster.launch(node);
+  }
+
+  async function restartAll(load: Load, flags: readonly string[]): Promise<void> {
+    for (const place of places) {
+      await load.goesOn();
+      expect(await cluster.kill(place.node, 'SIGTERM')).toBe(0);
+      await launch(place, [...flagsFor(place.files), ...flags]);
+      const probe = `https://127.0.0.1:${place.node.httpPort}/readyz`;
+      await until('the node to be ready', async () => (await http(probe, both)).status === 200);
+      await cluster.connected();
+    }
+  }
+
+  /** Makes the nodes dial each other again. */
+  async function redial(load: Load): Promise<void> {
+    for (const { peers } of places) {
+      peers.cut();
+      await load.goesOn();
+      await cluster.connected();
+    }
+  }
+
+  test('goes from plain text to TLS in two rolling restarts, and no write fails', async () => {
+    const plain = new Load(ports(), { password });
+    await restartAll(plain, ['--tls-allow-plain']);
+    expect(await alarms(places[0]!.node)).toContain('plain-allowed');
+    const secure = new Load(ports(), { password, tls: both });
+    await secure.goesOn();
+    await plain.check();
+    await restartAll(secure, []);
+    await secure.check();
+    for (const { node } of places) {
+      await expect.poll(() => alarms(node)).toEqual([]);
+      expect(await resp(node.port, null, 'PING')).toContain('needs TLS');
+    }
+  });
+
+  test('an eavesdropper saw everything before, and now sees only TLS records on every port', async () => {
+    expect([overheard('clients'), overheard('peers')]).toEqual([
+      [password, VALUE],
+      [SECRET, VALUE],
+    ]);
+    for (const { clients } of places) clients.cut();
+    const load = new Load(ports(), { password, tls: both });
+    await redial(load);
+    // Followers pass these on to the leader.
+    for (const { clients, peers } of places) {
+      const [url, headers] = [`https://127.0.0.1:${peers.port}/v1`, { authorization: `Bearer ${password}` }];
+      expect(await resp(clients.port, both, `AUTH ${password}`, `PUBLISH a ${VALUE}`)).toContain(':0');
+      expect(await http(`${url}/command`, both, headers, ['ECHO', VALUE])).toMatchObject({ status: 200 });
+      expect(await http(`${url}/cluster`, both, headers)).toMatchObject({ status: 200 });
+    }
+    await load.check();
+    expect([overheard('clients'), overheard('peers')]).toEqual([[], []]);
+    for (const { streams } of taps()) expect(new Set(streams.map(isTls))).toEqual(new Set([true]));
+  });
+
+  test('gets new certificates and a new CA without a restart, and no write fails', async () => {
+    const load = new Load(ports(), { password, tls: both });
+    const [oldClient, newClient] = [
+      issue(root, oldCa, 'ann', AS_CLIENT),
+      issue(root, newCa, 'ann', AS_CLIENT),
+    ];
+    const answers = async ({ httpPort }: NodeProcess, client: Pair, status: number): Promise<boolean> =>
+      (await http(`https://127.0.0.1:${httpPort}/v1/status`, { ...both, ...client })).status === status;
+    const hand = async (ca: string, done: (place: Place) => Promise<boolean>): Promise<void> => {
+      for (const { files, pair } of places) swap(files, { ...pair, ca });
+      for (const place of places) await until(`${place.node.id} to read its files`, () => done(place));
+      await redial(load);
+    };
+    const { node: first, files, pair } = places[0]!;
+    swap(files, { ...pair, key: oldCa.key, ca: oldCa.cert });
+    await expect.poll(() => alarms(first)).toContain('certificate-not-loaded');
+    await hand(both.ca, ({ node }) => answers(node, newClient, 200));
+    for (const place of places) place.pair = issue(root, newCa, place.node.id, AS_NODE);
+    await hand(
+      both.ca,
+      async ({ node, pair: { cert } }) =>
+        (await cluster.status(node))?.tls?.serial === new X509Certificate(cert).serialNumber,
+    );
+    await hand(newCa.cert, ({ node }) => answers(node, oldClient, 401));
+    await load.check();
+    for (const port of ports()) expect(await resp(port, { ca: newCa.cert }, 'PING')).toContain('NOAUTH');
+    await expect.poll(() => alarms(first)).toEqual([]);
+  });
+});

@@ -1,0 +1,185 @@
+/** Clients and the command line at a follower of a cluster that was founded with TLS and `--tls-port`. */
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Cluster as IoCluster } from 'ioredis';
+import { createCluster } from 'redis';
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { PROTOCOL_VERSION } from '../../../src/transport/identity.ts';
+import type { ClusterView } from '../../../src/server/engine/status-view.ts';
+import { Cluster, MAIN, type NodeProcess, until } from '../../integration/cluster.ts';
+import { hasTool, present, run } from '../../integration/tools.ts';
+import { AS_CA, AS_CLIENT, AS_NODE, flagsFor, issue, NODE_USAGE, type Pair, saved } from './certificates.ts';
+import { http, resp, type Trust } from './wire.ts';
+
+const PYTHON = '/usr/bin/python3';
+const SECRET = { authorization: 'Bearer secret' };
+const hasRedisPy = present('python3-redis', spawnSync(PYTHON, ['-c', 'import redis']).status === 0);
+
+const urlOf = ({ httpPort }: NodeProcess): string => `https://127.0.0.1:${httpPort}`;
+const kvorum = (...args: string[]): Promise<string> => run(process.execPath, [MAIN, ...args]);
+
+describe.runIf(hasTool('openssl'))('clients with TLS', () => {
+  let root: string;
+  let cluster: Cluster;
+  let ca: Pair;
+  let trust: Trust;
+  /** Directory with the files of the user ann. */
+  let ann: string;
+  let leader: NodeProcess;
+  let follower: NodeProcess;
+  /** The TLS port of the follower. */
+  let port: number;
+
+  beforeAll(async () => {
+    root = mkdtempSync(join(tmpdir(), 'kvorum-tls-'));
+    ca = issue(root, null, 'ca', AS_CA);
+    trust = { ca: ca.cert };
+    ann = saved(root, { ...trust, ...issue(root, ca, 'ann', AS_CLIENT) });
+    cluster = await Cluster.prepare([
+      ...flagsFor(saved(root, { ...trust, ...issue(root, ca, 'node', AS_NODE) })),
+      ...'--cluster-secret secret --password pw --heartbeat 200 --tls-port 0 --tls-allow-plain --tls-cert-users'.split(
+        ' ',
+      ),
+    ]);
+    cluster.ca = ca.cert;
+    const nodes = [await cluster.add('n1'), await cluster.add('n2')];
+    for (const node of nodes)
+      node.entry = ['--peers', nodes.map((peer) => `${peer.id}=${urlOf(peer)}`).join()];
+    await Promise.all(nodes.map((node) => cluster.launch(node)));
+    await resp((await cluster.leader()).port, trust, 'AUTH pw', 'ACL SETUSER ann on ~* +@all');
+  }, 180_000);
+
+  beforeEach(async () => {
+    await cluster.converged();
+    [leader, follower] = [await cluster.leader(), await cluster.follower()];
+    port = await tlsPortOf(follower);
+  });
+
+  afterAll(async () => {
+    await cluster.stop();
+    rmSync(root, { recursive: true });
+  });
+
+  async function tlsPortOf(node: NodeProcess): Promise<number> {
+    return (await cluster.status(node))!.members.find(({ self }) => self)!.client!.tlsPort!;
+  }
+
+  async function changeLeader(): Promise<void> {
+    const answer = await http(`${urlOf(follower)}/v1/cluster/transfer`, trust, SECRET, {});
+    expect(answer).toMatchObject({ status: 200 });
+    await cluster.converged();
+  }
+
+  test.for(['GET a', 'WATCH a', 'CLUSTER SLOTS', 'CLUSTER NODES', 'CLUSTER SHARDS', 'ROLE'])(
+    '%s names the port that fits the connection',
+    async (command) => {
+      const ports = [leader.port, await tlsPortOf(leader)];
+      const named = (reply: string): number[] => ports.filter((one) => reply.includes(`:${one}`));
+      expect(named(await resp(follower.port, null, 'AUTH pw', command))).toEqual([ports[0]]);
+      expect(named(await resp(port, trust, 'AUTH pw', command))).toEqual([ports[1]]);
+    },
+  );
+
+  test('ioredis follows the leader, with long values', async () => {
+    const client = new IoCluster([{ host: '127.0.0.1', port }], {
+      redisOptions: { password: 'pw', tls: trust },
+    });
+    onTestFinished(() => client.disconnect());
+    const value = 'x'.repeat(3_000_000);
+    await client.set('long', value);
+    await changeLeader();
+    expect(await Promise.all([client.get('long'), client.get('long'), client.del('long')])).toEqual([
+      value,
+      value,
+      1,
+    ]);
+  });
+
+  test('node-redis follows the leader', async () => {
+    const rootNodes = [{ url: `rediss://127.0.0.1:${port}` }];
+    const client = createCluster({
+      rootNodes,
+      defaults: { password: 'pw', socket: { tls: true, ...trust } },
+    });
+    await client.on('error', () => {}).connect();
+    onTestFinished(() => client.destroy());
+    expect(await client.incr('node-redis')).toBe(1);
+    await changeLeader();
+    expect(await client.incr('node-redis')).toBe(2);
+  });
+
+  test.runIf(hasRedisPy)('redis-py finds the leader', async () => {
+    const client = `redis.RedisCluster('127.0.0.1', ${port}, password='pw', ssl=True, ssl_ca_certs='${ann}/ca')`;
+    expect(await run(PYTHON, ['-c', `import redis; print(${client}.incr('py'))`])).toBe('1\n');
+  });
+
+  test.runIf(hasTool('redis-cli'))(
+    'redis-cli follows a redirect, as the user of its certificate',
+    async () => {
+      const files = ['--cacert', `${ann}/ca`, '--cert', `${ann}/cert`, '--key', `${ann}/key`];
+      expect(await run('redis-cli', ['--tls', ...files, '-c', '-p', `${port}`, 'incr', 'cli'])).toBe('1\n');
+    },
+  );
+
+  test.runIf(hasTool('curl'))('curl writes with a password, and with a certificate', async () => {
+    const args = [
+      '--noproxy',
+      '*',
+      '--cacert',
+      `${ann}/ca`,
+      '--json',
+      '["INCR","curl"]',
+      `${urlOf(follower)}/v1/command`,
+    ];
+    expect(await run('curl', [...args, '-u', 'default:pw'])).toBe('{"result":1}');
+    expect(await run('curl', [...args, '--cert', `${ann}/cert`, '--key', `${ann}/key`])).toBe('{"result":2}');
+  });
+
+  test('the command line talks TLS on both ports, and says what it lacks', async () => {
+    const [at, url] = [`127.0.0.1:${port}`, urlOf(follower)];
+    expect(await kvorum('repl', at, ...flagsFor(ann), 'SET', 'repl', 'there')).toContain('OK');
+    expect(await kvorum('export', '-', '--format', 'resp', '--from', at, ...flagsFor(ann))).toContain(
+      'there',
+    );
+    expect(
+      await kvorum('cluster', 'status', '--url', url, '--tls-ca', `${ann}/ca`, '--cluster-secret', 'secret'),
+    ).toContain('leader');
+    await expect(kvorum('status', '--url', url)).rejects.toThrow('not signed by a trusted CA');
+    await expect(kvorum('repl', at, 'PING')).rejects.toThrow('this port needs TLS');
+  });
+
+  test('the certificate of another host does not pass for a member, even with the secret', async () => {
+    const view = JSON.parse((await http(`${urlOf(leader)}/v1/cluster`, trust, SECRET)).text) as ClusterView;
+    const headers = {
+      ...SECRET,
+      'x-kvorum-version': `${PROTOCOL_VERSION}`,
+      'x-kvorum-cluster': view.clusterId,
+      'x-kvorum-to': leader.id,
+      'x-kvorum-node': follower.id,
+      'x-kvorum-incarnation': view.configuration.voters.find(({ id }) => id === follower.id)!.incarnation,
+      'x-kvorum-url': urlOf(follower),
+    };
+    const answerTo = async (extensions: readonly string[]): Promise<string> =>
+      (
+        await http(
+          `${urlOf(leader)}/raft/v1/main/stream/none`,
+          { ...trust, ...issue(root, ca, 'node', extensions) },
+          headers,
+        )
+      ).text;
+    expect(await answerTo(AS_NODE)).toContain('no such lane');
+    expect(await answerTo([NODE_USAGE, 'subjectAltName=DNS:other.test'])).toContain('not accepted');
+  });
+
+  test('a node joins', async () => {
+    const node = await cluster.add('n3');
+    node.entry = ['--join', urlOf(follower), '--http-url', urlOf(node)];
+    await cluster.launch(node);
+    await until(
+      'n3 to vote',
+      async () => (await cluster.status(node))?.members.find(({ self }) => self)?.role === 'follower',
+    );
+  });
+});

@@ -1,0 +1,101 @@
+/** The TLS files of a node: what it refuses at its start, and what it does when they change. */
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pino } from 'pino';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { readConfig } from '../../../src/server/config.ts';
+import { NodeTls } from '../../../src/server/tls/node-tls.ts';
+import { hasTool } from '../../integration/tools.ts';
+import { AS_CA, AS_CLIENT, AS_NODE, issue, LOOPBACK, NODE_USAGE, type Pair, saved } from './certificates.ts';
+
+type Files = Partial<Record<'cert' | 'key' | 'ca', string | Buffer>>;
+
+describe.runIf(hasTool('openssl'))('TLS files', () => {
+  let root: string;
+  let directory: string;
+  let ca: Pair;
+  let node: Pair;
+
+  beforeAll(() => {
+    root = mkdtempSync(join(tmpdir(), 'kvorum-tls-'));
+    ca = issue(root, null, 'ca', AS_CA, [-1, 3650]);
+    node = issue(root, ca, 'n1', AS_NODE);
+  });
+  afterAll(() => rmSync(root, { recursive: true }));
+
+  async function open(files: Files, flags: object = { join: 'wait' }): Promise<NodeTls> {
+    directory = saved(root, { ...node, ca: ca.cert, ...files });
+    const paths = { tlsCert: `${directory}/cert`, tlsKey: `${directory}/key`, tlsCa: `${directory}/ca` };
+    return (await NodeTls.open(readConfig({ ...paths, ...flags }, {}), pino({ level: 'silent' })))!;
+  }
+
+  const encrypted = (type: 'pkcs8' | 'sec1'): Files => ({
+    key: createPrivateKey(node.key).export({
+      type,
+      format: 'pem',
+      cipher: 'aes-128-cbc',
+      passphrase: 'word',
+    }),
+  });
+
+  test.for<[string, () => Files]>([
+    ['key is not the key of the first certificate', () => ({ key: ca.key })],
+    ['key is encrypted', () => encrypted('pkcs8')],
+    ['remove the passphrase', () => encrypted('sec1')],
+    ['key has no private key', () => ({ key: node.cert })],
+    ['cert is DER', () => ({ cert: new X509Certificate(node.cert).raw })],
+    ['ca has no certificate', () => ({ ca: '' })],
+    ['ca breaks off', () => ({ ca: ca.cert + ca.cert.slice(0, 100) })],
+    ['ca has a damaged certificate, number 2', () => ({ ca: ca.cert + ca.cert.replace('MII', 'AAA') })],
+    ['ca is not a regular file of at most', () => ({ ca: ca.cert.repeat(3000) })],
+    ['cert has expired at', () => issue(root, ca, 'n1', AS_NODE, [-2, -1])],
+    ['cert is not valid yet', () => issue(root, ca, 'n1', AS_NODE, [1, 2])],
+    ['cert is not signed by a trusted CA', () => ({ ca: issue(root, null, 'other', AS_CA).cert })],
+    [
+      'valid for DNS:n9.test, not for 127.0.0.1',
+      () => issue(root, ca, 'n1', [NODE_USAGE, 'subjectAltName=DNS:n9.test']),
+    ],
+    ['cert is not made for a node', () => issue(root, ca, 'n1', [...AS_CLIENT, LOOPBACK])],
+    ['extendedKeyUsage=serverAuth,clientAuth', () => issue(root, ca, 'n1', [LOOPBACK])],
+  ])('the start is refused: %s', async ([message, files]) => {
+    await expect(open(files())).rejects.toThrow(message);
+  });
+
+  test('files may have a BOM, CRLF or UTF-16, hold key and chain together, or be self-signed', async () => {
+    const windows = (text: string): string => `\ufeff${text.replaceAll('\n', '\r\n')}`;
+    await open({ cert: windows(node.cert), key: Buffer.from(windows(node.key), 'utf16le') });
+    const middle = issue(root, ca, 'middle', AS_CA, [-300, 3]);
+    const below = issue(root, middle, 'n1', AS_NODE);
+    const all = below.key + below.cert + middle.cert;
+    expect((await open({ cert: all, key: all })).status()).toMatchObject({
+      expiring: true,
+      expiresFirst: 'ca',
+    });
+    const own = issue(root, null, 'alone', [LOOPBACK], [-1, 1]);
+    expect((await open({ ...own, ca: own.cert }, {})).status()).toMatchObject({ expiring: false });
+  });
+
+  test('the last good files stay in use until all new ones are there', async () => {
+    const tls = await open({});
+    const { serial } = tls.status();
+    const after = async (files: Files, looks = 2): Promise<object> => {
+      for (const [name, content] of Object.entries(files)) writeFileSync(join(directory, name), content);
+      for (let look = 0; look < looks; look += 1) await tls.look('127.0.0.1');
+      return tls.status();
+    };
+    const kept = (text: string): object => ({ serial, problem: expect.stringContaining(text) });
+    const next = issue(root, ca, 'n1', AS_NODE);
+    rmSync(join(directory, 'cert'));
+    expect(await after({})).toMatchObject(kept('ENOENT'));
+    expect(await after(issue(root, ca, 'n1', [NODE_USAGE]))).toMatchObject(kept('not for 127.0.0.1'));
+    expect(await after({ cert: next.cert.slice(0, 200) })).toMatchObject(kept('breaks off'));
+    expect(await after({ cert: next.cert })).toMatchObject(kept('is not the key'));
+    expect(await after({ key: next.key }, 1)).toMatchObject({ serial });
+    expect(await after({}, 1)).toMatchObject({
+      serial: new X509Certificate(next.cert).serialNumber,
+      problem: null,
+    });
+  });
+});

@@ -1,0 +1,236 @@
+/** One node with TLS, in this process: who gets what on each port. */
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { connect, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createServer } from 'node:tls';
+import fastify from 'fastify';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { PAUSE_MS, QUEUED_MAX } from '../../../src/server/access/login-queue.ts';
+import { ANSWERED_AT_ONCE } from '../../../src/server/access/refusals.ts';
+import { systemClock } from '../../../src/server/clock.ts';
+import { askNode } from '../../../src/server/cluster/node-request.ts';
+import { readConfig } from '../../../src/server/config.ts';
+import { startServer } from '../../../src/server/server.ts';
+import { HANDSHAKE_MS_MAX, HANDSHAKES_MIN } from '../../../src/server/tls/acceptor.ts';
+import { until } from '../../integration/cluster.ts';
+import { hasTool } from '../../integration/tools.ts';
+import { AS_CA, AS_CLIENT, AS_NODE, issue, LOOPBACK, NODE_USAGE, type Pair, saved } from './certificates.ts';
+import { basic, http, resp, type Trust } from './wire.ts';
+
+const NOAUTH = '-NOAUTH Authentication required.';
+const SECRET = { authorization: 'Bearer secret' };
+
+describe.runIf(hasTool('openssl'))('a node with TLS', () => {
+  let root: string;
+  let ca: Pair;
+  let node: Pair;
+  let nobody: Trust;
+  let ann: Trust;
+  let port: number;
+  let httpPort: number;
+  let url: string;
+
+  beforeAll(() => {
+    root = mkdtempSync(join(tmpdir(), 'kvorum-tls-'));
+    ca = issue(root, null, 'ca', AS_CA);
+    node = issue(root, ca, 'n1', AS_NODE, [-300, 3]);
+    nobody = { ca: ca.cert };
+    ann = { ...nobody, ...issue(root, ca, 'ann', AS_CLIENT) };
+  });
+  afterAll(() => rmSync(root, { recursive: true }));
+
+  async function start(flags: Parameters<typeof readConfig>[0] = {}): Promise<void> {
+    const files = saved(root, { ...node, ca: ca.cert });
+    const paths = {
+      tlsCert: `${files}/cert`,
+      tlsKey: `${files}/key`,
+      tlsCa: `${files}/ca`,
+      dataDir: `${files}/data`,
+    };
+    const server = await startServer(
+      readConfig({ ...paths, port: '0', httpPort: '0', password: 'pw', logLevel: 'silent', ...flags }, {}),
+    );
+    onTestFinished(() => server.stop());
+    [port, httpPort] = [server.address.port, server.httpAddress.port];
+    url = `https://127.0.0.1:${httpPort}`;
+    await until('the node to be ready', async () => (await statusOf('/readyz', nobody)) === 200);
+  }
+
+  const statusOf = async (path: string, trust: Trust, headers = {}, body?: unknown): Promise<number> =>
+    (await http(url + path, trust, headers, body)).status;
+  const administer = async (line: string): Promise<void> =>
+    expect(await resp(port, nobody, 'AUTH pw', line)).toMatch(/^\+OK\r\n[+:]/);
+
+  test('strangers get nothing on either port, whatever certificate they have made themselves', async () => {
+    await start({ clusterSecret: 'secret', tlsCertUsers: true });
+    const forged = { ...nobody, ...issue(root, null, 'default', AS_NODE) };
+    const expired = { ...nobody, ...issue(root, ca, 'default', AS_NODE, [-2, -1]) };
+    for (const stranger of [nobody, forged, expired]) {
+      const commands = [
+        'GET a',
+        'PING',
+        'INFO',
+        'CLUSTER NODES',
+        'COMMAND',
+        'SUBSCRIBE a',
+        'MONITOR',
+        'HELLO 3',
+      ];
+      const replies = (await resp(port, stranger, ...commands)).split('\r\n');
+      expect(replies.map((reply) => reply.split(' ')[0])).toEqual(commands.map(() => '-NOAUTH'));
+      for (const path of [
+        'status',
+        'cluster',
+        'digest',
+        'join',
+        'snapshot',
+        'doctor',
+        '%73tatus',
+        '../metrics',
+        'none',
+      ])
+        expect(await statusOf(`/v1/${path}`, stranger), path).toBe(401);
+      expect(await statusOf('/v1/command', stranger, {}, ['PING'])).toBe(401);
+      expect(await statusOf('/v1/cluster/transfer', stranger, {}, {})).toBe(401);
+      expect(await statusOf('/raft/v1/main/stream/bulk', stranger, SECRET)).toBe(403);
+      for (const path of ['/livez', '/readyz', '/health'])
+        expect(await http(url + path, stranger)).toEqual({ status: 200, text: 'ok\n' });
+    }
+    expect(await resp(port, null, 'AUTH pw', 'PING')).toMatch(/^-ERR this port needs TLS.*$/);
+    expect(await http(`http://127.0.0.1:${httpPort}/v1/status`, nobody, SECRET)).toEqual({
+      status: 400,
+      text: expect.stringContaining('needs TLS'),
+    });
+  });
+
+  test('a certificate, the secret or a password shows the status, and alarms', async () => {
+    await start({ clusterSecret: 'secret' });
+    await administer('ACL SETUSER ann on >word');
+    await administer('ACL SETUSER open on nopass');
+    expect((await http(`${url}/health`, ann)).text).toContain('certificate-expiring');
+    expect(await statusOf('/v1/status', nobody, SECRET)).toBe(200);
+    expect(await statusOf('/v1/status', nobody, basic('ann:word'))).toBe(200);
+    expect(await statusOf('/v1/status', nobody, basic('ann:wrong'))).toBe(401);
+    expect(await statusOf('/v1/status', nobody, basic('open:any'))).toBe(401);
+    // Certificates name no users unless the node is told so.
+    expect(await resp(port, ann, 'PING')).toBe(NOAUTH);
+    expect(await statusOf('/v1/command', ann, {}, ['PING'])).toBe(401);
+  });
+
+  test('a client is neither node nor operator, even without a cluster secret', async () => {
+    await start();
+    for (const client of [ann, { ...nobody, ...issue(root, ca, 'n2', [LOOPBACK]) }]) {
+      expect(await statusOf('/raft/v1/main/founding', client, {}, {})).toBe(403);
+      expect(await statusOf('/v1/digest', client, basic('default:pw'))).toBe(401);
+    }
+    expect(await statusOf('/v1/digest', { ...nobody, ...node })).toBe(200);
+  });
+
+  test('a certificate has the rights of its user, while the user exists and is on', async () => {
+    await start({ tlsCertUsers: true });
+    const tried = async (): Promise<unknown[]> => [
+      await resp(port, ann, 'GET a'),
+      await statusOf('/v1/command', ann, {}, ['GET', 'a']),
+      await statusOf('/v1/status', ann),
+    ];
+    expect(await tried()).toEqual([NOAUTH, 401, 401]);
+    await administer('ACL SETUSER ann on ~a +@all');
+    expect(await tried()).toEqual(['$-1', 200, 200]);
+    expect(await resp(port, ann, 'GET b', 'AUTH pw', 'ACL WHOAMI', 'RESET', 'ACL WHOAMI')).toMatch(
+      /^-NOPERM.*default.*ann$/s,
+    );
+    expect(await statusOf('/v1/command', ann, {}, ['GET', 'b'])).toBe(403);
+    await administer('ACL SETUSER ann off');
+    expect(await tried()).toEqual([NOAUTH, 401, 401]);
+    await administer('ACL SETUSER ann on');
+    await administer('ACL DELUSER ann');
+    expect(await tried()).toEqual([NOAUTH, 401, 401]);
+  });
+
+  test('with --tls-port clients are sent to that port, which takes no plain text', async () => {
+    await start({ tlsPort: '0', announce: 'n1.test:1' });
+    expect(await resp(port, nobody, 'AUTH pw', 'CLUSTER NODES')).toContain(`n1.test:${port}@`);
+    expect(await resp(port, null, 'PING')).toContain('needs TLS');
+  });
+
+  test('unfinished handshakes are bounded in number and time, and keep nobody out', async () => {
+    await start({ maxClients: '4' });
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'], shouldClearNativeTimers: true });
+    onTestFinished(() => void vi.useRealTimers());
+    const sockets: Socket[] = [];
+    const closed: Promise<unknown>[] = [];
+    for (let at = 0; at < 2 * HANDSHAKES_MIN; at += 1) {
+      const socket = connect({ port, host: '127.0.0.1', localAddress: at === 0 ? '127.0.0.2' : '127.0.0.1' });
+      await once(socket.on('error', () => {}).resume(), 'connect');
+      if (at % 2 === 1) socket.write('\x16\x03');
+      sockets.push(socket);
+      closed.push(new Promise((resolve) => socket.once('close', resolve)));
+    }
+    await Promise.all(closed.slice(1, HANDSHAKES_MIN));
+    expect(await resp(port, nobody, 'PING')).toBe(NOAUTH);
+    expect([sockets[0]?.closed, sockets.at(-1)?.closed]).toEqual([false, false]);
+    vi.advanceTimersByTime(HANDSHAKE_MS_MAX);
+    await Promise.all(closed);
+  });
+
+  test('AUTH, HELLO and HTTP share one queue behind wrong passwords, on whichever connection', async () => {
+    await start();
+    await administer('ACL SETUSER ann on >word +@all');
+    // A pause lasts until the test ends it.
+    const pauses: (() => void)[] = [];
+    const after = systemClock.after.bind(systemClock);
+    const held = vi.spyOn(systemClock, 'after').mockImplementation((ms, callback) => {
+      if (ms !== PAUSE_MS) return after(ms, callback);
+      pauses.push(callback);
+      return () => {};
+    });
+    onTestFinished(() => held.mockRestore());
+    for (let at = 0; at < ANSWERED_AT_ONCE; at += 1) await resp(port, nobody, `AUTH ann guess${at}`);
+    // One of the two finds the queue full.
+    const many = `HELLO 2${' AUTH ann word'.repeat(QUEUED_MAX)}`;
+    const waiting = [1, 2].map(() => resp(port, nobody, 'AUTH pw', many, 'ACL WHOAMI'));
+    expect(await Promise.race(waiting)).toMatch(/-BUSY too many logins.*default$/s);
+    expect(await resp(port, nobody, 'AUTH ann word', 'HELLO 2 AUTH default pw AUTH ann word')).toMatch(
+      /^-BUSY.*-BUSY/s,
+    );
+    expect(await statusOf('/v1/command', nobody, basic('ann:word'), ['PING'])).toBe(429);
+    expect(await statusOf('/health', nobody, basic('ann:word'))).toBe(429);
+    expect(await statusOf('/v1/command', nobody, basic('default:pw'), ['PING'])).toBe(200);
+    for (const end of pauses.splice(0)) end();
+    expect(await Promise.all(waiting)).toContainEqual(expect.stringMatching(/modules.*ann$/s));
+  });
+
+  const ask = (at: string): Promise<unknown> => askNode(at, { method: 'GET', path: '/', timeoutMs: 30_000 });
+
+  test('the node sends plain text only with --tls-allow-plain, and never to https://', async () => {
+    const plain = fastify({ forceCloseConnections: true });
+    onTestFinished(() => plain.close());
+    const at = await plain.listen({ host: '127.0.0.1', port: 0 });
+    await start();
+    await expect(ask(at)).rejects.toThrow('it answers without TLS');
+    await start({ tlsAllowPlain: true });
+    await expect(ask(at.replace('http', 'https'))).rejects.toThrow('it answers without TLS');
+    expect(await ask(at)).toMatchObject({ status: 404 });
+  });
+
+  test.for<[string, () => Pair]>([
+    ['has expired', () => issue(root, ca, 'n2', AS_NODE, [-2, -1])],
+    ['is not signed by a trusted CA', () => issue(root, null, 'n2', AS_NODE)],
+    ['is valid for no name, not for 127.0.0.1', () => issue(root, ca, '127.0.0.1', [NODE_USAGE])],
+    ['is not made for a node', () => issue(root, ca, 'n2', [LOOPBACK])],
+  ])('the node sends nothing to a peer whose certificate %s', async ([text, pair]) => {
+    await start({ tlsAllowPlain: true });
+    const peer = createServer(pair(), (socket) =>
+      socket
+        .on('error', () => {})
+        .resume()
+        .end(),
+    );
+    onTestFinished(() => void peer.close());
+    await once(peer.listen(0, '127.0.0.1'), 'listening');
+    const at = `http://127.0.0.1:${(peer.address() as { port: number }).port}`;
+    await expect(ask(at)).rejects.toMatchObject({ message: expect.stringContaining(text), unsent: true });
+  });
+});
