@@ -142,11 +142,18 @@ function beginTransfer(node: Node, role: Leader, to: NodeId, reason: TransferRea
   continueTransfer(node, role);
 }
 
-/** Sends `timeoutNow` as soon as the successor has every entry. */
+/**
+ * Sends `timeoutNow` as soon as the successor has every entry. A requested transfer also waits, for up to
+ * half of its time, until this leader has applied them all: a deposed leader can't tell clients their
+ * outcomes.
+ */
 export function continueTransfer(node: Node, role: Leader): void {
   const { transfer } = role;
   if (transfer === null || transfer.sent) return;
   if ((role.progress.get(transfer.to)?.match ?? 0) < node.log.lastIndex) return;
+  const patient =
+    transfer.reason === 'requested' && node.now < transfer.deadline - node.options.electionMs / 2;
+  if (patient && node.appliedIndex < node.log.lastIndex) return;
   transfer.sent = true;
   send(node, transfer.to, { type: 'timeoutNow', term: node.term });
   // A removed leader would not learn of the next term, because nobody asks it for its vote.

@@ -455,6 +455,21 @@ test('the signal to take over is not sent before the successor has every entry',
   expect(trio.node('c').role.name).toBe('leader');
 });
 
+test.each([
+  ['until its own writes are applied', (trio: Trio) => trio.releaseDisk('a'), ['x']],
+  ['not for a disk that is stuck', (trio: Trio) => trio.pass(700), []],
+])('a leader that hands over waits %s', (_, goOn, applied) => {
+  const trio = new Trio();
+  trio.elect('a');
+  trio.slowDisks.add(asNodeId('a'));
+  trio.propose('a', 'x');
+  trio.feed('a', { type: 'transfer', to: asNodeId('c') });
+  expect(trio.node('a').role.name).toBe('leader');
+  goOn(trio);
+  expect(trio.node('c').role.name).toBe('leader');
+  expect(trio.values('a')).toEqual(applied);
+});
+
 test('a late rejection of what has been matched since does not bring entries under way on their way again', () => {
   const trio = new Trio();
   trio.elect('a');

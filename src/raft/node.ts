@@ -262,6 +262,7 @@ function settle(node: Node): void {
   restoreWhenDurable(node);
   applyCommitted(node);
   releaseReads(node);
+  if (node.role.name === 'leader') continueTransfer(node, node.role);
   node.log.evict(asIndex(Math.min(node.appliedIndex, node.durableIndex)), node.limits.cacheBytes);
   report(node);
 }
