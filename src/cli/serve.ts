@@ -1,10 +1,12 @@
 /** `kvorum serve`: one node, from its start to the signal that ends it. */
 import type { Logger } from 'pino';
 
+import { withId } from '../server/cluster/auto-id.ts';
 import { type Config, type HostPort, unknownVariables, warningsOf } from '../server/config.ts';
 import { newLogger } from '../server/log.ts';
 import { startServer } from '../server/server.ts';
 import { VERSION } from '../server/version.ts';
+import { notifySystemd } from './systemd.ts';
 import { note } from './visible.ts';
 
 /**
@@ -14,7 +16,8 @@ import { note } from './visible.ts';
 const ONE_WISH_MS = 500;
 
 /** Starts the node and keeps it running. The process ends with 0 after a signal, with 1 after a failure. */
-export async function serve(config: Config): Promise<void> {
+export async function serve(given: Config): Promise<void> {
+  const config = await withId(given);
   const log = newLogger(config);
   process.on('uncaughtException', (error) => {
     // The log on disk is all that counts, and it is valid at any moment: stopping here is safe, going on is
@@ -28,7 +31,10 @@ export async function serve(config: Config): Promise<void> {
   const stopAsked = stopSignal(log);
   // Sent by a terminal that closes, and by tools that rotate logs. Redis ignores SIGHUP, too.
   process.on('SIGHUP', () => log.info('SIGHUP changes nothing: the node goes on, SIGTERM stops it'));
-  const starting = startServer(config);
+  const systemd = notifySystemd(log);
+  const starting = startServer(config, undefined, (obstacle) => {
+    if (systemd !== null) systemd.obstacle = obstacle;
+  });
   const server = await Promise.race([starting, stopAsked]).catch((error: unknown) => fail(log, error));
   if (typeof server === 'string') return end(log, 0);
 
@@ -36,6 +42,7 @@ export async function serve(config: Config): Promise<void> {
     `kvorum ${VERSION} is ready: clients at ${text(server.address)}, HTTP at ${text(server.httpAddress)}, data in ${config.dataDir}, fsync ${config.fsync}`,
   );
   log.info(`${await stopAsked}: handing over and stopping; a second signal stops at once`);
+  systemd?.stopping();
   await server.stop().catch((error: unknown) => fail(log, error));
   log.info('stopped');
   end(log, 0);

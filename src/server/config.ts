@@ -137,7 +137,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'id',
     argument: '<name>',
     description:
-      'Name of this node in the cluster: up to 64 letters, digits, "_", "." and "-". It belongs to the data directory and is never reused.',
+      'Name of this node in the cluster: up to 64 letters, digits, "_", "." and "-". It belongs to the data directory and is never reused. With "auto" the node takes the name in its directory; with an empty directory it makes up a name, and replaces the member that had its --http-url.',
     default: 'n1',
     read: readId,
   },
@@ -830,9 +830,21 @@ function defaultHttpPort(port: number, httpUrl: string | null): number {
   return port + HTTP_PORT_OFFSET;
 }
 
+/** Whether the node chooses its id: see `cluster/auto-id.ts`. `--peers` may name a node "auto", though. */
+export function isAutoId({ id, peers }: Pick<Config, 'id' | 'peers'>): boolean {
+  return id === 'auto' && peers?.some((peer) => peer.id === id) !== true;
+}
+
 function checkTogether(config: Config): void {
   const { id, port, httpPort, host, peers, announce, join, httpUrl } = config;
-  const own = peers?.find((peer) => peer.id === id);
+  const own = peers?.find((peer) => (isAutoId(config) ? peer.url === httpUrl : peer.id === id));
+  if (peers !== null && own === undefined && isAutoId(config)) {
+    throw new ConfigError(
+      httpUrl === null
+        ? '--id auto: say with --http-url which of the URLs in --peers is this node'
+        : `--peers: does not name this node, ${httpUrl}; with --id auto add <name>=${httpUrl} on every node, or correct --http-url`,
+    );
+  }
   if (peers !== null && own === undefined) {
     const names = peers.map((peer) => peer.id).join(', ');
     throw new ConfigError(

@@ -30,17 +30,18 @@ import { ClientMemory } from './clients/client-memory.ts';
 import { ClientPort } from './clients/client-port.ts';
 import { systemClock } from './clock.ts';
 import { addCommandEndpoint, type CommandTarget } from './http/command-endpoint.ts';
-import { type Config, ConfigError, hiddenFrom, type HostPort, httpUrlOf, wrongUrl } from './config.ts';
+import { ConfigError, hiddenFrom, type HostPort, httpUrlOf, wrongUrl } from './config.ts';
 import { resetDefault } from './access/default-user.ts';
 import { Driver, type DriverOptions } from './engine/driver.ts';
 import { questionBytesMax, runForwarded } from './forwarding/leader.ts';
 import { Forwarder } from './forwarding/follower.ts';
 import { addFoundingRoute, type AskedNode, type Beginning, Founding, foundedBy } from './cluster/founding.ts';
-import { addRoutes, type Stage, waitingFor } from './http/status-routes.ts';
+import { addRoutes, obstacleOf, type Stage, waitingFor } from './http/status-routes.ts';
 import { limitConnections } from './http/connections.ts';
 import { countRequests } from './http/memory.ts';
 import { keepHttpRules } from './http/rules.ts';
 import { addAbilitiesRoute } from './cluster/abilities.ts';
+import type { NodeConfig } from './cluster/auto-id.ts';
 import { addJoiningRoutes, announce, Joining } from './cluster/joining.ts';
 import { newLogger } from './log.ts';
 import { addMembershipRoutes, isAt, type MembershipOptions, STRICT } from './cluster/membership.ts';
@@ -100,13 +101,16 @@ export interface RunningServer {
  * Starts a node. One that founds or joins a cluster has to wait for the other nodes. Rejects when the
  * directory, the ports, the configuration or the cluster don't allow the start; the error says what to do.
  * `onFatal` is called when a running node can't go on (a failed disk write, a broken invariant); the process
- * must end then.
+ * must end then. `watch` is called at once, with a function that returns why the node is not ready, or
+ * `null`.
  */
 export async function startServer(
-  config: Config,
+  config: NodeConfig,
   onFatal: (error: unknown) => void = endProcess,
+  watch?: (obstacle: () => string | null) => void,
 ): Promise<RunningServer> {
   const server = new Server(config, onFatal);
+  watch?.(() => server.obstacle);
   try {
     return await server.start();
   } catch (error) {
@@ -117,7 +121,7 @@ export async function startServer(
 }
 
 class Server {
-  readonly #config: Config;
+  readonly #config: NodeConfig;
   readonly #onFatal: (error: unknown) => void;
   readonly #logger: Logger;
   readonly #guard: Guard;
@@ -146,7 +150,7 @@ class Server {
   #asksRival = false;
   #endDeadChecks: (() => void) | null = null;
 
-  constructor(config: Config, onFatal: (error: unknown) => void) {
+  constructor(config: NodeConfig, onFatal: (error: unknown) => void) {
     this.#config = config;
     this.#onFatal = onFatal;
     this.#logger = newLogger(config);
@@ -189,7 +193,7 @@ class Server {
     const store = new StateMachine();
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
     const configuration = configurationOf(recovered);
-    if (configuration !== null) this.#checkMembers(configuration);
+    if (configuration !== null && this.#config.place === undefined) this.#checkMembers(configuration);
     const driver = this.#newDriver(transport, wal, recovered, {
       store,
       founds: notes.beginsAt === FORMAT_MAX,
@@ -221,6 +225,10 @@ class Server {
     if (beginning === null) this.#announce(driver, incarnation);
     if (this.#config.resetDefault) this.#resetDefault(forwarder);
     return { address, httpAddress: this.#httpAddress, stop: () => this.stop() };
+  }
+
+  get obstacle(): string | null {
+    return obstacleOf(this.#stage);
   }
 
   /** See {@link announce}. */
@@ -371,7 +379,12 @@ class Server {
 
   async #listenToHttp(transport: Transport, incarnation: string): Promise<void> {
     const { id, host, httpPort, maxRequestBytes, clusterSecret } = this.#config;
-    const node: AskedNode = { id, incarnation, stage: () => this.#foundingStage() };
+    const node: AskedNode = {
+      id,
+      place: this.#config.place,
+      incarnation,
+      stage: () => this.#foundingStage(),
+    };
     const waiting = (): string => waitingFor(this.#stage);
     const clients = clientsMax(this.#config.maxClients, this.#filesMax);
     const connectionsMax = httpConnectionsMax(clients, this.#filesMax);
@@ -443,7 +456,7 @@ class Server {
 
   /** For a directory without a cluster: joins one, founds one with others, or founds one alone. */
   async #begin(self: Member): Promise<Beginning> {
-    const { peers, join, learner, replace } = this.#config;
+    const { peers, join, learner, replace, place } = this.#config;
     const [guard, logger] = [this.#guard, this.#logger];
     if (join !== null) {
       const joining = new Joining({
@@ -451,6 +464,7 @@ class Server {
         via: join === 'wait' ? null : join,
         learner,
         replaces: replace,
+        succeeds: place === undefined || join === 'wait' ? undefined : [join],
         guard,
         logger,
       });
@@ -458,9 +472,15 @@ class Server {
       return joining.run();
     }
     if (peers === null || peers.length === 1) return foundedBy(GROUP, [self]);
-    const founding = new Founding({ group: GROUP, self, peers, guard, logger });
+    const founding = new Founding({ group: GROUP, self, place, peers, guard, logger });
     this.#stage = { name: 'founding', founding };
-    return founding.run();
+    const beginning = await founding.run();
+    if (beginning !== 'join') return beginning;
+    const succeeds = peers.map(({ url }) => url).filter((url) => url !== self.url);
+    const via = succeeds[0] ?? null;
+    const joining = new Joining({ self, via, learner, replaces: null, succeeds, guard, logger });
+    this.#stage = { name: 'joining', joining };
+    return joining.run();
   }
 
   /** `beginning`: how the log begins in a new directory; `null` for a directory that is set up already. */

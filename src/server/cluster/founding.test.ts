@@ -11,7 +11,7 @@ import {
   type NodeId,
 } from '../../raft/types.ts';
 import { Guard } from '../../transport/identity.ts';
-import { addFoundingRoute, type AskedNode, Founding, foundedBy } from './founding.ts';
+import { addFoundingRoute, type AskedNode, type Beginning, Founding, foundedBy } from './founding.ts';
 
 const GROUP = asGroupId('main');
 const silent = pino({ level: 'silent' });
@@ -94,7 +94,9 @@ test('founders that hear each other found the same cluster, whatever the order o
     [2, 1, 0],
     [1, 2, 0],
   ].map((order) => addresses(order.map((at) => founders[at]!)));
-  const beginnings = await Promise.all(founders.map((founder, at) => founder.found(lists[at]!).run()));
+  const beginnings = (await Promise.all(
+    founders.map((founder, at) => founder.found(lists[at]!).run()),
+  )) as Beginning[];
   expect(new Set(beginnings.map(({ clusterId }) => clusterId)).size).toBe(1);
   for (const { configuration } of beginnings) {
     expect(configuration).toEqual({
@@ -227,5 +229,5 @@ test('what is wrong with another founder is said, and waited for', async () => {
 
   // Founding goes on when the secret is corrected.
   n2.found(addresses([n1, n2]));
-  expect((await running).configuration?.voters).toEqual([n1.member, n2.member]);
+  expect(await running).toMatchObject({ configuration: { voters: [n1.member, n2.member] } });
 });

@@ -20,14 +20,21 @@
  * - If the members have changed meanwhile, the node begins with an empty log instead, which the leader fills.
  *   The node has acknowledged nothing yet, so nothing can be missing.
  * - A node whose directory was emptied hears that the others were founded with another incarnation, and
- *   stops.
+ *   stops. With `--id auto` it has a new id, and joins instead: see `auto-id.ts`.
  */
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyInstance } from 'fastify';
 import type { Logger } from 'pino';
-import { decodeConfiguration, encodeConfiguration, standingOf } from '../../raft/configuration.ts';
 import {
+  decodeConfiguration,
+  encodeConfiguration,
+  isValidId,
+  isVoter,
+  standingOf,
+} from '../../raft/configuration.ts';
+import {
+  asNodeId,
   type Configuration,
   type GroupId,
   type Member,
@@ -71,14 +78,14 @@ export const ID_PATTERN = '^[A-Za-z0-9_.-]{1,64}$';
 /** The question that a founder asks the others. */
 interface Question {
   readonly from: NodeId;
-  /** The id that the asked node should have. */
+  /** The name of the asked node in `--peers`. */
   readonly to: string;
   readonly peers: readonly MemberAddress[];
 }
 
 /** The answer to a question. A refusal has an HTTP status of its own. */
 export type FoundingReply =
-  | { readonly state: 'founding'; readonly incarnation: string }
+  | { readonly state: 'founding'; readonly id: NodeId; readonly incarnation: string }
   | {
       readonly state: 'founded';
       readonly clusterId: string;
@@ -95,6 +102,8 @@ type Finding =
 export interface FoundingOptions {
   readonly group: GroupId;
   readonly self: Member;
+  /** With `--id auto`: the name of this node in `peers`. */
+  readonly place?: NodeId | undefined;
   /** All founding members, this node included. */
   readonly peers: readonly MemberAddress[];
   readonly guard: Guard;
@@ -124,8 +133,11 @@ export class Founding {
     return `${id} was started with --peers ${ours}, but ${asking} with --peers ${theirs}; start all with the same list`;
   }
 
-  /** Asks until all have answered. Rejects with a {@link RefusedError} if this directory can't take part. */
-  async run(): Promise<Beginning> {
+  /**
+   * Asks until all have answered. Rejects with a {@link RefusedError} if this directory can't take part.
+   * `join`, only with `--id auto`: a cluster exists, and was founded without this directory.
+   */
+  async run(): Promise<Beginning | 'join'> {
     for (;;) {
       const findings = await Promise.all(this.#others().map((peer) => this.#ask(peer)));
       const beginning = this.#conclude(findings);
@@ -136,13 +148,15 @@ export class Founding {
     }
   }
 
-  #conclude(findings: readonly Finding[]): Beginning | null {
-    const { group, self } = this.#options;
+  #conclude(findings: readonly Finding[]): Beginning | 'join' | null {
+    const { group, self, place } = this.#options;
     const members = [self];
     for (const finding of findings) {
-      if (finding.state === 'founded') return this.#beginWith(finding.clusterId, finding.configuration);
+      if (finding.state === 'founded' && (place === undefined || isVoter(finding.configuration, self.id)))
+        return this.#beginWith(finding.clusterId, finding.configuration);
       if (finding.state === 'founding') members.push(finding.member);
     }
+    if (findings.some(({ state }) => state === 'founded')) return 'join';
     return members.length === this.#options.peers.length ? foundedBy(group, members) : null;
   }
 
@@ -189,7 +203,8 @@ export class Founding {
   }
 
   #others(): readonly MemberAddress[] {
-    return this.#options.peers.filter(({ id }) => id !== this.#options.self.id);
+    const { peers, self, place = self.id } = this.#options;
+    return peers.filter(({ id }) => id !== place);
   }
 
   #logWaiting(): void {
@@ -205,9 +220,16 @@ function missing({ id, url }: MemberAddress, why: string): Finding {
 }
 
 function findingOf(peer: MemberAddress, body: unknown): Finding {
-  const { state, incarnation, clusterId, configuration } = (body ?? {}) as Record<string, unknown>;
-  if (state === 'founding' && typeof incarnation === 'string') {
-    return { state, member: { id: peer.id, url: peer.url, incarnation } };
+  // The release before does not send its id.
+  const {
+    state,
+    id = peer.id,
+    incarnation,
+    clusterId,
+    configuration,
+  } = (body ?? {}) as Record<string, unknown>;
+  if (state === 'founding' && typeof incarnation === 'string' && typeof id === 'string' && isValidId(id)) {
+    return { state, member: { id: asNodeId(id), url: peer.url, incarnation } };
   }
   if (state !== 'founded' || typeof clusterId !== 'string') return missing(peer, 'an unexpected answer');
   try {
@@ -230,6 +252,8 @@ function listOf(peers: readonly MemberAddress[]): string {
 /** The node that the founders ask. */
 export interface AskedNode {
   readonly id: NodeId;
+  /** See {@link FoundingOptions.place}. */
+  readonly place?: NodeId | undefined;
   readonly incarnation: string;
   /** `null` while the node joins a cluster or opens its directory. */
   readonly stage: () =>
@@ -254,7 +278,7 @@ export function addFoundingRoute(app: FastifyInstance, group: GroupId, guard: Gu
       void reply.code(status).send({ error: { code, message } });
     if (!guard.admits(request.headers)) return refuse(401, 'secret', REFUSALS.secret.text);
     const { from, to, peers } = request.body;
-    if (to !== node.id)
+    if (to !== node.id && to !== node.place)
       return refuse(421, 'misdirected', `${node.id} answers here, not ${to}; check --peers`);
     const stage = node.stage();
     if (stage === null) return refuse(503, 'starting', `${node.id} is not founding a cluster`);
@@ -264,7 +288,7 @@ export function addFoundingRoute(app: FastifyInstance, group: GroupId, guard: Gu
     }
     const objection = stage.founding.objection(from, peers);
     if (objection !== null) return refuse(409, 'differentPeers', objection);
-    return void reply.send({ state: 'founding', incarnation: node.incarnation });
+    return void reply.send({ state: 'founding', id: node.id, incarnation: node.incarnation });
   });
 }
 

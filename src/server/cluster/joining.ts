@@ -16,14 +16,18 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { Logger } from 'pino';
 import type { Member, NodeId } from '../../raft/types.ts';
 import { type Guard, REFUSALS } from '../../transport/identity.ts';
+import type { ClusterView } from '../engine/status-view.ts';
 import { type Beginning, RefusedError } from './founding.ts';
-import { bodyOf, CHANGE_MS_MAX, MEMBERS_PATH, URL_SCHEMA } from './membership.ts';
+import { bodyOf, CHANGE_MS_MAX, CLUSTER_PATH, MEMBERS_PATH, URL_SCHEMA } from './membership.ts';
 import { askNode, errorOf, NoAnswer, type NodeAnswer } from './node-request.ts';
+import { nextStep } from './succession.ts';
 
 /** Pause before the node asks again. */
 const RETRY_MS = 500;
 /** A member may have to forward the request, and the leader takes up to `CHANGE_MS_MAX`. */
 const ANSWER_MS_MAX: number = 2 * CHANGE_MS_MAX;
+/** A member waits up to 2 s for the view of its leader. */
+const VIEW_MS_MAX = 3000;
 /** Time between two log lines about the same obstacle. */
 const LOG_EVERY_MS = 5000;
 
@@ -38,6 +42,8 @@ export interface JoiningOptions {
   readonly via: string | null;
   readonly learner: boolean;
   readonly replaces: NodeId | null;
+  /** With `--id auto`: the nodes to ask for the place of the member at this address, see `succession.ts`. */
+  readonly succeeds?: readonly string[] | undefined;
   readonly guard: Guard;
   readonly logger: Logger;
 }
@@ -94,28 +100,77 @@ export class Joining {
   async run(): Promise<Beginning> {
     if (this.idle) this.#options.logger.info(this.waiting);
     const via = await this.#via.promise;
+    const { succeeds, replaces } = this.#options;
     for (;;) {
-      const answer = await this.#ask(via);
+      const answer = await (succeeds === undefined ? this.#add(via, replaces) : this.#succeed(succeeds));
       const { clusterId } = (answer?.body ?? {}) as { clusterId?: unknown };
       if (answer?.status === 200 && typeof clusterId === 'string') return { clusterId, configuration: null };
-      if (answer !== null) this.#judge(via, answer);
+      if (answer !== null) this.#judge(this.#asking ?? via, answer);
       this.#logWaiting();
       await sleep(RETRY_MS, undefined, { ref: false });
     }
   }
 
+  /** Asks to be added. `null`: no answer. */
+  #add(via: string, replaces: NodeId | null): Promise<NodeAnswer | null> {
+    const { self, learner } = this.#options;
+    return this.#ask(via, 'POST', MEMBERS_PATH, {
+      ...self,
+      learner,
+      ...(replaces === null ? {} : { replaces }),
+    });
+  }
+
+  /**
+   * Takes the next step into the place of the member at this node's address, through any of `urls` that
+   * reaches a leader. Returns the answer to the request to be added; `null` before that step.
+   */
+  async #succeed(urls: readonly string[]): Promise<NodeAnswer | null> {
+    const { self, learner, replaces, logger } = this.#options;
+    const views = (await Promise.all(urls.map((url) => this.#viewAt(url)))).filter((one) => one !== null);
+    const found = views.find(({ view }) => view.leader === view.node) ?? views[0];
+    if (found === undefined) return null;
+    const via = (this.#asking = found.url);
+    const step = nextStep(self, found.view);
+    switch (step.type) {
+      case 'wait':
+        this.#obstacle = step.why;
+        return null;
+      case 'remove': {
+        this.#obstacle = `removing the learner ${step.id}, which had this address`;
+        const answer = await this.#ask(via, 'DELETE', `${MEMBERS_PATH}/${step.id}`);
+        if (answer !== null && answer.status !== 200) this.#judge(via, answer);
+        return null;
+      }
+      case 'add': {
+        const voter = replaces ?? (learner ? null : step.replaces);
+        const answer = await this.#add(via, voter);
+        if (answer?.status === 200 && voter !== null)
+          logger.warn(`the data directory is new: ${self.id} replaces ${voter} when it has caught up`);
+        return answer;
+      }
+    }
+  }
+
+  async #viewAt(url: string): Promise<{ url: string; view: ClusterView } | null> {
+    const answer = await this.#ask(url, 'GET', CLUSTER_PATH);
+    if (answer === null) return null;
+    const view = answer.body as ClusterView | null;
+    if (answer.status === 200 && view?.configuration !== undefined) return { url, view };
+    this.#obstacle = errorOf(answer).message;
+    return null;
+  }
+
   /** `null`: no answer. */
-  async #ask(via: string): Promise<NodeAnswer | null> {
-    const { self, learner, replaces, guard } = this.#options;
-    const body = { ...self, learner, ...(replaces === null ? {} : { replaces }) };
+  async #ask(
+    via: string,
+    method: 'GET' | 'POST' | 'DELETE',
+    path: string,
+    body?: object,
+  ): Promise<NodeAnswer | null> {
+    const timeoutMs = method === 'GET' ? VIEW_MS_MAX : ANSWER_MS_MAX;
     try {
-      return await askNode(via, {
-        method: 'POST',
-        path: MEMBERS_PATH,
-        body,
-        headers: guard.headers(),
-        timeoutMs: ANSWER_MS_MAX,
-      });
+      return await askNode(via, { method, path, body, headers: this.#options.guard.headers(), timeoutMs });
     } catch (error) {
       if (!(error instanceof NoAnswer)) throw error;
       this.#obstacle = error.message;

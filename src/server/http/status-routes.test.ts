@@ -1,5 +1,7 @@
 import fastify from 'fastify';
 import { expect, test } from 'vitest';
+import { NOBODY } from '../../raft/configuration.ts';
+import { asNodeId, type Configuration } from '../../raft/types.ts';
 import type { Alarm } from '../status.ts';
 import type { Driver } from '../engine/driver.ts';
 import type { Founding } from '../cluster/founding.ts';
@@ -14,9 +16,21 @@ async function ask(stage: Stage): Promise<{ codes: number[]; health: unknown }> 
   return { codes: answers.map(({ statusCode }) => statusCode), health: answers[2]?.json() };
 }
 
-function running(engine: FakeEngine): Stage {
-  return { name: 'running', driver: engine as unknown as Driver };
+function running(engine: FakeEngine, members: Partial<Configuration> = {}): Stage {
+  const clusterView = (): object => ({ configuration: { ...NOBODY, ...members } });
+  return { name: 'running', driver: Object.assign(engine, { id: 'n1', clusterView }) as unknown as Driver };
 }
+
+test('a new voter is ready only when the change is over; the others stay ready', async () => {
+  const self = { id: asNodeId('n1'), url: '', incarnation: '', replaces: null };
+  const old = { ...self, id: asNodeId('n0') };
+  const ready = async (members: Partial<Configuration>): Promise<unknown> =>
+    (await ask(running(new FakeEngine(), members))).codes[1];
+  expect(await ready({ learners: [{ ...self, promote: true }] })).toBe(503);
+  expect(await ready({ voters: [self], outgoing: [old] })).toBe(503);
+  expect(await ready({ voters: [self], outgoing: [self, old] })).toBe(200);
+  expect(await ready({ learners: [{ ...self, promote: false }] })).toBe(200);
+});
 
 test('a node that waits for others is alive, and not ready', async () => {
   const founding = { waiting: 'founding: waiting for n2' } as Founding;

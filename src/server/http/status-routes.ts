@@ -57,13 +57,31 @@ function healthOf(stage: Stage): { readonly code: 200 | 503; readonly body: obje
 
 /**
  * Returns the answer of `/health`, but 503 until the entries that were committed before the start are
- * applied: clients are refused until then.
+ * applied: clients are refused until then. A new voter is ready only when it has its vote: a rolling restart
+ * stops the next node then.
  */
 export function readinessOf(stage: Stage): ReturnType<typeof healthOf> {
   const health = healthOf(stage);
-  if (health.code !== 200 || stage.name !== 'running' || stage.driver.caughtUp) return health;
+  if (health.code !== 200 || stage.name !== 'running') return health;
+  if (stage.driver.caughtUp) {
+    if (!awaitsVote(stage.driver)) return health;
+    return { code: 503, body: { status: 'joining', message: 'this node is about to become a voter' } };
+  }
   const message = 'this node was started and has not caught up with the cluster yet';
   return { code: 503, body: { status: 'catching up', message } };
+}
+
+function awaitsVote(driver: Driver): boolean {
+  const { voters, outgoing, learners } = driver.clusterView().configuration;
+  const own = ({ id }: { readonly id: string }): boolean => id === driver.id;
+  return learners.find(own)?.promote ?? (outgoing.length > 0 && voters.some(own) && !outgoing.some(own));
+}
+
+/** Returns why `/readyz` answers 503; `null` when the node is ready. */
+export function obstacleOf(stage: Stage): string | null {
+  const { code, body } = readinessOf(stage);
+  const { status, message = status } = body as { status: string; message?: string };
+  return code === 200 ? null : message;
 }
 
 /**

@@ -1,0 +1,35 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { Notifier } from './systemd.ts';
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+test('a node that waits extends its start; a ready one feeds the watchdog, with or without a leader', () => {
+  const sent: string[] = [];
+  const notifier = new Notifier((message) => sent.push(message) > 0, 8000);
+  const after = (ms: number, obstacle: string | null): string[] => {
+    notifier.obstacle = () => obstacle;
+    vi.advanceTimersByTime(ms);
+    return sent.splice(0);
+  };
+  const extend = 'EXTEND_TIMEOUT_USEC=60000000';
+  expect(after(20_000, 'waiting\nfor n2')).toEqual([
+    'STATUS=starting',
+    extend,
+    'STATUS=waiting for n2',
+    extend,
+  ]);
+  expect(after(100, null)).toEqual(['STATUS=serving', 'READY=1', 'WATCHDOG=1']);
+  expect(after(8000, 'no leader').filter((message) => message === 'WATCHDOG=1')).toHaveLength(4);
+  notifier.stopping();
+  expect(after(8000, null)).toEqual(['STOPPING=1']);
+});
+
+test('READY that could not be sent is sent later', () => {
+  const send = vi.fn((message: string): boolean => message !== 'READY=1');
+  new Notifier(send, Infinity).obstacle = () => null;
+  vi.advanceTimersByTime(1000);
+  send.mockClear().mockReturnValue(true);
+  vi.advanceTimersByTime(5000);
+  expect(send.mock.calls.flat()).toEqual(['STATUS=serving', 'READY=1']);
+});

@@ -1,0 +1,38 @@
+import { expect, test } from 'vitest';
+import { isValidId, NOBODY } from '../../raft/configuration.ts';
+import { asNodeId } from '../../raft/types.ts';
+import { readConfig } from '../config.ts';
+import type { ClusterView } from '../engine/status-view.ts';
+import { withId } from './auto-id.ts';
+import { nextStep } from './succession.ts';
+
+const url = 'http://127.0.0.1:1';
+const auto = { id: 'auto', dataDir: `${import.meta.filename}.missing` };
+
+test('a node has to find itself in --peers', () => {
+  const flags = { ...auto, peers: `a=${url}` };
+  expect(() => readConfig(flags, {})).toThrow('say with --http-url');
+  expect(() => readConfig({ ...flags, httpUrl: `${url}0` }, {})).toThrow(`add <name>=${url}0 on every node`);
+});
+
+test('a node that --peers calls "auto" has that id', async () => {
+  expect((await withId(readConfig({ ...auto, peers: `auto=${url}` }, {}))).id).toBe('auto');
+});
+
+test('the longest name gives valid ids, never the same', async () => {
+  const config = readConfig({ ...auto, peers: `${'a'.repeat(64)}=${url}`, httpUrl: url }, {});
+  const { id } = await withId(config);
+  expect(isValidId(id)).toBe(true);
+  expect((await withId(config)).id).not.toBe(id);
+});
+
+test('a member is not replaced while it runs, nor during another change', () => {
+  const step = (connected: boolean, changing: boolean): unknown => {
+    const members = [{ id: 'old', url, connected }];
+    const view = { node: 'a', leader: 'a', changing, members, configuration: { ...NOBODY, voters: members } };
+    return nextStep({ id: asNodeId('new'), url }, view as unknown as ClusterView);
+  };
+  expect(step(false, false)).toEqual({ type: 'add', replaces: 'old' });
+  expect(step(true, false)).toMatchObject({ type: 'wait' });
+  expect(step(false, true)).toMatchObject({ type: 'wait' });
+});

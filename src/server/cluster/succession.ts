@@ -1,0 +1,33 @@
+/**
+ * Decides how a new node with `--id auto` succeeds the members that had its address before. The decision is
+ * made anew from the leader's view before each request, so a node that was killed has nothing to remember.
+ * Each step is an ordinary change of membership, which needs a majority of the old voters.
+ */
+import { isMember, membersOf } from '../../raft/configuration.ts';
+import type { MemberAddress, NodeId } from '../../raft/types.ts';
+import type { ClusterView } from '../engine/status-view.ts';
+
+export type Step =
+  | { readonly type: 'wait'; readonly why: string }
+  /** Remove a learner: an earlier successor that lost its directory, too. */
+  | { readonly type: 'remove'; readonly id: NodeId }
+  | { readonly type: 'add'; readonly replaces: NodeId | null };
+
+const NO_LEADER =
+  'the cluster has no leader; start a majority of its voters, or see kvorum recover if their data directories are lost';
+
+/** Returns the next step of the node `self` into the cluster. */
+export function nextStep(self: MemberAddress, view: ClusterView): Step {
+  const { node, leader, configuration, changing, members } = view;
+  if (leader !== node) return { type: 'wait', why: NO_LEADER };
+  if (changing) return { type: 'wait', why: 'another change of the members is under way' };
+  // Added before a crash. Asking again changes nothing, and confirms that the change is committed.
+  if (isMember(configuration, self.id)) return { type: 'add', replaces: null };
+  const before = membersOf(configuration).flatMap(({ id, url }) => (url === self.url ? [id] : []));
+  const alive = members.find(({ id, connected }) => connected && before.includes(id));
+  if (alive !== undefined)
+    return { type: 'wait', why: `${alive.id} still runs at ${self.url}; stop it, or correct --http-url` };
+  const learner = configuration.learners.find(({ id }) => before.includes(id));
+  if (learner !== undefined) return { type: 'remove', id: learner.id };
+  return { type: 'add', replaces: before[0] ?? null };
+}
