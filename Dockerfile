@@ -9,7 +9,7 @@ RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json tsconfig.build.json ./
 COPY src src
 RUN node_modules/.bin/tsc -p tsconfig.build.json && npm prune --omit=dev --ignore-scripts --no-audit --no-fund
-RUN mkdir /data
+RUN mkdir /data && chmod +x dist/cli/main.js
 
 FROM ${BASE_IMAGE}
 ENV NODE_ENV=production KVORUM_HOST=0.0.0.0 KVORUM_PORT=6380 KVORUM_HTTP_PORT=7380 KVORUM_DATA_DIR=/data
@@ -18,6 +18,7 @@ COPY --from=build /app/package.json ./
 COPY --from=build /app/node_modules node_modules
 COPY --from=build /app/dist dist
 COPY --from=build --chown=node:node /data /data
+RUN ln -s /app/dist/cli/main.js /usr/local/bin/kvorum
 USER node
 VOLUME /data
 EXPOSE 6380 7380

@@ -2,7 +2,13 @@
 #
 #   docker compose -f docker-compose.cluster.yml up --build --wait
 #   redis-cli -c -p 6381 -a kvorum-dev set greeting hello
-#   docker compose -f docker-compose.cluster.yml exec n1 node dist/cli/main.js status
+#   docker compose -f docker-compose.cluster.yml exec n1 kvorum status
+#
+# A second `up --build` would replace all nodes at once. Upgrade one at a time (docs/upgrading.md):
+#
+#   export COMPOSE_FILE=docker-compose.cluster.yml
+#   docker compose build
+#   for node in n1 n2 n3; do docker compose up --wait --force-recreate $node || break; done
 #
 # The secrets below are for trying things out: all ports are published on 127.0.0.1 only. Set KVORUM_CLUSTER_SECRET and
 # KVORUM_PASSWORD for anything else.

@@ -43,8 +43,19 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
   });
 
   test('status, asked inside one container, shows all three', () => {
-    const table = compose('exec', '-T', 'n1', 'node', 'dist/cli/main.js', 'status');
+    const table = compose('exec', '-T', 'n1', 'kvorum', 'status');
     expect(table.match(/^n[123] +(leader|follower) .* ok$/gm)).toHaveLength(3);
+  });
+
+  test('one container after the other is replaced, and the others keep running', () => {
+    const containers = (): string[] => compose('ps', '--quiet').trim().split('\n');
+    for (const { id } of NODES) {
+      const before = containers();
+      compose('up', '--wait', '--force-recreate', id);
+      expect(containers().filter((container) => before.includes(container))).toHaveLength(2);
+      const table = compose('exec', '-T', id, 'kvorum', 'status');
+      expect(table.match(/^n[123] +(leader|follower) /gm)).toHaveLength(3);
+    }
   });
 
   test('what was written is still there after a restart of everything', async () => {
