@@ -131,11 +131,15 @@ export interface Slowness {
   readonly roundTripMs: number;
 }
 
-/** Starts `count` nodes of one cluster from the built program, on fresh data below `folder`. */
+/**
+ * Starts `count` nodes of one cluster from the built program, on fresh data below `folder`. `first`: another
+ * program for the first start.
+ */
 export async function startKvorum(
   count: number,
   folder: string,
   { syncMs, roundTripMs }: Slowness = { syncMs: 0, roundTripMs: 0 },
+  first: string = CLI,
 ): Promise<KvorumNode[]> {
   if (!existsSync(CLI)) throw new Error(`${CLI} is missing; run npm run build first`);
   const ports = await freePorts(count * 3);
@@ -174,13 +178,13 @@ export async function startKvorum(
       '--http-port',
       new URL(node.url).port,
     ];
-    const launch = (): ChildProcess =>
-      start(process.execPath, [CLI, 'serve', ...args, '--log-level', 'warn'], home, environment);
+    const launch = (main: string): ChildProcess =>
+      start(process.execPath, [main, 'serve', ...args, '--log-level', 'warn'], home, environment);
     return {
       ...node,
-      process: launch(),
+      process: launch(first),
       restart(): void {
-        this.process = launch();
+        this.process = launch(CLI);
       },
     };
   });

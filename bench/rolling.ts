@@ -1,0 +1,56 @@
+/**
+ * `npm run bench:rolling`: how long a write of ioredis, with the README's settings, waits while all nodes are
+ * restarted one after the other, the leader first. Exits with 1 if a write failed or was lost.
+ *
+ * Options: --rounds N (5), --nodes N (3); --from FILE: the main file of another release, from which the first
+ * round is an upgrade.
+ */
+import { once } from 'node:events';
+import { parseArgs } from 'node:util';
+import { freshFolder, type KvorumNode, startKvorum, stop, until } from './processes.ts';
+import { Writers } from './rolling-load.ts';
+
+const { values: options } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '5' },
+    nodes: { type: 'string', default: '3' },
+    from: { type: 'string' },
+  },
+});
+
+/** Waits until the node answers with 200 at `path`. */
+function healthOf({ id, url }: KvorumNode, path: string): Promise<{ leader: string }> {
+  return until(`${path} of ${id}`, async () => {
+    const answer = await fetch(url + path);
+    return answer.ok ? ((await answer.json()) as { leader: string }) : null;
+  });
+}
+
+async function roll(waiting: readonly KvorumNode[], writers: Writers): Promise<void> {
+  const [first] = waiting;
+  if (first === undefined) return;
+  const { leader } = await healthOf(first, '/health');
+  const node = waiting.find(({ id }) => id === leader) ?? first;
+  node.process.kill('SIGTERM');
+  await once(node.process, 'exit');
+  node.restart();
+  await healthOf(node, '/readyz');
+  await writers.progress();
+  await roll(
+    waiting.filter((other) => other !== node),
+    writers,
+  );
+}
+
+const nodes = await startKvorum(Number(options.nodes), freshFolder('rolling'), undefined, options.from);
+for (const node of nodes) await healthOf(node, '/health');
+for (let round = 0; round < Number(options.rounds); round += 1) {
+  const writers = new Writers(nodes);
+  const { acknowledged, failed, lost, longestMs } = await writers.during(() => roll(nodes, writers));
+  const name = round === 0 && options.from !== undefined ? 'upgrade' : 'restart';
+  const counts = `${acknowledged} writes, ${failed.length} failed, ${lost.length} lost`;
+  console.log(`rolling ${name}: longest gap ${Math.round(longestMs)} ms; ${counts}`);
+  for (const message of new Set(failed)) console.log(`  ${message}`);
+  if (failed.length + lost.length > 0) process.exitCode = 1;
+}
+await Promise.all(nodes.map((node) => stop(node.process)));
