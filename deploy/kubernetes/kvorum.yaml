@@ -1,0 +1,147 @@
+# Three nodes of kvorum, in any namespace. Needs the Secret "kvorum" and an image: see docs/kubernetes.md.
+
+# Gives each pod its name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvorum-nodes
+  labels: { app.kubernetes.io/name: kvorum }
+spec:
+  clusterIP: None
+  # Nodes have to find each other to become ready.
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: kvorum }
+  ports:
+    - { name: redis, port: 6380 }
+    - { name: http, port: 7380 }
+---
+# For clients: any node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvorum
+  labels: { app.kubernetes.io/name: kvorum }
+spec:
+  selector: { app.kubernetes.io/name: kvorum }
+  ports:
+    - { name: redis, port: 6380 }
+    - { name: http, port: 7380 }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kvorum
+  labels: { app.kubernetes.io/name: kvorum }
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: kvorum }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: kvorum
+  labels: { app.kubernetes.io/name: kvorum }
+spec:
+  # Change KVORUM_PEERS with it.
+  replicas: 3
+  serviceName: kvorum-nodes
+  # No pod becomes ready alone.
+  podManagementPolicy: Parallel
+  # A new pod has a new address. DNS caches get time to forget the old one before the next pod stops.
+  minReadySeconds: 30
+  selector:
+    matchLabels: { app.kubernetes.io/name: kvorum }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: kvorum }
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 40
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: kvorum }
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: kvorum }
+      containers:
+        - name: kvorum
+          image: kvorum:local
+          # --proxy: the Service leads to any node, and plain clients follow no redirects.
+          args: [serve, --id, auto, --proxy]
+          env:
+            - name: POD
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # Every pod must be named here.
+            - name: KVORUM_PEERS
+              value: >-
+                kvorum-0=http://kvorum-0.kvorum-nodes:7380,
+                kvorum-1=http://kvorum-1.kvorum-nodes:7380,
+                kvorum-2=http://kvorum-2.kvorum-nodes:7380
+            - name: KVORUM_HTTP_URL
+              value: http://$(POD).kvorum-nodes:7380
+            - name: KVORUM_ANNOUNCE
+              value: $(POD).kvorum-nodes.$(NAMESPACE).svc:6380
+            # Not the root of the volume, which belongs to root and may hold lost+found.
+            - name: KVORUM_DATA_DIR
+              value: /data/kvorum
+            - name: KVORUM_CLUSTER_SECRET_FILE
+              value: /secrets/cluster-secret
+            - name: KVORUM_PASSWORD_FILE
+              value: /secrets/password
+          ports:
+            - { name: redis, containerPort: 6380 }
+            - { name: http, containerPort: 7380 }
+          # Answered while the node loads its data or waits for the others, too.
+          livenessProbe:
+            httpGet: { path: /livez, port: http }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: http }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          lifecycle:
+            # The Service stops sending new clients meanwhile. SIGTERM follows, at which a leader hands over.
+            preStop:
+              exec: { command: [sleep, '5'] }
+          # About half of the memory is for data. No limit of CPU: a throttled leader misses heartbeats.
+          resources:
+            requests: { cpu: 250m, memory: 1Gi }
+            limits: { memory: 1Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: secrets, mountPath: /secrets, readOnly: true }
+      volumes:
+        - name: secrets
+          secret: { secretName: kvorum }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 10Gi }
