@@ -93,9 +93,14 @@ function beginElection(node: Node): void {
  * that configuration is known to be committed: if nobody else has its entry, the others can't be elected
  * against this node's longer log (thesis 4.2.2). The node's own vote does not count then. A recovering node
  * may not campaign, because it can't know what its log lacks.
+ *
+ * A learner may if it had to refuse a node with an older log. That node holds a promotion of this learner
+ * that a later leader has replaced, and may need this vote, while the other voters need that node's. The
+ * learner ends the deadlock: as the leader it replaces the promotion there, too, and hands over.
  */
-function mayCampaign({ log, id, commitIndex, recovering }: Node): boolean {
+function mayCampaign({ log, id, commitIndex, recovering, term, refusedOlderIn }: Node): boolean {
   if (recovering) return false;
+  if (refusedOlderIn === term && log.configuration.learners.some((learner) => learner.id === id)) return true;
   return log.configurationsFrom(commitIndex).some(({ configuration }) => isVoter(configuration, id));
 }
 
@@ -107,11 +112,9 @@ export function onHardStateDurable(node: Node): void {
 }
 
 export function onPreVoteRequest(node: Node, from: NodeId, request: PreVoteRequest): void {
-  const granted =
-    request.term > node.term &&
-    !node.recovering &&
-    !hearsFromLeader(node) &&
-    isUpToDate(node.log, request.lastTerm, request.lastIndex);
+  const free = request.term > node.term && !node.recovering && !hearsFromLeader(node);
+  const granted = free && isUpToDate(node.log, request.lastTerm, request.lastIndex);
+  if (free && !granted) node.refusedOlderIn = node.term;
   send(node, from, { type: 'preVoteReply', term: node.term, granted, campaignTerm: request.term });
   if (granted && givesWay(node, from, request)) {
     node.role = { name: 'follower' };

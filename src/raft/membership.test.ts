@@ -59,6 +59,29 @@ describe('learners', () => {
     expect(trio.members('a')).toBe('a b c');
   });
 
+  test('a promotion that only one voter knows of does not keep two of three voters from a leader', () => {
+    const trio = withLearners('d');
+    trio.pass(200);
+    trio.isolate('a');
+    trio.change('a', promote('d'));
+    // b wins the next term, and only the learner gets its first entry.
+    trio.losesEntries.add(asNodeId('b'));
+    for (const name of ['b', 'c']) trio.feed(name, { type: 'peerDown', peer: asNodeId('a') });
+    trio.elect('b');
+    trio.cut.add('b>c');
+    trio.losesEntries.clear();
+    trio.pass(900);
+    expect(['a', 'c', 'd'].map((name) => trio.node(name).log.lastTerm)).toEqual([2, 2, 3]);
+    // Now a needs the vote of d, whose log is newer; c needs the vote of a, whose log is longer.
+    trio.heal();
+    trio.isolate('b');
+    trio.pass(10_000);
+    expect(leaders(trio)).toEqual([expect.stringMatching(/^[ac]$/)]);
+    trio.propose(leaders(trio)[0]!, 'x');
+    trio.pass(200);
+    expect([trio.values('a'), trio.members('a')]).toEqual([['x'], 'a b c']);
+  });
+
   test('a learner counts for no majority', () => {
     const trio = withLearners('d');
     trio.isolate('b');

@@ -297,7 +297,8 @@ export function advanceMembership(node: Node, role: Leader): void {
     node.effects.push({ type: 'membershipChanged', id: role.membershipRequest, configuration });
     role.membershipRequest = null;
   }
-  if (!has(configuration.voters, node.id)) leave(node, role);
+  // A learner that leads stays until a majority has its log: see `mayCampaign`.
+  if (!has(configuration.voters, node.id) && commitIndex >= role.noopIndex) leave(node, role);
 }
 
 /**

@@ -144,6 +144,7 @@ export function openNode(options: NodeOptions, recovered: Recovered, now: number
     leader: null,
     leaderContact: now,
     leaderGone: false,
+    refusedOlderIn: null,
     lastLeader: null,
     elections: 0,
     resignation: null,

@@ -269,6 +269,8 @@ export interface Node {
    * begins.
    */
   leaderGone: boolean;
+  /** The last term in which this node refused a pre-vote only because its own log is newer. */
+  refusedOlderIn: Term | null;
   /** The leader that this node followed last. */
   lastLeader: NodeId | null;
   /** Elections in which this node stood or voted since it last knew a leader. */
