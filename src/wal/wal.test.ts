@@ -698,3 +698,15 @@ describe('snapshots', () => {
     expect(notes.join()).toContain('gave way to the snapshot at 50');
   });
 });
+
+test('entries that are held outlast a compaction, within their limit and until they are let go', async () => {
+  const { wal } = await opened();
+  for (let index = 2; index <= 10; index++) await wal.append(plain([entry(index, 1, wal.segmentBytes)]));
+  await wal.hold(asIndex(3), Infinity);
+  await wal.compact(asIndex(8));
+  expect(wal.firstIndex).toBe(4);
+  await wal.hold(asIndex(3), 2 * wal.segmentBytes);
+  expect(wal.firstIndex).toBe(8);
+  await wal.hold(asIndex(10), Infinity);
+  expect(wal.firstIndex).toBe(9);
+});

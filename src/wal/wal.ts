@@ -186,6 +186,10 @@ export class Wal {
   #rotating = false;
   /** The last compaction. Compactions run one after the other. */
   #compacting: Promise<void> = Promise.resolve();
+  /** The index that compaction was last asked to reach. */
+  #compactTo: Index = asIndex(0);
+  /** See {@link hold}. */
+  #held = { after: asIndex(0), bytesMax: 0 };
   /** The next segment, filled with zeros; `null` if its preparation failed and must be repeated. */
   #prepared: Promise<StorageFile | null>;
 
@@ -495,15 +499,37 @@ export class Wal {
   /** Removes entries up to `to`. Only whole segments are removed, so some of the entries may stay. */
   compact(to: Index): Promise<void> {
     invariant(to <= this.lastIndex, () => `compaction up to ${to}, the log ends at ${this.lastIndex}`);
+    this.#compactTo = to;
     const compacted = this.#compacting.then(() => this.#compact(to));
     this.#compacting = compacted.catch(() => undefined);
     return compacted;
   }
 
+  /**
+   * Keeps the entries behind `after` from compaction, but at most `bytesMax` of them: the oldest go first.
+   * Removes what an earlier call has kept and this one does not.
+   */
+  async hold(after: Index, bytesMax: number): Promise<void> {
+    this.#held = { after, bytesMax };
+    if (this.#compactTo > 0) await this.compact(this.#compactTo);
+  }
+
+  /** Whether the oldest segment stays, although compaction up to `to` covers it. */
+  #isHeld(to: Index): boolean {
+    const { after, bytesMax } = this.#held;
+    if (bytesMax === 0 || this.#index.droppable(after) !== null) return false;
+    const covered = this.#index.segments.filter(({ first }) => first - 1 <= to).slice(0, -1);
+    // The segment of a large batch is longer than the others.
+    const sizes = covered.map((segment) =>
+      Math.max(this.segmentBytes, (segment.offsets.at(-1) ?? 0) + (segment.sizes.at(-1) ?? 0)),
+    );
+    return sizes.reduce((sum, bytes) => sum + bytes, 0) <= bytesMax;
+  }
+
   async #compact(to: Index): Promise<void> {
     while (this.#failure === null && !this.#closed) {
       const segment = this.#index.droppable(to);
-      if (segment === null) return;
+      if (segment === null || this.#isHeld(to)) return;
       this.#index.dropOldest();
       await this.#remove([segment.name]);
     }
@@ -540,6 +566,8 @@ export class Wal {
   }
 
   async #reset(base: Position): Promise<void> {
+    // `hold` must not start a compaction while the segments are replaced.
+    this.#compactTo = asIndex(0);
     await this.#compacting;
     const replaced = this.#index.segments.map(({ name }) => name);
     await this.#rotate({ base, size: 0 });
