@@ -24,9 +24,10 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   memory: { imports: [], typesOf: [] },
   wal: { imports: [], typesOf: ['raft'] },
   transport: { imports: [], typesOf: ['raft'] },
-  server: { imports: ['raft', 'store', 'memory', 'wal', 'transport'], typesOf: [] },
+  server: { imports: ['raft', 'store', 'memory', 'wal', 'transport', 'backup'], typesOf: [] },
   embedded: { imports: ['store', 'memory', 'wal', 'formats'], typesOf: ['raft'] },
-  cli: { imports: ['server', 'embedded', 'memory', 'wal', 'formats'], typesOf: [] },
+  backup: { imports: ['store', 'memory', 'wal', 'formats', 'embedded'], typesOf: ['raft'] },
+  cli: { imports: ['server', 'backup', 'embedded', 'memory', 'wal', 'formats'], typesOf: [] },
 };
 
 /**

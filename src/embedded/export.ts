@@ -1,10 +1,11 @@
 /** Exports entries in the formats of other programs. The file gets its final name when it is complete. */
+import { randomBytes } from 'node:crypto';
 import type { Stats } from 'node:fs';
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { encoderOf } from '../formats/formats.ts';
 import { type Entry, type Format, Unrepresentable } from '../formats/format.ts';
-import type { KeyspaceView } from '../store/keyspace/view.ts';
+import type { FrozenKey } from '../store/keyspace/view.ts';
 import { isExpired } from '../store/keyspace/keyspace.ts';
 import { dumpOf } from '../store/rdb/dump.ts';
 import type { StateMachine } from '../store/state-machine.ts';
@@ -103,9 +104,10 @@ export async function exportFile(
   }
 }
 
-function* entriesOf(
+/** Yields the libraries, then the keys that have not expired at `now`. */
+export function* entriesOf(
   libraries: readonly string[],
-  frozen: KeyspaceView,
+  frozen: Iterable<FrozenKey>,
   now: number,
 ): Generator<Entry, void, void> {
   for (const code of libraries) yield { kind: 'library', code };
@@ -136,9 +138,6 @@ function byKey(one: Entry, other: Entry): number {
   return one.key < other.key ? -1 : 1;
 }
 
-/** Number of files that this process has started to write. */
-let sinks = 0;
-
 /**
  * A file that is durable under its name when `finish` resolves. An existing file is replaced only then. The
  * new file gets the owner and the permissions of the old one. If the name is a symbolic link, the link stays
@@ -157,18 +156,19 @@ export class FileSink implements Sink {
     this.#handle = handle;
   }
 
-  /** Starts a file. `mode`: permissions of a new file, reduced by the umask of the process. */
-  static async open(file: string, mode: number = 0o666): Promise<FileSink> {
+  /** Starts a file. Only its owner can read a new one; with `private`, also one that replaces another. */
+  static async open(file: string, permissions: 'kept' | 'private' = 'kept'): Promise<FileSink> {
     const old = await fileAt(file);
     const target = old === null ? file : await realpath(file);
-    const partial = `${target}.${process.pid}-${++sinks}.part`;
-    const handle = await open(partial, 'w', old === null ? mode : OWNER_ONLY);
+    // Not the process id: containers that share a directory all have the same.
+    const partial = `${target}.${randomBytes(4).toString('hex')}.part`;
+    const handle = await open(partial, 'w', OWNER_ONLY);
     const sink = new FileSink(target, partial, handle);
     try {
       if (old !== null) {
         // Only the superuser can change owners. For other users, the file has the right owner already.
         await handle.chown(old.uid, old.gid).catch(() => undefined);
-        await handle.chmod(old.mode & PERMISSIONS);
+        if (permissions === 'kept') await handle.chmod(old.mode & PERMISSIONS);
       }
     } catch (error) {
       await sink.discard();

@@ -15,7 +15,7 @@ import { FORMATS, type Format, type ReadCommand, recognise, RECOGNISED_BYTES } f
 import { readFormat } from '../formats/formats.ts';
 import { DamagedFile, Input } from '../formats/input.ts';
 import { isManifest, manifestFiles } from '../formats/resp.ts';
-import { HEAD_MAGIC } from '../wal/snapshot-file.ts';
+import { BACKUP_MAGIC, HEAD_MAGIC } from '../wal/snapshot-file.ts';
 import { StoreError } from './errors.ts';
 import { toBuffer } from './text.ts';
 import type { Executor } from './value-reply.ts';
@@ -121,8 +121,10 @@ export async function sourceOf(file: string, given: Format | null): Promise<Sour
   const start = await startOf(file);
   if (start.toString('latin1').startsWith(HEAD_MAGIC))
     throw invalid(
-      `${file}: a snapshot that a store wrote: its restore() reads it, in place of all that it holds`,
+      `${file}: a snapshot of a node or a store: kvorum restore makes a cluster of it, and a store's restore() reads it`,
     );
+  if (start.toString('latin1').startsWith(BACKUP_MAGIC))
+    throw invalid(`${file}: a backup: kvorum restore makes a cluster of it`);
   const format = given ?? recognise(start);
   if (format === null)
     throw invalid(

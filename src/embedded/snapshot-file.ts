@@ -18,8 +18,6 @@ import { StoreError } from './errors.ts';
 import { FileSink } from './export.ts';
 import { Fit } from './fit.ts';
 
-/** The same permissions as for all files in a store's directory. */
-const OWNER_ONLY = 0o600;
 /** Bytes of a snapshot that are encoded at once, in one or two milliseconds. */
 const SLICE_BYTES = 256 * 1024;
 
@@ -75,7 +73,7 @@ export async function writeSnapshotFile(
   blocks: AsyncIterable<Uint8Array>,
 ): Promise<number> {
   await nodeStorage.makeDirectory(dirname(path));
-  const sink = await FileSink.open(path, OWNER_ONLY);
+  const sink = await FileSink.open(path);
   const encoder = new FileEncoder();
   const put = async (buffers: readonly Uint8Array[]): Promise<void> => {
     for (const buffer of buffers) await sink.write(buffer);

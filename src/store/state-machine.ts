@@ -534,7 +534,7 @@ export class StateMachine {
 
   // --- Snapshots -------------------------------------------------------------------------------------------
 
-  /** Starts a snapshot of the current state, see {@link SnapshotEncoder}. One at a time, between entries. */
+  /** Starts a snapshot of the current state, see {@link SnapshotEncoder}. Only between entries. */
   startSnapshot(): SnapshotEncoder {
     invariant(this.#entry === 0, `a snapshot starts inside entry ${this.#entry}`);
     return new SnapshotEncoder(this.#keyspace, this.#once, this.#meta, {

@@ -28,7 +28,7 @@ import { claim } from './setup.ts';
 import type { Storage } from './storage.ts';
 import { SEGMENT_BYTES_DEFAULT, Wal } from './wal.ts';
 
-const CLUSTER_ID_BYTES = 16;
+export const CLUSTER_ID_BYTES = 16;
 
 /** The parameters of a new cluster. */
 export interface NewClusterPlan {

@@ -146,6 +146,13 @@ export class Rights {
     return readsAll ? null : option;
   }
 
+  /** Whether the user may run a command that takes no arguments and reads all keys. */
+  readsAllWith(command: CommandSpec): boolean {
+    return this.#selectors.some(
+      (selector) => selector.readsAll && selector.check(command, [command.name], () => []) === null,
+    );
+  }
+
   /** Whether the user may still subscribe to the channel or pattern. */
   mayListen(channel: string, isPattern: boolean): boolean {
     return this.#selectors.some((selector) => selector.mayListen(channel, isPattern));

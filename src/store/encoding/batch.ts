@@ -198,6 +198,13 @@ export function decodeBatch(payload: Uint8Array): Batch {
   return { format, time, operations };
 }
 
+/** Returns the time of a batch in ms since 1970, without decoding its operations. */
+export function timeOfBatch(payload: Uint8Array): number {
+  const reader = new ByteReader(payload);
+  reader.byte('the format version');
+  return reader.double('the time');
+}
+
 /** `known`: bits that are allowed in the head. */
 function readOperation(reader: ByteReader, known: number, format: number): Operation {
   const head = reader.byte('an operation');

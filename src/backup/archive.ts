@@ -1,0 +1,102 @@
+/**
+ * An archive is all that one cluster has in a target. Each cluster has a folder of its own, so clusters that
+ * share a target never touch each other's files.
+ *
+ * ```
+ * <target>/<cluster id>/<time>-<index>.backup         the state at one index          file.ts
+ *                       <time>-<first>-<last>.log     committed entries               log-file.ts
+ *                       writer.json                   who writes, and how far it is
+ * ```
+ *
+ * A file's name says what it holds (`catalogue.ts`), so there is no index that could be lost. Only
+ * `writer.json` ever changes, and no data depend on it. `load.ts` turns files into a state, and `restore.ts`
+ * a state into a data directory.
+ */
+import { Catalogue, type Listed, listedAs, type Mark, nameOf } from './catalogue.ts';
+import { BackupError } from './errors.ts';
+import { fieldsOf, isCount, type Pieces } from './file.ts';
+import type { Target } from './target.ts';
+
+const NOTE = 'writer.json';
+const NOTE_BYTES_MAX = 4096;
+const CLUSTER_ID = /^[0-9a-f]{32}$/;
+
+/** The content of `writer.json`. Times are ms since 1970, and 0 for never. */
+export interface WriterNote extends Mark {
+  readonly node: string;
+  /** When the note was written, and the ms until the next one. */
+  readonly writtenAt: number;
+  readonly everyMs: number;
+  /** The moment of the newest backup. */
+  readonly backupTime: number;
+}
+
+export class Archive {
+  readonly #target: Target;
+  readonly #folder: string;
+
+  /** `clusterId`: `null` if the target is the folder of a cluster itself. */
+  constructor(target: Target, clusterId: string | null) {
+    this.#target = target;
+    this.#folder = clusterId === null ? '' : `${clusterId}/`;
+  }
+
+  /** Returns the archives in a target. Rejects if there is none. */
+  static async allIn(target: Target): Promise<Archive[]> {
+    const names = await target.list('');
+    const archives = names.filter((name) => CLUSTER_ID.test(name)).map((id) => new Archive(target, id));
+    if (names.some((name) => listedAs(name) !== null)) archives.push(new Archive(target, null));
+    if (archives.length > 0) return archives;
+    throw new BackupError(
+      `${target.pathOf('')}: holds no scheduled backups; give the --backup-to of a node, or the file of a backup or snapshot`,
+    );
+  }
+
+  get path(): string {
+    return this.#target.pathOf(this.#folder);
+  }
+
+  pathOf(file: Listed): string {
+    return this.#target.pathOf(this.#folder + nameOf(file));
+  }
+
+  async catalogue(): Promise<Catalogue> {
+    // The note first: it must not speak of files that came after the listing.
+    const note = await this.readNote();
+    return new Catalogue(await this.#target.list(this.#folder), note);
+  }
+
+  async read(file: Listed): Promise<Pieces> {
+    const pieces = await this.#target.read(this.#folder + nameOf(file));
+    if (pieces === null) throw new BackupError(`${this.pathOf(file)}: was removed a moment ago; try again`);
+    return pieces;
+  }
+
+  write(file: Listed, bytes: Pieces): Promise<void> {
+    return this.#target.write(this.#folder + nameOf(file), bytes);
+  }
+
+  /** Removes all but the newest `keep` backups and their log. */
+  async prune(keep: number): Promise<void> {
+    for (const file of (await this.catalogue()).outdated(keep))
+      await this.#target.remove(this.#folder + nameOf(file));
+    await this.#target.tidy(this.#folder);
+  }
+
+  /** Returns `null` if the note is missing or damaged. */
+  async readNote(): Promise<WriterNote | null> {
+    let json = Buffer.alloc(0);
+    for await (const piece of (await this.#target.read(this.#folder + NOTE)) ?? []) {
+      json = Buffer.concat([json, piece]);
+      if (json.length > NOTE_BYTES_MAX) return null;
+    }
+    const { node, writtenAt, everyMs, backupTime, last, time } = fieldsOf(json);
+    if (typeof node !== 'string' || !isCount(writtenAt) || !isCount(everyMs)) return null;
+    if (!isCount(backupTime) || !isCount(last) || !isCount(time)) return null;
+    return { node, writtenAt, everyMs, backupTime, last, time };
+  }
+
+  writeNote(note: WriterNote): Promise<void> {
+    return this.#target.write(this.#folder + NOTE, [Buffer.from(`${JSON.stringify(note)}\n`)]);
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Works out from the names of a cluster's files which moments can be restored, and which files are no longer
+ * needed. Files of the log may overlap: equal indexes of one cluster are equal entries.
+ */
+import type { Header } from './file.ts';
+
+/** The facts in the name of a file. */
+export type Listed = Omit<Header, 'clusterId'>;
+
+/** Says that every write acknowledged before `time` is among the entries up to `last`. */
+export type Mark = Pick<Header, 'last' | 'time'>;
+
+/** A backup and the log behind it, up to the first gap. Gives every moment from the backup's to `time`. */
+export interface Chain extends Mark {
+  readonly backup: Listed;
+  readonly logs: readonly Listed[];
+}
+
+const NAME = /^(\d{4}-\d\d-\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)-(?:(\d{1,16})-)?(\d{1,16})\.(backup|log)$/;
+
+/** `2026-03-01T120000.000Z-4711.backup`, `2026-03-01T120010.000Z-4712-4800.log` */
+export function nameOf({ kind, first, last, time }: Listed): string {
+  return `${timeText(time).replaceAll(':', '')}-${kind === 'log' ? `${first}-` : ''}${last}.${kind}`;
+}
+
+/** Returns `null` for a file of somebody else. */
+export function listedAs(name: string): Listed | null {
+  const [, hour, minute, second, first = '1', last, kind] = NAME.exec(name) ?? [];
+  const time = Date.parse(`${hour}:${minute}:${second}`);
+  if ((kind !== 'backup' && kind !== 'log') || Number.isNaN(time)) return null;
+  const listed = { kind, first: Number(first), last: Number(last), time } as const;
+  return nameOf(listed) === name ? listed : null;
+}
+
+export function timeText(time: number): string {
+  return new Date(time).toISOString();
+}
+
+export class Catalogue {
+  /** Oldest first. */
+  readonly backups: readonly Listed[];
+  readonly logs: readonly Listed[];
+  readonly #mark: Mark | null;
+
+  /** `mark`: the newest word of the writer. While nothing is written, it is newer than all files. */
+  constructor(names: readonly string[], mark: Mark | null) {
+    const files = names.flatMap((name) => listedAs(name) ?? []);
+    files.sort((one, other) => one.first - other.first || one.last - other.last || one.time - other.time);
+    this.backups = files.filter(({ kind }) => kind === 'backup');
+    this.logs = files.filter(({ kind }) => kind === 'log');
+    this.#mark = mark;
+  }
+
+  /** The last entry that is known to have been archived. */
+  get last(): number {
+    return this.logs.reduce((most, { last }) => Math.max(most, last), this.#mark?.last ?? 0);
+  }
+
+  chainFrom(backup: Listed): Chain {
+    const logs: Listed[] = [];
+    let { last, time } = backup;
+    for (const log of this.logs) {
+      if (log.first > last + 1) break;
+      if (log.last > last) logs.push(log);
+      last = Math.max(last, log.last);
+      time = Math.max(time, log.time);
+    }
+    for (const mark of [...this.backups, this.#mark])
+      if (mark !== null && mark.last <= last) time = Math.max(time, mark.time);
+    return { backup, logs, last, time };
+  }
+
+  /** Returns the longest chains, oldest first. Between two of them the log has a gap. */
+  chains(): Chain[] {
+    const chains: Chain[] = [];
+    for (const backup of this.backups)
+      if (backup.last > (chains.at(-1)?.last ?? -1)) chains.push(this.chainFrom(backup));
+    return chains;
+  }
+
+  /** Returns the shortest chain that gives a moment, `null` if none does. `until`: `null` for the newest. */
+  chainTo(until: number | null): Chain | null {
+    const backup = this.backups.findLast(({ time }) => until === null || time <= until);
+    if (backup === undefined) return null;
+    const chain = this.chainFrom(backup);
+    return (until === null ? chain.last >= this.last : chain.time >= until) ? chain : null;
+  }
+
+  /** Returns the moments that can be restored, in words. */
+  moments(): string {
+    const spans = this.chains().map(({ backup, time }) => `${timeText(backup.time)} to ${timeText(time)}`);
+    return spans.join(', ') || 'none';
+  }
+
+  /** Returns all backups but the newest `keep`, then the log that only those need. */
+  outdated(keep: number): Listed[] {
+    const oldest = this.backups.slice(-keep)[0];
+    return [...this.backups.slice(0, -keep), ...this.logs.filter(({ last }) => last <= (oldest?.last ?? 0))];
+  }
+}

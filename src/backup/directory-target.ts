@@ -1,0 +1,64 @@
+/** Backups in a directory, which only its owner can read. */
+import { open, readdir, rm, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { FileSink } from '../embedded/export.ts';
+import { isMissing } from '../wal/errors.ts';
+import { nodeStorage } from '../wal/node-storage.ts';
+import type { Pieces } from './file.ts';
+import type { Target } from './target.ts';
+
+/** An unfinished file that has not changed for so long has no writer any more. */
+const ABANDONED_MS = 3_600_000;
+
+export class DirectoryTarget implements Target {
+  readonly #root: string;
+
+  constructor(root: string) {
+    this.#root = root;
+  }
+
+  pathOf(name: string): string {
+    return join(this.#root, name);
+  }
+
+  async list(folder: string): Promise<string[]> {
+    return (await readdir(this.pathOf(folder)).catch(nullIfMissing)) ?? [];
+  }
+
+  async read(name: string): Promise<Pieces | null> {
+    const file = await open(this.pathOf(name)).catch(nullIfMissing);
+    return file?.createReadStream() ?? null;
+  }
+
+  async write(name: string, content: Pieces): Promise<void> {
+    const path = this.pathOf(name);
+    await nodeStorage.makeDirectory(dirname(path));
+    const sink = await FileSink.open(path);
+    try {
+      for await (const piece of content) await sink.write(piece);
+      await sink.finish(null);
+    } catch (error) {
+      await sink.discard();
+      throw error;
+    }
+  }
+
+  remove(name: string): Promise<void> {
+    return rm(this.pathOf(name), { force: true });
+  }
+
+  async tidy(folder: string): Promise<void> {
+    for (const name of await this.list(folder)) {
+      if (!name.endsWith('.part')) continue;
+      const found = await stat(this.pathOf(folder + name)).catch(nullIfMissing);
+      if (found !== null && Date.now() - found.mtimeMs > ABANDONED_MS) await this.remove(folder + name);
+    }
+  }
+
+  close(): void {}
+}
+
+function nullIfMissing(error: unknown): null {
+  if (isMissing(error)) return null;
+  throw error;
+}

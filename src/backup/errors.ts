@@ -1,0 +1,10 @@
+/** A backup can't be made, read or restored. The message names the remedy; no stack is needed. */
+export class BackupError extends Error {
+  override readonly name = 'BackupError';
+}
+
+/** Returns the text of any error. A failed connection to a name with several addresses has only a code. */
+export function messageOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  return error.message || ((error as NodeJS.ErrnoException).code ?? error.name);
+}

@@ -1,0 +1,43 @@
+/** The state of one moment as bytes, made in small slices while writes go on. */
+import { entriesOf } from '../embedded/export.ts';
+import type { Entry } from '../formats/format.ts';
+import { rdbEncoder } from '../formats/rdb.ts';
+import type { StateMachine } from '../store/state-machine.ts';
+
+/** Making a slice takes a fraction of a millisecond. */
+const SLICE_BYTES = 16 * 1024;
+
+export interface Frozen {
+  /** Returns the next slice; `null` at the end. Must not be called after `close`. */
+  next(): Uint8Array | null;
+  /** Lets go of the old values that were kept for this moment. */
+  close(): void;
+}
+
+/** Returns the content of a backup. */
+export function freezeState(store: StateMachine): Frozen {
+  const encoder = store.startSnapshot();
+  return { next: () => encoder.next(SLICE_BYTES), close: () => encoder.cancel() };
+}
+
+/** Returns a snapshot in Redis's format: the function libraries and, if `withKeys`, the keys. */
+export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
+  const view = store.freeze();
+  const libraries = [...store.meta.entries('libraries').values()];
+  const slices = rdbSlices(entriesOf(libraries, withKeys ? view : [], store.time), store.time);
+  return { next: () => slices.next().value ?? null, close: () => view.close() };
+}
+
+function* rdbSlices(entries: Iterable<Entry>, now: number): Generator<Buffer, undefined, void> {
+  const encoder = rdbEncoder(now);
+  let [waiting, bytes] = [[encoder.head], 0];
+  for (const entry of entries) {
+    const encoded = encoder.entry(entry);
+    waiting.push(encoded);
+    bytes += encoded.length;
+    if (bytes < SLICE_BYTES) continue;
+    yield Buffer.concat(waiting);
+    [waiting, bytes] = [[], 0];
+  }
+  yield Buffer.concat([...waiting, encoder.end().tail]);
+}

@@ -1,0 +1,162 @@
+/** Reads a backup, and the archived log behind it, into a state machine. That checks every byte. */
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import { buffer } from 'node:stream/consumers';
+import { decodeSnapshotFile } from '../embedded/snapshot-file.ts';
+import { FitCheck } from '../memory/fit-check.ts';
+import { FormatError } from '../store/base/bytes.ts';
+import { timeOfBatch } from '../store/encoding/batch.ts';
+import { StateMachine, UnknownWriteError } from '../store/state-machine.ts';
+import { CorruptError } from '../wal/errors.ts';
+import { HEAD_MAGIC } from '../wal/snapshot-file.ts';
+import { Archive } from './archive.ts';
+import { type Listed, nameOf, timeText } from './catalogue.ts';
+import { BackupError } from './errors.ts';
+import { decodeFile, type Header, type Pieces } from './file.ts';
+import { isUrl, openTarget } from './location.ts';
+import { readEntries } from './log-file.ts';
+import type { Environment, Target } from './target.ts';
+
+/** The state of a cluster at one moment. */
+export interface Loaded {
+  readonly store: StateMachine;
+  /** `null` for a `.snap`, which does not name its cluster. */
+  readonly clusterId: string | null;
+  /** In ms since 1970. */
+  readonly time: number;
+}
+
+/**
+ * `source`: `-`, a backup, a `.snap`, or a target. `until`: a moment in ms since 1970; `null` for the newest.
+ * Rejects with a {@link BackupError} or an error of the system.
+ */
+export async function load(source: string, until: number | null, environment: Environment): Promise<Loaded> {
+  try {
+    const isFile =
+      source === '-' || (isUrl(source) ? source.endsWith('.backup') : !(await stat(source)).isDirectory());
+    if (!isFile)
+      return await withTarget(source, environment, async (target) =>
+        loadArchive(await onlyArchive(target), until),
+      );
+    if (until !== null)
+      throw new BackupError(
+        `--until: ${source} holds one moment only; give the --backup-to of a node, which has the log`,
+      );
+    return await loadFile(source, environment);
+  } catch (error) {
+    if (error instanceof CorruptError) throw new BackupError(`${source}: ${error.what}; use another copy`);
+    if (error instanceof FormatError || error instanceof UnknownWriteError)
+      throw new BackupError(`${source}: ${error.message}`, { cause: error });
+    throw error;
+  }
+}
+
+/** Opens a target for the time of `use`. */
+export async function withTarget<T>(
+  location: string,
+  environment: Environment,
+  use: (target: Target) => Promise<T>,
+): Promise<T> {
+  const target = await openTarget(location, environment);
+  return use(target).finally(() => target.close());
+}
+
+async function loadFile(source: string, environment: Environment): Promise<Loaded> {
+  if (source === '-') return loadBackup('the standard input', process.stdin);
+  if (isUrl(source)) {
+    const at = source.lastIndexOf('/');
+    return withTarget(source.slice(0, at), environment, async (target) => {
+      const pieces = await target.read(source.slice(at + 1));
+      if (pieces === null)
+        throw new BackupError(`${source}: there is no such object; see kvorum backup list`);
+      return loadBackup(source, pieces);
+    });
+  }
+  if (!(await isSnapshot(source))) return loadBackup(source, createReadStream(source));
+  const store = new StateMachine();
+  await decodeSnapshotFile(store.beginRestore(), source);
+  return { store, clusterId: null, time: store.time };
+}
+
+async function isSnapshot(path: string): Promise<boolean> {
+  // A pipe can be read only once.
+  if (!(await stat(path)).isFile()) return false;
+  return (await buffer(createReadStream(path, { end: HEAD_MAGIC.length - 1 }))).toString() === HEAD_MAGIC;
+}
+
+async function loadBackup(name: string, file: Pieces): Promise<Loaded & Header> {
+  const store = new StateMachine();
+  const decoder = store.beginRestore();
+  const fit = new FitCheck(0);
+  const header = await decodeFile(name, 'backup', file, (block) => {
+    decoder.push(block);
+    demandRoom(fit, name, decoder.bytes);
+  });
+  decoder.finish();
+  return { ...header, store };
+}
+
+async function onlyArchive(target: Target): Promise<Archive> {
+  const archives = await Archive.allIn(target);
+  if (archives.length === 1 && archives[0] !== undefined) return archives[0];
+  const lines = [`${target.pathOf('')}: holds backups of ${archives.length} clusters; give one of these:`];
+  for (const archive of archives) lines.push(`  ${archive.path}  ${(await archive.catalogue()).moments()}`);
+  throw new BackupError(lines.join('\n'));
+}
+
+async function loadArchive(archive: Archive, until: number | null): Promise<Loaded> {
+  const catalogue = await archive.catalogue();
+  if (catalogue.backups.length === 0)
+    throw new BackupError(`${archive.path}: holds no finished backup; look at the alarms in kvorum status`);
+  const chain = catalogue.chainTo(until);
+  if (chain === null) {
+    const problem =
+      until === null ? 'lacks a part of the log behind the newest backup' : `can't give ${timeText(until)}`;
+    throw new BackupError(`${archive.path}: ${problem}; --until can be from ${catalogue.moments()}`);
+  }
+  const backup = await loadBackup(archive.pathOf(chain.backup), await archive.read(chain.backup));
+  const { store, clusterId } = backup;
+  const demandSame = (listed: Listed, found: Header): void => {
+    if (found.clusterId === clusterId && nameOf(found) === nameOf(listed)) return;
+    throw new BackupError(
+      `${archive.pathOf(listed)}: is ${nameOf(found)} of the cluster ${found.clusterId}, and does not belong here; move it away`,
+    );
+  };
+  demandSame(chain.backup, backup);
+  const fit = new FitCheck(store.bytes);
+  for (const log of chain.logs) {
+    const { header, batches } = await readEntries(archive.pathOf(log), await archive.read(log));
+    demandSame(log, header);
+    replay(store, log.first, batches, until ?? Infinity);
+    demandRoom(fit, archive.path, store.bytes);
+    if (store.appliedIndex < log.last || log.time > (until ?? Infinity)) break;
+  }
+  return { store, clusterId, time: until ?? chain.time };
+}
+
+/** Applies the entries that the store lacks, up to the first one that is later than `until`. */
+function replay(
+  store: StateMachine,
+  first: number,
+  batches: readonly (Buffer | null)[],
+  until: number,
+): void {
+  for (const batch of batches.slice(store.appliedIndex + 1 - first)) {
+    if (batch === null) passEntry(store);
+    else if (timeOfBatch(batch) > until) return;
+    else store.applyBatch(store.appliedIndex + 1, batch);
+  }
+}
+
+/** Applies an entry without writes. */
+export function passEntry(store: StateMachine): void {
+  store.beginEntry(store.appliedIndex + 1, store.time);
+  store.endEntry();
+}
+
+function demandRoom(fit: FitCheck, name: string, bytes: number): void {
+  if (fit.neededHeap(1, bytes) === null) return;
+  throw new BackupError(
+    `${name}: the memory of this process is full after ${bytes} bytes of data; give as much --memory as the nodes had`,
+  );
+}

@@ -1,0 +1,49 @@
+/**
+ * The content of a file of the archived log: committed entries without a gap.
+ *
+ * ```
+ * entry := length:u32  batch        no batch for entries that only concern Raft
+ * ```
+ */
+import { type Entry, EntryType } from '../raft/types.ts';
+import { timeOfBatch } from '../store/encoding/batch.ts';
+import { Chunks } from '../store/encoding/chunks.ts';
+import { decodeFile, type Header, type Pieces } from './file.ts';
+
+const LENGTH_BYTES = 4;
+
+export function* encodeEntries(entries: readonly Entry[]): Generator<Uint8Array, void, void> {
+  for (const { type, payload } of entries) {
+    const length = Buffer.alloc(LENGTH_BYTES);
+    if (type === EntryType.batch) length.writeUInt32LE(payload.length);
+    yield length;
+    if (type === EntryType.batch) yield payload;
+  }
+}
+
+/** Returns the time of the last batch in ms since 1970; 0 if there is none. */
+export function timeOfEntries(entries: readonly Entry[]): number {
+  const last = entries.findLast(({ type }) => type === EntryType.batch);
+  return last === undefined ? 0 : timeOfBatch(last.payload);
+}
+
+/**
+ * Reads a whole file. `batches`: one for each entry from `header.first` on; `null` for one without writes.
+ */
+export async function readEntries(
+  name: string,
+  file: Pieces,
+): Promise<{ header: Header; batches: (Buffer | null)[] }> {
+  const input = new Chunks();
+  const batches: (Buffer | null)[] = [];
+  const header = await decodeFile(name, 'log', file, (block) => {
+    input.push(block);
+    while (input.length >= LENGTH_BYTES) {
+      const length = input.peek(LENGTH_BYTES).readUInt32LE();
+      if (input.length < LENGTH_BYTES + length) break;
+      const batch = input.take(LENGTH_BYTES + length).subarray(LENGTH_BYTES);
+      batches.push(length === 0 ? null : batch);
+    }
+  });
+  return { header, batches };
+}

@@ -1,0 +1,87 @@
+/**
+ * Makes a data directory from a state: a snapshot that names one voter, and an empty log behind it. The
+ * cluster gets a new id, so that it and the nodes of the old cluster turn each other away.
+ *
+ * Only the snapshot names a voter. So a node in a directory whose snapshot was not finished serves nobody.
+ */
+import { randomBytes } from 'node:crypto';
+import { readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { slices } from '../embedded/snapshot-file.ts';
+import { asGroupId, asIndex, asTerm, type MemberAddress } from '../raft/types.ts';
+import type { StateMachine } from '../store/state-machine.ts';
+import { isMissing } from '../wal/errors.ts';
+import { CLUSTER_ID_BYTES } from '../wal/new-cluster.ts';
+import { Wal } from '../wal/wal.ts';
+import { BackupError } from './errors.ts';
+import { passEntry } from './load.ts';
+
+const GROUP = asGroupId('main');
+const TERM = asTerm(1);
+
+/** Rejects unless the directory is empty or missing. */
+export async function demandEmpty(directory: string): Promise<void> {
+  if ((await contentOf(directory)).length > 0) throw notEmpty(directory);
+}
+
+/** Resolves to the id of the new cluster, whose only voter is `node`. */
+export async function restoreInto(
+  directory: string,
+  store: StateMachine,
+  node: MemberAddress,
+): Promise<string> {
+  await demandEmpty(directory);
+  const clusterId = randomBytes(CLUSTER_ID_BYTES).toString('hex');
+  const { wal } = await Wal.open({
+    directory,
+    fsync: 'always',
+    identity: { clusterId, nodeId: node.id, group: GROUP },
+    bootstrap: { hardState: { term: TERM, vote: null, recovering: false }, entries: [] },
+  });
+  if (wal.identity.clusterId !== clusterId) {
+    // Another process has set the directory up since it was found empty.
+    await wal.close();
+    throw notEmpty(directory);
+  }
+  try {
+    await writeState(wal, store, node);
+  } catch (error) {
+    await wal.close().catch(() => {});
+    for (const name of await contentOf(directory)) await rm(join(directory, name), { force: true });
+    throw error;
+  }
+  await wal.close();
+  return clusterId;
+}
+
+async function writeState(wal: Wal, store: StateMachine, node: MemberAddress): Promise<void> {
+  // Stands for the entry that names the new member.
+  passEntry(store);
+  const index = asIndex(store.appliedIndex);
+  const voters = [{ ...node, incarnation: wal.identity.incarnation }];
+  const configuration = { voters, outgoing: [], learners: [], removed: [] };
+  const writer = await wal.createSnapshot({ index, term: TERM, configuration, configurationIndex: index });
+  try {
+    for await (const block of slices(store.startSnapshot(), 'none')) await writer.write(block);
+  } catch (error) {
+    await writer.abort();
+    throw error;
+  }
+  await wal.resetToSnapshot(await writer.finish());
+}
+
+async function contentOf(directory: string): Promise<string[]> {
+  try {
+    // A new volume has this folder.
+    return (await readdir(directory)).filter((name) => name !== 'lost+found');
+  } catch (error) {
+    if (isMissing(error)) return [];
+    throw error;
+  }
+}
+
+function notEmpty(directory: string): BackupError {
+  return new BackupError(
+    `--data-dir: ${directory} is not empty, and a restore overwrites nothing; give a new directory`,
+  );
+}

@@ -1,0 +1,22 @@
+/** A place for backups: a directory, or a prefix in a bucket of S3. */
+import type { Pieces } from './file.ts';
+
+/** Names are relative to the target, with `/` after a folder. */
+export interface Target {
+  /** Returns the full name of a file, as an operator writes it. */
+  pathOf(name: string): string;
+  /** Returns the names of the files and folders in a folder, which is `''` or ends with `/`. */
+  list(folder: string): Promise<string[]>;
+  /** Returns `null` if there is no such file. The caller must iterate over the result. */
+  read(name: string): Promise<Pieces | null>;
+  /** The file appears whole and durable, or not at all. */
+  write(name: string, content: Pieces): Promise<void>;
+  /** A missing file is no error. */
+  remove(name: string): Promise<void>;
+  /** Removes from a folder what killed writers have left. */
+  tidy(folder: string): Promise<void>;
+  /** Ends all requests and connections. */
+  close(): void;
+}
+
+export type Environment = Readonly<Record<string, string | undefined>>;
