@@ -7,7 +7,7 @@ import { explain } from './serve.ts';
 
 /** Values that the settings refuse; a secret with a space, a number that is none, and so on. */
 const BAD = 'not a value';
-const ANY_TEXT_WILL_DO = new Set(['data-dir']);
+const ANY_TEXT_WILL_DO = new Set(['data-dir', 'backup-to']);
 
 test.each(
   Object.values(SETTINGS)

@@ -6,6 +6,7 @@ import { ConfigError, SETTINGS, readConfig, readOne, variableOf } from '../serve
 import { VERSION } from '../server/version.ts';
 import type { DevFlags } from './dev/dev.ts';
 import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
+import { backupCommand, restoreCommand } from './backup/commands.ts';
 import { CommandError } from './command-error.ts';
 import { DEFAULT_URLS, flagsOf, optionOf, targetOf, type TargetOptions, urlOption } from './options.ts';
 import { addTlsOptions, TLS_FILE_FLAGS } from './tls.ts';
@@ -65,6 +66,8 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   kvorum.addCommand(clusterCommand());
   kvorum.addCommand(checkCommand());
   kvorum.addCommand(recoverCommand());
+  kvorum.addCommand(backupCommand(prepare));
+  kvorum.addCommand(restoreCommand(prepare));
   kvorum.addCommand(replCommand());
   kvorum.addCommand(importCommand());
   kvorum.addCommand(exportCommand());
@@ -307,7 +310,9 @@ function importCommand(): Command {
 
 function exportCommand(): Command {
   return new Command('export')
-    .description('Write all keys of a cluster or a data directory into a file.')
+    .description(
+      'Write all keys of a cluster or a data directory into a file. An export is no backup: it has no users and no settings, and under writes its keys are not of one moment. See kvorum backup.',
+    )
     .argument('<file>', 'the file; - is the standard output')
     .addOption(formatOption('by the ending of the file'))
     .option(

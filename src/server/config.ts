@@ -9,6 +9,7 @@
 import { readFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 
+import { isTarget, NO_TARGET } from '../backup/location.ts';
 import { heapBytes } from '../memory/heap.ts';
 import { memoryThere } from '../memory/process-memory.ts';
 import { isValidId } from '../raft/configuration.ts';
@@ -47,6 +48,11 @@ export interface Config {
   readonly snapshotEntries: number;
   /** …or when those entries add up to this many bytes. */
   readonly snapshotBytes: number;
+  /** The directory or `s3://…` for scheduled backups; `null`: there are none. */
+  readonly backupTo: string | null;
+  readonly backupEveryMs: number;
+  readonly backupKeep: number;
+  readonly backupLogEveryMs: number;
   /** Time between two comparisons of the nodes' data, by the time in the log; 0: never. */
   readonly compareEveryMs: number;
   readonly heartbeatMs: number;
@@ -262,6 +268,42 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: '64mb',
     read: size(1024, 2 ** 40),
   },
+  backupTo: {
+    flag: 'backup-to',
+    argument: '<place>',
+    description:
+      'Directory or s3://bucket/prefix for scheduled backups and the log between them. Of the nodes that share a place, one writes. S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
+    defaultNote: 'none',
+    read: (text) => {
+      if (!isTarget(text)) throw new Refusal(NO_TARGET);
+      return text;
+    },
+  },
+  backupEveryMs: {
+    flag: 'backup-every',
+    argument: '<time>',
+    description: 'With --backup-to: time between two backups, with s, m, h or d.',
+    default: '1h',
+    read: readDuration,
+  },
+  backupKeep: {
+    flag: 'backup-keep',
+    argument: '<count>',
+    description: 'With --backup-to: number of backups that are kept, with the log since the oldest.',
+    default: '24',
+    read: wholeNumber(1, 10_000),
+  },
+  backupLogEveryMs: {
+    flag: 'backup-log-every',
+    argument: '<time>',
+    description:
+      'With --backup-to: how often new writes are archived, 1s to 1h. When all nodes are lost, so are the writes of about this time.',
+    default: '10s',
+    read: (text) => {
+      if (readDuration(text) > readDuration('1h')) throw new Refusal('is too long; use 1s to 1h');
+      return readDuration(text);
+    },
+  },
   compareEveryMs: {
     flag: 'compare-every',
     argument: '<ms>',
@@ -475,6 +517,10 @@ export function readConfig(
     fsyncIntervalMs: required('fsyncIntervalMs'),
     snapshotEntries: required('snapshotEntries'),
     snapshotBytes: required('snapshotBytes'),
+    backupTo: optional('backupTo'),
+    backupEveryMs: required('backupEveryMs'),
+    backupKeep: required('backupKeep'),
+    backupLogEveryMs: required('backupLogEveryMs'),
     compareEveryMs: required('compareEveryMs'),
     heartbeatMs: required('heartbeatMs'),
     memory: optional('memory'),

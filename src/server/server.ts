@@ -26,6 +26,8 @@ import { StateMachine } from '../store/state-machine.ts';
 import { type ClientAddress, Guard } from '../transport/identity.ts';
 import { Transport } from '../transport/transport.ts';
 import { claimDirectory, Wal, type WalOptions } from '../wal/wal.ts';
+import { Backups } from './backup/backups.ts';
+import { addSnapshotRoute } from './backup/snapshot-route.ts';
 import { ClientMemory } from './clients/client-memory.ts';
 import { ClientPort } from './clients/client-port.ts';
 import { systemClock } from './clock.ts';
@@ -129,6 +131,7 @@ class Server {
   readonly #http: FastifyInstance;
   readonly #metrics: Metrics;
   readonly #filesMax = openFilesMax();
+  readonly #backups = new Backups();
   readonly #heap = new HeapRoom();
   readonly #clientMemory = new ClientMemory(this.#heap.forClients);
   #stage: Stage = { name: 'starting' };
@@ -174,6 +177,7 @@ class Server {
     const { id, dataDir } = this.#config;
     this.#tls = await NodeTls.open(this.#config, this.#logger);
     this.#tls?.start(() => this.#url());
+    await this.#backups.prepare(this.#config);
     const claim = await claimDirectory({ directory: dataDir, nodeId: id, group: GROUP });
     const { incarnation } = claim.state === 'founded' ? claim.identity : claim;
     const transport = this.#newTransport(incarnation);
@@ -219,6 +223,7 @@ class Server {
       },
     });
     driver.start();
+    this.#backups.start({ config: this.#config, driver, store, wal, logger: this.#logger });
     void this.#checkUrl(driver).catch(this.#onFatal);
     const dead = new DeadMembers(driver, this.#config, this.#logger);
     this.#endDeadChecks = systemClock.every(DEAD_CHECK_MS, () => void dead.check().catch(this.#onFatal));
@@ -258,6 +263,7 @@ class Server {
       () => this.#transport?.close(),
       () => this.#http.close(),
       () => this.#tls?.stop(),
+      () => this.#backups.stop(),
       () => this.#wal?.close(),
       () => this.#notes?.saved(),
     ];
@@ -411,6 +417,13 @@ class Server {
     });
     addRoutes(this.#http, () => this.#stage);
     this.#metrics.addRoute(this.#http);
+    addSnapshotRoute(this.#http, {
+      guard: clusterSecret === null ? null : this.#guard,
+      users: this.#users,
+      engine: () => this.#serving,
+      copies: () => this.#backups.copies,
+      waiting,
+    });
     addAbilitiesRoute(this.#http, { logFormat: FORMAT_MAX, heapBytes: this.#heap.bytes });
     addFoundingRoute(this.#http, GROUP, this.#guard, node);
     addJoiningRoutes(this.#http, this.#guard, () =>
@@ -539,6 +552,7 @@ class Server {
         fsync,
         heap: this.#heap,
         tls: this.#tls,
+        backup: () => this.#backups.status,
         seed: randomInt(SEEDS),
         clientAddress: () => this.#clientAddress,
         compare: {
@@ -573,6 +587,7 @@ class Server {
       maxRequestBytes,
       followerReads,
       forwarder,
+      copies: () => this.#backups.copies,
       proxy,
       unknownOutcome,
       logger: this.#logger,

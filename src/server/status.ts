@@ -76,6 +76,8 @@ export interface NodeStatus {
   readonly upgrade: Upgrade | null;
   /** Missing without TLS. */
   readonly tls?: TlsStatus;
+  /** `null` without `--backup-to`. Older releases do not report it. */
+  readonly backup?: BackupStatus | null;
   /** Current problems, the worst first. */
   readonly alarms: readonly Alarm[];
 }
@@ -103,6 +105,19 @@ export interface SnapshotStatus {
   /** Whether the last snapshot succeeded, and how long it took; -1 for none. */
   readonly lastOk: boolean;
   readonly lastSeconds: number;
+}
+
+/** The scheduled backups in this node's target, whichever node has written them. */
+export interface BackupStatus {
+  /** The node that writes to the target; `null` while none is known. */
+  readonly writer: string | null;
+  /** `--backup-every`. */
+  readonly everyMs: number;
+  /** The moment of the newest backup, and the one that the archived log reaches, in ms since 1970. */
+  readonly lastBackupAt: number | null;
+  readonly lastArchiveAt: number | null;
+  /** Why the last attempt of this node has failed; `null` if it has not. */
+  readonly problem: string | null;
 }
 
 /** A current problem, see `alarms.ts`. */

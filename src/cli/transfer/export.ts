@@ -70,6 +70,9 @@ async function exportAll(origin: Origin, file: string, { format, lossy }: Export
   // Goes to stderr, because stdout may carry the data.
   note(`${file} (${format}): ${written} entries were written`);
   if (leftOut.count > 0) note(`left out: ${listOf(leftOut)}`);
+  note(
+    'an export has no users and no settings, and under writes its keys are not of one moment; for that use kvorum backup',
+  );
 }
 
 async function* counting(entries: AsyncIterable<Entry>, progress: Progress): AsyncGenerator<Entry> {
@@ -152,7 +155,7 @@ async function* librariesOf(origin: Origin): AsyncGenerator<Entry> {
 
 // --- Output ------------------------------------------------------------------------------------------------
 
-class StandardOutput implements Sink {
+export class StandardOutput implements Sink {
   constructor() {
     // The callback of each write reports the error, too.
     process.stdout.on('error', () => {});

@@ -67,6 +67,8 @@ export interface ClientPortOptions {
   readonly followerReads: boolean;
   /** See {@link PortContext.forwarder}. */
   readonly forwarder: PortContext['forwarder'];
+  /** See {@link PortContext.copies}. */
+  readonly copies?: PortContext['copies'];
   /** See {@link PortContext.proxy}. */
   readonly proxy: PortContext['proxy'];
   /** See {@link PortSettings.unknownOutcome}. */
@@ -80,6 +82,7 @@ export class ClientPort implements ConnectionOwner {
   readonly engine: Engine;
   readonly proxy: PortContext['proxy'];
   readonly forwarder: PortContext['forwarder'];
+  readonly copies: PortContext['copies'];
   readonly subscriptions: Subscriptions = new Subscriptions();
   readonly tracking: Tracking;
   readonly commands: CommandTable = commandTable;
@@ -125,6 +128,7 @@ export class ClientPort implements ConnectionOwner {
       });
     this.#options = options;
     this.engine = engine;
+    this.copies = options.copies ?? (() => null);
     this.users = users;
     this.memory = options.memory ?? new ClientMemory();
     this.aclLog = new AclLog(() => engine.setting(ACL_LOG_SETTING));

@@ -317,6 +317,15 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     });
   }
 
+  send(bytes: Uint8Array): Promise<void> {
+    this.#flush(true);
+    this.port.statistics.outputBytes += bytes.length;
+    this.#sentBytes += bytes.length;
+    return new Promise((resolve, reject) => {
+      this.#socket.write(bytes, (error) => (error ? reject(error) : resolve()));
+    });
+  }
+
   waitForReplicas(count: number, ms: number, reply: ReplyWriter, answer?: ReplicaWait['answer']): void {
     waitForReplicas(this, count, ms, reply, answer);
   }

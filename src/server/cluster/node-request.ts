@@ -150,3 +150,22 @@ function noAnswer(error: unknown, timeoutMs: number): NoAnswer {
   const unsent = UNSENT.includes(code);
   return new NoAnswer(unsent ? code : error.message || code, unsent);
 }
+
+/**
+ * Sends a `GET` whose answer may be of any length. Resolves to the body, or to the refusal. Rejects only with
+ * {@link NoAnswer}. `silentMs`: how long the node may send nothing.
+ */
+export async function downloadFrom(
+  url: string,
+  path: string,
+  headers: Readonly<Record<string, string>>,
+  silentMs: number,
+): Promise<AsyncIterable<Buffer> | NodeAnswer> {
+  try {
+    const options = { dispatcher: agent, headers, headersTimeout: silentMs, bodyTimeout: silentMs };
+    const { statusCode: status, body } = await request(new URL(path, url), options);
+    return status === 200 ? body : { status, body: parse(await body.text()) };
+  } catch (error) {
+    throw noAnswer(error, silentMs);
+  }
+}

@@ -5,6 +5,7 @@
 import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { AclLog } from '../access/acl-log.ts';
+import type { Copies } from '../backup/copies.ts';
 import type { Ending } from '../engine/blocked-clients.ts';
 import type { ClientMemory } from '../clients/client-memory.ts';
 import type { UnknownOutcome } from '../config.ts';
@@ -91,6 +92,10 @@ export interface ClientConnection extends Subscriber {
   muteReplies(which: 'none' | 'all' | 'next'): void;
   /** Gives the reply later. Nothing of this connection runs in between. */
   later(reply: Promise<(reply: ReplyWriter) => void>): void;
+  /** Sends bytes as they are, while a reply is `later`. Resolves when the network has taken them. */
+  send(bytes: Uint8Array): Promise<void>;
+  /** Logs the message, and closes the connection at once. */
+  evict(message: string): void;
   /** Closes the connection at once, even with open requests. */
   destroy(): void;
   /** Accepts no more requests, and closes the connection once the replies so far are sent. */
@@ -114,6 +119,8 @@ export interface PortContext {
   readonly forwarder: { submit(request: Request): void };
   /** Whether a node that does not lead forwards its requests; otherwise clients are redirected. */
   readonly proxy: boolean;
+  /** Returns the source of snapshots for SYNC; `null` if there is none. */
+  readonly copies: () => Copies | null;
   readonly commands: CommandTable;
   readonly users: Users;
   /** Refusals to users on this node. */

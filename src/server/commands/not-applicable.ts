@@ -18,12 +18,12 @@ const REPLICATION = 'kvorum replicates only between its own nodes, through its l
 const SLOTS = 'one shard has all slots, and slots never move';
 
 const COMMANDS: readonly NotApplicable[] = [
-  ...['sync', 'psync', 'replconf'].map((name) => ({
-    name,
-    reason: `${name.toUpperCase()} is not supported: ${REPLICATION}; to copy data, use DUMP and RESTORE, or SCAN`,
-    since: name === 'psync' ? '2.8.0' : name === 'sync' ? '1.0.0' : '3.0.0',
+  {
+    name: 'psync',
+    reason: `PSYNC is not supported: ${REPLICATION}; to copy data, use redis-cli --rdb, kvorum backup or kvorum export`,
+    since: '2.8.0',
     group: 'server',
-  })),
+  },
   ...['replicaof', 'slaveof'].map((name) => ({
     name,
     reason: `REPLICAOF not allowed in cluster mode. Members are added and removed with 'kvorum cluster', and FAILOVER hands leadership over`,

@@ -107,7 +107,7 @@ test('there is one database', async () => {
 });
 
 test('what there is not says so, with or without arguments, and COMMAND does not list it', async () => {
-  for (const name of ['SYNC', 'PSYNC', 'REPLCONF', 'MIGRATE', 'RESTORE-ASKING', 'PFDEBUG', 'PFSELFTEST']) {
+  for (const name of ['PSYNC', 'MIGRATE', 'RESTORE-ASKING', 'PFDEBUG', 'PFSELFTEST']) {
     redis.request(name);
     expect(await redis.through('\r\n')).toMatch(`-ERR ${name} is not supported: `);
   }
@@ -118,9 +118,9 @@ test('what there is not says so, with or without arguments, and COMMAND does not
   redis.request('MODULE LOAD x');
   expect(await redis.through('\r\n')).toMatch('-ERR MODULE command not allowed.');
   await answers('MODULE LIST', '*0');
-  redis.request('COMMAND LIST FILTERBY PATTERN *sync*');
+  redis.request('COMMAND LIST FILTERBY PATTERN *psync*');
   await redis.expect('*0');
-  await answers('COMMAND INFO sync module|load', '*2', '$-1', '$-1');
+  await answers('COMMAND INFO psync module|load', '*2', '$-1', '$-1');
 });
 
 test('CLUSTER: keys of slots, replicas, links', async () => {

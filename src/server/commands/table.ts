@@ -26,6 +26,7 @@ import { pureCommands } from './pure.ts';
 import { replicationCommands } from './replication.ts';
 import { sessionCommands } from './session.ts';
 import { slowLogCommands } from './slow-log.ts';
+import { syncCommands } from './sync.ts';
 import { transactionCommands } from './transaction.ts';
 import { unknownCommand, unknownSubcommand } from '../errors.ts';
 import type { Command, CommandTable } from './context.ts';
@@ -50,6 +51,7 @@ export const commandTable: CommandTable = new Map(
     ...slowLogCommands,
     ...pubsubCommands,
     ...replicationCommands,
+    ...syncCommands,
     ...clusterCommands,
     ...sessionCommands,
     ...dataContainers,

@@ -94,6 +94,8 @@ export interface DriverOptions
   /** How members compare their data; without it they don't. */
   readonly compare?: Pick<ReplicaCheckOptions, 'everyMs' | 'ask'>;
   readonly fsync: NodeStatus['fsync'];
+  /** Returns the state of scheduled backups, for the status. */
+  readonly backup?: () => NodeStatus['backup'];
   readonly seed: number;
   /**
    * Settings that must be the same on every node, as members send them to each other; see
@@ -413,6 +415,11 @@ export class Driver implements Engine {
 
   get appliedIndex(): number {
     return this.#options.store.appliedIndex;
+  }
+
+  /** The log on this node's disk is valid up to this entry. */
+  get durableIndex(): number {
+    return this.#node.durableIndex;
   }
 
   get users(): ReadonlyMap<string, string> {

@@ -165,6 +165,7 @@ export class StatusView {
       clockOffsetMs: Math.round(fitness.clockOffsetMs),
       differing: replicaCheck.differing.filter((peer) => members.some((member) => member.id === peer)),
       ...(options.tls && { tls: options.tls.status() }),
+      backup: options.backup?.() ?? null,
       clusterVersion: store.format,
       upgrade: version.upgrade,
     };

@@ -187,6 +187,14 @@ const RULES: readonly Rule[] = [
     remedy: moreMemory,
   },
   {
+    name: 'backup-failing',
+    level: 'warning',
+    message: ({ status: { backup } }) =>
+      typeof backup?.problem === 'string' ? `scheduled backups fail: ${backup.problem}` : null,
+    remedy:
+      'check that this node can reach, read and write the place in --backup-to, and that there is space; the node tries again by itself',
+  },
+  {
     name: 'clock-off',
     level: 'warning',
     message: ({ status: { clockOffsetMs: offset } }) =>

@@ -119,7 +119,7 @@ export async function hadTurn(users: Users, request: FastifyRequest, reply: Fast
 }
 
 /** Returns the user of the request, as this node knows it now, or `null` after refusing the request. */
-async function admitted(
+export async function admitted(
   users: Users,
   request: FastifyRequest,
   reply: FastifyReply,
@@ -178,7 +178,7 @@ function addressOf({ ip, socket }: FastifyRequest): string {
  * Waits until this node has applied all that was acknowledged before on any node, changes of users included.
  * Returns false when no leader was found for longer than an election takes.
  */
-async function upToDate(engine: CommandTarget['engine']): Promise<boolean> {
+export async function upToDate(engine: CommandTarget['engine']): Promise<boolean> {
   const until = performance.now() + LEADER_WAIT_MS;
   while (!(await readRound(engine))) {
     if (performance.now() > until) return false;

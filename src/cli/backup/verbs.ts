@@ -1,0 +1,64 @@
+/** `kvorum restore`, `kvorum backup verify` and `kvorum backup list`. None of them needs a cluster. */
+import { Archive } from '../../backup/archive.ts';
+import { nameOf, timeText } from '../../backup/catalogue.ts';
+import { load, type Loaded, withTarget } from '../../backup/load.ts';
+import { demandEmpty, restoreInto } from '../../backup/restore.ts';
+import { hostOf } from '../../server/config.ts';
+import { columns } from '../columns.ts';
+import { quoted } from '../recover.ts';
+import { say } from '../visible.ts';
+
+export async function verify(source: string, until: number | null): Promise<void> {
+  say([`${source} is sound`, ...described(await load(source, until, process.env))].join('\n'));
+}
+
+export async function restore(
+  source: string,
+  until: number | null,
+  directory: string,
+  node: Parameters<typeof restoreInto>[2],
+): Promise<void> {
+  // Before the reading, which may take long.
+  await demandEmpty(directory);
+  const loaded = await load(source, until, process.env);
+  const content = described(loaded);
+  const clusterId = await restoreInto(directory, loaded.store, node);
+  const { id, url } = node;
+  const lines = [
+    `${directory} is node ${id} of the new cluster ${clusterId}`,
+    ...content,
+    'Start it with your usual secrets and settings, without --peers and --join:',
+    `  kvorum serve --id ${id} --data-dir ${quoted(directory)} --host ${hostOf(url)} --http-url ${url}`,
+    'Then add nodes, each with an empty directory:',
+    `  kvorum serve --id <name> --data-dir <new> --host <address> --join ${url}`,
+  ];
+  say(lines.join('\n'));
+}
+
+export function list(location: string): Promise<void> {
+  return withTarget(location, process.env, async (target) => {
+    for (const archive of await Archive.allIn(target)) {
+      const catalogue = await archive.catalogue();
+      const rows = [
+        ...catalogue.backups.map((backup) => ['  backup', nameOf(backup)]),
+        ['  log files', `${catalogue.logs.length}`],
+        ['  moments', catalogue.moments()],
+      ];
+      say([archive.path, ...columns(rows)].join('\n'));
+    }
+  });
+}
+
+function described({ store, clusterId, time }: Loaded): string[] {
+  return columns([
+    [
+      '  moment',
+      `${timeText(time)}, entry ${store.appliedIndex}${clusterId === null ? '' : ` of the cluster ${clusterId}`}`,
+    ],
+    ['  keys', `${store.size}, of which ${store.expiring} have a TTL`],
+    ...(['users', 'settings', 'libraries', 'scripts'] as const).map((table) => [
+      `  ${table}`,
+      `${store.meta.entries(table).size}`,
+    ]),
+  ]);
+}

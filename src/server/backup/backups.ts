@@ -1,0 +1,56 @@
+/** Assembles what a node does for backups: copies for clients, and the schedule of `--backup-to`. */
+import type { Logger } from 'pino';
+import { BackupError } from '../../backup/errors.ts';
+import { openTarget } from '../../backup/location.ts';
+import type { Target } from '../../backup/target.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import type { Wal } from '../../wal/wal.ts';
+import { systemClock } from '../clock.ts';
+import { type Config, ConfigError } from '../config.ts';
+import type { Driver } from '../engine/driver.ts';
+import { upToDate as readRound } from '../http/command-endpoint.ts';
+import type { BackupStatus } from '../status.ts';
+import { Copies } from './copies.ts';
+import { BackupSchedule } from './schedule.ts';
+
+export class Backups {
+  #target: Target | null = null;
+  #copies: Copies | null = null;
+  #schedule: BackupSchedule | null = null;
+
+  /** Checks the settings of the target, without asking it. Rejects with a `ConfigError`. */
+  async prepare({ backupTo }: Config): Promise<void> {
+    try {
+      if (backupTo !== null) this.#target = await openTarget(backupTo, process.env);
+    } catch (error) {
+      throw error instanceof BackupError ? new ConfigError(`--backup-to: ${error.message}`) : error;
+    }
+  }
+
+  /** Call when the driver has started. */
+  start(parts: { config: Config; driver: Driver; store: StateMachine; wal: Wal; logger: Logger }): void {
+    const { driver, store, wal } = parts;
+    const { clusterId } = wal.identity;
+    const upToDate = (): Promise<boolean> => readRound(driver);
+    this.#copies = new Copies({ store, clusterId, clock: systemClock, now: () => driver.now(), upToDate });
+    if (this.#target === null) return;
+    this.#schedule = new BackupSchedule({ ...parts, target: this.#target, copies: this.#copies, upToDate });
+    this.#schedule.start();
+  }
+
+  /** `null` before the start. */
+  get copies(): Copies | null {
+    return this.#copies;
+  }
+
+  /** `null` without `--backup-to`. */
+  get status(): BackupStatus | null {
+    return this.#schedule?.status ?? null;
+  }
+
+  /** Call when the driver has stopped and the log is still open. */
+  async stop(): Promise<void> {
+    this.#copies?.stop();
+    await this.#schedule?.stop();
+  }
+}

@@ -1,0 +1,76 @@
+import { buffer } from 'node:stream/consumers';
+import { expect, test } from 'vitest';
+import { decodeFile } from '../../backup/file.ts';
+import { Harness, restored } from '../../store/testing/harness.ts';
+import { Copies, COPIES_MAX, STALL_MS_MAX } from './copies.ts';
+
+function node(round: (harness: Harness) => boolean = () => true): {
+  harness: Harness;
+  copies: Copies;
+  pass: (ms: number) => void;
+} {
+  const harness = new Harness();
+  for (let key = 0; key < 100; key++) harness.run('SET', `${key}`, 'old'.repeat(500));
+  const timers = new Set<() => void>();
+  let now = 0;
+  const every = (_ms: number, run: () => void): (() => void) => {
+    timers.add(run);
+    return () => timers.delete(run);
+  };
+  const pass = (ms: number): void => {
+    now += ms;
+    for (const run of timers) run();
+  };
+  const upToDate = async (): Promise<boolean> => round(harness);
+  const clock = { monotonic: () => now, every };
+  return {
+    harness,
+    pass,
+    copies: new Copies({ store: harness.store, clusterId: 'c', clock, now: () => 0, upToDate }),
+  };
+}
+
+test('a backup holds what the read round brought, and nothing later', async () => {
+  const { harness, copies } = node((behind) => behind.run('SET', 'acknowledged', '1') !== null);
+  const blocks: Buffer[] = [];
+  await copies.backup(async ({ pieces }) => {
+    harness.run('DEL', '7');
+    await decodeFile('f', 'backup', pieces, (block) => blocks.push(block));
+  });
+  expect(restored(blocks).size).toBe(101);
+});
+
+test('without a leader there is no backup', async () => {
+  await expect(node(() => false).copies.backup(async () => {})).rejects.toMatchObject({
+    code: 'CLUSTERDOWN',
+  });
+});
+
+test('a reader that stalls gets an error, never a short file', async () => {
+  const { copies, pass } = node();
+  const reading = copies.rdb(true, async ({ pieces }) => {
+    for await (const _ of pieces) pass(STALL_MS_MAX + 1);
+  });
+  await expect(reading).rejects.toThrow('took nothing');
+});
+
+test('a copy ends when a snapshot of the leader replaces the data', async () => {
+  const { harness, copies, pass } = node();
+  const reading = copies.backup(async ({ pieces }) => {
+    harness.store.emptyForRestore();
+    pass(100);
+    await buffer(pieces);
+  });
+  await expect(reading).rejects.toThrow('fallen behind');
+});
+
+test('clients get only so many copies at a time, and do not keep out the schedule', async () => {
+  const { copies } = node();
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const open = Array.from({ length: COPIES_MAX }, () => copies.backup(() => promise));
+  await expect(copies.backup(async () => {})).rejects.toMatchObject({ code: 'BUSY' });
+  await copies.scheduledBackup(async () => {});
+  resolve();
+  await Promise.all(open);
+  await copies.backup(async () => {});
+});

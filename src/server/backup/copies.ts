@@ -1,0 +1,180 @@
+/**
+ * Hands out copies of this node's state, each of one moment: backups, and snapshots for `redis-cli --rdb`.
+ *
+ * A copy begins after a read round, so it holds every write that was acknowledged before, on a follower too.
+ * It comes from memory: it needs no disk space, and holds back neither snapshots nor compaction. Its cost is
+ * the old values of keys that change before the copy has reached them. So a copy is given up when its reader
+ * stalls, when it takes too long, or when the memory runs short.
+ */
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { BackupError } from '../../backup/errors.ts';
+import { encodeFile, type Header } from '../../backup/file.ts';
+import { freezeRdb, freezeState, type Frozen } from '../../backup/frozen.ts';
+import { heapBytes, lastCollected, outsideBytes } from '../../memory/heap.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import type { Clock } from '../clock.ts';
+
+/** Copies for clients at a time. A scheduled backup does not count. */
+export const COPIES_MAX = 2;
+/** Longest time for which a reader may take nothing. */
+export const STALL_MS_MAX = 120_000;
+const COPY_MS_MAX = 6 * 3_600_000;
+/** Share of the heap that may be alive. Data alone stay below it: see `heap-room.ts`. */
+const ALIVE_SHARE_MAX = 0.8;
+/** Long strings lie outside of the heap. Memory there may grow by this share of the heap. */
+const OUTSIDE_SHARE_MAX = 1;
+const LOOK_EVERY_MS = 100;
+/** While clients write, a copy works for this share of the time that it has paused. */
+const WORK_SHARE = 0.2;
+const WORK_MS_MAX = 10;
+/** A node counts as busy for so long after a write. */
+const BUSY_MS = 100;
+
+export interface Copy {
+  readonly header: Header;
+  /** Throws when the copy was given up. */
+  readonly pieces: AsyncIterable<Uint8Array>;
+  /** Aborts when the copy is given up. */
+  readonly signal: AbortSignal;
+}
+
+/** Reads a copy, which ends when the promise settles. */
+export type Reader = (copy: Copy) => Promise<void>;
+
+/** A copy was not begun. Another node, or this one later, may give one. */
+export class CopyRefused extends Error {
+  readonly code: 'BUSY' | 'CLUSTERDOWN';
+
+  constructor(code: CopyRefused['code'], message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+export interface CopiesOptions {
+  readonly store: StateMachine;
+  readonly clusterId: string;
+  readonly clock: Pick<Clock, 'monotonic' | 'every'>;
+  /** Returns the time of the cluster in ms since 1970. */
+  readonly now: () => number;
+  /** Waits for a read round. Resolves to false without a leader. */
+  readonly upToDate: () => Promise<boolean>;
+}
+
+export class Copies {
+  readonly #options: CopiesOptions;
+  #forClients = 0;
+  #stopped = false;
+
+  constructor(options: CopiesOptions) {
+    this.#options = options;
+  }
+
+  /** Makes a backup for a client. */
+  backup(read: Reader): Promise<void> {
+    return this.#counted(() => this.scheduledBackup(read));
+  }
+
+  scheduledBackup(read: Reader): Promise<void> {
+    return this.#copy(freezeState, (copy) => read({ ...copy, pieces: encodeFile(copy.header, copy.pieces) }));
+  }
+
+  /** Makes a snapshot in Redis's format for a client. */
+  rdb(withKeys: boolean, read: Reader): Promise<void> {
+    return this.#counted(() => this.#copy((store) => freezeRdb(store, withKeys), read));
+  }
+
+  /** Gives up all copies. */
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  async #counted(run: () => Promise<void>): Promise<void> {
+    if (this.#forClients >= COPIES_MAX)
+      throw new CopyRefused(
+        'BUSY',
+        `this node is sending ${COPIES_MAX} backups already; ask another node, or again later`,
+      );
+    this.#forClients += 1;
+    try {
+      await run();
+    } finally {
+      this.#forClients -= 1;
+    }
+  }
+
+  async #copy(freeze: (store: StateMachine) => Frozen, read: Reader): Promise<void> {
+    const { store, clusterId, clock, now, upToDate } = this.#options;
+    const askedAt = now();
+    if (!(await upToDate()) || store.isEmptied)
+      throw new CopyRefused(
+        'CLUSTERDOWN',
+        'no leader confirms that this node has all writes; ask another node, or see kvorum status',
+      );
+    const time = Math.max(askedAt, store.time);
+    const header: Header = { kind: 'backup', clusterId, first: 1, last: store.appliedIndex, time };
+    const frozen = freeze(store);
+    const end = new AbortController();
+    const { signal } = end;
+    const use: Use = { startedAt: clock.monotonic(), readAt: clock.monotonic(), outside: outsideBytes() };
+    const endLooking = clock.every(LOOK_EVERY_MS, () => {
+      const reason = this.#reasonToEnd(use);
+      if (reason !== null) end.abort(new BackupError(`the backup was given up: ${reason}`));
+    });
+    signal.addEventListener('abort', () => {
+      endLooking();
+      frozen.close();
+    });
+    try {
+      await read({ header, pieces: this.#paced(frozen, use, signal), signal });
+    } catch (error) {
+      throw signal.aborted ? (signal.reason as Error) : error;
+    } finally {
+      end.abort();
+    }
+  }
+
+  #reasonToEnd({ startedAt, readAt, outside }: Use): string | null {
+    const { clock, store } = this.#options;
+    if (this.#stopped) return 'the node stops';
+    if (store.isEmptied) return 'the node has fallen behind and gets the data of the leader';
+    if (clock.monotonic() - readAt > STALL_MS_MAX)
+      return `its reader took nothing for ${STALL_MS_MAX / 1000} s`;
+    if (clock.monotonic() - startedAt > COPY_MS_MAX) return `it took more than ${COPY_MS_MAX / 1000} s`;
+    const heap = heapBytes();
+    if (
+      lastCollected().aliveBytes > heap * ALIVE_SHARE_MAX ||
+      outsideBytes() - outside > heap * OUTSIDE_SHARE_MAX
+    )
+      return 'the old values of changed keys fill the memory; read faster, or give the node more --memory';
+    return null;
+  }
+
+  /** Yields the slices, and leaves most of the time to clients while these write. */
+  async *#paced(frozen: Frozen, use: Use, signal: AbortSignal): AsyncGenerator<Uint8Array, void, void> {
+    const { store, clock } = this.#options;
+    let [index, busyUntil, creditMs] = [store.appliedIndex, 0, 0];
+    for (;;) {
+      // A closed view looks like one that was read to its end.
+      signal.throwIfAborted();
+      use.readAt = clock.monotonic();
+      const slice = frozen.next();
+      if (slice === null) return;
+      creditMs -= clock.monotonic() - use.readAt;
+      yield slice;
+      if (creditMs > 0) continue;
+      const pausedAt = clock.monotonic();
+      if (store.appliedIndex !== index) [index, busyUntil] = [store.appliedIndex, pausedAt + BUSY_MS];
+      await (pausedAt < busyUntil ? sleep(1) : nextTurn());
+      creditMs = Math.min(WORK_MS_MAX, (clock.monotonic() - pausedAt) * WORK_SHARE);
+    }
+  }
+}
+
+/** The course of one copy, by the monotonic clock. */
+interface Use {
+  readonly startedAt: number;
+  readAt: number;
+  /** Bytes outside of the heap at the start. */
+  readonly outside: number;
+}

@@ -1,0 +1,166 @@
+/** The schedule, round by round, on a real directory; and what a restore makes of its files. */
+import { copyFileSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pino } from 'pino';
+import { expect, onTestFinished, test } from 'vitest';
+import { DirectoryTarget } from '../../backup/directory-target.ts';
+import { load } from '../../backup/load.ts';
+import { asGroupId, asIndex, asNodeId, asTerm, type Entry, EntryType } from '../../raft/types.ts';
+import { BatchEncoder } from '../../store/encoding/batch.ts';
+import { StateMachine } from '../../store/state-machine.ts';
+import { systemClock } from '../clock.ts';
+import { Copies } from './copies.ts';
+import { BackupSchedule } from './schedule.ts';
+import { WriterChoice } from './writer-choice.ts';
+
+function directory(): string {
+  const path = mkdtempSync(join(tmpdir(), 'kvorum-schedule-'));
+  onTestFinished(() => rmSync(path, { recursive: true }));
+  return path;
+}
+
+/** A node whose key `second` holds the second of the last write. A backup is due every 100 seconds. */
+function node(root = directory(), clusterId = 'a'.repeat(32)) {
+  const store = new StateMachine();
+  const log: Entry[] = [];
+  const [id, folder] = [asNodeId('n1'), join(root, clusterId)];
+  let now = 0;
+  const driver = { leading: true, onlyVoter: true, appliedIndex: 0, durableIndex: 0, now: () => now };
+  const wal = {
+    identity: { clusterId, nodeId: id, group: asGroupId('main'), incarnation: '' },
+    firstIndex: asIndex(1),
+    read: async (from: number, to: number): Promise<Entry[]> =>
+      from < wal.firstIndex ? [] : log.slice(from - 1, to),
+    hold: async () => {},
+    freeBytes: async () => 0,
+  };
+  const upToDate = (): Promise<boolean> => Promise.resolve(driver.leading);
+  const schedule = new BackupSchedule({
+    config: { id, backupEveryMs: 100_000, backupKeep: 2, backupLogEveryMs: 1000 },
+    target: new DirectoryTarget(root),
+    copies: new Copies({ store, clusterId, clock: systemClock, now: driver.now, upToDate }),
+    logger: pino({ level: 'silent' }),
+    driver,
+    wal,
+    upToDate,
+  });
+  const write = (second: number, committed = true): void => {
+    const batch = new BatchEncoder();
+    batch.addCommand(['SET', 'second', `${second}`]);
+    const [index, payload] = [asIndex(++driver.durableIndex), batch.finish(second * 1000)];
+    log.push({ index, term: asTerm(1), type: EntryType.batch, payload });
+    if (committed) store.applyBatch(++driver.appliedIndex, payload);
+  };
+  const round = async (second: number): Promise<void> => {
+    now = second * 1000;
+    await schedule.round();
+    await schedule.settled();
+  };
+  return {
+    root,
+    folder,
+    wal,
+    schedule,
+    write,
+    round,
+    /** A write and a round at each of the seconds. */
+    live: async (...seconds: number[]): Promise<void> => {
+      for (const second of seconds) {
+        write(second);
+        await round(second);
+      }
+    },
+    files: (ending: string) =>
+      readdirSync(folder)
+        .filter((name) => name.endsWith(ending))
+        .map((name) => join(folder, name)),
+    at: async (second: number | null) =>
+      (await load(folder, second && second * 1000, {})).store.peek('second'),
+  };
+}
+
+test('every moment from the backup to the last round is restored, idle ones too, and no other', async () => {
+  const { live, write, round, at, schedule } = node();
+  await live(10);
+  for (const second of [12, 14, 16]) write(second);
+  await round(20);
+  await round(30);
+  expect(await Promise.all([10, 13, 14, 30, null].map(at))).toEqual(['10', '12', '14', '16', '16']);
+  for (const second of [9, 31])
+    await expect(at(second)).rejects.toThrow('from 1970-01-01T00:00:10.000Z to 1970-01-01T00:00:30.000Z');
+  expect(schedule.status).toMatchObject({ lastBackupAt: 10_000, lastArchiveAt: 30_000, problem: null });
+});
+
+test('only committed entries are archived, and the last ones when the node stops', async () => {
+  const { live, write, round, at, schedule } = node();
+  await live(10);
+  write(11);
+  write(12, false);
+  await schedule.stop();
+  expect(await at(null)).toBe('11');
+  await round(20);
+  expect(await at(null)).toBe('11');
+});
+
+test('old backups go with their log; files of other clusters and of people stay', async () => {
+  const one = node();
+  const other = node(one.root, 'b'.repeat(32));
+  await other.live(10, 20);
+  await one.live(10, 20);
+  writeFileSync(join(one.folder, 'mine.backup'), '');
+  await one.live(110, 120, 210);
+  expect([one.files('.backup').length, one.files('.log').length]).toEqual([3, 2]);
+  expect([await one.at(130), await other.at(20)]).toEqual(['120', '20']);
+  await expect(one.at(20)).rejects.toThrow("can't give");
+  await expect(load(one.root, null, {})).rejects.toThrow('holds backups of 2 clusters');
+  copyFileSync(one.files('.log')[0]!, other.files('.log')[0]!);
+  await expect(other.at(20)).rejects.toThrow('does not belong here');
+});
+
+test('a lost file of the log is noticed, and written again', async () => {
+  const { live, round, at, files, folder } = node();
+  await live(10, 20, 30, 40);
+  rmSync(files('.log')[1]!);
+  await expect(at(null)).rejects.toThrow('lacks a part of the log');
+  await expect(at(40)).rejects.toThrow('to 1970-01-01T00:00:20.000Z');
+  writeFileSync(join(folder, 'writer.json'), 'damaged');
+  await round(50);
+  expect([await at(35), await at(null)]).toEqual(['30', '40']);
+});
+
+test('entries that were compacted before they were archived bring a backup at once', async () => {
+  const { live, write, at, wal } = node();
+  await live(10);
+  write(15);
+  wal.firstIndex = asIndex(3);
+  await live(20, 30, 40);
+  await expect(at(20)).rejects.toThrow("can't give");
+  expect(await Promise.all([10, 30, null].map(at))).toEqual(['10', '30', '40']);
+});
+
+test('a failing target is reported until it works again; an emptied one gets a backup', async () => {
+  const { live, at, folder, schedule } = node();
+  await live(10);
+  rmSync(folder, { recursive: true });
+  writeFileSync(folder, '');
+  await live(20);
+  expect(schedule.status).toMatchObject({
+    problem: expect.stringContaining('ENOTDIR'),
+    lastBackupAt: 10_000,
+  });
+  rmSync(folder);
+  await live(30);
+  expect([schedule.status.problem, await at(null)]).toEqual([null, '30']);
+});
+
+test('a follower takes over from a silent writer, before the leader does', () => {
+  const note = { node: 'n1', everyMs: 10, writtenAt: 1, backupTime: 0, last: 0, time: 0 };
+  const renewed = { ...note, writtenAt: 2 };
+  const choice = new WriterChoice('n2', 10);
+  expect(choice.choose(note, 100, false)).toBe('wait');
+  expect(choice.choose(renewed, 200, false)).toBe('wait');
+  expect(choice.choose(renewed, 230, true)).toBe('wait');
+  expect(choice.choose(renewed, 230, false)).toBe('claim');
+  expect(choice.choose({ ...note, node: 'n2' }, 240, false)).toBe('write');
+});

@@ -1,0 +1,272 @@
+/**
+ * `--backup-to`: writes backups by schedule, and the committed log in between.
+ *
+ * In every round the writer (`writer-choice.ts`) copies the new entries from its log to the archive, and
+ * starts a backup if one is due. A backup runs beside the rounds. All that a writer must know is in the
+ * archive, so any node goes on where another has stopped. A gap is filled from the log if this node still has
+ * the entries; otherwise a backup is due at once.
+ *
+ * Nothing that serves clients waits for the target. A failure becomes the alarm `backup-failing`.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Logger } from 'pino';
+import { Archive } from '../../backup/archive.ts';
+import type { Mark } from '../../backup/catalogue.ts';
+import { messageOf } from '../../backup/errors.ts';
+import { encodeFile, type Header } from '../../backup/file.ts';
+import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
+import type { Target } from '../../backup/target.ts';
+import { asIndex } from '../../raft/types.ts';
+import type { Wal } from '../../wal/wal.ts';
+import type { Config } from '../config.ts';
+import type { Driver } from '../engine/driver.ts';
+import type { BackupStatus } from '../status.ts';
+import { type Copies, CopyRefused } from './copies.ts';
+import { WriterChoice } from './writer-choice.ts';
+
+/** Limits of one file of the log. Its entries are read and checked at once, in a few milliseconds. */
+const LOG_FILE_BYTES = 4 * 1024 * 1024;
+const LOG_FILE_ENTRIES = 10_000;
+/**
+ * Bytes of the log that stay on disk only because they are not archived, and their share of the free space.
+ */
+const HELD_BYTES_MAX = 1024 * 1024 * 1024;
+const HELD_SHARE_MAX = 0.25;
+const HOLD_EVERY_MS = 1000;
+/** The archive is searched for gaps after so many rounds. */
+const SURVEY_ROUNDS = 60;
+/** A failed backup is tried again after so many rounds. */
+const RETRY_ROUNDS = 3;
+/** A round that gets nowhere for so long counts as failed: a mount can hang without an error. */
+const HANG_MS = 120_000;
+/** Time that a stopping node takes to archive its last entries. */
+const STOP_MS_MAX = 2000;
+const DISK_POLL_MS = 5;
+
+export interface ScheduleOptions {
+  readonly config: Pick<Config, 'id' | 'backupEveryMs' | 'backupKeep' | 'backupLogEveryMs'>;
+  readonly target: Target;
+  readonly driver: Pick<Driver, 'leading' | 'onlyVoter' | 'appliedIndex' | 'durableIndex' | 'now'>;
+  readonly wal: Pick<Wal, 'identity' | 'firstIndex' | 'read' | 'hold' | 'freeBytes'>;
+  readonly copies: Copies;
+  /** Waits for a read round. Resolves to false without a leader. */
+  readonly upToDate: () => Promise<boolean>;
+  readonly logger: Logger;
+}
+
+export class BackupSchedule {
+  readonly #options: ScheduleOptions;
+  readonly #archive: Archive;
+  readonly #choice: WriterChoice;
+  readonly #stopping = new AbortController();
+  #rounds: Promise<void> = Promise.resolve();
+  #writer: string | null = null;
+  /** How far the archive reaches, and the moment of its newest backup. */
+  #reached: Mark = { last: 0, time: 0 };
+  #backupTime = 0;
+  /** Writer only. The entry behind which the log is to be copied; `null`: a backup must come first. */
+  #cursor: number | null = null;
+  #roundsToSurvey = 0;
+  #roundsToRetry = 0;
+  /** The backup under way, and its index once it has one. */
+  #backup: Promise<void> | null = null;
+  #backupIndex: number | null = null;
+  /** When the round under way last got further; `null` between rounds. */
+  #movedAt: number | null = null;
+  #roundProblem: string | null = null;
+  #backupProblem: string | null = null;
+
+  constructor(options: ScheduleOptions) {
+    this.#options = options;
+    this.#archive = new Archive(options.target, options.wal.identity.clusterId);
+    this.#choice = new WriterChoice(options.config.id, options.config.backupLogEveryMs);
+  }
+
+  get status(): BackupStatus {
+    const hangs = this.#movedAt !== null && performance.now() - this.#movedAt > HANG_MS;
+    return {
+      writer: this.#writer,
+      everyMs: this.#options.config.backupEveryMs,
+      lastBackupAt: this.#backupTime || null,
+      lastArchiveAt: this.#reached.time || null,
+      problem: hangs ? `no progress for ${HANG_MS / 1000} s` : (this.#roundProblem ?? this.#backupProblem),
+    };
+  }
+
+  start(): void {
+    void this.#repeat(HOLD_EVERY_MS, () => this.#holdLog());
+    this.#rounds = this.#repeat(this.#options.config.backupLogEveryMs, () => this.round());
+  }
+
+  /**
+   * Archives the last entries, if that is quick. Call when the driver has stopped and the log is still open.
+   */
+  async stop(): Promise<void> {
+    const { driver, target, logger } = this.#options;
+    this.#stopping.abort();
+    const finish = async (): Promise<void> => {
+      await Promise.all([this.#rounds, this.#backup]);
+      await this.#copyLog({ last: Math.min(driver.appliedIndex, driver.durableIndex), time: 0 });
+    };
+    const finished = new AbortController();
+    const failed = (error: unknown): void =>
+      logger.warn(`the end of the log is not archived: ${messageOf(error)}`);
+    if (this.#writer === this.#options.config.id)
+      await Promise.race([
+        finish().catch(failed),
+        sleep(STOP_MS_MAX, undefined, { signal: finished.signal }),
+      ]);
+    finished.abort();
+    target.close();
+  }
+
+  /** Resolves when no backup is under way. */
+  async settled(): Promise<void> {
+    await this.#backup;
+  }
+
+  /** Runs one round. One at a time; never rejects. */
+  async round(): Promise<void> {
+    this.#movedAt = performance.now();
+    try {
+      await this.#round();
+    } catch (error) {
+      this.#roundProblem = messageOf(error);
+      this.#roundsToSurvey = 0;
+    }
+    this.#movedAt = null;
+  }
+
+  async #round(): Promise<void> {
+    const { config, driver, upToDate } = this.#options;
+    const time = driver.now();
+    // A node without a leader renews no note, so that one with a leader takes over.
+    if (!(await upToDate())) return;
+    const goal = { last: driver.appliedIndex, time };
+    const note = await this.#archive.readNote();
+    const part = this.#choice.choose(note, performance.now(), driver.leading && !driver.onlyVoter);
+    if (part !== 'write' || this.#writer !== config.id) {
+      this.#writer = note?.node ?? null;
+      this.#reached = { last: note?.last ?? 0, time: note?.time ?? 0 };
+      this.#backupTime = note?.backupTime ?? 0;
+      this.#cursor = null;
+      this.#roundsToSurvey = 0;
+      this.#backupProblem = null;
+    }
+    if (part === 'claim') await this.#writeNote();
+    if (part === 'write' || (part === 'claim' && driver.onlyVoter)) await this.#write(goal);
+    this.#roundProblem = null;
+  }
+
+  async #write(goal: Mark): Promise<void> {
+    const { config, driver } = this.#options;
+    this.#writer = config.id;
+    if (this.#roundsToSurvey-- <= 0) await this.#survey();
+    // Also due if the newest backup is dated far ahead, by a clock that was wrong.
+    const due = this.#cursor === null || Math.abs(goal.time - this.#backupTime) >= config.backupEveryMs;
+    if (this.#roundsToRetry-- <= 0 && due) this.#backup ??= this.#backUp();
+    // A follower may apply entries before its disk has them. Until then the disk may hold replaced ones.
+    while (driver.durableIndex < goal.last)
+      await sleep(DISK_POLL_MS, undefined, { signal: this.#stopping.signal });
+    await this.#copyLog(goal);
+  }
+
+  /** Finds the newest backup, and the first gap in the archive that this node can fill. */
+  async #survey(): Promise<void> {
+    // A backup that ends during the listing may be missing in it.
+    const hadBackup = this.#backup !== null;
+    const catalogue = await this.#archive.catalogue();
+    const chains = catalogue.chains();
+    const chain = chains.find(({ last }) => last + 1 >= this.#options.wal.firstIndex);
+    if (hadBackup && chain === undefined) return;
+    this.#backupTime = Math.max(hadBackup ? this.#backupTime : 0, catalogue.backups.at(-1)?.time ?? 0);
+    this.#cursor = chain?.last ?? null;
+    this.#roundsToSurvey = SURVEY_ROUNDS;
+    const newest = chains.at(-1);
+    if (chain === undefined && newest !== undefined)
+      this.#options.logger.warn(
+        `${this.#archive.path}: the log after entry ${newest.last} is neither archived nor on this node; moments from then until the next backup can't be restored`,
+      );
+  }
+
+  /** Copies the entries up to `goal`, which must be applied and on this node's disk. Renews the note. */
+  async #copyLog(goal: Mark): Promise<void> {
+    const { wal } = this.#options;
+    while (this.#cursor !== null && this.#cursor < goal.last) {
+      const first = asIndex(this.#cursor + 1);
+      const to = asIndex(Math.min(goal.last, this.#cursor + LOG_FILE_ENTRIES));
+      const entries = await wal.read(first, to, LOG_FILE_BYTES);
+      if (entries.length === 0) {
+        this.#roundsToSurvey = 0;
+        break;
+      }
+      const last = first + entries.length - 1;
+      const time = Math.max(timeOfEntries(entries), last === goal.last ? goal.time : 0);
+      const header: Header = { kind: 'log', clusterId: wal.identity.clusterId, first, last, time };
+      await this.#archive.write(header, encodeFile(header, encodeEntries(entries)));
+      this.#cursor = last;
+      this.#reach(header);
+      if (last < goal.last) await this.#writeNote();
+      this.#movedAt = performance.now();
+    }
+    if (this.#cursor !== null && this.#cursor >= goal.last) this.#reach(goal);
+    await this.#writeNote();
+  }
+
+  #reach({ last, time }: Mark): void {
+    this.#reached = { last: Math.max(last, this.#reached.last), time: Math.max(time, this.#reached.time) };
+  }
+
+  #writeNote(): Promise<void> {
+    const { id: node, backupLogEveryMs: everyMs } = this.#options.config;
+    return this.#archive.writeNote({
+      node,
+      everyMs,
+      writtenAt: Date.now(),
+      backupTime: this.#backupTime,
+      ...this.#reached,
+    });
+  }
+
+  async #backUp(): Promise<void> {
+    const { config, copies, logger } = this.#options;
+    try {
+      await copies.scheduledBackup(async ({ header, pieces, signal }) => {
+        this.#backupIndex = header.last;
+        // A write that hangs reports nothing itself.
+        const givenUp = (): void => void (this.#backupProblem = messageOf(signal.reason));
+        signal.addEventListener('abort', givenUp);
+        await this.#archive.write(header, pieces).finally(() => signal.removeEventListener('abort', givenUp));
+        this.#backupTime = header.time;
+        this.#cursor ??= header.last;
+        logger.info({ index: header.last, file: this.#archive.pathOf(header) }, 'backup written');
+      });
+      await this.#archive.prune(config.backupKeep);
+      this.#backupProblem = null;
+    } catch (error) {
+      // A missing leader has an alarm of its own.
+      if (!(error instanceof CopyRefused)) this.#backupProblem = messageOf(error);
+      this.#roundsToRetry = RETRY_ROUNDS;
+    }
+    this.#backup = null;
+    this.#backupIndex = null;
+  }
+
+  /**
+   * Keeps entries that are not archived from compaction. Every node does, because any may have to take over.
+   */
+  async #holdLog(): Promise<void> {
+    const { wal, logger } = this.#options;
+    try {
+      const bytes = Math.min(HELD_BYTES_MAX, (await wal.freeBytes().catch(() => 0)) * HELD_SHARE_MAX);
+      await wal.hold(asIndex(this.#cursor ?? this.#backupIndex ?? this.#reached.last), bytes);
+    } catch (error) {
+      logger.warn(`archived entries could not be removed from the log: ${messageOf(error)}`);
+    }
+  }
+
+  async #repeat(everyMs: number, run: () => Promise<void>): Promise<void> {
+    const { signal } = this.#stopping;
+    while (!signal.aborted) await Promise.all([run(), sleep(everyMs, undefined, { signal }).catch(() => {})]);
+  }
+}

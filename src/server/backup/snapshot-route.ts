@@ -1,0 +1,77 @@
+/**
+ * `GET /v1/snapshot`: a backup. It holds all data and the hashes of all passwords, so it needs the cluster
+ * secret. On a node without one it needs a user who may do everything.
+ */
+import { pipeline } from 'node:stream/promises';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { nameOf } from '../../backup/catalogue.ts';
+import { messageOf } from '../../backup/errors.ts';
+import type { Guard } from '../../transport/identity.ts';
+import type { Users } from '../access/users.ts';
+import { admitted, type CommandTarget, upToDate } from '../http/command-endpoint.ts';
+import { type Copies, CopyRefused } from './copies.ts';
+
+export interface SnapshotRouteOptions {
+  /** `null` on a node without a cluster secret. */
+  readonly guard: Guard | null;
+  readonly users: Users;
+  /** Both are `null` while this node serves no clients. */
+  readonly engine: () => CommandTarget['engine'] | null;
+  readonly copies: () => Copies | null;
+  /** Why this node serves no clients, as text. */
+  readonly waiting: () => string;
+}
+
+export function addSnapshotRoute(app: FastifyInstance, options: SnapshotRouteOptions): void {
+  app.get('/v1/snapshot', { exposeHeadRoute: false }, async (request, reply) => {
+    const { guard, users, waiting } = options;
+    if (guard?.admits(request.headers) === false) {
+      users.refusals.note(request.ip, 'a backup without the cluster secret');
+      return fail(
+        reply,
+        401,
+        'secret',
+        'a backup needs the cluster secret: --cluster-secret, or Authorization: Bearer <secret>',
+      );
+    }
+    const [engine, copies] = [options.engine(), options.copies()];
+    if (engine === null || copies === null) return fail(reply, 503, 'CLUSTERDOWN', waiting());
+    if (guard === null) {
+      // A node that is behind knows only old users.
+      if (!(await upToDate(engine)))
+        return fail(reply, 503, 'CLUSTERDOWN', 'there is no leader; see kvorum status');
+      const user = await admitted(users, request, reply);
+      if (user === null) return reply;
+      if (user.restricted)
+        return fail(reply, 403, 'NOPERM', 'a backup needs a user with all rights: +@all ~* &*');
+    }
+    return send(copies, request, reply);
+  });
+}
+
+async function send(copies: Copies, { log, ip }: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
+  try {
+    await copies.backup(async ({ header, pieces, signal }) => {
+      reply.hijack();
+      reply.raw.writeHead(200, {
+        'content-type': 'application/octet-stream',
+        'content-disposition': `attachment; filename="${nameOf(header)}"`,
+        'cache-control': 'no-store',
+      });
+      signal.addEventListener('abort', () => {
+        if (!reply.raw.writableFinished) reply.raw.destroy();
+      });
+      await pipeline(pieces, reply.raw);
+      log.info({ index: header.last, to: ip }, 'backup sent');
+    });
+  } catch (error) {
+    if (error instanceof CopyRefused) return fail(reply, 503, error.code, error.message);
+    if (!reply.sent) throw error;
+    log.warn({ to: ip }, `a backup was not sent to its end: ${messageOf(error)}`);
+  }
+  return reply;
+}
+
+function fail(reply: FastifyReply, status: number, code: string, message: string): FastifyReply {
+  return reply.code(status).send({ error: { code, message } });
+}

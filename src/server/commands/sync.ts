@@ -1,0 +1,99 @@
+/**
+ * SYNC and REPLCONF, as far as `redis-cli --rdb` needs them: one snapshot in Redis's format, and no writes
+ * behind it. The length is not known in advance, so a random mark stands before and after the snapshot:
+ * `$EOF:<mark>\r\n<snapshot><mark>`.
+ */
+import { randomBytes } from 'node:crypto';
+import { messageOf } from '../../backup/errors.ts';
+import { SYNTAX_ERROR } from '../../store/errors.ts';
+import type { ReplyWriter } from '../../store/reply.ts';
+import { type Copies, CopyRefused } from '../backup/copies.ts';
+import { localCommands } from './container.ts';
+import type { ClientConnection, LocalCommand } from './context.ts';
+
+const MARK_CHARS = 40;
+const ONLY_RDB =
+  'kvorum has no replicas of Redis; to copy data, use redis-cli --rdb (6.2 or newer), kvorum backup or kvorum export';
+const NOT_ALL_KEYS = "NOPERM 'sync' hands out all keys, and this user may not read all; it needs ~* or %R~*";
+
+/** The options of REPLCONF that count, by connection. */
+const wishes = new WeakMap<ClientConnection, { eof?: true; rdbOnly?: boolean; functionsOnly?: true }>();
+
+export const syncCommands: readonly LocalCommand[] = localCommands('server', [
+  {
+    name: 'replconf',
+    arity: -1,
+    flags: ['admin', 'noscript', 'loading', 'stale', 'allow_busy'],
+    summary: 'Says what the next SYNC is to send',
+    differs: 'Only the options of `redis-cli --rdb` and `--functions-rdb`.',
+    since: '3.0.0',
+    complexity: 'O(1)',
+    run: replconf,
+  },
+  {
+    name: 'sync',
+    arity: 1,
+    flags: ['admin', 'noscript', 'no_async_loading', 'no_multi'],
+    summary: 'Sends the keys and functions of one moment as an RDB file, and closes the connection',
+    differs: 'Only for `redis-cli --rdb`, not for replicas. The user must be allowed to read all keys.',
+    since: '1.0.0',
+    complexity: 'O(N) for N keys',
+    fresh: () => true,
+    alone: true,
+    run: sync,
+  },
+]);
+
+function replconf(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
+  if (args.length % 2 === 0) return reply.error(SYNTAX_ERROR);
+  const wish = { ...wishes.get(connection) };
+  for (let at = 1; at < args.length; at += 2) {
+    const [option, value] = args.slice(at, at + 2).map((word) => word.toLowerCase());
+    if (option === 'capa' && value === 'eof') wish.eof = true;
+    else if (option === 'rdb-only') wish.rdbOnly = value === '1';
+    else if (option === 'rdb-filter-only' && value === 'functions') wish.functionsOnly = true;
+    else if (option !== 'capa') return reply.error(`ERR Unrecognized REPLCONF option: ${ONLY_RDB}`);
+  }
+  wishes.set(connection, wish);
+  reply.ok();
+}
+
+function sync(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  const { eof = false, rdbOnly = false, functionsOnly = false } = wishes.get(connection) ?? {};
+  const copies = connection.port.copies();
+  if (!eof || !rdbOnly || copies === null) reply.error(`ERR SYNC is not supported for replicas: ${ONLY_RDB}`);
+  else if (!mayCopy(connection)) reply.error(NOT_ALL_KEYS);
+  else connection.later(send(connection, copies, !functionsOnly));
+}
+
+function mayCopy({ port, userName }: ClientConnection): boolean {
+  const command = port.commands.get('sync');
+  return command !== undefined && port.users.get(userName)?.rights.readsAllWith(command) === true;
+}
+
+/** Resolves to what is left to reply. */
+async function send(
+  connection: ClientConnection,
+  copies: Copies,
+  withKeys: boolean,
+): Promise<(reply: ReplyWriter) => void> {
+  const mark = randomBytes(MARK_CHARS / 2).toString('hex');
+  const cutOff = (): void => connection.destroy();
+  try {
+    await copies.rdb(withKeys, async ({ pieces, signal }) => {
+      signal.addEventListener('abort', cutOff);
+      await connection.send(Buffer.from(`$EOF:${mark}\r\n`));
+      for await (const piece of pieces) {
+        if (!mayCopy(connection)) throw new Error('the user has lost the right');
+        await connection.send(piece);
+      }
+      await connection.send(Buffer.from(mark));
+      signal.removeEventListener('abort', cutOff);
+    });
+    connection.quit();
+  } catch (error) {
+    if (error instanceof CopyRefused) return (reply) => reply.error(`${error.code} ${error.message}`);
+    connection.evict(`SYNC was not answered to its end: ${messageOf(error)}`);
+  }
+  return () => {};
+}

@@ -1,0 +1,120 @@
+/** Backups in S3, against `rclone serve s3` on loopback, which checks signatures. */
+import { spawn, spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { load, withTarget } from '../../src/backup/load.ts';
+import { PART_BYTES } from '../../src/backup/s3-target.ts';
+import { answered, until, urlOf } from '../integration/cluster.ts';
+import { present } from '../integration/tools.ts';
+import { archived, clientOf, folder, kvorum, restored, started } from './backups.ts';
+
+const found = String(spawnSync('rclone', ['serve', 's3', '--help']).stdout).includes('--auth-key');
+
+/** Makes a server with the bucket `bucket`, and points the variables at it. `start` resolves to its end. */
+async function s3(): Promise<{ bucket: string; start: () => Promise<() => Promise<void>> }> {
+  const root = folder();
+  mkdirSync(join(root, 'bucket'));
+  const url = urlOf(await (await started(0)).add('s3'));
+  const variables = {
+    AWS_ENDPOINT_URL_S3: url,
+    AWS_ACCESS_KEY_ID: 'key',
+    AWS_SECRET_ACCESS_KEY: 'secret',
+    AWS_SESSION_TOKEN: '',
+    AWS_REGION: 'us-east-1',
+  };
+  for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const start = async (): Promise<() => Promise<void>> => {
+    const args = [
+      'serve',
+      's3',
+      root,
+      '--addr',
+      new URL(url).host,
+      '--auth-key',
+      'key,secret',
+      '--config',
+      '',
+    ];
+    const server = spawn('rclone', args, { stdio: 'ignore' });
+    const ended = once(server, 'exit');
+    const end = async (): Promise<void> => {
+      server.kill('SIGKILL');
+      await ended;
+    };
+    onTestFinished(end);
+    await until('the S3 server', async () => (await fetch(url).catch(() => null)) !== null);
+    return end;
+  };
+  return { bucket: join(root, 'bucket'), start };
+}
+
+async function* breaking(first: Buffer): AsyncGenerator<Buffer> {
+  yield first;
+  throw new Error('broken');
+}
+
+describe.runIf(present('rclone with "serve s3"', found))('S3', () => {
+  test('large files go in parts, long lists come in pages, and wrong settings are named', async () => {
+    const { bucket, start } = await s3();
+    mkdirSync(join(bucket, 'many'));
+    for (let at = 0; at < 1100; at++) writeFileSync(join(bucket, 'many', `${at}`), '');
+    await start();
+    await withTarget('s3://bucket', process.env, async (target) => {
+      expect(new Set(await target.list('many/')).size).toBe(1100);
+      const content = randomBytes(2 * PART_BYTES + 5);
+      await target.write('large', [content]);
+      expect(
+        Buffer.concat(await Readable.from((await target.read('large'))!).toArray()).equals(content),
+      ).toBe(true);
+      await target.remove('large');
+      await expect(target.write('large', breaking(content))).rejects.toThrow('broken');
+      expect(await target.read('large')).toBeNull();
+    });
+    await expect(
+      load('s3://bucket', null, { ...process.env, AWS_SECRET_ACCESS_KEY: 'wrong' }),
+    ).rejects.toThrow('SignatureDoesNotMatch');
+    await expect(load('s3://other', null, process.env)).rejects.toThrow('NoSuchBucket');
+  });
+
+  test('a node serves through an outage of S3, raises the alarm, and leaves no gap, across a restart too', async () => {
+    const { start } = await s3();
+    const end = await start();
+    const target = 's3://bucket/shop one/ä';
+    const cluster = await started(1, [
+      '--backup-to',
+      target,
+      '--backup-log-every',
+      '1s',
+      '--snapshot-bytes',
+      '4mb',
+    ]);
+    const node = await archived(cluster);
+    const failing = async (): Promise<boolean | undefined> =>
+      (await cluster.status(node))?.alarms.some(({ name }) => name === 'backup-failing');
+    await end();
+    await until('the alarm', async () => (await failing()) === true);
+    const client = clientOf(node);
+    // More than a segment, which compaction would remove.
+    for (let at = 0; at < 30; at++) await client.set('filler', Buffer.alloc(1_000_000));
+    await client.set('key', 'in the outage');
+    await cluster.kill(node);
+    await cluster.launch(node);
+    await start();
+    await archived(cluster);
+    await until('the end of the alarm', async () => (await failing()) === false);
+    await client.append('key', ', and at the end');
+    expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
+
+    const listing = await kvorum('backup', 'list', target);
+    const backups = listing.match(/\S+\.backup/g)!;
+    expect(backups).toHaveLength(1);
+    expect((await load(listing.split('\n')[0] + backups[0], null, process.env)).store.size).toBe(0);
+    const next = await restored(target);
+    expect(await answered(() => clientOf(next.node).get('key'))).toBe('in the outage, and at the end');
+  });
+});
