@@ -10,6 +10,8 @@ const SLICE_BYTES = 16 * 1024;
 export interface Frozen {
   /** Returns the next slice; `null` at the end. Must not be called after `close`. */
   next(): Uint8Array | null;
+  /** Returns the estimated memory of the old values that are kept for this moment. */
+  heldBytes(): number;
   /** Lets go of the old values that were kept for this moment. */
   close(): void;
 }
@@ -17,7 +19,11 @@ export interface Frozen {
 /** Returns the content of a backup. */
 export function freezeState(store: StateMachine): Frozen {
   const encoder = store.startSnapshot();
-  return { next: () => encoder.next(SLICE_BYTES), close: () => encoder.cancel() };
+  return {
+    next: () => encoder.next(SLICE_BYTES),
+    heldBytes: () => encoder.heldBytes,
+    close: () => encoder.cancel(),
+  };
 }
 
 /** Returns a snapshot in Redis's format: the function libraries and, if `withKeys`, the keys. */
@@ -25,7 +31,11 @@ export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
   const view = store.freeze();
   const libraries = [...store.meta.entries('libraries').values()];
   const slices = rdbSlices(entriesOf(libraries, withKeys ? view : [], store.time), store.time);
-  return { next: () => slices.next().value ?? null, close: () => view.close() };
+  return {
+    next: () => slices.next().value ?? null,
+    heldBytes: () => view.heldBytes,
+    close: () => view.close(),
+  };
 }
 
 function* rdbSlices(entries: Iterable<Entry>, now: number): Generator<Buffer, undefined, void> {

@@ -26,7 +26,14 @@ function node(round: (harness: Harness) => boolean = () => true): {
   return {
     harness,
     pass,
-    copies: new Copies({ store: harness.store, clusterId: 'c', clock, now: () => 0, upToDate }),
+    copies: new Copies({
+      store: harness.store,
+      clusterId: 'c',
+      clock,
+      now: () => 0,
+      upToDate,
+      heap: () => ({ bytes: 300_000, aliveBytes: 160_000 }),
+    }),
   };
 }
 
@@ -52,6 +59,21 @@ test('a reader that stalls gets an error, never a short file', async () => {
     for await (const _ of pieces) pass(STALL_MS_MAX + 1);
   });
   await expect(reading).rejects.toThrow('took nothing');
+});
+
+test.each([
+  ['overwritten', ['MSET', ...Array.from({ length: 100 }, (_, key) => [`${key}`, 'new']).flat()]],
+  ['flushed', ['FLUSHALL']],
+])('a copy is given up before %s values fill the memory', async (_how, command) => {
+  const { harness, copies, pass } = node();
+  await copies.backup(async ({ signal }) => {
+    harness.run('SET', '0', 'new');
+    pass(100);
+    expect(signal.aborted).toBe(false);
+    harness.run(...command);
+    pass(100);
+    expect(String(signal.reason)).toContain('fill the memory');
+  });
 });
 
 test('a copy ends when a snapshot of the leader replaces the data', async () => {

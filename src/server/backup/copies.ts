@@ -10,7 +10,8 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 import { BackupError } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { freezeRdb, freezeState, type Frozen } from '../../backup/frozen.ts';
-import { heapBytes, lastCollected, outsideBytes } from '../../memory/heap.ts';
+import { heapBytes, lastCollected } from '../../memory/heap.ts';
+import { ALIVE_MAX } from '../../memory/heap-room.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 
@@ -19,10 +20,10 @@ export const COPIES_MAX = 2;
 /** Longest time for which a reader may take nothing. */
 export const STALL_MS_MAX = 120_000;
 const COPY_MS_MAX = 6 * 3_600_000;
-/** Share of the heap that may be alive. Data alone stay below it: see `heap-room.ts`. */
-const ALIVE_SHARE_MAX = 0.8;
-/** Long strings lie outside of the heap. Memory there may grow by this share of the heap. */
-const OUTSIDE_SHARE_MAX = 1;
+/** Share of the heap that old values may take even on a full node, which could make no backup otherwise. */
+const HELD_SHARE_MIN = 0.05;
+/** Share of the heap that may be alive, whatever the estimate of the old values says. */
+const ALIVE_SHARE_MAX = 0.85;
 const LOOK_EVERY_MS = 100;
 /** While clients write, a copy works for this share of the time that it has paused. */
 const WORK_SHARE = 0.2;
@@ -55,6 +56,8 @@ export interface CopiesOptions {
   readonly store: StateMachine;
   readonly clusterId: string;
   readonly clock: Pick<Clock, 'monotonic' | 'every'>;
+  /** Returns the size of the heap, and what is alive in it. Default: those of this process. */
+  readonly heap?: () => { readonly bytes: number; readonly aliveBytes: number };
   /** Returns the time of the cluster in ms since 1970. */
   readonly now: () => number;
   /** Waits for a read round. Resolves to false without a leader. */
@@ -116,9 +119,11 @@ export class Copies {
     const frozen = freeze(store);
     const end = new AbortController();
     const { signal } = end;
-    const use: Use = { startedAt: clock.monotonic(), readAt: clock.monotonic(), outside: outsideBytes() };
+    const use: Use = { startedAt: clock.monotonic(), readAt: clock.monotonic(), hurries: false };
     const endLooking = clock.every(LOOK_EVERY_MS, () => {
-      const reason = this.#reasonToEnd(use);
+      const share = this.#shareOfRoom(frozen);
+      use.hurries = share > 0.5;
+      const reason = this.#reasonToEnd(use, share);
       if (reason !== null) end.abort(new BackupError(`the backup was given up: ${reason}`));
     });
     signal.addEventListener('abort', () => {
@@ -134,18 +139,26 @@ export class Copies {
     }
   }
 
-  #reasonToEnd({ startedAt, readAt, outside }: Use): string | null {
+  /**
+   * Returns how much of their room the old values take. Beyond 1, clients would pay with refusals or
+   * evictions.
+   */
+  #shareOfRoom(frozen: Frozen): number {
+    const { store, heap = heapNow } = this.#options;
+    const { bytes, aliveBytes } = heap();
+    const held = frozen.heldBytes();
+    if (held > 0 && aliveBytes > bytes * ALIVE_SHARE_MAX) return Infinity;
+    return held / Math.max(bytes * HELD_SHARE_MIN, bytes * ALIVE_MAX - Math.max(aliveBytes, store.bytes));
+  }
+
+  #reasonToEnd({ startedAt, readAt }: Use, shareOfRoom: number): string | null {
     const { clock, store } = this.#options;
     if (this.#stopped) return 'the node stops';
     if (store.isEmptied) return 'the node has fallen behind and gets the data of the leader';
     if (clock.monotonic() - readAt > STALL_MS_MAX)
       return `its reader took nothing for ${STALL_MS_MAX / 1000} s`;
     if (clock.monotonic() - startedAt > COPY_MS_MAX) return `it took more than ${COPY_MS_MAX / 1000} s`;
-    const heap = heapBytes();
-    if (
-      lastCollected().aliveBytes > heap * ALIVE_SHARE_MAX ||
-      outsideBytes() - outside > heap * OUTSIDE_SHARE_MAX
-    )
+    if (shareOfRoom > 1)
       return 'the old values of changed keys fill the memory; read faster, or give the node more --memory';
     return null;
   }
@@ -165,16 +178,22 @@ export class Copies {
       if (creditMs > 0) continue;
       const pausedAt = clock.monotonic();
       if (store.appliedIndex !== index) [index, busyUntil] = [store.appliedIndex, pausedAt + BUSY_MS];
-      await (pausedAt < busyUntil ? sleep(1) : nextTurn());
-      creditMs = Math.min(WORK_MS_MAX, (clock.monotonic() - pausedAt) * WORK_SHARE);
+      await (pausedAt < busyUntil && !use.hurries ? sleep(1) : nextTurn());
+      creditMs = use.hurries
+        ? WORK_MS_MAX
+        : Math.min(WORK_MS_MAX, (clock.monotonic() - pausedAt) * WORK_SHARE);
     }
   }
+}
+
+function heapNow(): { bytes: number; aliveBytes: number } {
+  return { bytes: heapBytes(), aliveBytes: lastCollected().aliveBytes };
 }
 
 /** The course of one copy, by the monotonic clock. */
 interface Use {
   readonly startedAt: number;
   readAt: number;
-  /** Bytes outside of the heap at the start. */
-  readonly outside: number;
+  /** Whether memory runs short, so that the copy takes no pauses. */
+  hurries: boolean;
 }

@@ -111,6 +111,11 @@ export class SnapshotEncoder {
     this.#rest = [header.view().toString('latin1'), ...removals, ...texts];
   }
 
+  /** Estimated memory that only this encoder keeps alive. */
+  get heldBytes(): number {
+    return this.#keys.heldBytes;
+  }
+
   /** Number of images held, of keys that changed ahead of the encoder. */
   get images(): number {
     return this.#keys.images;

@@ -11,7 +11,7 @@ import { type Entry, TimedEntry } from './entry.ts';
 import { type EntryTable, SHARD_COUNT } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import type { Keyspace, View } from './keyspace.ts';
-import { forkOf, type Value } from '../types/value.ts';
+import { bytesOf, forkOf, type Value } from '../types/value.ts';
 
 /** The state of a key at that moment. */
 export interface Image {
@@ -28,6 +28,8 @@ export interface FrozenKey {
 }
 
 const NO_KEYS: readonly FrozenKey[] = [];
+/** A fork of a large collection shares most of its memory with the original, and counts only so much. */
+const FORK_BYTES_MAX = 64 * 1024;
 
 export class KeyspaceView implements View {
   readonly #keyspace: Keyspace;
@@ -40,6 +42,7 @@ export class KeyspaceView implements View {
   #collected: readonly FrozenKey[] = NO_KEYS;
   #taken = 0;
   #imageCount = 0;
+  #heldBytes = 0;
 
   constructor(keyspace: Keyspace) {
     this.#keyspace = keyspace;
@@ -50,6 +53,11 @@ export class KeyspaceView implements View {
   /** Number of images held, of keys that changed ahead of the reader. */
   get images(): number {
     return this.#imageCount;
+  }
+
+  /** Estimated memory that only this view keeps alive. */
+  get heldBytes(): number {
+    return this.#heldBytes;
   }
 
   /** Returns the next key without taking it. Undefined at the end. */
@@ -80,6 +88,7 @@ export class KeyspaceView implements View {
     this.#keyspace.removeView(this);
     this.#images.length = 0;
     this.#imageCount = 0;
+    this.#heldBytes = 0;
     this.#collected = NO_KEYS;
     this.#taken = 0;
     this.#nextShard = SHARD_COUNT;
@@ -89,12 +98,15 @@ export class KeyspaceView implements View {
     if (shard < this.#nextShard) return;
     const images = (this.#images[shard] ??= new Map());
     if (images.has(key)) return;
-    images.set(key, entry === undefined ? null : imageOf(entry));
+    const image = entry === undefined ? null : imageOf(entry);
+    images.set(key, image);
+    this.#heldBytes += bytesHeld(key, image);
     this.#imageCount++;
   }
 
   /** The old table is never changed again, so no images are needed from now on. */
   beforeClear(): void {
+    this.#heldBytes += this.#keyspace.bytes;
     this.#keyspace.removeView(this);
   }
 
@@ -105,6 +117,7 @@ export class KeyspaceView implements View {
     if (images === undefined && this.#table.sizeOf(at) === 0) return NO_KEYS;
     this.#images[at] = undefined;
     this.#imageCount -= images?.size ?? 0;
+    for (const [key, image] of images ?? []) this.#heldBytes -= bytesHeld(key, image);
     const found: FrozenKey[] = [];
     for (const entry of this.#table.entriesOf(at)) {
       const { key } = entry;
@@ -115,6 +128,11 @@ export class KeyspaceView implements View {
       if (image !== null && this.#table.get(key, fnv1a(key)) === undefined) found.push({ key, image });
     return found.sort((one, other) => (one.key < other.key ? -1 : 1));
   }
+}
+
+function bytesHeld(key: string, image: Image | null): number {
+  const value = image?.value ?? '';
+  return Math.min(bytesOf(key, value), typeof value === 'string' ? Infinity : FORK_BYTES_MAX);
 }
 
 function imageOf(entry: Entry): Image {
