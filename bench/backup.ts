@@ -2,7 +2,7 @@
  * What a backup of a million keys costs the clients of three nodes: the latency of writes while
  * `kvorum backup` runs, and for as long without it. Exits with 1 if the p99 more than doubles.
  *
- * `npm run build && node bench/backup.ts [clients]`
+ * `npm run build && node bench/backup.ts [clients] [keys]`
  */
 import { execFile } from 'node:child_process';
 import { statSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { type Connection, KEYS, valueOf } from './load.ts';
 import { freshFolder, HOST, startKvorum, stop, until } from './processes.ts';
 import { askResp, connectResp, fillResp } from './resp-load.ts';
 
-const ALL_KEYS = 1_000_000;
+const ALL_KEYS = Number(process.argv[3] ?? 1_000_000);
 const FILL_BATCH = 1000;
 const CLIENTS = Number(process.argv[2] ?? 50);
 /** No further pair of runs begins after this time. */

@@ -12,6 +12,8 @@ import { answered, until, urlOf } from '../integration/cluster.ts';
 import { present } from '../integration/tools.ts';
 import { archived, clientOf, folder, kvorum, restored, started } from './backups.ts';
 
+vi.setConfig({ testTimeout: 300_000 });
+
 const found = String(spawnSync('rclone', ['serve', 's3', '--help']).stdout).includes('--auth-key');
 
 /** Makes a server with the bucket `bucket`, and points the variables at it. `start` resolves to its end. */
@@ -95,7 +97,7 @@ describe.runIf(present('rclone with "serve s3"', found))('S3', () => {
     ]);
     const node = await archived(cluster);
     const failing = async (): Promise<boolean | undefined> =>
-      (await cluster.status(node))?.alarms.some(({ name }) => name === 'backup-failing');
+      (await cluster.status(node))?.alarms?.some(({ name }) => name === 'backup-failing');
     await end();
     await until('the alarm', async () => (await failing()) === true);
     const client = clientOf(node);

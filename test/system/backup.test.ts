@@ -4,7 +4,7 @@ import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from '
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import type { Redis } from 'ioredis';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { load } from '../../src/backup/load.ts';
 import { restoreInto } from '../../src/backup/restore.ts';
 import { download } from '../../src/cli/backup/download.ts';
@@ -16,6 +16,9 @@ import { answered, MAIN, until, urlOf } from '../integration/cluster.ts';
 import { voters } from '../integration/members.ts';
 import { encode, present, run } from '../integration/tools.ts';
 import { archived, clientOf, folder, into, kvorum, restored, started } from './backups.ts';
+
+// One test starts up to 23 nodes.
+vi.setConfig({ testTimeout: 300_000 });
 
 const ACCOUNTS = Array.from({ length: 2000 }, (_, at) => `account:${at}`);
 const BALANCE = 1000;
