@@ -77,7 +77,7 @@ export class S3Target implements Target {
     });
   }
 
-  /** The client's own time limit does not cover the body of an answer. */
+  /** Names the object when its download fails or stalls. */
   async *#download(name: string, body: Readable): AsyncGenerator<Buffer, void, void> {
     const silence = setTimeout(
       () => body.destroy(new Error(`no data for ${SILENT_MS_MAX} ms`)),
@@ -113,7 +113,12 @@ export class S3Target implements Target {
           const { ETag } = await client.uploadPart({ ...place, UploadId, PartNumber, Body }, options);
           Parts.push({ PartNumber, ETag });
         }
-        await client.completeMultipartUpload({ ...place, UploadId, MultipartUpload: { Parts } }, options);
+        const done = await client.completeMultipartUpload(
+          { ...place, UploadId, MultipartUpload: { Parts } },
+          options,
+        );
+        // This request can fail under the status 200, which the client does not always notice.
+        if (done.ETag === undefined) throw new Error('the server did not confirm the upload; see its log');
       } catch (error) {
         // An error while aborting is a consequence; report the original one.
         if (UploadId !== undefined)

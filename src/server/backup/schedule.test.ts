@@ -154,6 +154,22 @@ test('a failing target is reported until it works again; an emptied one gets a b
   expect([schedule.status.problem, await at(null)]).toEqual([null, '30']);
 });
 
+test.each([
+  ['behind its archive', [10, 11, 12, 13], []],
+  ['ahead of the archived log', [10, 11, 12, 13], [10, 20, 21, 22]],
+  ['ahead of the only backup', [13], [20]],
+])('a cluster that went back in time, and is %s, mixes nothing in', async (_, before, again) => {
+  const old = node();
+  await old.live(...before);
+  const { write, live, at, schedule, folder } = node(old.root);
+  for (const second of again) write(second);
+  await live(23, 24, 25, 26, 300);
+  expect([await at(null), schedule.status.problem]).toEqual(['13', expect.stringContaining('gone back')]);
+  rmSync(folder, { recursive: true });
+  await live(301, 302);
+  expect([await at(null), schedule.status.problem]).toEqual(['302', null]);
+});
+
 test('a follower takes over from a silent writer, before the leader does', () => {
   const note = { node: 'n1', everyMs: 10, writtenAt: 1, backupTime: 0, last: 0, time: 0 };
   const renewed = { ...note, writtenAt: 2 };

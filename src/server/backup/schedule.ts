@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { Archive } from '../../backup/archive.ts';
 import type { Mark } from '../../backup/catalogue.ts';
-import { messageOf } from '../../backup/errors.ts';
+import { BackupError, messageOf } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
 import type { Target } from '../../backup/target.ts';
@@ -22,6 +22,7 @@ import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
 import type { BackupStatus } from '../status.ts';
 import { type Copies, CopyRefused } from './copies.ts';
+import { isOtherHistory } from './history.ts';
 import { WriterChoice } from './writer-choice.ts';
 
 /** Limits of one file of the log. Its entries are read and checked at once, in a few milliseconds. */
@@ -161,7 +162,7 @@ export class BackupSchedule {
   async #write(goal: Mark): Promise<void> {
     const { config, driver } = this.#options;
     this.#writer = config.id;
-    if (this.#roundsToSurvey-- <= 0) await this.#survey();
+    if (this.#roundsToSurvey-- <= 0 && !(await this.#survey())) return;
     // Also due if the newest backup is dated far ahead, by a clock that was wrong.
     const due = this.#cursor === null || Math.abs(goal.time - this.#backupTime) >= config.backupEveryMs;
     if (this.#roundsToRetry-- <= 0 && due) this.#backup ??= this.#backUp();
@@ -171,14 +172,24 @@ export class BackupSchedule {
     await this.#copyLog(goal);
   }
 
-  /** Finds the newest backup, and the first gap in the archive that this node can fill. */
-  async #survey(): Promise<void> {
+  /**
+   * Finds the newest backup, and the first gap in the archive that this node can fill. Resolves to false
+   * without a leader.
+   */
+  async #survey(): Promise<boolean> {
     // A backup that ends during the listing may be missing in it.
     const hadBackup = this.#backup !== null;
     const catalogue = await this.#archive.catalogue();
+    if (!(await this.#options.upToDate())) return false;
+    if (await isOtherHistory(this.#archive, catalogue, this.#options)) {
+      this.#cursor = null;
+      throw new BackupError(
+        `${this.#archive.path}: holds writes that this cluster lacks, so the cluster has gone back in time, or a copy of it writes there; move that folder away`,
+      );
+    }
     const chains = catalogue.chains();
     const chain = chains.find(({ last }) => last + 1 >= this.#options.wal.firstIndex);
-    if (hadBackup && chain === undefined) return;
+    if (hadBackup && chain === undefined) return true;
     this.#backupTime = Math.max(hadBackup ? this.#backupTime : 0, catalogue.backups.at(-1)?.time ?? 0);
     this.#cursor = chain?.last ?? null;
     this.#roundsToSurvey = SURVEY_ROUNDS;
@@ -187,6 +198,7 @@ export class BackupSchedule {
       this.#options.logger.warn(
         `${this.#archive.path}: the log after entry ${newest.last} is neither archived nor on this node; moments from then until the next backup can't be restored`,
       );
+    return true;
   }
 
   /** Copies the entries up to `goal`, which must be applied and on this node's disk. Renews the note. */
