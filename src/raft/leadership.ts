@@ -91,6 +91,7 @@ export function freshProgress(node: Node): Progress {
   return {
     match: asIndex(0),
     next: asIndex(node.log.lastIndex + 1),
+    since: node.now,
     lastContact: Number.NEGATIVE_INFINITY,
     acknowledgedAt: Number.NEGATIVE_INFINITY,
     movedAt: node.now,

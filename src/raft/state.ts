@@ -60,6 +60,8 @@ export interface Progress {
   match: Index;
   /** The next entry to send. */
   next: Index;
+  /** When this leader began to wait for the member: at its election, or when the member was added. */
+  readonly since: number;
   /** When the member last answered in this term; -Infinity before the first answer. */
   lastContact: number;
   /**

@@ -187,11 +187,12 @@ export class StatusView {
     const learner = log.configuration.learners.some((other) => other.id === id);
     const progress = role.name === 'leader' ? role.progress.get(id) : undefined;
     const leads = role.name === 'leader' && self;
-    const lagMs = progress === undefined ? null : this.#msSince(progress.acknowledgedAt);
+    const lagMs = progress === undefined ? null : this.#msSince(progress.acknowledgedAt, progress);
     const problem = self ? null : peers.problem(id);
     const silentMs = self ? 0 : this.#silentMs(id, progress);
     // A follower gives up a silent leader by itself.
-    const answers = progress === undefined || this.#msSince(progress.lastContact) < node.options.electionMs;
+    const answers =
+      progress === undefined || this.#msSince(progress.lastContact, progress) < node.options.electionMs;
     return {
       id,
       url: members.urlOf(member),
@@ -208,13 +209,12 @@ export class StatusView {
 
   #silentMs(id: NodeId, progress: Progress | undefined): number | null {
     const { leader, leaderContact } = this.#sources.node;
-    if (progress !== undefined) return this.#msSince(progress.lastContact);
+    if (progress !== undefined) return this.#msSince(progress.lastContact, progress);
     return id === leader ? this.#msSince(leaderContact) : null;
   }
 
-  /** Returns how long ago `at` was. On a leader, at most as long as it has led. */
-  #msSince(at: number): number {
-    const { role, now } = this.#sources.node;
-    return Math.round(now - (role.name === 'leader' ? Math.max(at, role.since) : at));
+  /** Returns how long ago `at` was. On a leader, at most as long as it has waited for the member. */
+  #msSince(at: number, progress?: Progress): number {
+    return Math.round(this.#sources.node.now - Math.max(at, progress?.since ?? at));
   }
 }

@@ -388,10 +388,11 @@ function remedyForSilence({ id, url }: MemberStatus, cause: Cause | null): strin
 
 /** `waits`: whether the upgrade still waits for members. */
 function upgradeMessage(
-  { role, leader, clusterVersion, upgrade }: AlarmFacts['status'],
+  { role, leader, clusterVersion, upgrade, fetching }: AlarmFacts['status'],
   waits: boolean,
 ): string | null {
-  if (upgrade === null || upgrade.waitsFor.length > 0 !== waits) return null;
+  // A node learns the version from the snapshot that it fetches.
+  if (upgrade === null || fetching || upgrade.waitsFor.length > 0 !== waits) return null;
   // The leader raises this alarm; or the others, if its release is too old to know of the upgrade.
   if (role !== 'leader' && !upgrade.waitsFor.some(({ id }) => id === leader)) return null;
   return describeUpgrade(clusterVersion, upgrade);
