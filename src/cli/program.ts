@@ -161,7 +161,10 @@ function replCommand(): Command {
     .argument('[command...]', 'one command and its arguments')
     .option('--file <file>', 'use the data of this file instead of a server; -file works, too')
     .option('--user <name>', 'user that the password belongs to', 'default')
-    .option('--password-file <file>', 'file with the password (default: KVORUM_PASSWORD, otherwise a prompt)')
+    .option(
+      '--password-file <file>',
+      'file with the password (default: KVORUM_PASSWORD or KVORUM_PASSWORD_FILE, otherwise a prompt)',
+    )
     .option('--json', 'print replies as JSON, one line each')
     .passThroughOptions()
     .action(

@@ -4,6 +4,7 @@ import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 
 import { commandTable } from '../../server/commands/table.ts';
+import { readOne } from '../../server/config.ts';
 import { CommandError } from '../command-error.ts';
 import { type Address, addressOf } from '../address.ts';
 import { visibleBytes } from '../visible.ts';
@@ -102,7 +103,7 @@ async function converse(
 
 /** Returns the password in the file, if one is named, or in the environment; null for none. */
 function passwordOf(file: string | null): string | null {
-  if (file === null) return process.env['KVORUM_PASSWORD'] ?? null;
+  if (file === null) return process.env['KVORUM_PASSWORD'] ?? readOne('password', undefined, process.env);
   try {
     return readFileSync(file, 'utf8').replace(/\r?\n$/, '');
   } catch (error) {

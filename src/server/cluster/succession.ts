@@ -23,7 +23,9 @@ export function nextStep(self: MemberAddress, view: ClusterView): Step {
   if (changing) return { type: 'wait', why: 'another change of the members is under way' };
   // Added before a crash. Asking again changes nothing, and confirms that the change is committed.
   if (isMember(configuration, self.id)) return { type: 'add', replaces: null };
-  const before = membersOf(configuration).flatMap(({ id, url }) => (url === self.url ? [id] : []));
+  // Host and port alone: the log may still have `http://` where the flags have `https://`.
+  const { host } = new URL(self.url);
+  const before = membersOf(configuration).flatMap(({ id, url }) => (new URL(url).host === host ? [id] : []));
   const alive = members.find(({ id, connected }) => connected && before.includes(id));
   if (alive !== undefined)
     return { type: 'wait', why: `${alive.id} still runs at ${self.url}; stop it, or correct --http-url` };

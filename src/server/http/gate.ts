@@ -14,7 +14,7 @@ import { NODE_PATH } from './connections.ts';
 /** Routes that give strangers their status code and one word. */
 const PROBES: ReadonlySet<string> = new Set(['/livez', '/readyz', '/health']);
 /** Routes that every user may read: they show the state of the cluster, never the data. */
-const STATUS_ROUTES: ReadonlySet<string> = new Set(['/v1/status', '/v1/cluster', '/v1/doctor', '/metrics']);
+const STATUS_ROUTES: ReadonlySet<string> = new Set(['/v1/status', '/v1/cluster', '/metrics']);
 
 const FOR_USERS =
   'give a client certificate (--tls-cert), the cluster secret (--cluster-secret), or the password of a user';

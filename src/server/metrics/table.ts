@@ -380,6 +380,26 @@ export const METRICS: readonly Metric[] = [
     read: ({ driver }) => driver?.diskNeededBytes,
   },
 
+  // --- Backups and certificates ----------------------------------------------------------------------------
+  {
+    name: 'kvorum_backup_timestamp_seconds',
+    type: 'gauge',
+    help: 'The moment of the newest scheduled backup, since 1970; 0 for none. Only with --backup-to.',
+    read: ({ status }) => (status?.backup ? (status.backup.lastBackupAt ?? 0) / 1000 : undefined),
+  },
+  {
+    name: 'kvorum_archive_timestamp_seconds',
+    type: 'gauge',
+    help: 'The newest moment that can be restored, since 1970; 0 for none. Only with --backup-to.',
+    read: ({ status }) => (status?.backup ? (status.backup.lastArchiveAt ?? 0) / 1000 : undefined),
+  },
+  {
+    name: 'kvorum_certificate_expiry_timestamp_seconds',
+    type: 'gauge',
+    help: 'When the certificate of the node or of its CA expires, since 1970. Only with TLS.',
+    read: ({ status }) => status?.tls && status.tls.expiresAt / 1000,
+  },
+
   // --- The process -----------------------------------------------------------------------------------------
   {
     name: 'kvorum_heap_used_bytes',

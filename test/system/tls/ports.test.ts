@@ -1,6 +1,6 @@
 /** One node with TLS, in this process: who gets what on each port. */
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,7 +15,8 @@ import { readConfig } from '../../../src/server/config.ts';
 import { startServer } from '../../../src/server/server.ts';
 import { HANDSHAKE_MS_MAX, HANDSHAKES_MIN } from '../../../src/server/tls/acceptor.ts';
 import { until } from '../../integration/cluster.ts';
-import { hasTool } from '../../integration/tools.ts';
+import { hasTool, run } from '../../integration/tools.ts';
+import { kvorum } from '../backups.ts';
 import { AS_CA, AS_CLIENT, AS_NODE, issue, LOOPBACK, NODE_USAGE, type Pair, saved } from './certificates.ts';
 import { basic, http, resp, type Trust } from './wire.ts';
 
@@ -76,6 +77,7 @@ describe.runIf(hasTool('openssl'))('a node with TLS', () => {
         'COMMAND',
         'SUBSCRIBE a',
         'MONITOR',
+        'SYNC',
         'HELLO 3',
       ];
       const replies = (await resp(port, stranger, ...commands)).split('\r\n');
@@ -117,6 +119,24 @@ describe.runIf(hasTool('openssl'))('a node with TLS', () => {
     // Certificates name no users unless the node is told so.
     expect(await resp(port, ann, 'PING')).toBe(NOAUTH);
     expect(await statusOf('/v1/command', ann, {}, ['PING'])).toBe(401);
+  });
+
+  test('backup, doctor, metrics and the health check of the image work', async () => {
+    await start({ clusterSecret: 'secret', backupTo: join(root, 'backups') });
+    writeFileSync(join(root, 'trusted'), ca.cert);
+    const target = ['--url', url, '--tls-ca', join(root, 'trusted'), '--cluster-secret', 'secret'];
+    await kvorum('backup', join(root, 'one.backup'), ...target);
+    await kvorum('backup', 'verify', join(root, 'one.backup'));
+    await expect(kvorum('doctor', ...target)).rejects.toMatchObject({
+      stdout: expect.stringContaining('a sync takes'),
+    });
+    await until('the times of backup and certificate', async () => {
+      const { text } = await http(`${url}/metrics`, ann);
+      return text.match(/^kvorum_(backup|certificate_expiry)_timestamp_seconds \d{10}\b/gm)?.length === 2;
+    });
+    const [, ...check] = JSON.parse(/^ +CMD (.*)/m.exec(readFileSync('Dockerfile', 'utf8'))![1]!) as string[];
+    const variables = ['KVORUM_HOST=127.0.0.1', `KVORUM_HTTP_PORT=${httpPort}`, 'HEALTH_PATH=/readyz'];
+    await run('env', [...variables, process.execPath, ...check]);
   });
 
   test('a client is neither node nor operator, even without a cluster secret', async () => {
