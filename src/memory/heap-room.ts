@@ -11,7 +11,8 @@
  * operating system does. Beyond what a process needs for other things, they count as if they were in the
  * heap.
  *
- * Limits are bytes by the data's own count (`Store.bytes`), so that a caller only compares two numbers.
+ * Limits are bytes by the data's own count (`StateMachine.bytes`), so that a caller only compares two
+ * numbers.
  */
 import { collect, heapBytes, heapUse, lastCollected, outsideBytes, watchCollections } from './heap.ts';
 

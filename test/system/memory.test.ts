@@ -5,6 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { Redis } from 'ioredis';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster, type NodeProcess } from '../integration/cluster.ts';
+import { exchange } from '../integration/tools.ts';
 
 const VALUE = 'x'.repeat(500_000);
 
@@ -177,4 +178,12 @@ test('clients that do not read or finish what they send do not cost the node its
   expect(Number(/evicted_clients:(\d+)/.exec(await redis.info('stats'))?.[1])).toBeGreaterThan(10);
   expect(cluster.logOf(node!)).toMatch(/closed: the node holds \d+ bytes of replies and messages/);
   expect(cluster.logOf(node!)).toMatch(/closed: the node holds \d+ bytes of a request/);
+});
+
+test('values of inline commands take no more memory than others', async () => {
+  const { port } = await (await clusterOf('128mb')).leader();
+  const value = 'x'.repeat(30_000);
+  const lines = Array.from({ length: 150 }, (_, at) => `MSET a${at} ${value} b${at} "${value}"\r\n`);
+  const replies = '+OK\r\n'.repeat(lines.length);
+  expect(await exchange(port, lines.join(''), replies.length)).toBe(replies);
 });

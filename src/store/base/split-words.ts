@@ -14,45 +14,46 @@ export function splitWords(line: string): string[] | null {
   for (;;) {
     while (at < line.length && SPACE.test(line.charAt(at))) at += 1;
     if (at >= line.length) return words;
-    let word = '';
+    // Joined at the end: a string that grows by `+=` takes 32 bytes for each character.
+    const word: string[] = [];
     // A quote may also open in the middle of a word: foo"bar" is foobar.
     while (at < line.length && !' \n\r\t'.includes(line.charAt(at))) {
       const quote = line.charAt(at);
       if (quote !== '"' && quote !== "'") {
-        word += quote;
+        word.push(quote);
         at += 1;
         continue;
       }
       const quoted = readQuoted(line, at + 1, quote);
       if (quoted === null) return null;
-      word += quoted.text;
+      word.push(quoted.text);
       at = quoted.end;
       if (at < line.length && !SPACE.test(line.charAt(at))) return null;
       break;
     }
-    words.push(word);
+    words.push(word.join(''));
   }
 }
 
 /** Returns the quoted text from `start` on and the position after it. Null without a closing quote. */
 function readQuoted(line: string, start: number, quote: string): { text: string; end: number } | null {
-  let text = '';
+  const text: string[] = [];
   let at = start;
   while (at < line.length) {
     const char = line.charAt(at);
-    if (char === quote) return { text, end: at + 1 };
+    if (char === quote) return { text: text.join(''), end: at + 1 };
     const next = line.charAt(at + 1);
     if (char !== '\\' || next === '' || (quote === "'" && next !== "'")) {
-      text += char;
+      text.push(char);
       at += 1;
       continue;
     }
     const hex = line.slice(at + 2, at + 4);
     if (quote === '"' && next === 'x' && HEX.test(hex)) {
-      text += String.fromCharCode(Number.parseInt(hex, 16));
+      text.push(String.fromCharCode(Number.parseInt(hex, 16)));
       at += 4;
     } else {
-      text += quote === '"' ? (ESCAPES[next] ?? next) : next;
+      text.push(quote === '"' ? (ESCAPES[next] ?? next) : next);
       at += 2;
     }
   }
