@@ -9,6 +9,7 @@ import {
   type SecureContextOptions,
   TLSSocket,
 } from 'node:tls';
+import { isForNode } from '../../transport/certificate.ts';
 import { distrust } from '../../transport/handshake.ts';
 import { ConfigError } from '../config.ts';
 import { certificatesIn, contextOf, pairIn, type TlsFile, trustIn } from './files.ts';
@@ -43,7 +44,15 @@ export async function credentialsIn(files: TlsFiles): Promise<Credentials> {
   const chain = await verifiedChain(context).catch((error: NodeJS.ErrnoException) => {
     throw new ConfigError(`${cert.name} ${distrust(error.code ?? error.message)}`);
   });
-  const firstToExpire = chain.reduce((a, b) => (b.validToDate < a.validToDate ? b : a), certificate);
+  if (isForNode(certificate) && chain.some((link) => link.keyUsage !== undefined && !isForNode(link)))
+    throw new ConfigError(`${cert.name} has a CA whose extendedKeyUsage lacks clientAuth; use another CA`);
+  // OpenSSL prefers the copy of a CA in --tls-ca to the one behind the certificate.
+  const trusted = certificatesIn(ca).sort((a, b) => +b.validToDate - +a.validToDate);
+  const used = chain.map(
+    (link) =>
+      trusted.find((one) => one.subject === link.subject && one.publicKey.equals(link.publicKey)) ?? link,
+  );
+  const firstToExpire = used.reduce((a, b) => (b.validToDate < a.validToDate ? b : a), certificate);
   return { files, options, context, certificate, firstToExpire };
 }
 

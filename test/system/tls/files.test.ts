@@ -1,4 +1,5 @@
 /** The TLS files of a node: what it refuses at its start, and what it does when they change. */
+import { execFileSync } from 'node:child_process';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -59,6 +60,14 @@ describe.runIf(hasTool('openssl'))('TLS files', () => {
     ],
     ['cert is not made for a node', () => issue(root, ca, 'n1', [...AS_CLIENT, LOOPBACK])],
     ['extendedKeyUsage=serverAuth,clientAuth', () => issue(root, ca, 'n1', [LOOPBACK])],
+    [
+      'has a CA whose extendedKeyUsage lacks clientAuth',
+      () => {
+        const middle = issue(root, ca, 'middle', [...AS_CA, 'extendedKeyUsage=serverAuth']);
+        const { cert, key } = issue(root, middle, 'n1', AS_NODE);
+        return { cert: cert + middle.cert, key };
+      },
+    ],
   ])('the start is refused: %s', async ([message, files]) => {
     await expect(open(files())).rejects.toThrow(message);
   });
@@ -75,6 +84,16 @@ describe.runIf(hasTool('openssl'))('TLS files', () => {
     });
     const own = issue(root, null, 'alone', [LOOPBACK], [-1, 1]);
     expect((await open({ ...own, ca: own.cert }, {})).status()).toMatchObject({ expiring: false });
+  });
+
+  test('of a CA that was renewed with its key, the copy in --tls-ca counts', async () => {
+    const cwd = saved(root, { ...ca });
+    const short = execFileSync('openssl', 'x509 -in cert -signkey key -days 2'.split(' '), {
+      cwd,
+    }).toString();
+    const first = async (files: Files): Promise<string> => (await open(files)).status().expiresFirst;
+    expect(await first({ cert: node.cert + ca.cert, ca: short })).toBe('ca');
+    expect(await first({ cert: node.cert + short, ca: short + ca.cert })).not.toBe('ca');
   });
 
   test('the last good files stay in use until all new ones are there', async () => {
