@@ -79,7 +79,8 @@ export function restoreCommand(prepare: PrepareProcess): Command {
         const url = readOne('httpUrl', flags.httpUrl, process.env) ?? DEFAULT_URLS.join();
         if (directory === null || id === null) throw new CommandError('restore needs --data-dir and --id');
         const { restore } = await import('./verbs.ts');
-        await inWords(restore(source, until, directory, { id, url }));
+        const { freshId } = await import('../../server/cluster/auto-id.ts');
+        await inWords(restore(source, until, directory, { id: id === 'auto' ? freshId('node') : id, url }));
       },
     );
 }

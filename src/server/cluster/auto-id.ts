@@ -32,8 +32,11 @@ export interface NodeConfig extends Config {
 export async function withId(config: Config): Promise<NodeConfig> {
   if (!isAutoId(config)) return config;
   const place = config.peers?.find(({ url }) => url === config.httpUrl)?.id ?? asNodeId('node');
-  const fresh = `${place.slice(0, PLACE_CHARS_MAX)}-${randomBytes(RANDOM_BYTES).toString('hex')}`;
-  return { ...config, id: asNodeId((await ownerOf(config.dataDir)) ?? fresh), place };
+  return { ...config, id: asNodeId((await ownerOf(config.dataDir)) ?? freshId(place)), place };
+}
+
+export function freshId(place: string): NodeId {
+  return asNodeId(`${place.slice(0, PLACE_CHARS_MAX)}-${randomBytes(RANDOM_BYTES).toString('hex')}`);
 }
 
 /** `null` also for a directory that can't be read: claiming it, under its lock, fails with the reason. */

@@ -23,6 +23,7 @@ export const syncCommands: readonly LocalCommand[] = localCommands('server', [
   {
     name: 'replconf',
     arity: -1,
+    usage: '[<option> <value> ...]',
     flags: ['admin', 'noscript', 'loading', 'stale', 'allow_busy'],
     summary: 'Says what the next SYNC is to send',
     differs: 'Only the options of `redis-cli --rdb` and `--functions-rdb`.',

@@ -91,7 +91,7 @@ const RULES: readonly Rule[] = [
         ? 'this node was removed from the cluster, and its id is never used again'
         : null,
     remedy:
-      'stop it, or add it under a new id with an empty data directory (kvorum serve --id <new id> --join <url>)',
+      'stop it, or add it under a new id with an empty data directory (kvorum serve --id <new id> --join <url>); with --id auto, empty the directory and restart it',
   },
   {
     name: 'no-leader',
