@@ -1,5 +1,5 @@
 /** The schedule, round by round, on a real directory; and what a restore makes of its files. */
-import { copyFileSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
@@ -101,6 +101,17 @@ test('only committed entries are archived, and the last ones when the node stops
   expect(await at(null)).toBe('11');
   await round(20);
   expect(await at(null)).toBe('11');
+});
+
+test('a node that stops archives what the writer has left, and does not claim its place', async () => {
+  const writer = node();
+  await writer.live(10, 11);
+  const note = (): string => readFileSync(join(writer.folder, 'writer.json'), 'utf8');
+  const before = note();
+  const other = node(writer.root);
+  for (const second of [10, 11, 12]) other.write(second);
+  await other.schedule.stop();
+  expect([await other.at(null), note()]).toEqual(['12', before]);
 });
 
 test('old backups go with their log; files of other clusters and of people stay', async () => {

@@ -100,23 +100,26 @@ export class BackupSchedule {
   }
 
   /**
-   * Archives the last entries, if that is quick. Call when the driver has stopped and the log is still open.
+   * Archives the last entries, if that is quick. Every node does, because the writer may have stopped before.
+   * Call when the driver has stopped and the log is still open.
    */
   async stop(): Promise<void> {
-    const { driver, target, logger } = this.#options;
+    const { config, driver, target, logger } = this.#options;
     this.#stopping.abort();
     const finish = async (): Promise<void> => {
       await Promise.all([this.#rounds, this.#backup]);
+      if (this.#writer !== config.id) {
+        const catalogue = await this.#archive.catalogue();
+        // Also true of an archive that is further than this node.
+        if (await isOtherHistory(this.#archive, catalogue, this.#options)) return;
+        this.#cursor = catalogue.chains().at(-1)?.last ?? null;
+      }
       await this.#copyLog({ last: Math.min(driver.appliedIndex, driver.durableIndex), time: 0 });
     };
     const finished = new AbortController();
     const failed = (error: unknown): void =>
       logger.warn(`the end of the log is not archived: ${messageOf(error)}`);
-    if (this.#writer === this.#options.config.id)
-      await Promise.race([
-        finish().catch(failed),
-        sleep(STOP_MS_MAX, undefined, { signal: finished.signal }),
-      ]);
+    await Promise.race([finish().catch(failed), sleep(STOP_MS_MAX, undefined, { signal: finished.signal })]);
     finished.abort();
     target.close();
   }
@@ -201,9 +204,13 @@ export class BackupSchedule {
     return true;
   }
 
-  /** Copies the entries up to `goal`, which must be applied and on this node's disk. Renews the note. */
+  /**
+   * Copies the entries up to `goal`, which must be applied and on this node's disk. The writer renews its
+   * note.
+   */
   async #copyLog(goal: Mark): Promise<void> {
-    const { wal } = this.#options;
+    const { config, wal } = this.#options;
+    const isWriter = this.#writer === config.id;
     while (this.#cursor !== null && this.#cursor < goal.last) {
       const first = asIndex(this.#cursor + 1);
       const to = asIndex(Math.min(goal.last, this.#cursor + LOG_FILE_ENTRIES));
@@ -218,11 +225,11 @@ export class BackupSchedule {
       await this.#archive.write(header, encodeFile(header, encodeEntries(entries)));
       this.#cursor = last;
       this.#reach(header);
-      if (last < goal.last) await this.#writeNote();
+      if (isWriter && last < goal.last) await this.#writeNote();
       this.#movedAt = performance.now();
     }
     if (this.#cursor !== null && this.#cursor >= goal.last) this.#reach(goal);
-    await this.#writeNote();
+    if (isWriter) await this.#writeNote();
   }
 
   #reach({ last, time }: Mark): void {
