@@ -40,7 +40,7 @@ export interface Examined {
 export async function doctorOfMachine(config: Config, json: boolean): Promise<void> {
   let dataDir = resolve(config.dataDir);
   while (!existsSync(dataDir)) dataDir = dirname(dataDir);
-  print(about('here', await examineMachine({ ...config, dataDir }, 0)), json);
+  print(about(dataDir, await examineMachine({ ...config, dataDir }, 0)), json);
 }
 
 export async function doctorOfCluster({ urls, secret }: Target, json: boolean): Promise<void> {
@@ -122,7 +122,10 @@ async function examineAddress(client: HostPort, url: string): Promise<Finding> {
 export function judgeCluster(members: readonly Examined[]): Finding[] {
   const reports = members.map(({ report }) => report);
   const voters = reports.filter(({ learner }) => !learner).length;
-  const spare = Math.floor((voters - 1) / 2);
+  const down = reports.filter(
+    (report) => !report.learner && !report.reachable && report.seen === undefined,
+  ).length;
+  const spare = Math.max(0, Math.floor((voters - 1) / 2) - down);
   const releases = Map.groupBy(
     reports.filter((report) => report.reachable),
     ({ status }) => status.version,
@@ -131,8 +134,10 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
     finding(
       'members',
       `${spare} of ${voters} voters may fail`,
-      voters < 3 || voters % 2 === 0,
-      'use three or five voters: see docs/membership.md',
+      spare === 0 || voters % 2 === 0,
+      down > 0
+        ? 'bring the voters back that are down, and stop no other'
+        : 'use three or five voters: see docs/membership.md',
     ),
     finding(
       'versions',

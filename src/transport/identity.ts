@@ -141,7 +141,7 @@ export const REFUSALS: Readonly<Record<Refusal, { readonly status: number; reado
   cluster: {
     status: 412,
     text:
-      'the nodes belong to different clusters; check --peers and --data-dir, and keep both data directories. After kvorum recover, stop ' +
+      'the nodes belong to different clusters; check --peers and --data-dir, and keep both data directories. After kvorum recover or restore, stop ' +
       'the other members of the old cluster: a majority of them would serve clients beside the new one',
   },
   misdirected: { status: 421, text: 'another node answers at this address; check --peers' },

@@ -119,7 +119,7 @@ test('a learner that never came and a dead voter are removed; doctor and alarms 
     `ok n1 clients are sent to 127.0.0.1:${n1!.port}`,
     'warning n3 not examined: ECONNREFUSED',
     'warning all n1, n2 share a machine',
-    'ok all 1 of 3 voters may fail',
+    'warning all 0 of 3 voters may fail',
   ])
     expect(lines).toContain(expected);
   expect(readdirSync(n1!.directory).join()).not.toContain('doctor');

@@ -17,7 +17,7 @@ const PROBES: ReadonlySet<string> = new Set(['/livez', '/readyz', '/health']);
 const STATUS_ROUTES: ReadonlySet<string> = new Set(['/v1/status', '/v1/cluster', '/metrics']);
 
 const FOR_USERS =
-  'give a client certificate (--tls-cert), the cluster secret (--cluster-secret), or the password of a user';
+  'the credentials are missing or wrong; give the cluster secret (--cluster-secret). For status and metrics a client certificate is enough, or the password of a user in the header Authorization';
 const FOR_OPERATORS =
   'give the cluster secret (--cluster-secret); where there is none, the certificate of a node';
 
