@@ -67,6 +67,8 @@ async function waiting(...lines: readonly string[]): Promise<Asking[]> {
     asking.push(await ask(line));
     await until('the client to wait', async () => (await blockedClients(control)) === asking.length);
   }
+  // A client counts as blocked while its first try is on its way. This write comes behind all of them.
+  await run('DEL nothing');
   return asking;
 }
 
@@ -88,10 +90,11 @@ test('three clients are served in the order in which they came', async () => {
 });
 
 test('a wait ends with its time, and nothing is taken after it', async () => {
-  const [short, long] = await waiting('BLPOP k 0.2', 'BLPOP k 0');
-  expect(await short!.reply).toBeNull();
+  const [short, long] = [await ask('BLPOP k 0.2'), await ask('BLPOP k 0')];
+  expect(await short.reply).toBeNull();
+  await until('the other to wait', async () => (await blockedClients(control)) === 1);
   await run('RPUSH k a b');
-  expect(await long!.reply).toEqual(['k', 'a']);
+  expect(await long.reply).toEqual(['k', 'a']);
   expect(await run('LRANGE k 0 -1')).toEqual(['b']);
 });
 

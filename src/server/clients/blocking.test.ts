@@ -136,6 +136,21 @@ describe('a connection that waits', () => {
     for (const each of [stays, other]) each.socket.destroy();
   });
 
+  test('is not blocked behind its own write, and gets what is there although it has closed its side', async () => {
+    const redis = await client();
+    engine.holding = true;
+    redis.request('RPUSH k v', 'BLPOP k 0');
+    await engine.whenOpen(1);
+    const [connection] = port.connections.values();
+    expect(connection!.blocked).toBe(false);
+    engine.settle();
+    await engine.whenOpen(1);
+    redis.socket.end();
+    await expect.poll(() => connection!.inputEnded).toBe(true);
+    engine.settle();
+    await redis.expect(':1', '*2\r\n$1\r\nk\r\n$1\r\nv');
+  });
+
   test('that goes before it waits takes no place', async () => {
     const redis = await client();
     engine.holding = true;

@@ -241,7 +241,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   }
 
   get blocked(): boolean {
-    return this.keyWait.possible || this.#waits;
+    return this.keyWait.begun || this.#waits;
   }
 
   get #waits(): boolean {
@@ -458,7 +458,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.inputEnded = true;
     // A client that has closed its side does not wait any more, except for the node to start.
     const awaitsStart = this.backPressure.postponed !== null && this.port.paused === null;
-    if (this.blocked && !awaitsStart) this.#socket.destroy();
+    if (this.#waits && !awaitsStart) this.#socket.destroy();
     else this.port.touch(this);
   }
 

@@ -29,6 +29,11 @@ export class KeyWait {
     return this.#state !== 'none';
   }
 
+  /** Whether that command is submitted, so that everything before it has run. */
+  get begun(): boolean {
+    return this.#state === 'away';
+  }
+
   run(command: DataCommand, args: readonly string[]): void {
     const { pipeline, backPressure } = this.#connection;
     this.#state = 'held';
