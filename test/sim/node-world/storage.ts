@@ -233,7 +233,11 @@ export class Disk {
   /** Called for operations under way when the process dies. */
   readonly #interrupts = new Set<() => void>();
   readonly #recent: WrittenSector[] = [];
-  readonly #removed: { readonly path: string; readonly inode: Inode }[] = [];
+  readonly #removed: {
+    readonly path: string;
+    readonly inode: Inode;
+    readonly removal: (names: Names) => void;
+  }[] = [];
   #locked = false;
 
   constructor(parts: { schedule: Schedule; random: Random; coverage: NodeCoverage; disturbed: () => void }) {
@@ -447,9 +451,10 @@ export class Disk {
     const inode = this.#names.get(path);
     if (inode === undefined) throw missing(path);
     this.freeBytes += inode.content.length;
-    this.#change((names) => names.delete(path));
+    const removal = (names: Names): void => void names.delete(path);
+    this.#change(removal);
     if (!path.endsWith('.log')) return;
-    this.#removed.push({ path, inode });
+    this.#removed.push({ path, inode, removal });
     if (this.#removed.length > REMOVED_MAX) this.#removed.shift();
   }
 
@@ -533,6 +538,8 @@ export class Disk {
         const removed = this.#removed.shift();
         if (removed === undefined || this.#names.has(removed.path)) return null;
         const { path, inode } = removed;
+        // A removal that is still to become durable would take the file away a second time.
+        if (this.#changes.includes(removed.removal)) return null;
         this.#names.set(path, inode);
         this.#durableNames.set(path, inode);
         return { what: `${path} is back`, undo: () => this.#forget(path, inode) };
