@@ -101,6 +101,20 @@ describe('a crash at every storage operation (scenarios 1, 2, 21, 42, 48, 51)', 
     await sweep(() => (storage) => storage.killProcess());
   });
 
+  test('the process is killed, and the power fails after the next process has appended', async () => {
+    for (let at = 1; ; at += 1) {
+      const storage = new FaultyStorage();
+      storage.stopAt = at;
+      const runner = new Runner(storage);
+      if (!(await runUntilStopped(runner, SCRIPT))) return;
+      storage.killProcess();
+      await runner.open();
+      await runner.run(append(0, 70));
+      storage.losePower(() => false);
+      await expect(runner.open(), `killed at operation ${at}`).resolves.toBeDefined();
+    }
+  });
+
   test.each([1, 2, 3])('power loss that leaves any pattern of sectors and names (%i)', async (seed) => {
     await sweep((at) => {
       const survives = coin(seed * 1000 + at);
