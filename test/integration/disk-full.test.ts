@@ -1,9 +1,10 @@
 /** A disk that is really full: a small file system in memory, filled and emptied while nodes run. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { PREPARED_NAME } from '../../src/wal/segment.ts';
 import { Cluster, type NodeProcess, until } from './cluster.ts';
 import { ReplyError, RespClient, type WireReply } from './resp-client.ts';
 import { present } from './tools.ts';
@@ -24,9 +25,17 @@ function onSmallDisk(node: NodeProcess, bytes: number): void {
 }
 
 /** Fills the disk of a node until only `left` bytes are free. */
-function fill(node: NodeProcess, left: number): void {
+async function fill(node: NodeProcess, left: number): Promise<void> {
+  // After its start a node takes space in the background.
+  const prepared = join(node.directory, PREPARED_NAME);
+  await until('the next segment', () => statSync(prepared, { throwIfNoEntry: false })?.size === 16 * MiB);
   const { bavail, frsize } = statfsSync(node.directory);
-  writeFileSync(join(node.directory, 'filler'), Buffer.alloc(Math.max(0, bavail * frsize - left), 1));
+  try {
+    writeFileSync(join(node.directory, 'filler'), Buffer.alloc(Math.max(0, bavail * frsize - left), 1));
+  } catch (error) {
+    // The node may have written its notes meanwhile. The disk is full all the same.
+    if (left > 0 || (error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;
+  }
 }
 
 /** Returns a function that sends one command over a new connection and resolves to its reply. */
@@ -58,7 +67,7 @@ test.runIf(canMount())(
     const redis = await client(node);
     expect(await redis('SET', 'a', '1')).toBe('OK');
 
-    fill(node, 20 * MiB);
+    await fill(node, 20 * MiB);
     await until('writes to be refused', async () => isRefusal(await redis('SET', 'b', '1')));
     const refusal = await redis('SET', 'c', '1');
     expect((refusal as ReplyError).text).toMatch(/^OOM the disk of the leader is nearly full/);
@@ -109,7 +118,7 @@ test.runIf(canMount())(
     }
     await cluster.converged();
     const { pid } = small.process!;
-    fill(small, 0);
+    await fill(small, 0);
 
     // More than the current segment and the prepared one can hold.
     const redis = await client(leader);
