@@ -24,6 +24,7 @@ const DIFFERENT: Readonly<Record<string, string>> = {
   geosearch: 'BYRADIUS belongs to the block, not to its first argument',
   geosearchstore: 'BYRADIUS belongs to the block, not to its first argument',
   pfmerge: 'no source is needed, as the arity says',
+  replconf: 'Redis says nothing',
   xtrim: 'Redis has a block around the strategy, which is not optional as in XADD',
 };
 
