@@ -11,6 +11,9 @@ import { MESSAGE_LIFE_ELECTIONS, NodeNemesis, planNodes } from './nemesis.ts';
 import { holds, LAST_QUEUE, WaitingClient } from './waiting-client.ts';
 import { ELECTION_HEARTBEATS, NodeWorld } from './world.ts';
 
+/** Faults also stop after this virtual time: a node that is killed before each start ends takes no steps. */
+const FAULTS_MS_MAX = 600_000;
+
 /** Time for the cluster to converge after the faults stop, and again to serve, in election timeouts. */
 const CONVERGENCE_ELECTIONS = 60;
 
@@ -52,7 +55,7 @@ export async function runNodes({ seed, steps, watch }: NodeRunOptions): Promise<
   process.on('unhandledRejection', unhandled);
   try {
     const nemesis = new NodeNemesis(world, profile);
-    while (world.trace.steps < steps) await world.next();
+    while (world.trace.steps < steps && world.now < FAULTS_MS_MAX) await world.next();
     nemesis.makePeace();
     await mustServe(world);
   } catch (error) {
