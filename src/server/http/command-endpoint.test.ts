@@ -152,10 +152,22 @@ describe('a command', () => {
 test('a node that has not caught up since its start answers nobody', async () => {
   await post(['SET', 'a', '1']);
   engine.caughtUp = false;
-  for (const command of [['GET', 'a'], ['PING']])
-    expect(await post(command)).toMatchObject({ status: 503, body: { error: { code: 'CLUSTERDOWN' } } });
+  for (const answer of await Promise.all([post(['GET', 'a']), post(['PING'])]))
+    expect(answer).toMatchObject({ status: 503, body: { error: { code: 'CLUSTERDOWN' } } });
   engine.catchUp();
   expect((await post(['GET', 'a'])).body).toEqual({ result: '1' });
+});
+
+test('a request waits for a node that catches up just after the read round of the request', async () => {
+  engine.caughtUp = false;
+  engine.holding = true;
+  const answer = post(['PING']);
+  await engine.whenOpen(1);
+  engine.settle();
+  engine.holding = false;
+  await new Promise((resolve) => setImmediate(resolve));
+  engine.catchUp();
+  expect(await answer).toMatchObject({ status: 200 });
 });
 
 describe('an idempotency key', () => {

@@ -180,7 +180,8 @@ function addressOf({ ip, socket }: FastifyRequest): string {
  */
 export async function upToDate(engine: CommandTarget['engine']): Promise<boolean> {
   const until = performance.now() + LEADER_WAIT_MS;
-  while (!(await readRound(engine))) {
+  // The round by which the node itself catches up may end later than this one.
+  while (!(await readRound(engine)) || !engine.caughtUp) {
     if (performance.now() > until) return false;
     await sleep(LEADER_CHECK_MS, undefined, { ref: false });
   }
