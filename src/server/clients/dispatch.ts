@@ -64,10 +64,13 @@ function awaitsStart(connection: Connection, command: Command, args: readonly st
   return connection.port.starting && comesEarly(connection, command, args);
 }
 
-/** Whether this node can't answer the command before it has caught up. Redirects are always possible. */
+/**
+ * Whether this node can't answer the command before it has caught up. Redirects are possible at once, but a
+ * node alone has nowhere to send a client.
+ */
 function comesEarly({ port, pipeline }: Connection, command: Command, args: readonly string[]): boolean {
   if (port.engine.caughtUp || worksEarly(command)) return false;
-  return command.kind !== 'data' || pipeline.takes(command, args);
+  return command.kind !== 'data' || port.engine.onlyVoter || pipeline.takes(command, args);
 }
 
 /** Whether the command has to wait for the end of a pause. */

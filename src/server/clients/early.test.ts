@@ -173,3 +173,12 @@ test('a subscriber hears nothing that was published before it asked, on a node t
   apply('PUBLISH', 'news', 'after');
   await client.expect('*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5\r\nafter');
 });
+
+test('a node alone lets a write wait until it has elected itself', async () => {
+  Object.assign(engine, { leader: null, onlyVoter: true });
+  client.request('PING', 'SET a 1');
+  await client.expect('+PONG');
+  engine.leading = true;
+  engine.catchUp();
+  await client.expect('+OK');
+});

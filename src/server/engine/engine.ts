@@ -19,6 +19,8 @@ export interface Engine {
   readonly blocked: BlockedClients;
   /** True while this node leads. Only the leader accepts writes. */
   readonly leading: boolean;
+  /** Whether no other node has a vote. */
+  readonly onlyVoter: boolean;
   /**
    * Whether the state here includes everything that was committed when this node started. Until then users,
    * settings and data are those of the past, or of an empty node. Once true, this stays true; `events`

@@ -68,6 +68,7 @@ export class FakeEngine implements Engine {
   otherUp = true;
   otherKnown = true;
   leading = true;
+  onlyVoter = false;
   caughtUp = true;
   leader: NodeAddress | null = SELF;
   /** While true, requests are taken and nothing is answered until `settle`. */
