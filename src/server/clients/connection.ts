@@ -99,7 +99,6 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   readonly transaction: Transaction;
   readonly writeNumbers: WriteNumbers = new WriteNumbers();
   readonly keyWait: KeyWait = new KeyWait(this);
-  /** Whether the local command that runs now is part of a transaction. */
   inTransaction = false;
   /** No further request is parsed. */
   closing = false;

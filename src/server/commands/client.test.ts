@@ -94,6 +94,20 @@ describe('UNBLOCK', () => {
     engine.holding = false;
   });
 
+  test('ends a wait whose request is read later in the same turn', async () => {
+    one.request('PING');
+    await one.expect('+PONG');
+    one.request('CLIENT UNBLOCK 2', 'PING');
+    two.request('BLPOP k 0');
+    await one.expect(':1', '+PONG');
+    await two.expect('*-1');
+  });
+
+  test('answers in its place in a transaction', async () => {
+    one.request('MULTI', 'CLIENT UNBLOCK 2', 'PING', 'EXEC');
+    await one.expect('+OK', '+QUEUED', '+QUEUED', '*2\r\n:0\r\n+PONG');
+  });
+
   test('ends WAIT, too', async () => {
     two.request('SET a 1', 'WAIT 3 0', 'WAIT 3 0');
     await two.expect('+OK');

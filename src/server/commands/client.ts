@@ -2,6 +2,7 @@
  * CLIENT: lists the connections of this node, changes what they may expect, and ends, holds or wakes them.
  * All of this is about the client port of one node; nothing is in the log.
  */
+import { setImmediate as endOfTurn } from 'node:timers/promises';
 import { NOT_AN_INTEGER, SYNTAX_ERROR, refuse } from '../../store/errors.ts';
 import { parseInteger } from '../../store/base/integer.ts';
 import { ONE_NODE } from '../../store/commands/rows.ts';
@@ -261,8 +262,11 @@ function unblock(connection: ClientConnection, args: readonly string[], reply: R
   else if (id === undefined) reply.error(NOT_AN_INTEGER);
   else {
     const target = connection.port.connections.get(Number(id));
-    const ended = target?.unblock(how === 'timeout' ? TIMED_OUT : UNBLOCKED) ?? false;
-    reply.integer(ended ? 1 : 0);
+    const ending = how === 'timeout' ? TIMED_OUT : UNBLOCKED;
+    if (target?.unblock(ending) === true) reply.integer(1);
+    else if (target === undefined || connection.inTransaction) reply.integer(0);
+    // The sockets of one turn are read in any order: a BLPOP that came first may still be unread.
+    else connection.later(endOfTurn((later) => later.integer(target.unblock(ending) ? 1 : 0)));
   }
 }
 

@@ -45,6 +45,8 @@ export interface ClientConnection extends Subscriber {
   readonly activeAt: number;
   /** The command that runs or ran last, as COMMAND names it. */
   readonly lastCommand: string;
+  /** Whether the command that runs now is part of a transaction, so that its reply can't come `later`. */
+  readonly inTransaction: boolean;
   /** Commands queued since MULTI; -1 outside a transaction. */
   readonly queuedCommands: number;
   /** Bytes of received requests not yet submitted, and bytes of replies not yet taken by the network. */
