@@ -192,7 +192,8 @@ const call = (source: Source): string => {
     () => `"type",${k}`,
     () => `"exists",${k},${k}`,
     () => `"del",${k}`,
-    () => `"expiretime",${k}`,
+    // Not EXPIRETIME: the result of a script is compared exactly, and the two clocks differ.
+    () => `"persist",${k}`,
     () => `"expire",${k},100000`,
     () => `"append",${k},${text(source)}`,
     () => `"dbsize"`,
