@@ -3,8 +3,8 @@ import { defineConfig, type ViteUserConfig } from 'vitest/config';
 
 const setupFiles = ['test/fast-check.ts'];
 const PROCESSES = { setupFiles, testTimeout: 120_000, hookTimeout: 60_000 };
-/** One file at a time has the machine to itself. */
-const ALONE = { ...PROCESSES, maxWorkers: 1, fileParallelism: false };
+/** These tests wait most of the time, but each file runs several nodes. */
+const IN_PAIRS = { ...PROCESSES, maxWorkers: 2 };
 
 /** Tests live beside what they test (`src`, unit) or in a folder per kind of environment (`test`). */
 const config: ViteUserConfig = defineConfig({
@@ -28,10 +28,10 @@ const config: ViteUserConfig = defineConfig({
         test: {
           name: 'system',
           include: ['test/system/**/*.test.ts', 'test/upgrade/**/*.test.ts'],
-          ...ALONE,
+          ...IN_PAIRS,
         },
       },
-      { test: { name: 'libraries', include: ['test/libraries/**/*.test.ts'], ...ALONE } },
+      { test: { name: 'libraries', include: ['test/libraries/**/*.test.ts'], ...IN_PAIRS } },
       {
         // Containers: an image is built first, and one cluster at a time has the machine to itself.
         test: {

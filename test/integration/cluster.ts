@@ -17,9 +17,11 @@ import type { StatusReply } from '../../src/cli/status.ts';
 export const MAIN: string = resolve(import.meta.dirname, '../../src/cli/main.ts');
 /**
  * Below the range that the kernel uses for outgoing connections, so that no other process gets these ports by
- * chance.
+ * chance. Test files that run side by side each have a part: the port of a stopped node looks free.
  */
-const PORTS = { from: 20_000, to: 30_000 };
+const PORTS = { from: 20_000 + (Number(process.env['VITEST_POOL_ID'] ?? 0) % 20) * 500, count: 500 };
+/** Ports are taken in turn, so that two clusters of one file never share one. */
+let portsTried = Math.floor(Math.random() * PORTS.count);
 const PATIENCE_MS = 90_000;
 const POLL_MS = 25;
 /** Time limit for the nodes to reach the same index at the end of a test, in ms. */
@@ -281,7 +283,7 @@ export class Cluster {
     const taken = this.nodes.flatMap(({ port, httpPort }) => [port, httpPort]);
     const ports: number[] = [];
     while (ports.length < count) {
-      const port = PORTS.from + Math.floor(Math.random() * (PORTS.to - PORTS.from));
+      const port = PORTS.from + (portsTried++ % PORTS.count);
       if (!taken.includes(port) && !ports.includes(port) && (await isFree(port))) ports.push(port);
     }
     return ports;
