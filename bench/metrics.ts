@@ -1,9 +1,9 @@
 /**
- * `npm run bench:metrics`: what metrics cost a node under pipelined load. The same node is measured with and
- * without scrapes, in turns. `--against` adds a node of another checkout, which shows the cost of counting.
- * Differences are medians over the rounds; the node's CPU per command is steadier than its throughput.
+ * `npm run bench:metrics`: what metrics cost a node under pipelined load. A node with scrapes and one without
+ * are loaded at the same time, so that the machine's ups and downs hit both. `--against` takes the second one
+ * from another checkout, which adds the cost of counting. Differences are medians over the rounds.
  *
- * Options: --rounds N (12), --against <folder of a checkout with its node_modules>.
+ * Options: --rounds N (24), --against <folder of a checkout with its node_modules>.
  */
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -12,10 +12,10 @@ import { measure, type Workload, WORKLOADS } from './load.ts';
 import { freePorts, freshFolder, HOST, removeFolder, start, stop, until } from './processes.ts';
 import { askResp, connectResp, fillResp } from './resp-load.ts';
 
-/** Length of a run. A run has one scrape, which is 15 times as often as usual. */
-const SECONDS = 1;
+/** Length of a run. A run has one scrape, which is seven times as often as usual. */
+const SECONDS = 2;
 /** Processes of the same program differ in speed, so new ones are started after this many rounds. */
-const ROUNDS_PER_PROCESS = 4;
+const ROUNDS_PER_PROCESS = 3;
 const IDLE_SCRAPES = 100;
 const PIPELINED = WORKLOADS.filter(({ pipeline }) => pipeline > 1);
 
@@ -32,28 +32,29 @@ interface Run {
 }
 
 const { values: options } = parseArgs({
-  options: { rounds: { type: 'string', default: '12' }, against: { type: 'string' } },
+  options: { rounds: { type: 'string', default: '24' }, against: { type: 'string' } },
 });
 const rounds = Number(options.rounds);
 if (!Number.isInteger(rounds) || rounds < 1)
   throw new Error(`--rounds: ${options.rounds} is not a positive whole number`);
-const variants = [...(options.against === undefined ? [] : ['other']), 'not scraped', 'scraped'];
+const variants = ['not scraped', 'scraped'];
+const here = join(import.meta.dirname, '..');
 const runs = new Map<string, Run[]>();
 
 for (let first = 0; first < rounds; first += ROUNDS_PER_PROCESS) {
-  const own = await startNode(join(import.meta.dirname, '..'));
-  const other = options.against === undefined ? null : await startNode(resolve(options.against));
+  const [other, own] = await Promise.all([startNode(resolve(options.against ?? here)), startNode(here)]);
   for (const workload of PIPELINED) {
-    for (const node of other === null ? [own] : [own, other]) await runOn(node, workload, node === own);
+    const both = (): Promise<Run[]> =>
+      Promise.all([runOn(other, workload, false), runOn(own, workload, true)]);
+    await both();
     for (let round = first; round < Math.min(rounds, first + ROUNDS_PER_PROCESS); round += 1)
-      for (const variant of round % 2 === 0 ? variants : variants.toReversed()) {
-        const run = await runOn(variant === 'other' ? (other ?? own) : own, workload, variant === 'scraped');
-        const key = `${workload.verb} ${variant}`;
+      for (const [at, run] of (await both()).entries()) {
+        const key = `${workload.verb} ${variants[at]}`;
         runs.set(key, [...(runs.get(key) ?? []), run]);
       }
   }
-  await reportScrape(own);
-  await Promise.all([own.stop(), other?.stop()]);
+  if (first === 0) await reportScrape(own);
+  await Promise.all([own.stop(), other.stop()]);
 }
 for (const { verb } of PIPELINED) for (const variant of variants) report(verb, variant);
 
