@@ -210,8 +210,8 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'http-until-caught-up',
     fault: 'a node that starts or joins answers over HTTP by the users of the past',
-    file: 'server/http/command-endpoint.ts',
-    find: "      if (!engine.caughtUp) return fail(reply, 503, 'CLUSTERDOWN', NOT_CAUGHT_UP);\n",
+    file: 'server/http/admission.ts',
+    find: "    if (!engine.caughtUp) return fail(reply, 503, 'CLUSTERDOWN', NOT_CAUGHT_UP);\n",
     replace: '',
     test: 'src/server/http/command-endpoint.test.ts',
     title: 'a node that has not caught up',
@@ -275,8 +275,8 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'http-user-when-run',
     fault: 'over HTTP the rights count that a user had when the request began',
-    file: 'server/http/command-endpoint.ts',
-    find: 'return permittedTo(this.#users.current(this.#user), request, this);',
+    file: 'server/http/submission.ts',
+    find: 'return permittedTo(users.current(user), request, this);',
     replace: 'return request;',
     test: 'src/server/http/command-endpoint.test.ts',
     title: 'also while it is on its way through the log',
@@ -303,7 +303,7 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'http-refusals-noted',
     fault: 'ACL LOG says nothing of what was refused over HTTP',
-    file: 'server/http/command-endpoint.ts',
+    file: 'server/http/admission.ts',
     find: "  aclLog.add({ reason, context: 'toplevel', object, user, client }, performance.now());\n",
     replace: '',
     test: 'src/server/http/command-endpoint.test.ts',
@@ -312,8 +312,8 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'monitor-shows-http',
     fault: 'MONITOR does not show commands that came over HTTP',
-    file: 'server/http/command-endpoint.ts',
-    find: '    if (!activity.monitors.none) activity.monitors.show(command, args, from, engine.now());\n',
+    file: 'server/http/submission.ts',
+    find: '  if (!monitors.none) monitors.show(command, args, addressOf(request), engine.now());\n',
     replace: '',
     test: 'src/server/http/command-endpoint.test.ts',
     title: 'MONITOR, SLOWLOG and the counters',

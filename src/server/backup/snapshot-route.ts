@@ -8,7 +8,8 @@ import { nameOf } from '../../backup/catalogue.ts';
 import { messageOf } from '../../backup/errors.ts';
 import type { Guard } from '../../transport/identity.ts';
 import type { Users } from '../access/users.ts';
-import { admitted, type CommandTarget, upToDate } from '../http/command-endpoint.ts';
+import { admitted, type CommandTarget, upToDate } from '../http/admission.ts';
+import { fail } from '../http/errors.ts';
 import { type Copies, CopyRefused } from './copies.ts';
 
 export interface SnapshotRouteOptions {
@@ -70,8 +71,4 @@ async function send(copies: Copies, { log, ip }: FastifyRequest, reply: FastifyR
     log.warn({ to: ip }, `a backup was not sent to its end: ${messageOf(error)}`);
   }
   return reply;
-}
-
-function fail(reply: FastifyReply, status: number, code: string, message: string): FastifyReply {
-  return reply.code(status).send({ error: { code, message } });
 }

@@ -13,7 +13,12 @@ import { CLUSTER_PATH } from '../cluster/membership.ts';
 const OPERATORS: readonly string[] = [CLUSTER_PATH, JOIN_PATH];
 
 /** Whether the request comes from a page with a domain name, not from localhost or an IP address. */
-export function fromNamedPage({ origin }: IncomingHttpHeaders): boolean {
+export function fromNamedPage(method: string, headers: IncomingHttpHeaders): boolean {
+  // A page sends no origin when it reads from its own site. Node's `fetch` looks like a browser, but sends
+  // one of these two headers alone, which no page can do.
+  const byFetch = headers['sec-fetch-mode'] !== undefined && headers['sec-fetch-site'] === undefined;
+  const hidden = (method === 'GET' || method === 'HEAD') && fromBrowser(headers) && !byFetch;
+  const origin = headers.origin ?? (hidden ? `http://${headers.host ?? ''}` : undefined);
   if (origin === undefined) return false;
   const host = URL.parse(origin)?.hostname.replace(/^\[(.*)\]$/, '$1') ?? '';
   return host !== 'localhost' && isIP(host) === 0;
@@ -49,7 +54,7 @@ export function turnPagesAway(app: FastifyInstance): void {
       (route.startsWith('/raft/') && fromBrowser(headers)) ||
       (OPERATORS.some((path) => route.startsWith(path)) &&
         method !== 'GET' &&
-        (fromNamedPage(headers) || fromAnyPage(method, headers)));
+        (fromNamedPage(method, headers) || fromAnyPage(method, headers)));
     if (!refused) {
       next();
       return;

@@ -3,7 +3,9 @@ import fastify, { type FastifyInstance } from 'fastify';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { noReply } from '../../store/reply.ts';
 import { dataCommandOf } from '../../store/table.ts';
-import { addCommandEndpoint, type CommandTarget } from './command-endpoint.ts';
+import type { CommandTarget } from './admission.ts';
+import { answerErrors } from './errors.ts';
+import { addCommandEndpoint } from './command-endpoint.ts';
 import type { Request } from '../engine/request.ts';
 import { JsonReply } from './json-reply.ts';
 import { catalogue } from '../commands/table.ts';
@@ -18,6 +20,7 @@ let users: Users;
 
 function start(password: string | null = null): void {
   app = fastify();
+  answerErrors(app);
   users = new Users(password, catalogue);
   users.attach(engine);
   addCommandEndpoint(app, {
@@ -424,4 +427,21 @@ test('replies of every kind become JSON', () => {
   const failure = new JsonReply();
   failure.error('LONELY');
   expect(failure.failure).toEqual({ code: 'LONELY', message: 'LONELY' });
+});
+
+test('a reply beyond its limit is dropped while it is written', () => {
+  const json = new JsonReply(undefined, 1000);
+  json.array(3);
+  json.bulk('a'.repeat(200));
+  expect(json.unread).toBe(false);
+  json.bulk('\0'.repeat(200));
+  json.integer(1);
+  expect([json.result, json.failure?.code]).toEqual([undefined, 'TOOLONG']);
+});
+
+test('errors are problem details for those who ask, whatever code a script gives them', async () => {
+  const accept = 'application/problem+json';
+  const { body, headers } = await post(['EVAL', 'return {err="constructor x"}', '0'], { accept });
+  expect(headers['content-type']).toContain(accept);
+  expect(body).toEqual({ title: 'Bad Request', status: 400, code: 'constructor', detail: 'x' });
 });

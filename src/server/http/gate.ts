@@ -3,13 +3,21 @@
  * named here is for operators alone. The routes' own checks apply on top of this one.
  */
 import { TLSSocket } from 'node:tls';
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { certificateOf, isForNode } from '../../transport/certificate.ts';
 import { type Guard, REFUSAL, REFUSALS } from '../../transport/identity.ts';
 import type { Users } from '../access/users.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
-import { COMMAND_PATH, hadTurn, noteWrongPassword } from './command-endpoint.ts';
+import { hadTurn, noteWrongPassword } from './admission.ts';
 import { NODE_PATH } from './connections.ts';
+import { fail } from './errors.ts';
+
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** Whether the route passes the gate: it checks users itself, or serves the same files as every node. */
+    readonly ownGuard?: boolean;
+  }
+}
 
 /** Routes that give strangers their status code and one word. */
 const PROBES: ReadonlySet<string> = new Set(['/livez', '/readyz', '/health']);
@@ -39,23 +47,23 @@ export function addGate(app: FastifyInstance, options: GateOptions): void {
     if (tls.allowPlain && !(socket instanceof TLSSocket)) return undefined;
     // The route that was found, not the path, which has many spellings.
     const route = request.routeOptions.url ?? '';
-    if (route === COMMAND_PATH || isForNode(certificateOf(socket))) return undefined;
+    if (request.routeOptions.config.ownGuard === true || isForNode(certificateOf(socket))) return undefined;
     if (route.startsWith(NODE_PATH)) {
       const { status, text } = REFUSALS.certificate;
       tls.refusals.note(request.ip, `${route} without the certificate of a node`);
-      return refuse(reply.header(REFUSAL, 'certificate'), status, 'certificate', text);
+      return fail(reply.header(REFUSAL, 'certificate'), status, 'certificate', text);
     }
     if (guard?.admits(headers) === true) return undefined;
     const forUsers =
       (method === 'GET' || method === 'HEAD') && (PROBES.has(route) || STATUS_ROUTES.has(route));
-    if (!forUsers) return refuse(reply, 401, 'secret', FOR_OPERATORS);
+    if (!forUsers) return fail(reply, 401, 'secret', FOR_OPERATORS);
     if (showsCertificate(request, options)) return undefined;
     if (!(await hadTurn(users, request, reply))) return reply;
     // Any password is right for a user that needs none, and proves nothing.
     if (users.shownBy(headers.authorization)?.rules.nopass === false) return undefined;
     await noteWrongPassword(users, request);
     if (!PROBES.has(route))
-      return refuse(reply.header('www-authenticate', 'Basic realm="kvorum"'), 401, 'NOAUTH', FOR_USERS);
+      return fail(reply.header('www-authenticate', 'Basic realm="kvorum"'), 401, 'NOAUTH', FOR_USERS);
     strangers.add(request);
     return undefined;
   });
@@ -70,8 +78,4 @@ export function addGate(app: FastifyInstance, options: GateOptions): void {
 /** Where certificates name users, a certificate is worth nothing without its user. */
 function showsCertificate({ socket }: FastifyRequest, { tls, users }: GateOptions): boolean {
   return tls.namesUsers ? users.certified(tls.userOf(socket)) !== null : certificateOf(socket) !== null;
-}
-
-function refuse(reply: FastifyReply, status: number, code: string, message: string): FastifyReply {
-  return reply.code(status).send({ error: { code, message } });
 }

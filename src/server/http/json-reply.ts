@@ -6,6 +6,12 @@
 import { isUtf8 } from 'node:buffer';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { doubleText } from '../../store/base/double.ts';
+import { heapBytes } from '../../memory/heap.ts';
+
+/** A reply is in the heap twice, as values and as text. As base64 it must still fit into a string. */
+export const JSON_BYTES_MAX: number = Math.min(380 * 2 ** 20, Math.floor(heapBytes() / 8));
+/** Memory of an element besides its text. */
+const ELEMENT_BYTES = 16;
 
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
 
@@ -27,10 +33,14 @@ export class JsonReply implements ReplyWriter {
   #result: Json | undefined;
   #error: ReplyError | null = null;
   readonly #open: Open[] = [];
+  readonly #bytesMax: number;
+  #bytesLeft: number;
   readonly #onError: (text: string) => void;
 
   /** `onError`: called for every error in the reply. */
-  constructor(onError: (text: string) => void = () => {}) {
+  constructor(onError: (text: string) => void = () => {}, bytesMax: number = JSON_BYTES_MAX) {
+    this.#bytesMax = bytesMax;
+    this.#bytesLeft = bytesMax;
     this.#onError = onError;
   }
 
@@ -41,7 +51,13 @@ export class JsonReply implements ReplyWriter {
 
   /** The reply when it is an error as a whole. */
   get failure(): ReplyError | null {
-    return this.#error;
+    if (!this.unread) return this.#error;
+    const message = `the request was run, but its reply takes more than ${this.#bytesMax} bytes as JSON; ask for less at once`;
+    return { code: 'TOOLONG', message };
+  }
+
+  get unread(): boolean {
+    return this.#bytesLeft < 0;
   }
 
   ok(): void {
@@ -49,18 +65,15 @@ export class JsonReply implements ReplyWriter {
   }
 
   simple(text: string): void {
-    this.#add(jsonText(text));
+    this.bulk(text);
   }
 
   error(text: string): void {
     this.#onError(text);
-    const blank = text.indexOf(' ');
-    const error = {
-      code: blank === -1 ? text : text.slice(0, blank),
-      message: Buffer.from(text.slice(blank + 1), 'latin1').toString('utf8'),
-    };
+    if (!this.#takes(text)) return;
+    const error = replyErrorOf(text);
     if (this.#open.length === 0) this.#error = error;
-    else this.#add({ error });
+    else this.#add({ error: { ...error } });
   }
 
   integer(value: number | bigint): void {
@@ -68,7 +81,8 @@ export class JsonReply implements ReplyWriter {
   }
 
   bulk(value: string | null): void {
-    this.#add(value === null ? null : jsonText(value));
+    if (value === null) this.#add(null);
+    else if (this.#takes(value)) this.#add(jsonText(value));
   }
 
   double(value: number): void {
@@ -110,7 +124,7 @@ export class JsonReply implements ReplyWriter {
   named(): void {}
 
   verbatim(_format: string, text: string): void {
-    this.#add(jsonText(text));
+    this.bulk(text);
   }
 
   bigNumber(digits: string): void {
@@ -119,10 +133,17 @@ export class JsonReply implements ReplyWriter {
 
   #begin(length: number, finish: Open['finish']): void {
     if (length === 0) this.#add(finish([]));
-    else this.#open.push({ items: [], left: length, finish });
+    else if (!this.unread) this.#open.push({ items: [], left: length, finish });
+  }
+
+  #takes(text: string): boolean {
+    if (!this.unread) this.#bytesLeft -= jsonLength(text);
+    return !this.unread;
   }
 
   #add(value: Json): void {
+    this.#bytesLeft -= ELEMENT_BYTES;
+    if (this.unread) return;
     let complete = value;
     for (let open = this.#open.at(-1); open !== undefined; open = this.#open.at(-1)) {
       open.items.push(complete);
@@ -135,8 +156,23 @@ export class JsonReply implements ReplyWriter {
   }
 }
 
+export function replyErrorOf(text: string): ReplyError {
+  const blank = text.indexOf(' ');
+  return {
+    code: blank === -1 ? text : text.slice(0, blank),
+    message: Buffer.from(text.slice(blank + 1), 'latin1').toString('utf8'),
+  };
+}
+
+/** Returns about how long a byte string is as JSON, where a control character takes six bytes. */
+export function jsonLength(bytes: string): number {
+  let { length } = bytes;
+  for (let at = 0; at < bytes.length; at++) if (bytes.charCodeAt(at) < 32) length += 5;
+  return length;
+}
+
 /** A byte string as JSON. */
-function jsonText(bytes: string): Json {
+export function jsonText(bytes: string): Json {
   const buffer = Buffer.from(bytes, 'latin1');
   return isUtf8(buffer) ? buffer.toString('utf8') : { base64: buffer.toString('base64') };
 }

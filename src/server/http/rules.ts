@@ -5,6 +5,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance } from 'fastify';
 import { PROTOCOL_VERSION } from '../../transport/identity.ts';
+import { answerErrors, fail } from './errors.ts';
 
 /** Headers that a status must have (RFC 9110, 15.5.2 and 15.5.22), unless the route has set them itself. */
 const HEADERS_OF: Readonly<Record<number, Readonly<Record<string, string>>>> = {
@@ -14,6 +15,7 @@ const HEADERS_OF: Readonly<Record<number, Readonly<Record<string, string>>>> = {
 
 /** Call before the routes are added. */
 export function keepHttpRules(app: FastifyInstance): void {
+  answerErrors(app);
   addHeaders(app);
   answerUnknown(app);
   takeUtf8(app);
@@ -33,19 +35,16 @@ function answerUnknown(app: FastifyInstance): void {
   app.addHook('onRoute', ({ url, method }) => {
     routes.push({ path: url.split('/'), methods: [method].flat() });
   });
-  app.setNotFoundHandler(({ method, url }, reply) => {
-    const path = (url.split('?', 1)[0] ?? '').split('/');
+  app.setNotFoundHandler(({ method, url: routed, originalUrl: url }, reply) => {
+    const path = (routed.split('?', 1)[0] ?? '').split('/');
     const allowed = new Set(routes.flatMap((route) => (matches(route.path, path) ? route.methods : [])));
     if (allowed.size === 0) {
-      reply.code(404).send({ error: { code: 'notFound', message: `there is no ${method} ${url}` } });
+      fail(reply, 404, 'notFound', `there is no ${method} ${url}`);
       return;
     }
     const methods = [...allowed].join(', ');
     const message = `there is no ${method} ${url}; the methods of this path are ${methods}`;
-    reply
-      .code(405)
-      .header('allow', methods)
-      .send({ error: { code: 'method', message } });
+    fail(reply.header('allow', methods), 405, 'method', message);
   });
 }
 

@@ -7,7 +7,7 @@
  * - `/readyz`: can the node serve requests now?
  * - `/health`: is the node up, does it know a leader, and what is wrong?
  */
-import type { FastifyError, FastifyInstance } from 'fastify';
+import type { FastifyInstance } from 'fastify';
 import type { Driver } from '../engine/driver.ts';
 import type { Founding } from '../cluster/founding.ts';
 import type { Joining } from '../cluster/joining.ts';
@@ -115,12 +115,5 @@ export function addRoutes(app: FastifyInstance, stage: () => Stage): void {
     const status = current.driver.status();
     const state = current.name === 'rival' ? current.name : status.state;
     reply.send({ ...status, state, version: VERSION, uptimeSeconds });
-  });
-
-  app.setErrorHandler((error: FastifyError, _request, reply) => {
-    const status = error.statusCode ?? 500;
-    if (status >= 500) app.log.error(error);
-    const code = error.validation === undefined ? 'failed' : 'invalid';
-    reply.code(status).send({ error: { code, message: error.message } });
   });
 }

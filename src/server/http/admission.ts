@@ -1,0 +1,214 @@
+/** Finds the user of an HTTP request and checks the user's rights, by a state that is up to date. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { CommandSpec } from '../../store/command.ts';
+import { noReply } from '../../store/reply.ts';
+import type { Refusal } from '../access/acl-log.ts';
+import { TOO_MANY_LOGINS } from '../access/login-queue.ts';
+import { denialText } from '../access/permission.ts';
+import { credentialsOf, type User, type Users } from '../access/users.ts';
+import type { Engine } from '../engine/engine.ts';
+import type { Client } from '../engine/request.ts';
+import { clusterDown } from '../errors.ts';
+import { type Forwarder, LEADER_WAIT_MS } from '../forwarding/follower.ts';
+import { quoted } from '../resp/quoted.ts';
+import type { NodeTls } from '../tls/node-tls.ts';
+import { fromNamedPage } from './browser-guard.ts';
+import { fail, HttpError } from './errors.ts';
+
+const NOT_SERVING = 'this node does not serve clients now; its log says why';
+const NOT_CAUGHT_UP = 'this node was started and has not caught up with the cluster yet; retry in a moment';
+
+/** Pause before looking for a leader again. */
+const LEADER_CHECK_MS = 50;
+
+/** The parts of a cluster's member that routes for users need. */
+export interface CommandTarget {
+  readonly engine: Pick<Engine, 'leading' | 'caughtUp' | 'submit' | 'now' | 'activity' | 'status'>;
+  readonly forwarder: Pick<Forwarder, 'submit'>;
+}
+
+export interface UserRouteOptions {
+  readonly users: Users;
+  readonly tls?: NodeTls | null;
+  /** Length of the longest body. */
+  readonly maxRequestBytes: number;
+  /** `null` while this node is not part of a cluster yet. */
+  readonly target: () => CommandTarget | null;
+  /** Why there is no target yet, as text. */
+  readonly waiting: () => string;
+}
+
+/** An admitted request. */
+export interface Caller extends CommandTarget {
+  readonly request: FastifyRequest;
+  readonly reply: FastifyReply;
+  readonly users: Users;
+  readonly user: User;
+}
+
+/** Returns a hook for `onRequest`. It runs before the body, which may be long: strangers can't send one. */
+export function turnStrangersAway({
+  users,
+  tls,
+  target,
+  waiting,
+}: UserRouteOptions): (request: FastifyRequest, reply: FastifyReply) => Promise<FastifyReply | undefined> {
+  return async (request, reply) => {
+    const node = target();
+    // With TLS strangers learn nothing about the cluster.
+    if (node === null) return fail(reply, 503, 'CLUSTERDOWN', tls ? NOT_SERVING : waiting());
+    const { engine } = node;
+    // A node that has not caught up knows only old users.
+    if (!engine.caughtUp) await upToDate(engine);
+    if (!engine.caughtUp) return fail(reply, 503, 'CLUSTERDOWN', NOT_CAUGHT_UP);
+    if (!(await hadTurn(users, request, reply))) return reply;
+    const certified = tls?.userOf(request.socket);
+    // A user that this node does not know may just have been created on another node.
+    if (users.shownBy(request.headers.authorization, certified) === null) await upToDate(engine);
+    return (await admitted(users, request, reply, certified)) === null ? reply : undefined;
+  };
+}
+
+/**
+ * Returns the caller with the rights of now, because the body may have taken long to arrive; `null` after
+ * refusing the request. `fresh`: waits for a read round first.
+ */
+export async function callerOf(
+  { users, tls, target, waiting }: UserRouteOptions,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  fresh: boolean,
+): Promise<Caller | null> {
+  const node = target();
+  if (node === null) throw new HttpError(503, 'CLUSTERDOWN', waiting());
+  const { engine } = node;
+  if (fresh && !(await upToDate(engine))) refuseWith(node, clusterDown(engine.status().state));
+  const user = await admitted(users, request, reply, tls?.userOf(request.socket));
+  return user === null ? null : { ...node, request, reply, users, user };
+}
+
+/** Refuses a request with the text of an error reply, which the statistics count. */
+export function refuseWith({ engine }: CommandTarget, text: string): never {
+  engine.activity.errored(text);
+  throw HttpError.of(text);
+}
+
+/** Refuses the request unless its user may run the command. */
+export function checkRights(caller: Caller, command: CommandSpec, args: readonly string[]): void {
+  const { engine, users, user, request } = caller;
+  const denial = user.restricted ? user.rights.check(command, args) : null;
+  if (denial === null) return;
+  const { reason, position } = denial;
+  engine.activity.rejected(command);
+  noteRefusal(
+    users,
+    request,
+    reason,
+    reason === 'command' ? command.name : (args[position] ?? ''),
+    user.name,
+  );
+  users.refusals.note(request.ip, `'${command.name}' of the user ${quoted(user.name)} over HTTP`);
+  refuseWith(caller, denialText(command, denial));
+}
+
+/** Requests whose password may be checked, as often as needed. */
+const turnsTaken = new WeakSet<FastifyRequest>();
+
+/** Waits behind wrong passwords, see `login-queue.ts`. Returns false after refusing the request. */
+export async function hadTurn(users: Users, request: FastifyRequest, reply: FastifyReply): Promise<boolean> {
+  if (turnsTaken.has(request)) return true;
+  const had = (await users.turnOverHttp(request.ip, request.headers.authorization)) !== false;
+  if (had) turnsTaken.add(request);
+  else fail(reply, 429, 'BUSY', TOO_MANY_LOGINS);
+  return had;
+}
+
+/** Returns the user of the request, as this node knows it now, or `null` after refusing the request. */
+export async function admitted(
+  users: Users,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  certified: string | null = null,
+): Promise<User | null> {
+  if (!(await hadTurn(users, request, reply))) return null;
+  const { authorization, host, origin = host } = request.headers;
+  const user = users.shownBy(authorization, certified);
+  if (user === null) {
+    await noteWrongPassword(users, request);
+    reply.header('www-authenticate', 'Basic realm="kvorum"');
+    fail(
+      reply,
+      401,
+      'NOAUTH',
+      'give the password: Authorization: Bearer <password> for the user default, or Basic for any',
+    );
+    return null;
+  }
+  if (!users.open || !fromNamedPage(request.method, request.headers)) return user;
+  fail(
+    reply,
+    403,
+    'NOPERM',
+    `pages of ${origin} may not send commands to a node without a password; set --password, or use its IP address`,
+  );
+  return null;
+}
+
+/** Notes a wrong password. Resolves when the client may get the answer. */
+export async function noteWrongPassword(users: Users, request: FastifyRequest): Promise<void> {
+  const shown = credentialsOf(request.headers.authorization);
+  // A request without credentials is no guess.
+  if (shown === null) return;
+  noteRefusal(users, request, 'auth', 'HTTP', shown.name);
+  const ms = users.refusals.wrongPassword(request.ip, 'a wrong password over HTTP');
+  if (ms > 0) await sleep(ms, undefined, { ref: false });
+}
+
+function noteRefusal(
+  { aclLog }: Users,
+  request: FastifyRequest,
+  reason: Refusal['reason'],
+  object: string,
+  user: string,
+): void {
+  const client = clientOf(addressOf(request));
+  aclLog.add({ reason, context: 'toplevel', object, user, client }, performance.now());
+}
+
+/** Describes a client for ACL LOG. */
+export function clientOf(address: string): string {
+  return `addr=${address} cmd=http`;
+}
+
+export function addressOf({ ip, socket }: FastifyRequest): string {
+  return `${ip}:${socket.remotePort ?? 0}`;
+}
+
+/**
+ * Waits until this node has applied all that was acknowledged before on any node, changes of users included.
+ * Returns false when no leader was found for longer than an election takes.
+ */
+export async function upToDate(engine: CommandTarget['engine']): Promise<boolean> {
+  const until = performance.now() + LEADER_WAIT_MS;
+  // The round by which the node itself catches up may end later than this one.
+  while (!(await readRound(engine)) || !engine.caughtUp) {
+    if (performance.now() > until) return false;
+    await sleep(LEADER_CHECK_MS, undefined, { ref: false });
+  }
+  return true;
+}
+
+/** Returns false when there is no leader. */
+function readRound(engine: CommandTarget['engine']): Promise<boolean> {
+  const { promise, resolve: done } = Promise.withResolvers<boolean>();
+  const client: Client = {
+    reply: noReply,
+    settled: () => done(true),
+    watched() {},
+    repeated() {},
+    refused() {},
+  };
+  engine.submit('read', { kind: 'text', client, write() {}, refused: () => done(false) });
+  return promise;
+}

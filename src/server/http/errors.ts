@@ -1,0 +1,78 @@
+/**
+ * Errors over HTTP, as problem details (RFC 9457) with a `code`. Routes without `problems` have clients that
+ * read `{"error": {code, message}}`, and answer so unless the header `Accept` asks for problem details.
+ */
+import { STATUS_CODES } from 'node:http';
+import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { type ReplyError, replyErrorOf } from './json-reply.ts';
+
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** Whether errors of the route are always problem details. */
+    readonly problems?: boolean;
+  }
+}
+
+export const PROBLEM_TYPE = 'application/problem+json';
+
+/** The HTTP status of errors about cluster, key or user. All other errors are the command's own: 400. */
+const STATUS: Readonly<Record<string, number>> = {
+  BUSY: 503,
+  CLUSTERDOWN: 503,
+  OOM: 507,
+  UNKNOWN: 504,
+  TOOLONG: 502,
+  APPLIED: 409,
+  KEYREUSED: 422,
+  NOAUTH: 401,
+  NOPERM: 403,
+};
+
+/** Thrown by a route to refuse its request. */
+export class HttpError extends Error {
+  readonly statusCode: number;
+  readonly code: string;
+
+  constructor(statusCode: number, code: string, message: string) {
+    super(message);
+    this.statusCode = statusCode;
+    this.code = code;
+  }
+
+  /** Returns the error for an error reply, or for its text. */
+  static of(reply: ReplyError | string): HttpError {
+    const { code, message } = typeof reply === 'string' ? replyErrorOf(reply) : reply;
+    // Scripts choose their own codes, such as "constructor".
+    return new HttpError((Object.hasOwn(STATUS, code) ? STATUS[code] : undefined) ?? 400, code, message);
+  }
+}
+
+export function fail(reply: FastifyReply, status: number, code: string, message: string): FastifyReply {
+  return reply.code(status).send({ error: { code, message } });
+}
+
+/** Answers what routes throw, and gives all errors their form. Call before the routes are added. */
+export function answerErrors(app: FastifyInstance): void {
+  app.setErrorHandler((error: FastifyError, request, reply) => {
+    const status = error.statusCode ?? 500;
+    if (error instanceof HttpError) return fail(reply, status, error.code, error.message);
+    if (status >= 500) app.log.error(error);
+    return fail(reply, status, error.validation === undefined ? 'failed' : 'invalid', textOf(error, request));
+  });
+  app.addHook('preSerialization', ({ headers, routeOptions }, reply, payload, next) => {
+    const status = reply.statusCode;
+    const error = status < 400 ? undefined : (payload as { error?: ReplyError }).error;
+    if (error === undefined || !(routeOptions.config.problems ?? headers.accept?.includes(PROBLEM_TYPE)))
+      return next(null, payload);
+    reply.type(PROBLEM_TYPE);
+    return next(null, { title: STATUS_CODES[status], status, code: error.code, detail: error.message });
+  });
+}
+
+/** Adds the remedy to fastify's own messages. */
+function textOf({ code, message }: FastifyError, { routeOptions }: FastifyRequest): string {
+  if (code === 'FST_ERR_CTP_BODY_TOO_LARGE')
+    return `${message}: send at most ${routeOptions.bodyLimit} bytes`;
+  if (code === 'FST_ERR_CTP_INVALID_MEDIA_TYPE') return `${message}: send Content-Type: application/json`;
+  return message;
+}

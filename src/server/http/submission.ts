@@ -1,0 +1,142 @@
+/**
+ * Runs the command or transaction of an HTTP request on the leader. A node that does not lead forwards it. A
+ * redirect would not do: `fetch` would drop the password on the way to another host, and `curl` would stop.
+ *
+ * With `Idempotency-Key` a write runs once, however often the request is sent: see the store's
+ * `exactly-once.ts`. A repeated request gets the first answer, and the header `Idempotency-Replayed: true`.
+ */
+import { createHash } from 'node:crypto';
+import type { FastifyRequest } from 'fastify';
+import type { Denial } from '../../store/acl/rights.ts';
+import type { Call, CommandSpec } from '../../store/command.ts';
+import { FOR_USER } from '../../store/commands/on-behalf.ts';
+import { KEY_BYTES_MAX, type Once } from '../../store/replicated/exactly-once.ts';
+import { refusalOf } from '../access/acl-log.ts';
+import { type Asker, permittedTo } from '../access/permission.ts';
+import type { Command } from '../commands/context.ts';
+import { type Client, isWrite, type Request } from '../engine/request.ts';
+import { clusterDown } from '../errors.ts';
+import { addressOf, type Caller, clientOf } from './admission.ts';
+import { HttpError } from './errors.ts';
+import { type Json, JsonReply } from './json-reply.ts';
+
+/** Bytes that are kept of the SHA-256 of a command: half of it is plenty against accidents. */
+const FINGERPRINT_BYTES = 16;
+
+/** Resolves to the reply. Rejects with an {@link HttpError} if the reply is an error. */
+export function submitCommand(caller: Caller, call: Call): Promise<Json> {
+  const once = call.command.write ? onceFor(caller, [call]) : null;
+  return new Submission(caller, (client) => ({ kind: 'command', client, ...call, once })).run();
+}
+
+/** The same for a transaction that goes through the log. */
+export function submitTransaction(caller: Caller, calls: readonly Call[]): Promise<Json> {
+  const once = onceFor(caller, calls);
+  return new Submission(caller, (client) => ({
+    kind: 'transaction',
+    client,
+    calls,
+    watches: [],
+    once,
+  })).run();
+}
+
+/** Shows a command to the clients that use MONITOR. */
+export function show({ engine, request }: Caller, command: Command, args: readonly string[]): void {
+  const { monitors } = engine.activity;
+  if (!monitors.none) monitors.show(command, args, addressOf(request), engine.now());
+}
+
+export function resultOf({ failure, result }: JsonReply): Json {
+  if (failure !== null) throw HttpError.of(failure);
+  return result ?? null;
+}
+
+export function idempotencyKeyOf({ headers }: FastifyRequest): string | null {
+  const key = headers['idempotency-key'];
+  if (key !== undefined && (typeof key !== 'string' || key === '' || key.length > KEY_BYTES_MAX))
+    throw new HttpError(400, 'ERR', `an Idempotency-Key has 1 to ${KEY_BYTES_MAX} characters`);
+  return key ?? null;
+}
+
+function onceFor({ request, user }: Caller, calls: readonly Call[]): Once | null {
+  const key = idempotencyKeyOf(request);
+  if (key === null) return null;
+  const hash = createHash('sha256');
+  for (const { command, args } of calls) {
+    // The reply of a script depends on the rights of its user, so it is kept for that user alone.
+    const asked =
+      user.restricted && command.runsScripts === true ? [FOR_USER.writing, user.name, ...args] : args;
+    // Includes the lengths, so that no two lists of arguments make the same text.
+    for (const arg of asked) hash.update(`${arg.length} ${arg} `, 'latin1');
+    if (calls.length > 1) hash.update(';');
+  }
+  return { kind: 'key', key, fingerprint: hash.digest().toString('latin1', 0, FINGERPRINT_BYTES) };
+}
+
+/** A request on its way to the leader, which may be this node. */
+class Submission implements Client, Asker {
+  readonly reply: JsonReply;
+  readonly remoteAddress: string;
+  readonly #caller: Caller;
+  readonly #request: Request;
+  /** Whether the request was forwarded, after this node refused it or without asking this node. */
+  #forwarded = false;
+  /** Calls of `settled` that don't count: the request was forwarded instead. */
+  #passedOn = 0;
+  readonly #answered = Promise.withResolvers<void>();
+
+  constructor(caller: Caller, requestOf: (client: Client) => Request) {
+    this.reply = new JsonReply(caller.engine.activity.errored);
+    this.remoteAddress = addressOf(caller.request);
+    this.#caller = caller;
+    this.#request = requestOf(this);
+  }
+
+  get userName(): string {
+    return this.#caller.users.nameOf(this.#caller.user);
+  }
+
+  async run(): Promise<Json> {
+    const { engine } = this.#caller;
+    if (engine.leading) engine.submit(isWrite(this.#request) ? 'log' : 'read', this.#request);
+    else this.#forward();
+    await this.#answered.promise;
+    return resultOf(this.reply);
+  }
+
+  permitted(request: Request): Request {
+    const { users, user } = this.#caller;
+    return permittedTo(users.current(user), request, this);
+  }
+
+  noteDenial(denial: Denial, command: CommandSpec, args: readonly string[]): void {
+    const refusal = refusalOf(denial, command, args, this.userName, false);
+    this.#caller.users.aclLog.add({ ...refusal, client: clientOf(this.remoteAddress) }, performance.now());
+  }
+
+  #forward(): void {
+    this.#forwarded = true;
+    this.#caller.forwarder.submit(this.#request);
+  }
+
+  settled(): void {
+    if (this.#passedOn > 0) this.#passedOn -= 1;
+    else this.#answered.resolve();
+  }
+
+  watched(): void {}
+
+  repeated(): void {
+    this.#caller.reply.header('idempotency-replayed', 'true');
+  }
+
+  refused(): void {
+    if (this.#forwarded) {
+      this.reply.error(clusterDown(this.#caller.engine.status().state));
+      return;
+    }
+    this.#passedOn += 1;
+    this.#forward();
+  }
+}
