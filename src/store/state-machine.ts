@@ -20,6 +20,7 @@
 import { decodeBatch, type Operation } from './encoding/batch.ts';
 import { ByteReader } from './base/bytes.ts';
 import { type Call, type DataCommand, type Watch, runCommand } from './command.ts';
+import { elseCommand, ifCommand, isMet, versionsCommand } from './commands/conditions.ts';
 import { refusedCommand } from './commands/pure.ts';
 import type { Context, Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
@@ -187,6 +188,11 @@ export class StateMachine {
     return this.#reads.format;
   }
 
+  /** Number of the write under way, or of the last one: see `Keyspace.writeNumber`. */
+  get writeNumber(): number {
+    return this.#keyspace.writeNumber;
+  }
+
   /** Number of keys, including expired keys that no entry has removed yet. */
   get size(): number {
     return this.#keyspace.size;
@@ -267,7 +273,8 @@ export class StateMachine {
 
   /**
    * Runs a transaction inside the entry. If a watched key has another version, runs none of the calls and
-   * replies with a null array.
+   * replies with a null array. The reply to a call that conditions leave out is null, too: see
+   * `commands/conditions.ts`.
    */
   executeTransaction(
     calls: readonly Call[],
@@ -280,10 +287,17 @@ export class StateMachine {
       return;
     }
     reply.array(calls.length);
+    let runs = true;
     for (const { command, args } of calls) {
-      observer.starts(command);
-      this.execute(command, args, reply);
-      observer.ran(args);
+      if (command === ifCommand || command === elseCommand) {
+        runs = command === elseCommand ? !runs : runs && isMet(this.#writes, args);
+        reply.boolean(runs);
+      } else if (command === versionsCommand) command.run(this.#writes, args, reply);
+      else if (runs) {
+        observer.starts(command);
+        this.execute(command, args, reply);
+        observer.ran(args);
+      } else reply.nullArray();
     }
   }
 
@@ -449,6 +463,11 @@ export class StateMachine {
   /** As `find`, but ignores the deadline. */
   stored(key: string): Readonly<Entry> | undefined {
     return this.#keyspace.peek(key);
+  }
+
+  /** Returns the entries of a shard of the table, expired ones included. For walks over all keys in steps. */
+  entriesOf(shard: number): readonly Readonly<Entry>[] {
+    return this.#keyspace.table.entriesOf(shard);
   }
 
   /**

@@ -1,6 +1,7 @@
 /** All commands over the keyspace. A command is a row in a file of `commands/`; each file is listed here. */
 import { ScriptRights } from './acl/script-rights.ts';
-import { type CommandSpec, type DataCommand, NAME_MAX } from './command.ts';
+import { invariant } from './base/invariant.ts';
+import { type Call, type CommandSpec, type DataCommand, NAME_MAX } from './command.ts';
 import { bitFieldCommands } from './commands/bitfields.ts';
 import { bitmapCommands } from './commands/bitmaps.ts';
 import { bloomCommands } from './commands/bloom.ts';
@@ -145,6 +146,13 @@ const asTyped: ReadonlyMap<string, DataCommand> = new Map(
     [command.name.toUpperCase(), command],
   ]),
 );
+
+/** Returns a call that the code itself has put together. */
+export function callOf(args: readonly string[]): Call {
+  const command = dataCommandOf(args);
+  invariant(command !== undefined, `there is no command ${args[0]}`);
+  return { command, args };
+}
 
 /** Returns the command or subcommand that a request names. Does not check the arity. */
 export function dataCommandOf(args: readonly string[]): DataCommand | undefined {

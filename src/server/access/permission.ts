@@ -14,9 +14,10 @@
 import type { Denial } from '../../store/acl/rights.ts';
 import { sortDenialText } from '../../store/acl/rights.ts';
 import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
+import { conditionCalls, ifCommand, readOfCondition } from '../../store/commands/conditions.ts';
 import { FOR_USER, needsUser } from '../../store/commands/on-behalf.ts';
 import { refusedCommand } from '../../store/commands/pure.ts';
-import { onBehalf } from '../../store/table.ts';
+import { callOf, onBehalf } from '../../store/table.ts';
 import { refusedCall, watchCommand } from '../commands/transaction.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
@@ -54,6 +55,8 @@ export function permittedTo(user: User | undefined, request: Request, asker: Ask
       return call === request ? request : { ...request, ...call };
     }
     case 'transaction':
+      if (request.calls.some(({ command }) => conditionCalls.has(command.name)))
+        return permittedAsWhole(user, request, asker);
       return { ...request, calls: request.calls.map((call) => permittedCall(user, call, asker)) };
     case 'watch': {
       const args = [watchCommand.name, ...request.keys];
@@ -63,6 +66,28 @@ export function permittedTo(user: User | undefined, request: Request, asker: Ask
       return refusal(request, denialText(watchCommand, denial));
     }
   }
+}
+
+/** A transaction with conditions runs only if all of it is allowed: without a condition it would do harm. */
+function permittedAsWhole(user: User, request: Request & { kind: 'transaction' }, asker: Asker): Request {
+  for (const call of request.calls) {
+    const needed = rightsNeededFor(call);
+    const denial = needed === null ? null : user.rights.check(needed.command, needed.args);
+    if (needed !== null && denial !== null) {
+      asker.noteDenial(denial, needed.command, needed.args, true);
+      return refusal(request, denialText(needed.command, denial));
+    }
+    const option = deniedOptionOfSort(user, call);
+    if (option !== null) return refusal(request, option);
+  }
+  return { ...request, calls: request.calls.map((call) => onBehalfOf(user, call, asker)) };
+}
+
+/** Returns the call that a user must be allowed to make for this one; `null` if none is needed. */
+export function rightsNeededFor(call: Call): Call | null {
+  const { command, args } = call;
+  if (command === ifCommand) return callOf(readOfCondition(args));
+  return conditionCalls.has(command.name) || DECIDED.has(command.name) ? null : call;
 }
 
 /** Returns a call of a transaction, or its error. The other calls run all the same. */

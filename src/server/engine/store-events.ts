@@ -3,6 +3,7 @@
  * store itself calls one listener, in the middle of a command. Watchers are called in the order in which they
  * came. A watcher must not touch the store: it takes a note and looks when the entry is applied.
  */
+import type { Entry } from '../../store/keyspace/entry.ts';
 import type { EventClass, StoreListener } from '../../store/keyspace/listener.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 
@@ -50,8 +51,8 @@ export class StoreEvents implements StoreNews {
     for (const watcher of this.#watchers.caughtUp) watcher.caughtUp();
   }
 
-  changed(key: string): void {
-    for (const watcher of this.#watchers.changed) watcher.changed(key);
+  changed(key: string, entry?: Readonly<Entry> | null): void {
+    for (const watcher of this.#watchers.changed) watcher.changed(key, entry);
   }
 
   cleared(): void {

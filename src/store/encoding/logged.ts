@@ -4,6 +4,7 @@
  */
 import { hasArity } from '../arity.ts';
 import { type Call, type DataCommand, isKnownAt } from '../command.ts';
+import { conditionCalls } from '../commands/conditions.ts';
 import { FOR_USER } from '../commands/on-behalf.ts';
 import { keylessCalls, refusedCommand } from '../commands/pure.ts';
 import { FORMAT_WITH_USERS } from '../entry-format.ts';
@@ -19,7 +20,10 @@ const SESSION_ENDED = `ERR a session has room for ${SEQUENCE_MAX} writes, and th
 
 /** Returns the command that an entry's arguments name, if allowed there. `reads`: whether reads are. */
 export function loggedCommand(args: readonly string[], reads: boolean): DataCommand | undefined {
-  const command = dataCommandOf(args) ?? keylessCalls.get((args[0] ?? '').toLowerCase());
+  const command =
+    dataCommandOf(args) ??
+    keylessCalls.get((args[0] ?? '').toLowerCase()) ??
+    conditionCalls.get(args[0] ?? '');
   if (command === undefined || !hasArity(command, args)) return undefined;
   return reads || command.write || command === refusedCommand ? command : undefined;
 }

@@ -221,7 +221,7 @@ export class Keyspace {
     } else if (entry.version === this.writeNumber) return;
     if (silently) return;
     this.#written(entry);
-    this.listener?.changed(key);
+    this.listener?.changed(key, entry);
   }
 
   /** Ends a write. Removes collections that it left empty, with a `del` event. */
@@ -245,7 +245,7 @@ export class Keyspace {
     this.#written(entry);
     if (expiresAt !== 0) this.#deadlines.set(key, entry, expiresAt);
     else this.#deadlines.clear(entry);
-    this.listener?.changed(key);
+    this.listener?.changed(key, entry);
   }
 
   /** Removes the key, expired or not. Returns false if there was none. */
@@ -263,7 +263,7 @@ export class Keyspace {
     this.#deadlines.clear(entry);
     this.#leaveParts(key);
     this.#size--;
-    this.listener?.changed(key);
+    this.listener?.changed(key, null);
     return true;
   }
 
@@ -382,7 +382,7 @@ export class Keyspace {
   #enter(key: string, entry: Entry): void {
     this.#bytes += bytesOf(key, entry.value);
     this.#followParts(key, entry);
-    this.listener?.changed(key);
+    this.listener?.changed(key, entry);
   }
 
   /** Notes when the first part of the value expires. */

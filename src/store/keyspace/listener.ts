@@ -2,6 +2,7 @@
  * Reports to a node what happens in its store while entries are applied: for subscribers, for blocked clients
  * and for client-side caching. Called on every node. Must not change the store, and is no part of the state.
  */
+import type { Entry } from './entry.ts';
 
 /**
  * Classes of keyspace events, by the letters of `notify-keyspace-events`: generic, string, list, hash, set,
@@ -10,8 +11,11 @@
 export type EventClass = 'g' | '$' | 'l' | 'h' | 's' | 'z' | 't' | 'x' | 'e' | 'n' | 'd';
 
 export interface StoreListener {
-  /** The key was set, changed, removed or given another deadline. May come several times per command. */
-  changed(key: string): void;
+  /**
+   * The key was set, changed, removed or given another deadline. May come several times per command. `entry`:
+   * null after a removal, missing if clients that wait for the key should only look again.
+   */
+  changed(key: string, entry?: Readonly<Entry> | null): void;
   /** All keys were removed. */
   cleared(): void;
   /** A keyspace event, as Redis names it. */

@@ -1,0 +1,93 @@
+/**
+ * Conditions in a transaction. These calls stand between the ordinary ones, and only a node puts them there:
+ *
+ * ```
+ * kvorum.if key version|value comparison operand…    the calls behind it run if all conditions hold
+ * kvorum.else                                        the calls behind it run if one does not
+ * kvorum.versions key…                               runs in any case
+ * ```
+ *
+ * `StateMachine.executeTransaction` follows them. They count as writes, so every entry holds them.
+ */
+import type { Call, DataCommand } from '../command.ts';
+import type { Context } from '../context.ts';
+import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { isString, textOf } from '../types/value.ts';
+import { NO_KEYS } from './positions.ts';
+
+export type Comparison = '=' | '!=' | '<' | '>';
+
+export interface Condition {
+  readonly key: string;
+  /** A missing key has the version 0. A key without a string fails every comparison of its value. */
+  readonly of: 'version' | 'value';
+  readonly comparison: Comparison;
+  /** `!=` must hold for all of them, the others for one. */
+  readonly operands: readonly string[];
+}
+
+const shared = {
+  kind: 'data',
+  write: true,
+  clusterVersion: FORMAT_WITH_USERS,
+  // MONITOR leaves out what has the flag `admin`.
+  flags: ['may_replicate', 'admin'],
+  keys: NO_KEYS,
+  keySpecs: [],
+  categories: [],
+  summary: '',
+  since: '7.0.0',
+  group: 'transactions',
+  complexity: 'O(1)',
+} as const;
+
+export const ifCommand: DataCommand = {
+  ...shared,
+  name: 'kvorum.if',
+  arity: -4,
+  run: (context, args, reply) => reply.boolean(isMet(context, args)),
+};
+
+export const elseCommand: DataCommand = {
+  ...shared,
+  name: 'kvorum.else',
+  arity: 1,
+  run: (_context, _args, reply) => reply.ok(),
+};
+
+export const versionsCommand: DataCommand = {
+  ...shared,
+  name: 'kvorum.versions',
+  arity: -1,
+  run({ keyspace, now }, args, reply) {
+    reply.array(args.length - 1);
+    for (const key of args.slice(1)) reply.integer(keyspace.find(key, now)?.version ?? 0);
+  },
+};
+
+export const conditionCalls: ReadonlyMap<string, DataCommand> = new Map(
+  [ifCommand, elseCommand, versionsCommand].map((command) => [command.name, command]),
+);
+
+export function callOfCondition({ key, of, comparison, operands }: Condition): Call {
+  return { command: ifCommand, args: [ifCommand.name, key, of, comparison, ...operands] };
+}
+
+/** Returns the read that tells as much as a `kvorum.if`, and whose rights a user needs for it. */
+export function readOfCondition([, key = '', of]: readonly string[]): readonly string[] {
+  return [of === 'value' ? 'get' : 'exists', key];
+}
+
+/** Whether the condition of a `kvorum.if` holds. */
+export function isMet({ keyspace, now }: Context, args: readonly string[]): boolean {
+  const [, key = '', of, comparison = '', ...operands] = args;
+  const entry = keyspace.find(key, now);
+  if (of === 'version') return compares(entry?.version ?? 0, comparison, operands.map(Number));
+  return entry !== undefined && isString(entry.value) && compares(textOf(entry.value), comparison, operands);
+}
+
+function compares<T extends string | number>(found: T, comparison: string, operands: readonly T[]): boolean {
+  if (comparison === '<') return operands.some((operand) => found < operand);
+  if (comparison === '>') return operands.some((operand) => found > operand);
+  return operands.includes(found) === (comparison === '=');
+}
