@@ -27,6 +27,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   server: { imports: ['raft', 'store', 'memory', 'wal', 'transport', 'backup'], typesOf: [] },
   embedded: { imports: ['store', 'memory', 'wal', 'formats'], typesOf: ['raft'] },
   backup: { imports: ['store', 'memory', 'wal', 'formats', 'embedded'], typesOf: ['raft'] },
+  client: { imports: [], typesOf: [] },
   cli: { imports: ['server', 'backup', 'embedded', 'memory', 'wal', 'formats'], typesOf: [] },
 };
 

@@ -26,6 +26,9 @@ import { StateMachine } from '../store/state-machine.ts';
 import { type ClientAddress, Guard } from '../transport/identity.ts';
 import { Transport } from '../transport/transport.ts';
 import { claimDirectory, Wal, type WalOptions } from '../wal/wal.ts';
+import { Api } from './api/api.ts';
+import { addOpenApi } from './api/openapi.ts';
+import { hideKey } from './api/url.ts';
 import { Backups } from './backup/backups.ts';
 import { addSnapshotRoute } from './backup/snapshot-route.ts';
 import { ClientMemory } from './clients/client-memory.ts';
@@ -170,6 +173,7 @@ class Server {
       forceCloseConnections: true,
       requestTimeout: REQUEST_MS_MAX,
       connectionTimeout: IDLE_MS_MAX,
+      rewriteUrl: hideKey,
       ...STRICT,
     });
   }
@@ -182,7 +186,7 @@ class Server {
     const claim = await claimDirectory({ directory: dataDir, nodeId: id, group: GROUP });
     const { incarnation } = claim.state === 'founded' ? claim.identity : claim;
     const transport = this.#newTransport(incarnation);
-    await this.#listenToHttp(transport, incarnation);
+    const api = await this.#listenToHttp(transport, incarnation);
     const self: Member = { id, url: this.#url(), incarnation };
     if (claim.state === 'founded' && this.#config.join !== null)
       this.#logger.info(`--join is ignored: ${dataDir} belongs to the cluster ${claim.identity.clusterId}`);
@@ -205,6 +209,7 @@ class Server {
       notes,
     });
     this.#users.attach(driver);
+    api.attach(driver, store, wal.identity.clusterId);
     const forwarder = new Forwarder({
       self: id,
       engine: driver,
@@ -384,7 +389,7 @@ class Server {
     return this.#stage.name === 'running' ? this.#stage.driver : null;
   }
 
-  async #listenToHttp(transport: Transport, incarnation: string): Promise<void> {
+  async #listenToHttp(transport: Transport, incarnation: string): Promise<Api> {
     const { id, host, httpPort, maxRequestBytes, clusterSecret } = this.#config;
     const node: AskedNode = {
       id,
@@ -396,12 +401,13 @@ class Server {
     const clients = clientsMax(this.#config.maxClients, this.#filesMax);
     const connectionsMax = httpConnectionsMax(clients, this.#filesMax);
     limitConnections(this.#http, connectionsMax);
-    countRequests(this.#http, this.#clientMemory);
+    const write = countRequests(this.#http, this.#clientMemory);
     keepHttpRules(this.#http);
     const tls = this.#tls;
     if (tls !== null)
       addGate(this.#http, { tls, users: this.#users, guard: clusterSecret === null ? null : this.#guard });
     if (clusterSecret === null) turnPagesAway(this.#http);
+    addOpenApi(this.#http);
     transport.routes(this.#http);
     transport.serve(this.#http, COMPARE_QUESTION, COMPARE_BYTES_MAX, async (question) =>
       this.#memberDriver().compare(question),
@@ -409,13 +415,15 @@ class Server {
     transport.serve(this.#http, FORWARD_QUESTION, questionBytesMax(maxRequestBytes), (question) =>
       this.#runForwarded(question),
     );
-    addCommandEndpoint(this.#http, {
+    const forUsers = {
       users: this.#users,
       maxRequestBytes,
       tls,
       target: () => this.#commandTarget(),
       waiting,
-    });
+    };
+    addCommandEndpoint(this.#http, forUsers);
+    const api = new Api(this.#http, forUsers, write);
     addRoutes(this.#http, () => this.#stage);
     this.#metrics.addRoute(this.#http);
     addSnapshotRoute(this.#http, {
@@ -442,6 +450,7 @@ class Server {
     else await listenWithTls(this.#http, tls, { host, port: httpPort, connectionsMax });
     const bound = this.#http.server.address();
     if (typeof bound === 'object' && bound !== null) this.#httpAddress = { host, port: bound.port };
+    return api;
   }
 
   /** Peers are admitted only while there is a driver. */

@@ -24,7 +24,10 @@ const LEADER_CHECK_MS = 50;
 
 /** The parts of a cluster's member that routes for users need. */
 export interface CommandTarget {
-  readonly engine: Pick<Engine, 'leading' | 'caughtUp' | 'submit' | 'now' | 'activity' | 'status'>;
+  readonly engine: Pick<
+    Engine,
+    'leading' | 'caughtUp' | 'submit' | 'now' | 'activity' | 'status' | 'logFormat'
+  >;
   readonly forwarder: Pick<Forwarder, 'submit'>;
 }
 

@@ -1,0 +1,156 @@
+/** Follows the changes of a cluster, and goes on at another node when one fails. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type ClusterOptions, eventsAt, type ServerEvent, WatchError } from './connection.ts';
+
+const PATIENCE_MS = 60_000;
+/** Longest pause after all nodes were tried in vain. Random, so that watchers don't all come back at once. */
+const PAUSE_MS = 500;
+/** Answers that no other node would give differently. */
+const FINAL: ReadonlySet<number> = new Set([400, 401, 403, 431]);
+const GONE = 410;
+/** The id that asks for the state. */
+const NO_MOMENT = 'none';
+
+/** Text where the bytes are UTF-8. */
+export type Bytes = string | Uint8Array;
+
+export type Target = { readonly key: Bytes } | { readonly prefix: Bytes };
+
+/**
+ * - `set`: `value` is null for other types than strings, and for long ones.
+ * - `delete`: the key was deleted, has expired or was evicted.
+ * - `clear`: all keys were removed.
+ * - `reset`: forget all keys. The changes up to `ready` bring the state.
+ *
+ * `id`: give it as `after` to go on behind this change.
+ */
+export type Change = { readonly id: string } & (
+  | { readonly type: 'set'; readonly key: Bytes; readonly value: Bytes | null; readonly version: number }
+  | { readonly type: 'delete'; readonly key: Bytes }
+  | { readonly type: 'clear' | 'reset' | 'ready' }
+);
+
+export interface WatchOptions extends ClusterOptions {
+  /** Begins behind the change with this id. */
+  readonly after?: string | undefined;
+  /** Without `after`: begins with `reset` and the keys as they are. */
+  readonly state?: boolean;
+  /** Ends the iteration without an error. */
+  readonly signal?: AbortSignal;
+  /** How long no node may serve before the iteration fails with `UNREACHABLE`, in ms. Default: 60,000. */
+  readonly patienceMs?: number;
+}
+
+/** Resolves when a node serves the watch: every change from then on is delivered once, in order. */
+export async function watch(
+  target: string | Target,
+  options: WatchOptions,
+): Promise<AsyncIterableIterator<Change>> {
+  const end = new AbortController();
+  const signal = AbortSignal.any(options.signal === undefined ? [end.signal] : [end.signal, options.signal]);
+  const events = follow(
+    urlsOf(typeof target === 'string' ? { key: target } : target, options),
+    options,
+    signal,
+  );
+  const changes = changesOf(await events.next(), events, signal);
+  const iterator: AsyncIterableIterator<Change> = {
+    next: () => changes.next(),
+    async return() {
+      // A generator alone would wait for the next change.
+      end.abort();
+      await events.return(undefined);
+      return changes.return(undefined);
+    },
+    [Symbol.asyncIterator]: () => iterator,
+  };
+  return iterator;
+}
+
+function urlsOf(target: Target, { urls }: ClusterOptions): string[] {
+  const [name, bytes] = 'key' in target ? ['key', target.key] : ['prefix', target.prefix];
+  if (typeof bytes !== 'string' && !(bytes instanceof Uint8Array))
+    throw new WatchError(
+      'INVALID_ARGUMENT',
+      'watch: expected a key, { key } or { prefix }, as text or bytes',
+    );
+  const isUrl = (url: string): boolean => /^https?:\/\/[^@?#]+$/.test(url) && URL.canParse(url);
+  if (!Array.isArray(urls) || urls.length === 0 || !urls.every(isUrl))
+    throw new WatchError(
+      'INVALID_ARGUMENT',
+      "urls: expected a list such as ['http://127.0.0.1:7380'], without passwords",
+    );
+  const encoded = Buffer.from(bytes).toString('hex').replace(/../g, '%$&');
+  return urls.map((url: string) => `${url.replace(/\/$/, '')}/v1/watch?${name}=${encoded}`);
+}
+
+/** Yields the events of one node after the other, each going on where the last has ended. */
+async function* follow(
+  urls: readonly string[],
+  options: WatchOptions,
+  signal: AbortSignal,
+): AsyncGenerator<ServerEvent, undefined> {
+  const { after, state = false, patienceMs = PATIENCE_MS } = options;
+  let id = after ?? (state ? NO_MOMENT : '');
+  let heardAt = performance.now();
+  /** Why each node has failed since the last event. */
+  const failures = new Map<string, Error>();
+  for (let turn = Math.floor(Math.random() * urls.length); !signal.aborted; turn++) {
+    const url = urls[turn % urls.length] ?? '';
+    const before = failures.get(url);
+    // A node that was restarted has fewer changes than the others, so all are asked before a reset.
+    const reset = before instanceof WatchError && before.status === GONE;
+    try {
+      if (before !== undefined && !reset)
+        await sleep((Math.random() * PAUSE_MS) / urls.length, null, { signal });
+      for await (const event of eventsAt(
+        new URL(`${url}&reset=${reset}&after=${encodeURIComponent(id)}`),
+        options,
+        signal,
+      )) {
+        id = event.id;
+        failures.clear();
+        yield event;
+        heardAt = performance.now();
+      }
+      failures.set(url, new Error('the node has ended the stream'));
+    } catch (error) {
+      if (error instanceof WatchError && FINAL.has(error.status)) throw error;
+      failures.set(url, error as Error);
+    }
+    if (before !== undefined && !signal.aborted && performance.now() - heardAt > patienceMs) {
+      const reasons = Array.from(failures, ([each, { message }]) => `${new URL(each).host}: ${message}`);
+      throw new WatchError('UNREACHABLE', `no node has served for ${patienceMs} ms: ${reasons.join('; ')}`);
+    }
+  }
+}
+
+type JsonBytes = string | { readonly base64: string };
+
+async function* changesOf(
+  first: IteratorResult<ServerEvent>,
+  rest: AsyncIterator<ServerEvent>,
+  signal: AbortSignal,
+): AsyncGenerator<Change, undefined> {
+  let isReset = false;
+  for (let next = first; next.done !== true && !signal.aborted; next = await rest.next()) {
+    const { name: type, id, data } = next.value;
+    const { key, value, version } = JSON.parse(data) as {
+      key: JsonBytes;
+      value: JsonBytes | null;
+      version: number;
+    };
+    if (type === 'set')
+      yield { type, id, key: bytesOf(key), value: value === null ? null : bytesOf(value), version };
+    else if (type === 'delete') yield { type, id, key: bytesOf(key) };
+    else if (type === 'clear') yield { type, id };
+    else if (type === 'reset' || (type === 'ready' && isReset)) {
+      isReset = type === 'reset';
+      yield { type, id };
+    }
+  }
+}
+
+function bytesOf(json: JsonBytes): Bytes {
+  return typeof json === 'string' ? json : Buffer.from(json.base64, 'base64');
+}

@@ -1,0 +1,95 @@
+/**
+ * Keys over HTTP, on any node. Every request is admitted as one to `/v1/command` is, and waits for a read
+ * round. Then reads, lists and watchers use this node's store, and writes go to the leader as a transaction.
+ */
+import type { FastifyInstance } from 'fastify';
+import { heapBytes } from '../../memory/heap.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import type { Engine } from '../engine/engine.ts';
+import { callerOf, turnStrangersAway, upToDate, type UserRouteOptions } from '../http/admission.ts';
+import { HttpError } from '../http/errors.ts';
+import type { WritePiece } from '../http/memory.ts';
+import { History } from '../watch/history.ts';
+import { KeyOrder } from '../watch/key-order.ts';
+import { Streams } from '../watch/streams.ts';
+import { listRoute } from './list.ts';
+import { RAW_TYPE, readRoutes } from './read-key.ts';
+import type { Route, Services } from './route.ts';
+import { transactionRoute } from './transaction.ts';
+import { queryOf } from './url.ts';
+import { watchRoute } from './watch.ts';
+import { deleteRoute, putRoute } from './write-key.ts';
+
+const HISTORY_BYTES = Math.min(64 * 2 ** 20, heapBytes() / 32);
+
+/** No cache may answer in place of the node, and no browser may run a value or hand it to another site. */
+const HEADERS = {
+  'cache-control': 'private, no-cache',
+  'x-content-type-options': 'nosniff',
+  'content-security-policy': "sandbox; default-src 'none'",
+  'cross-origin-resource-policy': 'same-origin',
+};
+
+export class Api {
+  readonly #options: UserRouteOptions;
+  readonly #write: WritePiece;
+  #services: Services | null = null;
+
+  /** The app must have `hideKey` of `url.ts` as its `rewriteUrl`. */
+  constructor(app: FastifyInstance, options: UserRouteOptions, write: WritePiece) {
+    this.#options = options;
+    this.#write = write;
+    void app.register((scope, _options, done) => {
+      scope.removeContentTypeParser(['text/plain']);
+      this.#add(scope, [...readRoutes, listRoute, transactionRoute, watchRoute]);
+      done();
+    });
+    void app.register((scope, _options, done) => {
+      // A value is its bytes, whatever the client calls it: curl calls it a form.
+      scope.addHook('onRequest', ({ raw }, _reply, next) => {
+        raw.headers['content-type'] = RAW_TYPE;
+        next();
+      });
+      scope.addContentTypeParser<Buffer>(RAW_TYPE, { parseAs: 'buffer' }, (_request, body, next) =>
+        next(null, body.toString('latin1')),
+      );
+      this.#add(scope, [putRoute, deleteRoute]);
+      done();
+    });
+  }
+
+  /** Call before the first entry is applied. */
+  attach(engine: Engine, store: StateMachine, clusterId: string): void {
+    const history = new History(store, HISTORY_BYTES);
+    engine.events.watch(history);
+    const keys = { clusterId, store, history, order: new KeyOrder(store, engine.events) };
+    const write = this.#write;
+    this.#services = { ...keys, write, streams: new Streams(keys, () => upToDate(engine), write) };
+  }
+
+  #add(scope: FastifyInstance, routes: readonly Route[]): void {
+    const options = this.#options;
+    // The schemas of answers are for the document alone. Compiling them would slow down every start.
+    scope.setSerializerCompiler(() => JSON.stringify);
+    scope.addHook('onRequest', turnStrangersAway(options));
+    scope.addHook('preValidation', (request, reply, next) => {
+      reply.headers(HEADERS);
+      request.query = queryOf(request);
+      next();
+    });
+    for (const { serve, ...route } of routes)
+      scope.route({
+        ...route,
+        bodyLimit: options.maxRequestBytes,
+        exposeHeadRoute: false,
+        config: { ownGuard: true, problems: true },
+        handler: async (request, reply) => {
+          const { consistency } = request.query as { consistency?: string };
+          const caller = await callerOf(options, request, reply, consistency !== 'stale');
+          if (caller === null) return reply;
+          if (this.#services === null) throw new HttpError(503, 'CLUSTERDOWN', options.waiting());
+          return serve(caller, this.#services);
+        },
+      });
+  }
+}

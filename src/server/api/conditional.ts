@@ -1,0 +1,70 @@
+/** Runs a transaction with conditions: see the store's `commands/conditions.ts`. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Call, isKnownAt } from '../../store/command.ts';
+import {
+  callOfCondition,
+  type Condition,
+  elseCommand,
+  versionsCommand,
+} from '../../store/commands/conditions.ts';
+import { rightsNeededFor } from '../access/permission.ts';
+import { type Caller, checkRights } from '../http/admission.ts';
+import { HttpError } from '../http/errors.ts';
+import type { Json } from '../http/json-reply.ts';
+import { show, submitTransaction } from '../http/submission.ts';
+
+/** A new cluster has its version a moment after it has a leader. */
+const VERSION_WAIT_MS = 3000;
+const VERSION_CHECK_MS = 50;
+
+export interface Conditional {
+  readonly conditions: readonly Condition[];
+  readonly ifMet: readonly Call[];
+  readonly otherwise: readonly Call[];
+  /**
+   * Keys whose versions are wanted. No rights are checked for them, so a condition or a call must name them.
+   */
+  readonly keys: readonly string[];
+}
+
+export interface Outcome {
+  readonly succeeded: boolean;
+  /** Replies of the calls that were run. */
+  readonly results: readonly Json[];
+  readonly versionsBefore: readonly number[];
+  readonly versions: readonly number[];
+}
+
+export async function runConditional(
+  caller: Caller,
+  { conditions, ifMet, otherwise, keys }: Conditional,
+): Promise<Outcome> {
+  const versions: Call = { command: versionsCommand, args: [versionsCommand.name, ...keys] };
+  const orElse: Call = { command: elseCommand, args: [elseCommand.name] };
+  const calls = [versions, ...conditions.map(callOfCondition), ...ifMet, orElse, ...otherwise, versions];
+  for (const needed of calls.map(rightsNeededFor))
+    if (needed !== null) checkRights(caller, needed.command, needed.args);
+  await needVersion(caller);
+  for (const { command, args } of calls) show(caller, command, args);
+  const replies = (await submitTransaction(caller, calls)) as readonly Json[];
+  const middle = calls.indexOf(orElse);
+  const succeeded = replies[middle] === false;
+  return {
+    succeeded,
+    results: succeeded ? replies.slice(middle - ifMet.length, middle) : replies.slice(middle + 1, -1),
+    versionsBefore: replies[0] as readonly number[],
+    versions: replies.at(-1) as readonly number[],
+  };
+}
+
+async function needVersion({ engine }: Caller): Promise<void> {
+  for (let waited = 0; !isKnownAt(versionsCommand, engine.logFormat); waited += VERSION_CHECK_MS) {
+    if (waited >= VERSION_WAIT_MS)
+      throw new HttpError(
+        503,
+        'version',
+        `this route needs version ${versionsCommand.clusterVersion} of the cluster, which has ${engine.logFormat}: upgrade and start all nodes, then run kvorum cluster finalize`,
+      );
+    await sleep(VERSION_CHECK_MS);
+  }
+}

@@ -1,0 +1,44 @@
+/**
+ * A place between two keys, short enough for a URL: the shortest beginning of the second key that is greater
+ * than the first. Where even that is too long, a hash stands for its end.
+ */
+import { createHash } from 'node:crypto';
+import { HttpError } from '../http/errors.ts';
+import type { KeyOrder } from '../watch/key-order.ts';
+
+const PLAIN_BYTES_MAX = 2048;
+
+export function cursorBetween(before: string, after: string): string {
+  let same = 0;
+  while (before.charCodeAt(same) === after.charCodeAt(same)) same++;
+  const place = after.slice(0, same + 1);
+  const plain = `k${Buffer.from(place.slice(0, PLAIN_BYTES_MAX), 'latin1').toString('base64url')}`;
+  if (place.length <= PLAIN_BYTES_MAX) return plain;
+  return `${plain}.${same}.${hashOf(after.slice(0, same))}.${after.charCodeAt(same)}`;
+}
+
+/** Returns the least key that lies behind the cursor. */
+export function keyOfCursor(cursor: string, order: KeyOrder): string {
+  const [, plain, same, hash, byte] = /^k([\w-]*)(?:\.(\d+)\.([\w-]+)\.(\d+))?$/.exec(cursor) ?? [];
+  if (plain === undefined)
+    throw new HttpError(400, 'invalid', `cursor: ${cursor} is not the field "next" of a page`);
+  const start = Buffer.from(plain, 'base64url').toString('latin1');
+  if (same === undefined) return start;
+  let found = '';
+  if (start.length === PLAIN_BYTES_MAX)
+    order.visit(start, (key) => {
+      const shared = key.slice(0, Number(same));
+      if (hashOf(shared) === hash) found = shared + String.fromCharCode(Number(byte));
+      return found === '' && key.startsWith(start);
+    });
+  if (found !== '') return found;
+  throw new HttpError(
+    410,
+    'gone',
+    'the very long keys on both sides of this cursor are deleted; list from the start again',
+  );
+}
+
+function hashOf(bytes: string): string {
+  return createHash('sha256').update(bytes, 'latin1').digest('base64url');
+}

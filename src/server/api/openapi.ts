@@ -1,0 +1,112 @@
+/**
+ * The OpenAPI document, made from the schemas of the routes, and a page to try it. Their libraries would slow
+ * down every start, so they get a fastify of their own at the first request.
+ */
+import fastify, { type FastifyInstance, type FastifySchema, type RouteOptions } from 'fastify';
+import { VERSION } from '../version.ts';
+import { COMMAND, having, IDEMPOTENCY, OF_WRITES, PROBLEM, problems, text } from './schemas.ts';
+
+type Described = Pick<RouteOptions, 'method' | 'url' | 'schema'>;
+
+const PAGE = '/docs';
+const ERROR = having({ error: having({ code: { type: 'string' }, message: { type: 'string' } }) });
+
+function forOperators(operationId: string, summary: string, type = 'application/json'): FastifySchema {
+  const response = {
+    200: {
+      description: 'See docs/monitoring.md and docs/membership.md.',
+      content: { [type]: { schema: {} } },
+    },
+    default: { description: 'The reason why not.', type: 'object', additionalProperties: true },
+  };
+  return { operationId, summary, tags: ['cluster'], response };
+}
+
+/** Adds to routes whose schemas do not describe them. Those that are named nowhere are between nodes. */
+const DESCRIPTIONS: Readonly<Record<string, FastifySchema>> = {
+  'POST /v1/command': {
+    operationId: 'runCommand',
+    summary: 'Run one Redis command',
+    headers: having(IDEMPOTENCY, []),
+    body: { ...COMMAND, examples: [['INCR', 'visits']] },
+    response: {
+      200: { description: 'The reply.', ...having({ result: {} }) },
+      ...problems(OF_WRITES, { 'application/json': { schema: ERROR } }),
+    },
+  },
+  'GET /livez': forOperators('getLiveness', 'Whether the process works'),
+  'GET /readyz': forOperators('getReadiness', 'Whether the node can serve'),
+  'GET /health': forOperators('getHealth', 'Whether the node knows a leader, and its alarms'),
+  'GET /metrics': forOperators('getMetrics', 'Metrics for Prometheus', 'text/plain'),
+  'GET /v1/status': forOperators('getStatus', 'The state of this node'),
+  'GET /v1/snapshot': forOperators('getBackup', 'A backup', 'application/octet-stream'),
+  'GET /v1/cluster': forOperators('getCluster', 'The members'),
+  'POST /v1/cluster/members': forOperators('addMember', 'Add a member'),
+  'PATCH /v1/cluster/members/:id': forOperators('moveMember', 'Give a member another URL'),
+  'DELETE /v1/cluster/members/:id': forOperators('removeMember', 'Remove a member'),
+  'POST /v1/cluster/members/:id/promote': forOperators('promoteMember', 'Give a learner a vote'),
+  'POST /v1/cluster/transfer': forOperators('transferLeadership', 'Hand leadership over'),
+  'POST /v1/cluster/finalize': forOperators('finalizeUpgrade', 'End an upgrade'),
+};
+
+/** Call before the other routes are added. */
+export function addOpenApi(app: FastifyInstance): void {
+  const routes: Described[] = [];
+  app.addHook('onRoute', ({ method, url, schema: own }) => {
+    const schema = { tags: ['keys'], ...own, ...DESCRIPTIONS[`${String(method)} ${url}`] };
+    if (url.endsWith(':key'))
+      schema.params = having({ key: text('Any bytes, percent-encoded. A slash may stand as it is.') });
+    if (schema.operationId !== undefined) routes.push({ method, url, schema });
+  });
+  let site: Promise<{ readonly app: FastifyInstance }> | null = null;
+  for (const url of ['/v1/openapi.json', PAGE, `${PAGE}/*`])
+    app.get(url, { config: { ownGuard: true } }, async (request, reply) => {
+      const { app: inner } = await (site ??= siteOf(routes));
+      if (!url.startsWith(PAGE)) return inner.swagger();
+      inner.routing(request.raw, reply.hijack().raw);
+      return reply;
+    });
+}
+
+async function siteOf(routes: readonly Described[]): Promise<{ readonly app: FastifyInstance }> {
+  const app = fastify({ exposeHeadRoutes: false }).addSchema({ $id: 'Problem', ...PROBLEM });
+  app.setValidatorCompiler(() => () => true).setSerializerCompiler(() => JSON.stringify);
+  await app.register(import('@fastify/swagger'), {
+    exposeHeadRoutes: true,
+    refResolver: { buildLocalReference: ({ $id }) => $id as string },
+    openapi: {
+      openapi: '3.1.0',
+      info: {
+        title: 'kvorum',
+        version: VERSION,
+        description: 'Any node answers. The manual is docs/http.md.',
+      },
+      tags: [
+        { name: 'keys', description: 'For users' },
+        { name: 'cluster', description: 'For operators' },
+      ],
+      components: {
+        securitySchemes: {
+          basic: { type: 'http', scheme: 'basic', description: 'A user and its password.' },
+          bearer: {
+            type: 'http',
+            scheme: 'bearer',
+            description:
+              'The password of the user default, or the cluster secret for changes of the cluster.',
+          },
+        },
+      },
+      security: [{}, { basic: [] }, { bearer: [] }],
+    },
+  });
+  await app.register(import('@fastify/swagger-ui'), {
+    routePrefix: PAGE,
+    theme: { title: 'kvorum HTTP API' },
+    uiConfig: { layout: 'BaseLayout' },
+    staticCSP:
+      "default-src 'self'; img-src 'self' data:; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'",
+  });
+  for (const route of routes) app.route({ ...route, handler: (_request, reply) => reply.callNotFound() });
+  await app.ready();
+  return { app };
+}

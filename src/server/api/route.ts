@@ -1,0 +1,50 @@
+/** What the routes over keys have in common. */
+import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { FastifyReply, FastifySchema, onSendHookHandler } from 'fastify';
+import { callOf } from '../../store/table.ts';
+import type { User } from '../access/users.ts';
+import { type Caller, checkRights } from '../http/admission.ts';
+import { HttpError } from '../http/errors.ts';
+import type { WritePiece } from '../http/memory.ts';
+import type { Streams } from '../watch/streams.ts';
+import type { Keys } from '../watch/watcher.ts';
+
+export interface Services extends Keys {
+  readonly streams: Streams;
+  readonly write: WritePiece;
+}
+
+export interface Route {
+  readonly method: 'GET' | 'HEAD' | 'PUT' | 'DELETE' | 'POST';
+  readonly url: string;
+  readonly schema: FastifySchema;
+  readonly onSend?: onSendHookHandler;
+  /** Called after validation and a read round. Resolves to the body, or to the reply if that is sent. */
+  readonly serve: (caller: Caller, services: Services) => Promise<unknown>;
+}
+
+/** Refuses the request unless its user may run this command. */
+export function needRight(caller: Caller, ...args: string[]): void {
+  checkRights(caller, callOf(args).command, args);
+}
+
+const GET = callOf(['get']).command;
+
+export function mayRead(user: User, key: string): boolean {
+  return !user.restricted || user.rights.check(GET, [GET.name, key]) === null;
+}
+
+/** Call before reading the store, after the last `await`. */
+export function needKeys({ store }: Keys): void {
+  if (store.isEmptied)
+    throw new HttpError(
+      503,
+      'LOADING',
+      'this node is loading the data of the leader; ask another one, or again later',
+    );
+}
+
+/** Writes status and headers, for a body that is sent piece by piece. */
+export function takeOver(reply: FastifyReply): ServerResponse {
+  return reply.hijack().raw.writeHead(reply.statusCode, reply.getHeaders() as OutgoingHttpHeaders);
+}

@@ -1,0 +1,98 @@
+/** Parts of the JSON schemas that validate requests, and from which the OpenAPI document is made. */
+import { KEY_BYTES_MAX } from '../../store/replicated/exactly-once.ts';
+import { PROBLEM_TYPE } from '../http/errors.ts';
+
+export interface Schema {
+  readonly type?: string;
+  readonly properties?: Readonly<Record<string, Schema>>;
+  readonly [keyword: string]: unknown;
+}
+
+type Fields = Readonly<Record<string, Schema>>;
+
+export function text(description: string): Schema {
+  return { type: 'string', description };
+}
+
+export function listOf(items: Schema): Schema {
+  return { type: 'array', items };
+}
+
+export function orNull(schema: Schema): Schema {
+  return { anyOf: [schema, { type: 'null' }] };
+}
+
+/** An object without other fields: a misspelt condition must not go unnoticed. */
+export function only(properties: Fields, required: readonly string[] = []): Schema {
+  return { type: 'object', properties, required, additionalProperties: false };
+}
+
+/** An object that may have other fields, too. */
+export function having(properties: Fields, required: readonly string[] = Object.keys(properties)): Schema {
+  return { type: 'object', properties, required };
+}
+
+export const BYTES: Schema = {
+  description: 'Text, which stands for its UTF-8, or any bytes as base64.',
+  anyOf: [{ type: 'string' }, only({ base64: { type: 'string' } }, ['base64'])],
+};
+export const COMMAND: Schema = {
+  ...listOf(BYTES),
+  minItems: 1,
+  description: 'A Redis command and its arguments.',
+};
+export const VERSION: Schema = {
+  type: 'integer',
+  minimum: 0,
+  maximum: Number.MAX_SAFE_INTEGER,
+  description: 'Grows with every change of the key; 0 for a missing key.',
+};
+export const CONSISTENCY: Schema = {
+  ...text('stale: the node answers from what it has, also without a leader.'),
+  enum: ['linearizable', 'stale'],
+  default: 'linearizable',
+};
+export const IDEMPOTENCY: Fields = {
+  'idempotency-key': {
+    ...text('The write runs once, however often it is sent under this key.'),
+    minLength: 1,
+    maxLength: KEY_BYTES_MAX,
+  },
+};
+
+export const PROBLEM: Schema = having({
+  title: text('The name of the status.'),
+  status: { type: 'integer' },
+  code: text('The kind of error, for programs.'),
+  detail: text('What is wrong and what helps, for people.'),
+});
+
+const MEANINGS = {
+  400: 'The request is malformed, or its command has failed.',
+  401: 'NOAUTH: the password is missing or wrong.',
+  403: 'NOPERM: the user lacks the right.',
+  404: 'There is no such key.',
+  409: 'APPLIED: the write was run under this Idempotency-Key, and its answer was not kept.',
+  410: 'The node can’t go on from this event or cursor.',
+  412: 'If-Match or If-None-Match does not hold. Nothing was changed.',
+  413: 'The body is too long.',
+  415: 'The type or the encoding of the body is not accepted.',
+  416: 'The range lies outside the value.',
+  422: 'KEYREUSED: the Idempotency-Key belongs to another request.',
+  429: 'Too many wrong passwords.',
+  502: 'TOOLONG: the request was run, but its answer is too long.',
+  503: 'Not run: there is no leader, or the node is busy. Send it again.',
+  504: 'UNKNOWN: the write may or may not be run. Send it again under the same Idempotency-Key.',
+  507: 'OOM: not run, because the memory or the disk is full.',
+} as const;
+
+type Status = keyof typeof MEANINGS;
+
+export const OF_WRITES: readonly Status[] = [409, 413, 415, 422, 502, 504, 507];
+
+/** Returns the answers for these errors, and for those that every route for users has. */
+export function problems(statuses: readonly Status[], otherContent: object = {}): Fields {
+  const content = { [PROBLEM_TYPE]: { schema: { $ref: 'Problem#' } }, ...otherContent };
+  const all: readonly Status[] = [400, 401, 403, 429, 503, ...statuses];
+  return Object.fromEntries(all.map((status) => [status, { description: MEANINGS[status], content }]));
+}

@@ -1,0 +1,123 @@
+/** `POST /v1/transaction`: conditions, and commands for either outcome, at one place in the log. */
+import type { Call } from '../../store/command.ts';
+import type { Comparison, Condition } from '../../store/commands/conditions.ts';
+import { resolve } from '../commands/table.ts';
+import { type Caller, refuseWith } from '../http/admission.ts';
+import { HttpError } from '../http/errors.ts';
+import { bytesFrom } from '../http/json-bytes.ts';
+import { runConditional } from './conditional.ts';
+import type { Route } from './route.ts';
+import {
+  BYTES,
+  COMMAND,
+  having,
+  IDEMPOTENCY,
+  listOf,
+  OF_WRITES,
+  only,
+  problems,
+  type Schema,
+  text,
+  VERSION,
+} from './schemas.ts';
+
+/** Limit of the conditions, and of the commands of each branch. */
+const ITEMS_MAX = 10_000;
+const NO_BASE64 = 'a field "base64" holds something that is not base64';
+
+interface GivenCondition {
+  readonly key: unknown;
+  readonly exists?: boolean;
+  readonly version?: number;
+  readonly value?: unknown;
+  readonly compare?: Comparison;
+}
+
+type Body = { readonly if?: readonly GivenCondition[] } & Partial<
+  Record<'then' | 'else', readonly unknown[][]>
+>;
+
+const CONDITION = only(
+  {
+    key: BYTES,
+    exists: { type: 'boolean' },
+    version: VERSION,
+    value: BYTES,
+    compare: {
+      ...text('How the version or value of the key compares with the given one; = if missing.'),
+      enum: ['=', '!=', '<', '>'],
+    },
+  },
+  ['key'],
+);
+
+function some(items: Schema, description: string, example: unknown): Schema {
+  return { ...listOf(items), maxItems: ITEMS_MAX, description, examples: [[example]] };
+}
+
+export const transactionRoute: Route = {
+  method: 'POST',
+  url: '/v1/transaction',
+  schema: {
+    operationId: 'runTransaction',
+    summary: 'Run commands if conditions hold, and others if not',
+    querystring: only({}),
+    headers: having(IDEMPOTENCY, []),
+    body: only({
+      if: some(CONDITION, 'Each has a key and one of exists, version and value.', {
+        key: 'lock',
+        exists: false,
+      }),
+      // oxlint-disable-next-line unicorn/no-thenable -- no function, so `await` leaves it alone
+      then: some(COMMAND, 'Run if all conditions hold.', ['SET', 'lock', 'mine', 'EX', '10']),
+      else: some(COMMAND, 'Run if one does not.', ['GET', 'lock']),
+    }),
+    response: {
+      200: {
+        description: 'One branch was run.',
+        ...having({
+          succeeded: { type: 'boolean', description: 'Whether all conditions held.' },
+          results: { ...listOf({}), description: 'The reply of each command of the branch.' },
+          versions: {
+            ...listOf(VERSION),
+            description: 'For each condition, the version of its key afterwards.',
+          },
+        }),
+      },
+      ...problems(OF_WRITES),
+    },
+  },
+  async serve(caller) {
+    const body = caller.request.body as Body;
+    const conditions = (body.if ?? []).map(conditionOf);
+    const { succeeded, results, versions } = await runConditional(caller, {
+      conditions,
+      ifMet: (body.then ?? []).map((items) => callFrom(caller, items)),
+      otherwise: (body.else ?? []).map((items) => callFrom(caller, items)),
+      keys: conditions.map(({ key }) => key),
+    });
+    return { succeeded, results, versions };
+  },
+};
+
+function conditionOf(given: GivenCondition, at: number): Condition {
+  const { exists, version, value, compare } = given;
+  const key = bytesFrom(given.key, NO_BASE64);
+  if ([exists, version, value].filter((field) => field !== undefined).length !== 1)
+    throw new HttpError(400, 'invalid', `body/if/${at} must have exactly one of exists, version and value`);
+  const comparison = compare ?? '=';
+  if (version !== undefined) return { key, of: 'version', comparison, operands: [String(version)] };
+  if (value !== undefined) return { key, of: 'value', comparison, operands: [bytesFrom(value, NO_BASE64)] };
+  if (compare !== undefined)
+    throw new HttpError(400, 'invalid', `body/if/${at} has compare, which goes with version or value only`);
+  return { key, of: 'version', comparison: exists === true ? '!=' : '=', operands: ['0'] };
+}
+
+function callFrom(caller: Caller, items: readonly unknown[]): Call {
+  const args = items.map((item) => bytesFrom(item, NO_BASE64));
+  const command = resolve(args);
+  if (typeof command === 'string') refuseWith(caller, command);
+  if (command.kind === 'pure') return { command: command.call, args };
+  if (command.kind === 'data' && !command.flags.includes('no_multi')) return { command, args };
+  return refuseWith(caller, `ERR '${command.name}' can't be part of a transaction over HTTP`);
+}

@@ -1,0 +1,51 @@
+/**
+ * Keys in URLs are bytes. The router and its parser of queries take them for UTF-8, so they are read here.
+ */
+import type { IncomingMessage } from 'node:http';
+import { parse } from 'node:querystring';
+import type { FastifyRequest } from 'fastify';
+import { HttpError } from '../http/errors.ts';
+import type { Schema } from './schemas.ts';
+
+const KEY_URL = /^(?:https?:\/\/[^/]*)?\/v1\/kv\/([^?]*)/;
+
+/** For fastify's `rewriteUrl`: the router sees the same key in every URL. */
+export function hideKey({ url = '' }: IncomingMessage): string {
+  return url.replace(KEY_URL, '/v1/kv/key');
+}
+
+export function keyOf({ originalUrl }: FastifyRequest): string {
+  const key = KEY_URL.exec(originalUrl)?.[1] ?? '';
+  // Most likely a variable that was not set.
+  if (key === '')
+    throw new HttpError(400, 'invalid', 'the key behind /v1/kv/ is missing; GET /v1/kv lists keys');
+  return decoded(key);
+}
+
+/** Returns the query with byte strings, and with numbers and booleans where the route's schema has them. */
+export function queryOf({ originalUrl, routeOptions }: FastifyRequest): Record<string, unknown> {
+  const { properties = {} } = (routeOptions.schema?.querystring ?? {}) as Schema;
+  const fields = parse(/\?(.*)/.exec(originalUrl)?.[1] ?? '', '&', '=', {
+    decodeURIComponent: (text) => text,
+  });
+  return Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => {
+      if (typeof value !== 'string')
+        throw new HttpError(400, 'invalid', `the query has ${name} twice; give it once`);
+      return [name, typed(decoded(value), properties[name]?.type)];
+    }),
+  );
+}
+
+function typed(text: string, type: unknown): unknown {
+  if (type === 'boolean' && /^(true|false|)$/i.test(text)) return text.toLowerCase() !== 'false';
+  return (type === 'integer' || type === 'number') && /^-?\d+(\.\d+)?$/.test(text) ? Number(text) : text;
+}
+
+function decoded(text: string): string {
+  return text.replace(/%([\da-f]{2})?/gi, (_all, hex: string | undefined) => {
+    if (hex === undefined)
+      throw new HttpError(400, 'invalid', 'the URL has a % without two hex digits; write a % as %25');
+    return String.fromCharCode(Number.parseInt(hex, 16));
+  });
+}

@@ -1,0 +1,108 @@
+/** `GET /v1/watch`: changes as server-sent events. See `watch/watcher.ts`. */
+import { HttpError } from '../http/errors.ts';
+import { EVENT_ID, momentOf, NO_MOMENT } from '../watch/event-id.ts';
+import { WATCHERS_MAX } from '../watch/streams.ts';
+import { Watcher } from '../watch/watcher.ts';
+import { mayRead, needKeys, needRight, type Route, takeOver } from './route.ts';
+import { having, only, problems, text } from './schemas.ts';
+
+const EVENTS_TYPE = 'text/event-stream';
+
+interface Query extends Partial<Record<'key' | 'prefix' | 'after', string>> {
+  readonly state: boolean;
+  readonly reset: boolean;
+}
+
+export const watchRoute: Route = {
+  method: 'GET',
+  url: '/v1/watch',
+  schema: {
+    operationId: 'watchKeys',
+    summary: 'Follow the changes of a key or a prefix',
+    description: 'The answer does not end. Try it with curl -N, or with EventSource.',
+    querystring: only({
+      key: text('One key.'),
+      prefix: text('All keys that begin so; empty for all keys.'),
+      after: text('Begins behind this event, or behind this index of the log.'),
+      state: {
+        type: 'boolean',
+        default: false,
+        description: 'Without an event to go on from, begins with the keys as they are.',
+      },
+      reset: {
+        type: 'boolean',
+        default: true,
+        description: 'false: where changes are missing, answers 410 or ends in place of a reset.',
+      },
+    }),
+    headers: having({ 'last-event-id': text('As after, and counts before it.') }, []),
+    response: {
+      200: {
+        description:
+          'The events set, delete, clear, reset, ready, progress and unavailable, each with JSON as its data.',
+        content: { [EVENTS_TYPE]: { schema: { type: 'string' } } },
+      },
+      ...problems([410]),
+    },
+  },
+  // EventSource gives up for good at any status but 200, and comes back after a stream that ends.
+  onSend({ headers }, reply, payload, next) {
+    if (reply.statusCode !== 503 || headers.accept !== EVENTS_TYPE) return next(null, payload);
+    reply.code(200).type(EVENTS_TYPE).header('cache-control', 'no-store');
+    return next(null, `event: unavailable\ndata: ${String(payload)}\n\n`);
+  },
+  async serve(caller, services) {
+    const { request, reply, user, users } = caller;
+    const { history, streams, clusterId } = services;
+    const { key, prefix: given, after, state, reset } = request.query as Query;
+    if ((key === undefined) === (given === undefined))
+      throw new HttpError(
+        400,
+        'invalid',
+        'give key or prefix, one of them; an empty prefix stands for all keys',
+      );
+    if (key === undefined) needRight(caller, 'scan', '0');
+    else needRight(caller, 'get', key);
+    if (streams.size >= WATCHERS_MAX)
+      throw new HttpError(
+        503,
+        'BUSY',
+        `this node has ${WATCHERS_MAX} watchers; ask another one, or watch a prefix in place of many keys`,
+      );
+    needKeys(services);
+
+    const id = String(request.headers['last-event-id'] ?? '') || after || (state ? NO_MOMENT : null);
+    if (id !== null && !EVENT_ID.test(id))
+      throw new HttpError(400, 'invalid', `${id} is neither the id of an event nor an index of the log`);
+    const moment = id === null ? null : momentOf(clusterId, id);
+    const position = id === null ? history.end : moment && history.positionAfter(moment);
+    if (position === null && !reset && id !== NO_MOMENT)
+      throw new HttpError(
+        410,
+        'gone',
+        `this node does not have the changes since ${id}; ask another one, or begin anew with state=true`,
+      );
+
+    const prefix = key ?? given ?? '';
+    const watcher = new Watcher(
+      services,
+      { prefix, exact: key !== undefined, mayRead: (each) => mayRead(user, each) },
+      position,
+    );
+    // The last header keeps nginx from holding events back.
+    const response = takeOver(
+      reply.headers({
+        'content-type': EVENTS_TYPE,
+        'cache-control': 'no-store, no-transform',
+        'x-accel-buffering': 'no',
+      }),
+    );
+    response.flushHeaders();
+    // After a change of the user, the client has to come back and be admitted again.
+    const { rules } = user;
+    const goesOn = (): boolean =>
+      users.current(user)?.rules === rules && (reset || !watcher.isLost || watcher.position < 0);
+    await streams.serve({ watcher, prefix, response, goesOn });
+    return reply;
+  },
+};

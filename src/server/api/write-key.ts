@@ -1,0 +1,100 @@
+/** `PUT` and `DELETE /v1/kv/{key}`. */
+import { callOf } from '../../store/table.ts';
+import type { Caller } from '../http/admission.ts';
+import { HttpError } from '../http/errors.ts';
+import type { ReplyError } from '../http/json-reply.ts';
+import { runConditional } from './conditional.ts';
+import { ETAG, etagOf, preconditionFailed, preconditionOf, PRECONDITIONS } from './preconditions.ts';
+import { KEY_PATH, noSuchKey, RAW_TYPE } from './read-key.ts';
+import type { Route } from './route.ts';
+import { having, IDEMPOTENCY, OF_WRITES, only, problems } from './schemas.ts';
+import { keyOf } from './url.ts';
+
+/** Some 300 years. */
+const TTL_SECONDS_MAX = 1e10;
+const headers = having({ ...PRECONDITIONS, ...IDEMPOTENCY }, []);
+
+export const putRoute: Route = {
+  method: 'PUT',
+  url: KEY_PATH,
+  schema: {
+    operationId: 'putKey',
+    summary: 'Set a key to the bytes of the body',
+    headers,
+    querystring: only({
+      ttl: {
+        type: 'number',
+        minimum: 0.001,
+        maximum: TTL_SECONDS_MAX,
+        description: 'Seconds until the key expires.',
+      },
+      keepTtl: { type: 'boolean', description: 'Keeps the deadline that the key has.' },
+    }),
+    body: { content: { [RAW_TYPE]: { schema: { type: 'string' } } } },
+    response: {
+      201: { type: 'null', description: 'The key was created.', headers: ETAG },
+      204: { type: 'null', description: 'The key was replaced.', headers: ETAG },
+      ...problems([412, ...OF_WRITES]),
+    },
+  },
+  async serve(caller) {
+    const { request, reply } = caller;
+    const { ttl, keepTtl = false } = request.query as { ttl?: number; keepTtl?: boolean };
+    const { 'content-encoding': encoding = 'identity', 'content-range': range } = request.headers;
+    if (range !== undefined)
+      throw new HttpError(
+        400,
+        'invalid',
+        'PUT sets a whole value: leave out Content-Range, or use the command SETRANGE',
+      );
+    if (encoding.toLowerCase() !== 'identity')
+      throw new HttpError(
+        415,
+        'invalid',
+        `Content-Encoding: ${encoding} is not undone; leave it out to store the bytes as they are`,
+      );
+    if (keepTtl && ttl !== undefined) throw new HttpError(400, 'invalid', 'give ttl or keepTtl, not both');
+    const expiry = ttl === undefined ? [] : ['PX', String(Math.round(ttl * 1000))];
+    const existed = await write(caller, 'SET', [request.body as string, ...(keepTtl ? ['KEEPTTL'] : expiry)]);
+    return reply.code(existed ? 204 : 201).send();
+  },
+};
+
+export const deleteRoute: Route = {
+  method: 'DELETE',
+  url: KEY_PATH,
+  schema: {
+    operationId: 'deleteKey',
+    summary: 'Delete a key',
+    headers,
+    querystring: only({}),
+    response: {
+      204: { type: 'null', description: 'The key was deleted.' },
+      ...problems([404, 412, ...OF_WRITES]),
+    },
+  },
+  async serve(caller) {
+    if (!(await write(caller, 'DEL', []))) throw noSuchKey(keyOf(caller.request));
+    return caller.reply.code(204).send();
+  },
+};
+
+/** Runs a command on the request's key if the preconditions hold. Resolves to whether the key existed. */
+async function write(caller: Caller, name: string, rest: readonly string[]): Promise<boolean> {
+  const { request, reply } = caller;
+  const key = keyOf(request);
+  const { succeeded, results, versionsBefore, versions } = await runConditional(caller, {
+    conditions: (['if-match', 'if-none-match'] as const).flatMap(
+      (header) => preconditionOf(key, request.headers, header) ?? [],
+    ),
+    ifMet: [callOf([name, key, ...rest])],
+    otherwise: [],
+    keys: [key],
+  });
+  const [version = 0] = versions;
+  if (version !== 0) reply.header('etag', etagOf(version));
+  if (!succeeded) throw preconditionFailed(version);
+  const { error } = results[0] as { error?: ReplyError };
+  if (error !== undefined) throw HttpError.of(error);
+  return versionsBefore[0] !== 0;
+}

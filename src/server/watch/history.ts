@@ -1,0 +1,162 @@
+/**
+ * The newest changes of keys, from which all watchers read. Every node keeps them, watched or not: a watcher
+ * may come from a node that has just failed. All nodes see the same changes in the same order, so an entry's
+ * index and a count name the same moment on each.
+ *
+ * A ring of columns, because this runs with every write and must allocate nothing. A *position* counts the
+ * changes of this process.
+ */
+import type { Entry } from '../../store/keyspace/entry.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import type { CollectionType } from '../../store/types/collection.ts';
+import { typeOf } from '../../store/types/value.ts';
+
+/** Longer values are left out of changes and of lists. */
+export const SHOWN_BYTES_MAX: number = 2 ** 20;
+/** The ring has a slot for so many of its bytes. */
+const BYTES_PER_SLOT = 256;
+
+/** The moment after `count` changes of the entry at `index`; `Infinity`: after all of them. */
+export interface Moment {
+  readonly index: number;
+  readonly count: number;
+}
+
+export interface Change extends Moment {
+  /** The type of the key's new value, or that the key or all keys are gone. */
+  readonly kind: CollectionType | 'delete' | 'clear';
+  readonly key: string;
+  readonly value: string | null;
+  readonly version: number;
+}
+
+export class History {
+  /** Positions of the oldest change, and behind the newest one. */
+  start = 0;
+  end = 0;
+  /** Called once, at the next change. */
+  onChange: (() => void) | null = null;
+  readonly #store: StateMachine;
+  readonly #slots: number;
+  readonly #kinds: Change['kind'][] = [];
+  readonly #keys: string[] = [];
+  readonly #values: (string | null)[] = [];
+  readonly #indexes: Float64Array;
+  readonly #counts: Uint32Array;
+  readonly #versions: Float64Array;
+  /** Kept, because a look at an old string misses the processor's cache. */
+  readonly #sizes: Uint32Array;
+  #bytesLeft: number;
+  /** The moment before the oldest change. */
+  readonly #beginning: { index: number; count: number };
+
+  /** `bytes`: limit of the keys and values. */
+  constructor(store: StateMachine, bytes: number) {
+    this.#store = store;
+    this.#bytesLeft = bytes;
+    this.#slots = Math.ceil(bytes / BYTES_PER_SLOT);
+    this.#indexes = new Float64Array(this.#slots);
+    this.#counts = new Uint32Array(this.#slots);
+    this.#versions = new Float64Array(this.#slots);
+    this.#sizes = new Uint32Array(this.#slots);
+    this.#beginning = { index: store.appliedIndex, count: Infinity };
+  }
+
+  changed(key: string, entry?: Readonly<Entry> | null): void {
+    if (entry === null) this.#add('delete', key, null);
+    else if (entry !== undefined) {
+      const { value } = entry;
+      const shown = typeof value === 'string' && value.length <= SHOWN_BYTES_MAX ? value : null;
+      this.#add(typeOf(value), entry.key, shown);
+    }
+  }
+
+  cleared(): void {
+    this.#add('clear', '', null);
+  }
+
+  /** The changes that led to a snapshot are unknown: one change that is gone stands for them. */
+  restored(): void {
+    this.cleared();
+    while (this.start < this.end) this.#dropOldest();
+    this.#beginning.index = this.#store.appliedIndex;
+    this.#beginning.count = Infinity;
+  }
+
+  /** Returns the key of a change; `null` if it concerns all keys. */
+  keyAt(position: number): string | null {
+    const slot = position % this.#slots;
+    return this.#kinds[slot] === 'clear' ? null : (this.#keys[slot] ?? '');
+  }
+
+  at(position: number): Change {
+    const slot = position % this.#slots;
+    return {
+      index: this.#indexes[slot] ?? 0,
+      count: this.#counts[slot] ?? 0,
+      kind: this.#kinds[slot] ?? 'clear',
+      key: this.#keys[slot] ?? '',
+      value: this.#values[slot] ?? null,
+      version: this.#versions[slot] ?? 0,
+    };
+  }
+
+  /** Returns the position of the first change after the moment; `null` if that is too old, or yet to come. */
+  positionAfter(moment: Moment): number | null {
+    if (isBefore(moment, this.#beginning) || moment.index > this.#store.appliedIndex) return null;
+    let [low, high] = [this.start, this.end];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      if (isBefore(moment, this.at(middle))) high = middle;
+      else low = middle + 1;
+    }
+    return low;
+  }
+
+  #add(kind: Change['kind'], key: string, value: string | null): void {
+    const index = this.#store.appliedIndex + 1;
+    const version = this.#store.writeNumber;
+    let count = 1;
+    const last = (this.end - 1) % this.#slots;
+    if (this.start < this.end && this.#indexes[last] === index) {
+      count = this.#counts[last] ?? 0;
+      // The steps of one command on one key are one change.
+      if (this.#versions[last] === version && this.keyAt(this.end - 1) === key && kind !== 'clear') {
+        this.#empty(last);
+        this.end--;
+      } else count++;
+    }
+    const size = key.length + (value === null ? 0 : value.length);
+    this.#bytesLeft -= size;
+    while (this.start < this.end && (this.#bytesLeft < 0 || this.end - this.start === this.#slots))
+      this.#dropOldest();
+    const slot = this.end++ % this.#slots;
+    this.#kinds[slot] = kind;
+    this.#keys[slot] = key;
+    this.#values[slot] = value;
+    this.#indexes[slot] = index;
+    this.#counts[slot] = count;
+    this.#versions[slot] = version;
+    this.#sizes[slot] = size;
+    const { onChange } = this;
+    this.onChange = null;
+    onChange?.();
+  }
+
+  #dropOldest(): void {
+    const slot = this.start++ % this.#slots;
+    this.#beginning.index = this.#indexes[slot] ?? 0;
+    this.#beginning.count = this.#counts[slot] ?? 0;
+    this.#empty(slot);
+  }
+
+  #empty(slot: number): void {
+    this.#bytesLeft += this.#sizes[slot] ?? 0;
+    this.#keys[slot] = '';
+    this.#values[slot] = null;
+  }
+}
+
+function isBefore(one: Moment, other: Moment): boolean {
+  return one.index < other.index || (one.index === other.index && one.count < other.count);
+}
