@@ -27,7 +27,7 @@ const config: ViteUserConfig = defineConfig({
       {
         test: {
           name: 'system',
-          include: ['test/system/**/*.test.ts', 'test/upgrade/**/*.test.ts'],
+          include: ['test/system/**/*.test.ts', 'test/upgrade/**/*.test.ts', 'test/http/**/*.test.ts'],
           ...IN_PAIRS,
         },
       },

@@ -1,0 +1,276 @@
+/** Keys, lists and transactions over HTTP, on a follower unless a test says otherwise. */
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
+import { type Answer, encoded, send } from './send.ts';
+
+let cluster: Cluster;
+let node: NodeProcess;
+
+beforeAll(async () => {
+  cluster = await Cluster.start(3, ['--heartbeat', '300', '--max-request-bytes', '4mb']);
+  node = await cluster.follower();
+});
+afterAll(() => cluster.stop());
+
+const ask = (line: string, body?: unknown, headers?: Record<string, string>): Promise<Answer> =>
+  send(node, line, body, headers);
+const status = async (...args: Parameters<typeof ask>): Promise<number> => (await ask(...args)).status;
+const run = async (...args: unknown[]): Promise<unknown> =>
+  (await ask('POST /v1/command', args)).json['result'];
+const transact = (body: object, headers?: Record<string, string>): Promise<Answer> =>
+  ask('POST /v1/transaction', body, headers);
+
+describe('a key', () => {
+  test('holds any bytes under any name, on all nodes, whatever the body is called', async () => {
+    const bytes = String.fromCharCode(...Array(256).keys());
+    const path = `/v1/kv/${encoded(bytes)}`;
+    expect(await status(`PUT ${path}`, '')).toBe(201);
+    expect(await ask(`GET ${path}`)).toMatchObject({ status: 200, text: '' });
+    for (const type of ['application/json', 'text/html; charset=utf-16', 'nonsense'])
+      expect(await status(`PUT ${path}`, bytes, { 'content-type': type })).toBe(204);
+    for (const each of cluster.nodes)
+      expect(await send(each, `GET ${path}`)).toMatchObject({
+        text: bytes,
+        headers: { 'content-type': 'application/octet-stream' },
+      });
+    expect(await run('GET', { base64: btoa(bytes) })).toEqual({ base64: btoa(bytes) });
+    expect((await ask(`HEAD ${path}`)).headers['content-length']).toBe('256');
+    expect([
+      await status(`DELETE ${path}`),
+      await status(`DELETE ${path}`),
+      await status(`GET ${path}`),
+    ]).toEqual([204, 404, 404]);
+    await ask('PUT /v1/kv/a//b+c%252F%C3%A9/', 'v');
+    expect(await run('GET', 'a//b+c%2Fé/')).toBe('v');
+  });
+
+  test('compare-and-set loses no increment, from whichever node', async () => {
+    const created = await Promise.all(
+      cluster.nodes.map((each) => send(each, 'PUT /v1/kv/n', '0', { 'if-none-match': '*' })),
+    );
+    expect(created.map((answer) => answer.status).sort((a, b) => a - b)).toEqual([201, 412, 412]);
+    await Promise.all(
+      cluster.nodes.map(async (each) => {
+        for (let done = 0; done < 15; ) {
+          const { text, headers } = await send(each, 'GET /v1/kv/n');
+          const answer = await send(each, 'PUT /v1/kv/n', `${Number(text) + 1}`, {
+            'if-match': headers.etag!,
+          });
+          if (answer.status !== 412) done += 1;
+        }
+      }),
+    );
+    expect(await run('GET', 'n')).toBe('45');
+  });
+
+  test('ETags follow RFC 9110, and none comes back with a key that is made again', async () => {
+    const tag = (await ask('PUT /v1/kv/e', 'v')).headers.etag!;
+    expect(await status('GET /v1/kv/e', undefined, { 'if-none-match': `"x", W/${tag}` })).toBe(304);
+    expect(await status('GET /v1/kv/e', undefined, { 'if-match': '"x"' })).toBe(412);
+    expect(await status('DELETE /v1/kv/e', undefined, { 'if-match': `W/${tag}` })).toBe(412);
+    expect(await status('DELETE /v1/kv/e', undefined, { 'if-match': `"x", ${tag}` })).toBe(204);
+    for (const wanted of ['*', '"0"'])
+      expect(await status('PUT /v1/kv/e', 'v', { 'if-match': wanted })).toBe(412);
+    await run('SET', 'e', 'v');
+    expect(await status('PUT /v1/kv/e', 'v', { 'if-match': tag })).toBe(412);
+  });
+
+  test('expires', async () => {
+    await ask('PUT /v1/kv/t?ttl=1000', 'v');
+    await ask('PUT /v1/kv/t?keepTtl', 'w');
+    expect(Number((await ask('HEAD /v1/kv/t')).headers['kvorum-expires-at'])).toBe(
+      await run('PEXPIRETIME', 't'),
+    );
+    await ask('PUT /v1/kv/t?ttl=0.05', 'v');
+    await expect.poll(() => status('GET /v1/kv/t')).toBe(404);
+  });
+
+  test.each([
+    ['bytes=2-4', 206, '234'],
+    ['bytes=8-', 206, '89'],
+    ['bytes=-3', 206, '789'],
+    ['bytes=9-99', 206, '9'],
+    ['bytes=4-2', 200, '0123456789'],
+    ['bytes=0-1,3-4', 200, '0123456789'],
+    ['bytes=10-', 416, expect.stringContaining('10 bytes')],
+    ['bytes=-0', 416, expect.any(String)],
+  ])('Range: %s', async (range, status, text) => {
+    await ask('PUT /v1/kv/r', '0123456789');
+    expect(await ask('GET /v1/kv/r', undefined, { range })).toMatchObject({ status, text });
+    expect((await ask('GET /v1/kv/r', undefined, { range, 'if-range': '"1"' })).status).toBe(200);
+  });
+
+  test('may be longer than any request', async () => {
+    await run('SETRANGE', 'long', '9999999', 'x');
+    expect((await ask('GET /v1/kv/long')).text.indexOf('x')).toBe(9_999_999);
+  });
+
+  test.each([
+    ['RPUSH list a b', ['a', 'b']],
+    ['HSET hash f v', { f: 'v' }],
+    ['SADD set m', ['m']],
+    ['ZADD zset 1.5 m', [['m', 1.5]]],
+    ['XADD stream 1-1 f v', [['1-1', ['f', 'v']]]],
+  ])('of another type is JSON: %s', async (line, json) => {
+    const args = line.split(' ');
+    await run(...args);
+    expect(await ask(`GET /v1/kv/${args[1]}`)).toMatchObject({ json, headers: { 'kvorum-type': args[1] } });
+  });
+
+  test('is written once under an Idempotency-Key', async () => {
+    const headers = { 'idempotency-key': 'once', 'if-none-match': '*' };
+    const { etag } = (await ask('PUT /v1/kv/i', 'v', headers)).headers;
+    for (const each of cluster.nodes)
+      expect(await send(each, 'PUT /v1/kv/i', 'v', headers)).toMatchObject({
+        status: 201,
+        headers: { etag, 'idempotency-replayed': 'true' },
+      });
+    expect(await status('PUT /v1/kv/i', 'other', headers)).toBe(422);
+  });
+});
+
+test.each<[string, unknown, Record<string, string>, number, string]>([
+  ['PUT /v1/kv/', 'v', {}, 400, 'missing'],
+  ['PUT /v1/kv/100%', 'v', {}, 400, '%25'],
+  ['PUT /v1/kv/bad?tll=1', 'v', {}, 400, 'tll'],
+  ['PUT /v1/kv/bad?ttl=0', 'v', {}, 400, 'ttl'],
+  ['PUT /v1/kv/bad', 'v', { 'if-match': '17' }, 400, 'quotes'],
+  ['PUT /v1/kv/bad', 'v', { 'content-encoding': 'gzip' }, 415, 'gzip'],
+  ['PUT /v1/kv/bad', 'v', { 'content-length': '5000000' }, 413, '4194304'],
+  ['GET /v1/kv?cursor=null', undefined, {}, 400, 'next'],
+  ['GET /v1/watch', undefined, {}, 400, 'prefix'],
+  ['POST /v1/transaction', { if: [{ key: 'k', verison: 1 }] }, {}, 400, 'verison'],
+  ['POST /v1/transaction', { then: [['SET', 'bad', 'v'], ['kvorum.else']] }, {}, 400, 'unknown command'],
+  ['POST /v1/transaction', { then: [['SET', 'bad', 'v']], else: [['INFO']] }, {}, 400, 'info'],
+])('%s %j %j is a problem, and writes nothing', async (line, body, headers, status, word) => {
+  const answer = await ask(line, body, headers);
+  expect(answer.headers['content-type']).toContain('application/problem+json');
+  expect(answer.json).toMatchObject({ status, detail: expect.stringContaining(word) });
+  expect(await run('EXISTS', 'bad')).toBe(0);
+});
+
+describe('a list', () => {
+  async function keysOf(
+    query: string,
+    between = async (_last: string): Promise<unknown> => null,
+  ): Promise<string[]> {
+    const keys: string[] = [];
+    for (let [cursor, page]: [string | null, number] = ['', 0]; cursor !== null; page++) {
+      const { json } = await send(cluster.nodes[page % 3]!, `GET /v1/kv?${query}&cursor=${cursor}`);
+      keys.push(...(json['items'] as { key: string }[]).map(({ key }) => key));
+      cursor = json['next'] as string | null;
+      await between(keys.at(-1)!);
+    }
+    return keys;
+  }
+
+  test.each([1, 20_000])(
+    'neither skips nor repeats while keys come and go, with %i bytes in common',
+    async (length) => {
+      const keys = Array.from({ length: 30 }, (_, at) => `l${length}:${'x'.repeat(length)}${at + 10}`);
+      await run('MSET', ...keys.flatMap((key) => [key, 'v']));
+      expect(
+        await keysOf(`prefix=l${length}:&limit=4`, (last) => run('RENAME', last, `l${length}:${last}`)),
+      ).toEqual(keys);
+    },
+  );
+
+  test('has bounds and values', async () => {
+    await run('MSET', 'o a', '1', 'o b', '22', 'o c', '3');
+    expect(await keysOf('gt=o+a&lte=o%20c&limit=1')).toEqual(['o b', 'o c']);
+    expect((await ask('GET /v1/kv?gte=o+b&lt=o+c&values=true')).json['items']).toEqual([
+      { key: 'o b', type: 'string', version: expect.any(Number), size: 2, expiresAt: null, value: '22' },
+    ]);
+  });
+});
+
+describe('a transaction', () => {
+  test.each([
+    [[], true],
+    [[{ value: 'b' }, { exists: true }], true],
+    [[{ value: 'a' }, { exists: true }], false],
+    [
+      [
+        { value: 'c', compare: '<' },
+        { version: 0, compare: '>' },
+      ],
+      true,
+    ],
+    [[{ value: 'b', compare: '!=' }], false],
+    [[{ key: 'none', version: 0 }], true],
+    [[{ key: 'none', value: 'x', compare: '!=' }], false],
+  ])('if %j: %s', async (conditions, succeeded) => {
+    await run('MSET', 'c', 'b', 'ran', '');
+    const branch = (word: string): string[][] => [
+      ['APPEND', 'ran', word],
+      ['GET', 'ran'],
+    ];
+    const { json } = await transact({
+      if: conditions.map((each) => ({ key: 'c', ...each })),
+      then: branch('then'),
+      else: branch('else'),
+    });
+    const word = succeeded ? 'then' : 'else';
+    expect(json).toMatchObject({ succeeded, results: [4, word] });
+    for (const each of cluster.nodes) expect((await send(each, 'GET /v1/kv/ran')).text).toBe(word);
+  });
+
+  test('goes on behind a command that fails, and waits for no key', async () => {
+    const { json } = await transact({
+      if: [{ key: 'f', exists: false }],
+      then: [['SET', 'f', 'x'], ['INCR', 'f'], ['BLPOP', 'none', '0'], ['PING']],
+    });
+    expect(json['results']).toMatchObject(['OK', { error: { code: 'ERR' } }, null, 'PONG']);
+    expect(`"${String(json['versions'])}"`).toBe((await ask('HEAD /v1/kv/f')).headers.etag);
+  });
+});
+
+test('a user has the rights of the commands behind each route', async () => {
+  await run('ACL', 'SETUSER', 'ann', 'on', '>pw', '+@all', '~u:own', '%W~u:drop');
+  await run('MSET', 'u:drop', 'secret', 'u:other', 'secret');
+  const ann = { authorization: `Basic ${btoa('ann:pw')}` };
+  expect(await status('PUT /v1/kv/u:own', 'v', { ...ann, 'if-none-match': '*' })).toBe(201);
+  for (const line of [
+    'GET /v1/kv/u:drop',
+    'HEAD /v1/kv/u:none',
+    'PUT /v1/kv/u:other',
+    'DELETE /v1/kv/u:other',
+    'GET /v1/watch?key=u:other',
+  ])
+    expect(await status(line, undefined, ann), line).toBe(403);
+  for (const line of [
+    'GET /v1/kv?prefix=u:&values',
+    'GET /v1/watch?prefix=u:&state',
+    'GET /v1/watch?prefix=u:&after=1',
+  ]) {
+    expect((await ask(line, undefined, ann)).text.match(/u:\w+/g)).toEqual(['u:own']);
+    expect(await status(line, undefined, { authorization: `Basic ${btoa('ann:wrong')}` })).toBe(401);
+  }
+  expect((await transact({ if: [{ key: 'u:drop', value: 'secret' }] }, ann)).status).toBe(403);
+  const script = await transact({ then: [['EVAL', 'return redis.call("GET", "u:other")', '0']] }, ann);
+  expect(script.json['results']).toMatchObject([{ error: {} }]);
+});
+
+test('a page whose name was pointed at this node reads nothing; programs may use a name', async () => {
+  const page = { host: 'pages.example', 'accept-language': '*' };
+  for (const path of ['kv/n', 'kv', 'watch?prefix=', 'snapshot'])
+    expect(await status(`GET /v1/${path}`, undefined, page)).toBe(403);
+  expect(await status('GET /v1/kv', undefined, { ...page, 'sec-fetch-mode': 'cors' })).toBe(200);
+});
+
+test('the page to try it comes from the node with all its files', async () => {
+  const page = `${urlOf(node)}/docs`;
+  const files = [...(await (await fetch(page)).text()).matchAll(/(?:src|href)="(.*?)"/g)].map(
+    ([, file]) => new URL(file!, page),
+  );
+  expect(new Set(files.map(({ origin }) => origin))).toEqual(new Set([urlOf(node)]));
+  for (const file of files) expect((await fetch(file)).status).toBe(200);
+});
+
+test('without a majority only those read who ask for less', async () => {
+  await ask('PUT /v1/kv/last', 'v');
+  await ask('GET /v1/kv/last');
+  for (const other of cluster.nodes) if (other !== node) await cluster.kill(other);
+  expect((await ask('GET /v1/kv/last')).json).toMatchObject({ status: 503, code: 'CLUSTERDOWN' });
+  expect((await ask('GET /v1/kv/last?consistency=stale')).text).toBe('v');
+});

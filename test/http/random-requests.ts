@@ -1,0 +1,202 @@
+/**
+ * Random requests, made from the OpenAPI document, to the leader and to followers. Every answer must be one
+ * that the document describes. A watcher of all keys shows what each request has written.
+ */
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Ajv2020 } from 'ajv/dist/2020.js';
+import fc, { type Arbitrary } from 'fast-check';
+import { type Change, watch } from '../../src/client/index.ts';
+import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
+import { type Schema, valuesOf } from './arbitrary.ts';
+import { type Answer, encoded, send } from './send.ts';
+
+type Content = Record<string, { readonly schema: Schema & { $ref?: string } }>;
+
+interface Operation {
+  readonly operationId: string;
+  readonly tags: readonly string[];
+  readonly parameters?: readonly { in: string; name: string; schema: Schema }[];
+  readonly requestBody?: { readonly content: Content };
+  readonly responses: Record<string, { readonly content?: Content }>;
+}
+
+interface Document {
+  readonly paths: Record<string, Record<string, Operation>>;
+  readonly components: { readonly schemas: Record<string, Schema> };
+}
+
+interface Request {
+  readonly operation: Operation;
+  readonly line: string;
+  readonly key: string;
+  readonly headers: Record<string, string>;
+  readonly body: string | undefined;
+}
+
+/** These would make nodes call random addresses, or end the cluster. */
+const LEFT_OUT = ['addMember', 'moveMember', 'removeMember'];
+/** Both branches of every transaction write this key. */
+const TRACE = 'the trace of a transaction';
+const MARK = 'the end of a request';
+
+/** Resolves to how often each operation had each status. */
+export async function sendRandomRequests(
+  seed: number,
+  goesOn: (sent: number) => boolean,
+  pauseMs = 0,
+): Promise<Record<string, number>> {
+  const cluster = await Cluster.start(3, ['--heartbeat', '300']);
+  const end = new AbortController();
+  try {
+    const { nodes } = cluster;
+    const document = (await send(nodes[0]!, 'GET /v1/openapi.json')).json as unknown as Document;
+    const changes = await watch({ prefix: '' }, { urls: nodes.map(urlOf), signal: end.signal });
+    const requests = requestsOf(document);
+    const counts: Record<string, number> = {};
+    for (let sent = 0; goesOn(sent); sent++, await sleep(pauseMs)) {
+      const [request] = fc.sample(requests, { seed: seed + sent, numRuns: 1, unbiased: true }) as [Request];
+      const { operation, line, body, headers } = request;
+      const answers: Answer[] = [];
+      try {
+        const times = 'idempotency-key' in headers ? 2 : 1;
+        while (answers.length < times)
+          answers.push(await send(nodes[(sent + answers.length) % 3]!, line, body, headers));
+        for (const answer of answers) checkAnswer(document, request, answer);
+        checkWrites(request, answers, await changesSince(changes, nodes[sent % 3]!, `${sent}`));
+      } catch (cause) {
+        throw new Error(
+          `seed ${seed}, request ${sent}: ${JSON.stringify({ line, headers, body, answers })}`,
+          { cause },
+        );
+      }
+      const name = `${operation.operationId} ${answers[0]!.status}`;
+      counts[name] = (counts[name] ?? 0) + 1;
+    }
+    return counts;
+  } finally {
+    end.abort();
+    await cluster.stop();
+  }
+}
+
+function requestsOf({ paths }: Document): Arbitrary<Request> {
+  const all = Object.entries(paths).flatMap(([path, methods]) =>
+    Object.entries(methods)
+      .filter(([, { operationId }]) => !LEFT_OUT.includes(operationId))
+      .map(([method, operation]) => ({
+        arbitrary: requestsFor(`${method.toUpperCase()} ${path}`, operation),
+        weight: operation.tags.includes('keys') ? 40 : 1,
+      })),
+  );
+  return fc.oneof(...all);
+}
+
+function requestsFor(route: string, operation: Operation): Arbitrary<Request> {
+  const { parameters = [], requestBody } = operation;
+  const [type, content] = Object.entries(requestBody?.content ?? {})[0] ?? [];
+  const values = fc.tuple(
+    ...parameters.map(({ name, schema }) => fc.tuple(fc.nat(2), valuesOf(schema, name))),
+  );
+  return fc.tuple(values, valuesOf(content?.schema ?? {})).map(([given, value]) => {
+    const headers: Record<string, string> = type === undefined ? {} : { 'content-type': type };
+    let [key, query] = ['', ''];
+    for (const [at, { in: place, name }] of parameters.entries()) {
+      const [chance, each] = given[at]!;
+      if (place === 'path') key = bytesOf(each);
+      else if (chance === 0 && place === 'query') query += `&${name}=${encoded(bytesOf(each))}`;
+      else if (chance === 0) headers[name] = bytesOf(each).replace(/[^ -~\x80-\xff]/g, '');
+    }
+    const traced = operation.operationId === 'runTransaction' ? withTrace(value) : value;
+    const body = type && bytesOf(type.endsWith('json') ? JSON.stringify(traced) : traced);
+    return {
+      operation,
+      key,
+      headers,
+      body,
+      line: route.replace(/\{\w+\}/, encoded(key)) + query.replace('&', '?'),
+    };
+  });
+}
+
+function withTrace(body: unknown): unknown {
+  if (typeof body !== 'object' || body === null || Array.isArray(body)) return body;
+  const traced: Record<string, unknown> = { ...body };
+  for (const branch of ['then', 'else']) {
+    const commands = traced[branch] ?? [];
+    if (Array.isArray(commands)) traced[branch] = [...commands, ['INCR', TRACE]];
+  }
+  return traced;
+}
+
+function bytesOf(value: unknown): string {
+  const bytes = typeof value === 'string' || value instanceof Uint8Array ? value : JSON.stringify(value);
+  return Buffer.from(bytes).toString('latin1');
+}
+
+const ajv = new Ajv2020({ strict: false });
+
+function checkAnswer(
+  { components }: Document,
+  { operation: { responses }, line }: Request,
+  { status, headers, text, json }: Answer,
+): void {
+  const described = responses[status] ?? responses['default'];
+  assert(described !== undefined && status !== 500, 'the status is not in the document');
+  if (line.startsWith('HEAD') || described.content === undefined) return assert.equal(text, '');
+  const type = headers['content-type']?.split(';')[0] ?? '';
+  const schema = described.content[type]?.schema;
+  assert(schema !== undefined, 'the content type is not in the document');
+  const named = components.schemas[schema.$ref?.split('/').at(-1) ?? ''];
+  assert(!type.endsWith('json') || ajv.validate(named ?? schema, json), ajv.errorsText());
+}
+
+/** Returns the changes since the last call. */
+async function changesSince(
+  changes: AsyncIterator<Change>,
+  node: NodeProcess,
+  mark: string,
+): Promise<Change[]> {
+  while (
+    (await send(node, `PUT /v1/kv/${encoded(MARK)}`, mark, { 'idempotency-key': `mark ${mark}` })).status >
+    500
+  );
+  // A read round tells the followers of the commit sooner than the next heartbeat.
+  await send(node, `HEAD /v1/kv/${encoded(MARK)}`);
+  const seen: Change[] = [];
+  for (;;) {
+    const change = (await changes.next()).value as Change;
+    assert.notEqual(change.type, 'reset');
+    if (change.type === 'set' && change.key === MARK && change.value === mark) return seen;
+    seen.push(change);
+  }
+}
+
+function checkWrites(
+  { operation: { operationId }, key, body }: Request,
+  answers: readonly Answer[],
+  changes: readonly Change[],
+): void {
+  // A change of the leader has left the outcome open.
+  if (answers.some(({ status }) => status === 504)) return;
+  const { status, headers } = answers.find((answer) => answer.status !== 503) ?? answers[0]!;
+  const isRun = status < 300 && headers['idempotency-replayed'] === undefined;
+  // Keys also expire by themselves, so deletions tell less.
+  const sets = changes.filter((change) => change.type === 'set');
+  if (isRun && operationId === 'putKey')
+    assert.deepEqual(
+      sets.map((set) => [bytesOf(set.key), bytesOf(set.value), `"${set.version}"`]),
+      [[key, body, headers.etag]],
+    );
+  else if (isRun && operationId === 'deleteKey')
+    assert.equal(
+      changes.filter((change) => change.type === 'delete' && bytesOf(change.key) === key).length,
+      1,
+    );
+  else if (isRun && operationId === 'runTransaction')
+    assert.equal(sets.filter((set) => set.key === TRACE).length, 1);
+  else if (isRun && operationId === 'runCommand') {
+    const alwaysWrites = /^\["(SET|INCR|RPUSH|XADD)"/.test(body ?? '');
+    assert(alwaysWrites ? sets.length === 1 : sets.length <= 1, `${sets.length} keys were written`);
+  } else assert.deepEqual(sets, []);
+}

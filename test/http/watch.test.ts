@@ -1,0 +1,121 @@
+import { once } from 'node:events';
+import { text as readAll } from 'node:stream/consumers';
+import { type Change, watch } from '../../src/client/index.ts';
+import { EventSource } from 'undici';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
+import { open, send } from './send.ts';
+
+let cluster: Cluster;
+let node: NodeProcess;
+let urls: string[];
+
+beforeAll(async () => {
+  cluster = await Cluster.start(3, ['--heartbeat', '300', '--memory', '512mb']);
+  node = await cluster.follower();
+  urls = cluster.nodes.map(urlOf);
+});
+afterAll(() => cluster.stop());
+
+async function run(...args: unknown[]): Promise<void> {
+  expect((await send(node, 'POST /v1/command', args)).status).toBe(200);
+}
+
+async function take(changes: AsyncIterable<Change>, count: number): Promise<Change[]> {
+  const taken: Change[] = [];
+  for await (const change of changes) if (taken.push(change) === count) break;
+  return taken;
+}
+
+test('a program gets the state, then changes of any bytes, and goes on from an id', async () => {
+  const value = 'a\n\nevent: clear\r\u2028é';
+  await run('SET', 'p:old', value);
+  const state = await take(await watch({ prefix: 'p:' }, { urls, state: true }), 3);
+  expect(state).toMatchObject([{ type: 'reset' }, { type: 'set', key: 'p:old', value }, { type: 'ready' }]);
+  const live = await watch('p:new', { urls });
+  await run('SET', 'p:new', { base64: '/w==' }, 'PX', '1');
+  const changes = await take(live, 2);
+  expect(changes).toMatchObject([
+    { type: 'set', value: Buffer.of(255) },
+    { type: 'delete', key: 'p:new' },
+  ]);
+  for (const url of urls)
+    expect(await take(await watch({ prefix: 'p:' }, { urls: [url], after: state[2]!.id }), 2)).toEqual(
+      changes,
+    );
+});
+
+test('a watch ends when it is told to, and fails when it has no chance', async () => {
+  const end = new AbortController();
+  const [aborted, returned] = [
+    await watch('none', { urls, signal: end.signal }),
+    await watch('none', { urls }),
+  ];
+  const waiting = [aborted.next(), returned.next()];
+  end.abort();
+  await returned.return!();
+  expect(await Promise.all(waiting)).toMatchObject([{ done: true }, { done: true }]);
+  await expect(watch('k', { urls, user: 'nobody' })).rejects.toMatchObject({ code: 'NOAUTH' });
+  const stopped = urlOf(await cluster.add('never'));
+  await expect(watch('k', { urls: [stopped], patienceMs: 1 })).rejects.toThrow('ECONNREFUSED');
+});
+
+test('what is too old, or of another cluster, is said', async () => {
+  expect((await send(node, 'GET /v1/watch?key=k&after=1@other&reset=false')).status).toBe(410);
+  expect(await take(await watch('k', { urls, after: '999999' }), 2)).toMatchObject([
+    { type: 'reset' },
+    { type: 'ready' },
+  ]);
+});
+
+test('a reader that stalls is left behind, and then gets the state', async () => {
+  const changes = await watch('slow', { urls });
+  for (let count = 0; count < 40; count++) await run('SET', 'slow', 'x'.repeat(1_000_000));
+  await run('SET', 'slow', 'last');
+  const seen: string[] = [];
+  for await (const change of changes) {
+    seen.push(change.type);
+    if (change.type === 'set' && change.value === 'last') break;
+  }
+  expect(seen.slice(-2)).toEqual(['reset', 'set']);
+});
+
+test('a stream ends when its user changes', async () => {
+  await run('ACL', 'SETUSER', 'ann', 'on', '>pw', '+@all', '~*');
+  const stream = await open(node, 'GET /v1/watch?key=u', undefined, {
+    authorization: `Basic ${btoa('ann:pw')}`,
+  });
+  await run('ACL', 'SETUSER', 'ann', 'off');
+  await run('SET', 'u', 'secret');
+  expect(await readAll(stream)).not.toContain('secret');
+});
+
+test('EventSource misses nothing while its node restarts', async () => {
+  const other = (await cluster.followers()).find((each) => each !== node)!;
+  const source = new EventSource(`${urlOf(other)}/v1/watch?key=e`);
+  onTestFinished(() => source.close());
+  const values: unknown[] = [];
+  source.addEventListener('set', (event) => values.push(JSON.parse((event as MessageEvent).data).value));
+  await once(source, 'ready');
+  await run('SET', 'e', '1');
+  await cluster.kill(other);
+  await run('SET', 'e', '2');
+  await cluster.launch(other);
+  await expect.poll(() => values, { timeout: 60_000 }).toEqual(['1', '2']);
+});
+
+test('a node without a majority ends its streams, and does not make EventSource give up', async () => {
+  const stream = await open(node, 'GET /v1/watch?key=k');
+  for (const other of cluster.nodes) if (other !== node) await cluster.kill(other);
+  expect(await readAll(stream)).toContain('event: ready');
+  const [again, plain] = await Promise.all(
+    [{ accept: 'text/event-stream' }, {}].map((headers) =>
+      send(node, 'GET /v1/watch?key=k', undefined, headers as Record<string, string>),
+    ),
+  );
+  expect(again).toMatchObject({
+    status: 200,
+    text: expect.stringMatching(/^event: unavailable\ndata: .*CLUSTERDOWN/),
+  });
+  expect(plain!.status).toBe(503);
+});

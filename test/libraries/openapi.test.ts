@@ -1,0 +1,21 @@
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { Cluster, urlOf } from '../integration/cluster.ts';
+import { run } from '../integration/tools.ts';
+
+const here = (path: string): string => join(import.meta.dirname, path);
+
+test('a client that is generated from the OpenAPI document passes the type check, and works', async () => {
+  const cluster = await Cluster.start(1);
+  onTestFinished(() => cluster.stop());
+  const url = urlOf(await cluster.leader());
+  await run(here('node_modules/.bin/openapi-typescript'), [
+    `${url}/v1/openapi.json`,
+    '-o',
+    here('openapi/kvorum.d.ts'),
+  ]);
+  await run(here('../../node_modules/.bin/tsc'), ['-p', here('openapi')]);
+  expect(await run(process.execPath, [here('openapi/program.ts'), url])).toBe(
+    '201 blue true precondition invalid\n',
+  );
+});
