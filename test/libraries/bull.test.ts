@@ -64,6 +64,10 @@ describe.each(ways)('$name', ({ args, clustered }) => {
       settings: { stalledInterval: 500, lockDuration: 3_000, maxStalledCount: 10, retryProcessDelay: 50 },
     });
     queue.on('error', () => {});
+    // Bull drops this promise. Its command may still wait behind a blocking one when the test disconnects.
+    const setWorkerName = queue.setWorkerName.bind(queue);
+    queue.setWorkerName = () =>
+      setWorkerName().catch((error: Error) => expect(error.message).toBe('Connection is closed.'));
     // Closing waits for clients to say goodbye, and a client that is looking for its nodes never does. So the
     // test does not wait.
     onTestFinished(() => {
