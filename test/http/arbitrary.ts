@@ -1,5 +1,5 @@
 /** Values for the schemas of the OpenAPI document. One in twenty does not fit its schema. */
-import fc, { type Arbitrary } from 'fast-check';
+import * as fc from 'fast-check';
 
 export interface Schema {
   readonly type?: string;
@@ -14,10 +14,10 @@ export interface Schema {
 }
 
 const often = (
-  arbitrary: Arbitrary<unknown>,
+  arbitrary: fc.Arbitrary<unknown>,
   weight: number,
-  other: Arbitrary<unknown>,
-): Arbitrary<unknown> => fc.oneof({ arbitrary, weight }, other);
+  other: fc.Arbitrary<unknown>,
+): fc.Arbitrary<unknown> => fc.oneof({ arbitrary, weight }, other);
 
 const word = often(
   fc.constantFrom('a', 'b', 'a/b', 'YQ==', '1', '-1', '', '__proto__'),
@@ -59,7 +59,7 @@ const tag = fc.oneof(
 const eventId = fc.oneof(fc.constantFrom('none', '2.1', '2@x'), fc.nat(100_000));
 
 /** Texts that mean something, which chance would hardly find. */
-const BY_NAME: Record<string, Arbitrary<unknown>> = {
+const BY_NAME: Record<string, fc.Arbitrary<unknown>> = {
   'if-match': tag,
   'if-none-match': tag,
   'if-range': tag,
@@ -70,7 +70,7 @@ const BY_NAME: Record<string, Arbitrary<unknown>> = {
   'idempotency-key': fc.uuid(),
 };
 
-export function valuesOf(schema: Schema, name = ''): Arbitrary<unknown> {
+export function valuesOf(schema: Schema, name = ''): fc.Arbitrary<unknown> {
   return often(BY_NAME[name] ?? fitting(schema), 19, fc.oneof(word, fc.jsonValue({ maxDepth: 2 })));
 }
 
@@ -84,7 +84,7 @@ function fitting({
   minItems,
   minimum = 0,
   maximum = 9,
-}: Schema): Arbitrary<unknown> {
+}: Schema): fc.Arbitrary<unknown> {
   if (choices !== undefined) return fc.constantFrom(...choices);
   if (anyOf !== undefined) return often(fitting(anyOf[0]!), 4, fc.oneof(...anyOf.map(fitting)));
   if (type === 'boolean') return fc.boolean();

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Ajv2020 } from 'ajv/dist/2020.js';
-import fc, { type Arbitrary } from 'fast-check';
+import * as fc from 'fast-check';
 import { type Change, watch } from '../../src/client/index.ts';
 import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
 import { type Schema, valuesOf } from './arbitrary.ts';
@@ -80,7 +80,7 @@ export async function sendRandomRequests(
   }
 }
 
-function requestsOf({ paths }: Document): Arbitrary<Request> {
+function requestsOf({ paths }: Document): fc.Arbitrary<Request> {
   const all = Object.entries(paths).flatMap(([path, methods]) =>
     Object.entries(methods)
       .filter(([, { operationId }]) => !LEFT_OUT.includes(operationId))
@@ -92,7 +92,7 @@ function requestsOf({ paths }: Document): Arbitrary<Request> {
   return fc.oneof(...all);
 }
 
-function requestsFor(route: string, operation: Operation): Arbitrary<Request> {
+function requestsFor(route: string, operation: Operation): fc.Arbitrary<Request> {
   const { parameters = [], requestBody } = operation;
   const [type, content] = Object.entries(requestBody?.content ?? {})[0] ?? [];
   const values = fc.tuple(

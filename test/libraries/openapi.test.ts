@@ -1,3 +1,4 @@
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster, urlOf } from '../integration/cluster.ts';
@@ -8,6 +9,7 @@ const here = (path: string): string => join(import.meta.dirname, path);
 test('a client that is generated from the OpenAPI document passes the type check, and works', async () => {
   const cluster = await Cluster.start(1);
   onTestFinished(() => cluster.stop());
+  onTestFinished(() => rm(here('openapi/kvorum.d.ts'), { force: true }));
   const url = urlOf(await cluster.leader());
   await run(here('node_modules/.bin/openapi-typescript'), [
     `${url}/v1/openapi.json`,

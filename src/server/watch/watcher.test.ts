@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { StateMachine } from '../../store/state-machine.ts';
 import { call, Harness } from '../../store/testing/harness.ts';
