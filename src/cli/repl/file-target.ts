@@ -14,7 +14,7 @@ import { type Value, ValueReply } from '../../embedded/value-reply.ts';
 import { type Format, formatNamed, Unrepresentable } from '../../formats/format.ts';
 import { resolve } from '../../server/commands/table.ts';
 import { CommandError } from '../command-error.ts';
-import type { Described } from './hints.ts';
+import type { Described } from '../../server/commands/hints.ts';
 import type { Reply } from './reply.ts';
 import { plain } from './show.ts';
 import type { Listener, Outcome, Target } from './target.ts';

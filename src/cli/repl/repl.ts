@@ -8,7 +8,8 @@ import { readOne } from '../../server/config.ts';
 import { CommandError } from '../command-error.ts';
 import { type Address, addressOf } from '../address.ts';
 import { visibleBytes } from '../visible.ts';
-import { Hints } from './hints.ts';
+import { describedCommands } from '../../server/commands/described.ts';
+import { Hints } from '../../server/commands/hints.ts';
 import { historyFile } from './history.ts';
 import { Script } from './script.ts';
 import { ServerTarget } from './server-target.ts';
@@ -73,7 +74,8 @@ async function converse(
   try {
     if (words.length === 0 && stdin.isTTY && stdout.isTTY) {
       const file = historyFile(process.env);
-      await new Terminal(target, show, new Hints(target.extraWords), file, stdin, stdout).run();
+      const hints = new Hints(describedCommands(), target.extraWords);
+      await new Terminal(target, show, hints, file, stdin, stdout).run();
       return;
     }
     const out = (text: string): void => {

@@ -6,7 +6,7 @@
 import { CommandError } from '../command-error.ts';
 import { type Address, ADDRESS_REMEDY, addressOf, ConnectionLost, nameOf, NEEDS_TLS } from '../address.ts';
 import { Connection } from './connection.ts';
-import type { Described } from './hints.ts';
+import type { Described } from '../../server/commands/hints.ts';
 import type { Reply } from './reply.ts';
 import { human } from './show.ts';
 import type { AskSecret, Listener, Outcome, Target } from './target.ts';

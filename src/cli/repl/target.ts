@@ -1,5 +1,5 @@
 /** Target of the commands: a server or a file. */
-import type { Described } from './hints.ts';
+import type { Described } from '../../server/commands/hints.ts';
 import type { Reply } from './reply.ts';
 
 /** Asks the person at the terminal for a secret, without showing it. Resolves to null if there is nobody. */

@@ -10,8 +10,8 @@ import type { ReadStream, WriteStream } from 'node:tty';
 
 import { CommandError } from '../command-error.ts';
 import { visible, visibleBytes } from '../visible.ts';
-import { helpOn } from './help.ts';
-import type { Hints } from './hints.ts';
+import { helpOn } from '../../server/commands/help.ts';
+import type { Hints } from '../../server/commands/hints.ts';
 import { appendHistory, HISTORY_LINES_MAX, mayBeKept, readHistory } from './history.ts';
 import type { Reply } from './reply.ts';
 import type { Outcome, Target } from './target.ts';

@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest';
 
-import { type Part, partsOf } from '../../server/commands/syntax.ts';
-import { commandTable } from '../../server/commands/table.ts';
+import { type Part, partsOf } from './syntax.ts';
+import { commandTable } from './table.ts';
 import type { CommandSpec } from '../../store/command.ts';
+import { describedCommands } from './described.ts';
 import { Hints } from './hints.ts';
 
-const hints = new Hints([]);
+const hints = new Hints(describedCommands());
 
 /** Commands, and in place of containers their subcommands. */
 function specs(): CommandSpec[] {

@@ -1,5 +1,5 @@
 /** HELP: the command table's text on a command or a group, or the usage of HELP itself. */
-import { shown } from '../../server/commands/syntax.ts';
+import { shown } from './syntax.ts';
 import type { Described, Hints } from './hints.ts';
 
 const USAGE = `HELP <command>   what a command does

@@ -6,9 +6,7 @@
  * of an option takes that option, wherever it stands among the options that may come now. Any other word
  * takes the next argument, and with it the options that had to come before.
  */
-import type { Command } from '../../server/commands/context.ts';
-import { type Part, partsOf } from '../../server/commands/syntax.ts';
-import { commandTable } from '../../server/commands/table.ts';
+import { type Part, partsOf } from './syntax.ts';
 
 type Parts = readonly Part[];
 
@@ -28,9 +26,8 @@ export class Hints {
   readonly #commands: ReadonlyMap<string, Described>;
   readonly #containers: ReadonlySet<string>;
 
-  /** `extra`: the target's own commands. */
-  constructor(extra: readonly Described[]) {
-    const all = [...new Set(commandTable.values())].flatMap(describe);
+  /** `all`: see `described.ts`; the console gets them over HTTP. `extra`: the target's own commands. */
+  constructor(all: readonly Described[], extra: readonly Described[] = []) {
     this.#commands = new Map([...all, ...extra].map((one) => [one.name, one]));
     this.#containers = new Set(
       all.flatMap(({ name }) => (name.includes(' ') ? [name.split(' ')[0] ?? ''] : [])),
@@ -97,24 +94,6 @@ export class Hints {
     const args = second === '' ? others : [second, ...others];
     return args.reduce(after, partsOf(command.syntax));
   }
-}
-
-/**
- * Returns the command and its subcommands. A container that does nothing by itself is left out, as are
- * commands that are always refused.
- */
-function describe(command: Command): Described[] {
-  const subcommands = command.kind === 'local' ? (command.subcommands ?? []) : [];
-  const specs =
-    subcommands.length > 0 && command.name !== 'command' ? subcommands : [command, ...subcommands];
-  const here = specs.filter(({ absent }) => absent !== true);
-  return here.map(({ name, usage, summary, since, group }) => ({
-    name: name.replace('|', ' ').toUpperCase(),
-    syntax: usage ?? '',
-    summary,
-    since,
-    group,
-  }));
 }
 
 /** Splits a line into words. The last word is empty after a blank. Quoted blanks don't separate words. */
