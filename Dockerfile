@@ -8,7 +8,8 @@ COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json tsconfig.build.json ./
 COPY src src
-RUN node_modules/.bin/tsc -p tsconfig.build.json && npm prune --omit=dev --ignore-scripts --no-audit --no-fund
+RUN node_modules/.bin/tsc -p tsconfig.build.json && node src/server/console/bundle.ts > dist/server/console/files.json
+RUN npm prune --omit=dev --ignore-scripts --no-audit --no-fund
 RUN mkdir /data && chmod +x dist/cli/main.js
 
 FROM ${BASE_IMAGE}

@@ -12,6 +12,8 @@ interface Layer {
   readonly typesOf: readonly string[];
   /** Packages and Node built-ins it may import; `undefined` means any. */
   readonly packages?: readonly string[];
+  /** Single modules of other layers that it may import. */
+  readonly modules?: readonly string[];
 }
 
 /**
@@ -22,6 +24,18 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   store: { imports: [], typesOf: [], packages: ['node:zlib', 'node:crypto'] },
   formats: { imports: ['store'], typesOf: [], packages: ['node:buffer'] },
   memory: { imports: [], typesOf: [] },
+  console: {
+    imports: [],
+    typesOf: [],
+    packages: ['preact', 'preact/hooks'],
+    modules: [
+      'server/console/views.ts',
+      'server/commands/hints.ts',
+      'server/commands/help.ts',
+      'server/resp/quoted.ts',
+      'store/base/split-words.ts',
+    ],
+  },
   wal: { imports: [], typesOf: ['raft'] },
   transport: { imports: [], typesOf: ['raft'] },
   server: { imports: ['raft', 'store', 'memory', 'wal', 'transport', 'backup'], typesOf: [] },
@@ -87,6 +101,7 @@ export function breaches(root: string): string[] {
         .join('/');
       const targetFolder = target.slice(0, Math.max(0, target.indexOf('/')));
       if (targetFolder === folder || layer.imports.includes(targetFolder)) continue;
+      if (layer.modules?.includes(target) === true) continue;
       const typesAllowed =
         layer.typesOf.includes(targetFolder) && (typeOnly || SHARED_MODULES.includes(target));
       if (!typesAllowed)
@@ -108,7 +123,7 @@ export function breaches(root: string): string[] {
 
 function sources(folder: string): string[] {
   return readdirSync(folder, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile() && entry.name.endsWith('.ts') && !entry.name.endsWith('.test.ts'))
+    .filter((entry) => entry.isFile() && /\.tsx?$/.test(entry.name) && !entry.name.endsWith('.test.ts'))
     .map((entry) => join(entry.parentPath, entry.name));
 }
 

@@ -29,6 +29,8 @@ const START_MS_MAX = 30_000;
 const EXPECTED =
   /^(?:package\.json|README\.md|ARCHITECTURE\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z]+\.(?:ya?ml|json|service|env)|docs\/(?:README|[a-z]+)\.md|examples\/[a-z-]+\.ts|dist\/(?:backup|cli|client|embedded|formats|memory|raft|server|store|transport|wal)\/.*\.(?:js|d\.ts))$/;
 
+const OF_CONSOLE = ['docs/console.png', 'dist/server/console/files.json'];
+
 interface Manifest {
   readonly version: string;
   readonly devDependencies: Readonly<Record<string, string>>;
@@ -60,7 +62,7 @@ function lookThrough(tarball: string): string {
     .trim()
     .split('\n')
     .map((file) => file.replace(/^package\//, ''));
-  const strange = files.filter((file) => !EXPECTED.test(file));
+  const strange = files.filter((file) => !EXPECTED.test(file) && !OF_CONSOLE.includes(file));
   if (strange.length > 0) throw new Error(`what is this doing in the package: ${strange.join(', ')}`);
   return `${files.length} files`;
 }
@@ -116,6 +118,8 @@ async function serve(): Promise<string> {
   const node = spawn(kvorum, args, { cwd: directory, stdio: ['ignore', 'ignore', 'inherit'] });
   try {
     await ready(httpPort, node);
+    const page = await (await fetch(`http://127.0.0.1:${httpPort}/console/app.js`)).text();
+    if (!page.includes('v1/console/')) throw new Error(`the console is not served: ${page}`);
     const script = "return redis.call('SET', KEYS[1], ARGV[1])";
     const answer = run(kvorum, ['repl', `127.0.0.1:${port}`, 'EVAL', script, '1', 'key', 'value']).trim();
     if (answer !== 'OK') throw new Error(`the script answered ${answer}, not OK`);

@@ -130,7 +130,7 @@ if (import.meta.main) {
   const wanted = process.argv.slice(2).filter((each) => !each.startsWith('--'));
   const all = FOLDERS.flatMap((folder) =>
     readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
-      .filter((path) => path.endsWith('.ts') && !path.includes('fixtures') && !path.includes('node_modules'))
+      .filter((path) => /\.tsx?$/.test(path) && !path.includes('fixtures') && !path.includes('node_modules'))
       .map((path) => join(folder, path)),
   );
   const paths = all.filter((path) => wanted.length === 0 || wanted.some((each) => path.startsWith(each)));

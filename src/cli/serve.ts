@@ -39,7 +39,7 @@ export async function serve(given: Config): Promise<void> {
   if (typeof server === 'string') return end(log, 0);
 
   log.info(
-    `kvorum ${VERSION} is ready: clients at ${text(server.address)}, HTTP at ${text(server.httpAddress)}, data in ${config.dataDir}, fsync ${config.fsync}`,
+    `kvorum ${VERSION} is ready: clients at ${text(server.address)}, HTTP at ${text(server.httpAddress)}, data in ${config.dataDir}, fsync ${config.fsync}, console at ${server.consoleUrl}`,
   );
   log.info(`${await stopAsked}: handing over and stopping; a second signal stops at once`);
   systemd?.stopping();

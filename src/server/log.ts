@@ -26,17 +26,31 @@ const SLEEPER: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuf
 
 let output: LogOutput | null = null;
 
-/** All loggers of a process share one output, so that their lines don't mix. */
-export function newLogger({
-  id,
-  logLevel,
-  logFormat,
-}: Pick<Config, 'id' | 'logLevel' | 'logFormat'>): Logger {
+/**
+ * All loggers of a process share one output, so that their lines don't mix. `watch` gets the lines from the
+ * level `info` up, whatever `logLevel` keeps out of the output.
+ */
+export function newLogger(
+  { id, logLevel, logFormat }: Pick<Config, 'id' | 'logLevel' | 'logFormat'>,
+  watch?: (record: LogRecord) => void,
+): Logger {
   output ??= new LogOutput(
     standardOutput(),
     logFormat === 'auto' ? process.stdout.isTTY : logFormat === 'text',
   );
-  return pino({ level: logLevel, base: { node: id } }, output);
+  const [shared, base] = [output, { node: id }];
+  if (watch === undefined) return pino({ level: logLevel, base }, shared);
+  const { [logLevel]: lowest = Infinity, info = 0 } = pino.levels.values;
+  const watched = {
+    write(line: string): void {
+      const record = JSON.parse(line) as LogRecord;
+      if (record.level >= info) watch(record);
+      if (record.level >= lowest) shared.write(line);
+    },
+    flush: () => shared.flush(),
+    flushSync: () => shared.flushSync(),
+  };
+  return pino({ level: lowest > info ? 'info' : logLevel, base }, watched);
 }
 
 /** Writes lines to an open file, which must not block unless it is a regular one. */

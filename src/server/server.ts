@@ -53,6 +53,7 @@ import { newLogger } from './log.ts';
 import { addMembershipRoutes, isAt, type MembershipOptions, STRICT } from './cluster/membership.ts';
 import { DEAD_CHECK_MS, DeadMembers } from './cluster/dead-members.ts';
 import { addDoctorRoute } from './http/doctor-route.ts';
+import { WebConsole } from './console/console.ts';
 import { Metrics } from './metrics/metrics.ts';
 import { Notes } from './health/notes.ts';
 import { clientsMax, httpConnectionsMax, openFilesMax } from './clients/open-files.ts';
@@ -99,6 +100,7 @@ export interface RunningServer {
   readonly address: HostPort;
   /** Where peers and HTTP clients connect. */
   readonly httpAddress: HostPort;
+  readonly consoleUrl: string;
   /** Hands leadership over, answers the open requests, and closes everything. */
   stop(): Promise<void>;
 }
@@ -134,6 +136,7 @@ class Server {
   readonly #users: Users;
   readonly #http: FastifyInstance;
   readonly #metrics: Metrics;
+  readonly #console = new WebConsole();
   readonly #filesMax = openFilesMax();
   readonly #backups = new Backups();
   readonly #heap = new HeapRoom();
@@ -160,7 +163,7 @@ class Server {
   constructor(config: NodeConfig, onFatal: (error: unknown) => void) {
     this.#config = config;
     this.#onFatal = onFatal;
-    this.#logger = newLogger(config);
+    this.#logger = newLogger(config, this.#console.timeline.logged);
     this.#guard = new Guard(config.clusterSecret);
     this.#users = new Users(config.password, catalogue);
     this.#httpAddress = { host: config.host, port: config.httpPort };
@@ -230,12 +233,18 @@ class Server {
     });
     driver.start();
     this.#backups.start({ config: this.#config, driver, store, wal, logger: this.#logger });
+    if (this.#port !== null) this.#console.attach({ driver, store, port: this.#port });
     void this.#checkUrl(driver).catch(this.#onFatal);
     const dead = new DeadMembers(driver, this.#config, this.#logger);
     this.#endDeadChecks = systemClock.every(DEAD_CHECK_MS, () => void dead.check().catch(this.#onFatal));
     if (beginning === null) this.#announce(driver, incarnation);
     if (this.#config.resetDefault) this.#resetDefault(forwarder);
-    return { address, httpAddress: this.#httpAddress, stop: () => this.stop() };
+    return {
+      address,
+      httpAddress: this.#httpAddress,
+      consoleUrl: `${this.#url()}/`,
+      stop: () => this.stop(),
+    };
   }
 
   get obstacle(): string | null {
@@ -446,6 +455,13 @@ class Server {
     };
     addMembershipRoutes(this.#http, membership);
     addDoctorRoute(this.#http, membership, this.#config);
+    this.#console.addRoutes(this.#http, {
+      ...forUsers,
+      transport,
+      membership,
+      hasSecret: clusterSecret !== null,
+      disk: this.#metrics.disk,
+    });
     if (tls === null) await this.#http.listen({ host, port: httpPort });
     else await listenWithTls(this.#http, tls, { host, port: httpPort, connectionsMax });
     const bound = this.#http.server.address();

@@ -17,7 +17,7 @@ export class AskError extends Error {
   }
 }
 
-interface AskOptions {
+export interface AskOptions {
   /** Returns the peer's present URL. */
   readonly url: () => string;
   readonly headers: () => Record<string, string>;

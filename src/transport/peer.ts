@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import type { GroupId, Member, Message, NodeId } from '../raft/types.ts';
-import { AskConnection } from './ask.ts';
+import { AskConnection, type AskOptions } from './ask.ts';
 import { FrameError, encodeFrame, encodeLinkHeartbeat } from './codec.ts';
 import { type Cause, type Identity, isLasting, isPassing, type PeerFacts, type Problem } from './identity.ts';
 import { IncomingStream, type LinkFailure, type LinkProblem } from './incoming.ts';
@@ -56,6 +56,7 @@ export class Peer {
   readonly #incoming: Record<Lane, IncomingStream>;
   readonly #outgoing: Record<Lane, OutgoingStream | null> = { control: null, bulk: null };
   readonly #questions: AskConnection;
+  readonly #questionsAside: AskConnection;
   /** URL given by the node that opened the last outgoing stream. */
   #openedFrom = '';
   /** This node's own URL, as given when it opened each stream. */
@@ -76,11 +77,13 @@ export class Peer {
     this.member = member;
     this.#options = options;
     this.#incoming = { control: this.#newIncoming('control'), bulk: this.#newIncoming('bulk') };
-    this.#questions = new AskConnection({
+    const asking: AskOptions = {
       url: () => this.url,
       headers: () => this.requestHeaders(),
       check: (status, headers) => this.checkAnswer(status, headers),
-    });
+    };
+    this.#questions = new AskConnection(asking);
+    this.#questionsAside = new AskConnection(asking);
     for (const lane of LANES) this.#incoming[lane].start();
   }
 
@@ -119,8 +122,8 @@ export class Peer {
   }
 
   /** See {@link AskConnection.ask}. */
-  ask(path: string, body: Uint8Array, signal: AbortSignal): Promise<Buffer> {
-    return this.#questions.ask(path, body, signal);
+  ask(path: string, body: Uint8Array, signal: AbortSignal, way?: 'aside'): Promise<Buffer> {
+    return (way === 'aside' ? this.#questionsAside : this.#questions).ask(path, body, signal);
   }
 
   /** Hands the frames of this turn to the sockets. */
@@ -223,7 +226,11 @@ export class Peer {
       this.#outgoing[lane]?.close();
       this.#outgoing[lane] = null;
     }
-    await Promise.all([this.#questions.close(), ...LANES.map((lane) => this.#incoming[lane].close())]);
+    await Promise.all([
+      this.#questions.close(),
+      this.#questionsAside.close(),
+      ...LANES.map((lane) => this.#incoming[lane].close()),
+    ]);
   }
 
   #newIncoming(lane: Lane): IncomingStream {

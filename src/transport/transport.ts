@@ -251,11 +251,14 @@ export class Transport {
     });
   }
 
-  /** Asks a member over the route of that name. Rejects with an {@link AskError}. */
-  async ask(to: NodeId, name: string, body: Uint8Array, signal: AbortSignal): Promise<Buffer> {
+  /**
+   * Asks a member over the route of that name. Rejects with an {@link AskError}. `aside`: on a second
+   * connection, so that no request of a client waits behind this question.
+   */
+  async ask(to: NodeId, name: string, body: Uint8Array, signal: AbortSignal, way?: 'aside'): Promise<Buffer> {
     const peer = this.#peers.get(to);
     if (peer === undefined) throw new AskError(`${to} is not a member`, false);
-    return peer.ask(`/raft/v1/${this.#options.self.group}/${name}`, body, signal);
+    return peer.ask(`/raft/v1/${this.#options.self.group}/${name}`, body, signal, way);
   }
 
   /**

@@ -132,6 +132,7 @@ function greeting(nodes: readonly DevNode[], leader: DevNode): string {
   return [
     `The cluster is ready, and ${leader.place.id} leads.\n`,
     block(table),
+    `Open the console in a browser: ${url}/\n`,
     'Try in another shell:\n',
     block(tries),
     `A node that ends starts again after ${RESTART_AFTER_MS / 1000} s. Ctrl-C stops all.\n`,

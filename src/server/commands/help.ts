@@ -4,14 +4,14 @@ import type { Described, Hints } from './hints.ts';
 
 const USAGE = `HELP <command>   what a command does
 HELP @<group>    the commands of a group: @GROUPS
-The tab key completes commands, subcommands and options; EXIT or Ctrl-D ends.`;
+The tab key completes commands, subcommands and options; LAST.`;
 
-/** `words`: the words after HELP. */
-export function helpOn(hints: Hints, words: readonly string[]): string {
+/** `words`: the words after HELP. `last`: ends the usage with what only this prompt has. */
+export function helpOn(hints: Hints, words: readonly string[], last = 'EXIT or Ctrl-D ends'): string {
   const [first = ''] = words;
   if (first === '') {
     const groups = [...new Set(hints.all().map(({ group }) => `@${group}`))].sort();
-    return USAGE.replace('@GROUPS', groups.join(' '));
+    return USAGE.replace('@GROUPS', groups.join(' ')).replace('LAST', last);
   }
   const found = first.startsWith('@')
     ? hints.all().filter(({ group }) => group === first.slice(1).toLowerCase())

@@ -25,7 +25,7 @@ export interface MetricsOptions {
 
 export class Metrics {
   readonly #options: MetricsOptions;
-  readonly #disk: DiskMeter;
+  readonly disk: DiskMeter;
   readonly #loopDelay = new Durations();
   /** Counts up to the last CONFIG RESETSTAT. A counter of Prometheus must not go back. */
   readonly #carried = new Map<Metric, Samples>();
@@ -33,13 +33,13 @@ export class Metrics {
 
   constructor(options: MetricsOptions) {
     this.#options = options;
-    this.#disk = new DiskMeter(() => diskUseOf(options.dataDir), systemClock);
+    this.disk = new DiskMeter(() => diskUseOf(options.dataDir), systemClock);
   }
 
   /** Adds the route. As for `/v1/status`, no password is needed: metrics show no keys, values or users. */
   addRoute(app: FastifyInstance): void {
     app.get(METRICS_PATH, async (_request, reply) => {
-      await this.#disk.refresh();
+      await this.disk.refresh();
       const facts = this.#facts();
       reply.type(CONTENT_TYPE);
       return METRICS.map((metric) => textOf(metric, this.#samples(metric, facts))).join('');
@@ -80,7 +80,7 @@ export class Metrics {
       id: this.#options.id,
       ready: readinessOf(stage).code === 200,
       loopDelay: this.#loopDelay,
-      disk: this.#disk.last,
+      disk: this.disk.last,
       driver,
       status: driver?.status(),
       port: this.#port,

@@ -1,0 +1,90 @@
+/** The slow logs of all nodes in one list: a command is logged on the node that led at the time. */
+import type { VNode } from 'preact';
+import { useContext, useState } from 'preact/hooks';
+import { command, view } from '../base/api.ts';
+import { shown } from '../base/bytes.ts';
+import { duration, moment } from '../base/format.ts';
+import { useLoad } from '../base/use-load.ts';
+import { Confirm } from '../parts/dialog.tsx';
+import { Bar, Choice, Missing, Pending, Table } from '../parts/widgets.tsx';
+
+const ARGUMENTS_BYTES_MAX = 400;
+
+export function SlowLog(): VNode {
+  const loaded = useLoad(() => view('slowlog'), [], 'live');
+  const confirm = useContext(Confirm);
+  const [order, setOrder] = useState('Slowest');
+  if (loaded.data === undefined) return <Pending of={loaded} />;
+  const { items, missing, slowerThanMicroseconds } = loaded.data;
+  const thresholdMs = slowerThanMicroseconds / 1000;
+  const by = order === 'Slowest' ? 'microseconds' : 'at';
+  const longest = Math.max(1, ...items.map(({ microseconds }) => microseconds));
+  const change = (): void =>
+    confirm({
+      title: 'Change the threshold on all nodes',
+      body: (
+        <label>
+          Log commands from this many milliseconds
+          <input
+            name="ms"
+            type="number"
+            min="0"
+            step="any"
+            defaultValue={`${Math.max(0, thresholdMs)}`}
+            required
+          />
+        </label>
+      ),
+      verb: 'Change',
+      async act(answers) {
+        await command([
+          'CONFIG',
+          'SET',
+          'slowlog-log-slower-than',
+          `${Math.round(1000 * Number(answers('ms')))}`,
+        ]);
+        loaded.reload();
+        return 'The threshold is changed.';
+      },
+    });
+  return (
+    <>
+      <div class="row">
+        <Choice name="Order" among={['Slowest', 'Newest']} value={order} choose={setOrder} />
+        <p class="muted grow">
+          {thresholdMs < 0
+            ? 'The slow log is off.'
+            : `Commands that ran for ${duration(thresholdMs)} or longer, on any node.`}
+        </p>
+        <button onClick={change}>Change threshold</button>
+      </div>
+      <Pending of={loaded} />
+      <Missing nodes={missing} />
+      <div class="card">
+        <Table name="Slow commands" class="records" columns={['Duration', 'Time', 'Node', 'Command']}>
+          {items
+            .toSorted((one, other) => other[by] - one[by])
+            .map(({ microseconds, at, node, address, name, args: [first = '', ...rest] }) => (
+              <tr>
+                <td>
+                  <strong>{duration(microseconds / 1000)}</strong>
+                  <Bar share={microseconds / longest} />
+                </td>
+                <td class="muted">{moment(1000 * at)}</td>
+                <td>{node}</td>
+                <td>
+                  <p class="data">
+                    <strong>{shown(first)}</strong> {shown(rest.join(' '), ARGUMENTS_BYTES_MAX)}
+                  </p>
+                  <small>
+                    {address} {shown(name)}
+                  </small>
+                </td>
+              </tr>
+            ))}
+        </Table>
+        {items.length === 0 && <p class="empty">No command was that slow.</p>}
+      </div>
+    </>
+  );
+}

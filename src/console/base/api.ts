@@ -1,0 +1,107 @@
+/** Requests to the node that served the page. Paths are relative, so a proxy may put a prefix before them. */
+import type { Views } from '../../server/console/views.ts';
+import { bytesOf, jsonOf } from './bytes.ts';
+import { size } from './format.ts';
+
+const ANSWER_BYTES_MAX = 64 * 2 ** 20;
+/** Time until an answer begins. */
+const ANSWER_MS_MAX = 30_000;
+/** Credentials last as long as the tab. A cookie would be sent for other pages, too. */
+const CREDENTIALS = 'kvorum.credentials';
+
+/** Sends `change` when the user may be another one, or nobody. */
+export const login: EventTarget = new EventTarget();
+
+export class ApiError extends Error {
+  readonly code: string;
+
+  constructor(code: string, message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+export interface Sending {
+  readonly method?: 'GET' | 'POST' | 'DELETE';
+  readonly body?: unknown;
+  /** Takes the place of the user's credentials. */
+  readonly authorization?: string;
+}
+
+export async function signIn(user: string, password: string): Promise<void> {
+  const authorization = `Basic ${btoa(bytesOf(`${user}:${password}`))}`;
+  await ask('v1/console/session', { body: {}, authorization });
+  sessionStorage.setItem(CREDENTIALS, authorization);
+  login.dispatchEvent(new Event('change'));
+}
+
+export function signOut(): void {
+  sessionStorage.removeItem(CREDENTIALS);
+  login.dispatchEvent(new Event('change'));
+}
+
+export function hasCredentials(): boolean {
+  return sessionStorage.getItem(CREDENTIALS) !== null;
+}
+
+/** Returns a successful response. Rejects with an {@link ApiError}. */
+export async function send(path: string, sending: Sending = {}): Promise<Response> {
+  const { body, method = body === undefined ? 'GET' : 'POST' } = sending;
+  const authorization = sending.authorization ?? sessionStorage.getItem(CREDENTIALS);
+  const headers = {
+    accept: 'application/json, application/problem+json',
+    'x-kvorum-console': '1',
+    ...(authorization !== null && { authorization }),
+    ...(body !== undefined && { 'content-type': 'application/json' }),
+  };
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(), ANSWER_MS_MAX);
+  const options = {
+    method,
+    headers,
+    body: body === undefined ? null : JSON.stringify(body),
+    signal: late.signal,
+  };
+  const response = await fetch(path, { ...options, cache: 'no-store' }).catch(() => null);
+  clearTimeout(timer);
+  if (response === null)
+    throw new ApiError(
+      'UNKNOWN',
+      `No answer from ${location.host}. If you sent a change, it may have been made.`,
+    );
+  if (response.ok) return response;
+  const problem = (await response.json().catch(() => ({}))) as { code?: string; detail?: string };
+  if (problem.code === 'NOAUTH' && !path.endsWith('/session')) login.dispatchEvent(new Event('change'));
+  throw new ApiError(problem.code ?? 'failed', problem.detail ?? `HTTP ${response.status}`);
+}
+
+export async function ask<Answer>(path: string, sending?: Sending): Promise<Answer> {
+  const response = await send(path, sending);
+  const bytes = Number(response.headers.get('content-length'));
+  if (bytes <= ANSWER_BYTES_MAX) return (await response.json()) as Answer;
+  await response.body?.cancel();
+  throw new ApiError(
+    'TOOLONG',
+    `The reply has ${size(bytes)}; the console reads ${size(ANSWER_BYTES_MAX)}. Use kvorum repl.`,
+  );
+}
+
+export function view<Name extends keyof Views>(name: Name, body: object = {}): Promise<Views[Name]> {
+  return ask(`v1/console/${name}`, { body });
+}
+
+/** `args`: byte strings. */
+export async function command<Result>(args: readonly string[]): Promise<Result> {
+  return (await ask<{ result: Result }>('v1/command', { body: args.map(jsonOf) })).result;
+}
+
+/** Lets the browser save the answer to a `GET` as a file. Returns the file's name and size. */
+export async function download(path: string, sending?: Sending): Promise<string> {
+  const response = await send(path, sending);
+  const name = /filename="(.+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'value.bin';
+  const blob = new Blob([await response.blob()], { type: 'application/octet-stream' });
+  const href = URL.createObjectURL(blob);
+  Object.assign(document.createElement('a'), { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), ANSWER_MS_MAX);
+  return `${name} (${size(blob.size)})`;
+}

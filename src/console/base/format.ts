@@ -1,0 +1,30 @@
+/** Figures with their units. */
+
+const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
+const SHORT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
+const COMPACT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3, notation: 'compact' });
+
+/** Each unit with the number of it that makes the next. */
+type Units = Readonly<Record<string, number>>;
+
+function scaled(value: number, units: Units): string {
+  let rest = value;
+  for (const [unit, next] of Object.entries(units)) {
+    if (Math.abs(rest) < next) return `${(rest < 100 ? SHORT : WHOLE).format(rest)} ${unit}`;
+    rest /= next;
+  }
+  return '–';
+}
+
+export const count = (value: number): string => WHOLE.format(value);
+export const rate = (perSecond: number): string => `${COMPACT.format(perSecond)}/s`;
+export const size = (bytes: number): string =>
+  scaled(bytes, { B: 1024, KiB: 1024, MiB: 1024, GiB: 1024, TiB: Infinity });
+export const duration = (ms: number): string => scaled(ms, { ms: 1000, s: 60, min: 60, h: 24, d: Infinity });
+
+/** Local time, with the date unless it is today. */
+export function moment(ms: number): string {
+  const date = new Date(ms);
+  const day = date.toDateString() === new Date().toDateString() ? '' : `${date.toLocaleDateString('sv')} `;
+  return day + date.toLocaleTimeString('en-GB');
+}

@@ -1,0 +1,136 @@
+/** What an operator does to the cluster. The cluster secret is asked for each time, and never kept. */
+import { useContext } from 'preact/hooks';
+import { ApiError, ask, download, type Sending } from '../base/api.ts';
+import { type Answers, Confirm, type Question } from '../parts/dialog.tsx';
+
+const MEMBERS = 'v1/cluster/members';
+const NEWCOMER = 'v1/console/newcomer';
+
+export interface Actions {
+  /** `to`: `null` leaves the choice to the leader. */
+  readonly handOver: (to: string | null) => void;
+  readonly add: () => void;
+  readonly promote: (id: string) => void;
+  readonly remove: (id: string) => void;
+  readonly backUp: () => void;
+}
+
+type Action = Omit<Question, 'act'> & {
+  readonly act: (secret: Sending, answers: Answers) => Promise<string>;
+};
+
+export function useActions(hasSecret: boolean, changed: () => void): Actions {
+  const confirm = useContext(Confirm);
+  const offer = ({ body, act, ...question }: Action): void =>
+    confirm({
+      ...question,
+      body: (
+        <>
+          {body}
+          {hasSecret && (
+            <label>
+              Cluster secret
+              <input name="secret" type="password" autocomplete="off" required />
+            </label>
+          )}
+        </>
+      ),
+      async act(answers) {
+        try {
+          return await act(hasSecret ? { authorization: `Bearer ${answers('secret')}` } : {}, answers);
+        } catch (error) {
+          const wrong = hasSecret && error instanceof ApiError && error.code === 'secret';
+          throw wrong ? new Error('This is not the --cluster-secret of the node.') : error;
+        } finally {
+          changed();
+        }
+      },
+    });
+  return {
+    handOver: (to) => offer(handOver(to)),
+    add: () => offer(add()),
+    promote: (id) => offer(promote(id)),
+    remove: (id) => offer(remove(id)),
+    backUp: () => offer(backUp()),
+  };
+}
+
+const handOver = (to: string | null): Action => ({
+  title: `Hand leadership to ${to ?? 'another node'}?`,
+  body: <p>Writes wait for a moment, and clients are redirected to the new leader.</p>,
+  verb: 'Hand over',
+  async act(secret) {
+    await ask('v1/cluster/transfer', { ...secret, body: to === null ? {} : { to } });
+    return `${to ?? 'Another node'} leads now.`;
+  },
+});
+
+const add = (): Action => ({
+  title: 'Add a node',
+  body: (
+    <>
+      <p>
+        Start the new node with <code>--join wait</code>, a new id and an empty data directory. It gets all
+        data, and a vote when it has caught up.
+      </p>
+      <label>
+        HTTP address of the new node
+        <input name="url" type="url" placeholder="http://10.0.0.4:7380" required />
+      </label>
+      <label class="inline">
+        <input name="learner" type="checkbox" />
+        Keep it a learner, without a vote
+      </label>
+    </>
+  ),
+  verb: 'Add',
+  async act(secret, answers) {
+    const url = new URL(answers('url')).origin;
+    const node = await ask<{ id: string }>(NEWCOMER, { ...secret, body: { url } });
+    await ask(MEMBERS, { ...secret, body: { ...node, learner: answers('learner') !== '' } });
+    await ask(NEWCOMER, { ...secret, body: { url, enlist: true } });
+    return `${node.id} is added.`;
+  },
+});
+
+const promote = (id: string): Action => ({
+  title: `Give ${id} a vote?`,
+  body: <p>From then on {id} counts for the majority, and may lead.</p>,
+  verb: 'Promote',
+  async act(secret) {
+    await ask(`${MEMBERS}/${id}/promote`, { ...secret, body: {} });
+    return `${id} is a voter.`;
+  },
+});
+
+const remove = (id: string): Action => ({
+  title: `Remove ${id} from the cluster?`,
+  body: (
+    <>
+      <p>This can't be undone: the id {id} is never used again. Fewer voters may survive fewer failures.</p>
+      <label>
+        Type the id to confirm
+        <input name="node" autocomplete="off" required />
+      </label>
+    </>
+  ),
+  verb: 'Remove',
+  danger: true,
+  async act(secret, answers) {
+    if (answers('node') !== id) throw new Error(`Type ${id} to remove that node.`);
+    await ask(`${MEMBERS}/${id}`, { ...secret, method: 'DELETE' });
+    return `${id} is removed; stop its process.`;
+  },
+});
+
+const backUp = (): Action => ({
+  title: 'Download a backup?',
+  body: (
+    <p>
+      The file holds all data of one moment and the hashes of all passwords, unencrypted. For gigabytes use{' '}
+      <code>kvorum backup</code>.
+    </p>
+  ),
+  verb: 'Download',
+  act: async (secret) => `Downloaded ${await download('v1/snapshot', secret)}.`,
+});

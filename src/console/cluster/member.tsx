@@ -1,0 +1,101 @@
+/** The card of one member. */
+import type { VNode } from 'preact';
+import type { MemberView, NodeReport, Overview } from '../../server/console/views.ts';
+import { count, duration, size } from '../base/format.ts';
+import { Bar, Fact } from '../parts/widgets.tsx';
+import type { Actions } from './actions.tsx';
+import { Swatch } from './chart.tsx';
+
+/** Under load some entries are always on their way. An older leader tells only their number. */
+const LAG_MS = 500;
+const LAG_ENTRIES = 1000;
+
+export function lags({ lagEntries, lagMs }: MemberView): boolean {
+  return lagMs === null ? (lagEntries ?? 0) >= LAG_ENTRIES : lagMs >= LAG_MS;
+}
+
+export function Member({
+  member,
+  at,
+  cluster,
+  actions,
+}: {
+  member: MemberView;
+  at: number;
+  cluster: Overview;
+  actions: Actions;
+}): VNode {
+  const { id, url, voter, report, problem } = member;
+  const leads = id === cluster.leader;
+  const role = voter ? report?.role.replace('preC', 'c') : 'learner';
+  return (
+    <article class="card stack member" aria-label={id}>
+      <div class="row">
+        <h3 class="row">
+          <Swatch at={at} />
+          {id}
+        </h3>
+        {role !== undefined && <span class={leads ? 'badge accent' : 'badge'}>{role}</span>}
+        {report === null && <span class="badge error">no answer</span>}
+        {lags(member) && <span class="badge warning">lags</span>}
+        {report !== null && report.usage === undefined && <span class="badge warning">older release</span>}
+        <a class="address" href={url}>
+          {url.replace(/^.*\/\//, '')}
+        </a>
+      </div>
+      <dl class="facts">
+        <Fact name="Lag">{leads ? '–' : lagText(member)}</Fact>
+        {report !== null && <Figures report={report} />}
+      </dl>
+      {problem !== null && <p class="muted">{problem}</p>}
+      {cluster.members.length > 1 && (
+        <div class="row actions">
+          {leads && <button onClick={() => actions.handOver(null)}>Hand over</button>}
+          {!leads && voter && report !== null && (
+            <button onClick={() => actions.handOver(id)}>Make leader</button>
+          )}
+          {!voter && <button onClick={() => actions.promote(id)}>Promote</button>}
+          <button class="danger" onClick={() => actions.remove(id)}>
+            Remove
+          </button>
+        </div>
+      )}
+    </article>
+  );
+}
+
+function lagText({ lagEntries, lagMs }: MemberView): string {
+  if (lagEntries === null) return 'unknown';
+  if (lagEntries === 0) return 'none';
+  return `${count(lagEntries)} ${lagEntries === 1 ? 'entry' : 'entries'}${lagMs ? `, ${duration(lagMs)}` : ''}`;
+}
+
+function Figures({ report }: { report: NodeReport }): VNode {
+  const { usage, clockOffsetMs: offset } = report;
+  const { diskBytes = null, diskFreeBytes = null } = usage ?? {};
+  return (
+    <>
+      <Fact name="Applied entry">{count(report.appliedIndex)}</Fact>
+      {usage && (
+        <Fact name="Memory">
+          {size(usage.heapBytes)} <small>of {size(usage.heapBytesMax)}</small>
+          <Bar share={usage.heapBytes / usage.heapBytesMax} warns />
+        </Fact>
+      )}
+      {diskBytes !== null && diskFreeBytes !== null && (
+        <Fact name="Disk">
+          {size(diskFreeBytes)} free
+          <Bar share={1 - diskFreeBytes / diskBytes} warns />
+        </Fact>
+      )}
+      {offset !== undefined && (
+        <Fact name="Clock">
+          {offset === 0 ? 'in step' : `${duration(Math.abs(offset))} ${offset > 0 ? 'ahead' : 'behind'}`}
+        </Fact>
+      )}
+      <Fact name="Version">
+        {report.version}, up {duration(1000 * report.uptimeSeconds)}
+      </Fact>
+    </>
+  );
+}

@@ -1,0 +1,118 @@
+/** The cluster at a glance: a verdict, what is wrong, the members, rates and latencies. */
+import type { VNode } from 'preact';
+import type { AlarmView, Overview, Session } from '../../server/console/views.ts';
+import { view } from '../base/api.ts';
+import { count, duration, rate, size } from '../base/format.ts';
+import { useLoad } from '../base/use-load.ts';
+import { Fact, Pending } from '../parts/widgets.tsx';
+import { useActions } from './actions.tsx';
+import { Chart } from './chart.tsx';
+import { lags, Member } from './member.tsx';
+
+export function OverviewPage({ session }: { session: Session }): VNode {
+  const loaded = useLoad(() => view('overview'), [], 'live');
+  const actions = useActions(session.hasSecret, loaded.reload);
+  const { data, error } = loaded;
+  if (data === undefined) return <Pending of={loaded} />;
+  const { members, leader, term, clusterId } = data;
+  const alarms = alarmsOf(data);
+  const [tone, verdict] = error === undefined ? verdictOf(data, alarms) : ['error', 'Out of date'];
+  const reportOf = (wanted: string | null) => members.find(({ id }) => id === wanted)?.report;
+  const { keys = 0, usage } = (reportOf(leader)?.usage ? reportOf(leader) : reportOf(session.node)) ?? {};
+  const usages = members.flatMap(({ report }) => report?.usage ?? []);
+  const latest = usages.flatMap(({ samples }) => samples.slice(-1));
+  return (
+    <>
+      {error !== undefined && (
+        <p class="notice error" role="alert">
+          {session.node} gives no overview now; the figures below are old.
+          {members.map(
+            ({ id, url }) =>
+              id !== session.node && (
+                <>
+                  {' '}
+                  <a href={url}>Open {id}</a>
+                </>
+              ),
+          )}
+        </p>
+      )}
+      <section class="card summary" aria-label="Summary">
+        <div>
+          <p class={`verdict ${tone}`} aria-live="polite">
+            {verdict}
+          </p>
+          <p class="muted">
+            {leader === null ? 'Nobody' : leader} leads in term {term} · cluster {clusterId.slice(0, 8)}
+          </p>
+        </div>
+        <dl>
+          <Fact name="Nodes up">
+            {members.filter(({ report }) => report !== null).length} of {members.length}
+          </Fact>
+          <Fact name="Commands">
+            {rate(latest.reduce((sum, { reads, writes }) => sum + reads + writes, 0))}
+          </Fact>
+          <Fact name="Clients">{count(usages.reduce((sum, { clients }) => sum + clients, 0))}</Fact>
+          <Fact name="Keys">{count(keys)}</Fact>
+          {usage && (
+            <Fact name="Data">
+              {size(usage.dataBytes)} <small>of {size(usage.dataBytesMax)}</small>
+            </Fact>
+          )}
+        </dl>
+      </section>
+      {alarms.map(({ level, name, nodes, message, remedy }) => (
+        <p class={`notice ${level}`}>
+          <strong>{name}</strong> on {nodes.join(', ')}: {message}
+          <br />
+          What to do: {remedy}
+        </p>
+      ))}
+      <div class="row">
+        <h2 class="grow">Nodes</h2>
+        <button onClick={actions.add}>Add a node</button>
+        <button onClick={actions.backUp}>Back up</button>
+      </div>
+      <div class="grid">
+        {members.map((member, at) => (
+          <Member key={member.id} member={member} at={at} cluster={data} actions={actions} />
+        ))}
+      </div>
+      <h2>Rates and latencies</h2>
+      <div class="grid">
+        <Chart title="Writes" members={members} of="writes" format={rate} />
+        <Chart title="Reads" members={members} of="reads" format={rate} />
+        <Chart title="Refused requests" members={members} of="refused" format={rate} />
+        <Chart title="Commit of a write, p99" members={members} of="commitMs" format={duration} />
+        <Chart title="Read round, p99" members={members} of="readRoundMs" format={duration} />
+        <Chart title="Disk sync, p99" members={members} of="fsyncMs" format={duration} />
+      </div>
+    </>
+  );
+}
+
+/** Returns each alarm once, with the nodes that raise it; errors first. */
+function alarmsOf({ members }: Overview): (AlarmView & { readonly nodes: string[] })[] {
+  const found = new Map<string, AlarmView & { nodes: string[] }>();
+  for (const { id, report } of members) {
+    for (const alarm of report?.alarms ?? []) {
+      const name = `${alarm.name} ${alarm.member ?? alarm.message}`;
+      found.set(name, { ...alarm, nodes: [...(found.get(name)?.nodes ?? []), id] });
+    }
+  }
+  return [...found.values()].sort((one, other) => one.level.localeCompare(other.level));
+}
+
+function verdictOf(
+  { leader, members }: Overview,
+  [worst]: readonly AlarmView[],
+): [tone: string, text: string] {
+  if (leader === null) return ['error', 'No leader'];
+  const troubles = members.flatMap((member) => {
+    if (member.report === null) return `${member.id} does not answer`;
+    return lags(member) ? `${member.id} lags` : [];
+  });
+  if (troubles.length === 0 && worst === undefined) return ['good', 'Healthy'];
+  return [worst?.level ?? 'warning', troubles.join(', ') || 'Needs attention'];
+}

@@ -1,0 +1,110 @@
+/** Runs commands, and lists them with their replies. Nothing of them is stored in the browser. */
+import type { VNode } from 'preact';
+import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { helpOn } from '../../server/commands/help.ts';
+import { Hints } from '../../server/commands/hints.ts';
+import type { Session } from '../../server/console/views.ts';
+import { splitWords } from '../../store/base/split-words.ts';
+import { type ApiError, ask, command, login, view } from '../base/api.ts';
+import { bytesOf, shown } from '../base/bytes.ts';
+import { duration } from '../base/format.ts';
+import { useLoad } from '../base/use-load.ts';
+import { Confirm } from '../parts/dialog.tsx';
+import { Pending } from '../parts/widgets.tsx';
+import { Prompt } from './prompt.tsx';
+import { replyText } from './reply-text.ts';
+
+const EXCHANGES_MAX = 100;
+const LINE_BYTES_MAX = 1000;
+
+const FLUSH = { title: 'Delete all keys?', body: 'This command empties all nodes.', verb: 'Delete all' };
+const KEYS = {
+  title: 'Look at all keys at once?',
+  body: 'With this many keys, KEYS holds up every other client. SCAN and the page Keys do not.',
+  verb: 'Run KEYS',
+};
+
+interface Exchange {
+  readonly line: string;
+  reply?: { readonly text: string; readonly failed: boolean; readonly ms: number };
+}
+
+/** Outlives a visit to another page, but not the user. */
+const exchanges: Exchange[] = [];
+login.addEventListener('change', () => exchanges.splice(0));
+/** Commands run in the order in which they were typed. */
+let queue: Promise<void> = Promise.resolve();
+
+export function CommandLine({ session }: { session: Session }): VNode {
+  const loaded = useLoad(
+    () => view('commands').then(({ all, ...rest }) => ({ hints: new Hints(all), ...rest })),
+    [],
+  );
+  const confirm = useContext(Confirm);
+  const [, redraw] = useState({});
+  const log = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => {
+    log.current?.scrollTo(0, log.current.scrollHeight);
+  });
+  if (loaded.data === undefined) return <Pending of={loaded} />;
+  const { hints, local, manyKeys } = loaded.data;
+
+  const run = (line: string, args: readonly string[]): void => {
+    const exchange: Exchange = { line };
+    if (exchanges.push(exchange) > EXCHANGES_MAX) exchanges.shift();
+    redraw({});
+    queue = queue.then(async () => {
+      const began = performance.now();
+      const reply = await answer(args, hints, local).then(
+        (text) => ({ text, failed: false }),
+        ({ code, message }: ApiError) => ({
+          text: shown(bytesOf(`(error) ${code} ${message}`), LINE_BYTES_MAX),
+          failed: true,
+        }),
+      );
+      exchange.reply = { ...reply, ms: performance.now() - began };
+      redraw({});
+    });
+  };
+  const entered = (line: string): void => {
+    const args = splitWords(bytesOf(line)) ?? [];
+    const name = args[0]?.toUpperCase() ?? '';
+    if (name === 'CLEAR') return redraw(exchanges.splice(0));
+    const warning = /^FLUSH(ALL|DB)$/.test(name) ? FLUSH : name === 'KEYS' && manyKeys ? KEYS : null;
+    if (warning === null) return run(line, args);
+    const act = async (): Promise<string> => {
+      run(line, args);
+      return '';
+    };
+    confirm({ ...warning, danger: true, act });
+  };
+  return (
+    <div class="card terminal">
+      <div ref={log} role="log" aria-label="Commands and replies" tabIndex={0}>
+        <p class="muted">
+          Try INFO, SET greeting hello, or HELP. Commands over keys run on the leader; INFO and the like
+          report on {session.node}.
+        </p>
+        {exchanges.map((exchange) => (
+          <div key={exchange}>
+            <p class="data typed">
+              {shown(bytesOf(exchange.line), LINE_BYTES_MAX)}{' '}
+              <small>{exchange.reply && duration(exchange.reply.ms)}</small>
+            </p>
+            <pre class={exchange.reply?.failed ? 'data error' : 'data'}>{exchange.reply?.text ?? '…'}</pre>
+          </div>
+        ))}
+      </div>
+      <Prompt hints={hints} history={exchanges.map(({ line }) => line)} entered={entered} />
+    </div>
+  );
+}
+
+/** `args`: empty for a line that could not be split. */
+async function answer(args: readonly string[], hints: Hints, local: readonly string[]): Promise<string> {
+  const [name, sub] = args.slice(0, 2).map((word) => word.toLowerCase());
+  if (name === undefined) return 'Not sent: the quotes do not match.';
+  if (name === 'help') return helpOn(hints, args.slice(1), 'CLEAR empties this list').trim();
+  if (!local.includes(name) && !local.includes(`${name}|${sub}`)) return replyText(await command(args));
+  return replyText((await ask<{ result: unknown }>('v1/console/local', { body: { args } })).result);
+}

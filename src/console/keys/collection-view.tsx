@@ -1,0 +1,129 @@
+/** The elements of a hash, list, set, sorted set or stream, page by page. */
+import type { VNode } from 'preact';
+import { useContext, useState } from 'preact/hooks';
+import { command } from '../base/api.ts';
+import { shown } from '../base/bytes.ts';
+import { size } from '../base/format.ts';
+import { useLoad } from '../base/use-load.ts';
+import { Confirm } from '../parts/dialog.tsx';
+import { Pending, Table, usePages } from '../parts/widgets.tsx';
+import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
+import { runIf, runIfStill } from './store.ts';
+import type { CollectionType, KeyFacts, Row } from './types.ts';
+
+/** A page has fewer elements where they are large on average. */
+const PAGE_ELEMENTS_MAX = 50;
+const PAGE_BYTES = 4 * 2 ** 20;
+const CELL_BYTES = 200;
+const LABEL_BYTES = 40;
+
+export function CollectionView({
+  facts,
+  type,
+  edited,
+}: {
+  facts: KeyFacts;
+  type: CollectionType;
+  edited: () => void;
+}): VNode {
+  const { key, length, bytes } = facts;
+  const { columns, fields, cell } = type;
+  const confirm = useContext(Confirm);
+  const [cursor, pager] = usePages('0');
+  const count = Math.min(PAGE_ELEMENTS_MAX, 1 + Math.floor((PAGE_BYTES * length) / (bytes ?? 1)));
+  const loaded = useLoad(() => type.page(key, cursor, count), [facts, cursor]);
+  const add = (): void =>
+    confirm({
+      title: `Add to the ${facts.type}`,
+      body: fields.map((name) => <BytesField name={name} />),
+      verb: 'Add',
+      async act(answers) {
+        const call = type.add(
+          key,
+          fields.map((name) => bytesIn(answers, name)),
+        );
+        if ((await command(call)) === 0) throw new Error(`This ${columns[0]?.toLowerCase()} exists already.`);
+        edited();
+        return 'The element is added.';
+      },
+    });
+  const edit = ([name = '', value = '']: Row, { read, write }: NonNullable<typeof cell>): void => {
+    const [, column = ''] = columns;
+    confirm({
+      title: `Edit ${shown(name, LABEL_BYTES)}`,
+      body: <BytesField name={column} bytes={value} />,
+      verb: 'Save',
+      async act(answers) {
+        await runIfStill(key, [read, key, name], value, [write(key, name, bytesIn(answers, column))]);
+        edited();
+        return 'The element is saved.';
+      },
+    });
+  };
+  const remove = (row: Row): void =>
+    confirm({
+      title: 'Remove this element?',
+      body: row.map((text) => <p class="data">{shown(text)}</p>),
+      verb: 'Remove',
+      danger: true,
+      async act() {
+        const [name = '', value = ''] = row;
+        const calls = type.remove(key, name);
+        await (cell
+          ? runIfStill(key, [cell.read, key, name], value, calls)
+          : runIf(key, { exists: true }, calls));
+        edited();
+        return 'The element is removed.';
+      },
+    });
+  return (
+    <>
+      <div class="row end">
+        <button class="primary" onClick={add}>
+          Add element
+        </button>
+      </div>
+      <Pending of={loaded} />
+      <div class="scroll" key={cursor}>
+        <Table name="Elements" class="elements" columns={[...columns, 'Actions']}>
+          {loaded.data?.rows.map((row) => {
+            const [name = '', value = ''] = row;
+            const label = shown(name, LABEL_BYTES);
+            return (
+              <tr>
+                {row.map((text) => (
+                  <Cell bytes={text} />
+                ))}
+                <td>
+                  {cell && value.length <= PART_BYTES && (
+                    <button class="link" aria-label={`Edit ${label}`} onClick={() => edit(row, cell)}>
+                      Edit
+                    </button>
+                  )}
+                  <button class="link danger" aria-label={`Remove ${label}`} onClick={() => remove(row)}>
+                    Remove
+                  </button>
+                </td>
+              </tr>
+            );
+          })}
+        </Table>
+      </div>
+      {pager(loaded.data?.next ?? null)}
+    </>
+  );
+}
+
+function Cell({ bytes }: { bytes: string }): VNode {
+  const [long, setLong] = useState(false);
+  return (
+    <td>
+      <p class="data">{shown(bytes, long ? PART_BYTES : CELL_BYTES)}</p>
+      {bytes.length > CELL_BYTES && (
+        <button class="link" aria-expanded={long} onClick={() => setLong(!long)}>
+          {long ? 'Less' : `More of ${size(bytes.length)}`}
+        </button>
+      )}
+    </td>
+  );
+}

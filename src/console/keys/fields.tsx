@@ -1,0 +1,39 @@
+/** Fields of forms that hold bytes. */
+import type { VNode } from 'preact';
+import { quoted } from '../../server/resp/quoted.ts';
+import { splitWords } from '../../store/base/split-words.ts';
+import { bytesOf, textOf, visible } from '../base/bytes.ts';
+import type { Answers } from '../parts/dialog.tsx';
+
+/** Longer values are shown in parts, and not edited. */
+export const PART_BYTES = 65_536;
+
+/** Bytes that a browser would change or hide, such as a carriage return, are edited as escapes. */
+export function BytesField({ name, bytes = '' }: { name: string; bytes?: string }): VNode {
+  const lines = name === 'Value';
+  const text = textOf(bytes);
+  const plain = text !== null && visible(text, lines) === text;
+  const shared = {
+    name,
+    class: 'data',
+    spellcheck: false,
+    defaultValue: plain ? text : quoted(bytes).slice(1, -1),
+  };
+  return (
+    <label>
+      {name}
+      {!plain && <small>With escapes: \xff, \n, \" and \\</small>}
+      {lines ? <textarea {...shared} rows={8} /> : <input {...shared} autocomplete="off" />}
+      {!plain && <input type="hidden" name={`${name} escaped`} value="yes" />}
+    </label>
+  );
+}
+
+export function bytesIn(answers: Answers, name: string): string {
+  const bytes = bytesOf(answers(name));
+  if (answers(`${name} escaped`) === '') return bytes;
+  const [word, more] = splitWords(`"${bytes}"`) ?? [];
+  if (word === undefined || more !== undefined)
+    throw new Error(`${name}: write a quote as \\" and a backslash as \\\\.`);
+  return word;
+}

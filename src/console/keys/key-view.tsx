@@ -1,0 +1,125 @@
+/** One key: its facts, what can be done to any key, and the view for its type. */
+import type { VNode } from 'preact';
+import { useContext, useEffect, useRef } from 'preact/hooks';
+import { command } from '../base/api.ts';
+import { shownKey } from '../base/bytes.ts';
+import { count, duration, size } from '../base/format.ts';
+import { useLoad } from '../base/use-load.ts';
+import { Confirm } from '../parts/dialog.tsx';
+import { Fact, Pending } from '../parts/widgets.tsx';
+import { CollectionView } from './collection-view.tsx';
+import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
+import { StringView } from './string-view.tsx';
+import { COLLECTIONS, type KeyFacts, STRING } from './types.ts';
+
+/** One command after the other: with a name of megabytes, several at once would hold up the node. */
+async function factsOf(key: string): Promise<KeyFacts> {
+  const type = await command<string>(['TYPE', key]);
+  const length = await command<number>([(COLLECTIONS[type] ?? STRING).length, key]);
+  const ttlMs = Number(await command(['PTTL', key]));
+  // The value is shown to a user without this right, too.
+  const bytes = await command<number | null>(['MEMORY', 'USAGE', key]).catch(() => null);
+  return { key, type, length, ttlMs, bytes };
+}
+
+export function KeyView({
+  name,
+  setOpen,
+  changed,
+}: {
+  name: string;
+  setOpen: (key: string | null) => void;
+  changed: () => void;
+}): VNode {
+  const confirm = useContext(Confirm);
+  const loaded = useLoad(() => factsOf(name), []);
+  const heading = useRef<HTMLHeadingElement>(null);
+  useEffect(() => heading.current?.focus(), []);
+  const facts = loaded.data;
+  const collection = COLLECTIONS[facts?.type ?? ''];
+  const edited = (): void => {
+    loaded.reload();
+    changed();
+  };
+  const expire = (): void =>
+    confirm({
+      title: 'Set the time to live',
+      body: (
+        <label>
+          Seconds from now; empty for no expiry
+          <input name="seconds" type="number" min="1" />
+        </label>
+      ),
+      verb: 'Set',
+      async act(answers) {
+        const seconds = answers('seconds');
+        await command(seconds === '' ? ['PERSIST', name] : ['EXPIRE', name, seconds]);
+        loaded.reload();
+        return 'The time to live is set.';
+      },
+    });
+  const rename = (): void =>
+    confirm({
+      title: 'Rename the key',
+      body: <BytesField name="Name" bytes={name.length > PART_BYTES ? '' : name} />,
+      verb: 'Rename',
+      async act(answers) {
+        const to = bytesIn(answers, 'Name');
+        if ((await command(['RENAMENX', name, to])) === 0)
+          throw new Error('A key of this name exists already.');
+        setOpen(to);
+        changed();
+        return 'The key is renamed.';
+      },
+    });
+  const remove = (): void =>
+    confirm({
+      title: 'Delete this key?',
+      body: <p class="data">{shownKey(name)}</p>,
+      verb: 'Delete',
+      danger: true,
+      async act() {
+        await command(['DEL', name]);
+        setOpen(null);
+        changed();
+        return 'The key is deleted.';
+      },
+    });
+  return (
+    <>
+      <div class="row">
+        <h2 class="data grow" ref={heading} tabIndex={-1}>
+          {shownKey(name)}
+        </h2>
+        <button onClick={loaded.reload}>Refresh</button>
+        <button onClick={() => setOpen(null)}>Close</button>
+      </div>
+      <Pending of={loaded} />
+      {facts?.type === 'none' && <p class="empty">This key does not exist.</p>}
+      {facts && facts.type !== 'none' && (
+        <>
+          <div class="row about">
+            <dl class="row grow">
+              <Fact name="Type">
+                <span class={`badge ${facts.type}`}>{facts.type}</span>
+              </Fact>
+              <Fact name={collection ? 'Elements' : 'Bytes'}>{count(facts.length)}</Fact>
+              {facts.bytes !== null && <Fact name="Memory">{size(facts.bytes)}</Fact>}
+              <Fact name="Expires">{facts.ttlMs < 0 ? 'never' : `in ${duration(facts.ttlMs)}`}</Fact>
+            </dl>
+            <button onClick={expire}>Set TTL</button>
+            <button onClick={rename}>Rename</button>
+            <button class="danger" onClick={remove}>
+              Delete
+            </button>
+          </div>
+          {collection ? (
+            <CollectionView key={facts.type} facts={facts} type={collection} edited={edited} />
+          ) : (
+            <StringView facts={facts} edited={edited} />
+          )}
+        </>
+      )}
+    </>
+  );
+}

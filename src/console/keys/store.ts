@@ -1,0 +1,65 @@
+/** Lists keys, and writes them without overwriting what another client has written meanwhile. */
+import { ApiError, ask } from '../base/api.ts';
+import { bytesOf, type JsonBytes, jsonOf, percentEncoded } from '../base/bytes.ts';
+import { type Call, cellOf } from './types.ts';
+
+const PAGE_KEYS = 50;
+const CHANGED = 'Another client has changed this key meanwhile; nothing was written. Refresh, and try again.';
+
+export interface Listed {
+  readonly key: string;
+  readonly type: string;
+  readonly size: number;
+}
+
+export async function listKeys(
+  prefix: string,
+  cursor = '',
+): Promise<{ keys: Listed[]; next: string | null }> {
+  const from = cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`;
+  type Answer = { items: (Omit<Listed, 'key'> & { key: JsonBytes })[]; next: string | null };
+  const { items, next } = await ask<Answer>(
+    `v1/kv?limit=${PAGE_KEYS}&prefix=${percentEncoded(prefix)}${from}`,
+  );
+  // A page is empty where the user may read none of its keys.
+  if (items.length === 0 && next !== null) return listKeys(prefix, next);
+  return { keys: items.map((item) => ({ ...item, key: bytesOf(item.key) })), next };
+}
+
+interface Outcome {
+  readonly results: readonly unknown[];
+  readonly versions: readonly unknown[];
+}
+
+/** Runs the calls if the condition holds for the key. Rejects with `otherwise` if not. */
+export async function runIf(
+  key: string,
+  condition: object,
+  calls: readonly Call[],
+  otherwise: string = CHANGED,
+): Promise<Outcome> {
+  // oxlint-disable-next-line unicorn/no-thenable -- the field of the API
+  const body = { if: [{ key: jsonOf(key), ...condition }], then: calls.map((call) => call.map(jsonOf)) };
+  const outcome = await ask<Outcome & { succeeded: boolean }>('v1/transaction', { body });
+  if (!outcome.succeeded) throw new Error(otherwise);
+  for (const result of outcome.results) {
+    const { error } = (result ?? {}) as { error?: { code: string; message: string } };
+    if (error !== undefined) throw new ApiError(error.code, error.message);
+  }
+  return outcome;
+}
+
+/** Runs the calls if `read` still returns what the page has shown. Other elements may have changed. */
+export async function runIfStill(
+  key: string,
+  read: Call,
+  seen: string,
+  calls: readonly Call[],
+): Promise<void> {
+  const {
+    results: [found],
+    versions: [version],
+  } = await runIf(key, { exists: true }, [read]);
+  if (found === null || cellOf(found) !== seen) throw new Error(CHANGED);
+  await runIf(key, { version }, calls);
+}

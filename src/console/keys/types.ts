@@ -1,0 +1,158 @@
+/** How each type of value is read and changed. All texts are byte strings. */
+import { command } from '../base/api.ts';
+import { bytesOf, type JsonBytes } from '../base/bytes.ts';
+
+export type Call = readonly string[];
+/** The cells of one element. */
+export type Row = readonly string[];
+
+export interface KeyFacts {
+  readonly key: string;
+  readonly type: string;
+  /** Elements, or the bytes of a string. */
+  readonly length: number;
+  /** Negative without a deadline. */
+  readonly ttlMs: number;
+  readonly bytes: number | null;
+}
+
+export interface Page {
+  readonly rows: readonly Row[];
+  readonly next: string | null;
+}
+
+export interface ValueType {
+  /** The command that counts the elements. */
+  readonly length: string;
+  /** What a new element is made of, and the command that adds one. */
+  readonly fields: readonly string[];
+  readonly add: (key: string, fields: Row) => Call;
+}
+
+export interface CollectionType extends ValueType {
+  readonly columns: readonly string[];
+  /** `cursor`: "0" for the first page. */
+  readonly page: (key: string, cursor: string, count: number) => Promise<Page>;
+  readonly remove: (key: string, name: string) => readonly Call[];
+  /** For types whose second cell can change: reads and writes it by the first. */
+  readonly cell?: {
+    readonly read: string;
+    readonly write: (key: string, name: string, value: string) => Call;
+  };
+}
+
+export const STRING: ValueType = {
+  length: 'STRLEN',
+  fields: ['Value'],
+  add: (key, fields) => ['SET', key, ...fields],
+};
+
+export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
+  hash: {
+    length: 'HLEN',
+    columns: ['Field', 'Value'],
+    fields: ['Field', 'Value'],
+    page: scanned('HSCAN', 2),
+    add: (key, fields) => ['HSETNX', key, ...fields],
+    remove: (key, field) => [['HDEL', key, field]],
+    cell: { read: 'HGET', write: (...args) => ['HSET', ...args] },
+  },
+  list: {
+    length: 'LLEN',
+    columns: ['Index', 'Value'],
+    fields: ['Value'],
+    async page(key, from, count) {
+      const end = `${Number(from) + count}`;
+      const values = await command<JsonBytes[]>(['LRANGE', key, from, end]);
+      return pageOf(
+        values.map((value, at) => [`${Number(from) + at}`, bytesOf(value)]),
+        count,
+        end,
+      );
+    },
+    add: (key, fields) => ['RPUSH', key, ...fields],
+    remove(key, index) {
+      // No command removes by index.
+      const mark = `removed:${crypto.getRandomValues(new Uint32Array(4)).join('-')}`;
+      return [
+        ['LSET', key, index, mark],
+        ['LREM', key, '1', mark],
+      ];
+    },
+    cell: { read: 'LINDEX', write: (...args) => ['LSET', ...args] },
+  },
+  set: {
+    length: 'SCARD',
+    columns: ['Member'],
+    fields: ['Member'],
+    page: scanned('SSCAN', 1),
+    add: (key, fields) => ['SADD', key, ...fields],
+    remove: (key, member) => [['SREM', key, member]],
+  },
+  zset: {
+    length: 'ZCARD',
+    columns: ['Member', 'Score'],
+    fields: ['Member', 'Score'],
+    async page(key, from, count) {
+      const end = `${Number(from) + count}`;
+      const pairs = await command<unknown[][]>(['ZRANGE', key, from, end, 'WITHSCORES']);
+      return pageOf(
+        pairs.map((pair) => pair.map(cellOf)),
+        count,
+        end,
+      );
+    },
+    add: (key, fields) => ['ZADD', key, 'NX', ...fields.toReversed()],
+    remove: (key, member) => [['ZREM', key, member]],
+    cell: { read: 'ZSCORE', write: (key, member, score) => ['ZADD', key, score, member] },
+  },
+  stream: {
+    length: 'XLEN',
+    columns: ['ID', 'Fields'],
+    fields: ['Field', 'Value'],
+    async page(key, cursor, count) {
+      const newest = cursor === '0' ? '+' : cursor;
+      const entries = await command<[string, JsonBytes[]][]>([
+        'XREVRANGE',
+        key,
+        newest,
+        '-',
+        'COUNT',
+        `${count + 1}`,
+      ]);
+      const text = (fields: JsonBytes[]): string =>
+        rowsOf(fields, 2)
+          .map((pair) => pair.join(': '))
+          .join(', ');
+      return pageOf(
+        entries.map(([id, fields]) => [id, text(fields)]),
+        count,
+        entries[count]?.[0] ?? '',
+      );
+    },
+    add: (key, fields) => ['XADD', key, '*', ...fields],
+    remove: (key, id) => [['XDEL', key, id]],
+  },
+};
+
+export function cellOf(reply: unknown): string {
+  return typeof reply === 'number' ? `${reply}` : bytesOf(reply as JsonBytes);
+}
+
+/** `rows`: one more than `count` if another page follows. */
+function pageOf(rows: readonly Row[], count: number, next: string): Page {
+  return { rows: rows.slice(0, count), next: rows.length > count ? next : null };
+}
+
+function rowsOf(cells: readonly JsonBytes[], width: number): Row[] {
+  return Array.from({ length: cells.length / width }, (_, at) =>
+    cells.slice(at * width, (at + 1) * width).map(bytesOf),
+  );
+}
+
+function scanned(name: string, width: number): CollectionType['page'] {
+  return async (key, cursor, count) => {
+    const [next, cells] = await command<[string, JsonBytes[]]>([name, key, cursor, 'COUNT', `${count}`]);
+    return { rows: rowsOf(cells, width), next: next === '0' ? null : next };
+  };
+}

@@ -1,0 +1,71 @@
+/**
+ * The console: a page that every node serves at `/`. This file finds out who the user is; `shell.tsx` lists
+ * the pages, and each folder beside `base` and `parts` holds some of them.
+ *
+ * Text from the store only ever becomes a text node. `bytes.ts` cuts it and makes it visible first.
+ */
+import { render, type VNode } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { ApiError, hasCredentials, login, signIn, signOut, view } from './base/api.ts';
+import { useLoad } from './base/use-load.ts';
+import { answersOf, Dialogs } from './parts/dialog.tsx';
+import { Pending, Problem } from './parts/widgets.tsx';
+import { Brand, Shell } from './shell.tsx';
+
+const RETRY_MS = 2000;
+
+const needsLogin = (error: unknown): boolean => error instanceof ApiError && error.code === 'NOAUTH';
+
+function App(): VNode {
+  const session = useLoad(() => view('session'), []);
+  const { data, error, reload } = session;
+  const [switching, setSwitching] = useState(false);
+  useEffect(() => login.addEventListener('change', reload), []);
+  useEffect(() => setSwitching(false), [data]);
+  useEffect(() => {
+    if (error !== undefined && !needsLogin(error)) setTimeout(reload, RETRY_MS);
+    else if (error !== undefined && hasCredentials()) signOut();
+  }, [error]);
+  if (data !== undefined && error === undefined && !switching)
+    return (
+      <Dialogs key={data.user}>
+        <Shell session={data} switchUser={() => setSwitching(true)} />
+      </Dialogs>
+    );
+  return (
+    <main class="card stack entrance">
+      <h1>
+        <Brand />
+      </h1>
+      {switching || needsLogin(error) ? <SignIn /> : <Pending of={session} />}
+      {switching && <button onClick={() => setSwitching(false)}>Cancel</button>}
+    </main>
+  );
+}
+
+function SignIn(): VNode {
+  const [error, setError] = useState<Error>();
+  const submit = (event: Event): void => {
+    const answers = answersOf(event);
+    signIn(answers('user'), answers('password')).catch((failure: Error) =>
+      setError(needsLogin(failure) ? new Error('Wrong user or password, or the user is off.') : failure),
+    );
+  };
+  return (
+    <form class="stack" onSubmit={submit}>
+      <p class="muted">Sign in as you would with a Redis client.</p>
+      <label>
+        User
+        <input name="user" defaultValue="default" autocomplete="username" autocapitalize="off" />
+      </label>
+      <label>
+        Password
+        <input name="password" type="password" autocomplete="current-password" autofocus />
+      </label>
+      <Problem error={error} />
+      <button class="primary">Sign in</button>
+    </form>
+  );
+}
+
+render(<App />, document.getElementById('app') as HTMLElement);

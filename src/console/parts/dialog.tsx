@@ -1,0 +1,95 @@
+/** The dialog in which every change is asked for, and the note that says what was done. */
+import { type ComponentChildren, type Context, createContext, type VNode } from 'preact';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { Problem } from './widgets.tsx';
+
+const NOTE_MS = 8000;
+
+/** Returns the text in the field of this name. */
+export type Answers = (name: string) => string;
+
+export interface Question {
+  readonly title: string;
+  readonly body: ComponentChildren;
+  /** The label of the button that acts. */
+  readonly verb: string;
+  readonly danger?: boolean;
+  /** Resolves to what was done. The dialog stays open and shows the error if this rejects. */
+  readonly act: (answers: Answers) => Promise<string>;
+}
+
+export const Confirm: Context<(question: Question) => void> = createContext((_question: Question) => {});
+
+export function Dialogs({ children }: { children: ComponentChildren }): VNode {
+  const [question, setQuestion] = useState<Question | null>(null);
+  const [note, setNote] = useState('');
+  useEffect(() => {
+    const timer = setTimeout(() => setNote(''), NOTE_MS);
+    return () => clearTimeout(timer);
+  }, [note]);
+  return (
+    <Confirm.Provider value={setQuestion}>
+      {children}
+      {question !== null && <Dialog question={question} done={setNote} closed={() => setQuestion(null)} />}
+      <div role="status">{note !== '' && <p class="toast">{note}</p>}</div>
+    </Confirm.Provider>
+  );
+}
+
+function Dialog({
+  question,
+  done,
+  closed,
+}: {
+  question: Question;
+  done: (note: string) => void;
+  closed: () => void;
+}): VNode {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const [busy, setBusy] = useState(false);
+  const [error, setError] = useState<Error>();
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  // The event `close` comes later, when the next question may be there already.
+  const close = (): void => {
+    if (dialog.current === null) return;
+    dialog.current.close();
+    closed();
+  };
+  const submit = async (answers: Answers): Promise<void> => {
+    if (busy) return;
+    setBusy(true);
+    setError(undefined);
+    try {
+      done(await question.act(answers));
+      close();
+    } catch (failure) {
+      if (dialog.current === null) done(`Failed: ${(failure as Error).message}`);
+      setError(failure as Error);
+      setBusy(false);
+    }
+  };
+  return (
+    <dialog ref={dialog} class="card" aria-labelledby="question" onCancel={close}>
+      <form class="stack" onSubmit={(event) => void submit(answersOf(event))}>
+        <h2 id="question">{question.title}</h2>
+        {question.body}
+        <Problem error={error} />
+        <div class="row end">
+          <button type="button" onClick={close}>
+            {busy ? 'Hide' : 'Cancel'}
+          </button>
+          <button class={question.danger ? 'primary danger' : 'primary'} aria-disabled={busy}>
+            {busy ? 'Working…' : question.verb}
+          </button>
+        </div>
+      </form>
+    </dialog>
+  );
+}
+
+/** Takes over a form that is being submitted. */
+export function answersOf(event: Event): Answers {
+  event.preventDefault();
+  const data = new FormData(event.currentTarget as HTMLFormElement);
+  return (name) => (data.get(name) as string | null) ?? '';
+}

@@ -1,0 +1,114 @@
+/** Small parts that several pages share. */
+import type { ComponentChildren, VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import { ApiError } from '../base/api.ts';
+import { visible } from '../base/bytes.ts';
+import type { Loaded } from '../base/use-load.ts';
+
+const MESSAGE_CHARS_MAX = 1000;
+
+export function Problem({ error }: { error: Error | undefined }): VNode | null {
+  if (error === undefined) return null;
+  const refused = error instanceof ApiError && error.code === 'NOPERM';
+  return (
+    <p class="notice error" role="alert">
+      {refused && <strong>Not allowed: </strong>}
+      {visible(error.message.slice(0, MESSAGE_CHARS_MAX))}
+    </p>
+  );
+}
+
+/** Stands in for data that are not there yet, or says why they did not come. */
+export function Pending({ of: { data, error } }: { of: Loaded<unknown> }): VNode {
+  return data === undefined && error === undefined ? (
+    <p class="empty">Loading…</p>
+  ) : (
+    <Problem error={error} />
+  );
+}
+
+export function Missing({ nodes = [] }: { nodes: readonly string[] | undefined }): VNode | null {
+  return nodes.length === 0 ? null : (
+    <p class="notice warning">Nothing from {nodes.join(', ')}: down, or of an older release.</p>
+  );
+}
+
+/** Illustrates a figure that stands beside it. */
+export function Bar({ share, warns = false }: { share: number; warns?: boolean }): VNode {
+  return (
+    <span class={`bar ${warns && share > 0.9 ? 'error' : ''}`}>
+      <span style={{ width: `${Math.min(100, 100 * share)}%` }} />
+    </span>
+  );
+}
+
+export function Fact({ name, children }: { name: string; children: ComponentChildren }): VNode {
+  return (
+    <div>
+      <dt>{name}</dt>
+      <dd>{children}</dd>
+    </div>
+  );
+}
+
+export function Table(props: {
+  name: string;
+  class: string;
+  columns: readonly string[];
+  children: ComponentChildren;
+}): VNode {
+  return (
+    <table class={props.class} aria-label={props.name}>
+      <thead>
+        <tr>
+          {props.columns.map((column) => (
+            <th scope="col">{column}</th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>{props.children}</tbody>
+    </table>
+  );
+}
+
+export function Choice<Value extends string>(props: {
+  name: string;
+  among: readonly Value[];
+  value: Value;
+  choose: (value: Value) => void;
+}): VNode {
+  return (
+    <div class="choice" role="group" aria-label={props.name}>
+      {props.among.map((value) => (
+        <button aria-pressed={value === props.value} onClick={() => props.choose(value)}>
+          {value}
+        </button>
+      ))}
+    </div>
+  );
+}
+
+/** Returns the cursor of the current page, and a function that draws the buttons for a `next` cursor. */
+export function usePages<Cursor>(first: Cursor): [Cursor, (next: Cursor | null) => VNode | null] {
+  const [trail, setTrail] = useState<readonly Cursor[]>([]);
+  const cursor = trail.at(-1) ?? first;
+  // Not `disabled`, which would drop the keyboard's focus on the last page.
+  const buttons = (next: Cursor | null): VNode | null =>
+    trail.length === 0 && next === null ? null : (
+      <div class="row pager">
+        <button aria-disabled={trail.length === 0} onClick={() => setTrail(trail.slice(0, -1))}>
+          Previous
+        </button>
+        <span class="muted" aria-live="polite">
+          Page {trail.length + 1}
+        </span>
+        <button
+          aria-disabled={next === null}
+          onClick={() => next !== null && next !== cursor && setTrail([...trail, next])}
+        >
+          Next
+        </button>
+      </div>
+    );
+  return [cursor, buttons];
+}

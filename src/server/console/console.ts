@@ -1,0 +1,101 @@
+/**
+ * The node's side of the console. The page (`src/console`) uses the public API for keys, commands and
+ * members. This room adds the page's files, and routes for what the API lacks. Each node keeps its own
+ * history, timeline and slow log; the node that serves a page asks the others for theirs.
+ */
+import type { FastifyInstance } from 'fastify';
+import { heapBytes, heapUse } from '../../memory/heap.ts';
+import type { Transport } from '../../transport/transport.ts';
+import { systemClock } from '../clock.ts';
+import type { MembershipOptions } from '../cluster/membership.ts';
+import type { UserRouteOptions } from '../http/admission.ts';
+import { HttpError } from '../http/errors.ts';
+import type { DiskMeter } from '../metrics/disk-use.ts';
+import { VERSION } from '../version.ts';
+import { addFiles } from './files.ts';
+import { History, SAMPLE_MS } from './history.ts';
+import { MemberReports } from './members.ts';
+import { addNewcomerRoute } from './newcomer.ts';
+import { addViewRoutes, type Running } from './routes.ts';
+import { Timeline } from './timeline.ts';
+import type { NodeReport, Reports } from './views.ts';
+
+/** Name of the question between nodes. Its body is the topic. */
+const QUESTION = 'console';
+const TOPIC_BYTES_MAX = 64;
+const SLOW_ENTRIES_MAX = 128;
+
+export interface ConsoleOptions extends UserRouteOptions {
+  readonly transport: Transport;
+  readonly membership: MembershipOptions;
+  readonly hasSecret: boolean;
+  readonly disk: DiskMeter;
+}
+
+export class WebConsole {
+  readonly timeline: Timeline = new Timeline();
+  #running: (Running & { readonly history: History }) | null = null;
+  #endSamples: (() => void) | null = null;
+
+  addRoutes(app: FastifyInstance, options: ConsoleOptions): void {
+    const { transport, membership, hasSecret, disk } = options;
+    transport.serve(app, QUESTION, TOPIC_BYTES_MAX, async (topic) =>
+      Buffer.from(JSON.stringify(await this.#report(String(topic), disk))),
+    );
+    const members = new MemberReports(async (id, topic, signal): Promise<unknown> => {
+      if (id === this.#running?.driver.id) return this.#report(topic, disk);
+      return JSON.parse(String(await transport.ask(id, QUESTION, Buffer.from(topic), signal, 'aside')));
+    });
+    addFiles(app);
+    addViewRoutes(app, { ...options, members, running: () => this.#running });
+    addNewcomerRoute(app, membership, hasSecret);
+    // For `Basic` a browser would put its own dialog over the page's form, and keep the password for good.
+    app.addHook('onSend', ({ headers }, reply, _payload, next) => {
+      if (reply.statusCode === 401 && 'x-kvorum-console' in headers)
+        reply.header('www-authenticate', 'Bearer');
+      next();
+    });
+    app.addHook('onClose', async () => this.#endSamples?.());
+  }
+
+  /** Call when the client port exists. */
+  attach(running: Running): void {
+    const history = new History(running.driver.activity, this.timeline, systemClock);
+    this.#running = { ...running, history };
+    this.#endSamples = systemClock.every(SAMPLE_MS, () => history.sample());
+  }
+
+  async #report(topic: string, disk: DiskMeter): Promise<Reports[keyof Reports]> {
+    const running = this.#running;
+    if (running === null) throw new HttpError(503, 'starting', 'this node is starting');
+    if (topic === 'timeline') return this.timeline.events;
+    if (topic === 'slowlog') return running.driver.activity.slowLog.entries.slice(0, SLOW_ENTRIES_MAX);
+    if (topic !== 'state') throw new HttpError(400, 'invalid', `there is no report on ${topic}`);
+    await disk.refresh();
+    return stateOf(running, running.history, disk);
+  }
+}
+
+function stateOf({ driver, port }: Running, { samples }: History, { last }: DiskMeter): NodeReport {
+  const status = driver.status();
+  return {
+    ...status,
+    version: VERSION,
+    uptimeSeconds: Math.floor(process.uptime()),
+    members: status.members.map(({ id, match }) => ({
+      id,
+      match,
+      ...(match !== null && { oldestMs: driver.entryAgeMs(match) }),
+    })),
+    usage: {
+      clients: port.connections.size,
+      dataBytes: driver.dataBytes,
+      dataBytesMax: driver.memoryLimit,
+      heapBytes: heapUse().used,
+      heapBytesMax: heapBytes(),
+      diskFreeBytes: last?.freeBytes ?? null,
+      diskBytes: last?.sizeBytes ?? null,
+      samples,
+    },
+  };
+}

@@ -1,0 +1,65 @@
+/**
+ * Serves the files of the page, to everybody: they say nothing about the cluster. They are loaded at the
+ * first request. A node that runs from the sources bundles them then, so no earlier build can be served; it
+ * does so in a child process, whose memory goes with it.
+ */
+import { execFile } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import type { FastifyInstance } from 'fastify';
+import { fail } from '../http/errors.ts';
+
+const BUNDLE_MS_MAX = 60_000;
+/** A failure is remembered for so long, so that requests can't keep a bundler running. */
+const RETRY_MS = 10_000;
+
+const TYPES: Readonly<Record<string, string>> = {
+  '/': 'text/html',
+  '/console/app.js': 'text/javascript',
+  '/console/app.css': 'text/css',
+  '/console/icon.svg': 'image/svg+xml',
+};
+
+const HEADERS = {
+  'content-security-policy': [
+    ...['default-src', 'base-uri', 'form-action', 'frame-ancestors'].map((name) => `${name} 'none'`),
+    ...['script-src', 'style-src', 'img-src', 'connect-src'].map((name) => `${name} 'self'`),
+    // The browser refuses to turn any string into markup.
+    "require-trusted-types-for 'script'",
+  ].join('; '),
+  'x-frame-options': 'DENY',
+  'x-content-type-options': 'nosniff',
+  'cross-origin-resource-policy': 'same-origin',
+  'referrer-policy': 'same-origin',
+  'cache-control': 'no-cache',
+};
+
+type Files = Readonly<Record<string, string>>;
+
+export function addFiles(app: FastifyInstance): void {
+  let loading: Promise<Files | null> | null = null;
+  const failed = (error: unknown): null => {
+    app.log.error(`the console can't be loaded; in a checkout run npm ci: ${String(error)}`);
+    setTimeout(() => (loading = null), RETRY_MS).unref();
+    return null;
+  };
+  for (const [path, type] of Object.entries(TYPES)) {
+    app.get(path, { config: { ownGuard: true } }, async (_request, reply) => {
+      const files = await (loading ??= load().catch(failed));
+      if (files === null)
+        return fail(reply, 503, 'failed', "the console can't be loaded; the node's log says why");
+      return reply.headers(HEADERS).type(`${type}; charset=utf-8`).send(files[path]);
+    });
+  }
+}
+
+async function load(): Promise<Files> {
+  const { dirname, filename } = import.meta;
+  if (!filename.endsWith('.ts'))
+    return JSON.parse(await readFile(join(dirname, 'files.json'), 'utf8')) as Files;
+  const { stdout } = await promisify(execFile)(process.execPath, [join(dirname, 'bundle.ts')], {
+    timeout: BUNDLE_MS_MAX,
+  });
+  return JSON.parse(stdout) as Files;
+}

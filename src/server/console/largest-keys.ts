@@ -1,0 +1,50 @@
+/**
+ * Finds the keys that take the most memory. The page asks for one part of the keyspace after the other, so
+ * the node keeps no state, and a scan ends when its page is closed.
+ */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { DataCommand } from '../../store/command.ts';
+import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
+import { noReply } from '../../store/reply.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import { bytesOf, typeOf } from '../../store/types/value.ts';
+import { commandTable } from '../commands/table.ts';
+import type { LargeKey, LargestKeys } from './views.ts';
+
+export const LARGEST_KEYS_MAX = 50;
+const NAME_BYTES_MAX = 1024;
+/** Time after which other work gets its turn, and such slices in one answer. */
+const SLICE_MS = 2;
+const SLICES_MAX = 50;
+
+/** `from`: 0, or `next` of the part before. `now`: ms since 1970. */
+export async function largestKeys(
+  store: StateMachine,
+  from: number,
+  now: number,
+  permitted: (key: string) => boolean,
+): Promise<LargestKeys> {
+  const keys: LargeKey[] = [];
+  let next = from;
+  const run: DataCommand['run'] = ({ keyspace }) => {
+    const until = performance.now() + SLICE_MS;
+    for (; next < SHARD_COUNT && performance.now() < until; next += 1) {
+      for (const entry of keyspace.table.entriesOf(next)) {
+        const { key, value } = entry;
+        const size = bytesOf(key, value);
+        if (size <= (keys[LARGEST_KEYS_MAX - 1]?.size ?? 0)) continue;
+        if (store.isExpired(entry, () => now) || !permitted(key)) continue;
+        const cut = key.length > NAME_BYTES_MAX;
+        keys.push({ key: key.slice(0, NAME_BYTES_MAX), cut, type: typeOf(value), size });
+        keys.sort((one, other) => other.size - one.size).splice(LARGEST_KEYS_MAX);
+      }
+    }
+  };
+  const slice = { ...(commandTable.get('scan') as DataCommand), run };
+  for (let slices = 0; slices < SLICES_MAX; slices += 1) {
+    store.read(slice, [], noReply, now);
+    if (next >= SHARD_COUNT) break;
+    await nextTurn();
+  }
+  return { keys, next, end: SHARD_COUNT };
+}

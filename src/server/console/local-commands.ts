@@ -1,0 +1,42 @@
+/** Commands about this node, for the console's command line. `POST /v1/command` refuses them. */
+import { refusalOf } from '../../store/errors.ts';
+import type { ClientConnection, PortContext } from '../commands/context.ts';
+import { resolve } from '../commands/table.ts';
+import { JsonReply } from '../http/json-reply.ts';
+
+/** These commands answer at once, and use no more of a connection than {@link Caller}. */
+export const LOCAL_COMMANDS: readonly string[] = [
+  'info',
+  'role',
+  'lastsave',
+  'bgsave',
+  ...Object.entries({
+    acl: ['cat', 'dryrun', 'genpass', 'getuser', 'list', 'log', 'users', 'whoami'],
+    client: ['list'],
+    cluster: ['info', 'keyslot', 'myid', 'nodes', 'shards', 'slots'],
+    command: ['count', 'docs', 'info', 'list'],
+    config: ['get', 'resetstat'],
+    latency: ['doctor', 'histogram', 'history', 'latest', 'reset'],
+    memory: ['doctor', 'stats'],
+    pubsub: ['channels', 'numpat', 'numsub'],
+    slowlog: ['get', 'len', 'reset'],
+  }).flatMap(([container, names]) => names.map((name) => `${container}|${name}`)),
+];
+
+type Caller = Pick<ClientConnection, 'userName' | 'secure' | 'localAddress'>;
+
+/** The rights of the user must have been checked. */
+export function runLocal(port: PortContext, caller: Caller, args: readonly string[]): JsonReply {
+  const reply = new JsonReply();
+  const command = resolve(args);
+  if (typeof command === 'string') reply.error(command);
+  else if (command.kind !== 'local' || !LOCAL_COMMANDS.includes(command.name))
+    reply.error(`ERR '${command.name}' is not run here; send it to POST /v1/command`);
+  else {
+    port.engine.activity.counts(command);
+    const connection = { ...caller, port, protocol: 3 } as ClientConnection;
+    const refusal = refusalOf(() => command.run(connection, args, reply));
+    if (refusal !== null) reply.error(refusal);
+  }
+  return reply;
+}

@@ -1,0 +1,85 @@
+/**
+ * Gathers the reports of all members. A browser talks only to the node that served its page: it may have no
+ * way to the others, and they give no consent to pages of another origin.
+ */
+import { once } from 'node:events';
+import type { NodeId } from '../../raft/types.ts';
+import { lookAt } from '../cluster/node-request.ts';
+import type { MemberStatus, NodeStatus } from '../status.ts';
+import type { Gathered, NodeReport, Overview, Reports } from './views.ts';
+
+/** A member that takes longer is shown as not answering. */
+const REPORT_MS_MAX = 1500;
+
+/** Returns the report of a member, which may be this node. Rejects if the member gives none. */
+type Ask = (id: NodeId, topic: keyof Reports, signal: AbortSignal) => Promise<unknown>;
+
+export class MemberReports {
+  readonly #ask: Ask;
+  /** Pages that ask at the same time share one question. */
+  readonly #underWay = new Map<string, Promise<unknown>>();
+
+  constructor(ask: Ask) {
+    this.#ask = ask;
+  }
+
+  async overview({ clusterId, members, leader, term }: NodeStatus): Promise<Overview> {
+    const reports = await Promise.all(members.map((member) => this.#stateOf(member, clusterId)));
+    const led = reports[members.findIndex(({ id }) => id === leader)] ?? null;
+    const views = members.map(({ id, url, role, problem }, at) => {
+      const report = reports[at] ?? null;
+      const { match = null, oldestMs = null } = led?.members.find((member) => member.id === id) ?? {};
+      return {
+        id,
+        url,
+        voter: role !== 'learner',
+        lagEntries: led === null || match === null ? null : Math.max(0, led.lastIndex - match),
+        lagMs: oldestMs,
+        report,
+        problem: report === null ? (problem ?? 'no answer') : null,
+      };
+    });
+    return { clusterId, leader, term, members: views };
+  }
+
+  async gather<Topic extends 'timeline' | 'slowlog'>(
+    { members }: NodeStatus,
+    topic: Topic,
+  ): Promise<Gathered<Reports[Topic][number]>> {
+    const items: (Reports[Topic][number] & { node: string })[] = [];
+    const missing: string[] = [];
+    const reports = await Promise.all(members.map(({ id }) => this.#reportOf(id, topic)));
+    for (const [at, { id }] of members.entries()) {
+      const report: readonly Reports[Topic][number][] | string = reports[at] ?? 'failed';
+      if (typeof report === 'string') missing.push(id);
+      else items.push(...report.map((item) => ({ ...item, node: id })));
+    }
+    return { items, missing };
+  }
+
+  async #stateOf({ id, url }: MemberStatus, clusterId: string): Promise<NodeReport | null> {
+    const report = await this.#reportOf(id, 'state');
+    if (report !== 'failed') return report === 'late' ? null : report;
+    // An older release does not know the question, but its status has the main facts.
+    const status = (await lookAt(url, '/v1/status'))?.body as (NodeStatus & NodeReport) | null | undefined;
+    return status?.id === id && status.clusterId === clusterId ? status : null;
+  }
+
+  #reportOf<Topic extends keyof Reports>(
+    id: NodeId,
+    topic: Topic,
+  ): Promise<Reports[Topic] | 'failed' | 'late'> {
+    const name = `${id} ${topic}`;
+    let report = this.#underWay.get(name);
+    if (report === undefined) {
+      const signal = AbortSignal.timeout(REPORT_MS_MAX);
+      // A question looks at its signal only once there is a connection.
+      const late = once(signal, 'abort').then(() => 'late');
+      report = Promise.race([late, this.#ask(id, topic, signal).catch(() => 'failed')]).finally(() =>
+        this.#underWay.delete(name),
+      );
+      this.#underWay.set(name, report);
+    }
+    return report as Promise<Reports[Topic] | 'failed' | 'late'>;
+  }
+}

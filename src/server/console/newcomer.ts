@@ -1,0 +1,50 @@
+/**
+ * `POST /v1/console/newcomer`: the steps of `kvorum cluster add` that go to the waiting node, which a page
+ * can't reach. `{url}` asks who waits there; `{url, enlist: true}` tells that node to join through this one.
+ * Guarded like every change of the membership.
+ */
+import type { FastifyInstance } from 'fastify';
+import { JOIN_PATH, type Waiting } from '../cluster/joining.ts';
+import { bodyOf, knowing, type MembershipOptions, URL_SCHEMA } from '../cluster/membership.ts';
+import { askNode, errorOf, NoAnswer } from '../cluster/node-request.ts';
+import { fromNamedPage } from '../http/browser-guard.ts';
+import { fail } from '../http/errors.ts';
+
+const ANSWER_MS_MAX = 5000;
+
+export function addNewcomerRoute(
+  app: FastifyInstance,
+  membership: MembershipOptions,
+  hasSecret: boolean,
+): void {
+  const schema = { body: bodyOf({ url: URL_SCHEMA, enlist: { type: 'boolean' } }, ['url']) };
+  type Body = { url: string; enlist?: boolean };
+  app.post<{ Body: Body }>('/v1/console/newcomer', { schema }, async (request, reply) => {
+    const { headers, body } = request;
+    if (!hasSecret && fromNamedPage(request.method, headers))
+      return fail(
+        reply,
+        403,
+        'page',
+        `pages of ${headers.origin} may not add a node without --cluster-secret`,
+      );
+    if (knowing(request, reply, membership) === null) return reply;
+    try {
+      const answer = await askNode(body.url, {
+        ...(body.enlist === true ? { method: 'POST', body: { via: membership.url() } } : { method: 'GET' }),
+        path: JOIN_PATH,
+        // Only the secret that the caller knows: this node may have a second one.
+        headers: hasSecret ? { authorization: headers.authorization ?? '' } : {},
+        timeoutMs: ANSWER_MS_MAX,
+      });
+      if (answer.status !== 200)
+        return fail(reply, 422, 'invalid', `${body.url}: ${errorOf(answer).message}`);
+      const { id, url, incarnation } = (answer.body ?? {}) as Partial<Waiting>;
+      return { id, url, incarnation };
+    } catch (error) {
+      if (!(error instanceof NoAnswer)) throw error;
+      const remedy = 'start a node there with --join wait';
+      return fail(reply, 422, 'invalid', `no answer from ${body.url} (${error.message}); ${remedy}`);
+    }
+  });
+}

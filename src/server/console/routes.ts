@@ -1,0 +1,143 @@
+/**
+ * The routes under `/v1/console/`, for the page of this release alone. Each needs the right to the Redis
+ * command that tells the same. All are `POST` with JSON, which a foreign page can't make a browser send.
+ */
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
+import { settings } from '../../store/replicated/settings.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import { bodyOf } from '../cluster/membership.ts';
+import type { Command, PortContext } from '../commands/context.ts';
+import { describedCommands } from '../commands/described.ts';
+import { resolve } from '../commands/table.ts';
+import type { Driver } from '../engine/driver.ts';
+import { type Caller, callerOf, checkRights, upToDate, type UserRouteOptions } from '../http/admission.ts';
+import { HttpError } from '../http/errors.ts';
+import { largestKeys } from './largest-keys.ts';
+import { LOCAL_COMMANDS, runLocal } from './local-commands.ts';
+import type { MemberReports } from './members.ts';
+import type { Views } from './views.ts';
+
+const BODY_BYTES_MAX = 16 * 1024;
+/** With more keys the command line asks before KEYS. */
+const MANY_KEYS = 100_000;
+const SLOWER_THAN = 'slowlog-log-slower-than';
+const NOT_READY = 'this node has not caught up with its cluster; its log says what it waits for';
+
+export interface Running {
+  readonly driver: Driver;
+  readonly port: PortContext;
+  readonly store: StateMachine;
+}
+
+interface Options extends UserRouteOptions {
+  readonly hasSecret: boolean;
+  readonly members: MemberReports;
+  readonly running: () => Running | null;
+}
+
+/**
+ * What a route shows, and so which state of the users decides:
+ *
+ * - `status`: any, as for `/v1/status`. The answer matters most when there is no leader.
+ * - `node`: that of a node that has caught up since its start, as for SLOWLOG on the client port.
+ * - `data`: the newest.
+ */
+type Shows = 'status' | 'node' | 'data';
+type Answers = Views & { readonly local: { readonly result: unknown } };
+
+export function addViewRoutes(app: FastifyInstance, options: Options): void {
+  const { members, hasSecret } = options;
+  const add = <Name extends keyof Answers>(
+    name: Name,
+    shows: Shows,
+    answer: (caller: Caller & Running) => Answers[Name] | Promise<Answers[Name]>,
+    fields: Readonly<Record<string, object>> = {},
+  ): void => {
+    const schema = { body: bodyOf(fields, Object.keys(fields)) };
+    const route = { schema, bodyLimit: BODY_BYTES_MAX, config: { ownGuard: true, problems: true } };
+    app.post(`/v1/console/${name}`, route, async (request, reply) => {
+      const caller = await admit(options, shows, request, reply);
+      return caller === null ? reply : answer(caller);
+    });
+  };
+
+  add('session', 'status', ({ user, driver }) => ({ user: user.name, node: driver.id, hasSecret }));
+  add('commands', 'status', ({ store }) => ({
+    all: describedCommands(),
+    local: LOCAL_COMMANDS,
+    manyKeys: store.size > MANY_KEYS,
+  }));
+
+  add('overview', 'status', (caller) => {
+    demand(caller, ['INFO']);
+    return members.overview(caller.driver.status());
+  });
+
+  add('timeline', 'node', (caller) => {
+    // Events name refused users and their addresses.
+    demand(caller, ['ACL', 'LOG']);
+    return members.gather(caller.driver.status(), 'timeline');
+  });
+
+  add('slowlog', 'node', async (caller) => {
+    demand(caller, ['SLOWLOG', 'GET']);
+    const { driver } = caller;
+    const slowerThanMicroseconds = Number(driver.setting(SLOWER_THAN) ?? settings.get(SLOWER_THAN)?.initial);
+    return { ...(await members.gather(driver.status(), 'slowlog')), slowerThanMicroseconds };
+  });
+
+  add('largest', 'data', largest, { from: { type: 'integer', minimum: 0, maximum: SHARD_COUNT } });
+  add('local', 'node', local, { args: { type: 'array', minItems: 1, items: { type: 'string' } } });
+}
+
+function largest(caller: Caller & Running): Promise<Views['largest']> {
+  const { store, driver, user, request } = caller;
+  demand(caller, ['SCAN', '0']);
+  const usage = resolve(['MEMORY', 'USAGE', '']) as Command;
+  const denial = (key: string) => user.rights.check(usage, ['MEMORY', 'USAGE', key]);
+  if (denial('')?.reason === 'command') demand(caller, ['MEMORY', 'USAGE', '']);
+  const { from } = request.body as { from: number };
+  return largestKeys(store, from, driver.now(), (key) => denial(key) === null);
+}
+
+function local(caller: Caller & Running): Answers['local'] {
+  const { body, socket, protocol } = caller.request;
+  const { args } = body as { args: string[] };
+  demand(caller, args);
+  const localAddress = `${socket.localAddress}:${socket.localPort}`;
+  const from = { userName: caller.user.name, secure: protocol === 'https', localAddress };
+  const { failure, result = null } = runLocal(caller.port, from, args);
+  if (failure !== null) throw HttpError.of(failure);
+  return { result };
+}
+
+/** Refuses the request unless its user may send this command. */
+function demand(caller: Caller, args: readonly string[]): void {
+  const command = resolve(args);
+  if (typeof command === 'string') throw HttpError.of(command);
+  checkRights(caller, command, args);
+}
+
+/** Returns `null` after refusing the request. */
+async function admit(
+  options: Options,
+  shows: Shows,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<(Caller & Running) | null> {
+  const { tls, target, waiting } = options;
+  const running = options.running();
+  // With TLS strangers learn nothing about the cluster.
+  if (running === null || target() === null)
+    throw new HttpError(503, 'CLUSTERDOWN', tls ? NOT_READY : waiting());
+  const { driver } = running;
+  // Users may just have changed on another node. A follower that lags must still show its status at once.
+  if (shows === 'node' && driver.status().leader !== null) await upToDate(driver);
+  const caller = await callerOf(options, request, reply, shows === 'data');
+  if (caller === null) return null;
+  // The log may yet bring a password for a user that has none here. Without TLS the status is public anyway.
+  const early = shows === 'status' && !(tls && caller.user.rules.nopass);
+  if (!driver.caughtUp && !early) throw new HttpError(503, 'CLUSTERDOWN', NOT_READY);
+  return { ...caller, ...running };
+}

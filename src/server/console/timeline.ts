@@ -1,0 +1,49 @@
+/** The latest events of this node. They are lines of its log, which says what happened and why. */
+import type { LogRecord } from '../log-text.ts';
+import type { TimelineEvent } from './views.ts';
+
+/** Each kind has its own bound, so that a flood of refusals can't push out an election. */
+export const EVENTS_PER_KIND_MAX = 50;
+export const TEXT_CHARS_MAX = 1000;
+const [INFO, WARN] = [30, 40];
+
+export class Timeline {
+  readonly #byKind = new Map<TimelineEvent['kind'], TimelineEvent[]>();
+
+  get events(): TimelineEvent[] {
+    return [...this.#byKind.values()].flat();
+  }
+
+  add(event: TimelineEvent): void {
+    const events = this.#byKind.get(event.kind) ?? [];
+    this.#byKind.set(event.kind, events);
+    if (events.push(event) > EVENTS_PER_KIND_MAX) events.shift();
+  }
+
+  readonly logged = (record: LogRecord): void => {
+    const { level, time, msg = '', node: _node, err: _err, reqId: _reqId, ...fields } = record;
+    const details = Object.entries(fields).flatMap(([name, value]) =>
+      typeof value === 'number' || (typeof value === 'string' && value !== '') ? [`${name}=${value}`] : [],
+    );
+    this.add({
+      at: time,
+      kind: kindOf(record),
+      level: level === INFO ? 'info' : level === WARN ? 'warning' : 'error',
+      message: 'voters' in fields ? 'the members change' : cut(msg),
+      details: cut(details.join(' ')),
+    });
+  };
+}
+
+function kindOf({ msg = '', ...fields }: LogRecord): TimelineEvent['kind'] {
+  if ('alarm' in fields) return 'alarm';
+  if ('refused' in fields) return 'refusal';
+  if ('leader' in fields || msg.startsWith('leadership')) return 'election';
+  if ('voters' in fields || 'peer' in fields) return 'member';
+  return /snapshot|backup/.test(msg) ? 'snapshot' : 'other';
+}
+
+/** Copies, because a slice would keep the whole text in memory. */
+function cut(text: string): string {
+  return text.length <= TEXT_CHARS_MAX ? text : structuredClone(`${text.slice(0, TEXT_CHARS_MAX - 1)}…`);
+}

@@ -1,0 +1,142 @@
+/**
+ * What the routes under `/v1/console/` answer. The page is compiled against these types, so this file imports
+ * nothing that needs Node. Keys and arguments are byte strings. Members of different releases send each other
+ * {@link Reports}: fields may be added, but not changed.
+ */
+import type { Described } from '../commands/hints.ts';
+
+export interface Views {
+  readonly session: Session;
+  readonly overview: Overview;
+  readonly timeline: Gathered<TimelineEvent>;
+  readonly slowlog: Gathered<SlowEntry> & { readonly slowerThanMicroseconds: number };
+  readonly largest: LargestKeys;
+  /** `local`: names of the commands that `local-commands.ts` runs. */
+  readonly commands: {
+    readonly all: readonly Described[];
+    readonly local: readonly string[];
+    readonly manyKeys: boolean;
+  };
+}
+
+/** What one member tells another, by topic. */
+export interface Reports {
+  readonly state: NodeReport;
+  readonly timeline: readonly TimelineEvent[];
+  readonly slowlog: readonly SlowEntry[];
+}
+
+export interface Session {
+  readonly user: string;
+  readonly node: string;
+  /** Whether actions need the cluster secret. */
+  readonly hasSecret: boolean;
+}
+
+export interface Overview {
+  readonly clusterId: string;
+  readonly leader: string | null;
+  readonly term: number;
+  readonly members: readonly MemberView[];
+}
+
+export interface MemberView {
+  readonly id: string;
+  readonly url: string;
+  readonly voter: boolean;
+  /** Entries that the leader has and the member has not acknowledged; `null` without a leader's word. */
+  readonly lagEntries: number | null;
+  /** Age of the oldest of these entries. */
+  readonly lagMs: number | null;
+  /** `null` when the member does not answer; `problem` says why. */
+  readonly report: NodeReport | null;
+  readonly problem: string | null;
+}
+
+export interface NodeReport {
+  readonly version: string;
+  readonly uptimeSeconds: number;
+  readonly role: string;
+  readonly term: number;
+  readonly lastIndex: number;
+  readonly appliedIndex: number;
+  readonly keys: number;
+  readonly members: readonly {
+    readonly id: string;
+    readonly match: number | null;
+    readonly oldestMs?: number;
+  }[];
+  /** The fields below may be missing for a member of an older release. */
+  readonly clockOffsetMs?: number;
+  readonly alarms?: readonly AlarmView[];
+  readonly usage?: Usage;
+}
+
+export interface AlarmView {
+  readonly name: string;
+  readonly level: 'warning' | 'error';
+  readonly member: string | null;
+  readonly message: string;
+  readonly remedy: string;
+}
+
+export interface Usage {
+  readonly clients: number;
+  readonly dataBytes: number;
+  readonly dataBytesMax: number;
+  readonly heapBytes: number;
+  readonly heapBytesMax: number;
+  readonly diskFreeBytes: number | null;
+  readonly diskBytes: number | null;
+  /** Oldest first. An age means the same on nodes whose clocks differ. */
+  readonly samples: readonly (Sample & { readonly ageMs: number })[];
+}
+
+/** Rates per second, and 99th percentiles; `null` where nothing was timed. */
+export interface Sample {
+  readonly reads: number;
+  readonly writes: number;
+  readonly refused: number;
+  readonly commitMs: number | null;
+  readonly readRoundMs: number | null;
+  readonly fsyncMs: number | null;
+}
+
+/** Items of all members. `missing`: members that are down or of an older release. */
+export interface Gathered<Item> {
+  readonly items: readonly (Item & { readonly node: string })[];
+  readonly missing: readonly string[];
+}
+
+export interface TimelineEvent {
+  /** Ms since 1970, by the clock of the node. */
+  readonly at: number;
+  readonly kind: 'election' | 'member' | 'snapshot' | 'alarm' | 'refusal' | 'other';
+  readonly level: 'info' | 'warning' | 'error';
+  readonly message: string;
+  readonly details: string;
+}
+
+export interface SlowEntry {
+  /** Seconds since 1970. */
+  readonly at: number;
+  readonly microseconds: number;
+  readonly args: readonly string[];
+  readonly address: string;
+  readonly name: string;
+}
+
+/** The largest keys of one part of the keyspace. The scan is over when `next` is `end`. */
+export interface LargestKeys {
+  readonly keys: readonly LargeKey[];
+  readonly next: number;
+  readonly end: number;
+}
+
+export interface LargeKey {
+  /** Only the beginning, if `cut`. */
+  readonly key: string;
+  readonly cut: boolean;
+  readonly type: string;
+  readonly size: number;
+}
