@@ -32,6 +32,7 @@ const config: ViteUserConfig = defineConfig({
         },
       },
       { test: { name: 'libraries', include: ['test/libraries/**/*.test.ts'], ...IN_PAIRS } },
+      { test: { name: 'console', include: ['test/console/*.test.ts'], ...PROCESSES, maxWorkers: 1 } },
       {
         // Containers: an image is built first, and one cluster at a time has the machine to itself.
         test: {

@@ -1,0 +1,107 @@
+/** Chromium, and the steps that the tests of the console share. */
+import { spawnSync } from 'node:child_process';
+import axe from 'axe-core';
+import { type Browser, chromium, type Locator, type Page } from 'playwright-core';
+import { afterAll, expect, onTestFinished } from 'vitest';
+import { type NodeProcess, urlOf } from '../integration/cluster.ts';
+
+/** A domain whose owner has pointed it at this machine. The browser resolves no other name. */
+export const FOREIGN = 'foreign.test';
+const FLAGS = [
+  '--disable-gpu',
+  '--disable-quic',
+  '--no-first-run',
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--disable-sync',
+  '--no-proxy-server',
+  `--host-resolver-rules=MAP ${FOREIGN} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
+];
+
+let browser: Browser | undefined;
+afterAll(() => browser?.close());
+
+export async function newPage(): Promise<Page> {
+  const executablePath =
+    process.env['CHROMIUM'] ?? String(spawnSync('sh', ['-c', 'command -v chromium']).stdout).trim();
+  if (executablePath === '') throw new Error('install chromium, or give its path in CHROMIUM');
+  browser ??= await chromium.launch({ executablePath, args: FLAGS });
+  const page = await browser.newPage();
+  onTestFinished(() => page.close());
+  return page;
+}
+
+/** Opens the console. An uncaught error, a breach of its policy or a request elsewhere fails the test. */
+export async function visit(node: NodeProcess, hash = ''): Promise<Page> {
+  const page = await newPage();
+  const faults: string[] = [];
+  page.on('pageerror', ({ message }) => faults.push(message));
+  page.on('console', (line) => /Security Policy|Trusted/.test(line.text()) && faults.push(line.text()));
+  page.on('request', (request) => request.url().includes(urlOf(node)) || faults.push(request.url()));
+  onTestFinished(() => expect(faults).toEqual([]));
+  await page.goto(`${urlOf(node)}/${hash}`);
+  return page;
+}
+
+export function sees(scope: Page | Locator, text: string | RegExp): Promise<void> {
+  return scope.getByText(text).first().waitFor();
+}
+
+export function click(scope: Page | Locator, name: string): Promise<void> {
+  return scope.getByRole('button', { name, exact: true }).click();
+}
+
+export function go(page: Page, name: string): Promise<void> {
+  return page.getByRole('link', { name, exact: true }).click();
+}
+
+/** Fills in the dialog and submits it. Waits until it closes, or until it shows `refusal`. */
+export async function confirm(
+  page: Page,
+  fields: Record<string, string> = {},
+  refusal?: string,
+): Promise<void> {
+  const dialog = page.getByRole('dialog');
+  for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label).fill(text);
+  await dialog.getByRole('button').last().click();
+  await (refusal === undefined ? dialog.waitFor({ state: 'hidden' }) : sees(dialog, refusal));
+}
+
+export async function signIn(page: Page, user: string, password: string): Promise<void> {
+  await page.getByLabel('User').fill(user);
+  await page.getByLabel('Password').fill(password);
+  await page.keyboard.press('Enter');
+}
+
+/** Axe finds nothing, narrow and dark or wide and light, and nothing is wider than the window. */
+export async function expectAccessible(page: Page): Promise<void> {
+  if (!(await page.evaluate('"axe" in window'))) await page.evaluate(axe.source);
+  for (const [colorScheme, width] of [
+    ['dark', 400],
+    ['light', 1600],
+  ] as const) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 900 });
+    const found = await page.evaluate<axe.Result[]>(
+      'axe.run({ resultTypes: ["violations"] }).then((all) => all.violations)',
+    );
+    expect(found.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`))).toEqual([]);
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(width);
+  }
+}
+
+/** `login`: `user:password`. */
+export function post(node: NodeProcess, path: string, body: unknown, login?: string): Promise<Response> {
+  const headers = {
+    'content-type': 'application/json',
+    ...(login && { authorization: `Basic ${btoa(login)}` }),
+  };
+  return fetch(urlOf(node) + path, { method: 'POST', headers, body: JSON.stringify(body) });
+}
+
+/** Runs a command as `default`, whose password is "secret" where it has one. Returns the result or error. */
+export async function send(node: NodeProcess, ...args: readonly unknown[]): Promise<unknown> {
+  const response = await post(node, '/v1/command', args, 'default:secret');
+  const { result, error } = (await response.json()) as { result?: unknown; error?: unknown };
+  return error ?? result;
+}

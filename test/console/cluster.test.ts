@@ -1,0 +1,132 @@
+/** Users, actions and failures, seen from a follower's page. */
+import { statSync } from 'node:fs';
+import type { Page } from 'playwright-core';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { Cluster, type NodeProcess, until, urlOf } from '../integration/cluster.ts';
+import { ReleaseBefore } from '../upgrade/release.ts';
+import { click, confirm, expectAccessible, go, post, sees, send, signIn, visit } from './browser.ts';
+
+const SECRET = { 'Cluster secret': 'among-nodes' };
+let cluster: Cluster;
+
+beforeAll(async () => {
+  cluster = await Cluster.start(3, [
+    '--password',
+    'secret',
+    '--cluster-secret',
+    'among-nodes',
+    '--log-level',
+    'warn',
+  ]);
+});
+afterAll(() => cluster.stop());
+
+const cardOf = (page: Page, { id }: NodeProcess) => page.getByRole('article', { name: id });
+
+test('a user sees and does only what the rules allow', async () => {
+  const node = await cluster.follower();
+  await send(node, 'ACL', 'SETUSER', 'änn', 'on', '>pä:ss', '~ann:*', '+@read');
+  await send(node, 'MSET', 'ann:1', 'hers', 'bob:1', 'his');
+  const bodies = {
+    session: {},
+    commands: {},
+    overview: {},
+    timeline: {},
+    slowlog: {},
+    largest: { from: 0 },
+    local: { args: ['INFO'] },
+    newcomer: { url: urlOf(node) },
+  };
+  for (const [name, body] of Object.entries(bodies))
+    expect((await post(node, `/v1/console/${name}`, body)).status, name).toBe(401);
+  expect((await post(node, '/v1/console/local', bodies.local, 'änn:pä:ss')).status).toBe(403);
+  const page = await visit(node);
+  await signIn(page, 'änn', 'wrong');
+  await sees(page, 'Wrong user or password');
+  await expectAccessible(page);
+  await signIn(page, 'änn', 'pä:ss');
+  for (const [name, right] of Object.entries({
+    Overview: 'info',
+    Timeline: 'acl|log',
+    'Slow log': 'slowlog|get',
+  })) {
+    await go(page, name);
+    await sees(page, `no permissions to run the '${right}'`);
+  }
+  await go(page, 'Largest keys');
+  await sees(page, 'All keys scanned');
+  expect(await page.content()).not.toContain('bob:1');
+  await click(page, 'ann:1');
+  await click(page, 'Edit');
+  await confirm(page, { Value: 'changed' }, 'Not allowed');
+  await click(page, 'Cancel');
+  await send(node, 'ACL', 'DELUSER', 'änn');
+  await click(page, 'Refresh');
+  await signIn(page, 'default', 'secret');
+  await click(page, 'Sign out');
+  await page.getByLabel('Password').waitFor();
+  expect(await page.evaluate('sessionStorage.length')).toBe(0);
+});
+
+test('actions ask first, need the secret, and appear in the timeline', async () => {
+  const node = await cluster.follower();
+  const fresh = await cluster.add('n4', ['--join', 'wait']);
+  cluster.spawn(fresh);
+  const page = await visit(node);
+  await signIn(page, 'default', 'secret');
+  await click(page, 'Back up');
+  await confirm(page, { 'Cluster secret': 'secret' }, 'not the --cluster-secret');
+  const [file] = await Promise.all([page.waitForEvent('download'), confirm(page, SECRET)]);
+  expect(statSync(await file.path()).size).toBeGreaterThan(0);
+  const health = () => fetch(`${urlOf(fresh)}/health`).then((answer) => answer.text(), String);
+  await until('n4 to wait', async () => (await health()).includes('joining'));
+  await click(page, 'Add a node');
+  await confirm(page, { 'HTTP address': `${urlOf(fresh)}/`, ...SECRET });
+  await until('n4 to vote', async () => (await fetch(`${urlOf(fresh)}/readyz`)).ok);
+  await click(cardOf(page, fresh), 'Remove');
+  await confirm(page, { 'Type the id': 'n3', ...SECRET }, 'Type n4');
+  await confirm(page, { 'Type the id': 'n4' });
+  await cardOf(page, fresh).waitFor({ state: 'detached' });
+  await cluster.kill(fresh);
+  await click(cardOf(page, node), 'Make leader');
+  await confirm(page, SECRET);
+  expect((await cluster.leader()).id).toBe(node.id);
+  await go(page, 'Timeline');
+  for (const text of ['backup sent', 'removed=n4', 'hands over to']) await sees(page, text);
+  await expectAccessible(page);
+});
+
+test("a follower shows the leader's slow log, the node that lags, and the loss of the majority", async () => {
+  const leader = await cluster.leader();
+  const [node, frozen] = (await cluster.followers()) as [NodeProcess, NodeProcess];
+  await send(leader, 'CONFIG', 'SET', 'slowlog-log-slower-than', '0');
+  await send(leader, 'SET', 'on-the-leader', '1');
+  const page = await visit(node, '#slowlog');
+  await signIn(page, 'default', 'secret');
+  await sees(page, 'SET on-the-leader');
+  frozen.process?.kill('SIGSTOP');
+  await send(leader, 'SET', 'missed', '1');
+  await go(page, 'Overview');
+  await sees(cardOf(page, frozen), /^lags$/);
+  await expectAccessible(page);
+  await Promise.all([cluster.kill(frozen), cluster.kill(leader)]);
+  await page.reload();
+  await sees(page, /^No leader$/);
+  await sees(cardOf(page, leader), 'no answer');
+  await go(page, 'Timeline');
+  await sees(page, `the process of ${leader.id} is gone`);
+  await cluster.kill(node);
+});
+
+test('a member of the release before is shown as such', async () => {
+  const release = await ReleaseBefore.checkOut();
+  onTestFinished(() => release.remove());
+  const mixed = await Cluster.start(1, [], release.main);
+  onTestFinished(() => mixed.stop());
+  const old = await mixed.leader();
+  const page = await visit(await mixed.join('n2', old));
+  await sees(cardOf(page, old), 'older release');
+  expect(await cardOf(page, old).innerText()).not.toMatch(/NaN|undefined/);
+  await go(page, 'Slow log');
+  await sees(page, 'Nothing from n1');
+});

@@ -1,0 +1,209 @@
+/** Keys, commands and guards, on one node without a password. */
+import { once } from 'node:events';
+import { statSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { LOCAL_COMMANDS } from '../../src/server/console/local-commands.ts';
+import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
+import {
+  click,
+  confirm,
+  expectAccessible,
+  FOREIGN,
+  go,
+  newPage,
+  post,
+  sees,
+  send,
+  visit,
+} from './browser.ts';
+
+let cluster: Cluster;
+let node: NodeProcess;
+
+beforeAll(async () => {
+  cluster = await Cluster.start(1);
+  node = await cluster.leader();
+});
+afterAll(() => cluster.stop());
+beforeEach(async () => void (await send(node, 'FLUSHALL')));
+
+test('the keyboard alone runs commands with hints, and edits a key', async () => {
+  const page = await visit(node);
+  const { keyboard } = page;
+  const focused = () => page.evaluate('document.activeElement.textContent');
+  const activate = async (text: string, key = 'Tab'): Promise<void> => {
+    await page.getByText(text, { exact: true }).waitFor();
+    for (let left = 30; left > 0 && (await focused()) !== text; left -= 1) await keyboard.press(key);
+    await keyboard.press('Enter');
+  };
+  await activate('Command line');
+  await sees(page, 'Tab completes');
+  await keyboard.type('appe');
+  await keyboard.press('Tab');
+  await sees(page, /append <?key>? <?value/);
+  await keyboard.type('greeting "grüß dich"\nINFO server\nFLUSHALL\n');
+  await sees(page, 'Delete all keys?');
+  await keyboard.press('Escape');
+  await sees(page, 'redis_version');
+  await keyboard.press('ArrowUp');
+  expect(await page.getByRole('textbox').inputValue()).toBe('INFO server');
+  await expectAccessible(page);
+  await activate('Keys', 'Shift+Tab');
+  await activate('greeting');
+  await activate('Edit');
+  await expectAccessible(page);
+  await keyboard.press('End');
+  await keyboard.type('!');
+  await activate('Save');
+  await sees(page, 'The value is saved');
+  expect(await send(node, 'GET', 'greeting')).toBe('grüß dich!');
+  expect(await focused()).toBe('Edit');
+  await expectAccessible(page);
+});
+
+test.each([
+  ['hash', { Field: 'f', Value: 'old' }, 'Value', ['HGET', 'k', 'f'], '7'],
+  ['list', { Value: 'old' }, 'Value', ['LINDEX', 'k', '0'], '7'],
+  ['zset', { Member: 'm', Score: '1.5' }, 'Score', ['ZSCORE', 'k', 'm'], 7],
+  ['set', { Member: 'm' }, null, ['SMEMBERS', 'k'], ['m']],
+  ['stream', { Field: 'f', Value: 'v' }, null, ['XLEN', 'k'], 1],
+])('a %s is created, changed and emptied', async (type, fields, edited, read, expected) => {
+  const page = await visit(node, '#keys');
+  await click(page, 'New key');
+  await page.getByLabel('Type').selectOption(type);
+  await confirm(page, { Name: 'k', ...fields });
+  if (edited !== null) {
+    await page.getByRole('button', { name: 'Edit' }).click();
+    await confirm(page, { [edited]: '7' });
+    await sees(page.getByRole('table', { name: 'Elements' }), /^7$/);
+  }
+  expect(await send(node, ...read)).toEqual(expected);
+  await page.getByRole('button', { name: 'Remove' }).click();
+  await confirm(page);
+  expect([null, [], 0]).toContainEqual(await send(node, ...read));
+});
+
+test('an edit keeps bytes and TTL, and overwrites no change of another client', async () => {
+  const value = { base64: btoa('\xff\r\n"\\\0') };
+  await send(node, 'SET', '..', value, 'EX', '1000');
+  await send(node, 'RPUSH', 'queue', ...Array.from({ length: 60 }, (_, at) => `job ${at}`));
+  const page = await visit(node, '#keys');
+  await click(page, '..');
+  await click(page, 'Edit');
+  await confirm(page);
+  expect(await send(node, 'GET', '..')).toEqual(value);
+  expect(await send(node, 'TTL', '..')).toBeGreaterThan(0);
+  await click(page, 'Edit');
+  await send(node, 'SET', '..', 'theirs');
+  await confirm(page, { Value: 'mine' }, 'Another client');
+  await click(page, 'Cancel');
+  await click(page, 'queue');
+  await click(page, 'Next');
+  await click(page, 'Remove 50');
+  await send(node, 'LPOP', 'queue');
+  await confirm(page, {}, 'Another client');
+  expect([await send(node, 'GET', '..'), await send(node, 'LLEN', 'queue')]).toEqual(['theirs', 59]);
+});
+
+test('a key gets a TTL and another name, and is deleted', async () => {
+  await send(node, 'MSET', '', 'nameless', 'taken', 'kept');
+  const page = await visit(node, '#keys');
+  await click(page, '(empty name)');
+  await click(page, 'Set TTL');
+  await confirm(page, { Seconds: `${30 * 86_400}` });
+  await sees(page, 'in 30 d');
+  await click(page, 'Rename');
+  await confirm(page, { Name: 'taken' }, 'exists already');
+  await confirm(page, { Name: 'free' });
+  await click(page, 'Delete');
+  await confirm(page);
+  expect(await send(node, 'MGET', '', 'free', 'taken')).toEqual([null, null, 'kept']);
+});
+
+test('markup, formulas, control characters and 10 MB stay short text on every page', async () => {
+  const markup = '=1+1<script>alert(1)</script><img src=x onerror=alert(1)>';
+  const [hostile, shown] = [`${markup}\x1b\0\u202e`, String.raw`${markup}\x1b\x00\xe2\x80\xae`];
+  await send(node, 'CONFIG', 'SET', 'slowlog-log-slower-than', '0');
+  await send(node, 'HSET', hostile, hostile, hostile);
+  await send(node, 'CONFIG', 'SET', 'slowlog-log-slower-than', '-1');
+  await send(node, 'SET', 'huge', markup.padEnd(10_000_000, 'x'));
+  await send(node, 'SET', 'n'.repeat(1_000_000), 'under a long name');
+  const page = await visit(node, '#largest');
+  const harmless = async (): Promise<void> => {
+    await sees(page, shown);
+    expect(await page.locator('main script, main img').count()).toBe(0);
+    expect((await page.content()).length).toBeLessThan(100_000);
+  };
+  await sees(page, 'All keys scanned');
+  const keys = page.getByRole('table', { name: 'Keys' }).getByRole('button');
+  await keys.nth(0).click();
+  const [file] = await Promise.all([page.waitForEvent('download'), click(page, 'Download')]);
+  expect(statSync(await file.path()).size).toBe(10_000_000);
+  await harmless();
+  await keys.nth(1).click();
+  await sees(page, 'under a long name');
+  await keys.nth(2).click();
+  await sees(page.getByRole('table', { name: 'Elements' }), shown);
+  await expectAccessible(page);
+  for (const name of ['Keys', 'Slow log']) {
+    await go(page, name);
+    await harmless();
+    await expectAccessible(page);
+  }
+  await go(page, 'Command line');
+  await page.getByRole('textbox').pressSequentially('GET huge\nKEYS *\n');
+  await harmless();
+});
+
+test('each local command of the command line runs without a connection', async () => {
+  const samples = [[], ['default'], ['default', 'ping']];
+  for (const name of LOCAL_COMMANDS) {
+    const answers = await Promise.all(
+      samples.map((rest) => post(node, '/v1/console/local', { args: [...name.split('|'), ...rest] })),
+    );
+    expect(new Set([400, ...answers.map(({ status }) => status)]), name).toEqual(new Set([200, 400]));
+  }
+  expect((await post(node, '/v1/console/local', { args: ['SHUTDOWN'] })).status).toBe(400);
+});
+
+test('a foreign page can neither read, write nor frame, even under a name that leads to the node', async () => {
+  const url = urlOf(node);
+  const site = createServer((_request, response) =>
+    response.setHeader('content-type', 'text/html').end(`<iframe src="${url}/"></iframe>`),
+  );
+  await once(site.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void site.close());
+  const page = await newPage();
+  const requests = Object.entries({
+    command: ['SET', 'foreign', '1'],
+    'console/overview': {},
+    'console/timeline': {},
+    'console/slowlog': {},
+    'console/largest': { from: 0 },
+    'console/local': { args: ['INFO'] },
+    'console/newcomer': { url },
+  });
+  const statuses = async (base: string, type: string): Promise<Set<unknown>> => {
+    const answers = requests.map(([path, body]) => {
+      const init = JSON.stringify({
+        method: 'POST',
+        headers: { 'content-type': type },
+        body: JSON.stringify(body),
+      });
+      return page.evaluate(
+        `fetch('${base}/v1/${path}', ${init}).then((answer) => answer.status, () => 'blocked')`,
+      );
+    });
+    return new Set(await Promise.all(answers));
+  };
+  await page.goto(`http://${FOREIGN}:${(site.address() as AddressInfo).port}/`);
+  expect(page.frames()[1]?.url()).toMatch(/^chrome-error:/);
+  for (const type of ['application/json', 'text/plain'])
+    expect(await statuses(url, type)).toEqual(new Set(['blocked']));
+  await page.goto(`http://${FOREIGN}:${node.httpPort}/`);
+  await sees(page, 'may not send commands');
+  expect(await statuses('', 'application/json')).toEqual(new Set([403]));
+  expect(await send(node, 'DBSIZE')).toBe(0);
+});
