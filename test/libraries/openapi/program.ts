@@ -6,11 +6,17 @@ const api = createClient<paths>({ baseUrl: process.argv[2]! });
 const path = { key: 'config/färg' };
 
 // A value is bytes, not JSON.
-const put = await api.PUT('/v1/kv/{key}', { params: { path, query: { ttl: 600 } }, body: 'blue', bodySerializer: (body) => body });
+const put = await api.PUT('/v1/kv/{key}', {
+  params: { path, query: { ttl: 600 } },
+  body: 'blue',
+  bodySerializer: (body) => body,
+});
 const read = await api.GET('/v1/kv/{key}', { params: { path }, parseAs: 'text' });
 const list = await api.GET('/v1/kv', { params: { query: { prefix: 'config/' } } });
 const { key, version } = list.data!.items[0]!;
-const swap = await api.POST('/v1/transaction', { body: { if: [{ key, version }], then: [['SET', key, 'green']] } });
+const swap = await api.POST('/v1/transaction', {
+  body: { if: [{ key, version }], then: [['SET', key, 'green']] },
+});
 const late = await api.DELETE('/v1/kv/{key}', { params: { path, header: { 'if-match': `"${version}"` } } });
 // @ts-expect-error: the types know the fields
 const wrong = await api.POST('/v1/transaction', { body: { if: [{ key, version: 'one' }] } });
