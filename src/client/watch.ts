@@ -1,4 +1,5 @@
 /** Follows the changes of a cluster, and goes on at another node when one fails. */
+import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ClusterOptions, eventsAt, type ServerEvent, WatchError } from './connection.ts';
 
@@ -152,5 +153,7 @@ async function* changesOf(
 }
 
 function bytesOf(json: JsonBytes): Bytes {
-  return typeof json === 'string' ? json : Buffer.from(json.base64, 'base64');
+  if (typeof json === 'string') return json;
+  const bytes = Buffer.from(json.base64, 'base64');
+  return isUtf8(bytes) ? bytes.toString() : bytes;
 }

@@ -44,6 +44,7 @@ import { Forwarder } from './forwarding/follower.ts';
 import { addFoundingRoute, type AskedNode, type Beginning, Founding, foundedBy } from './cluster/founding.ts';
 import { addRoutes, obstacleOf, type Stage, waitingFor } from './http/status-routes.ts';
 import { limitConnections } from './http/connections.ts';
+import { LongAnswers } from './http/long-answers.ts';
 import { countRequests } from './http/memory.ts';
 import { keepHttpRules } from './http/rules.ts';
 import { addAbilitiesRoute } from './cluster/abilities.ts';
@@ -410,7 +411,7 @@ class Server {
     const clients = clientsMax(this.#config.maxClients, this.#filesMax);
     const connectionsMax = httpConnectionsMax(clients, this.#filesMax);
     limitConnections(this.#http, connectionsMax);
-    const write = countRequests(this.#http, this.#clientMemory);
+    const answers = new LongAnswers(countRequests(this.#http, this.#clientMemory), this.#clientMemory.max);
     keepHttpRules(this.#http);
     const tls = this.#tls;
     if (tls !== null)
@@ -432,7 +433,7 @@ class Server {
       waiting,
     };
     addCommandEndpoint(this.#http, forUsers);
-    const api = new Api(this.#http, forUsers, write);
+    const api = new Api(this.#http, forUsers, answers);
     addRoutes(this.#http, () => this.#stage);
     this.#metrics.addRoute(this.#http);
     addSnapshotRoute(this.#http, {

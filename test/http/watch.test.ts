@@ -115,7 +115,7 @@ test('a node without a majority ends its streams, and does not make EventSource 
   );
   expect(again).toMatchObject({
     status: 200,
-    text: expect.stringMatching(/^event: unavailable\ndata: .*CLUSTERDOWN/),
+    text: expect.stringMatching(/^event: unavailable\nid: \ndata: .*CLUSTERDOWN/),
   });
   expect(plain!.status).toBe(503);
 });

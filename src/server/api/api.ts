@@ -8,9 +8,10 @@ import type { StateMachine } from '../../store/state-machine.ts';
 import type { Engine } from '../engine/engine.ts';
 import { callerOf, turnStrangersAway, upToDate, type UserRouteOptions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
-import type { WritePiece } from '../http/memory.ts';
+import type { LongAnswers } from '../http/long-answers.ts';
 import { History } from '../watch/history.ts';
 import { KeyOrder } from '../watch/key-order.ts';
+import { SharedItems } from '../watch/piece.ts';
 import { Streams } from '../watch/streams.ts';
 import { listRoute } from './list.ts';
 import { RAW_TYPE, readRoutes } from './read-key.ts';
@@ -24,7 +25,7 @@ const HISTORY_BYTES = Math.min(64 * 2 ** 20, heapBytes() / 32);
 
 /** No cache may answer in place of the node, and no browser may run a value or hand it to another site. */
 const HEADERS = {
-  'cache-control': 'private, no-cache',
+  'cache-control': 'no-store',
   'x-content-type-options': 'nosniff',
   'content-security-policy': "sandbox; default-src 'none'",
   'cross-origin-resource-policy': 'same-origin',
@@ -32,13 +33,13 @@ const HEADERS = {
 
 export class Api {
   readonly #options: UserRouteOptions;
-  readonly #write: WritePiece;
+  readonly #answers: LongAnswers;
   #services: Services | null = null;
 
   /** The app must have `hideKey` of `url.ts` as its `rewriteUrl`. */
-  constructor(app: FastifyInstance, options: UserRouteOptions, write: WritePiece) {
+  constructor(app: FastifyInstance, options: UserRouteOptions, answers: LongAnswers) {
     this.#options = options;
-    this.#write = write;
+    this.#answers = answers;
     void app.register((scope, _options, done) => {
       scope.removeContentTypeParser(['text/plain']);
       this.#add(scope, [...readRoutes, listRoute, transactionRoute, watchRoute]);
@@ -62,9 +63,15 @@ export class Api {
   attach(engine: Engine, store: StateMachine, clusterId: string): void {
     const history = new History(store, HISTORY_BYTES);
     engine.events.watch(history);
-    const keys = { clusterId, store, history, order: new KeyOrder(store, engine.events) };
-    const write = this.#write;
-    this.#services = { ...keys, write, streams: new Streams(keys, () => upToDate(engine), write) };
+    const keys = {
+      clusterId,
+      store,
+      history,
+      order: new KeyOrder(store, engine.events),
+      shared: new SharedItems(),
+    };
+    const answers = this.#answers;
+    this.#services = { ...keys, answers, streams: new Streams(keys, () => upToDate(engine), answers) };
   }
 
   #add(scope: FastifyInstance, routes: readonly Route[]): void {

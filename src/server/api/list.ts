@@ -4,9 +4,10 @@
  */
 import type { Entry } from '../../store/keyspace/entry.ts';
 import { isString, typeOf } from '../../store/types/value.ts';
-import { type Json, jsonLength, jsonText } from '../http/json-reply.ts';
+import type { Caller } from '../http/admission.ts';
 import { eventIdOf } from '../watch/event-id.ts';
-import { shownOf } from '../watch/watcher.ts';
+import { type Item, Piece, shownOf } from '../watch/piece.ts';
+import type { Keys } from '../watch/watcher.ts';
 import { cursorBetween, keyOfCursor } from './cursor.ts';
 import { mayRead, needKeys, needRight, type Route } from './route.ts';
 import { BYTES, CONSISTENCY, having, listOf, only, orNull, problems, text, VERSION } from './schemas.ts';
@@ -63,51 +64,46 @@ export const listRoute: Route = {
     },
   },
   async serve(caller, services) {
-    const { store, order, clusterId } = services;
-    const { prefix = '', gte = '', gt, lte, lt, cursor = '', limit, values } = caller.request.query as Query;
+    const { order, answers } = services;
     needRight(caller, 'scan', '0');
-    while (!order.isBuilt) await order.build();
-    needKeys(services);
-    const bounds = [
-      prefix,
-      gte,
-      gt === undefined ? '' : `${gt}\0`,
-      cursor === '' ? '' : keyOfCursor(cursor, order),
-    ];
-    const items: Json[] = [];
-    let next: string | null = null;
-    let [last, bytes, left] = ['', 0, PAGE_KEYS];
-    order.visit(
-      bounds.reduce((one, other) => (one > other ? one : other)),
-      (key) => {
-        if (!key.startsWith(prefix) || (lt !== undefined && key >= lt) || (lte !== undefined && key > lte))
-          return false;
-        if (items.length === limit || bytes >= PAGE_BYTES || left-- === 0) {
-          next = cursorBetween(last, key);
-          return false;
-        }
-        last = key;
-        const entry = mayRead(caller.user, key) ? store.find(key, store.time) : undefined;
-        if (entry === undefined) return true;
-        const shown = values ? shownOf(entry.value) : null;
-        bytes += jsonLength(key) + jsonLength(shown ?? '');
-        items.push(
-          values ? { ...itemOf(entry), value: shown === null ? null : jsonText(shown) } : itemOf(entry),
-        );
-        return true;
-      },
-    );
-    return { items, next, eventId: eventIdOf(clusterId, store.appliedIndex) };
+    while (!caller.reply.sent) {
+      await order.build();
+      await answers.whenRoom(
+        () => order.isBuilt && answers.sendJson(caller.reply, pageOf(caller, services).buffers),
+      );
+    }
+    return caller.reply;
   },
 };
 
-function itemOf({ key, value, version, expiresAt }: Readonly<Entry>): Record<string, Json> {
+function pageOf({ request, user }: Caller, keys: Keys): Piece {
+  const { store, order, clusterId } = keys;
+  const { prefix = '', gte = '', gt, lte, lt, cursor = '', limit, values } = request.query as Query;
+  needKeys(keys);
+  const bounds = [prefix, gte, gt === undefined ? '' : `${gt}\0`, cursor && keyOfCursor(cursor, order)];
+  const from = bounds.reduce((one, other) => (one > other ? one : other));
+  const page = new Piece().text('{"items":[');
+  let next: string | null = null;
+  let [last, count, left] = ['', 0, PAGE_KEYS];
+  order.visit(from, (key) => {
+    if (!key.startsWith(prefix) || (lt !== undefined && key >= lt) || (lte !== undefined && key > lte))
+      return false;
+    if (count === limit || page.length >= PAGE_BYTES || left-- === 0) {
+      next = cursorBetween(last, key);
+      return false;
+    }
+    last = key;
+    const entry = mayRead(user, key) ? store.find(key, store.time) : undefined;
+    if (entry !== undefined) page.text(count++ === 0 ? '' : ',').item(itemOf(entry, values));
+    return true;
+  });
+  return page.text(
+    `],"next":${JSON.stringify(next)},"eventId":"${eventIdOf(clusterId, store.appliedIndex)}"}`,
+  );
+}
+
+function itemOf({ key, value, version, expiresAt }: Readonly<Entry>, withValue: boolean): Item {
   const size = isString(value) ? value.length : value.bytes;
-  return {
-    key: jsonText(key),
-    type: typeOf(value),
-    version,
-    size,
-    expiresAt: expiresAt === 0 ? null : expiresAt,
-  };
+  const item = { key, type: typeOf(value), version, size, expiresAt: expiresAt === 0 ? null : expiresAt };
+  return withValue ? { ...item, value: shownOf(value) } : item;
 }

@@ -69,7 +69,7 @@ export function addOpenApi(app: FastifyInstance): void {
 }
 
 async function siteOf(routes: readonly Described[]): Promise<{ readonly app: FastifyInstance }> {
-  const app = fastify({ exposeHeadRoutes: false }).addSchema({ $id: 'Problem', ...PROBLEM });
+  const app = fastify().addSchema({ $id: 'Problem', ...PROBLEM });
   app.setValidatorCompiler(() => () => true).setSerializerCompiler(() => JSON.stringify);
   await app.register(import('@fastify/swagger'), {
     exposeHeadRoutes: true,
@@ -106,7 +106,8 @@ async function siteOf(routes: readonly Described[]): Promise<{ readonly app: Fas
     staticCSP:
       "default-src 'self'; img-src 'self' data:; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'",
   });
-  for (const route of routes) app.route({ ...route, handler: (_request, reply) => reply.callNotFound() });
+  for (const route of routes)
+    app.route({ ...route, exposeHeadRoute: false, handler: (_request, reply) => reply.callNotFound() });
   await app.ready();
   return { app };
 }

@@ -7,16 +7,17 @@ import { forkOf, isString, type PlainString, plainOf, typeOf } from '../../store
 import { addressOf, type Caller, checkRights } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import { type Json, JsonReply } from '../http/json-reply.ts';
+import { SLICE_BYTES, takeOver } from '../http/long-answers.ts';
 import { resultOf, show } from '../http/submission.ts';
 import { quoted } from '../resp/quoted.ts';
 import { ETAG, etagOf, fails, preconditionFailed, preconditionOf, PRECONDITIONS } from './preconditions.ts';
-import { needKeys, needRight, type Route, type Services, takeOver } from './route.ts';
+import { needKeys, needRight, type Route, type Services } from './route.ts';
 import { CONSISTENCY, having, only, problems, text } from './schemas.ts';
 import { keyOf } from './url.ts';
 
 export const KEY_PATH = '/v1/kv/:key';
 export const RAW_TYPE = 'application/octet-stream';
-const PIECE_BYTES = 64 * 1024;
+const TEXT_TYPE = 'text/plain';
 /** A collection is turned into JSON in one go, which holds up the node. By MEMORY USAGE. */
 const COLLECTION_BYTES_MAX = 16 * 2 ** 20;
 /** How long a read waits for the log to reach a deadline that the clocks have reached. */
@@ -34,7 +35,10 @@ const READS: Readonly<Record<CollectionType, readonly string[]>> = {
   'MBbloom--': ['BF.INFO'],
 };
 
-const raw = { [RAW_TYPE]: { schema: { type: 'string', format: 'binary' } } };
+const raw = {
+  [TEXT_TYPE]: { schema: { type: 'string' } },
+  [RAW_TYPE]: { schema: { type: 'string', format: 'binary' } },
+};
 const headers = {
   ...ETAG,
   'kvorum-type': text('The type, as TYPE names it.'),
@@ -82,13 +86,21 @@ export function noSuchKey(key: string): HttpError {
 }
 
 async function serve(caller: Caller, services: Services): Promise<unknown> {
-  const { request, reply, engine } = caller;
-  const { store } = services;
+  const { request, engine } = caller;
+  const { store, answers } = services;
   const key = keyOf(request);
   // Only the log lets a key expire: otherwise it could come back under another leader.
   const now = engine.now();
   for (let waited = 0; waited < EXPIRY_WAIT_MS && store.deadlineOf(key) <= now; waited += EXPIRY_CHECK_MS)
     await sleep(EXPIRY_CHECK_MS);
+  const value = store.peek(key) ?? '';
+  const isShort = isString(value) || value.bytes < SLICE_BYTES;
+  return isShort ? answer(caller, services, key) : answers.whenRoom(() => answer(caller, services, key));
+}
+
+function answer(caller: Caller, services: Services, key: string): unknown {
+  const { request, reply, engine } = caller;
+  const { store, answers } = services;
   needKeys(services);
   // First, so that a refusal tells nothing about the key.
   needRight(caller, 'get', key);
@@ -107,7 +119,8 @@ async function serve(caller: Caller, services: Services): Promise<unknown> {
   const value = forkOf(entry.value);
   if (isString(value)) return sendString(caller, services, plainOf(value), version);
   if (request.method === 'HEAD') return reply.type('application/json').send();
-  if (value.bytes <= COLLECTION_BYTES_MAX) return readCollection(caller, services, call);
+  if (value.bytes <= COLLECTION_BYTES_MAX)
+    return answers.sendJson(reply, [Buffer.from(JSON.stringify(readCollection(caller, services, call)))]);
   throw new HttpError(
     502,
     'TOOLONG',
@@ -131,7 +144,7 @@ function readCollection(
 
 async function sendString(
   { request, reply }: Caller,
-  { write }: Services,
+  { answers }: Services,
   value: PlainString,
   version: number,
 ): Promise<unknown> {
@@ -144,11 +157,16 @@ async function sendString(
     throw new HttpError(416, 'range', `${range} lies outside the value, which has ${length} bytes`);
   }
   if (part !== null) reply.code(206).header('content-range', `bytes ${start}-${end - 1}/${length}`);
-  reply.type(RAW_TYPE).headers({ 'accept-ranges': 'bytes', 'content-length': end - start });
+  const type = request.headers.accept === TEXT_TYPE ? `${TEXT_TYPE}; charset=utf-8` : RAW_TYPE;
+  reply.type(type).headers({ 'accept-ranges': 'bytes', 'content-length': end - start });
   if (request.method === 'HEAD') return reply.send();
   const response = takeOver(reply);
-  for (let at = start; at < end && !request.socket.destroyed; at += PIECE_BYTES)
-    await write(response, Buffer.from(value.slice(at, Math.min(end, at + PIECE_BYTES)), 'latin1'), length);
+  for (let at = start; at < end && !request.socket.destroyed; at += SLICE_BYTES)
+    await answers.write(
+      response,
+      [Buffer.from(value.slice(at, Math.min(end, at + SLICE_BYTES)), 'latin1')],
+      length,
+    );
   response.end();
   return reply;
 }

@@ -1,17 +1,16 @@
 /** What the routes over keys have in common. */
-import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import type { FastifyReply, FastifySchema, onSendHookHandler } from 'fastify';
+import type { FastifySchema, onSendHookHandler } from 'fastify';
 import { callOf } from '../../store/table.ts';
 import type { User } from '../access/users.ts';
 import { type Caller, checkRights } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
-import type { WritePiece } from '../http/memory.ts';
+import type { LongAnswers } from '../http/long-answers.ts';
 import type { Streams } from '../watch/streams.ts';
 import type { Keys } from '../watch/watcher.ts';
 
 export interface Services extends Keys {
+  readonly answers: LongAnswers;
   readonly streams: Streams;
-  readonly write: WritePiece;
 }
 
 export interface Route {
@@ -42,9 +41,4 @@ export function needKeys({ store }: Keys): void {
       'LOADING',
       'this node is loading the data of the leader; ask another one, or again later',
     );
-}
-
-/** Writes status and headers, for a body that is sent piece by piece. */
-export function takeOver(reply: FastifyReply): ServerResponse {
-  return reply.hijack().raw.writeHead(reply.statusCode, reply.getHeaders() as OutgoingHttpHeaders);
 }

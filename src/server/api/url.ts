@@ -39,7 +39,9 @@ export function queryOf({ originalUrl, routeOptions }: FastifyRequest): Record<s
 
 function typed(text: string, type: unknown): unknown {
   if (type === 'boolean' && /^(true|false|)$/i.test(text)) return text.toLowerCase() !== 'false';
-  return (type === 'integer' || type === 'number') && /^-?\d+(\.\d+)?$/.test(text) ? Number(text) : text;
+  return (type === 'integer' || type === 'number') && /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i.test(text)
+    ? Number(text)
+    : text;
 }
 
 function decoded(text: string): string {

@@ -1,9 +1,10 @@
 /** `GET /v1/watch`: changes as server-sent events. See `watch/watcher.ts`. */
 import { HttpError } from '../http/errors.ts';
+import { takeOver } from '../http/long-answers.ts';
 import { EVENT_ID, momentOf, NO_MOMENT } from '../watch/event-id.ts';
 import { WATCHERS_MAX } from '../watch/streams.ts';
 import { Watcher } from '../watch/watcher.ts';
-import { mayRead, needKeys, needRight, type Route, takeOver } from './route.ts';
+import { mayRead, needKeys, needRight, type Route } from './route.ts';
 import { having, only, problems, text } from './schemas.ts';
 
 const EVENTS_TYPE = 'text/event-stream';
@@ -49,7 +50,8 @@ export const watchRoute: Route = {
   onSend({ headers }, reply, payload, next) {
     if (reply.statusCode !== 503 || headers.accept !== EVENTS_TYPE) return next(null, payload);
     reply.code(200).type(EVENTS_TYPE).header('cache-control', 'no-store');
-    return next(null, `event: unavailable\ndata: ${String(payload)}\n\n`);
+    const id = String(headers['last-event-id'] ?? '');
+    return next(null, `event: unavailable\nid: ${id}\ndata: ${String(payload)}\n\n`);
   },
   async serve(caller, services) {
     const { request, reply, user, users } = caller;

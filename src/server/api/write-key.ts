@@ -30,7 +30,9 @@ export const putRoute: Route = {
       },
       keepTtl: { type: 'boolean', description: 'Keeps the deadline that the key has.' },
     }),
-    body: { content: { [RAW_TYPE]: { schema: { type: 'string' } } } },
+    body: {
+      content: { 'text/plain': { schema: { type: 'string' } }, [RAW_TYPE]: { schema: { type: 'string' } } },
+    },
     response: {
       201: { type: 'null', description: 'The key was created.', headers: ETAG },
       204: { type: 'null', description: 'The key was replaced.', headers: ETAG },
@@ -74,7 +76,7 @@ export const deleteRoute: Route = {
     },
   },
   async serve(caller) {
-    if (!(await write(caller, 'DEL', []))) throw noSuchKey(keyOf(caller.request));
+    await write(caller, 'DEL', []);
     return caller.reply.code(204).send();
   },
 };
@@ -93,6 +95,8 @@ async function write(caller: Caller, name: string, rest: readonly string[]): Pro
   });
   const [version = 0] = versions;
   if (version !== 0) reply.header('etag', etagOf(version));
+  // A precondition does not count where the request would fail anyway (RFC 9110, 13.2.1).
+  if (name === 'DEL' && versionsBefore[0] === 0) throw noSuchKey(key);
   if (!succeeded) throw preconditionFailed(version);
   const { error } = results[0] as { error?: ReplyError };
   if (error !== undefined) throw HttpError.of(error);

@@ -3,12 +3,9 @@
  * the node keeps no state, and a scan ends when its page is closed.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { DataCommand } from '../../store/command.ts';
 import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
-import { noReply } from '../../store/reply.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { bytesOf, typeOf } from '../../store/types/value.ts';
-import { commandTable } from '../commands/table.ts';
 import type { LargeKey, LargestKeys } from './views.ts';
 
 export const LARGEST_KEYS_MAX = 50;
@@ -26,10 +23,10 @@ export async function largestKeys(
 ): Promise<LargestKeys> {
   const keys: LargeKey[] = [];
   let next = from;
-  const run: DataCommand['run'] = ({ keyspace }) => {
+  for (let slices = 0; slices < SLICES_MAX && next < SHARD_COUNT; slices += 1) {
     const until = performance.now() + SLICE_MS;
     for (; next < SHARD_COUNT && performance.now() < until; next += 1) {
-      for (const entry of keyspace.table.entriesOf(next)) {
+      for (const entry of store.entriesOf(next)) {
         const { key, value } = entry;
         const size = bytesOf(key, value);
         if (size <= (keys[LARGEST_KEYS_MAX - 1]?.size ?? 0)) continue;
@@ -39,11 +36,6 @@ export async function largestKeys(
         keys.sort((one, other) => other.size - one.size).splice(LARGEST_KEYS_MAX);
       }
     }
-  };
-  const slice = { ...(commandTable.get('scan') as DataCommand), run };
-  for (let slices = 0; slices < SLICES_MAX; slices += 1) {
-    store.read(slice, [], noReply, now);
-    if (next >= SHARD_COUNT) break;
     await nextTurn();
   }
   return { keys, next, end: SHARD_COUNT };

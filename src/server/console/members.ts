@@ -29,12 +29,14 @@ export class MemberReports {
     const views = members.map(({ id, url, role, problem }, at) => {
       const report = reports[at] ?? null;
       const { match = null, oldestMs = null } = led?.members.find((member) => member.id === id) ?? {};
+      // A new leader does not know how far a silent member is.
+      const isKnown = led !== null && match !== null && (match > 0 || report !== null);
       return {
         id,
         url,
         voter: role !== 'learner',
-        lagEntries: led === null || match === null ? null : Math.max(0, led.lastIndex - match),
-        lagMs: oldestMs,
+        lagEntries: isKnown ? Math.max(0, led.lastIndex - match) : null,
+        lagMs: isKnown ? oldestMs : null,
         report,
         problem: report === null ? (problem ?? 'no answer') : null,
       };

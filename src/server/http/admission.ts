@@ -144,7 +144,7 @@ export async function admitted(
       reply,
       401,
       'NOAUTH',
-      'give the password: Authorization: Bearer <password> for the user default, or Basic for any',
+      'the password is missing or wrong; send Authorization: Bearer <password> for the user default, or Basic for any',
     );
     return null;
   }

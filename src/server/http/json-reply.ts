@@ -28,19 +28,26 @@ interface Open {
   readonly finish: (items: Json[]) => Json;
 }
 
+/**
+ * The replies of one batch are all made before the first is sent, so the long ones of one turn share the
+ * limit.
+ */
+let bytesOfTurn = 0;
+const SHORT_BYTES = 64 * 1024;
+
 /** Makes one reply. */
 export class JsonReply implements ReplyWriter {
   #result: Json | undefined;
   #error: ReplyError | null = null;
   readonly #open: Open[] = [];
   readonly #bytesMax: number;
-  #bytesLeft: number;
+  #bytes = 0;
+  #tooLong = false;
   readonly #onError: (text: string) => void;
 
   /** `onError`: called for every error in the reply. */
   constructor(onError: (text: string) => void = () => {}, bytesMax: number = JSON_BYTES_MAX) {
     this.#bytesMax = bytesMax;
-    this.#bytesLeft = bytesMax;
     this.#onError = onError;
   }
 
@@ -52,12 +59,12 @@ export class JsonReply implements ReplyWriter {
   /** The reply when it is an error as a whole. */
   get failure(): ReplyError | null {
     if (!this.unread) return this.#error;
-    const message = `the request was run, but its reply takes more than ${this.#bytesMax} bytes as JSON; ask for less at once`;
+    const message = `the request was run, but its reply takes more than ${this.#bytesMax} bytes as JSON, alone or with others at the same time; ask for less at once`;
     return { code: 'TOOLONG', message };
   }
 
   get unread(): boolean {
-    return this.#bytesLeft < 0;
+    return this.#tooLong;
   }
 
   ok(): void {
@@ -136,13 +143,22 @@ export class JsonReply implements ReplyWriter {
     else if (!this.unread) this.#open.push({ items: [], left: length, finish });
   }
 
+  #count(bytes: number): void {
+    this.#bytes += bytes;
+    const isLong = this.#bytes > SHORT_BYTES;
+    this.#tooLong = this.#bytes > this.#bytesMax || (isLong && bytesOfTurn + bytes > JSON_BYTES_MAX);
+    if (this.#tooLong || !isLong) return;
+    if (bytesOfTurn === 0) setImmediate(() => (bytesOfTurn = 0));
+    bytesOfTurn += bytes;
+  }
+
   #takes(text: string): boolean {
-    if (!this.unread) this.#bytesLeft -= jsonLength(text);
+    if (!this.unread) this.#count(jsonLength(text));
     return !this.unread;
   }
 
   #add(value: Json): void {
-    this.#bytesLeft -= ELEMENT_BYTES;
+    if (!this.unread) this.#count(ELEMENT_BYTES);
     if (this.unread) return;
     let complete = value;
     for (let open = this.#open.at(-1); open !== undefined; open = this.#open.at(-1)) {

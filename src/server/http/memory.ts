@@ -1,7 +1,6 @@
 /** Counts long requests and answers over HTTP in the memory limit for all clients; see `client-memory.ts`. */
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyInstance } from 'fastify';
 import type { ClientMemory, Holder } from '../clients/client-memory.ts';
 import { NODE_PATH } from './connections.ts';
@@ -9,14 +8,11 @@ import { NODE_PATH } from './connections.ts';
 /** Shorter requests and answers are not counted. */
 const LONG_BYTES: number = 16 * 1024;
 
-/**
- * Writes a piece of a long answer, and resolves when the client can take more or has gone. `sharedBytes`: see
- * {@link Holder}.
- */
-export type WritePiece = (response: ServerResponse, piece: Buffer, sharedBytes?: number) => Promise<void>;
+/** Returns the client of an answer, as the limit sees it. */
+export type ClientOf = (response: ServerResponse, socket: Socket) => HttpClient;
 
 /** Call before the routes are added. */
-export function countRequests(app: FastifyInstance, memory: ClientMemory): WritePiece {
+export function countRequests(app: FastifyInstance, memory: ClientMemory): ClientOf {
   const clients = new WeakMap<ServerResponse, HttpClient>();
   const clientOf = (response: ServerResponse, socket: Socket): HttpClient => {
     const known = clients.get(response);
@@ -44,24 +40,10 @@ export function countRequests(app: FastifyInstance, memory: ClientMemory): Write
       clientOf(reply.raw, socket).answer(payload.length);
     next();
   });
-  return async (response, piece, sharedBytes = 0) => {
-    const { socket } = response.req;
-    // Other clients get a turn, however fast this one reads.
-    if (socket.destroyed || response.write(piece)) return nextTurn();
-    const { promise, resolve } = Promise.withResolvers<void>();
-    response.once('drain', resolve);
-    socket.once('close', resolve);
-    const client = clientOf(response, socket);
-    client.sharedBytes = sharedBytes;
-    client.answer(piece.length);
-    await promise;
-    socket.off('close', resolve);
-    client.hold(0);
-    return nextTurn();
-  };
+  return clientOf;
 }
 
-class HttpClient implements Holder {
+export class HttpClient implements Holder {
   sharedBytes = 0;
   countedBytes = 0;
   heldBytes = 0;
@@ -104,6 +86,6 @@ class HttpClient implements Holder {
     this.#socket.destroy();
   }
 
-  /** Reads over HTTP never wait for memory. */
+  /** Reads over HTTP wait in `long-answers.ts`. */
   retryRead(): void {}
 }

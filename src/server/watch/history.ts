@@ -34,8 +34,8 @@ export class History {
   /** Positions of the oldest change, and behind the newest one. */
   start = 0;
   end = 0;
-  /** Called once, at the next change. */
-  onChange: (() => void) | null = null;
+  /** Called in the middle of a command. */
+  onChange: ((position: number) => void) | null = null;
   readonly #store: StateMachine;
   readonly #slots: number;
   readonly #kinds: Change['kind'][] = [];
@@ -138,9 +138,7 @@ export class History {
     this.#counts[slot] = count;
     this.#versions[slot] = version;
     this.#sizes[slot] = size;
-    const { onChange } = this;
-    this.onChange = null;
-    onChange?.();
+    this.onChange?.(this.end - 1);
   }
 
   #dropOldest(): void {

@@ -4,7 +4,7 @@
  */
 import type { ServerResponse } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { WritePiece } from '../http/memory.ts';
+import type { LongAnswers } from '../http/long-answers.ts';
 import { WaitingWatchers } from './waiting-watchers.ts';
 import type { Keys, Watcher } from './watcher.ts';
 
@@ -24,16 +24,16 @@ export class Streams {
   readonly #keys: Keys;
   readonly #waiting: WaitingWatchers;
   readonly #upToDate: () => Promise<boolean>;
-  readonly #write: WritePiece;
+  readonly #answers: LongAnswers;
   readonly #open = new Set<Stream>();
   #confirms = false;
 
   /** `upToDate`: waits for a read round, and resolves to false without a leader. */
-  constructor(keys: Keys, upToDate: () => Promise<boolean>, write: WritePiece) {
+  constructor(keys: Keys, upToDate: () => Promise<boolean>, answers: LongAnswers) {
     this.#keys = keys;
     this.#waiting = new WaitingWatchers(keys.history);
     this.#upToDate = upToDate;
-    this.#write = write;
+    this.#answers = answers;
   }
 
   get size(): number {
@@ -42,33 +42,32 @@ export class Streams {
 
   /** Resolves when the stream has ended. */
   async serve(stream: Stream): Promise<void> {
-    const { response, goesOn } = stream;
     this.#open.add(stream);
     if (!this.#confirms) void this.#confirmWhileOpen();
     try {
-      while (
-        this.#open.has(stream) &&
-        !response.req.socket.destroyed &&
-        !this.#keys.store.isEmptied &&
-        goesOn()
-      )
-        await this.#step(stream);
+      while (await this.#answers.turns.run(() => this.#step(stream)));
     } finally {
       this.#open.delete(stream);
-      response.end();
+      stream.response.end();
     }
   }
 
-  async #step({ watcher, prefix, response }: Stream): Promise<void> {
+  /** Resolves to whether the stream goes on. */
+  async #step(stream: Stream): Promise<boolean> {
+    const { watcher, prefix, response, goesOn } = stream;
+    const { store, order } = this.#keys;
+    if (!this.#open.has(stream) || response.req.socket.destroyed || store.isEmptied || !goesOn())
+      return false;
     if (watcher.needsOrder) {
-      await Promise.race([this.#keys.order.build(), sleep(CONFIRM_EVERY_MS, null, { ref: false })]);
+      await Promise.race([order.build(), sleep(CONFIRM_EVERY_MS, null, { ref: false })]);
       // A comment: clients take silence for a dead node.
-      if (watcher.needsOrder) await this.#write(response, Buffer.from(':\n\n'));
-      return;
+      if (watcher.needsOrder) await this.#answers.write(response, [Buffer.from(':\n\n')]);
+      return true;
     }
     const piece = watcher.next();
-    if (piece !== null) return this.#write(response, Buffer.from(piece));
-    watcher.position = Math.max(watcher.position, await this.#waiting.wait(prefix));
+    if (piece === null) watcher.position = await this.#waiting.wait(prefix);
+    else await this.#answers.write(response, piece.buffers);
+    return true;
   }
 
   async #confirmWhileOpen(): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * Watchers that have seen everything. One look at each new change wakes those that it concerns, so a write
- * does not cost more with every watcher of other keys.
+ * Watchers that have seen everything. Each change wakes only those that it concerns, so watchers of other
+ * keys cost a write nothing more, and are not left behind by it.
  */
 import type { History } from './history.ts';
 
@@ -10,9 +10,6 @@ export class WaitingWatchers {
   readonly #history: History;
   /** By the length of the prefix, and by the prefix. */
   readonly #waiting = new Map<number, Map<string, Wake[]>>();
-  /** The first change that was not looked at. */
-  #position = 0;
-  #looksSoon = false;
 
   constructor(history: History) {
     this.#history = history;
@@ -20,44 +17,30 @@ export class WaitingWatchers {
 
   /** Resolves to a position before which no new change concerns the prefix. */
   wait(prefix: string): Promise<number> {
-    if (this.#waiting.size === 0) this.#position = this.#history.end;
     const prefixes = this.#waiting.get(prefix.length) ?? new Map<string, Wake[]>();
     const wakes = prefixes.get(prefix) ?? [];
     this.#waiting.set(prefix.length, prefixes.set(prefix, wakes));
-    this.#history.onChange = this.#lookSoon;
+    this.#history.onChange = this.#changed;
     return new Promise((resolve) => wakes.push(resolve));
   }
 
-  wakeAll(): void {
+  wakeAll(position: number = this.#history.end): void {
     for (const prefixes of this.#waiting.values())
-      for (const wakes of prefixes.values()) for (const wake of wakes) wake(this.#position);
+      for (const wakes of prefixes.values()) for (const wake of wakes) wake(position);
     this.#waiting.clear();
+    this.#history.onChange = null;
   }
 
-  readonly #lookSoon = (): void => {
-    if (!this.#looksSoon) queueMicrotask(() => this.#look());
-    this.#looksSoon = true;
-  };
-
-  #look(): void {
-    const history = this.#history;
-    this.#looksSoon = false;
-    for (; this.#position < history.end && this.#waiting.size > 0; this.#position++) {
-      const key = this.#position < history.start ? null : history.keyAt(this.#position);
-      if (key === null) this.wakeAll();
-      else this.#wake(key);
-    }
-    if (this.#waiting.size > 0) history.onChange = this.#lookSoon;
-  }
-
-  #wake(key: string): void {
+  readonly #changed = (position: number): void => {
+    const key = this.#history.keyAt(position);
+    if (key === null) return this.wakeAll(position);
     for (const [length, prefixes] of this.#waiting) {
       const prefix = key.slice(0, length);
       const wakes = prefixes.get(prefix);
       if (wakes === undefined) continue;
-      for (const wake of wakes) wake(this.#position);
+      for (const wake of wakes) wake(position);
       prefixes.delete(prefix);
       if (prefixes.size === 0) this.#waiting.delete(length);
     }
-  }
+  };
 }

@@ -6,6 +6,7 @@ import { StoreEvents } from '../engine/store-events.ts';
 import { momentOf } from './event-id.ts';
 import { History } from './history.ts';
 import { KeyOrder } from './key-order.ts';
+import { type Piece, SharedItems } from './piece.ts';
 import { WaitingWatchers } from './waiting-watchers.ts';
 import { type Keys, Watcher } from './watcher.ts';
 
@@ -14,12 +15,12 @@ const INTEREST = { prefix: 'a', exact: false, mayRead: () => true };
 function keysOf(store: StateMachine, bytes = 2 ** 20): Keys {
   const [events, history] = [new StoreEvents(store), new History(store, bytes)];
   events.watch(history);
-  return { clusterId: 'c', store, history, order: new KeyOrder(store, events) };
+  return { clusterId: 'c', store, history, order: new KeyOrder(store, events), shared: new SharedItems() };
 }
 
-function parsed(piece: string | null) {
+function parsed(piece: Piece | null) {
   return Array.from(
-    (piece ?? '').matchAll(/event: (.*)\nid: (.*)\ndata: (.*)\n\n/g),
+    (piece?.buffers.join('') ?? '').matchAll(/event: (.*)\nid: (.*)\ndata: (.*)\n\n/g),
     ([, name, id, data]) => ({
       name: name!,
       id: id!,
@@ -154,7 +155,7 @@ test('a snapshot resets watchers that had seen everything, and outdates ids and 
 test('a waiting watcher is not left behind by changes of other keys', async () => {
   const harness = new Harness();
   const woken = new WaitingWatchers(keysOf(harness.store, 1024).history).wait('ab');
-  for (let count = 0; count < 20; count++) await Promise.resolve(harness.run('INCR', 'a'));
+  for (let count = 0; count < 20; count++) harness.run('INCR', 'a');
   harness.run('INCR', 'abc');
   expect(await woken).toBe(20);
 });

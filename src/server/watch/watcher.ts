@@ -12,11 +12,11 @@
  * kept for it.
  */
 import type { StateMachine } from '../../store/state-machine.ts';
-import { isString, textOf, typeOf, type Value } from '../../store/types/value.ts';
-import { jsonText } from '../http/json-reply.ts';
+import { typeOf } from '../../store/types/value.ts';
 import { eventIdOf, NO_MOMENT } from './event-id.ts';
-import { type Change, type History, SHOWN_BYTES_MAX } from './history.ts';
+import type { History } from './history.ts';
 import type { KeyOrder } from './key-order.ts';
+import { type Item, Piece, type SharedItems, shownOf } from './piece.ts';
 
 /** A piece ends with the event that makes it this long, or after a look at so many keys. */
 const PIECE_BYTES = 256 * 1024;
@@ -28,6 +28,7 @@ export interface Keys {
   readonly store: StateMachine;
   readonly history: History;
   readonly order: KeyOrder;
+  readonly shared: SharedItems;
 }
 
 export interface Interest {
@@ -70,86 +71,76 @@ export class Watcher {
   }
 
   /** Returns the next piece, which may be empty; `null` when everything is sent. Only between entries. */
-  next(): string | null {
+  next(): Piece | null {
     const { history, store, clusterId } = this.#keys;
     if (this.isLost) {
       this.position = history.end;
       this.#unsent = this.#interest.prefix;
       this.#mark = 'ready';
-      return eventOf('reset', NO_MOMENT, {});
+      return this.#event(new Piece(), 'reset', NO_MOMENT);
     }
     const mark = this.#mark;
     if (this.position === history.end && mark === null) return null;
-    let piece = this.#changes();
+    const piece = this.#changes();
     if (this.position < history.end) return piece;
-    if (this.#unsent !== null) piece += this.#page(this.#unsent);
+    if (this.#unsent !== null) this.#addPage(piece, this.#unsent);
     if (this.#unsent !== null || mark === null) return piece;
     this.#mark = null;
-    return piece + eventOf(mark, eventIdOf(clusterId, store.appliedIndex), {});
+    return this.#event(piece, mark, eventIdOf(clusterId, store.appliedIndex));
   }
 
-  #changes(): string {
+  #changes(): Piece {
     const { history, clusterId } = this.#keys;
-    const unsent = this.#unsent;
-    let piece = '';
+    const [unsent, piece] = [this.#unsent, new Piece()];
     const end = Math.min(history.end, this.position + PIECE_KEYS);
     for (; this.position < end && piece.length < PIECE_BYTES; this.position++) {
       const key = history.keyAt(this.position);
       if (key !== null && (!this.#wants(key) || (unsent !== null && key >= unsent))) continue;
-      const change = history.at(this.position);
-      piece += textOfChange(
-        change,
-        unsent === null ? eventIdOf(clusterId, change.index, change.count) : NO_MOMENT,
-      );
+      const { index, count, kind: type, version, value } = history.at(this.position);
+      const moment = eventIdOf(clusterId, index, count);
+      const id = unsent === null ? moment : NO_MOMENT;
+      if (key === null) this.#event(piece, type, id);
+      else if (type === 'delete') this.#event(piece, type, id, { key }, moment);
+      else this.#event(piece, 'set', id, { key, type, version, value }, moment);
     }
     return piece;
   }
 
-  #page(from: string): string {
+  #addPage(piece: Piece, from: string): void {
     const { prefix, exact } = this.#interest;
     this.#unsent = null;
-    if (exact) return this.#stateOf(prefix);
-    let [piece, left] = ['', PIECE_KEYS];
+    if (exact) return this.#addState(piece, prefix);
+    let left = PIECE_KEYS;
     this.#keys.order.visit(from, (key) => {
       if (!key.startsWith(prefix)) return false;
       if (piece.length >= PIECE_BYTES || left-- === 0) this.#unsent = key;
-      else piece += this.#stateOf(key);
+      else this.#addState(piece, key);
       return this.#unsent === null;
     });
-    return piece;
   }
 
-  #stateOf(key: string): string {
+  #addState(piece: Piece, key: string): void {
     const { store } = this.#keys;
     const entry = this.#wants(key) ? store.find(key, store.time) : undefined;
-    if (entry === undefined) return '';
+    if (entry === undefined) return;
     const { value, version } = entry;
-    return textOfChange({ kind: typeOf(value), key, value: shownOf(value), version }, NO_MOMENT);
+    this.#event(
+      piece,
+      'set',
+      NO_MOMENT,
+      { key, type: typeOf(value), version, value: shownOf(value) },
+      `${version}`,
+    );
+  }
+
+  /** JSON has no line breaks, so no key or value can end the event. */
+  #event(piece: Piece, name: string, id: string, item?: Item, moment?: string): Piece {
+    piece.text(`event: ${name}\nid: ${id}\ndata: `);
+    return (item === undefined ? piece.text('{}') : piece.item(item, this.#keys.shared, moment)).text('\n\n');
   }
 
   #wants(key: string): boolean {
     const { prefix, exact, mayRead } = this.#interest;
     return (exact ? key === prefix : key.startsWith(prefix)) && mayRead(key);
   }
-}
-
-/** Returns the value as lists show it; `null` for other types and long strings. */
-export function shownOf(value: Value): string | null {
-  return isString(value) && value.length <= SHOWN_BYTES_MAX ? textOf(value) : null;
-}
-
-function textOfChange({ kind, key, value, version }: Omit<Change, 'index' | 'count'>, id: string): string {
-  if (kind === 'clear') return eventOf(kind, id, {});
-  if (kind === 'delete') return eventOf(kind, id, { key: jsonText(key) });
-  return eventOf('set', id, {
-    key: jsonText(key),
-    type: kind,
-    version,
-    value: value === null ? null : jsonText(value),
-  });
-}
-
-/** JSON has no line breaks, so no key or value can end the event. */
-function eventOf(name: string, id: string, data: object): string {
-  return `event: ${name}\nid: ${id}\ndata: ${JSON.stringify(data)}\n\n`;
 }

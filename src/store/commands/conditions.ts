@@ -12,7 +12,7 @@
 import type { Call, DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_WITH_USERS } from '../entry-format.ts';
-import { isString, textOf } from '../types/value.ts';
+import { isString } from '../types/value.ts';
 import { NO_KEYS } from './positions.ts';
 
 export type Comparison = '=' | '!=' | '<' | '>';
@@ -83,7 +83,10 @@ export function isMet({ keyspace, now }: Context, args: readonly string[]): bool
   const [, key = '', of, comparison = '', ...operands] = args;
   const entry = keyspace.find(key, now);
   if (of === 'version') return compares(entry?.version ?? 0, comparison, operands.map(Number));
-  return entry !== undefined && isString(entry.value) && compares(textOf(entry.value), comparison, operands);
+  if (entry === undefined || !isString(entry.value)) return false;
+  // No more of a long string can matter, and all of it would have to be copied.
+  const longest = operands.reduce((most, { length }) => Math.max(most, length), 0);
+  return compares(entry.value.slice(0, Math.min(entry.value.length, longest + 1)), comparison, operands);
 }
 
 function compares<T extends string | number>(found: T, comparison: string, operands: readonly T[]): boolean {

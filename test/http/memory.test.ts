@@ -1,0 +1,58 @@
+/** What takes far more memory as JSON than it has bytes, on a node with little memory. */
+import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
+import { Cluster, type NodeProcess } from '../integration/cluster.ts';
+import { open, send } from './send.ts';
+
+let cluster: Cluster;
+let node: NodeProcess;
+
+beforeAll(async () => {
+  cluster = await Cluster.start(1, ['--memory', '256mb']);
+  node = await cluster.leader();
+});
+afterAll(() => cluster.stop());
+beforeEach(async () => void (await send(node, 'POST /v1/command', ['FLUSHALL'])));
+
+test('a hundred watchers all get a long value', async () => {
+  const streams = await Promise.all(Array.from({ length: 100 }, () => open(node, 'GET /v1/watch?key=k')));
+  const read = streams.map(async (stream) => {
+    let bytes = 0;
+    for await (const piece of stream) if ((bytes += piece.length) > 1_330_000) return true;
+    return false;
+  });
+  expect((await send(node, 'PUT /v1/kv/k', '\0'.repeat(1_000_000))).status).toBe(201);
+  expect(await Promise.all(read)).not.toContain(false);
+});
+
+test('a very long key is listed', async () => {
+  const key = { base64: Buffer.from(`€${'\0'.repeat(20_000_000)}`).toString('base64') };
+  await send(node, 'POST /v1/command', ['SET', key, 'v']);
+  const [item] = (await send(node, 'GET /v1/kv?values')).json['items'] as {
+    key: typeof key;
+    value: string;
+  }[];
+  expect([item!.key.base64 === key.base64, item!.value]).toEqual([true, 'v']);
+});
+
+test('millions of values in a body are refused, and commas in a string are not', async () => {
+  const json = { 'content-type': 'application/json' };
+  expect((await send(node, 'POST /v1/command', `[${'{},'.repeat(4_000_000)}{}]`, json)).status).toBe(413);
+  expect((await send(node, 'POST /v1/command', ['SET', 'k', `"${','.repeat(1_000_000)}`])).status).toBe(200);
+  expect((await send(node, 'POST /v1/command', ['MGET', ...Array(500).fill('k')])).status).toBe(502);
+});
+
+test('long reads at the same time wait for each other, and long replies to writes are cut short', async () => {
+  const pairs = Array.from({ length: 5000 }, (_, at) => [`k${at}`, 'v'.repeat(1000)]).flat();
+  for (const command of [['MSET'], ['HSET', 'h']])
+    await send(node, 'POST /v1/command', [...command, ...pairs]);
+  for (const path of ['kv?values&limit=10000', 'kv/h']) {
+    const statuses = await Promise.all(
+      Array.from({ length: 40 }, async () => (await send(node, `GET /v1/${path}`)).status),
+    );
+    expect(new Set(statuses)).toEqual(new Set([200]));
+  }
+  await Promise.allSettled(
+    Array.from({ length: 40 }, () => send(node, 'POST /v1/transaction', { then: [['HGETALL', 'h']] })),
+  );
+  expect((await send(node, 'GET /readyz')).status).toBe(200);
+});
