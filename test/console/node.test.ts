@@ -107,12 +107,28 @@ test('an edit keeps bytes and TTL, and overwrites no change of another client', 
   expect([await send(node, 'GET', '..'), await send(node, 'LLEN', 'queue')]).toEqual(['theirs', 59]);
 });
 
+test('a field keeps its TTL, a key that is gone stays so, and a Bloom filter opens', async () => {
+  await send(node, 'HSETEX', 'h', 'EX', '1000', 'FIELDS', '1', 'f', 'v');
+  await send(node, 'BF.ADD', 'filter', 'x');
+  const page = await visit(node, '#keys');
+  await click(page, 'filter');
+  await sees(page, 'BF.EXISTS');
+  await click(page, 'h');
+  await click(page, 'Edit f');
+  await confirm(page, { Value: 'edited' });
+  await sees(page, 'edited');
+  expect(await send(node, 'HPERSIST', 'h', 'FIELDS', '1', 'f')).toEqual([1]);
+  await click(page, 'Add element');
+  await send(node, 'DEL', 'h');
+  await confirm(page, { Field: 'g' }, 'does not exist any more');
+});
+
 test('a key gets a TTL and another name, and is deleted', async () => {
   await send(node, 'MSET', '', 'nameless', 'taken', 'kept');
   const page = await visit(node, '#keys');
   await click(page, '(empty name)');
   await click(page, 'Set TTL');
-  await confirm(page, { Seconds: `${30 * 86_400}` });
+  await confirm(page, { Seconds: '720h' });
   await sees(page, 'in 30 d');
   await click(page, 'Rename');
   await confirm(page, { Name: 'taken' }, 'exists already');

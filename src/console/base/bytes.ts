@@ -60,5 +60,9 @@ export function shown(bytes: string, max = 200): string {
 }
 
 export function shownKey(key: string): string {
-  return key === '' ? '(empty name)' : key.trim() === '' ? `"${shown(key)}"` : shown(key);
+  return key === ''
+    ? '(empty name)'
+    : key.startsWith(' ') || key.endsWith(' ')
+      ? `"${shown(key)}"`
+      : shown(key);
 }

@@ -6,6 +6,9 @@ import { Bar, Fact } from '../parts/widgets.tsx';
 import type { Actions } from './actions.tsx';
 import { Swatch } from './chart.tsx';
 
+/** A busy node measures such an offset even to its own machine. */
+const IN_STEP_MS = 50;
+
 /** Under load some entries are always on their way. An older leader tells only their number. */
 const LAG_MS = 500;
 const LAG_ENTRIES = 1000;
@@ -90,7 +93,9 @@ function Figures({ report }: { report: NodeReport }): VNode {
       )}
       {offset !== undefined && (
         <Fact name="Clock">
-          {offset === 0 ? 'in step' : `${duration(Math.abs(offset))} ${offset > 0 ? 'ahead' : 'behind'}`}
+          {Math.abs(offset) < IN_STEP_MS
+            ? 'in step'
+            : `${duration(Math.abs(offset))} ${offset > 0 ? 'ahead' : 'behind'}`}
         </Fact>
       )}
       <Fact name="Version">

@@ -1,14 +1,13 @@
 /** The elements of a hash, list, set, sorted set or stream, page by page. */
 import type { VNode } from 'preact';
 import { useContext, useState } from 'preact/hooks';
-import { command } from '../base/api.ts';
 import { shown } from '../base/bytes.ts';
 import { size } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
 import { Pending, Table, usePages } from '../parts/widgets.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
-import { runIf, runIfStill } from './store.ts';
+import { GONE, runIf, runIfStill } from './store.ts';
 import type { CollectionType, KeyFacts, Row } from './types.ts';
 
 /** A page has fewer elements where they are large on average. */
@@ -42,7 +41,8 @@ export function CollectionView({
           key,
           fields.map((name) => bytesIn(answers, name)),
         );
-        if ((await command(call)) === 0) throw new Error(`This ${columns[0]?.toLowerCase()} exists already.`);
+        const { results } = await runIf(key, { exists: true }, [call], GONE);
+        if (results[0] === 0) throw new Error(`This ${columns[0]?.toLowerCase()} exists already.`);
         edited();
         return 'The element is added.';
       },
@@ -54,8 +54,9 @@ export function CollectionView({
       body: <BytesField name={column} bytes={value} />,
       verb: 'Save',
       async act(answers) {
-        await runIfStill(key, [read, key, name], value, [write(key, name, bytesIn(answers, column))]);
-        edited();
+        await runIfStill(key, [read, key, name], value, [write(key, name, bytesIn(answers, column))]).finally(
+          edited,
+        );
         return 'The element is saved.';
       },
     });
@@ -71,8 +72,8 @@ export function CollectionView({
         const calls = type.remove(key, name);
         await (cell
           ? runIfStill(key, [cell.read, key, name], value, calls)
-          : runIf(key, { exists: true }, calls));
-        edited();
+          : runIf(key, { exists: true }, calls, GONE)
+        ).finally(edited);
         return 'The element is removed.';
       },
     });

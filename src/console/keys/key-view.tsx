@@ -9,13 +9,35 @@ import { Confirm } from '../parts/dialog.tsx';
 import { Fact, Pending } from '../parts/widgets.tsx';
 import { CollectionView } from './collection-view.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
+import { GONE, runIf } from './store.ts';
 import { StringView } from './string-view.tsx';
 import { COLLECTIONS, type KeyFacts, STRING } from './types.ts';
+
+const BLOOM = 'MBbloom--';
+const UNIT_MS: Readonly<Record<string, number>> = {
+  '': 1000,
+  ms: 1,
+  s: 1000,
+  m: 60_000,
+  min: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+};
+
+function msOf(text: string): number {
+  const [, number, unit = ''] = /^(\d+(?:\.\d+)?) *([a-z]*)$/.exec(text.toLowerCase()) ?? [];
+  const ms = Math.round(Number(number) * (UNIT_MS[unit] ?? 0));
+  if (ms > 0) return ms;
+  throw new Error(`"${text}" is no time to live. Write it as 90, 15 min, 24 h or 7 d.`);
+}
 
 /** One command after the other: with a name of megabytes, several at once would hold up the node. */
 async function factsOf(key: string): Promise<KeyFacts> {
   const type = await command<string>(['TYPE', key]);
-  const length = await command<number>([(COLLECTIONS[type] ?? STRING).length, key]);
+  const length = await command<number>([
+    type === BLOOM ? 'BF.CARD' : (COLLECTIONS[type] ?? STRING).length,
+    key,
+  ]);
   const ttlMs = Number(await command(['PTTL', key]));
   // The value is shown to a user without this right, too.
   const bytes = await command<number | null>(['MEMORY', 'USAGE', key]).catch(() => null);
@@ -46,14 +68,23 @@ export function KeyView({
       title: 'Set the time to live',
       body: (
         <label>
-          Seconds from now; empty for no expiry
-          <input name="seconds" type="number" min="1" />
+          Seconds from now, or with min, h or d; empty for no expiry
+          <input
+            name="seconds"
+            autocomplete="off"
+            defaultValue={facts && facts.ttlMs > 0 ? `${Math.ceil(facts.ttlMs / 1000)}` : ''}
+          />
         </label>
       ),
       verb: 'Set',
       async act(answers) {
-        const seconds = answers('seconds');
-        await command(seconds === '' ? ['PERSIST', name] : ['EXPIRE', name, seconds]);
+        const seconds = answers('seconds').trim();
+        await runIf(
+          name,
+          { exists: true },
+          [seconds === '' ? ['PERSIST', name] : ['PEXPIRE', name, `${msOf(seconds)}`]],
+          GONE,
+        );
         loaded.reload();
         return 'The time to live is set.';
       },
@@ -103,7 +134,7 @@ export function KeyView({
               <Fact name="Type">
                 <span class={`badge ${facts.type}`}>{facts.type}</span>
               </Fact>
-              <Fact name={collection ? 'Elements' : 'Bytes'}>{count(facts.length)}</Fact>
+              <Fact name={facts.type === 'string' ? 'Bytes' : 'Elements'}>{count(facts.length)}</Fact>
               {facts.bytes !== null && <Fact name="Memory">{size(facts.bytes)}</Fact>}
               <Fact name="Expires">{facts.ttlMs < 0 ? 'never' : `in ${duration(facts.ttlMs)}`}</Fact>
             </dl>
@@ -115,6 +146,10 @@ export function KeyView({
           </div>
           {collection ? (
             <CollectionView key={facts.type} facts={facts} type={collection} edited={edited} />
+          ) : facts.type === BLOOM ? (
+            <p class="empty">
+              A Bloom filter can’t list its elements. Ask it with BF.EXISTS on the command line.
+            </p>
           ) : (
             <StringView facts={facts} edited={edited} />
           )}

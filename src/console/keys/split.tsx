@@ -61,7 +61,7 @@ export function KeyTable<Key extends Listed>({
         {keys.map((item) => (
           <tr aria-current={item.key === open}>
             <td>
-              <button class="link data" onClick={() => choose(item)}>
+              <button class="link data" title={shownKey(item.key)} onClick={() => choose(item)}>
                 {shownKey(item.key)}
               </button>
             </td>

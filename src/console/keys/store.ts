@@ -4,7 +4,11 @@ import { bytesOf, type JsonBytes, jsonOf, percentEncoded } from '../base/bytes.t
 import { type Call, cellOf } from './types.ts';
 
 const PAGE_KEYS = 50;
-const CHANGED = 'Another client has changed this key meanwhile; nothing was written. Refresh, and try again.';
+const CHANGED =
+  'Another client has changed this key meanwhile; nothing was written. Copy what you typed, and cancel to see the new value.';
+export const GONE = 'The key does not exist any more; nothing was written.';
+/** Tries for an element of a collection whose other elements keep changing. */
+const TRIES_MAX = 30;
 
 export interface Listed {
   readonly key: string;
@@ -56,10 +60,13 @@ export async function runIfStill(
   seen: string,
   calls: readonly Call[],
 ): Promise<void> {
-  const {
-    results: [found],
-    versions: [version],
-  } = await runIf(key, { exists: true }, [read]);
-  if (found === null || cellOf(found) !== seen) throw new Error(CHANGED);
-  await runIf(key, { version }, calls);
+  for (let tries = 1; ; tries += 1) {
+    const { results, versions } = await runIf(key, { exists: true }, [read], GONE);
+    if (results[0] === null || cellOf(results[0]) !== seen) throw new Error(CHANGED);
+    try {
+      return void (await runIf(key, { version: versions[0] }, calls));
+    } catch (error) {
+      if (error instanceof ApiError || tries === TRIES_MAX) throw error;
+    }
+  }
 }

@@ -52,8 +52,9 @@ export function StringView({ facts, edited }: { facts: KeyFacts; edited: () => v
       body: <BytesField name="Value" bytes={bytes} />,
       verb: 'Save',
       async act(answers) {
-        await runIf(key, { value: jsonOf(bytes) }, [['SET', key, bytesIn(answers, 'Value'), 'KEEPTTL']]);
-        edited();
+        await runIf(key, { value: jsonOf(bytes) }, [
+          ['SET', key, bytesIn(answers, 'Value'), 'KEEPTTL'],
+        ]).finally(edited);
         return 'The value is saved.';
       },
     });

@@ -55,7 +55,7 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     page: scanned('HSCAN', 2),
     add: (key, fields) => ['HSETNX', key, ...fields],
     remove: (key, field) => [['HDEL', key, field]],
-    cell: { read: 'HGET', write: (...args) => ['HSET', ...args] },
+    cell: { read: 'HGET', write: (key, ...pair) => ['HSETEX', key, 'KEEPTTL', 'FIELDS', '1', ...pair] },
   },
   list: {
     length: 'LLEN',

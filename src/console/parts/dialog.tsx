@@ -70,7 +70,13 @@ function Dialog({
   };
   return (
     <dialog ref={dialog} class="card" aria-labelledby="question" onCancel={close}>
-      <form class="stack" onSubmit={(event) => void submit(answersOf(event))}>
+      <form
+        class="stack"
+        onKeyDown={({ key, ctrlKey, metaKey, currentTarget }) =>
+          key === 'Enter' && (ctrlKey || metaKey) && currentTarget.requestSubmit()
+        }
+        onSubmit={(event) => void submit(answersOf(event))}
+      >
         <h2 id="question">{question.title}</h2>
         {question.body}
         <Problem error={error} />
