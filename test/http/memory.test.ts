@@ -1,5 +1,5 @@
 /** What takes far more memory as JSON than it has bytes, on a node with little memory. */
-import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { Cluster, type NodeProcess } from '../integration/cluster.ts';
 import { open, send } from './send.ts';
 
@@ -55,4 +55,16 @@ test('long reads at the same time wait for each other, and long replies to write
     Array.from({ length: 40 }, () => send(node, 'POST /v1/transaction', { then: [['HGETALL', 'h']] })),
   );
   expect((await send(node, 'GET /readyz')).status).toBe(200);
+});
+
+test('bodies with many values do not fill the heap while they wait for a leader', async () => {
+  const pair = await Cluster.start(2, ['--memory', '256mb']);
+  onTestFinished(() => pair.stop());
+  const left = await pair.follower();
+  await send(left, 'GET /v1/kv');
+  await pair.kill(await pair.leader());
+  const body = `["DEL"${',"ab"'.repeat(300_000)}]`;
+  const json = { 'content-type': 'application/json' };
+  await Promise.allSettled(Array.from({ length: 18 }, () => send(left, 'POST /v1/command', body, json)));
+  expect((await send(left, 'POST /v1/command', body.replace('DEL', 'ECHO'), json)).status).toBe(400);
 });
