@@ -74,7 +74,11 @@ export function SlowLog(): VNode {
                 <td>{node}</td>
                 <td>
                   <p class="data">
-                    <strong>{shown(first)}</strong> {shown(rest.join(' '), ARGUMENTS_BYTES_MAX)}
+                    <strong>{shown(first)}</strong>{' '}
+                    {shown(
+                      rest.map((arg) => (/^\S+$/.test(arg) ? arg : `"${arg}"`)).join(' '),
+                      ARGUMENTS_BYTES_MAX,
+                    )}
                   </p>
                   <small>
                     {address} {shown(name)}
