@@ -19,7 +19,7 @@ import type { MembershipOutcome } from '../engine/pending-changes.ts';
 import type { StateDigest } from '../engine/replica-check.ts';
 import type { ClusterView } from '../engine/status-view.ts';
 import type { NodeStatus } from '../status.ts';
-import { addRoutes } from '../http/status-routes.ts';
+import { answerErrors } from '../http/errors.ts';
 import { announce, Joining } from './joining.ts';
 import { addMembershipRoutes, STRICT } from './membership.ts';
 import { askNode, errorOf, type NodeAnswer } from './node-request.ts';
@@ -121,7 +121,7 @@ async function start(
 ): Promise<TestNode> {
   const app = fastify({ forceCloseConnections: true, ...STRICT });
   const driver = new FakeDriver();
-  addRoutes(app, () => ({ name: 'starting' }));
+  answerErrors(app);
   addMembershipRoutes(app, {
     guard: new Guard(secret),
     driver: () => (running ? (driver as unknown as Driver) : null),
