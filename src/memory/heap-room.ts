@@ -53,6 +53,8 @@ const CLIENTS_SHARE = 1 / 4;
  */
 const OUTSIDE_BYTES: number = 80 * MIB;
 const COLLECT_EVERY_MS = 5000;
+/** With less data even a node may pause for a whole collection. */
+const SHORT_PAUSE_BYTES: number = 16 * MIB;
 /**
  * A program, unlike a node, collects at once when its data have grown by this share of the heap since the
  * last time.
@@ -68,6 +70,8 @@ export class HeapRoom {
   /** The collection that the limit is based on, and the count of the data then. */
   #collection = -1;
   #countedThen = 0;
+  /** The highest count since a node has last paused to collect. */
+  #countedMost = 0;
   /**
    * Bytes of data outside of the heap, without passing traffic: the lowest measure, plus the growth of the
    * data since.
@@ -119,7 +123,14 @@ export class HeapRoom {
   look(counted: number, wanted: number = counted): void {
     this.#measure(counted);
     if (this.#outsideFree === null) {
-      if (counted >= this.#limit) this.#collect();
+      this.#countedMost = Math.max(this.#countedMost, counted);
+      if (counted < this.#limit) return;
+      if (counted > Math.min(SHORT_PAUSE_BYTES, this.#countedMost / 2 - MIB)) return this.#collect();
+      // Most of the data have gone, as by FLUSHALL, and the next write should not be refused for their
+      // garbage.
+      this.#countedMost = counted;
+      collect();
+      this.#measure(counted);
       return;
     }
     const { used, young } = heapUse();

@@ -1,0 +1,32 @@
+import { expect, test, vi } from 'vitest';
+import { HeapRoom } from './heap-room.ts';
+
+const MIB = 2 ** 20;
+const heap = vi.hoisted(() => ({ count: 0, aliveBytes: 0, used: 0, forced: 0, kept: 0 }));
+vi.mock('./heap.ts', () => ({
+  watchCollections() {},
+  heapBytes: () => 100 * 2 ** 20,
+  outsideBytes: () => 0,
+  heapUse: () => ({ used: heap.used, pages: heap.used, young: 0 }),
+  lastCollected: () => heap,
+  collect: () =>
+    Object.assign(heap, {
+      count: heap.count + 1,
+      aliveBytes: heap.kept,
+      used: heap.kept,
+      forced: heap.forced + 1,
+    }),
+}));
+
+test.each([
+  ['garbage fills the heap', { used: 92 * MIB }, true],
+  ['a collection has still seen the data', { count: 2 }, true],
+  ['a snapshot holds the data', { count: 2, kept: 80 * MIB }, false],
+])('a full node is emptied, and %s', (_name, then, hasRoom) => {
+  Object.assign(heap, { count: 1, aliveBytes: 80 * MIB, used: 80 * MIB, forced: 0, kept: 30 * MIB });
+  const room = new HeapRoom();
+  expect(room.limit(50 * MIB)).toBeLessThan(50 * MIB);
+  Object.assign(heap, then);
+  for (let looks = 0; looks < 3; looks++) room.look(0);
+  expect([room.limit(0) > 0, heap.forced]).toEqual([hasRoom, 1]);
+});
