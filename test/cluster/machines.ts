@@ -132,9 +132,9 @@ export async function caughtUp(machines: Machines): Promise<void> {
 
 /**
  * Below the range that the kernel uses for outgoing connections, so that no other process gets these ports by
- * chance.
+ * chance. Above the ports of the other tests, which may run at the same time.
  */
-const PORTS = { from: 20_000, to: 30_000 };
+const PORTS = { from: 30_000, to: 32_700 };
 
 /**
  * Runs a subcommand of the command line until it succeeds: a change that must wait for another one is refused
