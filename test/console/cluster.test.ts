@@ -15,6 +15,9 @@ beforeAll(async () => {
     'secret',
     '--cluster-secret',
     'among-nodes',
+    // A busy machine must cause no election of its own.
+    '--heartbeat',
+    '300',
     '--log-level',
     'warn',
   ]);
@@ -58,8 +61,11 @@ test('a user sees and does only what the rules allow', async () => {
   expect(await page.content()).not.toContain('bob:1');
   await click(page, 'ann:1');
   await click(page, 'Edit');
+  await send(node, 'SET', 'ann:1', 'loaded again');
   await confirm(page, { Value: 'changed' }, 'Not allowed');
   await click(page, 'Cancel');
+  await sees(page, 'loaded again');
+  await sees(page, 'All keys scanned');
   await send(node, 'ACL', 'DELUSER', 'änn');
   await click(page, 'Refresh');
   await signIn(page, 'default', 'secret');
