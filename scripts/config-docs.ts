@@ -85,8 +85,8 @@ the cluster and read all data. The node warns at its start when only one of the 
 
 Without a secret only the address keeps strangers out, and a web page can get around that by giving its own name a
 loopback address. Such a node therefore answers 403 to requests of browsers on the routes between nodes, and to changes through
-\`/v1/cluster\`, \`/v1/join\` or (without a password) \`/v1/command\` by a page that has a name of its own. On the first two of these routes
-no page at all may send a \`POST\` without a body.
+\`/v1/cluster\` and \`/v1/join\` by a page that has a name of its own. On these two routes no page at all may send a \`POST\` without a
+body. Without a password, such a page can't [read or write keys](http.md#users) either.
 
 A node whose \`--host\` is a loopback address serves its own machine alone. For a cluster on several machines give each node an
 address that the others reach; the log warns where \`--host\` does not fit the URLs of the cluster.
