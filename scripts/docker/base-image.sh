@@ -16,6 +16,9 @@ put() { # src dst
   done
 }
 put "$NODE" /usr/local/bin/node
+# The bundler of the console needs this part of glibc, which Node itself does not.
+RT=$(ldd "$NODE" | grep -oE '/[^ ]+/libc\.so\.6' | sed 's/libc\.so\.6/librt.so.1/')
+put "$RT" "$RT"
 install -m 755 /bin/busybox "$R/bin/busybox"
 for a in $("$R/bin/busybox" --list); do [ -e "$R/bin/$a" ] || ln -s busybox "$R/bin/$a"; done
 rm -f "$R/bin/sh"; put /bin/dash /bin/sh
