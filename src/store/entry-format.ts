@@ -7,5 +7,7 @@
 export const FORMAT_OF_ALL = 3;
 export const FORMAT_WITH_PUTS = 4;
 export const FORMAT_WITH_USERS = 5;
+/** Numbered databases, JSON documents, and the commands and options that came after Redis 7.0. */
+export const FORMAT_WITH_DATABASES = 6;
 /** Newest format that this release reads. */
-export const FORMAT_MAX: number = FORMAT_WITH_USERS;
+export const FORMAT_MAX: number = FORMAT_WITH_DATABASES;

@@ -125,7 +125,7 @@ export class SnapshotDecoder {
     this.#keyspace.usage.now = time;
     this.#keyspace.writeNumber = reader.varint('the number of writes');
     this.#bodies.take(reader.offset);
-    return { time, appliedIndex, format: version === FORMAT_VERSION ? FORMAT_WITH_USERS : FORMAT_OF_ALL };
+    return { time, appliedIndex, format: version >= FORMAT_WITH_USERS ? version : FORMAT_OF_ALL };
   }
 
   /** Returns false if there is no whole record. */

@@ -39,7 +39,7 @@ import type { OnceRecord, ExactlyOnceTable } from '../replicated/exactly-once.ts
 import { nameOf } from '../types/registry.ts';
 
 export const MAGIC = 'KVSS';
-export const FORMAT_VERSION = 5;
+export const FORMAT_VERSION = 6;
 /** Versions that older releases read: with the times of keys, and without. */
 const FORMAT_VERSION_WITH_TIMES = 4;
 const FORMAT_VERSION_WITHOUT_TIMES = 3;
@@ -101,7 +101,7 @@ export class SnapshotEncoder {
     const header = new ByteWriter(FRAME_BYTES_MIN);
     header.characters(MAGIC);
     const older = keyspace.timed ? FORMAT_VERSION_WITH_TIMES : FORMAT_VERSION_WITHOUT_TIMES;
-    header.byte(format >= FORMAT_WITH_USERS ? FORMAT_VERSION : older);
+    header.byte(format >= FORMAT_WITH_USERS ? format : older);
     header.double(time);
     header.varint(appliedIndex);
     header.varint(keyspace.writeNumber);
