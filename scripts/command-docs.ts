@@ -50,7 +50,7 @@ with a real server. Commands from newer versions of Redis name the version. Some
   for keys with \`-MOVED\`, or forwards them to the leader; see [Clients](clients.md).
 - Scores and other floating point numbers have the shortest digits that read back as the same number (0.1, not
   0.10000000000000001), as in Redis from 7.2 on.
-- Only database 0 exists. Modules can't be loaded; this page lists the module commands that are built in.
+- Modules can't be loaded; this page lists the module commands that are built in.
 - A transaction accepts commands for keys, scripts, PING, ECHO, TIME, SELECT and the like. It refuses commands that concern a
   connection or a node.
 

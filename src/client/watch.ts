@@ -32,6 +32,8 @@ export type Change = { readonly id: string } & (
 );
 
 export interface WatchOptions extends ClusterOptions {
+  /** Default: 0. */
+  readonly database?: number | undefined;
   /** Begins behind the change with this id. */
   readonly after?: string | undefined;
   /** Without `after`: begins with `reset` and the keys as they are. */
@@ -68,7 +70,7 @@ export async function watch(
   return iterator;
 }
 
-function urlsOf(target: Target, { urls }: ClusterOptions): string[] {
+function urlsOf(target: Target, { urls, database = 0 }: WatchOptions): string[] {
   const [name, bytes] = 'key' in target ? ['key', target.key] : ['prefix', target.prefix];
   if (typeof bytes !== 'string' && !(bytes instanceof Uint8Array))
     throw new WatchError(
@@ -82,7 +84,8 @@ function urlsOf(target: Target, { urls }: ClusterOptions): string[] {
       "urls: expected a list such as ['http://127.0.0.1:7380'], without passwords",
     );
   const encoded = Buffer.from(bytes).toString('hex').replace(/../g, '%$&');
-  return urls.map((url: string) => `${url.replace(/\/$/, '')}/v1/watch?${name}=${encoded}`);
+  const db = database === 0 ? '' : `&db=${encodeURIComponent(database)}`;
+  return urls.map((url: string) => `${url.replace(/\/$/, '')}/v1/watch?${name}=${encoded}${db}`);
 }
 
 /** Yields the events of one node after the other, each going on where the last has ended. */

@@ -4,7 +4,7 @@ import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Session } from '../server/console/views.ts';
 import { SlowLog } from './activity/slow-log.tsx';
 import { Timeline } from './activity/timeline.tsx';
-import { hasCredentials, signOut } from './base/api.ts';
+import { hasCredentials, selected, signOut } from './base/api.ts';
 import { shown } from './base/bytes.ts';
 import { Live } from './base/use-load.ts';
 import { OverviewPage } from './cluster/overview.tsx';
@@ -49,6 +49,7 @@ export function Brand(): VNode {
 export function Shell({ session, switchUser }: { session: Session; switchUser: () => void }): VNode {
   const [hash, setHash] = useState(location.hash);
   const [live, setLive] = useState(true);
+  const [database, setDatabase] = useState(selected.database);
   const heading = useRef<HTMLHeadingElement>(null);
   const page = PAGES.find((each) => each.hash === hash) ?? PAGES[0];
   useLayoutEffect(() => {
@@ -87,9 +88,23 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
               Live
             </label>
           )}
+          {!page.live && session.databases > 1 && (
+            <label class="inline">
+              Database
+              <select
+                onChange={({ currentTarget }) =>
+                  setDatabase((selected.database = currentTarget.selectedIndex))
+                }
+              >
+                {Array.from({ length: session.databases }, (_, number) => (
+                  <option selected={number === database}>{number}</option>
+                ))}
+              </select>
+            </label>
+          )}
         </div>
         <Live.Provider value={live}>
-          <page.Page session={session} />
+          <page.Page key={database} session={session} />
         </Live.Provider>
       </main>
       <footer>

@@ -69,6 +69,7 @@ describe('where a value comes from', () => {
       tlsCertUsers: false,
       maxClients: 10_000,
       maxRequestBytes: 32 * 2 ** 20,
+      databases: 16,
       followerReads: false,
       proxy: false,
       unknownOutcome: 'error',

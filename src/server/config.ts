@@ -15,6 +15,7 @@ import { memoryThere } from '../memory/process-memory.ts';
 import { isValidId } from '../raft/configuration.ts';
 import { type MemberAddress, type NodeId, asNodeId } from '../raft/types.ts';
 import { CommonSubsequence } from '../store/base/common-subsequence.ts';
+import { DATABASES_MAX } from '../store/keyspace/databases.ts';
 
 /** The settings of a node, read and checked by {@link readConfig}. */
 export interface Config {
@@ -75,6 +76,7 @@ export interface Config {
   readonly maxClients: number;
   /** The longest request that a client may send, all its arguments together. */
   readonly maxRequestBytes: number;
+  readonly databases: number;
   /** Whether reads run on the node that receives them, without a READONLY before them. */
   readonly followerReads: boolean;
   /** Whether a follower forwards requests to the leader. */
@@ -429,6 +431,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     // Measured: 100 MB take three nodes 4 to 5 s; with 300 MB the leader is busy beyond an election timeout.
     read: size(1024, 128 * 2 ** 20),
   },
+  databases: {
+    flag: 'databases',
+    argument: '<count>',
+    description: `Number of databases for SELECT, up to ${DATABASES_MAX}. A lower number takes effect as far as the highest databases are empty. Must be the same on every node.`,
+    default: '16',
+    otherwise: 'the number of databases changes with the leader',
+    read: wholeNumber(1, DATABASES_MAX),
+  },
   followerReads: {
     flag: 'follower-reads',
     argument: null,
@@ -536,6 +546,7 @@ export function readConfig(
     tlsCertUsers: required('tlsCertUsers'),
     maxClients: required('maxClients'),
     maxRequestBytes: required('maxRequestBytes'),
+    databases: required('databases'),
     followerReads: required('followerReads'),
     proxy: required('proxy'),
     unknownOutcome: required('unknownOutcome'),

@@ -207,3 +207,8 @@ export function unknownSubcommand(container: string, name: string): string {
   const quoted = name.slice(0, QUOTED_BYTES_MAX);
   return `ERR unknown subcommand '${quoted}'. Try ${container.toUpperCase()} HELP.`;
 }
+
+/** `version`: of a cluster that has only database 0. */
+export function noDatabasesAt(version: number): string {
+  return `ERR DB index is out of range: a cluster of version ${version} has only database 0; upgrade all nodes, then run kvorum cluster finalize`;
+}

@@ -562,7 +562,8 @@ class Server {
     recovered: Recovered,
     parts: Pick<DriverOptions, 'store' | 'founds' | 'notes'>,
   ): Driver {
-    const { id, heartbeatMs, snapshotEntries, snapshotBytes, compareEveryMs, fsync } = this.#config;
+    const { id, databases, heartbeatMs, snapshotEntries, snapshotBytes, compareEveryMs, fsync } =
+      this.#config;
     return new Driver(
       {
         id,
@@ -574,6 +575,7 @@ class Server {
         clock: systemClock,
         logger: this.#logger,
         heartbeatMs,
+        databases,
         snapshotEntries,
         snapshotBytes,
         fsync,

@@ -59,6 +59,8 @@ export interface NodeStatus {
   readonly members: readonly MemberStatus[];
   readonly keys: number;
   readonly keysWithExpiry: number;
+  /** Those that have keys. Older releases don't tell. */
+  readonly databases?: readonly { database: number; keys: number; keysWithExpiry: number }[];
   readonly fsync: 'always' | 'interval' | 'never';
   /** Whether the node may lack entries that it has acknowledged. It gives no vote until it has them again. */
   readonly recovering: boolean;

@@ -118,6 +118,8 @@ export interface Call {
 
 /** A key that must still have this version when the transaction runs; see `StateMachine.version`. */
 export interface Watch {
+  /** Missing: 0. */
+  readonly database?: number;
   readonly key: string;
   readonly version: number;
 }

@@ -2,10 +2,13 @@ import { type Collection, type CollectionClass } from './types/collection.ts';
 import { refuse, WRONG_TYPE } from './errors.ts';
 import type { Entry } from './keyspace/entry.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
-import type { EventClass } from './keyspace/listener.ts';
+import type { DenialReason, EventClass } from './keyspace/listener.ts';
 import type { Meta, MetaTable } from './replicated/meta.ts';
 import type { ExactlyOnceTable } from './replicated/exactly-once.ts';
-import type { ScriptBudget } from './scripts/budget.ts';
+import { ScriptBudget } from './scripts/budget.ts';
+import type { Databases } from './keyspace/databases.ts';
+import { Random } from './base/random.ts';
+import { FORMAT_OF_ALL } from './entry-format.ts';
 
 /** Keys and timeout of a blocking command that has nothing to return yet. */
 export interface Wait {
@@ -19,7 +22,9 @@ export interface Wait {
 
 /** Data and effects that a handler may use, besides its arguments and its reply. */
 export interface Context {
+  /** The selected database. */
   readonly keyspace: Keyspace;
+  readonly databases: Databases;
   /** Named writes that ran and must not run again, and the sessions of clients. */
   readonly once: ExactlyOnceTable;
   /** Replicated settings, scripts, libraries and users. Change them with `setMeta` only. */
@@ -49,7 +54,7 @@ export interface Context {
   /** Reports a keyspace event by Redis's name: `notify('l', 'lpush', key)`. */
   notify(type: EventClass, event: string, key: string): void;
   /** Reports that a script was denied something that its user may not do. */
-  refused(user: string, reason: 'command' | 'key' | 'channel', object: string): void;
+  refused(user: string, reason: DenialReason, object: string): void;
   /** Publishes a message. Returns the number of receivers, for the reply alone: it differs between nodes. */
   publish(channel: string, message: string, sharded: boolean): number;
   /**
@@ -58,6 +63,62 @@ export interface Context {
    * transaction or a script, on a follower).
    */
   wait(wait: Wait): boolean;
+}
+
+/** The context of all writes of a store, or of all its reads. */
+export class StoreContext implements Context {
+  keyspace: Keyspace;
+  databases: Databases;
+  once: ExactlyOnceTable;
+  meta: Meta;
+  now = 0;
+  format: number = FORMAT_OF_ALL;
+  scripts: ScriptBudget = new ScriptBudget();
+  extraSteps = 0;
+  user: string | null = null;
+  refusals = 0;
+  /** Whether the running command may block its client, and what the client then waits for. */
+  mayWait = false;
+  waits: Wait | null = null;
+  readonly #random = new Random();
+
+  constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta) {
+    this.keyspace = databases.at(0);
+    this.databases = databases;
+    this.once = once;
+    this.meta = meta;
+  }
+
+  setMeta(table: MetaTable, key: string, value: string | null): void {
+    if (value === null) this.meta.delete(table, key);
+    else this.meta.set(table, key, value);
+    this.databases.listener?.metaChanged(table, key);
+  }
+
+  notify(type: EventClass, event: string, key: string): void {
+    this.keyspace.notify(type, event, key);
+  }
+
+  refused(user: string, reason: DenialReason, object: string): void {
+    this.databases.listener?.refused(user, reason, object);
+  }
+
+  publish(channel: string, message: string, sharded: boolean): number {
+    return this.databases.listener?.message(channel, message, sharded) ?? 0;
+  }
+
+  wait(wait: Wait): boolean {
+    if (this.mayWait) this.waits = wait;
+    return this.mayWait;
+  }
+
+  seed(first: number, second: number): void {
+    this.#random.seed(first, second);
+  }
+
+  random(): number {
+    return this.#random.next();
+  }
 }
 
 /** Returns the collection under the key, for reading only; undefined if missing. Refuses another type. */

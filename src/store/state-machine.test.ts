@@ -6,7 +6,7 @@ import { BatchEncoder } from './encoding/batch.ts';
 import { FormatError } from './base/bytes.ts';
 import type { DataCommand } from './command.ts';
 import { digestOf } from './encoding/digest.ts';
-import { Keyspace } from './keyspace/keyspace.ts';
+import { Databases } from './keyspace/databases.ts';
 import { Meta } from './replicated/meta.ts';
 import { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import { noReply } from './reply.ts';
@@ -328,9 +328,9 @@ describe('the digest', () => {
 
   test('does not depend on the order inside the store', () => {
     const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
-    const [one, other] = [new Keyspace(), new Keyspace()];
-    for (const key of keys) one.restore(key, `value of ${key}`, 0, 7);
-    for (const key of keys.toReversed()) other.restore(key, `value of ${key}`, 0, 7);
+    const [one, other] = [new Databases(), new Databases()];
+    for (const key of keys) one.at(0).restore(key, `value of ${key}`, 0, 7);
+    for (const key of keys.toReversed()) other.at(0).restore(key, `value of ${key}`, 0, 7);
     expect(digestOf(other, new ExactlyOnceTable(), new Meta())).toBe(
       digestOf(one, new ExactlyOnceTable(), new Meta()),
     );

@@ -22,20 +22,19 @@ import { ByteReader } from './base/bytes.ts';
 import { type Call, type DataCommand, type Watch, runCommand } from './command.ts';
 import { elseCommand, ifCommand, isMet, versionsCommand } from './commands/conditions.ts';
 import { refusedCommand } from './commands/pure.ts';
-import type { Context, Wait } from './context.ts';
+import { StoreContext, type Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_USERS } from './entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from './entry-format.ts';
 import { Digest, digestOf, type DigestScope } from './encoding/digest.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
 import { KeyspaceView } from './keyspace/view.ts';
 import { invariant } from './base/invariant.ts';
-import { isExpired, Keyspace, UNSETTLED } from './keyspace/keyspace.ts';
-import type { EventClass, StoreListener } from './keyspace/listener.ts';
+import { isExpired, UNSETTLED } from './keyspace/keyspace.ts';
+import type { StoreListener } from './keyspace/listener.ts';
 import { loggedCommand } from './encoding/logged.ts';
-import { Meta, type MetaTable } from './replicated/meta.ts';
+import { Meta } from './replicated/meta.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, ExactlyOnceTable } from './replicated/exactly-once.ts';
 import { keepsReply } from './encoding/logged.ts';
-import { Random } from './base/random.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
 import { ScriptBudget } from './scripts/budget.ts';
 import { SnapshotEncoder, type SnapshotPosition } from './encoding/snapshot.ts';
@@ -43,6 +42,8 @@ import { type RestoredState, SnapshotDecoder } from './encoding/snapshot-decoder
 import type { CompressedString } from './types/compressed-string.ts';
 import { PLAIN } from './keyspace/usage.ts';
 import { bytesOf, type Value } from './types/value.ts';
+import { databaseAfter, withOneDatabase } from './commands/databases.ts';
+import { type DatabaseKey, Databases } from './keyspace/databases.ts';
 
 /**
  * Maximum number of expired parts of collections that one operation removes: some ms of work. The remaining
@@ -69,8 +70,7 @@ export class UnknownWriteError extends Error {
 }
 
 /** Use of a key on this node. */
-export interface KeyUse {
-  readonly key: string;
+export interface KeyUse extends DatabaseKey {
   readonly bytes: number;
   readonly idleSeconds: number;
   /** As OBJECT FREQ reports it. */
@@ -87,62 +87,8 @@ export interface CallObserver {
 
 const UNOBSERVED: CallObserver = { starts: () => {}, ran: () => {} };
 
-/** The context of all writes of a store, or of all its reads. */
-class StoreContext implements Context {
-  keyspace: Keyspace;
-  once: ExactlyOnceTable;
-  meta: Meta;
-  now = 0;
-  format = FORMAT_OF_ALL;
-  scripts: ScriptBudget = new ScriptBudget();
-  extraSteps = 0;
-  user: string | null = null;
-  refusals = 0;
-  /** Whether the running command may block its client, and what the client then waits for. */
-  mayWait = false;
-  waits: Wait | null = null;
-  readonly #random = new Random();
-
-  constructor(keyspace: Keyspace, once: ExactlyOnceTable, meta: Meta) {
-    this.keyspace = keyspace;
-    this.once = once;
-    this.meta = meta;
-  }
-
-  setMeta(table: MetaTable, key: string, value: string | null): void {
-    if (value === null) this.meta.delete(table, key);
-    else this.meta.set(table, key, value);
-    this.keyspace.listener?.metaChanged(table, key);
-  }
-
-  notify(type: EventClass, event: string, key: string): void {
-    this.keyspace.listener?.event(type, event, key);
-  }
-
-  refused(user: string, reason: 'command' | 'key' | 'channel', object: string): void {
-    this.keyspace.listener?.refused(user, reason, object);
-  }
-
-  publish(channel: string, message: string, sharded: boolean): number {
-    return this.keyspace.listener?.message(channel, message, sharded) ?? 0;
-  }
-
-  wait(wait: Wait): boolean {
-    if (this.mayWait) this.waits = wait;
-    return this.mayWait;
-  }
-
-  seed(first: number, second: number): void {
-    this.#random.seed(first, second);
-  }
-
-  random(): number {
-    return this.#random.next();
-  }
-}
-
 export class StateMachine {
-  #keyspace: Keyspace;
+  #databases: Databases;
   #once = new ExactlyOnceTable();
   #meta = new Meta();
   readonly #writes: StoreContext;
@@ -165,9 +111,9 @@ export class StateMachine {
 
   /** `timed`: whether entries store when they were created and last changed, at some 50 bytes each. */
   constructor(timed = false) {
-    this.#keyspace = new Keyspace(timed);
-    this.#writes = new StoreContext(this.#keyspace, this.#once, this.#meta);
-    this.#reads = new StoreContext(this.#keyspace, this.#once, this.#meta);
+    this.#databases = new Databases(timed);
+    this.#writes = new StoreContext(this.#databases, this.#once, this.#meta);
+    this.#reads = new StoreContext(this.#databases, this.#once, this.#meta);
   }
 
   /** Time of the last entry in ms since 1970. Never runs backwards, whatever leaders' clocks do. */
@@ -190,33 +136,38 @@ export class StateMachine {
 
   /** Number of the write under way, or of the last one: see `Keyspace.writeNumber`. */
   get writeNumber(): number {
-    return this.#keyspace.writeNumber;
+    return this.#databases.writeNumber;
   }
 
-  /** Number of keys, including expired keys that no entry has removed yet. */
+  /** For reading. Only an entry may set their count. */
+  get databases(): Databases {
+    return this.#databases;
+  }
+
+  /** Number of keys in all databases, including expired keys that no entry has removed yet. */
   get size(): number {
-    return this.#keyspace.size;
+    return this.#databases.size;
   }
 
   /** Number of keys with a deadline. */
   get expiring(): number {
-    return this.#keyspace.expiring;
+    return this.#databases.expiring;
   }
 
   /** Approximate memory of all keys and values in bytes. The same on every node. */
   get bytes(): number {
-    return this.#keyspace.bytes;
+    return this.#databases.bytes;
   }
 
   /** Lookups of keys by reading commands on this node, since the node last took over a snapshot. */
   get lookups(): { readonly hits: number; readonly misses: number } {
-    const { hits, misses } = this.#keyspace.usage;
+    const { hits, misses } = this.#databases.usage;
     return { hits, misses };
   }
 
   resetLookups(): void {
-    this.#keyspace.usage.hits = 0;
-    this.#keyspace.usage.misses = 0;
+    this.#databases.usage.hits = 0;
+    this.#databases.usage.misses = 0;
   }
 
   /** Replicated settings, scripts, libraries and users. Read only. */
@@ -225,12 +176,12 @@ export class StateMachine {
   }
 
   get listener(): StoreListener | null {
-    return this.#keyspace.listener;
+    return this.#databases.listener;
   }
 
   /** Notified of what happens while entries are applied. At most one listener; `null` for none. */
   set listener(listener: StoreListener | null) {
-    this.#keyspace.listener = listener;
+    this.#databases.listener = listener;
   }
 
   // --- Entries ---------------------------------------------------------------------------------------------
@@ -249,7 +200,7 @@ export class StateMachine {
     this.#writes.format = format;
     this.#reads.format = Math.max(this.#reads.format, format);
     this.#writes.scripts.renew();
-    this.#keyspace.usage.now = this.#time;
+    this.#databases.usage.now = this.#time;
   }
 
   /** Closes the entry: the state now includes it. An entry without operations is opened and closed, too. */
@@ -260,27 +211,33 @@ export class StateMachine {
   }
 
   /** Runs a command inside the entry. */
-  execute(command: DataCommand, args: readonly string[], reply: ReplyWriter): void {
+  execute(command: DataCommand, args: readonly string[], reply: ReplyWriter, database = 0): void {
     invariant(this.#entry !== 0, `${command.name} outside an entry`);
-    if (command.write) this.#runWrite(command, args, reply);
-    else this.#runRead(command, args, reply, this.#time);
+    if (command.write) this.#runWrite(command, args, reply, database);
+    else this.#runRead(command, args, reply, this.#time, database);
   }
 
   /** As `execute`. If the command has nothing to return yet: writes no reply, returns what it waits for. */
-  executeOrWait(command: DataCommand, args: readonly string[], reply: ReplyWriter): Wait | null {
-    return this.#mayWait(this.#writes, () => this.execute(command, args, reply));
+  executeOrWait(
+    command: DataCommand,
+    args: readonly string[],
+    reply: ReplyWriter,
+    database = 0,
+  ): Wait | null {
+    return this.#mayWait(this.#writes, () => this.execute(command, args, reply, database));
   }
 
   /**
    * Runs a transaction inside the entry. If a watched key has another version, runs none of the calls and
    * replies with a null array. The reply to a call that conditions leave out is null, too: see
-   * `commands/conditions.ts`.
+   * `commands/conditions.ts`. `first`: the database that it begins in.
    */
   executeTransaction(
     calls: readonly Call[],
     watches: readonly Watch[],
     reply: ReplyWriter,
     observer: CallObserver = UNOBSERVED,
+    first = 0,
   ): void {
     if (!this.#unchanged(watches, this.#time)) {
       reply.nullArray();
@@ -288,14 +245,18 @@ export class StateMachine {
     }
     reply.array(calls.length);
     let runs = true;
-    for (const { command, args } of calls) {
+    let database = first;
+    for (const call of calls) {
+      const { command, args } = call;
+      database = databaseAfter(call, database);
+      this.#writes.keyspace = this.#databases.at(database);
       if (command === ifCommand || command === elseCommand) {
         runs = command === elseCommand ? !runs : runs && isMet(this.#writes, args);
         reply.boolean(runs);
       } else if (command === versionsCommand) command.run(this.#writes, args, reply);
       else if (runs) {
         observer.starts(command);
-        this.execute(command, args, reply);
+        this.execute(command, args, reply, database);
         observer.ran(args);
       } else reply.nullArray();
     }
@@ -342,34 +303,33 @@ export class StateMachine {
    */
   put(key: string, value: string | CompressedString, expiresAt: number, known?: Entry): Entry {
     invariant(this.#entry !== 0, 'a value put outside an entry');
-    const keyspace = this.#keyspace;
-    keyspace.writeNumber++;
+    const keyspace = this.#databases.at(0);
+    this.#databases.writeNumber++;
     keyspace.usage.now = this.#time;
     this.#ordinal++;
     // Same order as in SET, whose replay must number the removal, too: with a deadline, an expired key is
     // removed first; without one, it is overwritten.
     if (expiresAt !== 0) keyspace.getForWrite(key, this.#time);
     const entry = keyspace.set(key, value, expiresAt, expiresAt === 0 ? known : undefined);
-    const { listener } = keyspace;
-    if (listener === null) return entry;
-    listener.event('$', 'set', key);
-    if (expiresAt !== 0) listener.event('g', 'expire', key);
+    keyspace.notify('$', 'set', key);
+    if (expiresAt !== 0) keyspace.notify('g', 'expire', key);
     return entry;
   }
 
   /** Removes those of the keys that have expired by the entry's time, and expired parts of collections. */
-  expire(keys: readonly string[]): void {
+  expire(keys: readonly string[], database = 0): void {
     invariant(this.#entry !== 0, 'expiry outside an entry');
     let parts = PARTS_EXPIRED_MAX;
-    for (const key of keys) parts -= this.#keyspace.expire(key, this.#time, parts);
+    for (const key of keys) parts -= this.#databases.at(database).expire(key, this.#time, parts);
   }
 
   /** Removes keys that the leader has chosen, to free memory. */
-  evict(keys: readonly string[]): void {
+  evict(keys: readonly string[], database = 0): void {
     invariant(this.#entry !== 0, 'eviction outside an entry');
+    const keyspace = this.#databases.at(database);
     for (const key of keys) {
-      this.#keyspace.writeNumber++;
-      if (this.#keyspace.delete(key)) this.#keyspace.listener?.event('e', 'evicted', key);
+      this.#databases.writeNumber++;
+      if (keyspace.delete(key)) keyspace.notify('e', 'evicted', key);
     }
   }
 
@@ -381,32 +341,41 @@ export class StateMachine {
     const { format, time, operations } = decodeBatch(payload);
     const runs = operations.map((operation) => resolve(operation, format));
     this.beginEntry(index, time, format);
+    let database = 0;
     for (const run of runs) {
-      if (run.kind === 'expire') this.expire(run.keys);
-      else if (run.kind === 'evict') this.evict(run.keys);
+      if (run.kind === 'select') database = run.database;
+      else if (run.kind === 'databases') this.#databases.count = run.count;
+      else if (run.kind === 'expire') this.expire(run.keys, database);
+      else if (run.kind === 'evict') this.evict(run.keys, database);
       else if (run.kind === 'put') this.put(run.key, run.value, run.expiresAt);
-      else if (run.once === null) this.#run(run, noReply);
-      else this.executeOnce(run.once, run.keepsReply, noReply, (reply) => this.#run(run, reply));
+      else if (run.once === null) this.#run(run, noReply, database);
+      else this.executeOnce(run.once, run.keepsReply, noReply, (reply) => this.#run(run, reply, database));
     }
     this.endEntry();
   }
 
-  #run(run: ClientRun, reply: ReplyWriter): void {
-    if (run.kind === 'command') this.execute(run.call.command, run.call.args, reply);
-    else this.executeTransaction(run.calls, run.watches, reply);
+  #run(run: ClientRun, reply: ReplyWriter, database: number): void {
+    if (run.kind === 'command') this.execute(run.call.command, run.call.args, reply, database);
+    else this.executeTransaction(run.calls, run.watches, reply, UNOBSERVED, database);
   }
 
   // --- Reads -----------------------------------------------------------------------------------------------
 
   /** Runs a read at `now` (ms since 1970; never before the last entry's time). */
-  read(command: DataCommand, args: readonly string[], reply: ReplyWriter, now: number): void {
+  read(command: DataCommand, args: readonly string[], reply: ReplyWriter, now: number, database = 0): void {
     invariant(!command.write, `${command.name} writes and needs an entry`);
-    this.#runRead(command, args, reply, Math.max(now, this.#time));
+    this.#runRead(command, args, reply, Math.max(now, this.#time), database);
   }
 
   /** As `read`. If the command has nothing to return yet: writes no reply, returns what it waits for. */
-  readOrWait(command: DataCommand, args: readonly string[], reply: ReplyWriter, now: number): Wait | null {
-    return this.#mayWait(this.#reads, () => this.read(command, args, reply, now));
+  readOrWait(
+    command: DataCommand,
+    args: readonly string[],
+    reply: ReplyWriter,
+    now: number,
+    database = 0,
+  ): Wait | null {
+    return this.#mayWait(this.#reads, () => this.read(command, args, reply, now, database));
   }
 
   /** As `executeTransaction` for calls that only read. */
@@ -416,15 +385,19 @@ export class StateMachine {
     reply: ReplyWriter,
     now: number,
     observer: CallObserver = UNOBSERVED,
+    first = 0,
   ): void {
     if (!this.#unchanged(watches, Math.max(now, this.#time))) {
       reply.nullArray();
       return;
     }
     reply.array(calls.length);
-    for (const { command, args } of calls) {
+    let database = first;
+    for (const call of calls) {
+      const { command, args } = call;
+      database = databaseAfter(call, database);
       observer.starts(command);
-      this.read(command, args, reply, now);
+      this.read(command, args, reply, now, database);
       observer.ran(args);
     }
   }
@@ -433,11 +406,11 @@ export class StateMachine {
    * Returns the key's entry as GET finds it, without a command around it. Only for reading. `clock` returns
    * the time in ms since 1970; it is not called for strings without a deadline.
    */
-  use(key: string, clock: () => number): Entry | undefined {
-    const entry = this.#keyspace.peek(key);
+  use(key: string, clock: () => number, database = 0): Entry | undefined {
+    const entry = this.#databases.at(database).peek(key);
     if (entry === undefined) return undefined;
     if (this.isExpired(entry, clock)) return undefined;
-    entry.usage = this.#keyspace.usage.next(entry.usage) | (entry.usage & PLAIN);
+    entry.usage = this.#databases.usage.next(entry.usage) | (entry.usage & PLAIN);
     return entry;
   }
 
@@ -450,24 +423,24 @@ export class StateMachine {
     return isExpired(entry, Math.max(clock(), this.#time));
   }
 
-  /** Replaced by another object when everything in the store is removed or replaced at once. */
+  /** Replaced by another object when everything in database 0 is removed or replaced at once. */
   get generation(): object {
-    return this.#keyspace.table;
+    return this.#databases.at(0).table;
   }
 
   /** Returns the entry of a key that is alive at `now` (ms since 1970), for reading. Not a use of the key. */
-  find(key: string, now: number): Readonly<Entry> | undefined {
-    return this.#keyspace.find(key, Math.max(now, this.#time));
+  find(key: string, now: number, database = 0): Readonly<Entry> | undefined {
+    return this.#databases.at(database).find(key, Math.max(now, this.#time));
   }
 
   /** As `find`, but ignores the deadline. */
-  stored(key: string): Readonly<Entry> | undefined {
-    return this.#keyspace.peek(key);
+  stored(key: string, database = 0): Readonly<Entry> | undefined {
+    return this.#databases.at(database).peek(key);
   }
 
   /** Returns the entries of a shard of the table, expired ones included. For walks over all keys in steps. */
-  entriesOf(shard: number): readonly Readonly<Entry>[] {
-    return this.#keyspace.table.entriesOf(shard);
+  entriesOf(shard: number, database = 0): readonly Readonly<Entry>[] {
+    return this.#databases.at(database).table.entriesOf(shard);
   }
 
   /**
@@ -475,20 +448,20 @@ export class StateMachine {
    * Must be closed.
    */
   freeze(): KeyspaceView {
-    return new KeyspaceView(this.#keyspace);
+    return new KeyspaceView(this.#databases);
   }
 
   /** Returns the key's value at the log's time, for reading only; undefined if the key is missing. */
-  peek(key: string): Value | undefined {
-    return this.#keyspace.find(key, this.#time)?.value;
+  peek(key: string, database = 0): Value | undefined {
+    return this.#databases.at(database).find(key, this.#time)?.value;
   }
 
   /**
    * Returns a number for the state of the key, whether it is present, missing or expired at `now`. If two
    * calls return the same number, nothing changed the key in between.
    */
-  version(key: string, now: number = this.#time): number {
-    return this.#keyspace.version(key, Math.max(now, this.#time));
+  version(key: string, now: number = this.#time, database = 0): number {
+    return this.#databases.at(database).version(key, Math.max(now, this.#time));
   }
 
   /**
@@ -497,13 +470,13 @@ export class StateMachine {
    * digests. The scope `contents` covers only what a data file holds.
    */
   digest(scope: DigestScope = 'state'): string {
-    return digestOf(this.#keyspace, this.#once, this.#meta, scope);
+    return digestOf(this.#databases, this.#once, this.#meta, scope);
   }
 
   /** As `digest`, but in steps, of the state as it is now. Only between entries. */
   startDigest(): Digest {
     invariant(this.#entry === 0, `a digest starts inside entry ${this.#entry}`);
-    return new Digest(this.#keyspace, this.#once, this.#meta);
+    return new Digest(this.#databases, this.#once, this.#meta);
   }
 
   // --- Expiry ----------------------------------------------------------------------------------------------
@@ -512,37 +485,40 @@ export class StateMachine {
    * Returns when the key, or the next part of its collection, expires, in ms since 1970. Infinity if never,
    * or if the key is missing at the log's time.
    */
-  deadlineOf(key: string): number {
-    const entry = this.#keyspace.find(key, this.#time);
+  deadlineOf(key: string, database = 0): number {
+    const entry = this.#databases.at(database).find(key, this.#time);
     if (entry === undefined) return Infinity;
     const { value, expiresAt } = entry;
     const next = typeof value === 'string' ? Infinity : (value.expiring?.next(this.#time) ?? Infinity);
     return Math.min(next, expiresAt === 0 ? Infinity : expiresAt);
   }
 
-  /** Whether `dueKeys` would return a key. Amortised O(1). */
+  /** Whether `dueKeys` would return a key of some database. Amortised O(1). */
   hasDue(now: number): boolean {
-    return this.#keyspace.earliestDeadline <= now;
+    for (const keyspace of this.#databases.all) if (keyspace.earliestDeadline <= now) return true;
+    return false;
   }
 
   /**
    * Returns up to `max` keys whose deadline is not after `now`, earliest first, then keys whose collections
    * have parts with such a deadline. The keys stay until an entry removes them.
    */
-  dueKeys(now: number, max: number): string[] {
-    return this.#keyspace.due(now, max);
+  dueKeys(now: number, max: number, database = 0): string[] {
+    return this.#databases.at(database).due(now, max);
   }
 
-  /** Returns a few random keys with the figures needed to choose among them. See `Keyspace.sample`. */
+  /** Returns a few random keys of all databases, with figures to choose by. See `Keyspace.sample`. */
   sampleKeys(from: 'all' | 'expiring', count: number, random: () => number): KeyUse[] {
-    const { usage } = this.#keyspace;
+    const { usage } = this.#databases;
     const found: KeyUse[] = [];
-    for (const key of this.#keyspace.sample(from, count, random)) {
-      const entry = this.#keyspace.peek(key);
+    for (let left = count; left > 0; left--) {
+      const keyspace = this.#databases.pick(from === 'all' ? 'size' : from, random());
+      const entry = keyspace.sample(from, random);
       if (entry === undefined) continue;
       found.push({
-        key,
-        bytes: bytesOf(key, entry.value),
+        database: keyspace.database,
+        key: entry.key,
+        bytes: bytesOf(entry.key, entry.value),
         idleSeconds: usage.idleSeconds(entry.usage),
         frequency: usage.frequency(entry.usage),
         expiresAt: entry.expiresAt,
@@ -556,7 +532,7 @@ export class StateMachine {
   /** Starts a snapshot of the current state, see {@link SnapshotEncoder}. Only between entries. */
   startSnapshot(): SnapshotEncoder {
     invariant(this.#entry === 0, `a snapshot starts inside entry ${this.#entry}`);
-    return new SnapshotEncoder(this.#keyspace, this.#once, this.#meta, {
+    return new SnapshotEncoder(this.#databases, this.#once, this.#meta, {
       time: this.#time,
       appliedIndex: this.#appliedIndex,
       format: this.format,
@@ -576,7 +552,7 @@ export class StateMachine {
         appliedIndex: index ?? appliedIndex,
         format,
       });
-    }, this.#keyspace.timed);
+    }, this.#databases.timed);
   }
 
   /**
@@ -585,7 +561,7 @@ export class StateMachine {
    */
   emptyForRestore(): void {
     this.#isEmptied = true;
-    this.#replaceKeyspace(new Keyspace(this.#keyspace.timed));
+    this.#replaceDatabases(new Databases(this.#databases.timed));
   }
 
   /** Whether the keys of a snapshot are still missing: see {@link emptyForRestore}. */
@@ -597,7 +573,7 @@ export class StateMachine {
   takeOver(other: StateMachine): void {
     invariant(this.#entry === 0, `a store is replaced inside entry ${this.#entry}`);
     this.#restored(
-      { keyspace: other.#keyspace, once: other.#once, meta: other.#meta },
+      { databases: other.#databases, once: other.#once, meta: other.#meta },
       {
         time: Math.max(this.#time, other.#time),
         appliedIndex: other.#appliedIndex,
@@ -606,8 +582,8 @@ export class StateMachine {
     );
   }
 
-  #restored({ keyspace, once, meta }: RestoredState, position: SnapshotPosition): void {
-    this.#replaceKeyspace(keyspace);
+  #restored({ databases, once, meta }: RestoredState, position: SnapshotPosition): void {
+    this.#replaceDatabases(databases);
     this.#once = once;
     this.#meta = meta;
     for (const context of [this.#writes, this.#reads]) {
@@ -618,14 +594,16 @@ export class StateMachine {
     this.#reads.format = position.format;
     this.#time = position.time;
     this.#appliedIndex = position.appliedIndex;
-    keyspace.listener?.restored();
+    databases.listener?.restored();
   }
 
-  #replaceKeyspace(keyspace: Keyspace): void {
-    keyspace.listener = this.#keyspace.listener;
-    this.#keyspace = keyspace;
-    this.#writes.keyspace = keyspace;
-    this.#reads.keyspace = keyspace;
+  #replaceDatabases(databases: Databases): void {
+    databases.listener = this.#databases.listener;
+    this.#databases = databases;
+    for (const context of [this.#writes, this.#reads]) {
+      context.databases = databases;
+      context.keyspace = databases.at(0);
+    }
   }
 
   #mayWait(context: StoreContext, run: () => void): Wait | null {
@@ -637,22 +615,30 @@ export class StateMachine {
     return waits;
   }
 
-  #runWrite(command: DataCommand, args: readonly string[], reply: ReplyWriter): void {
-    this.#keyspace.writeNumber++;
+  #runWrite(command: DataCommand, args: readonly string[], reply: ReplyWriter, database: number): void {
+    this.#writes.keyspace = this.#databases.at(database);
+    this.#databases.writeNumber++;
     // A read in between may have set a later time.
-    this.#keyspace.usage.now = this.#time;
+    this.#databases.usage.now = this.#time;
     this.#writes.seed(this.#entry, this.#ordinal++);
     const { refusals } = this.#writes;
     runCommand(command, this.#writes, args, reply);
     if (this.#writes.refusals === refusals) this.#written++;
-    this.#keyspace.settle();
+    this.#writes.keyspace.settle();
   }
 
   get #refusals(): number {
     return this.#writes.refusals + this.#reads.refusals;
   }
 
-  #runRead(command: DataCommand, args: readonly string[], reply: ReplyWriter, now: number): void {
+  #runRead(
+    command: DataCommand,
+    args: readonly string[],
+    reply: ReplyWriter,
+    now: number,
+    database: number,
+  ): void {
+    this.#reads.keyspace = this.#databases.at(database);
     this.#reads.scripts = this.#everywhere ? this.#writes.scripts : this.#scriptReads;
     // Reads on followers use the node's clock, which can be set back.
     const isOver = now >= this.#scriptReadsUntil || now < this.#scriptReadsUntil - SCRIPT_READS_MS;
@@ -661,7 +647,7 @@ export class StateMachine {
       this.#scriptReadsUntil = now + SCRIPT_READS_MS;
     }
     this.#reads.now = now;
-    this.#keyspace.usage.now = now;
+    this.#databases.usage.now = now;
     if (this.#everywhere) this.#reads.seed(this.#entry, this.#ordinal++);
     else this.#reads.seed(this.#appliedIndex, this.#readCount++);
     const { refusals } = this.#reads;
@@ -672,8 +658,8 @@ export class StateMachine {
   }
 
   #unchanged(watches: readonly Watch[], now: number): boolean {
-    for (const { key, version } of watches)
-      if (version === UNSETTLED || this.version(key, now) !== version) return false;
+    for (const { key, version, database } of watches)
+      if (version === UNSETTLED || this.version(key, now, database) !== version) return false;
     return true;
   }
 }
@@ -687,7 +673,7 @@ type Run = ClientRun | Exclude<Operation, { kind: 'command' | 'transaction' }>;
 function resolve(operation: Operation, format: number): Run {
   switch (operation.kind) {
     case 'command': {
-      const call = callOf(operation.args, operation.once !== null && format >= FORMAT_WITH_USERS);
+      const call = callOf(operation.args, operation.once !== null && format >= FORMAT_WITH_USERS, format);
       return { kind: 'command', once: operation.once, keepsReply: keepsReply([call], format), call };
     }
     case 'transaction': {
@@ -697,9 +683,11 @@ function resolve(operation: Operation, format: number): Run {
         once,
         keepsReply,
         watches,
-        calls: calls.map((args) => callOf(args, keepsReply)),
+        calls: calls.map((args) => callOf(args, keepsReply, format)),
       };
     }
+    case 'select':
+    case 'databases':
     case 'expire':
     case 'evict':
     case 'put':
@@ -707,8 +695,9 @@ function resolve(operation: Operation, format: number): Run {
   }
 }
 
-function callOf(args: readonly string[], reads: boolean): Call {
+function callOf(args: readonly string[], reads: boolean, format: number): Call {
   const command = loggedCommand(args, reads);
   if (command === undefined) throw new UnknownWriteError(args[0] ?? '', args.length);
-  return { command, args };
+  const older = format < FORMAT_WITH_DATABASES ? withOneDatabase.get(command.name) : undefined;
+  return { command: older ?? command, args };
 }

@@ -6,6 +6,7 @@ import { bitFieldCommands } from './commands/bitfields.ts';
 import { bitmapCommands } from './commands/bitmaps.ts';
 import { bloomCommands } from './commands/bloom.ts';
 import { commonSubsequenceCommands } from './commands/common-subsequence.ts';
+import { databaseCommands } from './commands/databases.ts';
 import { dumpCommands } from './commands/dump.ts';
 import { expiryCommands } from './commands/expiry.ts';
 import { hashExpiryCommands } from './commands/hash-expiry.ts';
@@ -63,6 +64,7 @@ export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
     ...stringCommands, //
     ...commonSubsequenceCommands,
     ...keyCommands,
+    ...databaseCommands,
     ...expiryCommands,
     ...listCommands,
     ...listPopCommands,

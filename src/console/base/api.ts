@@ -8,9 +8,13 @@ const ANSWER_BYTES_MAX = 64 * 2 ** 20;
 const ANSWER_MS_MAX = 30_000;
 /** Credentials last as long as the tab. A cookie would be sent for other pages, too. */
 const CREDENTIALS = 'kvorum.credentials';
+const OVER_KEYS = /^v1\/(kv|transaction|command|console\/largest)/;
 
 /** Sends `change` when the user may be another one, or nobody. */
 export const login: EventTarget = new EventTarget();
+
+/** The database of all requests over keys. */
+export const selected = { database: 0 };
 
 export class ApiError extends Error {
   readonly code: string;
@@ -62,7 +66,8 @@ export async function send(path: string, sending: Sending = {}): Promise<Respons
     body: body === undefined ? null : JSON.stringify(body),
     signal: late.signal,
   };
-  const response = await fetch(path, { ...options, cache: 'no-store' }).catch(() => null);
+  const db = OVER_KEYS.test(path) ? `${path.includes('?') ? '&' : '?'}db=${selected.database}` : '';
+  const response = await fetch(path + db, { ...options, cache: 'no-store' }).catch(() => null);
   clearTimeout(timer);
   if (response === null)
     throw new ApiError(

@@ -5,7 +5,7 @@ import { helpOn } from '../../server/commands/help.ts';
 import { Hints } from '../../server/commands/hints.ts';
 import type { Session } from '../../server/console/views.ts';
 import { splitWords } from '../../store/base/split-words.ts';
-import { type ApiError, ask, command, login, view } from '../base/api.ts';
+import { type ApiError, ask, command, login, selected, view } from '../base/api.ts';
 import { bytesOf, shown } from '../base/bytes.ts';
 import { duration } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
@@ -51,11 +51,12 @@ export function CommandLine({ session }: { session: Session }): VNode {
 
   const run = (line: string, args: readonly string[]): void => {
     const exchange: Exchange = { line };
+    const { database } = selected;
     if (exchanges.push(exchange) > EXCHANGES_MAX) exchanges.shift();
     redraw({});
     queue = queue.then(async () => {
       const began = performance.now();
-      const reply = await answer(args, hints, local).then(
+      const reply = await answer(args, database, hints, local).then(
         (text) => ({ text, failed: false }),
         ({ code, message }: ApiError) => ({
           text: shown(bytesOf(`(error) ${code} ${message}`), LINE_BYTES_MAX),
@@ -101,9 +102,16 @@ export function CommandLine({ session }: { session: Session }): VNode {
 }
 
 /** `args`: empty for a line that could not be split. */
-async function answer(args: readonly string[], hints: Hints, local: readonly string[]): Promise<string> {
+async function answer(
+  args: readonly string[],
+  database: number,
+  hints: Hints,
+  local: readonly string[],
+): Promise<string> {
   const [name, sub] = args.slice(0, 2).map((word) => word.toLowerCase());
   if (name === undefined) return 'Not sent: the quotes do not match.';
+  if (name === 'select') return 'Not sent: choose the database above.';
+  if (database !== selected.database) return 'Not sent: another database was chosen meanwhile.';
   if (name === 'help') return helpOn(hints, args.slice(1), 'CLEAR empties this list').trim();
   if (!local.includes(name) && !local.includes(`${name}|${sub}`)) return replyText(await command(args));
   return replyText((await ask<{ result: unknown }>('v1/console/local', { body: { args } })).result);

@@ -22,6 +22,7 @@ import { refusedCall, watchCommand } from '../commands/transaction.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import type { User } from './users.ts';
+import { databaseAfter, selectedCommand } from '../../store/commands/databases.ts';
 
 /** The client behind a request: notes refusals, and lets client-side caching follow its commands. */
 export interface Asker {
@@ -30,7 +31,12 @@ export interface Asker {
 }
 
 /** Commands whose rights were checked before: they are on their way to another leader. */
-const DECIDED: ReadonlySet<string> = new Set([refusedCommand.name, FOR_USER.writing, FOR_USER.reading]);
+const DECIDED: ReadonlySet<string> = new Set([
+  refusedCommand.name,
+  selectedCommand.name,
+  FOR_USER.writing,
+  FOR_USER.reading,
+]);
 
 /**
  * Returns the request by the current rights of its user: errors replace what is refused. `user`: undefined
@@ -40,16 +46,17 @@ export function permittedTo(user: User | undefined, request: Request, asker: Ask
   if (request.kind === 'text') return request;
   if (user === undefined) return refusal(request, errorText(ERRORS.noAuth));
   if (!user.restricted && (request.kind !== 'command' || request.command.ofUser !== true)) return request;
+  let { database = 0 } = request;
   switch (request.kind) {
     case 'command': {
       const { command, args } = request;
       if (DECIDED.has(command.name)) return request;
-      const denial = user.rights.check(command, args);
+      const denial = user.rights.check(command, args, database);
       if (denial !== null) {
         asker.noteDenial(denial, command, args, false);
         return refusal(request, denialText(command, denial));
       }
-      const option = deniedOptionOfSort(user, request);
+      const option = deniedOptionOfSort(user, request, database);
       if (option !== null) return refusal(request, option);
       const call = onBehalfOf(user, request, asker);
       return call === request ? request : { ...request, ...call };
@@ -57,10 +64,15 @@ export function permittedTo(user: User | undefined, request: Request, asker: Ask
     case 'transaction':
       if (request.calls.some(({ command }) => conditionCalls.has(command.name)))
         return permittedAsWhole(user, request, asker);
-      return { ...request, calls: request.calls.map((call) => permittedCall(user, call, asker)) };
+      return {
+        ...request,
+        calls: request.calls.map((call) =>
+          permittedCall(user, call, asker, (database = databaseAfter(call, database))),
+        ),
+      };
     case 'watch': {
       const args = [watchCommand.name, ...request.keys];
-      const denial = user.rights.check(watchCommand, args);
+      const denial = user.rights.check(watchCommand, args, database);
       if (denial === null) return request;
       asker.noteDenial(denial, watchCommand, args, false);
       return refusal(request, denialText(watchCommand, denial));
@@ -70,14 +82,15 @@ export function permittedTo(user: User | undefined, request: Request, asker: Ask
 
 /** A transaction with conditions runs only if all of it is allowed: without a condition it would do harm. */
 function permittedAsWhole(user: User, request: Request & { kind: 'transaction' }, asker: Asker): Request {
+  const { database = 0 } = request;
   for (const call of request.calls) {
     const needed = rightsNeededFor(call);
-    const denial = needed === null ? null : user.rights.check(needed.command, needed.args);
+    const denial = needed === null ? null : user.rights.check(needed.command, needed.args, database);
     if (needed !== null && denial !== null) {
       asker.noteDenial(denial, needed.command, needed.args, true);
       return refusal(request, denialText(needed.command, denial));
     }
-    const option = deniedOptionOfSort(user, call);
+    const option = deniedOptionOfSort(user, call, database);
     if (option !== null) return refusal(request, option);
   }
   return { ...request, calls: request.calls.map((call) => onBehalfOf(user, call, asker)) };
@@ -91,15 +104,15 @@ export function rightsNeededFor(call: Call): Call | null {
 }
 
 /** Returns a call of a transaction, or its error. The other calls run all the same. */
-function permittedCall(user: User, call: Call, asker: Asker): Call {
+function permittedCall(user: User, call: Call, asker: Asker, database: number): Call {
   const { command, args } = call;
   if (DECIDED.has(command.name)) return call;
-  const denial = user.rights.check(command, args);
+  const denial = user.rights.check(command, args, database);
   if (denial !== null) {
     asker.noteDenial(denial, command, args, true);
     return refusedCall(lateDenialText(denial));
   }
-  const option = deniedOptionOfSort(user, call);
+  const option = deniedOptionOfSort(user, call, database);
   return option === null ? onBehalfOf(user, call, asker) : refusedCall(option);
 }
 
@@ -108,8 +121,8 @@ function refusal({ client }: Request, error: string): Request {
 }
 
 /** Returns the error of a SORT that would read keys which the user may not read. */
-function deniedOptionOfSort(user: User, { command, args }: Call): string | null {
-  const option = user.rights.deniedOptionOfSort(command, args);
+function deniedOptionOfSort(user: User, { command, args }: Call, database: number): string | null {
+  const option = user.rights.deniedOptionOfSort(command, args, database);
   return option === null ? null : sortDenialText(option);
 }
 
@@ -129,6 +142,8 @@ export function denialText(command: CommandSpec, { reason }: Denial): string {
   switch (reason) {
     case 'command':
       return `NOPERM this user has no permissions to run the '${command.name}' command`;
+    case 'database':
+      return 'NOPERM No permissions to access database';
     case 'key':
       return 'NOPERM this user has no permissions to access one of the keys used as arguments';
     case 'channel':
@@ -140,6 +155,7 @@ export function denialText(command: CommandSpec, { reason }: Denial): string {
 function lateDenialText({ reason }: Denial): string {
   const why = {
     command: 'no permission to execute the command or subcommand',
+    database: 'no permission to access the database',
     key: 'no permission to touch the specified keys',
     channel: 'no permission to access one of the channels used as arguments',
   }[reason];

@@ -16,6 +16,7 @@ import {
   DEFAULT_USER,
   hasSpaces,
   mergeSelectors,
+  namesDatabases,
   ruleError,
   type RuleProblem,
   rulesInside,
@@ -28,6 +29,8 @@ import { systemClock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import { type Login, LoginQueue } from './login-queue.ts';
 import { Refusals } from './refusals.ts';
+import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { noDatabasesAt } from '../errors.ts';
 
 /** A user. The object is the same for as long as the user exists. */
 export class User {
@@ -91,7 +94,7 @@ export class Users {
   readonly #logins = new LoginQueue(systemClock);
   readonly #passwordHash: string | null;
   readonly #users = new Map<string, User>();
-  #engine: Pick<Engine, 'users' | 'setting' | 'appliedIndex' | 'caughtUp'> | null = null;
+  #engine: Pick<Engine, 'users' | 'setting' | 'appliedIndex' | 'logFormat' | 'caughtUp'> | null = null;
   #watcher: UsersWatcher | null = null;
   #deletedAt = 0;
 
@@ -105,7 +108,9 @@ export class Users {
   }
 
   /** Follows the users of this node's store from now on. */
-  attach(engine: Pick<Engine, 'users' | 'setting' | 'appliedIndex' | 'caughtUp' | 'events'>): void {
+  attach(
+    engine: Pick<Engine, 'users' | 'setting' | 'appliedIndex' | 'logFormat' | 'caughtUp' | 'events'>,
+  ): void {
     this.#engine = engine;
     this.#deletedAt = engine.appliedIndex;
     this.#loadAll();
@@ -208,6 +213,8 @@ export class Users {
     if (hasSpaces(name)) return BAD_USER_NAME;
     const merged = mergeSelectors(args.slice(3));
     if (typeof merged === 'string') return merged;
+    const version = this.#engine?.logFormat ?? 0;
+    if (version < FORMAT_WITH_DATABASES && merged.some(namesDatabases)) return noDatabasesAt(version);
     const kept = this.#engine?.users.get(name);
     const isInitial = kept === undefined && name === DEFAULT_USER;
     const rules =

@@ -30,11 +30,17 @@ export class Monitors {
   }
 
   /** `now`: ms since 1970. `from`: the address of the client, or where the command came from. */
-  show({ flags }: Pick<CommandSpec, 'flags'>, args: readonly string[], from: string, now: number): void {
+  show(
+    { flags }: Pick<CommandSpec, 'flags'>,
+    args: readonly string[],
+    from: string,
+    now: number,
+    database: number,
+  ): void {
     // Redis flags EXEC and scripts as not shown here, but shows them at another place.
     if (flags.includes('admin')) return;
     const words = args.map((arg, at) => quoted(isSecret(args, at) ? REDACTED : arg));
-    const line = `+${(now / 1000).toFixed(6)} [0 ${from}] ${words.join(' ')}\r\n`;
+    const line = `+${(now / 1000).toFixed(6)} [${database} ${from}] ${words.join(' ')}\r\n`;
     for (const monitor of this.#monitors) monitor.push({ resp2: line, resp3: line });
   }
 }

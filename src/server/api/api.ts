@@ -63,11 +63,12 @@ export class Api {
   attach(engine: Engine, store: StateMachine, clusterId: string): void {
     const history = new History(store, HISTORY_BYTES);
     engine.events.watch(history);
+    const orders: KeyOrder[] = [];
     const keys = {
       clusterId,
       store,
       history,
-      order: new KeyOrder(store, engine.events),
+      orderOf: (database: number) => (orders[database] ??= new KeyOrder(store, engine.events, database)),
       shared: new SharedItems(),
     };
     const answers = this.#answers;

@@ -12,10 +12,7 @@ import { type Caller, checkRights } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { Json } from '../http/json-reply.ts';
 import { show, submitTransaction } from '../http/submission.ts';
-
-/** A new cluster has its version a moment after it has a leader. */
-const VERSION_WAIT_MS = 3000;
-const VERSION_CHECK_MS = 50;
+import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 
 export interface Conditional {
   readonly conditions: readonly Condition[];

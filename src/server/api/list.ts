@@ -10,7 +10,18 @@ import { type Item, Piece, shownOf } from '../watch/piece.ts';
 import type { Keys } from '../watch/watcher.ts';
 import { cursorBetween, keyOfCursor } from './cursor.ts';
 import { mayRead, needKeys, needRight, type Route } from './route.ts';
-import { BYTES, CONSISTENCY, having, listOf, only, orNull, problems, text, VERSION } from './schemas.ts';
+import {
+  DATABASE,
+  BYTES,
+  CONSISTENCY,
+  having,
+  listOf,
+  only,
+  orNull,
+  problems,
+  text,
+  VERSION,
+} from './schemas.ts';
 
 const ITEMS_MAX = 10_000;
 /** A page ends early at this size, or after a look at so many keys. */
@@ -41,6 +52,7 @@ export const listRoute: Route = {
     operationId: 'listKeys',
     summary: 'List keys in the order of their bytes',
     querystring: only({
+      db: DATABASE,
       prefix: text('Only keys that begin so.'),
       gte: text('Only keys from this one on.'),
       gt: text('Only keys behind this one.'),
@@ -64,7 +76,8 @@ export const listRoute: Route = {
     },
   },
   async serve(caller, services) {
-    const { order, answers } = services;
+    const { answers } = services;
+    const order = services.orderOf(caller.database);
     needRight(caller, 'scan', '0');
     while (!caller.reply.sent) {
       await order.build();
@@ -76,8 +89,10 @@ export const listRoute: Route = {
   },
 };
 
-function pageOf({ request, user }: Caller, keys: Keys): Piece {
-  const { store, order, clusterId } = keys;
+function pageOf(caller: Caller, keys: Keys): Piece {
+  const { request, database } = caller;
+  const { store, clusterId } = keys;
+  const [keyspace, order] = [store.databases.at(database), keys.orderOf(database)];
   const { prefix = '', gte = '', gt, lte, lt, cursor = '', limit, values } = request.query as Query;
   needKeys(keys);
   const bounds = [prefix, gte, gt === undefined ? '' : `${gt}\0`, cursor && keyOfCursor(cursor, order)];
@@ -93,8 +108,9 @@ function pageOf({ request, user }: Caller, keys: Keys): Piece {
       return false;
     }
     last = key;
-    const entry = mayRead(user, key) ? store.find(key, store.time) : undefined;
-    if (entry !== undefined) page.text(count++ === 0 ? '' : ',').item(itemOf(entry, values));
+    const entry = mayRead(caller, key) ? keyspace.find(key, store.time) : undefined;
+    if (entry !== undefined)
+      page.text(count++ === 0 ? '' : ',').item(itemOf(entry, keyspace.versionOf(entry), values));
     return true;
   });
   return page.text(
@@ -102,7 +118,7 @@ function pageOf({ request, user }: Caller, keys: Keys): Piece {
   );
 }
 
-function itemOf({ key, value, version, expiresAt }: Readonly<Entry>, withValue: boolean): Item {
+function itemOf({ key, value, expiresAt }: Readonly<Entry>, version: number, withValue: boolean): Item {
   const size = isString(value) ? value.length : value.bytes;
   const item = { key, type: typeOf(value), version, size, expiresAt: expiresAt === 0 ? null : expiresAt };
   return withValue ? { ...item, value: shownOf(value) } : item;

@@ -4,7 +4,7 @@
  */
 import fastify, { type FastifyInstance, type FastifySchema, type RouteOptions } from 'fastify';
 import { VERSION } from '../version.ts';
-import { COMMAND, having, IDEMPOTENCY, OF_WRITES, PROBLEM, problems, text } from './schemas.ts';
+import { COMMAND, DATABASE, having, IDEMPOTENCY, OF_WRITES, PROBLEM, problems, text } from './schemas.ts';
 
 type Described = Pick<RouteOptions, 'method' | 'url' | 'schema'>;
 
@@ -27,6 +27,7 @@ const DESCRIPTIONS: Readonly<Record<string, FastifySchema>> = {
   'POST /v1/command': {
     operationId: 'runCommand',
     summary: 'Run one Redis command',
+    querystring: having({ db: DATABASE }, []),
     headers: having(IDEMPOTENCY, []),
     body: { ...COMMAND, examples: [['INCR', 'visits']] },
     response: {

@@ -12,7 +12,7 @@ import { resultOf, show } from '../http/submission.ts';
 import { quoted } from '../resp/quoted.ts';
 import { ETAG, etagOf, fails, preconditionFailed, preconditionOf, PRECONDITIONS } from './preconditions.ts';
 import { needKeys, needRight, type Route, type Services } from './route.ts';
-import { CONSISTENCY, having, only, problems, text } from './schemas.ts';
+import { DATABASE, CONSISTENCY, having, only, problems, text } from './schemas.ts';
 import { keyOf } from './url.ts';
 
 export const KEY_PATH = '/v1/kv/:key';
@@ -45,7 +45,7 @@ const headers = {
   'kvorum-expires-at': text('The deadline of the key in ms since 1970, if it has one.'),
 };
 const schema = {
-  querystring: only({ consistency: CONSISTENCY }),
+  querystring: only({ db: DATABASE, consistency: CONSISTENCY }),
   headers: having(
     {
       ...PRECONDITIONS,
@@ -86,32 +86,37 @@ export function noSuchKey(key: string): HttpError {
 }
 
 async function serve(caller: Caller, services: Services): Promise<unknown> {
-  const { request, engine } = caller;
+  const { request, engine, database } = caller;
   const { store, answers } = services;
   const key = keyOf(request);
   // Only the log lets a key expire: otherwise it could come back under another leader.
   const now = engine.now();
-  for (let waited = 0; waited < EXPIRY_WAIT_MS && store.deadlineOf(key) <= now; waited += EXPIRY_CHECK_MS)
+  for (
+    let waited = 0;
+    waited < EXPIRY_WAIT_MS && store.deadlineOf(key, database) <= now;
+    waited += EXPIRY_CHECK_MS
+  )
     await sleep(EXPIRY_CHECK_MS);
-  const value = store.peek(key) ?? '';
+  const value = store.peek(key, database) ?? '';
   const isShort = isString(value) || value.bytes < SLICE_BYTES;
   return isShort ? answer(caller, services, key) : answers.whenRoom(() => answer(caller, services, key));
 }
 
 function answer(caller: Caller, services: Services, key: string): unknown {
-  const { request, reply, engine } = caller;
+  const { request, reply, engine, database } = caller;
   const { store, answers } = services;
   needKeys(services);
   // First, so that a refusal tells nothing about the key.
   needRight(caller, 'get', key);
-  const entry = store.use(key, () => store.time);
+  const entry = store.use(key, () => store.time, database);
   const [name = '', ...rest] = READS[typeOf(entry?.value ?? '')];
   const call = callOf([name, key, ...rest]);
   checkRights(caller, call.command, call.args);
   show(caller, call.command, call.args);
   if (name === 'GET') engine.activity.counts(call.command);
   if (entry === undefined) throw noSuchKey(key);
-  const { version, expiresAt } = entry;
+  const { expiresAt } = entry;
+  const version = store.databases.at(database).versionOf(entry);
   reply.headers({ etag: etagOf(version), 'kvorum-type': typeOf(entry.value) });
   if (expiresAt !== 0) reply.header('kvorum-expires-at', expiresAt);
   if (fails(preconditionOf(key, request.headers, 'if-match'), version)) throw preconditionFailed(version);
@@ -129,14 +134,14 @@ function answer(caller: Caller, services: Services, key: string): unknown {
 }
 
 function readCollection(
-  { engine: { activity }, request }: Caller,
+  { engine: { activity }, request, database }: Caller,
   { store }: Services,
   { command, args }: Call,
 ): Json {
   const json = new JsonReply(activity.errored);
   activity.begin();
   activity.starts(command);
-  store.read(command, args, json, store.time);
+  store.read(command, args, json, store.time, database);
   activity.ran(args, { remoteAddress: addressOf(request) });
   activity.end();
   return resultOf(json);

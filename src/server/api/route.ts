@@ -1,7 +1,6 @@
 /** What the routes over keys have in common. */
 import type { FastifySchema, onSendHookHandler } from 'fastify';
 import { callOf } from '../../store/table.ts';
-import type { User } from '../access/users.ts';
 import { type Caller, checkRights } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { LongAnswers } from '../http/long-answers.ts';
@@ -29,8 +28,8 @@ export function needRight(caller: Caller, ...args: string[]): void {
 
 const GET = callOf(['get']).command;
 
-export function mayRead(user: User, key: string): boolean {
-  return !user.restricted || user.rights.check(GET, [GET.name, key]) === null;
+export function mayRead({ user, database }: Caller, key: string): boolean {
+  return !user.restricted || user.rights.check(GET, [GET.name, key], database) === null;
 }
 
 /** Call before reading the store, after the last `await`. */

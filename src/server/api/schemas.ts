@@ -1,6 +1,7 @@
 /** Parts of the JSON schemas that validate requests, and from which the OpenAPI document is made. */
 import { KEY_BYTES_MAX } from '../../store/replicated/exactly-once.ts';
 import { PROBLEM_TYPE } from '../http/errors.ts';
+import { DATABASES_MAX } from '../../store/keyspace/databases.ts';
 
 export interface Schema {
   readonly type?: string;
@@ -96,3 +97,10 @@ export function problems(statuses: readonly Status[], otherContent: object = {})
   const all: readonly Status[] = [400, 401, 403, 429, 503, ...statuses];
   return Object.fromEntries(all.map((status) => [status, { description: MEANINGS[status], content }]));
 }
+
+export const DATABASE: Schema = {
+  type: 'integer',
+  minimum: 0,
+  maximum: DATABASES_MAX - 1,
+  description: 'The database; 0 by default.',
+};

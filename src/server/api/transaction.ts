@@ -2,12 +2,13 @@
 import type { Call } from '../../store/command.ts';
 import type { Comparison, Condition } from '../../store/commands/conditions.ts';
 import { resolve } from '../commands/table.ts';
-import { type Caller, refuseWith } from '../http/admission.ts';
+import { type Caller, checkSelect, refuseWith } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import { bytesFrom } from '../http/json-bytes.ts';
 import { runConditional } from './conditional.ts';
 import type { Route } from './route.ts';
 import {
+  DATABASE,
   BYTES,
   COMMAND,
   having,
@@ -61,7 +62,7 @@ export const transactionRoute: Route = {
   schema: {
     operationId: 'runTransaction',
     summary: 'Run commands if conditions hold, and others if not',
-    querystring: only({}),
+    querystring: only({ db: DATABASE }),
     headers: having(IDEMPOTENCY, []),
     body: only({
       if: some(CONDITION, 'Each has a key and one of exists, version and value.', {
@@ -117,6 +118,7 @@ function callFrom(caller: Caller, items: readonly unknown[]): Call {
   const args = items.map((item) => bytesFrom(item, NO_BASE64));
   const command = resolve(args);
   if (typeof command === 'string') refuseWith(caller, command);
+  checkSelect(caller, command, args);
   if (command.kind === 'pure') return { command: command.call, args };
   if (command.kind === 'data' && !command.flags.includes('no_multi')) return { command, args };
   return refuseWith(caller, `ERR '${command.name}' can't be part of a transaction over HTTP`);

@@ -5,7 +5,7 @@ import { EVENT_ID, momentOf, NO_MOMENT } from '../watch/event-id.ts';
 import { WATCHERS_MAX } from '../watch/streams.ts';
 import { Watcher } from '../watch/watcher.ts';
 import { mayRead, needKeys, needRight, type Route } from './route.ts';
-import { having, only, problems, text } from './schemas.ts';
+import { DATABASE, having, only, problems, text } from './schemas.ts';
 
 const EVENTS_TYPE = 'text/event-stream';
 
@@ -22,6 +22,7 @@ export const watchRoute: Route = {
     summary: 'Follow the changes of a key or a prefix',
     description: 'The answer does not end. Try it with curl -N, or with EventSource.',
     querystring: only({
+      db: DATABASE,
       key: text('One key.'),
       prefix: text('All keys that begin so; empty for all keys.'),
       after: text('Begins behind this event, or behind this index of the log.'),
@@ -78,7 +79,8 @@ export const watchRoute: Route = {
       throw new HttpError(400, 'invalid', `${id} is neither the id of an event nor an index of the log`);
     const moment = id === null ? null : momentOf(clusterId, id);
     const position = id === null ? history.end : moment && history.positionAfter(moment);
-    if (position === null && !reset && id !== NO_MOMENT)
+    const isGone = position === null || history.isLost(position, caller.database);
+    if (isGone && !reset && id !== NO_MOMENT)
       throw new HttpError(
         410,
         'gone',
@@ -88,7 +90,12 @@ export const watchRoute: Route = {
     const prefix = key ?? given ?? '';
     const watcher = new Watcher(
       services,
-      { prefix, exact: key !== undefined, mayRead: (each) => mayRead(user, each) },
+      {
+        database: caller.database,
+        prefix,
+        exact: key !== undefined,
+        mayRead: (each) => mayRead(caller, each),
+      },
       position,
     );
     // The last header keeps nginx from holding events back.

@@ -7,7 +7,7 @@ import { runConditional } from './conditional.ts';
 import { ETAG, etagOf, preconditionFailed, preconditionOf, PRECONDITIONS } from './preconditions.ts';
 import { KEY_PATH, noSuchKey, RAW_TYPE } from './read-key.ts';
 import type { Route } from './route.ts';
-import { having, IDEMPOTENCY, OF_WRITES, only, problems } from './schemas.ts';
+import { DATABASE, having, IDEMPOTENCY, OF_WRITES, only, problems } from './schemas.ts';
 import { keyOf } from './url.ts';
 
 /** Some 300 years. */
@@ -22,6 +22,7 @@ export const putRoute: Route = {
     summary: 'Set a key to the bytes of the body',
     headers,
     querystring: only({
+      db: DATABASE,
       ttl: {
         type: 'number',
         minimum: 0.001,
@@ -69,7 +70,7 @@ export const deleteRoute: Route = {
     operationId: 'deleteKey',
     summary: 'Delete a key',
     headers,
-    querystring: only({}),
+    querystring: only({ db: DATABASE }),
     response: {
       204: { type: 'null', description: 'The key was deleted.' },
       ...problems([404, 412, ...OF_WRITES]),

@@ -29,6 +29,7 @@ import type { ClientAddress } from '../../transport/identity.ts';
 import { portFor } from '../status.ts';
 import { Acceptor } from '../tls/acceptor.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
+import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 
 /** Connections that may wait to be accepted. */
 const BACKLOG = 511;
@@ -240,6 +241,12 @@ export class ClientPort implements ConnectionOwner {
     return this.#startTimer !== null;
   }
 
+  /** The first clients of a new cluster may need its newest version. */
+  #endStartWithVersion(left = VERSION_WAIT_MS): void {
+    if (!this.engine.versionRises || left <= 0) this.#endStart();
+    else setTimeout(() => this.#endStartWithVersion(left - VERSION_CHECK_MS), VERSION_CHECK_MS).unref();
+  }
+
   #endStart(): void {
     if (this.#startTimer !== null) clearTimeout(this.#startTimer);
     this.#startTimer = null;
@@ -331,7 +338,7 @@ export class ClientPort implements ConnectionOwner {
     engine.events.watch({
       caughtUp: () => {
         for (const connection of this.connections.values()) connection.identity.admitAgain();
-        this.#endStart();
+        this.#endStartWithVersion();
       },
       // Every node that runs the script reports the refusal, and none of them knows the client.
       refused: (user, reason, object) => {
@@ -340,10 +347,10 @@ export class ClientPort implements ConnectionOwner {
           this.aclLog.add({ context: 'lua', user, reason, object, client: '' }, this.monotonic());
       },
       message: (channel, message, sharded) => subscriptions.message(channel, message, sharded),
-      event: (type, event, key) => {
+      event: (type, event, key, database) => {
         if (type === 'x') this.statistics.expiredKeys += 1;
         else if (type === 'e') this.statistics.evictedKeys += 1;
-        subscriptions.event(type, event, key);
+        subscriptions.event(type, event, key, database);
       },
       metaChanged: (table) => {
         if (table === 'settings') readSettings();

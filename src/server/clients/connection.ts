@@ -14,6 +14,7 @@
  * | in which order do requests leave, and replies come? | `pipeline.ts` |
  * | who is the client, and what may it do? | `identity.ts` |
  * | MULTI, EXEC, WATCH | `multi.ts`, `transaction.ts`, `mixed-transaction.ts` |
+ * | SELECT | `select.ts` |
  * | BLPOP and others that wait for a key | `key-wait.ts` |
  * | WAIT | `replica-wait.ts` |
  * | which number has a write in its session? | `write-numbers.ts` |
@@ -75,6 +76,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   readonly secure: boolean;
   readonly connectedAt: number;
   activeAt: number;
+  database = 0;
   name = '';
   libraryName = '';
   libraryVersion = '';
@@ -177,7 +179,8 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   }
 
   watched(watches: readonly Watch[]): void {
-    this.transaction.watch(watches);
+    // Nothing is parsed behind a WATCH until it is answered.
+    this.transaction.watch(watches, this.database);
   }
 
   /** In RESP the reply to a repeated request looks like the first. */
@@ -221,6 +224,11 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
 
   get authenticated(): boolean {
     return this.identity.authenticated;
+  }
+
+  /** The database of the next command: a SELECT in the open transaction counts. */
+  get nextDatabase(): number {
+    return this.transaction.selected ?? this.database;
   }
 
   get queuedCommands(): number {
@@ -270,6 +278,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.noTouch = false;
     this.port.engine.activity.monitors.delete(this);
     this.name = '';
+    this.database = 0;
     this.identity.reset();
   }
 
@@ -398,7 +407,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   show(command: Command, args: readonly string[]): void {
     const { engine } = this.port;
     const { monitors } = engine.activity;
-    if (!monitors.none) monitors.show(command, args, this.remoteAddress, engine.now());
+    if (!monitors.none) monitors.show(command, args, this.remoteAddress, engine.now(), this.nextDatabase);
   }
 
   // --- For the limit on the memory of all clients ----------------------------------------------------------

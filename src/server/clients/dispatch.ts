@@ -6,11 +6,12 @@ import { type DataCommand, keysOf } from '../../store/command.ts';
 import { mayWait } from '../../store/commands/one-key.ts';
 import type { Command, LocalCommand, PureCommand } from '../commands/context.ts';
 import { keySlot } from '../commands/slot.ts';
-import { mayWrite, resolve, takesNumber, writeNamed } from '../commands/table.ts';
+import { resolve, takesNumber, writeNamed } from '../commands/table.ts';
 import { ERRORS, errorText, loading } from '../errors.ts';
 import type { Connection } from './connection.ts';
 import { worksEarly } from './early.ts';
 import { abort, fail, queue, queueForNode, runTransactionCommand } from './multi.ts';
+import { select } from './select.ts';
 
 /** Commands that a RESP2 client may send while it listens. */
 const LISTENERS_COMMANDS: ReadonlySet<string> = new Set(
@@ -36,7 +37,7 @@ export function dispatch(connection: Connection, args: readonly string[]): void 
   }
   switch (command.kind) {
     case 'data':
-      return data(connection, command, args, command.write);
+      return data(connection, command, args);
     case 'pure':
       return pure(connection, command, args);
     case 'transaction':
@@ -59,9 +60,17 @@ export function staysPostponed(connection: Connection, args: readonly string[]):
   );
 }
 
-/** Whether the command has to wait until this node knows users and data. */
+/**
+ * Whether the command has to wait until this node knows users and data, and a new cluster has its version.
+ */
 function awaitsStart(connection: Connection, command: Command, args: readonly string[]): boolean {
-  return connection.port.starting && comesEarly(connection, command, args);
+  const { starting, engine } = connection.port;
+  if (!starting) return false;
+  // The log may have more databases than the setting says.
+  if (command.name === 'select') return !engine.caughtUp && Number(args[1]) >= engine.databases;
+  return (
+    comesEarly(connection, command, args) || (engine.caughtUp && engine.versionRises && !worksEarly(command))
+  );
 }
 
 /**
@@ -138,8 +147,8 @@ function rejectUnresolved(connection: Connection, args: readonly string[], text:
 
 // --- Accepted requests -------------------------------------------------------------------------------------
 
-/** `write`: whether the command goes through the log. */
-function data(connection: Connection, named: DataCommand, args: readonly string[], write: boolean): void {
+function data(connection: Connection, named: DataCommand, args: readonly string[]): void {
+  const { write } = named;
   const { port, transaction, pipeline, writeNumbers } = connection;
   const command = connection.follow(named);
   if (transaction.open) {
@@ -154,17 +163,17 @@ function data(connection: Connection, named: DataCommand, args: readonly string[
   else {
     const numbered = writeNumbers.inSession && takesNumber(command);
     const once = numbered ? writeNumbers.next(connection.identity.user.name) : null;
-    pipeline.add({ kind: 'command', client: connection, command, args, once }, write);
+    pipeline.add(
+      { kind: 'command', client: connection, database: connection.database, command, args, once },
+      write,
+    );
   }
 }
 
 function pure(connection: Connection, command: PureCommand, args: readonly string[]): void {
   const { port, transaction, pipeline } = connection;
-  const write = mayWrite(command);
-  if (write && transaction.open) transaction.noteWrite();
-  // In a session the command has a number like any write, and the log has to know the number.
-  else if (write && connection.writeNumbers.inSession) return data(connection, command.call, args, true);
   connection.show(command, args);
+  if (command.name === 'select') return select(connection, command.call, args);
   if (transaction.open) return queue(connection, command.call, args);
   port.engine.activity.counts(command);
   if (connection.onlyListens && command.name === 'ping' && args.length < 3) {

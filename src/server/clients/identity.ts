@@ -119,7 +119,9 @@ export class Identity {
 
   /** Returns `null` if the user may run the command, otherwise the error. ACL LOG shows the refusal, too. */
   checkRights(command: CommandSpec, args: readonly string[], inTransaction: boolean): string | null {
-    const denial = this.user.restricted ? this.user.rights.check(command, args) : null;
+    const denial = this.user.restricted
+      ? this.user.rights.check(command, args, this.#connection.nextDatabase)
+      : null;
     if (denial === null) return null;
     this.noteDenial(denial, command, args, inTransaction);
     return denialText(command, denial);
@@ -142,7 +144,7 @@ export class Identity {
     return (
       [...subscribed.channels, ...subscribed.shards].every((channel) => rights.mayListen(channel, false)) &&
       [...subscribed.patterns].every((pattern) => rights.mayListen(pattern, true)) &&
-      (!monitors || (monitor !== undefined && rights.check(monitor, ['monitor']) === null))
+      (!monitors || (monitor !== undefined && rights.check(monitor, ['monitor'], 0) === null))
     );
   }
 }

@@ -35,7 +35,7 @@ export class KeyWait {
   }
 
   run(command: DataCommand, args: readonly string[]): void {
-    const { pipeline, backPressure } = this.#connection;
+    const { pipeline, backPressure, database } = this.#connection;
     this.#state = 'held';
     pipeline.whenIdle(() => {
       const waits: Waits = {
@@ -45,7 +45,7 @@ export class KeyWait {
       };
       this.#state = 'away';
       pipeline.add(
-        { kind: 'command', client: this.#connection, command, args, once: null, waits },
+        { kind: 'command', client: this.#connection, database, command, args, once: null, waits },
         command.write,
       );
       backPressure.held = NOTHING;
@@ -67,7 +67,15 @@ export class KeyWait {
         : (request: Request): void =>
             engine.leading ? engine.submit('log', request) : forwarder.submit(request);
     const anyLeader = client.pipeline.passesOn(command.write);
-    this.waiter = engine.blocked.add({ client, command, wait, submit, seen, anyLeader });
+    this.waiter = engine.blocked.add({
+      client,
+      database: client.database,
+      command,
+      wait,
+      submit,
+      seen,
+      anyLeader,
+    });
     if (this.waiter === null) {
       client.reply.error(busy(engine.blocked.bytes));
       client.settled(1);

@@ -24,13 +24,18 @@ import type { NodeCall } from './transaction.ts';
 export class MixedTransaction extends StandIn implements Client {
   readonly #calls: readonly NodeCall[];
   readonly #run: (call: NodeCall) => void;
+  readonly #ran: () => void;
   #replies: ReplyEncoder | null = null;
 
-  /** `run` writes the reply to a call of this node to the client. */
-  constructor(client: Client, calls: readonly NodeCall[], run: (call: NodeCall) => void) {
+  /**
+   * `run` writes the reply to a call of this node to the client. `ran`: called before, if the transaction was
+   * run.
+   */
+  constructor(client: Client, calls: readonly NodeCall[], run: (call: NodeCall) => void, ran: () => void) {
     super(client);
     this.#calls = calls;
     this.#run = run;
+    this.#ran = ran;
   }
 
   get reply(): ReplyWriter {
@@ -62,6 +67,7 @@ export class MixedTransaction extends StandIn implements Client {
       },
     });
     if (!isRun) return;
+    this.#ran();
     let next = 0;
     for (let at = 0; at <= count; at += 1) {
       for (let call = this.#calls[next]; call?.position === at; call = this.#calls[next]) {

@@ -84,35 +84,41 @@ function watch(connection: Connection, keys: readonly string[]): void {
   if (!port.engine.leading && !pipeline.passesOn(false))
     return pipeline.answerError(port.redirection(keySlot(keys[0] ?? ''), connection));
   if (!transaction.canWatch(keys)) return pipeline.answerError(tooLarge(connection));
-  pipeline.add({ kind: 'watch', client: connection, keys }, false);
+  pipeline.add({ kind: 'watch', client: connection, database: connection.database, keys }, false);
   // The next request may be the EXEC that needs the answer.
   backPressure.held = NOTHING;
 }
 
 function exec(connection: Connection): void {
-  const { port, transaction, pipeline, identity, writeNumbers } = connection;
+  const { port, transaction, pipeline, identity, writeNumbers, database, nextDatabase } = connection;
   if (!transaction.open) return pipeline.answerError('ERR EXEC without MULTI');
   const { failed } = transaction;
   const { calls, nodeCalls, watches, writes } = transaction.end();
   const once = writes ? writeNumbers.next(identity.user.name) : null;
-  const request: Request = { kind: 'transaction', client: connection, calls, watches, once };
+  const request: Request = { kind: 'transaction', client: connection, database, calls, watches, once };
   if (failed) return pipeline.answerError(errorText(ERRORS.execAbort));
   const [key] = port.engine.leading || pipeline.passesOn(writes) ? [] : keysRead(request);
   if (key !== undefined) pipeline.answerError(port.redirection(keySlot(key), connection));
-  else if (nodeCalls.length > 0) execMixed(connection, request, nodeCalls, writes);
+  else if (nodeCalls.length > 0 || nextDatabase !== database)
+    execMixed(connection, request, nodeCalls, writes, nextDatabase);
   else if (calls.length === 0 && watches.length === 0) pipeline.answer(NO_CALLS);
   else pipeline.add(request, writes);
 }
 
+/** `selected`: the database of the connection if the transaction runs. */
 function execMixed(
   connection: Connection,
   request: Request & { kind: 'transaction' },
   nodeCalls: readonly NodeCall[],
   writes: boolean,
+  selected: number,
 ): void {
   const { pipeline, backPressure } = connection;
-  const client = new MixedTransaction(connection, nodeCalls, ({ command, args }) =>
-    connection.runLocal(command, args, true),
+  const client = new MixedTransaction(
+    connection,
+    nodeCalls,
+    ({ command, args }) => connection.runLocal(command, args, true),
+    () => (connection.database = selected),
   );
   const run = (): void => {
     backPressure.held = NOTHING;

@@ -23,6 +23,8 @@ export interface Queued {
 }
 
 export class Transaction {
+  /** The database of the last queued SELECT. */
+  selected: number | null = null;
   readonly #bytesMax: number;
   #calls: Call[] | null = null;
   #nodeCalls: NodeCall[] = [];
@@ -108,11 +110,12 @@ export class Transaction {
     return bytes <= this.#bytesMax;
   }
 
-  watch(watches: readonly Watch[]): void {
+  watch(watches: readonly Watch[], database: number): void {
     for (const watch of watches) {
+      const name = `${database} ${watch.key}`;
       // The first version counts: a key that is watched twice must not have changed since the first time.
-      if (this.#watches.has(watch.key)) continue;
-      this.#watches.set(watch.key, watch);
+      if (this.#watches.has(name)) continue;
+      this.#watches.set(name, { ...watch, database });
       this.#watchedBytes += watch.key.length + OVERHEAD_BYTES;
     }
   }
@@ -131,6 +134,7 @@ export class Transaction {
       writes: this.#writes,
     };
     this.#calls = null;
+    this.selected = null;
     if (this.#nodeCalls.length > 0) this.#nodeCalls = [];
     this.#bytes = 0;
     this.#failed = false;

@@ -201,7 +201,7 @@ function generatePassword(_session: ClientConnection, args: readonly string[], r
 function writeUser({ rules, rights }: User, reply: ReplyWriter): void {
   const commands = rights.describeCommands();
   const [own, ...others] = rules.selectors;
-  reply.map(6);
+  reply.map(6 + own.databaseRules().length);
   reply.bulk('flags');
   writeFlags(rules, reply);
   reply.bulk('passwords');
@@ -211,7 +211,7 @@ function writeUser({ rules, rights }: User, reply: ReplyWriter): void {
   reply.bulk('selectors');
   reply.array(others.length);
   others.forEach((selector, at) => {
-    reply.map(3);
+    reply.map(3 + selector.databaseRules().length);
     writeSelector(selector, commands[at + 1] ?? '', reply);
   });
 }
@@ -227,6 +227,7 @@ function writeSelector(selector: Selector, commands: string, reply: ReplyWriter)
     ['commands', commands],
     ['keys', selector.keyRules().join(' ')],
     ['channels', selector.channelRules().join(' ')],
+    ...selector.databaseRules().map((rule) => ['databases', rule === 'resetdbs' ? '' : rule] as const),
   ] as const) {
     reply.bulk(name);
     reply.bulk(value);
@@ -246,11 +247,11 @@ function describe({ name, rules, rights }: User): string {
 function describeSelector(selector: Selector, commands: string): string {
   const channels = selector.channelRules();
   const reset = selector.channels === null ? [] : ['resetchannels'];
-  return [...selector.keyRules(), ...reset, ...channels, commands].join(' ');
+  return [...selector.keyRules(), ...reset, ...channels, ...selector.databaseRules(), commands].join(' ');
 }
 
 function dryRun(
-  { port: { users, commands } }: ClientConnection,
+  { port: { users, commands }, database }: ClientConnection,
   args: readonly string[],
   reply: ReplyWriter,
 ): void {
@@ -267,13 +268,14 @@ function dryRun(
       : subcommands.find((subcommand) => subcommand.name === wanted);
   if (command === undefined) refuse(`ERR Command '${request[0] ?? ''}' not found`);
   if (!hasArity(command, request)) refuse(wrongArity(command.name));
-  const denial = user.rights.check(command, request);
+  const denial = user.rights.check(command, request, database);
   if (denial === null) reply.ok();
   else reply.bulk(`This user has no permissions to ${forbidden(denial, command.name, request)}`);
 }
 
 function forbidden({ reason, position }: Denial, command: string, request: readonly string[]): string {
   if (reason === 'command') return `run the '${command}' command`;
+  if (reason === 'database' && position === 0) return `access the databases that '${command}' uses`;
   // Redis repeats the name as a string of C.
   const [name = ''] = (request[position] ?? '').split('\0', 1);
   return `access the '${name}' ${reason}`;

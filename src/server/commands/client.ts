@@ -389,7 +389,7 @@ export function describeSession(connection: ClientConnection): string {
     ['age', Math.floor((now - connection.connectedAt) / 1000)],
     ['idle', Math.floor((now - connection.activeAt) / 1000)],
     ['flags', flagsOf(connection)],
-    ['db', 0],
+    ['db', connection.database],
     ['sub', connection.subscribed.channels.size],
     ['psub', connection.subscribed.patterns.size],
     ['ssub', connection.subscribed.shards.size],

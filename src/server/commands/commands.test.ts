@@ -436,11 +436,11 @@ test('CONFIG GET matches patterns in any case', async () => {
   ]);
 });
 
-test('SELECT knows one database, and cluster clients may say what they like to say', async () => {
+test('SELECT knows one database before version 6, and cluster clients may say what they like to say', async () => {
   redis.request('SELECT 0', 'SELECT 1', 'SELECT x', 'READONLY', 'READWRITE', 'ASKING', 'PING a b', 'TIME');
   await redis.expect(
     '+OK',
-    '-ERR DB index is out of range',
+    '-ERR DB index is out of range: a cluster of version 3 has only database 0; upgrade all nodes, then run kvorum cluster finalize',
     '-ERR value is not an integer or out of range',
     '+OK',
     '+OK',

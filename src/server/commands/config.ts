@@ -21,7 +21,7 @@ function parameters({ engine, settings, memory }: PortContext): [string, string]
     ['appendfsync', FSYNC[engine.status().fsync]],
     ['bind', settings.host],
     ['cluster-enabled', 'yes'],
-    ['databases', '1'],
+    ['databases', String(engine.databases)],
     ['maxclients', String(settings.maxClients)],
     ['maxmemory-clients', Number.isFinite(memory.max) ? String(memory.max) : '0'],
     ['port', String(settings.port)],

@@ -20,6 +20,8 @@ export const REDIS_VERSION = '7.0.15';
 
 /** One client connection. */
 export interface ClientConnection extends Subscriber {
+  /** The selected database. */
+  readonly database: number;
   /** Never given to another connection while the process lives. */
   readonly id: number;
   readonly port: PortContext;

@@ -376,6 +376,9 @@ function alarms(_port: PortContext, { alarms }: NodeStatus): Fields {
   ];
 }
 
-function keyspace(_port: PortContext, { keys, keysWithExpiry }: NodeStatus): Fields {
-  return keys === 0 ? [] : [['db0', `keys=${keys},expires=${keysWithExpiry},avg_ttl=0`]];
+function keyspace(_port: PortContext, { databases = [] }: NodeStatus): Fields {
+  return databases.map(({ database, keys, keysWithExpiry }) => [
+    `db${database}`,
+    `keys=${keys},expires=${keysWithExpiry},avg_ttl=0`,
+  ]);
 }

@@ -79,9 +79,8 @@ export function writeNamed(args: readonly string[]): Command | null {
   return command !== undefined && mayWrite(command) ? command : null;
 }
 
-/** Whether the command changes something, or says that it would if there were more than one database. */
 export function mayWrite(command: Command): boolean {
-  return command.kind === 'data' ? command.write : command.kind === 'pure' && command.flags.includes('write');
+  return command.kind === 'data' && command.write;
 }
 
 /**

@@ -17,6 +17,7 @@ const SLICES_MAX = 50;
 /** `from`: 0, or `next` of the part before. `now`: ms since 1970. */
 export async function largestKeys(
   store: StateMachine,
+  database: number,
   from: number,
   now: number,
   permitted: (key: string) => boolean,
@@ -26,7 +27,7 @@ export async function largestKeys(
   for (let slices = 0; slices < SLICES_MAX && next < SHARD_COUNT; slices += 1) {
     const until = performance.now() + SLICE_MS;
     for (; next < SHARD_COUNT && performance.now() < until; next += 1) {
-      for (const entry of store.entriesOf(next)) {
+      for (const entry of store.entriesOf(next, database)) {
         const { key, value } = entry;
         const size = bytesOf(key, value);
         if (size <= (keys[LARGEST_KEYS_MAX - 1]?.size ?? 0)) continue;

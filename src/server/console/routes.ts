@@ -62,7 +62,12 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
     });
   };
 
-  add('session', 'status', ({ user, driver }) => ({ user: user.name, node: driver.id, hasSecret }));
+  add('session', 'status', ({ user, driver }) => ({
+    user: user.name,
+    node: driver.id,
+    databases: driver.databases,
+    hasSecret,
+  }));
   add('commands', 'status', ({ store }) => ({
     all: describedCommands(),
     local: LOCAL_COMMANDS,
@@ -95,10 +100,10 @@ function largest(caller: Caller & Running): Promise<Views['largest']> {
   const { store, driver, user, request } = caller;
   demand(caller, ['SCAN', '0']);
   const usage = resolve(['MEMORY', 'USAGE', '']) as Command;
-  const denial = (key: string) => user.rights.check(usage, ['MEMORY', 'USAGE', key]);
+  const denial = (key: string) => user.rights.check(usage, ['MEMORY', 'USAGE', key], caller.database);
   if (denial('')?.reason === 'command') demand(caller, ['MEMORY', 'USAGE', '']);
   const { from } = request.body as { from: number };
-  return largestKeys(store, from, driver.now(), (key) => denial(key) === null);
+  return largestKeys(store, caller.database, from, driver.now(), (key) => denial(key) === null);
 }
 
 function local(caller: Caller & Running): Answers['local'] {

@@ -27,6 +27,7 @@ export interface Reports {
 }
 
 export interface Session {
+  readonly databases: number;
   readonly user: string;
   readonly node: string;
   /** Whether actions need the cluster secret. */

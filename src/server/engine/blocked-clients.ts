@@ -89,6 +89,7 @@ export const LEADER_LOST: Ending & { readonly kind: 'lost' } = {
 export interface Waiting {
   readonly client: Client;
   readonly command: DataCommand;
+  readonly database?: number;
   readonly wait: Wait;
   /** Submits further runs. `null`: they run here and at once, on the applied state. */
   readonly submit: ((request: Request) => void) | null;
@@ -117,26 +118,18 @@ export class BlockedClients {
   readonly #store: StateMachine;
   readonly #clock: Clock;
   readonly #waiters = new Set<Waiter>();
-  /** By key, then by what the clients wait for. */
-  readonly #lines = new Map<string, Map<string, Line>>();
-  /** Keys to be checked, and how often each has changed. */
-  #changed = new Map<string, number>();
-  /** Keys whose runs were turned away. */
-  readonly #turnedAway = new Set<string>();
+  readonly #byDatabase = new Map<number, Lines>();
   #bytes = 0;
-  #lookScheduled = false;
-  #alarmSet = false;
 
   constructor(options: { store: StateMachine; clock: Clock; events: StoreEvents }) {
     this.#store = options.store;
     this.#clock = options.clock;
+    const noteAll = (database: number): void => this.#byDatabase.get(database)?.noteAll();
     options.events.watch({
-      changed: (key) => this.#note(key),
-      cleared: () => this.#noteAll(),
-      restored: () => {
-        this.#noteAll();
-        this.#lookSoon();
-      },
+      changed: (key, _entry, database) => this.#byDatabase.get(database)?.note(key),
+      cleared: noteAll,
+      swapped: noteAll,
+      restored: () => this.#byDatabase.forEach((lines) => lines.lookAtAll()),
     });
   }
 
@@ -152,15 +145,66 @@ export class BlockedClients {
 
   /** Adds a client that waits from now on. Returns `null` when there is no room. */
   add(waiting: Waiting): Waiter | null {
-    const waiter = new Waiter(this, waiting);
+    const { database = 0 } = waiting;
+    const lines = this.#byDatabase.get(database) ?? new Lines(this.#store, this.#clock, database, this.#left);
+    this.#byDatabase.set(database, lines);
+    const waiter = new Waiter(lines, waiting);
     if (this.#bytes > 0 && this.#bytes + waiter.bytes > BLOCKED_BYTES_MAX) return null;
     this.#bytes += waiter.bytes;
     this.#waiters.add(waiter);
-    for (const key of waiter.keys) this.#line(key, waiter).waiters.add(waiter);
-    this.#setTimer(waiter, waiting.wait.timeoutMs);
-    // This node may have applied changes that the other node had not when it ran the command.
-    for (const { key, version } of waiting.seen) if (this.#store.version(key) > version) this.look(key);
+    lines.add(waiter, waiting);
     return waiter;
+  }
+
+  /** Called when an entry is applied. */
+  applied(): void {
+    for (const lines of this.#byDatabase.values()) lines.applied();
+  }
+
+  /** Ends the waits that only a leader can serve. */
+  leadershipLost(): void {
+    for (const waiter of this.#waiters) if (!waiter.anyLeader) waiter.end(LEADER_LOST);
+  }
+
+  readonly #left = (waiter: Waiter): void => {
+    if (this.#waiters.delete(waiter)) this.#bytes -= waiter.bytes;
+  };
+}
+
+/** The lines of one database. */
+class Lines {
+  readonly database: number;
+  readonly #store: StateMachine;
+  readonly #clock: Clock;
+  readonly #left: (waiter: Waiter) => void;
+  /** By key, then by what the clients wait for. */
+  readonly #lines = new Map<string, Map<string, Line>>();
+  /** Keys to be checked, and how often each has changed. */
+  #changed = new Map<string, number>();
+  /** Keys whose runs were turned away. */
+  readonly #turnedAway = new Set<string>();
+  #lookScheduled = false;
+  #alarmSet = false;
+
+  constructor(store: StateMachine, clock: Clock, database: number, left: (waiter: Waiter) => void) {
+    this.#store = store;
+    this.#clock = clock;
+    this.database = database;
+    this.#left = left;
+  }
+
+  add(waiter: Waiter, { wait, seen }: Waiting): void {
+    const store = this.#store;
+    for (const key of waiter.keys) this.#line(key, waiter).waiters.add(waiter);
+    this.#setTimer(waiter, wait.timeoutMs);
+    // This node may have applied changes that the other node had not when it ran the command.
+    for (const { key, version } of seen)
+      if (store.version(key, store.time, this.database) > version) this.look(key);
+  }
+
+  lookAtAll(): void {
+    this.noteAll();
+    this.#lookSoon();
   }
 
   /** Called when an entry is applied. Calls the clients that it may have something for. */
@@ -172,16 +216,11 @@ export class BlockedClients {
     }
   }
 
-  /** Ends the waits that only a leader can serve. */
-  leadershipLost(): void {
-    for (const waiter of this.#waiters) if (!waiter.anyLeader) waiter.end(LEADER_LOST);
-  }
-
   // --- For waiters -----------------------------------------------------------------------------------------
 
   /** Checks a key again soon. */
   look(key: string): void {
-    this.#note(key);
+    this.note(key);
     this.#lookSoon();
   }
 
@@ -192,7 +231,7 @@ export class BlockedClients {
     this.#alarmSet = true;
     this.#clock.after(CALL_AGAIN_MS, () => {
       this.#alarmSet = false;
-      for (const key of this.#turnedAway) this.#note(key);
+      for (const key of this.#turnedAway) this.note(key);
       this.#turnedAway.clear();
       this.applied();
     });
@@ -205,8 +244,7 @@ export class BlockedClients {
   }
 
   remove(waiter: Waiter): void {
-    if (!this.#waiters.delete(waiter)) return;
-    this.#bytes -= waiter.bytes;
+    this.#left(waiter);
     waiter.cancelTimer?.();
     for (const key of waiter.keys) {
       const lines = this.#lines.get(key);
@@ -222,20 +260,27 @@ export class BlockedClients {
   readHere(waiter: Waiter, key: string): boolean {
     const { command } = waiter;
     const args = forOneKey(waiter.retry, key);
-    const request = waiter.permitted({ kind: 'command', client: waiter, command, args, once: null });
+    const request = waiter.permitted({
+      kind: 'command',
+      client: waiter,
+      database: this.database,
+      command,
+      args,
+      once: null,
+    });
     if (request.kind === 'text') request.write(waiter.reply);
-    else return this.#store.readOrWait(command, args, waiter.reply, this.#store.time) === null;
+    else return this.#store.readOrWait(command, args, waiter.reply, this.#store.time, this.database) === null;
     return true;
   }
 
   // --- Which clients are called ----------------------------------------------------------------------------
 
-  #note(key: string): void {
+  note(key: string): void {
     if (this.#lines.has(key)) this.#changed.set(key, (this.#changed.get(key) ?? 0) + 1);
   }
 
-  #noteAll(): void {
-    for (const key of this.#lines.keys()) this.#note(key);
+  noteAll(): void {
+    for (const key of this.#lines.keys()) this.note(key);
   }
 
   #lookSoon(): void {
@@ -248,7 +293,7 @@ export class BlockedClients {
   }
 
   #callFor(key: string, changes: number): void {
-    const value = this.#store.peek(key);
+    const value = this.#store.peek(key, this.database);
     for (const line of this.#lines.get(key)?.values() ?? []) {
       const text = line.takes === 'news' ? whyGone(value, line.group) : null;
       if (text !== null) for (const waiter of line.waiters) waiter.end({ kind: 'error', text });
@@ -287,7 +332,7 @@ export class Waiter extends StandIn implements Client, Waits {
   readonly anyLeader: boolean;
   /** Cancels the timeout. */
   cancelTimer: (() => void) | null = null;
-  readonly #table: BlockedClients;
+  readonly #table: Lines;
   readonly #submit: Waiting['submit'];
   /** `called`: the run waits to leave. `away`: the run has left. */
   #state: 'waiting' | 'called' | 'away' | 'done' = 'waiting';
@@ -301,7 +346,7 @@ export class Waiter extends StandIn implements Client, Waits {
   #unknown = false;
   #ending: Ending | null = null;
 
-  constructor(table: BlockedClients, { client, command, wait, submit, anyLeader = false }: Waiting) {
+  constructor(table: Lines, { client, command, wait, submit, anyLeader = false }: Waiting) {
     super(client);
     this.anyLeader = anyLeader;
     this.#table = table;
@@ -331,7 +376,15 @@ export class Waiter extends StandIn implements Client, Waits {
     this.#calledFor = key;
     this.#table.counted(this, key, 1);
     const args = forOneKey(this.retry, key);
-    this.#submit({ kind: 'command', client: this, command: this.command, args, once: null, waits: this });
+    this.#submit({
+      kind: 'command',
+      client: this,
+      database: this.#table.database,
+      command: this.command,
+      args,
+      once: null,
+      waits: this,
+    });
     return true;
   }
 
@@ -417,18 +470,18 @@ export class Waiter extends StandIn implements Client, Waits {
  */
 export function runOrWait(
   store: StateMachine,
-  { command, args, client }: CommandRequest,
+  { command, args, client, database }: CommandRequest,
   waits: Waits,
   now: number,
 ): boolean {
   // As in Redis, a client that waits for a list is not told that the key now holds something else.
-  const muted = waits.again && holdsAnother(store.peek(keysOf(command, args)[0] ?? ''), command);
+  const muted = waits.again && holdsAnother(store.peek(keysOf(command, args)[0] ?? '', database), command);
   const reply = muted ? noReply : client.reply;
   const wait = command.write
-    ? store.executeOrWait(command, args, reply)
-    : store.readOrWait(command, args, reply, now);
+    ? store.executeOrWait(command, args, reply, database)
+    : store.readOrWait(command, args, reply, now, database);
   if (wait === null && !muted) return true;
-  const seen = (wait?.keys ?? []).map((key) => ({ key, version: store.version(key) }));
+  const seen = (wait?.keys ?? []).map((key) => ({ key, version: store.version(key, store.time, database) }));
   waits.nothingYet(wait, seen);
   return false;
 }

@@ -33,7 +33,7 @@ import {
   type Recovered,
   type SnapshotMeta,
 } from '../../raft/types.ts';
-import { FORMAT_MAX } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 import { noReply } from '../../store/reply.ts';
 import { settings } from '../../store/replicated/settings.ts';
 import type { PeerFacts } from '../../transport/identity.ts';
@@ -91,6 +91,8 @@ export interface DriverOptions
   readonly recovered: Recovered;
   readonly tls?: { status(): TlsStatus } | null;
   readonly heartbeatMs: number;
+  /** Missing: 1. */
+  readonly databases?: number;
   /** How members compare their data; without it they don't. */
   readonly compare?: Pick<ReplicaCheckOptions, 'everyMs' | 'ask'>;
   readonly fsync: NodeStatus['fsync'];
@@ -175,6 +177,7 @@ export class Driver implements Engine {
       blocked: this.blocked,
       activity: this.activity,
       heap: options.heap,
+      databases: options.databases,
       smallest: () => this.#members.smallestHeap.nodes,
       proposer: {
         time: () => this.#fitness.time(),
@@ -411,6 +414,17 @@ export class Driver implements Engine {
 
   get logFormat(): number {
     return this.#options.store.format;
+  }
+
+  get versionRises(): boolean {
+    return this.#version.rises;
+  }
+
+  get databases(): number {
+    const { store, databases = 1 } = this.#options;
+    // A node that can't know yet accepts a SELECT: after a refusal some clients go on in database 0.
+    const isOld = store.format < FORMAT_WITH_DATABASES && this.caughtUp && !this.versionRises;
+    return isOld ? 1 : Math.max(databases, store.databases.count);
   }
 
   get appliedIndex(): number {

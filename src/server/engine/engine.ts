@@ -56,6 +56,10 @@ export interface Engine {
   readonly users: ReadonlyMap<string, string>;
   /** The newest format in the log, which all members can read: the cluster's version, see `upgrade.ts`. */
   readonly logFormat: number;
+  /** Whether the version is about to rise, as it does a moment after a new cluster has a leader. */
+  readonly versionRises: boolean;
+  /** How many databases clients may select. */
+  readonly databases: number;
   /** The last entry that this node has applied. */
   readonly appliedIndex: number;
   /** Index of the newest entry proposed here, for WAIT. */

@@ -23,6 +23,7 @@ import type { KeyUse, StateMachine } from '../../store/state-machine.ts';
 import { bytesOf } from '../../store/types/value.ts';
 import type { Request } from './request.ts';
 import { outOfMemory } from '../errors.ts';
+import { databaseAfter } from '../../store/commands/databases.ts';
 
 /** Keys that one entry may evict, unless twice the number of its requests is more. */
 const KEYS_MAX = 1000;
@@ -101,17 +102,22 @@ export class Eviction {
 
   /** Bytes of zeros that the request puts in front of what it writes. */
   #lengthened(request: Request): number {
-    if (request.kind === 'command') return this.#zeros(request);
+    if (request.kind === 'command') return this.#zeros(request, request.database);
     if (request.kind !== 'transaction') return 0;
-    return request.calls.reduce((sum, call) => sum + this.#zeros(call), 0);
+    let [zeros, database] = [0, request.database ?? 0];
+    for (const call of request.calls) {
+      database = databaseAfter(call, database);
+      zeros += this.#zeros(call, database);
+    }
+    return zeros;
   }
 
-  #zeros({ command: { name }, args }: Call): number {
+  #zeros({ command: { name }, args }: Call, database = 0): number {
     if (name !== 'setrange' && name !== 'setbit') return 0;
     const end = Number(args[2]) / (name === 'setbit' ? 8 : 1);
     // The command itself refuses an invalid offset.
     if (!(end > 0 && end <= MAX_STRING_BYTES)) return 0;
-    const held = this.#options.store.stored(args[1] ?? '')?.value;
+    const held = this.#options.store.stored(args[1] ?? '', database)?.value;
     return Math.max(0, end - (held === undefined ? 0 : bytesOf('', held)));
   }
 
@@ -148,7 +154,7 @@ export class Eviction {
   }
 
   /** Returns the keys to evict with an entry of `requests` requests; none while there is room. */
-  choose(requests: number): string[] {
+  choose(requests: number): KeyUse[] {
     const { store } = this.#options;
     const { meta } = store;
     let excess = this.#excess();
@@ -156,23 +162,23 @@ export class Eviction {
     const policy = evictionPolicy(meta);
     const samples = Number(meta.get('settings', 'maxmemory-samples') ?? 5);
     const most = Math.max(KEYS_MAX, 2 * requests);
-    const chosen = new Set<string>();
+    const chosen = new Map<string, KeyUse>();
     for (let vain = 0; excess > 0 && chosen.size < most && vain < VAIN_LOOKS_MAX; ) {
       const found = store.sampleKeys(policy.startsWith('volatile') ? 'expiring' : 'all', samples, () =>
         this.#random.next(),
       );
       let worst: KeyUse | undefined;
       for (const use of found)
-        if (!chosen.has(use.key) && (worst === undefined || regret(policy, use) < regret(policy, worst)))
+        if (!chosen.has(nameOf(use)) && (worst === undefined || regret(policy, use) < regret(policy, worst)))
           worst = use;
       if (worst === undefined) vain += 1;
       else {
         vain = 0;
-        chosen.add(worst.key);
+        chosen.set(nameOf(worst), worst);
         excess -= worst.bytes;
       }
     }
-    return [...chosen];
+    return [...chosen.values()];
   }
 }
 
@@ -180,6 +186,10 @@ export class Eviction {
 export function writesUnseen(request: Request): boolean {
   if (request.kind === 'command') return request.command.writesUnseen === true;
   return request.kind === 'transaction' && request.calls.some(({ command }) => command.writesUnseen === true);
+}
+
+function nameOf({ database, key }: KeyUse): string {
+  return `${database} ${key}`;
 }
 
 /** Keys with the lowest score are evicted first. */

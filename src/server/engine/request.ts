@@ -5,7 +5,9 @@ import { tooNew, unloggable } from '../../store/encoding/logged.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { outcomeUnknown } from '../errors.ts';
+import { noDatabasesAt, outcomeUnknown } from '../errors.ts';
+import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
+import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 
 /** Memory that a request takes besides the bytes of its arguments. */
 const REQUEST_OVERHEAD_BYTES = 96;
@@ -67,7 +69,9 @@ export function tellUnknown(client: Client): void {
 }
 
 /** One request of a client. */
-export type Request =
+export type Request = {
+  /** The database that the client had selected. Missing: 0. */ readonly database?: number;
+} & (
   | {
       readonly kind: 'command';
       readonly client: Client;
@@ -93,7 +97,8 @@ export type Request =
       readonly write: (reply: ReplyWriter) => void;
       /** Called in place of `write` if there is no leader. Without it the reply is written all the same. */
       readonly refused?: () => void;
-    };
+    }
+);
 
 export type CommandRequest = Extract<Request, { kind: 'command' }>;
 
@@ -148,20 +153,38 @@ export function isWrite(request: Request): boolean {
  * version of the cluster.
  */
 export function unreadable(request: Request, version: number): string | null {
+  if (version < FORMAT_WITH_DATABASES && usesDatabases(request)) return noDatabasesAt(version);
   if (request.kind === 'command')
-    return isWrite(request) ? (tooNew(request, version) ?? unloggable(request, request.once)) : null;
+    return isWrite(request) ? unreadableCall(request, request.once, version) : null;
   if (request.kind !== 'transaction') return null;
   const { calls, once } = request;
   for (const call of calls) {
     if (!call.command.write && once === null) continue;
-    const error = tooNew(call, version) ?? unloggable(call, once);
+    const error = unreadableCall(call, once, version);
     if (error !== null) return error;
   }
   return null;
 }
 
+function unreadableCall(call: Call, once: Once | null, version: number): string | null {
+  const error = tooNew(call, version);
+  return error === null || withOneDatabase.has(call.command.name) ? unloggable(call, once) : error;
+}
+
+/** Returns the request as an entry runs it in a format that has one database. */
+export function inOneDatabase(request: Request): Request {
+  const older = <Some extends Call>(call: Some): Some => {
+    const command = withOneDatabase.get(call.command.name);
+    return command === undefined ? call : { ...call, command };
+  };
+  if (request.kind === 'command') return older(request);
+  if (request.kind !== 'transaction' || request.calls.every((call) => older(call) === call)) return request;
+  return { ...request, calls: request.calls.map(older) };
+}
+
 /** Returns the error for a request that the leader may not know; null if the leader knows it. */
 export function unknownToLeader(request: Request, version: number): string | null {
+  if (version < FORMAT_WITH_DATABASES && usesDatabases(request)) return noDatabasesAt(version);
   if (request.kind === 'command') return tooNew(request, version);
   if (request.kind !== 'transaction') return null;
   for (const call of request.calls) {
@@ -169,6 +192,17 @@ export function unknownToLeader(request: Request, version: number): string | nul
     if (error !== null) return error;
   }
   return null;
+}
+
+/** Whether the request concerns a database other than 0. */
+function usesDatabases(request: Request): boolean {
+  if ((request.database ?? 0) !== 0) return true;
+  if (request.kind !== 'transaction') return false;
+  const { calls, watches } = request;
+  return (
+    calls.some(({ command }) => command === selectedCommand) ||
+    watches.some(({ database = 0 }) => database !== 0)
+  );
 }
 
 /** The keys that the request names. */

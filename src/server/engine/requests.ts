@@ -35,7 +35,12 @@ import type { Entry, Rejection } from '../../raft/types.ts';
 import { BatchEncoder } from '../../store/encoding/batch.ts';
 import type { CommandSpec } from '../../store/command.ts';
 import { userCommands } from '../../store/commands/users.ts';
-import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_WITH_USERS } from '../../store/entry-format.ts';
+import {
+  FORMAT_MAX,
+  FORMAT_OF_ALL,
+  FORMAT_WITH_DATABASES,
+  FORMAT_WITH_USERS,
+} from '../../store/entry-format.ts';
 import { LogTime } from '../../store/keyspace/log-time.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import { keepsReply } from '../../store/encoding/logged.ts';
@@ -46,6 +51,7 @@ import type { Clock } from '../clock.ts';
 import {
   type Client,
   type CommandRequest,
+  inOneDatabase,
   isTry,
   isWrite,
   keysRead,
@@ -61,18 +67,12 @@ import {
 } from './request.ts';
 import { busy, diskFull } from '../errors.ts';
 import { Eviction, type Room, writesUnseen } from './eviction.ts';
+import { Upkeep } from './upkeep.ts';
 
 /** Bytes of requests accepted and not answered. Beyond this, new requests are refused with -BUSY. */
 export const PENDING_BYTES_MAX: number = 64 * 1024 * 1024;
 /** A batch is sealed before it grows beyond this; the rest waits for the next entry. */
 export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
-/**
- * Expired keys that one entry removes, in number and in bytes, but at least one key of any length. Further
- * keys wait for the next entry, invisible meanwhile. Without the limit in bytes, long keys could make an
- * entry that no other node would accept.
- */
-const EXPIRED_KEYS_PER_ENTRY = 1000;
-const EXPIRED_BYTES_PER_ENTRY: number = 1024 * 1024;
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
@@ -97,10 +97,7 @@ class Batch {
   /** The time of the entry, and the rules by which it is run. */
   time = 0;
   format: number = FORMAT_OF_ALL;
-  /** Keys that the entry removes before the first request runs. */
-  expired: readonly string[] = [];
-  /** Keys that the entry evicts. */
-  evicted: readonly string[] = [];
+  readonly upkeep: Upkeep = new Upkeep();
   /**
    * Accepts no more requests, and nothing is proposed behind this batch until it is applied. Either its last
    * request changes a user, so that later requests run by other rights, or only then is the free memory
@@ -164,6 +161,7 @@ export class Requests {
   /** No entry can bring a new time, because the disk is full. */
   #timeStands = false;
   readonly #eviction: Eviction;
+  readonly #databases: number;
 
   constructor(options: {
     store: StateMachine;
@@ -175,7 +173,10 @@ export class Requests {
     heap?: Room | undefined;
     /** The nodes that have the least room. */
     smallest?: () => readonly string[];
+    /** How many databases there are to be while this node leads. */
+    databases?: number | undefined;
   }) {
+    this.#databases = options.databases ?? 1;
     this.#store = options.store;
     this.#clock = options.clock;
     this.#proposer = options.proposer;
@@ -250,7 +251,7 @@ export class Requests {
   }
 
   /**
-   * Proposes an entry that expires keys, evicts keys or raises the version of the cluster, unless another
+   * Proposes an entry that does the upkeep or raises the version of the cluster, unless another
    * entry will do so soon.
    */
   expire(): void {
@@ -259,7 +260,8 @@ export class Requests {
     if (!this.#proposer.isLeading()) return;
     const { format } = this.#store;
     const newer = format < FORMAT_MAX && this.#proposer.entryFormat() > format;
-    if (newer || this.#store.hasDue(now) || this.#eviction.due) this.moveTimeOn();
+    const counts = format >= FORMAT_WITH_DATABASES && this.#newDatabases !== 0;
+    if (newer || counts || this.#store.hasDue(now) || this.#eviction.due) this.moveTimeOn();
   }
 
   proposed(id: number, index: number, term: number): void {
@@ -520,18 +522,18 @@ export class Requests {
     const format = known < FORMAT_MAX ? Math.max(known, this.#proposer.entryFormat()) : known;
     batch.format = format;
     this.#encoder.format = format;
+    const { upkeep } = batch;
+    if (format >= FORMAT_WITH_DATABASES) upkeep.databases = this.#newDatabases;
+    else batch.requests.forEach((request, at) => (batch.requests[at] = inOneDatabase(request)));
     // A batch of one huge request is as large as an entry may be.
-    if (batch.bytes <= BATCH_BYTES_MAX && this.#store.hasDue(time)) {
-      batch.expired = withinBytes(this.#store.dueKeys(time, EXPIRED_KEYS_PER_ENTRY), EXPIRED_BYTES_PER_ENTRY);
-      this.#encoder.addExpire(batch.expired);
-    }
+    if (batch.bytes <= BATCH_BYTES_MAX && this.#store.hasDue(time)) upkeep.expire(this.#store, time);
     // One eviction at a time: keys on their way still count as memory.
-    if (batch.bytes <= BATCH_BYTES_MAX && this.#eviction.due && !this.#evicts()) {
-      batch.evicted = withinBytes(this.#eviction.choose(batch.requests.length), EXPIRED_BYTES_PER_ENTRY);
-      if (batch.evicted.length > 0) this.#encoder.addEvict(batch.evicted);
-    }
+    if (batch.bytes <= BATCH_BYTES_MAX && this.#eviction.due && !this.#evicts())
+      upkeep.evict(this.#eviction.choose(batch.requests.length));
+    upkeep.encode(this.#encoder);
     for (const request of batch.requests) {
       if (!isWrite(request)) continue;
+      this.#encoder.select(request.database ?? 0);
       if (request.kind === 'command' && !request.command.write && format < FORMAT_WITH_USERS)
         // Only its number matters.
         this.#encoder.addTransaction([], [], request.once);
@@ -542,26 +544,38 @@ export class Requests {
     return this.#encoder.finish(time);
   }
 
+  /** The number of databases that the log should say; 0 if it does. No key is ever left out of reach. */
+  get #newDatabases(): number {
+    const { count, needed } = this.#store.databases;
+    const wanted = Math.max(this.#databases, needed);
+    return wanted === count ? 0 : wanted;
+  }
+
   /** Whether an eviction is under way. */
   #evicts(): boolean {
-    const evicts = ({ evicted }: Batch): boolean => evicted.length > 0;
+    const evicts = ({ upkeep }: Batch): boolean => upkeep.evicts;
     return this.#proposed.some(evicts) || [...this.#proposing.values()].some(evicts);
   }
 
   #execute(batch: Batch, entry: Entry): void {
     const store = this.#store;
     store.beginEntry(entry.index, batch.time, batch.format);
-    if (batch.expired.length > 0) store.expire(batch.expired);
-    if (batch.evicted.length > 0) store.evict(batch.evicted);
+    batch.upkeep.apply(store);
     this.#run(batch, (request) => {
       const { reply } = request.client;
       if (request.kind === 'command' && isWrite(request)) {
         if (request.waits !== undefined) return runOrWait(store, request, request.waits, store.time);
-        if (request.once === null) store.execute(request.command, request.args, reply);
+        if (request.once === null) store.execute(request.command, request.args, reply, request.database);
         else this.#executeOnce(request, request.once, batch.format);
       } else if (request.kind === 'transaction' && isWrite(request)) {
         if (request.once === null)
-          store.executeTransaction(request.calls, request.watches, reply, this.#observer(request.client));
+          store.executeTransaction(
+            request.calls,
+            request.watches,
+            reply,
+            this.#observer(request.client),
+            request.database,
+          );
         else this.#executeOnce(request, request.once, batch.format);
       } else return this.#runRead(request, store.time);
       return true;
@@ -574,8 +588,15 @@ export class Requests {
     const { client } = request;
     const keeps = keepsReply(request.kind === 'command' ? [request] : request.calls, format);
     const repeated = store.executeOnce(once, keeps, client.reply, (reply) => {
-      if (request.kind === 'command') store.execute(request.command, request.args, reply);
-      else store.executeTransaction(request.calls, request.watches, reply, this.#observer(client));
+      if (request.kind === 'command') store.execute(request.command, request.args, reply, request.database);
+      else
+        store.executeTransaction(
+          request.calls,
+          request.watches,
+          reply,
+          this.#observer(client),
+          request.database,
+        );
     });
     if (repeated) client.repeated();
   }
@@ -620,8 +641,16 @@ export class Requests {
 
   #touchesDue(batch: Batch, until: number): boolean {
     return batch.requests.some((request) =>
-      keysRead(request).some((key) => this.#store.deadlineOf(key) <= until),
+      keysRead(request).some((key) => this.#deadlineFor(request, key) <= until),
     );
+  }
+
+  /** Transactions and scripts may look for the key in any database. */
+  #deadlineFor(request: Request, key: string): number {
+    const store = this.#store;
+    if (request.kind === 'command' && request.command.group !== 'scripting')
+      return store.deadlineOf(key, request.database);
+    return Math.min(...store.databases.all.map(({ database }) => store.deadlineOf(key, database)));
   }
 
   /** Returns the latest time at which a read finds no key expired that is alive in the log. */
@@ -629,7 +658,7 @@ export class Requests {
     // A command that looks at all keys can't wait for each deadline: it sees the keys as the log does.
     if (looksAtAllKeys(request)) return this.#store.time;
     let time = now;
-    for (const key of keysRead(request)) time = Math.min(time, this.#store.deadlineOf(key) - 1);
+    for (const key of keysRead(request)) time = Math.min(time, this.#deadlineFor(request, key) - 1);
     return time;
   }
 
@@ -640,7 +669,7 @@ export class Requests {
     switch (request.kind) {
       case 'command':
         if (request.waits !== undefined) return runOrWait(this.#store, request, request.waits, now);
-        this.#store.read(request.command, request.args, client.reply, now);
+        this.#store.read(request.command, request.args, client.reply, now, request.database);
         break;
       case 'transaction':
         this.#store.readTransaction(
@@ -649,10 +678,16 @@ export class Requests {
           client.reply,
           now,
           this.#observer(client),
+          request.database,
         );
         break;
       case 'watch':
-        client.watched(request.keys.map((key) => ({ key, version: this.#store.version(key) })));
+        client.watched(
+          request.keys.map((key) => ({
+            key,
+            version: this.#store.version(key, this.#store.time, request.database),
+          })),
+        );
         client.reply.ok();
         break;
       case 'text':
@@ -711,11 +746,4 @@ function changesUsers(request: Request): boolean {
   return (
     request.kind === 'command' && request.command.anywhere === true && USER_COMMANDS.has(request.command)
   );
-}
-
-/** Returns the first keys that together have at most `bytes`, but at least one. */
-function withinBytes(keys: readonly string[], bytes: number): readonly string[] {
-  let sum = 0;
-  const end = keys.findIndex((key, at) => (sum += key.length) > bytes && at > 0);
-  return end === -1 ? keys : keys.slice(0, end);
 }

@@ -18,6 +18,7 @@ import type { DiskSpace } from './disk-space.ts';
 import type { DriverOptions, Peers } from './driver.ts';
 import type { ReplicaCheck } from './replica-check.ts';
 import type { Requests } from './requests.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
 
 /** The cluster as a node knows it. */
 export interface ClusterView
@@ -158,6 +159,7 @@ export class StatusView {
       members: members.map((member) => this.#memberStatus(member)),
       keys: store.size,
       keysWithExpiry: store.expiring,
+      databases: databasesOf(store),
       fsync,
       recovering,
       fetching: node.fetching !== null || node.restoring !== null,
@@ -217,4 +219,10 @@ export class StatusView {
   #msSince(at: number, progress?: Progress): number {
     return Math.round(this.#sources.node.now - Math.max(at, progress?.since ?? at));
   }
+}
+
+export function databasesOf(store: StateMachine): NonNullable<NodeStatus['databases']> {
+  return store.databases.all.flatMap(({ database, size, expiring }) =>
+    size === 0 ? [] : [{ database, keys: size, keysWithExpiry: expiring }],
+  );
 }

@@ -4,11 +4,11 @@
  * came. A watcher must not touch the store: it takes a note and looks when the entry is applied.
  */
 import type { Entry } from '../../store/keyspace/entry.ts';
-import type { EventClass, StoreListener } from '../../store/keyspace/listener.ts';
+import type { DenialReason, EventClass, StoreListener } from '../../store/keyspace/listener.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 
 /** All events of a node's store. */
-export interface StoreNews extends StoreListener {
+export interface StoreNews extends Required<StoreListener> {
   /** Called once, when the store has caught up with the cluster: see `Engine.caughtUp`. */
   caughtUp(): void;
 }
@@ -27,6 +27,7 @@ export class StoreEvents implements StoreNews {
     metaChanged: [],
     refused: [],
     restored: [],
+    swapped: [],
   };
 
   /** Takes the store's only place for a listener. */
@@ -51,16 +52,20 @@ export class StoreEvents implements StoreNews {
     for (const watcher of this.#watchers.caughtUp) watcher.caughtUp();
   }
 
-  changed(key: string, entry?: Readonly<Entry> | null): void {
-    for (const watcher of this.#watchers.changed) watcher.changed(key, entry);
+  changed(key: string, entry: Readonly<Entry> | null | undefined, database: number): void {
+    for (const watcher of this.#watchers.changed) watcher.changed(key, entry, database);
   }
 
-  cleared(): void {
-    for (const watcher of this.#watchers.cleared) watcher.cleared();
+  cleared(database: number): void {
+    for (const watcher of this.#watchers.cleared) watcher.cleared(database);
   }
 
-  event(type: EventClass, event: string, key: string): void {
-    for (const watcher of this.#watchers.event) watcher.event(type, event, key);
+  swapped(database: number): void {
+    for (const watcher of this.#watchers.swapped) watcher.swapped(database);
+  }
+
+  event(type: EventClass, event: string, key: string, database: number): void {
+    for (const watcher of this.#watchers.event) watcher.event(type, event, key, database);
   }
 
   message(channel: string, message: string, sharded: boolean): number {
@@ -73,7 +78,7 @@ export class StoreEvents implements StoreNews {
     for (const watcher of this.#watchers.metaChanged) watcher.metaChanged(table, key);
   }
 
-  refused(user: string, reason: 'command' | 'key' | 'channel', object: string): void {
+  refused(user: string, reason: DenialReason, object: string): void {
     for (const watcher of this.#watchers.refused) watcher.refused(user, reason, object);
   }
 

@@ -3,8 +3,9 @@
  *
  * ```
  * requests := format:u8  count  request*      2: requests and the names of writes have users
+ *                                             3: requests and their watches have databases
  * request  := head:u8  name  asker  body      head and name as in the store's `batch.ts`; format 1: no asker
- *   asker                 := user  index  doubtful:u8     see `writeUser` and {@link Sender}
+ *   asker                 := user  index  doubtful:u8  database    see `writeUser` and {@link Sender}
  *   command     (kind 1) := arguments
  *   transaction (kind 2) := watches  count  arguments*
  *   watch       (kind 3) := arguments                     the keys
@@ -19,6 +20,7 @@ import { ByteReader, ByteWriter, FormatError } from '../../store/base/bytes.ts';
 import {
   ONCE_BITS,
   readArguments,
+  readDatabase,
   readOnce,
   readUser,
   readWatches,
@@ -29,13 +31,15 @@ import {
 } from '../../store/encoding/batch.ts';
 import type { Watch } from '../../store/command.ts';
 import { withoutOwner } from '../../store/commands/on-behalf.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_USERS } from '../../store/entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../../store/entry-format.ts';
 import type { Wait } from '../../store/context.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import type { Request } from '../engine/request.ts';
 
 const FORMAT_VERSION = 1;
-const FORMAT_VERSION_WITH_USERS = 2;
+const FORMAT_VERSION_WITH_DATABASES = 3;
+/** The format of log entries whose names and watches each format has. */
+const ENTRY_FORMATS = [FORMAT_OF_ALL, FORMAT_WITH_USERS, FORMAT_WITH_DATABASES];
 const KIND = { command: 1, transaction: 2, watch: 3, waiting: 4 } as const;
 const OUTCOME = {
   reply: 0,
@@ -61,7 +65,7 @@ export interface Sender {
 }
 
 /** A request before its commands are looked up. `sender`: `null` when the rights were checked before. */
-export type Arrived = { readonly sender: Sender | null } & (
+export type Arrived = { readonly sender: Sender | null; readonly database: number } & (
   | {
       readonly kind: 'command';
       readonly once: Once | null;
@@ -108,13 +112,14 @@ export function encodeRequests(
 ): Uint8Array {
   const writer = new ByteWriter(BUFFER_BYTES);
   const owned = looksAtUsers(format);
-  writer.byte(owned ? FORMAT_VERSION_WITH_USERS : FORMAT_VERSION);
+  writer.byte(FORMAT_VERSION + ENTRY_FORMATS.findLastIndex((each) => each <= format));
   writer.varint(requests.length);
-  const writeSender = ({ client }: Travelling): void => {
+  const writeSender = ({ client, database = 0 }: Travelling): void => {
     if (!owned) return;
     writeUser(writer, client.userName);
     writer.varint(appliedIndex);
     writer.byte(client.doubtful === true ? 1 : 0);
+    if (format >= FORMAT_WITH_DATABASES) writer.varint(database);
   };
   for (const request of requests) {
     switch (request.kind) {
@@ -127,7 +132,7 @@ export function encodeRequests(
       case 'transaction':
         writeHead(writer, KIND.transaction, request.once, format);
         writeSender(request);
-        writeWatches(writer, request.watches);
+        writeWatches(writer, request.watches, format);
         writer.varint(request.calls.length);
         for (const { args } of request.calls) writeArguments(writer, args);
         break;
@@ -142,26 +147,28 @@ export function encodeRequests(
 
 /** Throws a {@link FormatError} when the bytes are no requests. */
 export function decodeRequests(bytes: Uint8Array): Arrived[] {
-  return decode(bytes, FORMAT_VERSION_WITH_USERS, 2, (reader, version) => {
+  return decode(bytes, FORMAT_VERSION_WITH_DATABASES, 2, (reader, version) => {
     const head = reader.byte('a request');
-    const once = readOnce(reader, head, version === FORMAT_VERSION ? FORMAT_OF_ALL : FORMAT_WITH_USERS);
+    const format = ENTRY_FORMATS[version - FORMAT_VERSION] ?? FORMAT_OF_ALL;
+    const once = readOnce(reader, head, format);
     const sender = version === FORMAT_VERSION ? null : readSender(reader);
+    const database = format >= FORMAT_WITH_DATABASES ? readDatabase(reader) : 0;
     switch (head & ~ONCE_BITS) {
       case KIND.command:
-        return { kind: 'command', sender, once, args: readArguments(reader), waits: 'no' };
+        return { kind: 'command', sender, database, once, args: readArguments(reader), waits: 'no' };
       case KIND.waiting: {
         const waits = reader.byte('whether a client waits') === 0 ? 'may' : 'again';
-        return { kind: 'command', sender, once, args: readArguments(reader), waits };
+        return { kind: 'command', sender, database, once, args: readArguments(reader), waits };
       }
       case KIND.transaction: {
-        const watches = readWatches(reader);
+        const watches = readWatches(reader, format);
         const calls: string[][] = [];
         for (let left = reader.count('the number of calls', 2); left > 0; left--)
           calls.push(readArguments(reader));
-        return { kind: 'transaction', sender, once, watches, calls };
+        return { kind: 'transaction', sender, database, once, watches, calls };
       }
       case KIND.watch:
-        return { kind: 'watch', sender, keys: readArguments(reader) };
+        return { kind: 'watch', sender, database, keys: readArguments(reader) };
       default:
         return reader.fail(`request ${head} is unknown, before or`);
     }
@@ -193,12 +200,12 @@ export function encodeOutcomes(outcomes: readonly Outcome[]): Uint8Array {
         break;
       case 'watches':
         writer.byte(OUTCOME.watches);
-        writeWatches(writer, outcome.watches);
+        writeWatches(writer, outcome.watches, FORMAT_OF_ALL);
         break;
       case 'waits':
         writer.byte(outcome.wait === null ? OUTCOME.waitsAgain : OUTCOME.waits);
         if (outcome.wait === null) break;
-        writeWatches(writer, outcome.seen);
+        writeWatches(writer, outcome.seen, FORMAT_OF_ALL);
         writer.double(outcome.wait.timeoutMs);
         writeArguments(writer, outcome.wait.retry);
     }
@@ -221,11 +228,11 @@ export function decodeOutcomes(bytes: Uint8Array): Outcome[] {
       case OUTCOME.unknown:
         return { kind: 'unknown' };
       case OUTCOME.watches:
-        return { kind: 'watches', watches: readWatches(reader) };
+        return { kind: 'watches', watches: readWatches(reader, FORMAT_OF_ALL) };
       case OUTCOME.waitsAgain:
         return { kind: 'waits', wait: null, seen: [] };
       case OUTCOME.waits: {
-        const seen = readWatches(reader);
+        const seen = readWatches(reader, FORMAT_OF_ALL);
         const timeoutMs = reader.double('a timeout');
         const wait = { keys: seen.map(({ key }) => key), timeoutMs, retry: readArguments(reader) };
         return { kind: 'waits', wait, seen };

@@ -433,13 +433,14 @@ describe('the codec', () => {
       }) as Request;
     const watch = { kind: 'watch', client, keys: ['a', 'b'] };
     const requests = [command('SET a 1'), exec, watch, waits(false), waits(true)] as const;
-    const come = (sender: Sender | null): unknown => [
-      { kind: 'command', sender, once: null, args: ['SET', 'a', '1'], waits: 'no' },
-      { kind: 'transaction', sender, once: exec.once, watches: exec.watches, calls: [['GET', 'k']] },
-      { kind: 'watch', sender, keys: ['a', 'b'] },
-      { kind: 'command', sender, once: null, args: ['BLPOP', 'a', '0'], waits: 'may' },
-      { kind: 'command', sender, once: null, args: ['BLPOP', 'a', '0'], waits: 'again' },
-    ];
+    const come = (sender: Sender | null): unknown =>
+      [
+        { kind: 'command', sender, once: null, args: ['SET', 'a', '1'], waits: 'no' },
+        { kind: 'transaction', sender, once: exec.once, watches: exec.watches, calls: [['GET', 'k']] },
+        { kind: 'watch', sender, keys: ['a', 'b'] },
+        { kind: 'command', sender, once: null, args: ['BLPOP', 'a', '0'], waits: 'may' },
+        { kind: 'command', sender, once: null, args: ['BLPOP', 'a', '0'], waits: 'again' },
+      ].map((request) => ({ ...request, database: 0 }));
     expect(decodeRequests(encodeRequests(requests as never, FORMAT_MAX, 300))).toEqual(come(null));
     const anns = requests.map((request) => ({ ...request, client: { userName: 'ann' } }));
     expect(decodeRequests(encodeRequests(anns as never, FORMAT_MAX, 300))).toEqual(

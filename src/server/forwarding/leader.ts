@@ -12,6 +12,7 @@ import { refusalOf } from '../access/acl-log.ts';
 import { type Asker, permittedTo } from '../access/permission.ts';
 import { BATCH_BYTES_MAX } from '../engine/requests.ts';
 import type { User, Users } from '../access/users.ts';
+import { databaseAfter } from '../../store/commands/databases.ts';
 
 /** Limit of one reply, and of all replies to the writes of one question and to the reads before them. */
 export const FORWARDED_REPLY_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -70,7 +71,11 @@ function show(engine: Pick<Engine, 'activity' | 'now'>, request: Request): void 
   const { monitors } = engine.activity;
   if (monitors.none) return;
   const calls = request.kind === 'command' ? [request] : request.kind === 'transaction' ? request.calls : [];
-  for (const { command, args } of calls) monitors.show(command, args, 'forwarded', engine.now());
+  let { database = 0 } = request;
+  for (const call of calls) {
+    database = databaseAfter(call, database);
+    monitors.show(call.command, call.args, 'forwarded', engine.now(), database);
+  }
 }
 
 type KnownUsers = Pick<Users, 'get' | 'current' | 'deletedAt' | 'open' | 'aclLog'>;
@@ -189,19 +194,20 @@ class ForwardedClient implements Client, Asker {
 
 /** Looks up the commands. Throws when the asking node knows a command that this node does not know. */
 function requestOf(arrived: Arrived, client: ForwardedClient): Request {
+  const { database } = arrived;
   switch (arrived.kind) {
     case 'watch':
-      return { kind: 'watch', client, keys: arrived.keys };
+      return { kind: 'watch', client, database, keys: arrived.keys };
     case 'command': {
       const { command, args } = callOf(arrived.args);
-      const request: Request = { kind: 'command', client, command, args, once: arrived.once };
+      const request: Request = { kind: 'command', client, database, command, args, once: arrived.once };
       return arrived.waits === 'no'
         ? request
         : { ...request, waits: client.waits(arrived.waits === 'again') };
     }
     case 'transaction': {
       const { watches, once } = arrived;
-      return { kind: 'transaction', client, calls: arrived.calls.map(callOf), watches, once };
+      return { kind: 'transaction', client, database, calls: arrived.calls.map(callOf), watches, once };
     }
   }
 }

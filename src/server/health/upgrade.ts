@@ -15,6 +15,10 @@ import type { Transport } from '../../transport/transport.ts';
 import type { Upgrade } from '../status.ts';
 import type { Members, MembersOptions } from './members.ts';
 
+/** How long requests wait for the version of a new cluster, and how often they look. */
+export const VERSION_WAIT_MS = 3000;
+export const VERSION_CHECK_MS = 10;
+
 export interface ClusterVersionOptions extends Pick<MembersOptions, 'id' | 'logger' | 'notes'> {
   readonly store: StateMachine;
   /** Whether this node has founded the cluster, which begins at the newest version but lacks it yet. */
@@ -48,6 +52,11 @@ export class ClusterVersion {
       else if (!this.#knowsNewest(id)) waitsFor.push({ id, why: 'older release' });
     }
     return { to: FORMAT_MAX, waitsFor };
+  }
+
+  /** Whether the version is about to rise, as it does a moment after a new cluster has a leader. */
+  get rises(): boolean {
+    return this.#raises && this.#options.store.format < FORMAT_MAX;
   }
 
   /** Makes the next entry raise the version. Leader only, and only if {@link upgrade} waits for nobody. */

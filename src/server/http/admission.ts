@@ -9,12 +9,13 @@ import { denialText } from '../access/permission.ts';
 import { credentialsOf, type User, type Users } from '../access/users.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { Client } from '../engine/request.ts';
-import { clusterDown } from '../errors.ts';
+import { noDatabasesAt, clusterDown } from '../errors.ts';
 import { type Forwarder, LEADER_WAIT_MS } from '../forwarding/follower.ts';
 import { quoted } from '../resp/quoted.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import { fromNamedPage } from './browser-guard.ts';
 import { fail, HttpError } from './errors.ts';
+import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 
 const NOT_SERVING = 'this node does not serve clients now; its log says why';
 const NOT_CAUGHT_UP = 'this node was started and has not caught up with the cluster yet; retry in a moment';
@@ -26,7 +27,15 @@ const LEADER_CHECK_MS = 50;
 export interface CommandTarget {
   readonly engine: Pick<
     Engine,
-    'leading' | 'caughtUp' | 'submit' | 'now' | 'activity' | 'status' | 'logFormat'
+    | 'leading'
+    | 'caughtUp'
+    | 'submit'
+    | 'now'
+    | 'activity'
+    | 'status'
+    | 'logFormat'
+    | 'versionRises'
+    | 'databases'
   >;
   readonly forwarder: Pick<Forwarder, 'submit'>;
 }
@@ -48,6 +57,8 @@ export interface Caller extends CommandTarget {
   readonly reply: FastifyReply;
   readonly users: Users;
   readonly user: User;
+  /** As `?db=` says. */
+  readonly database: number;
 }
 
 /** Returns a hook for `onRequest`. It runs before the body, which may be long: strangers can't send one. */
@@ -88,7 +99,24 @@ export async function callerOf(
   const { engine } = node;
   if (fresh && !(await upToDate(engine))) refuseWith(node, clusterDown(engine.status().state));
   const user = await admitted(users, request, reply, tls?.userOf(request.socket));
-  return user === null ? null : { ...node, request, reply, users, user };
+  return user === null ? null : { ...node, request, reply, users, user, database: databaseOf(request, node) };
+}
+
+function databaseOf({ query }: FastifyRequest, { engine }: CommandTarget): number {
+  const text = String((query as { db?: string | number }).db ?? 0);
+  if (/^\d+$/.test(text) && Number(text) < engine.databases) return Number(text);
+  if (engine.logFormat < FORMAT_WITH_DATABASES) throw HttpError.of(noDatabasesAt(engine.logFormat));
+  throw new HttpError(
+    400,
+    'invalid',
+    `db must be a number from 0 to ${engine.databases - 1}, not ${quoted(text)}`,
+  );
+}
+
+/** Refuses a SELECT that would change the database: nothing could remember it. */
+export function checkSelect(caller: Caller, { name }: CommandSpec, args: readonly string[]): void {
+  if (name === 'select' && (args[1] !== '0' || caller.database !== 0))
+    refuseWith(caller, 'ERR over HTTP the URL chooses the database: add ?db=<number>');
 }
 
 /** Refuses a request with the text of an error reply, which the statistics count. */
@@ -100,7 +128,7 @@ export function refuseWith({ engine }: CommandTarget, text: string): never {
 /** Refuses the request unless its user may run the command. */
 export function checkRights(caller: Caller, command: CommandSpec, args: readonly string[]): void {
   const { engine, users, user, request } = caller;
-  const denial = user.restricted ? user.rights.check(command, args) : null;
+  const denial = user.restricted ? user.rights.check(command, args, caller.database) : null;
   if (denial === null) return;
   const { reason, position } = denial;
   engine.activity.rejected(command);

@@ -14,6 +14,7 @@ import {
   type Caller,
   callerOf,
   checkRights,
+  checkSelect,
   refuseWith,
   turnStrangersAway,
   type UserRouteOptions,
@@ -56,6 +57,7 @@ async function run(caller: Caller, command: Command, args: readonly string[]): P
   const { engine, users } = caller;
   checkRights(caller, command, args);
   if (command.kind === 'pure') {
+    checkSelect(caller, command, args);
     show(caller, command, args);
     engine.activity.counts(command);
     const json = new JsonReply(engine.activity.errored);

@@ -6,6 +6,7 @@
  * `exactly-once.ts`. A repeated request gets the first answer, and the header `Idempotency-Replayed: true`.
  */
 import { createHash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyRequest } from 'fastify';
 import type { Denial } from '../../store/acl/rights.ts';
 import type { Call, CommandSpec } from '../../store/command.ts';
@@ -14,11 +15,12 @@ import { KEY_BYTES_MAX, type Once } from '../../store/replicated/exactly-once.ts
 import { refusalOf } from '../access/acl-log.ts';
 import { type Asker, permittedTo } from '../access/permission.ts';
 import type { Command } from '../commands/context.ts';
-import { type Client, isWrite, type Request } from '../engine/request.ts';
+import { type Client, isWrite, type Request, unknownToLeader } from '../engine/request.ts';
 import { clusterDown } from '../errors.ts';
 import { addressOf, type Caller, clientOf } from './admission.ts';
 import { HttpError } from './errors.ts';
 import { type Json, JsonReply } from './json-reply.ts';
+import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 
 /** Bytes that are kept of the SHA-256 of a command: half of it is plenty against accidents. */
 const FINGERPRINT_BYTES = 16;
@@ -42,9 +44,9 @@ export function submitTransaction(caller: Caller, calls: readonly Call[]): Promi
 }
 
 /** Shows a command to the clients that use MONITOR. */
-export function show({ engine, request }: Caller, command: Command, args: readonly string[]): void {
+export function show({ engine, request, database }: Caller, command: Command, args: readonly string[]): void {
   const { monitors } = engine.activity;
-  if (!monitors.none) monitors.show(command, args, addressOf(request), engine.now());
+  if (!monitors.none) monitors.show(command, args, addressOf(request), engine.now(), database);
 }
 
 export function resultOf({ failure, result }: JsonReply): Json {
@@ -59,10 +61,11 @@ export function idempotencyKeyOf({ headers }: FastifyRequest): string | null {
   return key ?? null;
 }
 
-function onceFor({ request, user }: Caller, calls: readonly Call[]): Once | null {
+function onceFor({ request, user, database }: Caller, calls: readonly Call[]): Once | null {
   const key = idempotencyKeyOf(request);
   if (key === null) return null;
   const hash = createHash('sha256');
+  if (database !== 0) hash.update(`@${database} `);
   for (const { command, args } of calls) {
     // The reply of a script depends on the rights of its user, so it is kept for that user alone.
     const asked =
@@ -90,7 +93,7 @@ class Submission implements Client, Asker {
     this.reply = new JsonReply(caller.engine.activity.errored);
     this.remoteAddress = addressOf(caller.request);
     this.#caller = caller;
-    this.#request = requestOf(this);
+    this.#request = { ...requestOf(this), database: caller.database };
   }
 
   get userName(): string {
@@ -99,10 +102,17 @@ class Submission implements Client, Asker {
 
   async run(): Promise<Json> {
     const { engine } = this.#caller;
+    for (let left = VERSION_WAIT_MS; left > 0 && this.#awaitsVersion; left -= VERSION_CHECK_MS)
+      await sleep(VERSION_CHECK_MS);
     if (engine.leading) engine.submit(isWrite(this.#request) ? 'log' : 'read', this.#request);
     else this.#forward();
     await this.#answered.promise;
     return resultOf(this.reply);
+  }
+
+  get #awaitsVersion(): boolean {
+    const { versionRises, logFormat } = this.#caller.engine;
+    return versionRises && unknownToLeader(this.#request, logFormat) !== null;
   }
 
   permitted(request: Request): Request {

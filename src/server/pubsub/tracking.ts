@@ -22,6 +22,8 @@
  * as the node's own state. When a snapshot replaces that state, the node can't know what has changed. Then,
  * as after FLUSHALL, all copies are invalid.
  *
+ * As in Redis, keys are remembered by their names alone, whatever their database.
+ *
  * A connection that does not track costs nothing. Connections that track submit commands of their own, which
  * remember the keys that they read before they run ({@link Tracker.following}). The store is watched only
  * while there are such connections.
@@ -184,6 +186,7 @@ export class Tracking {
   readonly #watcher: StoreWatcher = {
     changed: (key) => this.#changed(key),
     cleared: () => this.#clearedAll(),
+    swapped: () => this.#clearedAll(),
     restored: () => this.#clearedAll(),
     event: (type, event, key) => {
       // The client's own write has met something that had expired, which is news to the client.

@@ -20,6 +20,7 @@ import {
   tellUnknown,
 } from '../engine/request.ts';
 import { StoreEvents } from '../engine/store-events.ts';
+import { databasesOf } from '../engine/status-view.ts';
 
 export const SELF: NodeAddress = { id: asNodeId('n1'), host: '127.0.0.1', port: 7001 };
 export const OTHER: NodeAddress = { id: asNodeId('n2'), host: '127.0.0.1', port: 7002 };
@@ -40,6 +41,12 @@ export class FakeEngine implements Engine {
 
   get logFormat(): number {
     return this.store.format;
+  }
+
+  versionRises = false;
+
+  get databases(): number {
+    return this.store.databases.count;
   }
 
   get appliedIndex(): number {
@@ -257,6 +264,7 @@ export class FakeEngine implements Engine {
       })),
       keys: this.store.size,
       keysWithExpiry: this.store.expiring,
+      databases: databasesOf(this.store),
       fsync: 'always',
       recovering: false,
       fetching: false,
@@ -284,28 +292,40 @@ export class FakeEngine implements Engine {
     if (entry) store.beginEntry(++this.lastProposedIndex, this.now(), FORMAT_MAX);
     this.#answer(lane, (asked) => {
       const request = permitted(asked);
-      const { client } = request;
+      const { client, database } = request;
       switch (request.kind) {
         case 'command':
           if (request.waits !== undefined) return runOrWait(store, request, request.waits, this.now());
           if (request.once !== null) {
             const repeated = store.executeOnce(request.once, true, client.reply, (reply) =>
-              store.execute(request.command, request.args, reply),
+              store.execute(request.command, request.args, reply, database),
             );
             if (repeated) client.repeated();
-          } else if (request.command.write) store.execute(request.command, request.args, client.reply);
-          else store.read(request.command, request.args, client.reply, this.now());
+          } else if (request.command.write)
+            store.execute(request.command, request.args, client.reply, database);
+          else store.read(request.command, request.args, client.reply, this.now(), database);
           break;
         case 'transaction':
           if (request.once !== null) {
             store.executeOnce(request.once, true, client.reply, (reply) =>
-              store.executeTransaction(request.calls, request.watches, reply),
+              store.executeTransaction(request.calls, request.watches, reply, undefined, database),
             );
-          } else if (isWrite(request)) store.executeTransaction(request.calls, request.watches, client.reply);
-          else store.readTransaction(request.calls, request.watches, client.reply, this.now());
+          } else if (isWrite(request))
+            store.executeTransaction(request.calls, request.watches, client.reply, undefined, database);
+          else
+            store.readTransaction(
+              request.calls,
+              request.watches,
+              client.reply,
+              this.now(),
+              undefined,
+              database,
+            );
           break;
         case 'watch':
-          client.watched(request.keys.map((key) => ({ key, version: store.version(key) })));
+          client.watched(
+            request.keys.map((key) => ({ key, version: store.version(key, store.time, database) })),
+          );
           client.reply.ok();
           break;
         case 'text':

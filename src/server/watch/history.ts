@@ -42,10 +42,13 @@ export class History {
   readonly #keys: string[] = [];
   readonly #values: (string | null)[] = [];
   readonly #indexes: Float64Array;
+  readonly #databases: Uint16Array;
   readonly #counts: Uint32Array;
   readonly #versions: Float64Array;
   /** Kept, because a look at an old string misses the processor's cache. */
   readonly #sizes: Uint32Array;
+  /** By database: the position behind its last SWAPDB. */
+  readonly #swaps: number[] = [];
   #bytesLeft: number;
   /** The moment before the oldest change. */
   readonly #beginning: { index: number; count: number };
@@ -56,28 +59,43 @@ export class History {
     this.#bytesLeft = bytes;
     this.#slots = Math.ceil(bytes / BYTES_PER_SLOT);
     this.#indexes = new Float64Array(this.#slots);
+    this.#databases = new Uint16Array(this.#slots);
     this.#counts = new Uint32Array(this.#slots);
     this.#versions = new Float64Array(this.#slots);
     this.#sizes = new Uint32Array(this.#slots);
     this.#beginning = { index: store.appliedIndex, count: Infinity };
   }
 
-  changed(key: string, entry?: Readonly<Entry> | null): void {
-    if (entry === null) this.#add('delete', key, null);
+  changed(key: string, entry: Readonly<Entry> | null | undefined, database: number): void {
+    if (entry === null) this.#add('delete', key, null, database);
     else if (entry !== undefined) {
       const { value } = entry;
       const shown = typeof value === 'string' && value.length <= SHOWN_BYTES_MAX ? value : null;
-      this.#add(typeOf(value), entry.key, shown);
+      this.#add(typeOf(value), entry.key, shown, database);
     }
   }
 
-  cleared(): void {
-    this.#add('clear', '', null);
+  cleared(database: number): void {
+    this.#add('clear', '', null, database);
+  }
+
+  swapped(database: number): void {
+    this.cleared(database);
+    this.#swaps[database] = this.end;
+  }
+
+  /** Whether the changes from the position on are gone, or don't tell what became of the database. */
+  isLost(position: number, database: number): boolean {
+    return position < Math.max(this.start, this.#swaps[database] ?? 0);
+  }
+
+  databaseAt(position: number): number {
+    return this.#databases[position % this.#slots] ?? 0;
   }
 
   /** The changes that led to a snapshot are unknown: one change that is gone stands for them. */
   restored(): void {
-    this.cleared();
+    this.cleared(0);
     while (this.start < this.end) this.#dropOldest();
     this.#beginning.index = this.#store.appliedIndex;
     this.#beginning.count = Infinity;
@@ -113,7 +131,7 @@ export class History {
     return low;
   }
 
-  #add(kind: Change['kind'], key: string, value: string | null): void {
+  #add(kind: Change['kind'], key: string, value: string | null, database: number): void {
     const index = this.#store.appliedIndex + 1;
     const version = this.#store.writeNumber;
     let count = 1;
@@ -121,7 +139,8 @@ export class History {
     if (this.start < this.end && this.#indexes[last] === index) {
       count = this.#counts[last] ?? 0;
       // The steps of one command on one key are one change.
-      if (this.#versions[last] === version && this.keyAt(this.end - 1) === key && kind !== 'clear') {
+      const isSameWrite = this.#versions[last] === version && this.#databases[last] === database;
+      if (isSameWrite && this.keyAt(this.end - 1) === key && kind !== 'clear') {
         this.#empty(last);
         this.end--;
       } else count++;
@@ -135,6 +154,7 @@ export class History {
     this.#keys[slot] = key;
     this.#values[slot] = value;
     this.#indexes[slot] = index;
+    this.#databases[slot] = database;
     this.#counts[slot] = count;
     this.#versions[slot] = version;
     this.#sizes[slot] = size;

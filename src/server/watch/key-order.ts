@@ -1,7 +1,7 @@
 /**
- * All keys in the order of their bytes, for lists and for the state that a watcher begins with. The store
- * keeps no order. The index is built in steps when somebody asks for it, follows the writes from then on, and
- * is dropped when nobody has used it for a while: a cluster without lists pays nothing.
+ * The keys of a database in the order of their bytes, for lists and for the state that a watcher begins with.
+ * The store keeps no order. The index is built in steps when somebody asks for it, follows the writes from
+ * then on, and is dropped when nobody has used it for a while: a cluster without lists pays nothing.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Tree } from '../../store/base/tree.ts';
@@ -16,13 +16,15 @@ const STEP_MS = 2;
 export class KeyOrder {
   readonly #store: StateMachine;
   readonly #events: StoreEvents;
+  readonly #database: number;
   readonly #keys = new Tree<string>((one, other) => (one < other ? -1 : one === other ? 0 : 1));
   /** The first shard whose keys may be missing. */
   #shard = 0;
   #building: Promise<void> | null = null;
   #unused: NodeJS.Timeout | null = null;
 
-  constructor(store: StateMachine, events: StoreEvents) {
+  constructor(store: StateMachine, events: StoreEvents, database: number) {
+    this.#database = database;
     this.#store = store;
     this.#events = events;
   }
@@ -50,17 +52,19 @@ export class KeyOrder {
     for (; !this.isBuilt; await nextTurn()) {
       (this.#unused ??= this.#follow()).refresh();
       const until = performance.now() + STEP_MS;
-      do for (const { key } of this.#store.entriesOf(this.#shard++)) this.#keys.put(key);
+      do for (const { key } of this.#store.entriesOf(this.#shard++, this.#database)) this.#keys.put(key);
       while (!this.isBuilt && performance.now() < until);
     }
   }
 
   /** Follows the writes until the timer ends. */
   #follow(): NodeJS.Timeout {
+    const own = this.#database;
     const end = this.#events.watch({
-      event: (type, _event, key) => type === 'n' && this.#keys.put(key),
-      changed: (key, entry) => entry === null && this.#keys.delete(key),
-      cleared: () => this.#keys.clear(),
+      event: (type, _event, key, database) => database === own && type === 'n' && this.#keys.put(key),
+      changed: (key, entry, database) => database === own && entry === null && this.#keys.delete(key),
+      swapped: (database) => database === own && this.#forget(),
+      cleared: (database) => database === own && this.#keys.clear(),
       restored: () => this.#forget(),
     });
     return setTimeout(() => {

@@ -55,11 +55,11 @@ export class Streams {
   /** Resolves to whether the stream goes on. */
   async #step(stream: Stream): Promise<boolean> {
     const { watcher, prefix, response, goesOn } = stream;
-    const { store, order } = this.#keys;
+    const { store } = this.#keys;
     if (!this.#open.has(stream) || response.req.socket.destroyed || store.isEmptied || !goesOn())
       return false;
     if (watcher.needsOrder) {
-      await Promise.race([order.build(), sleep(CONFIRM_EVERY_MS, null, { ref: false })]);
+      await Promise.race([watcher.order.build(), sleep(CONFIRM_EVERY_MS, null, { ref: false })]);
       // A comment: clients take silence for a dead node.
       if (watcher.needsOrder) await this.#answers.write(response, [Buffer.from(':\n\n')]);
       return true;

@@ -10,12 +10,13 @@ import { type Piece, SharedItems } from './piece.ts';
 import { WaitingWatchers } from './waiting-watchers.ts';
 import { type Keys, Watcher } from './watcher.ts';
 
-const INTEREST = { prefix: 'a', exact: false, mayRead: () => true };
+const INTEREST = { prefix: 'a', exact: false, database: 0, mayRead: () => true };
 
 function keysOf(store: StateMachine, bytes = 2 ** 20): Keys {
   const [events, history] = [new StoreEvents(store), new History(store, bytes)];
   events.watch(history);
-  return { clusterId: 'c', store, history, order: new KeyOrder(store, events), shared: new SharedItems() };
+  const order = new KeyOrder(store, events, 0);
+  return { clusterId: 'c', store, history, orderOf: () => order, shared: new SharedItems() };
 }
 
 function parsed(piece: Piece | null) {
@@ -108,7 +109,7 @@ test('a watcher of any speed holds the state of the store at every ready', async
     fc.asyncProperty(steps, async (writes) => {
       const harness = new Harness();
       const keys = keysOf(harness.store, 2 ** 20 + 100);
-      await keys.order.build();
+      await keys.orderOf(0).build();
       const [watcher, held] = [new Watcher(keys, INTEREST, null), new Map<string, number>()];
       const take = (events: ReturnType<typeof parsed>): void => {
         for (const { name, key, version } of events) {
@@ -136,7 +137,7 @@ test('a watcher of any speed holds the state of the store at every ready', async
 
 test('a snapshot resets watchers that had seen everything, and outdates ids and the order', async () => {
   const [harness, keys] = [new Harness(), keysOf(new StateMachine())];
-  await keys.order.build();
+  await keys.orderOf(0).build();
   const watcher = new Watcher(keys, INTEREST, 0);
   const woken = new WaitingWatchers(keys.history).wait('a');
   harness.run('SET', 'a', '1');
@@ -148,7 +149,7 @@ test('a snapshot resets watchers that had seen everything, and outdates ids and 
     null,
   ]);
   expect(watcher.needsOrder).toBe(true);
-  await keys.order.build();
+  await keys.orderOf(0).build();
   expect(rest(watcher).map(({ name }) => name)).toEqual(['reset', 'set', 'ready']);
 });
 

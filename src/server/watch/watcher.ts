@@ -27,11 +27,12 @@ export interface Keys {
   readonly clusterId: string;
   readonly store: StateMachine;
   readonly history: History;
-  readonly order: KeyOrder;
+  readonly orderOf: (database: number) => KeyOrder;
   readonly shared: SharedItems;
 }
 
 export interface Interest {
+  readonly database: number;
   readonly prefix: string;
   /** Whether the prefix is the whole key. */
   readonly exact: boolean;
@@ -57,12 +58,16 @@ export class Watcher {
 
   /** Whether the next piece is a reset. */
   get isLost(): boolean {
-    return this.position < this.#keys.history.start;
+    return this.#keys.history.isLost(this.position, this.#interest.database);
+  }
+
+  get order(): KeyOrder {
+    return this.#keys.orderOf(this.#interest.database);
   }
 
   /** Whether the order of the keys must be built before the next piece. */
   get needsOrder(): boolean {
-    return !this.#interest.exact && (this.isLost || this.#unsent !== null) && !this.#keys.order.isBuilt;
+    return !this.#interest.exact && (this.isLost || this.#unsent !== null) && !this.order.isBuilt;
   }
 
   /** Lets the watcher know how far it is, though its keys may not have changed. */
@@ -94,6 +99,7 @@ export class Watcher {
     const [unsent, piece] = [this.#unsent, new Piece()];
     const end = Math.min(history.end, this.position + PIECE_KEYS);
     for (; this.position < end && piece.length < PIECE_BYTES; this.position++) {
+      if (history.databaseAt(this.position) !== this.#interest.database) continue;
       const key = history.keyAt(this.position);
       if (key !== null && (!this.#wants(key) || (unsent !== null && key >= unsent))) continue;
       const { index, count, kind: type, version, value } = history.at(this.position);
@@ -111,7 +117,7 @@ export class Watcher {
     this.#unsent = null;
     if (exact) return this.#addState(piece, prefix);
     let left = PIECE_KEYS;
-    this.#keys.order.visit(from, (key) => {
+    this.order.visit(from, (key) => {
       if (!key.startsWith(prefix)) return false;
       if (piece.length >= PIECE_BYTES || left-- === 0) this.#unsent = key;
       else this.#addState(piece, key);
@@ -121,15 +127,16 @@ export class Watcher {
 
   #addState(piece: Piece, key: string): void {
     const { store } = this.#keys;
-    const entry = this.#wants(key) ? store.find(key, store.time) : undefined;
+    const keyspace = store.databases.at(this.#interest.database);
+    const entry = this.#wants(key) ? keyspace.find(key, store.time) : undefined;
     if (entry === undefined) return;
-    const { value, version } = entry;
+    const [value, version] = [entry.value, keyspace.versionOf(entry)];
     this.#event(
       piece,
       'set',
       NO_MOMENT,
       { key, type: typeOf(value), version, value: shownOf(value) },
-      `${version}`,
+      `${keyspace.database} ${version}`,
     );
   }
 

@@ -1,6 +1,6 @@
 /**
  * A user's rights, prepared for a check of every command. One selector has to allow the whole request: the
- * command, each key for the way it is used, and each channel.
+ * command, its databases, each key for the way it is used, and each channel.
  */
 import type { CommandSpec } from '../command.ts';
 import { matchesGlob } from '../base/glob.ts';
@@ -8,10 +8,11 @@ import { hasKeys, type KeyFlag, keyReferences, type KeyReference } from '../key-
 import { Allowed } from './allowed.ts';
 import type { Catalogue } from './catalogue.ts';
 import { READ, type Selector, type UserRules, WRITE } from './rules.ts';
+import type { DenialReason } from '../keyspace/listener.ts';
 
 /** Why a request is denied, and the position of the argument at fault. */
 export interface Denial {
-  readonly reason: 'command' | 'key' | 'channel';
+  readonly reason: DenialReason;
   readonly position: number;
 }
 
@@ -27,16 +28,27 @@ const CHANNELS: ReadonlyMap<string, { readonly all: boolean; readonly pattern: b
   ['psubscribe', { all: true, pattern: true }],
 ]);
 
+/** Whether an argument is the number of a database, by command. */
+const DATABASE_ARGUMENTS = new Map<string, (position: number, args: readonly string[]) => boolean>([
+  ['select', (at) => at === 1],
+  ['swapdb', (at) => at > 0],
+  ['move', (at) => at === 2],
+  ['copy', (at, args) => at > 3 && args[at - 1]?.toLowerCase() === 'db'],
+]);
+const SEE_ALL_DATABASES: ReadonlySet<string> = new Set(['flushall', 'monitor', 'sync', 'psync']);
+
 /** If selectors deny a request for different reasons, the last of these reasons is reported. */
-const REASONS: readonly Denial['reason'][] = ['command', 'key', 'channel'];
+const REASONS: readonly Denial['reason'][] = ['command', 'database', 'key', 'channel'];
 
 class SelectorRights {
   readonly commands: Allowed;
+  readonly databases: readonly number[] | null;
   readonly #catalogue: Catalogue;
   readonly #keys: readonly (readonly [pattern: string, permissions: number])[] | null;
   readonly #channels: readonly string[] | null;
 
-  constructor(catalogue: Catalogue, { keys, channels, commands }: Selector) {
+  constructor(catalogue: Catalogue, { keys, channels, commands, databases }: Selector) {
+    this.databases = databases;
     this.#catalogue = catalogue;
     this.commands = new Allowed(catalogue, commands.values());
     this.#keys = keys === null ? null : [...keys];
@@ -45,15 +57,23 @@ class SelectorRights {
 
   /** Whether everything is allowed. */
   get unlimited(): boolean {
-    return this.#keys === null && this.#channels === null && this.commands.bits.every((bit) => bit === 1);
+    return (
+      this.databases === null &&
+      this.#keys === null &&
+      this.#channels === null &&
+      this.commands.bits.every((bit) => bit === 1)
+    );
   }
 
   check(
     command: CommandSpec,
     args: readonly string[],
+    database: number,
     references: () => readonly KeyReference[],
   ): Denial | null {
     if (!this.#allows(command, args)) return { reason: 'command', position: 0 };
+    const at = this.databases === null ? -1 : forbiddenDatabase(this.databases, command, args, database);
+    if (at !== -1) return { reason: 'database', position: at };
     if (this.#keys !== null)
       for (const { position, flags } of references())
         if (!this.#opens(args[position] ?? '', flags)) return { reason: 'key', position };
@@ -98,6 +118,27 @@ class SelectorRights {
   }
 }
 
+/** Returns the position that names a database other than the allowed ones, 0 for the selected one, or -1. */
+function forbiddenDatabase(
+  allowed: readonly number[],
+  command: CommandSpec,
+  args: readonly string[],
+  selected: number,
+): number {
+  const { name, categories } = command;
+  if (SEE_ALL_DATABASES.has(name)) return 0;
+  const usesSelected = hasKeys(command)
+    ? !categories.includes('pubsub')
+    : (categories.includes('keyspace') && name !== 'swapdb') || name.endsWith('keysinslot');
+  if (usesSelected && !allowed.includes(selected)) return 0;
+  const namesOne = DATABASE_ARGUMENTS.get(name);
+  if (namesOne === undefined) return -1;
+  // The command itself refuses what is no number.
+  return args.findIndex(
+    (arg, at) => namesOne(at, args) && /^\d+$/.test(arg) && !allowed.includes(Number(arg)),
+  );
+}
+
 function permissionsFor(flags: readonly KeyFlag[]): number {
   const writes = flags.includes('update') || flags.includes('insert') || flags.includes('delete');
   return (flags.includes('access') ? READ : 0) | (writes ? WRITE : 0);
@@ -115,7 +156,7 @@ export class Rights {
   }
 
   /** Returns null if the request may run. Its arity must have been checked. */
-  check(command: CommandSpec, args: readonly string[]): Denial | null {
+  check(command: CommandSpec, args: readonly string[], database: number): Denial | null {
     let found: readonly KeyReference[] | null = null;
     const references = (): readonly KeyReference[] => {
       found ??= hasKeys(command) ? keyReferences(command, args) : [];
@@ -123,7 +164,7 @@ export class Rights {
     };
     let told: Denial = { reason: 'command', position: 0 };
     for (const selector of this.#selectors) {
-      const denial = selector.check(command, args, references);
+      const denial = selector.check(command, args, database, references);
       if (denial === null) return null;
       const [reason, before] = [REASONS.indexOf(denial.reason), REASONS.indexOf(told.reason)];
       if (reason > before || (reason === before && denial.position > told.position)) told = denial;
@@ -135,13 +176,13 @@ export class Rights {
    * Returns the option for which a SORT is denied: BY and GET read keys that the request does not name, so
    * the user needs the right to read all keys. The request must have passed `check`.
    */
-  deniedOptionOfSort(command: CommandSpec, args: readonly string[]): 'BY' | 'GET' | null {
+  deniedOptionOfSort(command: CommandSpec, args: readonly string[], database: number): 'BY' | 'GET' | null {
     if (command.name !== 'sort' && command.name !== 'sort_ro') return null;
     const option = optionOfSort(args);
     if (option === null) return null;
     const references = (): readonly KeyReference[] => keyReferences(command, args);
     const readsAll = this.#selectors.some(
-      (selector) => selector.readsAll && selector.check(command, args, references) === null,
+      (selector) => selector.readsAll && selector.check(command, args, database, references) === null,
     );
     return readsAll ? null : option;
   }
@@ -149,7 +190,10 @@ export class Rights {
   /** Whether the user may run a command that takes no arguments and reads all keys. */
   readsAllWith(command: CommandSpec): boolean {
     return this.#selectors.some(
-      (selector) => selector.readsAll && selector.check(command, [command.name], () => []) === null,
+      (selector) =>
+        selector.readsAll &&
+        selector.databases === null &&
+        selector.check(command, [command.name], 0, () => []) === null,
     );
   }
 

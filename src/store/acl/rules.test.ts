@@ -34,7 +34,7 @@ function userOf(...rules: string[]): UserRules {
 function mayRun(user: UserRules, ...args: string[]): string {
   const name = args[0]!.toLowerCase();
   const command = catalogue.named(`${name}|${args[1]!.toLowerCase()}`) ?? catalogue.named(name);
-  const denial = new Rights(catalogue, user).check(command!.spec, args);
+  const denial = new Rights(catalogue, user).check(command!.spec, args, 0);
   return denial === null
     ? 'yes'
     : denial.reason === 'command'
@@ -125,7 +125,7 @@ describe('what a user may do', () => {
 
   test('SORT must not tell of keys that it does not name', () => {
     const option = (user: UserRules, ...args: string[]): string | null =>
-      new Rights(catalogue, user).deniedOptionOfSort(catalogue.named('sort')!.spec, ['SORT', ...args]);
+      new Rights(catalogue, user).deniedOptionOfSort(catalogue.named('sort')!.spec, ['SORT', ...args], 0);
     const user = userOf('+@all', '~l', '%W~*');
     expect(option(user, 'l', 'BY', 'w_*')).toBe('BY');
     expect(option(user, 'l', 'BY', 'nosort', 'LIMIT', '0', '1', 'GET', '#')).toBe('GET');

@@ -12,6 +12,8 @@
  * passwords into hashes.
  */
 import { splitWords } from '../base/split-words.ts';
+import { parseInteger } from '../base/integer.ts';
+import { DATABASES_MAX } from '../keyspace/databases.ts';
 
 /** Kinds of invalid rules. */
 export type RuleProblem =
@@ -21,6 +23,7 @@ export type RuleProblem =
   | 'allKeys'
   | 'allChannels'
   | 'noSuchPassword'
+  | 'database'
   | 'hash';
 
 const PROBLEMS: Readonly<Record<RuleProblem, string>> = {
@@ -32,6 +35,7 @@ const PROBLEMS: Readonly<Record<RuleProblem, string>> = {
   allChannels:
     "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels",
   noSuchPassword: 'The password you are trying to remove from the user does not exist',
+  database: 'The provided database ID is out of range',
   hash: 'The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters',
 };
 
@@ -59,6 +63,8 @@ export class Selector {
   keys: Map<string, number> | null = new Map();
   /** Patterns; null: all channels. */
   channels: Set<string> | null = new Set();
+  /** In ascending order; null: all databases. */
+  databases: readonly number[] | null = null;
   /** Rules such as `+get`, `-@slow`, `+select|0`, `+@all`, by subject. Later ones override earlier ones. */
   readonly commands: Map<string, string> = new Map();
 
@@ -79,6 +85,12 @@ export class Selector {
         return null;
       case 'resetchannels':
         this.channels = new Set();
+        return null;
+      case 'alldbs':
+        this.databases = null;
+        return null;
+      case 'resetdbs':
+        this.databases = [];
         return null;
       case 'allcommands':
       case '+@all':
@@ -102,8 +114,16 @@ export class Selector {
         this.#addCommand(rule);
         return null;
       default:
-        return 'syntax';
+        return word.startsWith('db=') ? this.#setDatabases(word.slice('db='.length)) : 'syntax';
     }
+  }
+
+  #setDatabases(list: string): RuleProblem | null {
+    const numbers = list.split(',').map((text) => Number(parseInteger(text)));
+    if (numbers.some(Number.isNaN)) return 'syntax';
+    if (numbers.some((number) => number < 0 || number >= DATABASES_MAX)) return 'database';
+    this.databases = [...new Set(numbers)].sort((one, other) => one - other);
+    return null;
   }
 
   #addKeys(rule: string): RuleProblem | null {
@@ -141,7 +161,7 @@ export class Selector {
     // Written as `%RW~*`, because other patterns may be added to a pattern, but not to `~*`.
     const keys =
       this.keys === null ? ['~*'] : this.keyRules().map((rule) => (rule === '~*' ? '%RW~*' : rule));
-    return [...keys, ...this.channelRules(), ...this.commands.values()];
+    return [...keys, ...this.channelRules(), ...this.databaseRules(), ...this.commands.values()];
   }
 
   /** Returns one rule for each pattern of keys, as ACL GETUSER shows them. */
@@ -150,6 +170,12 @@ export class Selector {
       if (permissions === BOTH) return `~${pattern}`;
       return `${permissions === READ ? '%R' : '%W'}~${pattern}`;
     });
+  }
+
+  /** None for all databases: what shows a user stays as in Redis, which has no such rules. */
+  databaseRules(): string[] {
+    if (this.databases === null) return [];
+    return [this.databases.length === 0 ? 'resetdbs' : `db=${this.databases.join()}`];
   }
 
   channelRules(): string[] {
@@ -299,4 +325,10 @@ export function mergeSelectors(args: readonly string[]): string[] | string {
 /** Returns the rules in the parentheses of a selector; none if quotes do not match, as in Redis. */
 export function rulesInside(rule: string): string[] {
   return splitWords(rule.slice(1, -1)) ?? [];
+}
+
+/** Whether the rule, or one in its parentheses, is about databases. */
+export function namesDatabases(rule: string): boolean {
+  const rules = rule.startsWith('(') ? rulesInside(rule) : [rule];
+  return rules.some((each) => /^(db=|alldbs$|resetdbs$)/i.test(each));
 }

@@ -59,9 +59,9 @@ export const versionsCommand: DataCommand = {
   ...shared,
   name: 'kvorum.versions',
   arity: -1,
-  run({ keyspace, now }, args, reply) {
+  run(context, args, reply) {
     reply.array(args.length - 1);
-    for (const key of args.slice(1)) reply.integer(keyspace.find(key, now)?.version ?? 0);
+    for (const key of args.slice(1)) reply.integer(versionOf(context, key));
   },
 };
 
@@ -79,14 +79,19 @@ export function readOfCondition([, key = '', of]: readonly string[]): readonly s
 }
 
 /** Whether the condition of a `kvorum.if` holds. */
-export function isMet({ keyspace, now }: Context, args: readonly string[]): boolean {
+export function isMet(context: Context, args: readonly string[]): boolean {
   const [, key = '', of, comparison = '', ...operands] = args;
-  const entry = keyspace.find(key, now);
-  if (of === 'version') return compares(entry?.version ?? 0, comparison, operands.map(Number));
+  if (of === 'version') return compares(versionOf(context, key), comparison, operands.map(Number));
+  const entry = context.keyspace.find(key, context.now);
   if (entry === undefined || !isString(entry.value)) return false;
   // No more of a long string can matter, and all of it would have to be copied.
   const longest = operands.reduce((most, { length }) => Math.max(most, length), 0);
   return compares(entry.value.slice(0, Math.min(entry.value.length, longest + 1)), comparison, operands);
+}
+
+function versionOf({ keyspace, now }: Context, key: string): number {
+  const entry = keyspace.find(key, now);
+  return entry === undefined ? 0 : keyspace.versionOf(entry);
 }
 
 function compares<T extends string | number>(found: T, comparison: string, operands: readonly T[]): boolean {

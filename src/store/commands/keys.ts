@@ -4,14 +4,15 @@ import type { Context } from '../context.ts';
 import { NO_SUCH_KEY, SAME_OBJECT, SYNTAX_ERROR, refuse } from '../errors.ts';
 import { keysAt } from '../key-specs.ts';
 import { SHARD_COUNT } from '../keyspace/entry-table.ts';
-import { isExpired } from '../keyspace/keyspace.ts';
+import { isExpired, type Keyspace } from '../keyspace/keyspace.ts';
 import type { ReplyWriter } from '../reply.ts';
-import { allKeys, allUnderKeys, newKeyspace, oneShard, someKeys } from '../scripts/costs.ts';
+import { allKeys, allUnderKeys, newKeyspace, oneShard, payForKeyspaces, someKeys } from '../scripts/costs.ts';
 import { forkOf, typeOf } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
 import { ALL_KEYS, NO_KEYS, TWO_KEYS } from './positions.ts';
-import { commandsOf, type DataRow, ONE_DATABASE } from './rows.ts';
+import { commandsOf, type DataRow } from './rows.ts';
 import { INVALID_CURSOR, NameFilter, parseCursor, parseScanOptions } from './scan-options.ts';
+import { parseDatabase } from './databases.ts';
 
 type Run = DataCommand['run'];
 
@@ -120,18 +121,22 @@ const runRandomKey: Run = (context, _args, reply) => {
 
 const runDbSize: Run = (context, _args, reply) => reply.integer(context.keyspace.size);
 
-const runFlush: Run = (context, args, reply) => {
-  const mode = args[1]?.toLowerCase() ?? 'sync';
-  if (args.length > 2 || (mode !== 'sync' && mode !== 'async')) refuse(SYNTAX_ERROR);
-  context.keyspace.clear();
-  reply.ok();
-};
+function runFlush(what: 'keyspace' | 'databases'): Run {
+  return (context, args, reply) => {
+    const mode = args[1]?.toLowerCase() ?? 'sync';
+    if (args.length > 2 || (mode !== 'sync' && mode !== 'async')) refuse(SYNTAX_ERROR);
+    // Scripts have paid for one keyspace.
+    if (what === 'databases') payForKeyspaces(context, context.databases.needed - 1);
+    context[what].clear();
+    reply.ok();
+  };
+}
 
 // --- Moving and copying ------------------------------------------------------------------------------------
 
 /** Reports the key as new: Redis removes a key before it moves or copies another value there. */
-function tellNew(context: Context, key: string): void {
-  context.notify('n', 'new', key);
+function tellNew(keyspace: Keyspace, key: string): void {
+  keyspace.notify('n', 'new', key);
 }
 
 /** Moves `from` to `to` with its deadline. `onlyIfFree`: as RENAMENX. Undefined: `from` is missing. */
@@ -146,7 +151,7 @@ function rename(context: Context, args: readonly string[], onlyIfFree: boolean):
   const { value, expiresAt } = entry;
   keyspace.delete(from);
   keyspace.set(to, value, expiresAt);
-  if (taken) tellNew(context, to);
+  if (taken) tellNew(keyspace, to);
   context.notify('g', 'rename_from', from);
   context.notify('g', 'rename_to', to);
   return true;
@@ -163,41 +168,22 @@ const runRenameNx: Run = (context, args, reply) => {
   else reply.integer(renamed ? 1 : 0);
 };
 
-const INT_MIN = -2_147_483_648;
-const INT_MAX = 2_147_483_647;
-
-/** Parses COPY's options. */
-function parseCopyOptions(args: readonly string[]): { replace: boolean } {
-  let replace = false;
-  const reader = new OptionReader(args, 3);
-  while (reader.left > 0) {
+const runCopy: Run = ({ keyspace, databases, now }, args, reply) => {
+  const [, from = '', to = ''] = args;
+  let [replace, target] = [false, keyspace];
+  for (const reader = new OptionReader(args, 3); reader.left > 0; ) {
     const word = reader.word();
     if (word === 'replace') replace = true;
-    else if (word === 'db') {
-      const database = reader.integer();
-      if (database < INT_MIN || database > INT_MAX)
-        refuse(`ERR value is out of range, value must between ${INT_MIN} and ${INT_MAX}`);
-      // There is one database.
-      if (database !== 0) refuse('ERR DB index is out of range');
-    } else refuse(SYNTAX_ERROR);
+    else if (word === 'db') target = databases.at(parseDatabase(String(reader.integer()), databases.count));
+    else refuse(SYNTAX_ERROR);
   }
-  return { replace };
-}
-
-const runCopy: Run = (context, args, reply) => {
-  const [, from = '', to = ''] = args;
-  const options = parseCopyOptions(args);
-  if (from === to) refuse(SAME_OBJECT);
-  const { keyspace, now } = context;
+  if (from === to && target === keyspace) refuse(SAME_OBJECT);
   const entry = keyspace.getForWrite(from, now);
-  const taken = entry !== undefined && keyspace.getForWrite(to, now) !== undefined;
-  if (entry === undefined || (!options.replace && taken)) {
-    reply.integer(0);
-    return;
-  }
-  keyspace.set(to, forkOf(entry.value), entry.expiresAt);
-  if (taken) tellNew(context, to);
-  context.notify('g', 'copy_to', to);
+  const taken = entry !== undefined && target.getForWrite(to, now) !== undefined;
+  if (entry === undefined || (!replace && taken)) return reply.integer(0);
+  target.set(to, forkOf(entry.value), entry.expiresAt);
+  if (taken) tellNew(target, to);
+  target.notify('g', 'copy_to', to);
   reply.integer(1);
 };
 
@@ -305,7 +291,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
     arity: 1,
     flags: ['readonly', 'fast'],
     keys: NO_KEYS,
-    summary: 'Returns the number of keys',
+    summary: 'Returns the number of keys in the selected database',
     since: '1.0.0',
     complexity: 'O(1)',
     run: runDbSize,
@@ -318,11 +304,11 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
     scriptSteps: newKeyspace,
     categories: ['keyspace', 'write', 'slow', 'dangerous'],
     usage: '[ASYNC|SYNC]',
-    summary: 'Removes all keys',
+    summary: 'Removes the keys of all databases',
     differs: 'ASYNC and SYNC do the same.',
     since: '1.0.0',
     complexity: 'O(1); the memory is freed afterwards',
-    run: runFlush,
+    run: runFlush('databases'),
   },
   {
     name: 'flushdb',
@@ -332,11 +318,11 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
     scriptSteps: newKeyspace,
     categories: ['keyspace', 'write', 'slow', 'dangerous'],
     usage: '[ASYNC|SYNC]',
-    summary: 'Removes all keys of the database; only database 0 exists',
+    summary: 'Removes all keys of the selected database',
     differs: 'ASYNC and SYNC do the same.',
     since: '1.0.0',
     complexity: 'O(1); the memory is freed afterwards',
-    run: runFlush,
+    run: runFlush('keyspace'),
   },
   {
     name: 'rename',
@@ -372,7 +358,6 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
     writesUnseen: true,
     usage: '<source> <destination> [DB <destination-db>] [REPLACE]',
     summary: 'Copies the value and the expiry time of a key to another key',
-    differs: ONE_DATABASE,
     since: '6.2.0',
     complexity: 'O(1); what the two share is copied when one of them changes',
     run: runCopy,

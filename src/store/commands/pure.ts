@@ -4,22 +4,16 @@
  * returns the entry's time there.
  */
 import type { CommandSpec, DataCommand } from '../command.ts';
-import { NOT_AN_INTEGER, wrongArity } from '../errors.ts';
-import { parseInteger } from '../base/integer.ts';
+import { refusalOf, wrongArity } from '../errors.ts';
+import { parseDatabase, selectedCommand } from './databases.ts';
 import type { ReplyWriter } from '../reply.ts';
-import { NO_KEYS, ONE_KEY } from './positions.ts';
-import { complete, ONE_DATABASE, type Row } from './rows.ts';
+import { NO_KEYS } from './positions.ts';
+import { complete, type Row } from './rows.ts';
 
 /** `now`: ms since 1970. */
 export interface PureSpec extends CommandSpec {
   readonly answer: (args: readonly string[], now: number, reply: ReplyWriter) => void;
 }
-
-const INT_MIN = -0x8000_0000;
-const INT_MAX = 0x7fff_ffff;
-const NO_INT = `ERR value is out of range, value must between ${INT_MIN} and ${INT_MAX}`;
-
-const NO_DATABASE = 'ERR DB index is out of range';
 
 const shared = { complexity: 'O(1)' };
 
@@ -70,54 +64,14 @@ const rows: readonly (Row<PureSpec> & Pick<PureSpec, 'group'>)[] = [
     arity: 2,
     flags: ['loading', 'stale', 'fast'],
     usage: '<index>',
-    summary: 'Selects a database; only database 0 exists',
-    differs: ONE_DATABASE,
+    summary: 'Selects the database of this connection',
     since: '1.0.0',
     group: 'connection',
+    // For callers that have one database. Connections and scripts select by themselves.
     answer(args, _now, reply) {
-      const database = parseInteger(args[1] ?? '');
-      if (database === undefined) reply.error(NOT_AN_INTEGER);
-      else if (database < INT_MIN || database > INT_MAX) reply.error(NO_INT);
-      else if (database === 0) reply.ok();
-      else reply.error(NO_DATABASE);
-    },
-  },
-  {
-    ...shared,
-    name: 'move',
-    arity: 3,
-    flags: ['write', 'fast'],
-    keys: ONE_KEY,
-    usage: '<key> <db>',
-    summary: 'Moves a key to another database; only database 0 exists',
-    differs: ONE_DATABASE,
-    since: '1.0.0',
-    group: 'generic',
-    answer(args, _now, reply) {
-      const database = parseInteger(args[2] ?? '');
-      if (database === undefined) reply.error(NOT_AN_INTEGER);
-      else if (database < INT_MIN || database > INT_MAX) reply.error(NO_INT);
-      else if (database === 0) reply.error('ERR source and destination objects are the same');
-      else reply.error(NO_DATABASE);
-    },
-  },
-  {
-    ...shared,
-    name: 'swapdb',
-    arity: 3,
-    flags: ['write', 'fast'],
-    categories: ['keyspace', 'write', 'fast', 'dangerous'],
-    usage: '<index1> <index2>',
-    summary: 'Swaps two databases; only database 0 exists',
-    differs: ONE_DATABASE,
-    since: '4.0.0',
-    group: 'server',
-    answer(args, _now, reply) {
-      const [first, second] = [parseInteger(args[1] ?? ''), parseInteger(args[2] ?? '')];
-      if (first === undefined) reply.error('ERR invalid first DB index');
-      else if (second === undefined) reply.error('ERR invalid second DB index');
-      else if (first === 0 && second === 0) reply.ok();
-      else reply.error(NO_DATABASE);
+      const error = refusalOf(() => parseDatabase(args[1], 1));
+      if (error === null) reply.ok();
+      else reply.error(error);
     },
   },
   {
@@ -179,5 +133,5 @@ export const refusedCommand: DataCommand = {
 /** All calls of transactions that use no keys, by name. */
 export const keylessCalls: ReadonlyMap<string, DataCommand> = new Map([
   ...pureCalls,
-  ...[queuedUnwatch, refusedCommand].map((command) => [command.name, command] as const),
+  ...[queuedUnwatch, refusedCommand, selectedCommand].map((command) => [command.name, command] as const),
 ]);

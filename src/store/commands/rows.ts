@@ -7,7 +7,6 @@ import { ONE_KEY } from './positions.ts';
 /** Differences from Redis that several commands share: {@link CommandSpec.differs}. */
 export const ONE_NODE = 'Concerns only the node that receives the command.';
 export const NOTHING = 'Has no effect.';
-export const ONE_DATABASE = 'Only database 0 exists.';
 
 type Derived = 'keys' | 'keySpecs' | 'categories';
 

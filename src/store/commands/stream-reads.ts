@@ -285,7 +285,7 @@ const runXreadgroup: Run = (context, args, reply) => {
     if (after === null) {
       deliver(context, stream, group, noAck ? null : consumer, entries, reply);
       // Another client may be waiting for the entries that this one has left.
-      if (group.lastId < (stream.last()?.id ?? ZERO_ID)) context.keyspace.listener?.changed(key);
+      if (group.lastId < (stream.last()?.id ?? ZERO_ID)) context.keyspace.changed(key);
     } else deliverAgain(context, stream, group, consumer, after, count, reply);
   }
 };

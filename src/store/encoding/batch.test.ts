@@ -53,7 +53,7 @@ function add(encoder: BatchEncoder, one: Operation): void {
   else if (one.kind === 'expire') encoder.addExpire(one.keys);
   else if (one.kind === 'evict') encoder.addEvict(one.keys);
   else if (one.kind === 'put') encoder.addPut(one.key, one.value, one.expiresAt);
-  else {
+  else if (one.kind === 'transaction') {
     const { command } = call('SET', 'k', 'v');
     encoder.addTransaction(
       one.calls.map((each) => ({ command, args: each })),

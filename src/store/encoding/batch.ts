@@ -13,6 +13,8 @@
  * expire      (kind 3) := count  key*                 keys whose deadline has passed
  * evict       (kind 4) := count  key*                 keys that make room for others
  * put         (kind 5) := key  expiresAt  value    a compressed one, see `types/compressed-string.ts`; 0 for no deadline
+ * select      (kind 6) := database                of the operations behind it; an entry begins in database 0
+ * databases   (kind 7) := count                   how many there are from now on
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -27,26 +29,35 @@
  * | 3 | kind 4 |
  * | 4 | kind 5, which only the library writes |
  * | 5 | users of sessions; named commands that only answer; names that are free again |
+ * | 6 | kinds 6 and 7; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  *
- * Commands that only answer are `MOVE`, or `PING` in a transaction. A name is free again when its write was
- * refused as "not run".
+ * Commands that only answer are `MOVE` before version 6, or `PING` in a transaction. A name is free again
+ * when its write was refused as "not run".
  *
- * Until all members of the cluster read version 5, version 3 is written, or 4 for entries with a kind 5: see
+ * Until all members of the cluster read a version, the one before is written; 4 only for a kind 5: see
  * `StateMachine.format`.
  */
 import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
 import type { Call, Watch } from '../command.ts';
 import { invariant } from '../base/invariant.ts';
-import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_WITH_PUTS, FORMAT_WITH_USERS } from '../entry-format.ts';
+import {
+  FORMAT_MAX,
+  FORMAT_OF_ALL,
+  FORMAT_WITH_DATABASES,
+  FORMAT_WITH_PUTS,
+  FORMAT_WITH_USERS,
+} from '../entry-format.ts';
 import { withoutOwner } from '../commands/on-behalf.ts';
 import { refusedCommand } from '../commands/pure.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { keepsReply } from './logged.ts';
 import { CompressedString } from '../types/compressed-string.ts';
+import { selectedCommand } from '../commands/databases.ts';
+import { DATABASES_MAX } from '../keyspace/databases.ts';
 
 const FORMAT_WITHOUT_NAMES = 1;
 const HEADER_BYTES = 1 + 8 + 4;
-const KIND = { command: 1, transaction: 2, expire: 3, evict: 4, put: 5 } as const;
+const KIND = { command: 1, transaction: 2, expire: 3, evict: 4, put: 5, select: 6, databases: 7 } as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40 } as const;
 const KIND_BITS = 0x0f;
 /** Bits of a head that tell which name follows. */
@@ -66,6 +77,8 @@ export type Operation =
       readonly watches: readonly Watch[];
       readonly calls: readonly (readonly string[])[];
     }
+  | { readonly kind: 'select'; readonly database: number }
+  | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
   | { readonly kind: 'evict'; readonly keys: readonly string[] }
   | {
@@ -88,6 +101,7 @@ export class BatchEncoder {
   #writer = new ByteWriter(BUFFER_BYTES);
   #operations = 0;
   #puts = false;
+  #database = 0;
   /** Format of the next entries. Change this only between entries. */
   format: number = FORMAT_OF_ALL;
 
@@ -103,6 +117,24 @@ export class BatchEncoder {
   /** Length of the payload so far. */
   get bytes(): number {
     return this.#writer.length;
+  }
+
+  /** Chooses the database of the next operations of this entry. */
+  select(database: number): void {
+    if (database === this.#database) return;
+    this.#database = database;
+    this.#addNumber(KIND.select, database);
+  }
+
+  addDatabases(count: number): void {
+    this.#addNumber(KIND.databases, count);
+  }
+
+  #addNumber(kind: number, number: number): void {
+    invariant(this.format >= FORMAT_WITH_DATABASES, 'databases in an entry of an older format');
+    this.#operations++;
+    this.#writer.byte(kind);
+    this.#writer.varint(number);
   }
 
   /** `args[0]` is the command's name. */
@@ -121,7 +153,7 @@ export class BatchEncoder {
     const refusals = once !== null && this.format >= FORMAT_WITH_USERS;
     this.#operations++;
     writeHead(this.#writer, KIND.transaction | (all ? FLAG.allCalls : 0), once, this.format);
-    writeWatches(this.#writer, watches);
+    writeWatches(this.#writer, watches, this.format);
     let count = 0;
     for (const call of calls) if (all || changes(call, refusals)) count++;
     this.#writer.varint(count);
@@ -170,6 +202,7 @@ export class BatchEncoder {
   #reset(): void {
     this.#operations = 0;
     this.#puts = false;
+    this.#database = 0;
     this.#writer.truncate(0);
     for (let at = 0; at < HEADER_BYTES; at++) this.#writer.byte(0);
   }
@@ -217,7 +250,7 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
       return { kind: 'command', once, args: readArguments(reader) };
     case KIND.transaction: {
       if (all && once === null) break;
-      const watches = readWatches(reader);
+      const watches = readWatches(reader, format);
       const calls: string[][] = [];
       for (let left = reader.count('the number of calls', 2); left > 0; left--)
         calls.push(readArguments(reader));
@@ -231,6 +264,12 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
         keys.push(reader.string('a key'));
       return { kind: head === KIND.expire ? 'expire' : 'evict', keys };
     }
+    case KIND.select:
+      if (head !== KIND.select || format < FORMAT_WITH_DATABASES) break;
+      return { kind: 'select', database: readDatabase(reader) };
+    case KIND.databases:
+      if (head !== KIND.databases || format < FORMAT_WITH_DATABASES) break;
+      return { kind: 'databases', count: readDatabase(reader, DATABASES_MAX) };
     case KIND.put: {
       if (once !== null || all) break;
       const key = reader.string('a key');
@@ -245,7 +284,7 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
 
 /** Whether the call can change the state. `refusals`: whether refusals count. */
 function changes({ command }: Call, refusals: boolean): boolean {
-  return command.write || (refusals && command === refusedCommand);
+  return command.write || command === selectedCommand || (refusals && command === refusedCommand);
 }
 
 /** Writes the head of an operation and its name. `bits`: kind and other flags. `format`: of the entry. */
@@ -293,18 +332,27 @@ export function readUser(reader: ByteReader): string | undefined {
   return reader.byte('whether there is a user') === 0 ? undefined : reader.string('a user');
 }
 
-export function writeWatches(writer: ByteWriter, watches: readonly Watch[]): void {
+export function readDatabase(reader: ByteReader, max: number = DATABASES_MAX - 1): number {
+  const database = reader.varint('a database');
+  return database <= max ? database : reader.fail(`database ${database} is beyond ${max}, before`);
+}
+
+export function writeWatches(writer: ByteWriter, watches: readonly Watch[], format: number): void {
   writer.varint(watches.length);
-  for (const { key, version } of watches) {
+  for (const { key, version, database = 0 } of watches) {
     writer.string(key);
     writer.varint(version);
+    if (format >= FORMAT_WITH_DATABASES) writer.varint(database);
   }
 }
 
-export function readWatches(reader: ByteReader): Watch[] {
+export function readWatches(reader: ByteReader, format: number): Watch[] {
   const watches: Watch[] = [];
-  for (let left = reader.count('the number of watches', 2); left > 0; left--)
-    watches.push({ key: reader.string('a watched key'), version: reader.varint('a version') });
+  for (let left = reader.count('the number of watches', 2); left > 0; left--) {
+    const watch = { key: reader.string('a watched key'), version: reader.varint('a version') };
+    const database = format >= FORMAT_WITH_DATABASES ? readDatabase(reader) : 0;
+    watches.push(database === 0 ? watch : { ...watch, database });
+  }
   return watches;
 }
 

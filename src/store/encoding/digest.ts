@@ -5,7 +5,8 @@
  */
 import { ByteWriter } from '../base/bytes.ts';
 import { KeyspaceView, type FrozenKey } from '../keyspace/view.ts';
-import type { Keyspace } from '../keyspace/keyspace.ts';
+import type { Databases } from '../keyspace/databases.ts';
+import { SHARD_COUNT } from '../keyspace/entry-table.ts';
 import type { Meta } from '../replicated/meta.ts';
 import type { OnceRecord, ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import { dumpOf } from '../rdb/dump.ts';
@@ -29,12 +30,12 @@ const STEP_BYTES = 256 * 1024;
 
 /** Returns 16 hexadecimal digits. O(bytes), without a pause. */
 export function digestOf(
-  keyspace: Keyspace,
+  databases: Databases,
   once: ExactlyOnceTable,
   meta: Meta,
   scope: DigestScope = 'state',
 ): string {
-  const digest = new Digest(keyspace, once, meta, scope);
+  const digest = new Digest(databases, once, meta, scope);
   for (;;) {
     const result = digest.step();
     if (result !== null) return result;
@@ -51,8 +52,8 @@ export class Digest {
   /** The collection that is being hashed, and the hashes of its key so far. */
   #rest: { readonly key: FrozenKey; readonly texts: Iterator<string>; state: KeyState } | null = null;
 
-  constructor(keyspace: Keyspace, once: ExactlyOnceTable, meta: Meta, scope: DigestScope = 'state') {
-    this.#keys = new KeyspaceView(keyspace);
+  constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, scope: DigestScope = 'state') {
+    this.#keys = new KeyspaceView(databases);
     this.#scope = scope;
     this.#once = null;
     if (scope === 'contents') {
@@ -60,12 +61,19 @@ export class Digest {
       return;
     }
     if (once.sessions + once.keys > 0) this.#once = once.records();
-    keyspace.removals.forEach((number, shard) => {
-      if (number === 0) return;
-      const one = mix(mix(mix(0x2545_f491, shard), number | 0), Math.floor(number / 0x1_0000_0000) | 0);
-      this.#add(one, mix(one, shard));
-    });
+    for (const { database, removals, swappedAt } of databases.all) {
+      const first = database * (SHARD_COUNT + 1);
+      removals.forEach((number, shard) => this.#addNumber(first + shard, number));
+      this.#addNumber(first + SHARD_COUNT, swappedAt);
+    }
+    this.#addNumber(-1, databases.count - 1);
     this.#addMeta(meta.records());
+  }
+
+  #addNumber(place: number, number: number): void {
+    if (number === 0) return;
+    const one = mix(mix(mix(0x2545_f491, place), number | 0), Math.floor(number / 0x1_0000_0000) | 0);
+    this.#add(one, mix(one, place));
   }
 
   #addMeta(records: readonly string[]): void {
@@ -104,7 +112,11 @@ export class Digest {
       this.#rest = {
         key: next,
         texts,
-        state: { one: absorb(0x9747_b28c, next.key), other: 0x3c6e_f372, length: 0 },
+        state: {
+          one: absorb(0x9747_b28c + next.database, next.key),
+          other: 0x3c6e_f372 + next.database,
+          length: 0,
+        },
       };
     }
     const { key, texts, state } = this.#rest;

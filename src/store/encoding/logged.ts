@@ -11,6 +11,7 @@ import { FORMAT_WITH_USERS } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
+import { selectedCommand, withOneDatabase } from '../commands/databases.ts';
 
 /** The highest sequence of a session that an entry can hold. The next number must be a safe integer, too. */
 const SEQUENCE_MAX: number = Number.MAX_SAFE_INTEGER - 1;
@@ -25,7 +26,9 @@ export function loggedCommand(args: readonly string[], reads: boolean): DataComm
     keylessCalls.get((args[0] ?? '').toLowerCase()) ??
     conditionCalls.get(args[0] ?? '');
   if (command === undefined || !hasArity(command, args)) return undefined;
-  return reads || command.write || command === refusedCommand ? command : undefined;
+  return reads || command.write || command === refusedCommand || command === selectedCommand
+    ? command
+    : undefined;
 }
 
 /** Returns an error for the client if the call needs a newer version of the cluster, otherwise null. */
@@ -54,7 +57,7 @@ export function keepsReply(calls: readonly Call[], format: number): boolean {
 /** Reads of unnamed keys would cost every node as much time as the one that was asked. */
 function isSameEverywhere(command: DataCommand, format: number): boolean {
   if (command.write) return true;
-  const keyless = keylessCalls.has(command.name);
+  const keyless = keylessCalls.has(command.name) || withOneDatabase.has(command.name);
   // Older releases can't run commands without keys, and found keys only by their position.
   if (format < FORMAT_WITH_USERS) return command.keys.first > 0 && !keyless;
   return keyless || hasKeys(command) || command.name === FOR_USER.reading;

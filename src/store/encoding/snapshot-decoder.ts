@@ -5,7 +5,9 @@ import { Chunks } from './chunks.ts';
 import type { Collection } from '../types/collection.ts';
 import { FORMAT_OF_ALL, FORMAT_WITH_USERS } from '../entry-format.ts';
 import { invariant } from '../base/invariant.ts';
-import { Keyspace } from '../keyspace/keyspace.ts';
+import { readDatabase } from './batch.ts';
+import { Databases, DATABASES_MAX } from '../keyspace/databases.ts';
+import type { Keyspace } from '../keyspace/keyspace.ts';
 import { Meta } from '../replicated/meta.ts';
 import { ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import {
@@ -25,15 +27,16 @@ const RECORD_BYTES_MAX = 2 * MAX_STRING_BYTES + 1024;
 
 /** The state that a snapshot restores. */
 export interface RestoredState {
-  readonly keyspace: Keyspace;
+  readonly databases: Databases;
   readonly once: ExactlyOnceTable;
   readonly meta: Meta;
 }
 
-/** Builds a keyspace from the bytes of a snapshot, which may arrive in pieces of any size. */
+/** Builds the databases from the bytes of a snapshot, which may arrive in pieces of any size. */
 export class SnapshotDecoder {
   readonly #complete: (state: RestoredState, position: SnapshotPosition) => void;
-  readonly #keyspace: Keyspace;
+  readonly #databases: Databases;
+  #keyspace: Keyspace;
   readonly #once = new ExactlyOnceTable();
   readonly #meta = new Meta();
   /** The collection whose parts may follow. Added to the keyspace when it is complete. */
@@ -54,12 +57,13 @@ export class SnapshotDecoder {
   /** `complete`: called by `finish` with the result. `timed`: whether entries have times. */
   constructor(complete: (state: RestoredState, position: SnapshotPosition) => void, timed: boolean) {
     this.#complete = complete;
-    this.#keyspace = new Keyspace(timed);
+    this.#databases = new Databases(timed);
+    this.#keyspace = this.#databases.at(0);
   }
 
   /** Approximate memory of all keys and values so far. */
   get bytes(): number {
-    return this.#keyspace.bytes;
+    return this.#databases.bytes;
   }
 
   /**
@@ -84,8 +88,7 @@ export class SnapshotDecoder {
       this.#state = 'failed';
       throw new FormatError('the snapshot is cut off', this.#frames.offset + this.#frames.length);
     }
-    const [keyspace, once, meta] = [this.#keyspace, this.#once, this.#meta];
-    this.#complete({ keyspace, once, meta }, this.#position);
+    this.#complete({ databases: this.#databases, once: this.#once, meta: this.#meta }, this.#position);
   }
 
   /** Returns false if there is no whole frame. */
@@ -123,7 +126,7 @@ export class SnapshotDecoder {
     if (!Number.isSafeInteger(time) || time < 0) reader.fail(`the time ${time} is not valid before`);
     const appliedIndex = reader.varint('the applied index');
     this.#keyspace.usage.now = time;
-    this.#keyspace.writeNumber = reader.varint('the number of writes');
+    this.#databases.writeNumber = reader.varint('the number of writes');
     this.#bodies.take(reader.offset);
     return { time, appliedIndex, format: version >= FORMAT_WITH_USERS ? version : FORMAT_OF_ALL };
   }
@@ -176,6 +179,15 @@ export class SnapshotDecoder {
         break;
       case RECORD_TYPE.times:
         this.#restoreTimes(reader);
+        break;
+      case RECORD_TYPE.select:
+        this.#keyspace = this.#databases.at(readDatabase(reader));
+        break;
+      case RECORD_TYPE.swap:
+        this.#keyspace.swappedAt = reader.varint('the number of a swap');
+        break;
+      case RECORD_TYPE.databases:
+        this.#databases.count = readDatabase(reader, DATABASES_MAX);
         break;
       default:
         reader.fail(`the unknown record type ${type} before`);
@@ -232,7 +244,7 @@ export class SnapshotDecoder {
     this.#finishCollection(reader);
     const count = reader.varint('the number of records');
     const { sessions, keys } = this.#once;
-    const found = this.#keyspace.size + this.#meta.size + sessions + keys + this.#removalRecords;
+    const found = this.#databases.size + this.#meta.size + sessions + keys + this.#removalRecords;
     if (count !== found) reader.fail(`${found} records in a snapshot of ${count}, known`);
     if (reader.remaining > 0) reader.fail('bytes after the end of the snapshot');
     this.#bodies.take(this.#bodies.length);

@@ -14,15 +14,18 @@
  *   collection (type 6) := version  expiresAt  key  type         as in TYPE; a compressed string: `packed`
  *   part      (type 7) := as the type encodes it                 of the last collection, any number
  *   times     (type 8) := createdAt  updatedAt  key              of the last key, if times are kept
+ *   select    (type 9) := database                               of the records behind it; at first 0
+ *   swap      (type 10) := number                                `swappedAt` of `keyspace.ts`, if not 0
+ *   databases (type 11) := count                                 if not 1
  * ```
  *
  * The bodies of all frames form one stream. A record may continue in the next frame; the header and the end
  * never do. Numbers without a size are varints. Keys, values and replies are strings. The count at the end is
- * the number of all records except parts and times.
+ * the number of the records of types 1 to 6.
  *
  * Version 1 had only type 1, version 2 types 1 to 4. Version 4 adds type 8 to version 3. Version 5 is written
  * when the log has entries of format 5: sessions then belong to a user, if there is one, and end with that
- * user.
+ * user. Version 6 goes with entries of format 6, and adds types 9 to 11.
  *
  * A snapshot shows one moment, although the store changes while the snapshot is written: see `view.ts`.
  */
@@ -37,6 +40,7 @@ import type { Keyspace } from '../keyspace/keyspace.ts';
 import type { Meta } from '../replicated/meta.ts';
 import type { OnceRecord, ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import { nameOf } from '../types/registry.ts';
+import type { Databases } from '../keyspace/databases.ts';
 
 export const MAGIC = 'KVSS';
 export const FORMAT_VERSION = 6;
@@ -54,6 +58,9 @@ export const RECORD_TYPE = {
   collection: 6,
   part: 7,
   times: 8,
+  select: 9,
+  swap: 10,
+  databases: 11,
 } as const;
 
 export const FRAME_HEADER_BYTES = 8;
@@ -78,7 +85,7 @@ export interface SnapshotPosition {
   readonly format: number;
 }
 
-/** Writes a snapshot of the keyspace as it was when the encoder was made. */
+/** Writes a snapshot of the databases as they were when the encoder was made. */
 export class SnapshotEncoder {
   readonly #keys: KeyspaceView;
   readonly #writer = new ByteWriter(FRAME_BYTES_MIN);
@@ -91,24 +98,40 @@ export class SnapshotEncoder {
   #times: string[] = [];
   /** Records of named writes, which come before the keys. */
   #onceRecords: Iterator<OnceRecord> | null;
+  #database = 0;
   #count = 0;
   #state: 'open' | 'ended' = 'open';
 
-  constructor(keyspace: Keyspace, once: ExactlyOnceTable, meta: Meta, position: SnapshotPosition) {
+  constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, position: SnapshotPosition) {
     const { time, appliedIndex, format } = position;
-    this.#keys = new KeyspaceView(keyspace);
+    this.#keys = new KeyspaceView(databases);
     this.#onceRecords = once.records();
     const header = new ByteWriter(FRAME_BYTES_MIN);
     header.characters(MAGIC);
-    const older = keyspace.timed ? FORMAT_VERSION_WITH_TIMES : FORMAT_VERSION_WITHOUT_TIMES;
+    const older = databases.timed ? FORMAT_VERSION_WITH_TIMES : FORMAT_VERSION_WITHOUT_TIMES;
     header.byte(format >= FORMAT_WITH_USERS ? format : older);
     header.double(time);
     header.varint(appliedIndex);
-    header.varint(keyspace.writeNumber);
-    const removals = removalPieces(keyspace);
-    this.#count += (removals.length > 0 ? 1 : 0) + meta.size;
+    header.varint(databases.writeNumber);
+    const count = databases.count === 1 ? [] : numberPieces('databases', databases.count);
+    const removals = databases.all.flatMap((keyspace) => this.#versionPieces(keyspace));
+    this.#count += meta.size;
     const texts = meta.records().flatMap((body) => recordOf('text', body));
-    this.#rest = [header.view().toString('latin1'), ...removals, ...texts];
+    this.#rest = [header.view().toString('latin1'), ...count, ...removals, ...texts];
+  }
+
+  /** What the versions of a database's keys depend on besides the keys. */
+  #versionPieces(keyspace: Keyspace): string[] {
+    const pieces = removalPieces(keyspace);
+    if (pieces.length > 0) this.#count++;
+    if (keyspace.swappedAt !== 0) pieces.push(...numberPieces('swap', keyspace.swappedAt));
+    return pieces.length === 0 ? [] : [[...this.#select(keyspace.database), ...pieces].join('')];
+  }
+
+  #select(database: number): string[] {
+    if (database === this.#database) return [];
+    this.#database = database;
+    return numberPieces('select', database);
   }
 
   /** Estimated memory that only this encoder keeps alive. */
@@ -187,7 +210,11 @@ export class SnapshotEncoder {
         this.#end();
         return;
       }
-      const { key, image } = record;
+      const { database, key, image } = record;
+      if (database !== this.#database) {
+        this.#rest = this.#select(database);
+        continue;
+      }
       if (typeof image.value !== 'string') {
         this.#take(key, image);
         this.#rest = collectionPieces(key, image, image.value);
@@ -298,6 +325,12 @@ function removalPieces({ removals }: Keyspace): string[] {
   }
   const body = writer.view().toString('latin1');
   return body === '' ? [] : recordOf('removals', body);
+}
+
+function numberPieces(type: keyof typeof RECORD_TYPE, number: number): string[] {
+  const writer = new ByteWriter(VARINT_BYTES_MAX);
+  writer.varint(number);
+  return recordOf(type, writer.view().toString('latin1'));
 }
 
 function oncePieces({ type, body }: OnceRecord): string[] {

@@ -1,5 +1,5 @@
 /**
- * The keys and their values.
+ * The keys of one database and their values.
  *
  * A key whose deadline has passed is missing for every command. Reads leave its entry in place. The entry is
  * removed by the next write to the key, or by an expiry operation in the log.
@@ -9,8 +9,8 @@ import { Deadlines, type Timed } from './deadlines.ts';
 import { Entry, TimedEntry } from './entry.ts';
 import { EntryTable, SHARD_COUNT, shardOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
-import type { StoreListener } from './listener.ts';
-import { PLAIN, UsageClock } from './usage.ts';
+import type { EventClass, StoreListener } from './listener.ts';
+import { PLAIN, type UsageClock } from './usage.ts';
 import { bytesOf, type Value } from '../types/value.ts';
 
 /**
@@ -18,6 +18,9 @@ import { bytesOf, type Value } from '../types/value.ts';
  * changed, and will change again.
  */
 export const UNSETTLED: number = Number.MAX_SAFE_INTEGER;
+
+/** Half of the timers may be stale. */
+const TIMERS_TRIED = 4;
 
 /** Notified before every change, to keep the old state. */
 export interface View {
@@ -27,13 +30,30 @@ export interface View {
   beforeClear(): void;
 }
 
-export class Keyspace {
+/** What the keyspaces of a store share. */
+export interface Common {
   /**
    * Number of writes since the beginning of the log, and the version of keys that the current write changes.
    * An entry's index would not do: a WATCH between two writes of one entry must notice that the second one
    * changed the key.
    */
-  writeNumber = 0;
+  writeNumber: number;
+  /** The sum of their `bytes`. */
+  bytes: number;
+  /** Provides the time for data outside the replicated state: uses and events. Set before every command. */
+  readonly usage: UsageClock;
+  /** Receives events about keys. Belongs to this node alone. */
+  readonly listener: StoreListener | null;
+  /** Whether entries are {@link TimedEntry}. */
+  readonly timed: boolean;
+}
+
+export class Keyspace {
+  /** The number of the database. */
+  database: number;
+  /** The write that gave the keyspace its number by SWAPDB, and so changed every key; 0 for none. */
+  swappedAt = 0;
+  readonly #common: Common;
   #table = new EntryTable();
   /**
    * Per shard, the highest version of all keys removed from it, which serves as the version of missing keys.
@@ -52,15 +72,18 @@ export class Keyspace {
   #views: readonly View[] = [];
   /** Entries whose collections the current command changes. `#bytes` doesn't count their values. */
   #changing: { readonly key: string; readonly entry: Entry }[] = [];
-  /** Provides the time for data outside the replicated state: uses and events. Set before every command. */
-  readonly usage: UsageClock = new UsageClock();
-  /** Receives events about keys. Belongs to this node alone. */
-  listener: StoreListener | null = null;
-  /** Whether entries are {@link TimedEntry}. */
+  readonly usage: UsageClock;
   readonly timed: boolean;
 
-  constructor(timed = false) {
-    this.timed = timed;
+  constructor(common: Common, database: number) {
+    this.#common = common;
+    this.database = database;
+    this.usage = common.usage;
+    this.timed = common.timed;
+  }
+
+  get writeNumber(): number {
+    return this.#common.writeNumber;
   }
 
   /** Approximate memory of all keys and values in bytes. The same on every node. */
@@ -130,9 +153,14 @@ export class Keyspace {
     const entry = this.peek(key);
     if (entry !== undefined && !isExpired(entry, now)) {
       const parts = expiringOf(entry);
-      return parts !== null && parts.first <= now ? UNSETTLED : 2 * entry.version;
+      return parts !== null && parts.first <= now ? UNSETTLED : 2 * this.versionOf(entry);
     }
     return 2 * Math.max(this.#removals[shardOf(fnv1a(key))] ?? 0, entry?.version ?? 0) + 1;
+  }
+
+  /** Returns the number of the last write that changed what the key of this entry holds. */
+  versionOf(entry: Pick<Entry, 'version'>): number {
+    return Math.max(entry.version, this.swappedAt);
   }
 
   /** As `get`, and removes the key if it has expired. For writes. */
@@ -160,10 +188,10 @@ export class Keyspace {
     }
     const parts = expiringOf(entry);
     if (parts === null || parts.first > now || maxParts === 0) return 0;
-    this.writeNumber++;
+    this.#common.writeNumber++;
     this.change(key, entry);
     const removed = parts.remove(now, maxParts);
-    this.listener?.event('h', 'hexpired', key);
+    this.notify('h', 'hexpired', key);
     this.settle();
     return removed;
   }
@@ -181,11 +209,11 @@ export class Keyspace {
       entry = this.#newEntry(key, value, this.writeNumber);
       this.#table.add(entry, hash);
       this.#size++;
-      this.listener?.event('n', 'new', key);
+      this.notify('n', 'new', key);
     } else {
       if (isExpired(entry, this.usage.now)) {
         this.#tellExpired(key, entry.expiresAt, this.usage.now);
-        this.listener?.event('n', 'new', key);
+        this.notify('n', 'new', key);
         if (this.timed && entry instanceof TimedEntry) entry.createdAt = this.usage.now;
       }
       this.#leave(key, entry);
@@ -221,7 +249,7 @@ export class Keyspace {
     } else if (entry.version === this.writeNumber) return;
     if (silently) return;
     this.#written(entry);
-    this.listener?.changed(key, entry);
+    this.changed(key, entry);
   }
 
   /** Ends a write. Removes collections that it left empty, with a `del` event. */
@@ -231,11 +259,11 @@ export class Keyspace {
     this.#changing = [];
     for (const { key, entry } of changed) {
       const { value } = entry;
-      this.#bytes += bytesOf(key, value);
+      this.#count(bytesOf(key, value));
       this.#followParts(key, entry);
       if (typeof value === 'string' || !value.vanishes) continue;
       this.delete(key);
-      this.listener?.event('g', 'del', key);
+      this.notify('g', 'del', key);
     }
   }
 
@@ -245,7 +273,7 @@ export class Keyspace {
     this.#written(entry);
     if (expiresAt !== 0) this.#deadlines.set(key, entry, expiresAt);
     else this.#deadlines.clear(entry);
-    this.listener?.changed(key, entry);
+    this.changed(key, entry);
   }
 
   /** Removes the key, expired or not. Returns false if there was none. */
@@ -263,7 +291,7 @@ export class Keyspace {
     this.#deadlines.clear(entry);
     this.#leaveParts(key);
     this.#size--;
-    this.listener?.changed(key, null);
+    this.changed(key, null);
     return true;
   }
 
@@ -278,29 +306,45 @@ export class Keyspace {
     this.#partDeadlines = new Deadlines();
     this.#partTimers.clear();
     this.#size = 0;
-    this.#bytes = 0;
+    this.#count(-this.#bytes);
     this.#changing = [];
-    this.listener?.cleared();
+    this.#common.listener?.cleared(this.database);
+  }
+
+  /** Exchanges the numbers of two databases. Keys that are missing in both mostly keep their versions. */
+  changePlaces(other: Keyspace): void {
+    [this.database, other.database] = [other.database, this.database];
+    this.swappedAt = this.writeNumber;
+    other.swappedAt = this.writeNumber;
+    for (let shard = 0; shard < SHARD_COUNT; shard++) {
+      const isEmpty = this.#table.sizeOf(shard) + other.#table.sizeOf(shard) === 0;
+      const own = this.#removals[shard] ?? 0;
+      this.#removals[shard] = isEmpty ? (other.#removals[shard] ?? 0) : this.writeNumber;
+      other.#removals[shard] = isEmpty ? own : this.writeNumber;
+    }
+  }
+
+  /** Reports a keyspace event. */
+  notify(type: EventClass, event: string, key: string): void {
+    this.#common.listener?.event(type, event, key, this.database);
+  }
+
+  /** Reports a change: see `StoreListener.changed`. */
+  changed(key: string, entry?: Entry | null): void {
+    this.#common.listener?.changed(key, entry, this.database);
   }
 
   /**
-   * Returns a few random keys, from which the caller chooses. A key may appear twice, and a small store gives
-   * fewer. `random` returns numbers in [0, 1). The result depends on the order inside this node, so nothing
-   * replicated may depend on it.
+   * Returns the entry of a random key, or now and then none. `random` returns numbers in [0, 1). The result
+   * depends on the order inside this node, so nothing replicated may depend on it.
    */
-  sample(from: 'all' | 'expiring', count: number, random: () => number): string[] {
-    const keys: string[] = [];
-    for (let tries = 4 * count; tries > 0 && keys.length < count && this.#size > 0; tries--) {
-      if (from === 'expiring') {
-        const key = this.#deadlines.at(random());
-        if (key !== undefined) keys.push(key);
-        continue;
-      }
-      const start = Math.floor(random() * SHARD_COUNT);
-      const entry = this.#table.anyOf(this.#occupied(start), random);
-      if (entry !== undefined) keys.push(entry.key);
+  sample(from: 'all' | 'expiring', random: () => number): Entry | undefined {
+    if (from === 'all') return this.#table.anyOf(this.#occupied(Math.floor(random() * SHARD_COUNT)), random);
+    for (let tries = TIMERS_TRIED; tries > 0; tries--) {
+      const key = this.#deadlines.at(random());
+      if (key !== undefined) return this.peek(key);
     }
-    return keys;
+    return undefined;
   }
 
   /** Returns the shard `start`, or the next one that has keys. */
@@ -321,7 +365,7 @@ export class Keyspace {
     }
     this.#table.add(entry, hash);
     this.#size++;
-    this.#bytes += bytesOf(key, value);
+    this.#count(bytesOf(key, value));
     if (expiresAt !== 0) this.#deadlines.set(key, entry, expiresAt);
     this.#followParts(key, entry);
     return true;
@@ -353,6 +397,11 @@ export class Keyspace {
     this.#views = this.#views.filter((each) => each !== view);
   }
 
+  #count(bytes: number): void {
+    this.#bytes += bytes;
+    this.#common.bytes += bytes;
+  }
+
   #newEntry(key: string, value: Value, version: number): Entry {
     const usage = this.usage.first();
     if (!this.timed) return new Entry(key, value, version, usage);
@@ -374,15 +423,15 @@ export class Keyspace {
     const at =
       this.#changing.length === 0 ? -1 : this.#changing.findIndex((changing) => changing.entry === entry);
     // A collection under change was subtracted when its change began.
-    if (at === -1) this.#bytes -= bytesOf(key, entry.value);
+    if (at === -1) this.#count(-bytesOf(key, entry.value));
     else this.#changing.splice(at, 1);
   }
 
   /** Counts the new value and reports the change. */
   #enter(key: string, entry: Entry): void {
-    this.#bytes += bytesOf(key, entry.value);
+    this.#count(bytesOf(key, entry.value));
     this.#followParts(key, entry);
-    this.listener?.changed(key, entry);
+    this.changed(key, entry);
   }
 
   /** Notes when the first part of the value expires. */
@@ -418,10 +467,10 @@ export class Keyspace {
 
   /** A hash whose fields have all expired is reported like one that was emptied. */
   #tellExpired(key: string, expiresAt: number, now: number): void {
-    if (expiresAt !== 0 && expiresAt <= now) this.listener?.event('x', 'expired', key);
+    if (expiresAt !== 0 && expiresAt <= now) this.notify('x', 'expired', key);
     else {
-      this.listener?.event('h', 'hexpired', key);
-      this.listener?.event('g', 'del', key);
+      this.notify('h', 'hexpired', key);
+      this.notify('g', 'del', key);
     }
   }
 

@@ -10,16 +10,21 @@ import type { Entry } from './entry.ts';
  */
 export type EventClass = 'g' | '$' | 'l' | 'h' | 's' | 'z' | 't' | 'x' | 'e' | 'n' | 'd';
 
+/** What a user has no right to. */
+export type DenialReason = 'command' | 'database' | 'key' | 'channel';
+
 export interface StoreListener {
   /**
    * The key was set, changed, removed or given another deadline. May come several times per command. `entry`:
-   * null after a removal, missing if clients that wait for the key should only look again.
+   * null after a removal, undefined if clients that wait for the key should only look again.
    */
-  changed(key: string, entry?: Readonly<Entry> | null): void;
-  /** All keys were removed. */
-  cleared(): void;
+  changed(key: string, entry: Readonly<Entry> | null | undefined, database: number): void;
+  /** All keys of the database were removed. */
+  cleared(database: number): void;
+  /** The database now holds the keys of another one. */
+  swapped?(database: number): void;
   /** A keyspace event, as Redis names it. */
-  event(type: EventClass, event: string, key: string): void;
+  event(type: EventClass, event: string, key: string, database: number): void;
   /** A message was published. Returns the number of clients of this node that receive it. */
   message(channel: string, message: string, sharded: boolean): number;
   /**
@@ -27,8 +32,8 @@ export interface StoreListener {
    * them.
    */
   metaChanged(table: string, key: string | null): void;
-  /** A script tried to use a command, a key or a channel without the rights for it. */
-  refused(user: string, reason: 'command' | 'key' | 'channel', object: string): void;
+  /** A script tried to use something without the rights for it. */
+  refused(user: string, reason: DenialReason, object: string): void;
   /** A snapshot has replaced the whole state. */
   restored(): void;
 }

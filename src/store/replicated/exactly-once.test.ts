@@ -241,7 +241,7 @@ describe('the user of a session', () => {
     const next = leader.next(old.follower());
     expect(next.run(session(id, 2, 'ann'), 'INCR', 'n')).toBe(2);
     expect(code(next.run(session(id, 3, 'bob'), 'INCR', 'n'))).toBe('NOSESSION');
-    expect(snapshotOf(next.store)[0]![4 + 8]).toBe(5);
+    expect(snapshotOf(next.store)[0]![4 + 8]).toBe(FORMAT_MAX);
   });
 });
 

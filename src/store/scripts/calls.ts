@@ -7,13 +7,15 @@ import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
 import type { Context, Wait } from '../context.ts';
 import { FORMAT_WITH_USERS } from '../entry-format.ts';
-import type { EventClass } from '../keyspace/listener.ts';
+import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
 import { stepsOf } from './costs.ts';
 import type { ScriptHost } from './host.ts';
 import { RedisRandom } from './random.ts';
 import type { Recording } from './recording.ts';
+import { parseDatabase, withOneDatabase } from '../commands/databases.ts';
+import type { ReplyWriter } from '../reply.ts';
 
 /** Restrictions of a run. */
 export interface ScriptLimits {
@@ -36,6 +38,7 @@ const NOT_ALLOWED = 'This Redis command is not allowed from script';
 const READ_ONLY = 'Write commands are not allowed from read-only scripts.';
 const DENIALS = {
   command: "The user executing the script can't run this command or subcommand",
+  database: "The user executing the script can't access the database",
   key: "The user executing the script can't access at least one of the keys mentioned in the command arguments",
   channel: "The user executing the script can't publish to the channel mentioned in the command",
 } as const;
@@ -54,13 +57,15 @@ const ELSEWHERE: ReadonlySet<string> = new Set(
     'kvorum.session lastsave latency lolwut memory migrate module monitor multi object pfdebug pfselftest psubscribe ' +
     'psync pubsub punsubscribe quit readonly ' +
     'readwrite replconf replicaof reset restore-asking role save shutdown slaveof slowlog ssubscribe subscribe sunsubscribe ' +
-    'swapdb sync unsubscribe unwatch wait waitaof watch'
+    'sync unsubscribe unwatch wait waitaof watch'
   ).split(' '),
 );
 
 /** The script's context as its commands see it. Commands never block, and message receivers count as 0. */
 class CallContext implements Context {
-  readonly keyspace: Context['keyspace'];
+  /** A script's SELECT lasts until the script ends. */
+  database: number;
+  readonly databases: Context['databases'];
   readonly once: Context['once'];
   readonly meta: Context['meta'];
   readonly now: number;
@@ -73,13 +78,18 @@ class CallContext implements Context {
 
   constructor(outer: Context) {
     this.#outer = outer;
-    this.keyspace = outer.keyspace;
+    this.database = outer.keyspace.database;
+    this.databases = outer.databases;
     this.once = outer.once;
     this.meta = outer.meta;
     this.now = outer.now;
     this.format = outer.format;
     this.scripts = outer.scripts;
     this.user = outer.user;
+  }
+
+  get keyspace(): Context['keyspace'] {
+    return this.databases.at(this.database);
   }
 
   random(): number {
@@ -91,10 +101,10 @@ class CallContext implements Context {
   }
 
   notify(type: EventClass, event: string, key: string): void {
-    this.#outer.notify(type, event, key);
+    this.keyspace.notify(type, event, key);
   }
 
-  refused(user: string, reason: 'command' | 'key' | 'channel', object: string): void {
+  refused(user: string, reason: DenialReason, object: string): void {
     this.#outer.refused(user, reason, object);
   }
 
@@ -109,6 +119,13 @@ class CallContext implements Context {
   }
 }
 
+const SELECT = {
+  run(context: CallContext, args: readonly string[], reply: ReplyWriter): void {
+    context.database = parseDatabase(args[1], context.databases.count);
+    reply.ok();
+  },
+};
+
 /** Whether scripts may call the command: all nodes must reply the same. PUBLISH: see {@link CallContext}. */
 function allowed({ flags, write, replyVaries }: DataCommand): boolean {
   if (flags.includes('noscript') || flags.includes('no_multi')) return false;
@@ -120,7 +137,7 @@ export class ScriptCalls implements ScriptHost {
   readonly countsAll: boolean;
   readonly random: RedisRandom = new RedisRandom();
   readonly #finder: CommandFinder;
-  readonly #context: Context;
+  readonly #context: CallContext;
   readonly #readOnly: boolean;
   /** Whether commands that need memory are refused until one command has written. */
   readonly #full: boolean;
@@ -157,18 +174,18 @@ export class ScriptCalls implements ScriptHost {
     if (!allowed(command)) return NOT_ALLOWED;
     const denial = this.#denial(command, args);
     if (denial !== null) return denial;
-    const { keyspace } = this.#context;
+    const { keyspace, databases } = this.#context;
     if (command.write && this.#readOnly) return READ_ONLY;
     if (this.#full && !this.#wrote && command.flags.includes('denyoom')) return `-${OUT_OF_MEMORY}`;
     this.#callSteps = stepsOf(command, args, keyspace);
-    const before = keyspace.bytes;
+    const before = databases.bytes;
     if (command.write) this.#wrote = true;
     this.#context.extraSteps = 0;
-    runCommand(command, this.#context, args, reply);
+    runCommand(command.name === 'select' ? SELECT : command, this.#context, args, reply);
     if (this.countsAll) this.#callSteps += this.#context.extraSteps;
     if (command.write) {
       keyspace.settle();
-      this.#callSteps += Math.max(0, keyspace.bytes - before) / BYTES_PER_STEP;
+      this.#callSteps += Math.max(0, databases.bytes - before) / BYTES_PER_STEP;
     }
     return null;
   }
@@ -183,14 +200,15 @@ export class ScriptCalls implements ScriptHost {
   permits(args: readonly string[]): boolean {
     if (this.#rights === null) return true;
     const command = this.#find(args);
-    return command !== undefined && this.#rights.check(command, args) === null;
+    return command !== undefined && this.#rights.check(command, args, this.#context.database) === null;
   }
 
   /** Returns the command as every node of the cluster has it. */
   #find(args: readonly string[]): DataCommand | undefined {
     const command = this.#finder.find(args);
     const { format } = this.#context;
-    if (command === undefined || !isKnownAt(command, format)) return undefined;
+    if (command === undefined) return undefined;
+    if (!isKnownAt(command, format)) return withOneDatabase.get(command.name);
     const older = format < FORMAT_WITH_USERS ? command.beforeFormat5 : undefined;
     return older === undefined ? command : { ...command, ...older };
   }
@@ -198,13 +216,13 @@ export class ScriptCalls implements ScriptHost {
   /** Returns the reason why the user who runs the script may not run this command, or null. */
   #denial(command: DataCommand, args: readonly string[]): string | null {
     if (this.#rights === null) return null;
-    const denial = this.#rights.check(command, args);
+    const denial = this.#rights.check(command, args, this.#context.database);
     if (denial !== null) {
       const object = denial.reason === 'command' ? command.name : (args[denial.position] ?? '');
       this.#context.refused(this.#context.user ?? '', denial.reason, object);
       return DENIALS[denial.reason];
     }
-    const option = this.#rights.deniedOptionOfSort(command, args);
+    const option = this.#rights.deniedOptionOfSort(command, args, this.#context.database);
     return option === null ? null : `-${sortDenialText(option)}`;
   }
 

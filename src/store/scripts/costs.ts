@@ -73,6 +73,10 @@ export function payForElements(context: Context, count: number): void {
   context.extraSteps += ELEMENT_STEPS * count;
 }
 
+export function payForKeyspaces(context: Context, count: number): void {
+  context.extraSteps += CLEAR_STEPS * count;
+}
+
 function bytesAt(key: string, keyspace: Keyspace): number {
   const entry = keyspace.peek(key);
   return entry === undefined ? 0 : bytesOf(key, entry.value);

@@ -64,7 +64,7 @@ export function runFor(
   { finder, context, reply, name, keys, args, flags, readOnly }: ScriptRun,
   run: (invocation: Invocation, reply: Recording) => number,
 ): void {
-  const full = flags?.has('allow-oom') !== true && isFull(context.keyspace, context.meta);
+  const full = flags?.has('allow-oom') !== true && isFull(context.databases, context.meta);
   const noWrites = flags?.has('no-writes') === true;
   let refusal: string | null = null;
   if (readOnly && flags !== null && !noWrites) refusal = WRITES_FROM_RO;

@@ -3,7 +3,7 @@ import type { Call } from '../../../src/store/command.ts';
 import { keylessCalls } from '../../../src/store/commands/pure.ts';
 import { dataCommandOf } from '../../../src/store/table.ts';
 
-/** Some commands of a transaction read no key, such as MOVE and SWAPDB. Only there they are calls. */
+/** Some commands of a transaction read no key, such as PING. Only there they are calls. */
 export function callOf(args: readonly string[]): Call {
   const command = dataCommandOf(args) ?? keylessCalls.get((args[0] ?? '').toLowerCase());
   if (command === undefined) throw new Error(`no command ${args.join(' ')}`);

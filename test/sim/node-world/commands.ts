@@ -216,6 +216,24 @@ function settings(wild: boolean, heldBytes: () => number): Group {
   };
 }
 
+const database = (source: Source): string => String(source.below(4));
+
+const DATABASES: Group = {
+  name: 'databases',
+  commands: [
+    (source) => ['MOVE', source.key(), database(source)],
+    (source) => ['COPY', source.key(), source.key(), 'DB', database(source), 'REPLACE'],
+    (source) => ['SWAPDB', database(source), database(source)],
+    (source) => [
+      'EVAL',
+      'redis.call("select", ARGV[1]) return redis.call("rpush", KEYS[1], 1)',
+      '1',
+      source.key(),
+      database(source),
+    ],
+  ],
+};
+
 const ALL_KEYS: Group = {
   name: 'all keys',
   commands: [() => ['FLUSHALL'], () => ['FLUSHDB', 'ASYNC'], () => ['DBSIZE'], () => ['KEYS', '*']],
@@ -254,7 +272,7 @@ export class Commands {
     this.#source = source;
     this.#wild = wild;
     const hostile = hostileScripts(source);
-    const all = [...DIFFERENTIAL, BLOOM, LOTS, SCRIPTS, hostile, deadlines(lifeMs)];
+    const all = [...DIFFERENTIAL, BLOOM, DATABASES, LOTS, SCRIPTS, hostile, deadlines(lifeMs)];
     // Commands of a few groups meet more often than commands of all groups.
     this.#usual = scripting
       ? [hostile]
@@ -281,6 +299,7 @@ export class Commands {
       const command = dataCommandOf(args);
       if (command === undefined || !hasArity(command, args)) continue;
       if (!this.#wild && keysOf(command, args).some((key) => JUDGED.test(key))) continue;
+      if (!this.#wild && command.name === 'swapdb' && args.includes('0')) continue;
       return { command, args };
     }
   }

@@ -40,17 +40,19 @@ export class GeneratingClient extends Caller {
       writes && this.random.chance(NAMED_RATE[asked.kind])
         ? { kind: 'key', key: `g${world.oracle.token()}`, fingerprint: 'the same' }
         : null;
+    const database = this.random.chance(0.25) ? 1 : 0;
+    const selects = this.random.chance(0.25);
     return {
       lane: writes ? 'log' : 'read',
       make: (session) => {
-        if (asked.kind === 'transaction')
-          return session.transaction(
-            asked.calls.map(({ args }) => args),
-            [],
-            once,
+        if (asked.kind === 'transaction') {
+          const lines = asked.calls.flatMap(({ args }, at) =>
+            at === 1 && selects ? [['kvorum.selected', '2'], args] : [args],
           );
+          return { ...session.transaction(lines, [], once), database };
+        }
         const { args } = asked.call;
-        return asked.waits ? session.mayWait(args) : session.command(args, once);
+        return asked.waits ? session.mayWait(args) : { ...session.command(args, once), database };
       },
       patienceMs: this.#patienceMs,
       answered: (answer) => this.#answered(asked, answer),

@@ -180,6 +180,7 @@ export class Machine implements Subject, Process {
         store,
         clock,
         logger: quiet,
+        databases: 3,
         heartbeatMs: world.options.heartbeatMs,
         snapshotEntries: world.options.snapshotEntries,
         snapshotBytes: world.options.snapshotBytes,

@@ -1,0 +1,32 @@
+/** SELECT. Every request carries its database, so a SELECT waits for nothing. */
+import type { DataCommand } from '../../store/command.ts';
+import { parseDatabase, selectedCommand } from '../../store/commands/databases.ts';
+import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { refusalOf } from '../../store/errors.ts';
+import { noDatabasesAt } from '../errors.ts';
+import type { Connection } from './connection.ts';
+import { queue } from './multi.ts';
+
+/** `plain`: the command that only answers, as with one database. */
+export function select(connection: Connection, plain: DataCommand, args: readonly string[]): void {
+  const {
+    port: { engine },
+    transaction,
+    pipeline,
+  } = connection;
+  const error = refusalOf(() => parseDatabase(args[1], engine.databases));
+  const database = Number(args[1]);
+  if (transaction.open) {
+    if (error !== null || (database === 0 && connection.nextDatabase === 0))
+      return queue(connection, plain, args);
+    transaction.selected = database;
+    return queue(connection, selectedCommand, [selectedCommand.name, String(database)]);
+  }
+  engine.activity.counts(plain);
+  if (error !== null) {
+    const isOld = engine.databases === 1 && engine.logFormat < FORMAT_WITH_DATABASES && database > 0;
+    return pipeline.answerError(isOld ? noDatabasesAt(engine.logFormat) : error);
+  }
+  connection.database = database;
+  pipeline.answer((reply) => reply.ok());
+}

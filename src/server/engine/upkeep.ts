@@ -1,0 +1,70 @@
+/** What a leader puts into an entry by itself, in front of the requests of clients. */
+import type { BatchEncoder } from '../../store/encoding/batch.ts';
+import type { DatabaseKey } from '../../store/keyspace/databases.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+
+/**
+ * Expired keys that one entry removes, in number and in bytes, but at least one key of any length. Further
+ * keys wait for the next entry, invisible meanwhile. Without the limit in bytes, long keys could make an
+ * entry that no other node would accept.
+ */
+const EXPIRED_KEYS_PER_ENTRY = 1000;
+const EXPIRED_BYTES_PER_ENTRY: number = 1024 * 1024;
+
+type KeysByDatabase = ReadonlyMap<number, readonly string[]>;
+const NO_KEYS: KeysByDatabase = new Map();
+
+export class Upkeep {
+  /** The new number of databases; 0 if it stays. */
+  databases = 0;
+  #expired = NO_KEYS;
+  #evicted = NO_KEYS;
+
+  get evicts(): boolean {
+    return this.#evicted.size > 0;
+  }
+
+  /** Takes keys whose deadline has passed, as many of one database as of another. */
+  expire(store: StateMachine, time: number): void {
+    const due = store.databases.all.filter(({ earliestDeadline }) => earliestDeadline <= time);
+    const share = Math.ceil(EXPIRED_KEYS_PER_ENTRY / due.length);
+    this.#expired = withinBytes(
+      due.flatMap(({ database }) => store.dueKeys(time, share, database).map((key) => ({ database, key }))),
+    );
+  }
+
+  evict(keys: readonly DatabaseKey[]): void {
+    this.#evicted = withinBytes(keys);
+  }
+
+  encode(encoder: BatchEncoder): void {
+    if (this.databases !== 0) encoder.addDatabases(this.databases);
+    for (const [database, keys] of this.#expired) {
+      encoder.select(database);
+      encoder.addExpire(keys);
+    }
+    for (const [database, keys] of this.#evicted) {
+      encoder.select(database);
+      encoder.addEvict(keys);
+    }
+  }
+
+  /** Does in the open entry what other nodes do by its bytes. */
+  apply(store: StateMachine): void {
+    if (this.databases !== 0) store.databases.count = this.databases;
+    for (const [database, keys] of this.#expired) store.expire(keys, database);
+    for (const [database, keys] of this.#evicted) store.evict(keys, database);
+  }
+}
+
+function withinBytes(keys: readonly DatabaseKey[]): KeysByDatabase {
+  const taken = new Map<number, string[]>();
+  let bytes = 0;
+  for (const { database, key } of keys) {
+    if ((bytes += key.length) > EXPIRED_BYTES_PER_ENTRY && taken.size > 0) break;
+    const others = taken.get(database);
+    if (others === undefined) taken.set(database, [key]);
+    else others.push(key);
+  }
+  return taken;
+}

@@ -1,0 +1,109 @@
+/** Commands that name a database. */
+import { parseInteger } from '../base/integer.ts';
+import type { Call, DataCommand } from '../command.ts';
+import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { NOT_AN_INTEGER, refuse, SAME_OBJECT } from '../errors.ts';
+import { NO_KEYS } from './positions.ts';
+import { commandsOf } from './rows.ts';
+import { newKeyspace } from '../scripts/costs.ts';
+
+const INT_MIN = -0x8000_0000;
+const INT_MAX = 0x7fff_ffff;
+const NO_DATABASE = 'ERR DB index is out of range';
+
+/** Returns the number of one of `count` databases, or refuses. */
+export function parseDatabase(text: string | undefined, count: number): number {
+  const database = parseInteger(text ?? '') ?? refuse(NOT_AN_INTEGER);
+  if (database < INT_MIN || database > INT_MAX)
+    refuse(`ERR value is out of range, value must between ${INT_MIN} and ${INT_MAX}`);
+  return database >= 0 && database < count ? Number(database) : refuse(NO_DATABASE);
+}
+
+const runMove: DataCommand['run'] = ({ keyspace, databases, now }, [, key = '', database], reply) => {
+  const target = databases.at(parseDatabase(database, databases.count));
+  if (target === keyspace) refuse(SAME_OBJECT);
+  const entry = keyspace.getForWrite(key, now);
+  if (entry === undefined || target.getForWrite(key, now) !== undefined) return reply.integer(0);
+  const { value, expiresAt } = entry;
+  keyspace.delete(key);
+  target.set(key, value, expiresAt);
+  keyspace.notify('g', 'move_from', key);
+  target.notify('g', 'move_to', key);
+  reply.integer(1);
+};
+
+const runSwap: DataCommand['run'] = ({ databases, format }, args, reply) => {
+  const [first = 0, second = 0] = ['first', 'second'].map((which, at) => {
+    const database = Number(parseInteger(args[at + 1] ?? ''));
+    const isTooLong = format >= FORMAT_WITH_DATABASES && (database < INT_MIN || database > INT_MAX);
+    return Number.isNaN(database) || isTooLong ? refuse(`ERR invalid ${which} DB index`) : database;
+  });
+  if (Math.min(first, second) < 0 || Math.max(first, second) >= databases.count) refuse(NO_DATABASE);
+  databases.swap(first, second);
+  reply.ok();
+};
+
+const shared = { arity: 3, flags: ['write', 'fast'], complexity: 'O(1)' } as const;
+
+const rows: readonly DataCommand[] = [
+  ...commandsOf('generic', [
+    {
+      ...shared,
+      name: 'move',
+      usage: '<key> <db>',
+      summary: 'Moves a key to another database, unless that has a key of this name',
+      since: '1.0.0',
+      run: runMove,
+    },
+  ]),
+  ...commandsOf('server', [
+    {
+      ...shared,
+      name: 'swapdb',
+      keys: NO_KEYS,
+      categories: ['keyspace', 'write', 'fast', 'dangerous'],
+      usage: '<index1> <index2>',
+      summary: 'Exchanges the keys of two databases',
+      since: '4.0.0',
+      run: runSwap,
+    },
+  ]),
+];
+
+export const databaseCommands: readonly DataCommand[] = rows.map((command) => ({
+  ...command,
+  clusterVersion: FORMAT_WITH_DATABASES,
+  ...(command.run === runSwap && { scriptSteps: newKeyspace }),
+}));
+
+/** The same in entries before format 6, by name. With one database they only answer, and are no writes. */
+export const withOneDatabase: ReadonlyMap<string, DataCommand> = new Map(
+  rows.map((command) => [command.name, { ...command, write: false }]),
+);
+
+/**
+ * Stands in a transaction for a SELECT that the client's node has accepted. It can't fail, so the database of
+ * every call is known before the transaction runs, when rights are checked. Not for clients.
+ */
+export const selectedCommand: DataCommand = {
+  kind: 'data',
+  name: 'kvorum.selected',
+  arity: 2,
+  write: false,
+  clusterVersion: FORMAT_WITH_DATABASES,
+  // MONITOR leaves out what has the flag `admin`.
+  flags: ['admin'],
+  keys: NO_KEYS,
+  keySpecs: [],
+  categories: [],
+  summary: '',
+  since: '1.0.0',
+  group: 'transactions',
+  complexity: 'O(1)',
+  run: (_context, _args, reply) => reply.ok(),
+};
+
+/** Returns the database of a transaction after this call. */
+export function databaseAfter({ command, args }: Call, before: number): number {
+  return command === selectedCommand ? Number(args[1]) : before;
+}

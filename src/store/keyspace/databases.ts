@@ -1,0 +1,93 @@
+/**
+ * The numbered databases. Each is a keyspace, which is made at its first use. One that was never written to
+ * is the same state as none, so a read may make it on one node alone.
+ */
+import { invariant } from '../base/invariant.ts';
+import { type Common, Keyspace } from './keyspace.ts';
+import type { StoreListener } from './listener.ts';
+import { UsageClock } from './usage.ts';
+
+/** An empty keyspace takes 80 KB. */
+export const DATABASES_MAX = 1024;
+
+export interface DatabaseKey {
+  readonly database: number;
+  readonly key: string;
+}
+
+export class Databases implements Common {
+  writeNumber = 0;
+  bytes = 0;
+  readonly usage: UsageClock = new UsageClock();
+  listener: StoreListener | null = null;
+  readonly timed: boolean;
+  /** How many databases commands may name. Replicated: the leader writes its setting into the log. */
+  count = 1;
+  readonly #byNumber: (Keyspace | undefined)[] = [];
+  #all: readonly Keyspace[] = [];
+
+  constructor(timed = false) {
+    this.timed = timed;
+  }
+
+  /** The keyspaces that were made, by ascending number. */
+  get all(): readonly Keyspace[] {
+    return this.#all;
+  }
+
+  /** Number of keys in all databases. */
+  get size(): number {
+    let size = 0;
+    for (const keyspace of this.#all) size += keyspace.size;
+    return size;
+  }
+
+  /** Number of keys with a deadline. */
+  get expiring(): number {
+    let expiring = 0;
+    for (const keyspace of this.#all) expiring += keyspace.expiring;
+    return expiring;
+  }
+
+  /** The lowest {@link count} that leaves no key out of reach. */
+  get needed(): number {
+    return 1 + (this.#all.findLast(hasKeys)?.database ?? 0);
+  }
+
+  at(database: number): Keyspace {
+    return this.#byNumber[database] ?? this.#place(new Keyspace(this, database));
+  }
+
+  swap(first: number, second: number): void {
+    const [one, other] = [this.at(first), this.at(second)];
+    if (one === other) return;
+    one.changePlaces(other);
+    this.#place(one);
+    this.#place(other);
+    this.listener?.swapped?.(first);
+    this.listener?.swapped?.(second);
+  }
+
+  /** Removes all keys. The listener hears the same on every node, whichever keyspaces were made there. */
+  clear(): void {
+    this.at(0).clear();
+    for (const keyspace of this.#all) if (hasKeys(keyspace)) keyspace.clear();
+  }
+
+  /** Returns a database by its share of the keys. `place`: a number in [0, 1). */
+  pick(by: 'size' | 'expiring', place: number): Keyspace {
+    let left = place * this[by];
+    return this.#all.find((keyspace) => (left -= keyspace[by]) < 0) ?? this.at(0);
+  }
+
+  #place(keyspace: Keyspace): Keyspace {
+    invariant(keyspace.database < DATABASES_MAX, `there is no database ${keyspace.database}`);
+    this.#byNumber[keyspace.database] = keyspace;
+    this.#all = this.#byNumber.filter((each) => each !== undefined);
+    return keyspace;
+  }
+}
+
+function hasKeys({ size }: Keyspace): boolean {
+  return size > 0;
+}
