@@ -142,8 +142,17 @@ async function readPage(
   return page.value;
 }
 
+/** The group of directories that the library writes. */
+export const LIBRARY_GROUP = 'embedded';
+
 /** Throws `WAL_FOREIGN` unless the directory belongs to `expected`. */
 export function checkOwner(directory: string, found: Owner, expected: Owner): void {
+  if (found.group === LIBRARY_GROUP && expected.group !== LIBRARY_GROUP)
+    throw new WalError(
+      'WAL_FOREIGN',
+      `${directory} was written by the library; give the server another --data-dir, and take the data over with ` +
+        `kvorum export data.rdb --from ${directory}, then kvorum import data.rdb`,
+    );
   for (const field of ['nodeId', 'group'] as const) {
     if (found[field] === expected[field]) continue;
     const remedy =
