@@ -107,6 +107,19 @@ test('an edit keeps bytes and TTL, and overwrites no change of another client', 
   expect([await send(node, 'GET', '..'), await send(node, 'LLEN', 'queue')]).toEqual(['theirs', 59]);
 });
 
+test('keys are those of the chosen database', async () => {
+  await send(node, 'MSET', 'stays', '0', 'moved', '3');
+  await send(node, 'MOVE', 'moved', '3');
+  const page = await visit(node, '#keys');
+  await sees(page, 'stays');
+  await page.getByLabel('Database').selectOption('3');
+  await click(page, 'moved');
+  await click(page, 'Edit');
+  await confirm(page, { Value: 'edited' });
+  await send(node, 'SWAPDB', '0', '3');
+  expect(await send(node, 'MGET', 'stays', 'moved')).toEqual([null, 'edited']);
+});
+
 test('a field keeps its TTL, a key that is gone stays so, and a Bloom filter opens', async () => {
   await send(node, 'HSETEX', 'h', 'EX', '1000', 'FIELDS', '1', 'f', 'v');
   await send(node, 'BF.ADD', 'filter', 'x');

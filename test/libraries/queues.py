@@ -32,7 +32,7 @@ def rq(port, *job):
 def celery(port, *job):
     from celery import Celery
 
-    app = Celery("queues", broker=f"redis://127.0.0.1:{port}/0")
+    app = Celery("queues", broker=f"redis://127.0.0.1:{port}/2")
     app.task(write, name="write")
     if job:
         app.send_task("write", job, retry=True)
