@@ -18,6 +18,7 @@ const HOST = '127.0.0.1';
 /** Time to watch the cluster go on without a node that was killed. */
 const RESTART_AFTER_MS = 10_000;
 const READY_EVERY_MS = 100;
+const OWN_FLAGS = /^--(id|port|http-port|http-url|announce|tls-port|data-dir|peers|join)(=|$)/;
 const [INFO, ERROR] = [30, 50];
 
 export interface DevFlags {
@@ -28,6 +29,11 @@ export interface DevFlags {
 
 /** Runs until a signal comes or a node fails. `settings`: further flags for every node. */
 export async function dev(flags: DevFlags, settings: readonly string[]): Promise<void> {
+  const taken = settings.find((word) => OWN_FLAGS.test(word));
+  if (taken !== undefined)
+    throw new CommandError(
+      `${taken} can't be the same for all nodes; kvorum dev sets it, by --port and --data-dir before the --`,
+    );
   const places = placesOf(flags);
   for (const { port } of places) for (const each of [port, port + HTTP_PORT_OFFSET]) await checkFree(each);
   await claim(flags, places);
