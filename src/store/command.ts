@@ -103,6 +103,11 @@ export interface DataCommand extends CommandSpec {
   readonly replyVaries?: true;
   /** First cluster version in which all members know the command, see `entry-format.ts`. Missing: any. */
   readonly clusterVersion?: number;
+  /**
+   * Names an option among the arguments that needs format 6; null if there is none. Arguments may be
+   * malformed. In older entries the handler must treat that option as unknown.
+   */
+  readonly newOption?: (args: readonly string[]) => string | null;
 }
 
 /** Whether all members of a cluster of this version know the command. */

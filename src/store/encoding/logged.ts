@@ -7,7 +7,7 @@ import { type Call, type DataCommand, isKnownAt } from '../command.ts';
 import { conditionCalls } from '../commands/conditions.ts';
 import { FOR_USER } from '../commands/on-behalf.ts';
 import { keylessCalls, refusedCommand } from '../commands/pure.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_WITH_USERS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
@@ -32,10 +32,16 @@ export function loggedCommand(args: readonly string[], reads: boolean): DataComm
 }
 
 /** Returns an error for the client if the call needs a newer version of the cluster, otherwise null. */
-export function tooNew({ command }: Pick<Call, 'command'>, version: number): string | null {
-  if (isKnownAt(command, version)) return null;
+export function tooNew({ command, args }: Call, version: number): string | null {
+  if (!isKnownAt(command, version)) return needs(command.name, command.clusterVersion, version);
+  if (version >= FORMAT_WITH_DATABASES) return null;
+  const option = command.newOption?.(args) ?? null;
+  return option === null ? null : needs(`${command.name} with ${option}`, FORMAT_WITH_DATABASES, version);
+}
+
+function needs(name: string, needed: number | undefined, version: number): string {
   return (
-    `ERR ${command.name.replace('|', ' ')} needs version ${command.clusterVersion} of the cluster, which has ${version}: ` +
+    `ERR ${name.replace('|', ' ')} needs version ${needed} of the cluster, which has ${version}: ` +
     'upgrade all nodes, then run kvorum cluster finalize'
   );
 }
