@@ -47,6 +47,7 @@ export class Journal {
   readonly #directory: string;
   readonly #logs: boolean;
   readonly #keep: number;
+  #turn: Entry[] = [];
   #queue: Entry[] = [];
   #queueBytes = 0;
   /** Bytes logged since the last snapshot, and the size of that snapshot. */
@@ -138,12 +139,19 @@ export class Journal {
       );
   }
 
-  /** Takes the log entry of one turn; resolves when the entry is as durable as `sync` asks. */
-  append(index: number, payload: Uint8Array): Promise<void> {
-    if (!this.#logs) return Promise.resolve();
-    this.#queue.push({ index: asIndex(index), term: TERM, type: EntryType.batch, payload });
+  /** Completes the entry in `batch`. A turn has two entries when it raises the version of the log. */
+  add(index: number, time: number): void {
+    const payload = this.batch.finish(time);
+    if (!this.#logs) return;
+    this.#turn.push({ index: asIndex(index), term: TERM, type: EntryType.batch, payload });
     this.#queueBytes += payload.length;
     this.bytesSinceSnapshot += payload.length;
+  }
+
+  /** Writes the entries of this turn, all or none; resolves when they are as durable as `sync` asks. */
+  endTurn(): Promise<void> {
+    this.#queue.push(...this.#turn);
+    this.#turn = [];
     return this.flush();
   }
 

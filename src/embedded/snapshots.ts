@@ -110,15 +110,12 @@ export class Snapshots {
     try {
       this.#writer.endTurn();
       const index = machine.appliedIndex + 1;
-      if (journal === null) await readInto(machine, file, index);
-      else {
-        // The snapshot is durable before the state machine takes over the new entries, so a damaged file
-        // changes neither.
-        const copy = new StateMachine(settings.timestamps);
-        await readInto(copy, file, index);
-        await journal.replace(index, slices(copy.startSnapshot(), settings.snapshotCompression));
-        machine.takeOver(copy);
-      }
+      // The snapshot is durable before the state machine takes over the new entries, so a damaged file
+      // changes neither.
+      const copy = new StateMachine(settings.timestamps);
+      await readInto(copy, file, index);
+      await journal?.replace(index, slices(copy.startSnapshot(), settings.snapshotCompression));
+      machine.takeOver(copy);
     } finally {
       this.#writer.restoring = false;
       notifier.tell();
@@ -143,4 +140,11 @@ async function readInto(machine: StateMachine, file: string, index: number): Pro
   } catch (error) {
     throw refusal(file, error);
   }
+  const { databases } = machine;
+  if (databases.needed > 1)
+    throw new StoreError(
+      'INVALID_ARGUMENT',
+      `${file} has keys in database ${databases.needed - 1}, and the library has database 0 only; kvorum restore makes a cluster of it`,
+    );
+  databases.count = 1;
 }

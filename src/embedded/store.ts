@@ -20,6 +20,9 @@ import { HeapRoom } from '../memory/heap-room.ts';
 import { memoryThere } from '../memory/process-memory.ts';
 import { hasArity } from '../store/arity.ts';
 import { keysOf } from '../store/command.ts';
+import { withOneDatabase } from '../store/commands/databases.ts';
+import { FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
+import { needsNewVersion } from './log-version.ts';
 import { type Entry, isPlain, notePlain, TimedEntry } from '../store/keyspace/entry.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { dataCommandOf } from '../store/table.ts';
@@ -488,7 +491,8 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     const stored = args.map((arg) =>
       typeof arg === 'number' || typeof arg === 'bigint' ? String(arg) : toStored(arg),
     );
-    const command = dataCommandOf(stored);
+    const named = dataCommandOf(stored);
+    const command = named && (withOneDatabase.get(named.name) ?? named);
     if (command === undefined)
       throw new StoreError(
         'INVALID_ARGUMENT',
@@ -500,7 +504,10 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     if (command.write) this.#writer.execute(command, stored, reply);
     else {
       this.#writer.check();
-      this.#machine.read(command, stored, reply, this.#now());
+      const format = needsNewVersion(this.#machine, command, stored)
+        ? FORMAT_WITH_DATABASES
+        : this.#machine.format;
+      this.#machine.readIn(format, command, stored, reply, this.#now());
       const { order } = this.#parts;
       if (order !== null)
         for (const key of keysOf(command, stored))

@@ -7,6 +7,7 @@
  * does it change anything.
  */
 import { type DataCommand, keysOf } from '../store/command.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
 import { notePlain } from '../store/keyspace/entry.ts';
 import { dataCommands } from '../store/table.ts';
 import { CompressedString } from '../store/types/compressed-string.ts';
@@ -14,6 +15,7 @@ import type { BatchResult } from './batch.ts';
 import { StoreError, type StoreErrorCode } from './errors.ts';
 import { checkRoom, makeHeapRoom, makeRoom, makeRoomFor } from './room.ts';
 import { expireDue } from './expiry.ts';
+import { needsNewVersion } from './log-version.ts';
 import type { Operation } from './operation.ts';
 import type { Parts } from './parts.ts';
 import { type Bytes, toStored } from './text.ts';
@@ -72,7 +74,7 @@ export class Writer {
     if (this.restoring)
       throw new StoreError('BUSY', 'a snapshot is being restored; wait for the promise of restore()');
     journal?.check();
-    machine.beginEntry(machine.appliedIndex + 1, now());
+    this.#beginEntry(now(), machine.format < FORMAT_WITH_DATABASES ? FORMAT_OF_ALL : machine.format);
     this.#writing = true;
     if (journal === null) this.durable = DONE;
     else {
@@ -87,6 +89,20 @@ export class Writer {
       // Even a refused write may have removed other entries before.
       notifier.tell();
     });
+  }
+
+  #beginEntry(time: number, format: number): void {
+    const { machine, journal } = this.#parts;
+    machine.beginEntry(machine.appliedIndex + 1, time, format);
+    if (journal !== null) journal.batch.format = format;
+  }
+
+  /** Continues the turn in a second entry, because its earlier writes ran by the rules of the old version. */
+  #raiseVersion(): void {
+    const { machine, journal } = this.#parts;
+    machine.endEntry();
+    journal?.add(machine.appliedIndex, machine.time);
+    this.#beginEntry(machine.time, FORMAT_WITH_DATABASES);
   }
 
   /**
@@ -110,8 +126,8 @@ export class Writer {
     if (journal === null) return;
     const settle = this.#settle;
     this.#settle = null;
-    const payload = journal.batch.finish(machine.time);
-    settle?.(journal.append(machine.appliedIndex, payload));
+    journal.add(machine.appliedIndex, machine.time);
+    settle?.(journal.endTurn());
     const { bytesSinceSnapshot, lastSnapshotBytes } = journal;
     const { persistence, snapshotBytes } = settings;
     if (persistence === 'hybrid' && bytesSinceSnapshot >= Math.max(snapshotBytes, lastSnapshotBytes))
@@ -203,6 +219,7 @@ export class Writer {
       makeHeapRoom(this.#parts, lengthOf(args));
       if (settings.maxEntries !== Infinity) makeRoomFor(this.#parts, command, args);
     } else if (command.takesLittle === true) makeHeapRoom(this.#parts, lengthOf(args));
+    if (needsNewVersion(machine, command, args)) this.#raiseVersion();
     machine.execute(command, args, reply);
     journal?.batch.addCommand(args);
     notifier.wrote();

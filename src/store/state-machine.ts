@@ -367,6 +367,23 @@ export class StateMachine {
     this.#runRead(command, args, reply, Math.max(now, this.#time), database);
   }
 
+  /** As `read`, by the rules of a format that the log need not have. For the library. */
+  readIn(
+    format: number,
+    command: DataCommand,
+    args: readonly string[],
+    reply: ReplyWriter,
+    now: number,
+  ): void {
+    const logged = this.#reads.format;
+    this.#reads.format = format;
+    try {
+      this.read(command, args, reply, now);
+    } finally {
+      this.#reads.format = logged;
+    }
+  }
+
   /** As `read`. If the command has nothing to return yet: writes no reply, returns what it waits for. */
   readOrWait(
     command: DataCommand,
