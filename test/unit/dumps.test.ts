@@ -6,6 +6,7 @@ import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { hasArity } from '../../src/store/arity.ts';
 import { ByteReader, ByteWriter } from '../../src/store/base/bytes.ts';
+import { FORMAT_OF_ALL } from '../../src/store/entry-format.ts';
 import { dumpOf } from '../../src/store/rdb/dump.ts';
 import { KIND } from '../../src/store/rdb/kinds.ts';
 import { listpackOf } from '../../src/store/rdb/packed.ts';
@@ -253,7 +254,7 @@ describe('damaged dumps with a right checksum', () => {
           const dump = edited(bases[which]!, edits);
           const bytes = Buffer.from(dump, 'latin1');
           expect(isIntact(bytes)).toBe(true);
-          const value = valueOf(bytes);
+          const value = valueOf(bytes, FORMAT_OF_ALL);
           const harness = new Harness();
           const reply = harness.run('RESTORE', 'k', '0', dump);
           if (value === undefined) {

@@ -5,7 +5,8 @@ import type { Context } from '../context.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR, refuse } from '../errors.ts';
 import { addWrapping, clampInteger, type Integer, parseInteger } from '../base/integer.ts';
 import { dumpOf } from '../rdb/dump.ts';
-import { isIntact, valueOf } from '../rdb/restore.ts';
+import { FOOTER_BYTES, VERSION_DEADLINES } from '../rdb/kinds.ts';
+import { isIntact, isKnownVersion, valueOf } from '../rdb/restore.ts';
 import { isString, type Value } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
@@ -71,8 +72,8 @@ const runRestore: Run = (context, args, reply) => {
     refuse(ttl === undefined ? NOT_AN_INTEGER : 'ERR Invalid TTL value, must be >= 0');
   context.extraSteps += STEPS_PER_BYTE * bytes.length;
   const dump = Buffer.from(bytes, 'latin1');
-  if (!isIntact(dump)) refuse('ERR DUMP payload version or checksum are wrong');
-  const value = valueOf(dump);
+  if (!isIntact(dump, context.format)) refuse('ERR DUMP payload version or checksum are wrong');
+  const value = valueOf(dump, context.format);
   if (value === undefined) refuse('ERR Bad data format');
   charge(context, value);
   // In 64 bits, as in Redis: a deadline that overflows has passed.
@@ -93,6 +94,12 @@ const runRestore: Run = (context, args, reply) => {
   context.notify('g', 'restore', key);
   reply.ok();
 };
+
+function newerDump([, , , dump = '']: readonly string[]): string | null {
+  const at = dump.length - FOOTER_BYTES;
+  const version = dump.charCodeAt(at) + 256 * dump.charCodeAt(at + 1);
+  return version > VERSION_DEADLINES && isKnownVersion(version) ? `a dump of version ${version}` : null;
+}
 
 export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
   {
@@ -115,6 +122,7 @@ export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
     summary: 'Creates a key from the output of DUMP, from here or from Redis',
     since: '2.6.0',
     complexity: 'O(N) where N is the number of bytes, O(N * log N) for sorted sets and sets',
+    newOption: newerDump,
     run: runRestore,
   },
 ]);

@@ -190,7 +190,7 @@ const runRestore: Run = (context, args, reply) => {
 
 /** Loads the libraries of a payload. Refuses with the error of the first that fails. */
 function restoredLibraries(context: Context, payload: string): Map<string, Library> {
-  const texts = readLibraries(payload);
+  const texts = readLibraries(payload, context.format);
   if (typeof texts === 'string') refuse(texts);
   const restored = new Map<string, Library>();
   for (const text of texts) {

@@ -23,9 +23,16 @@ export const KIND = {
   /** From Redis 7.2 on. */
   setListpack: 20,
   stream3: 21,
+  /** Fields with deadlines, in release candidates of Redis 7.4. Valkey 9 has another layout under 22. */
+  hashAbsolute: 22,
+  hashAbsoluteListpack: 23,
   /** Fields with deadlines: from Redis 7.4 on. */
   hashDeadlines: 24,
   hashDeadlinesListpack: 25,
+  /** Redis 8.6: with the ids of idempotent producers. */
+  stream4: 26,
+  /** Redis 8.8: with pending entries that no consumer has. */
+  stream5: 27,
 } as const;
 
 /** Content of a list node: one element, or a listpack of several. */
@@ -33,7 +40,11 @@ export const NODE = { plain: 1, packed: 2 } as const;
 
 /** Version that Redis 7.0 writes. */
 export const VERSION = 10;
-/** First version with deadlines of fields, and the highest that is read. */
+/** First version with deadlines of fields. */
 export const VERSION_DEADLINES = 12;
+/** Version of Redis 8.8, the newest whose kinds are known. */
+export const VERSION_NEWEST = 14;
+/** Version of Valkey 9. From here on, the kinds above 21 are Valkey's own. */
+export const VERSION_VALKEY = 80;
 /** A version and a checksum. */
 export const FOOTER_BYTES = 10;

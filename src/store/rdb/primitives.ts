@@ -10,6 +10,7 @@
  */
 import { ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
+import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { compress, decompress } from './lzf.ts';
 
 const ENCODED = 0xc0;
@@ -35,6 +36,21 @@ const ELEMENTS_MAX = 2 ** 24;
 export class DumpReader extends ByteReader {
   #expandedLeft = EXPANDED_BYTES_MAX;
   #elementsLeft = ELEMENTS_MAX;
+  /** Format of the log entry whose rules apply. */
+  format: number = FORMAT_MAX;
+
+  /** Call for content that Redis loads, and that entries before format 6 refuse. */
+  tolerate(what: string): void {
+    if (this.format < FORMAT_WITH_DATABASES) this.fail(`${what} before`);
+  }
+
+  /** Call for a collection without elements, or a repeated element. Only the reader of files goes on. */
+  flaw(what: 'no elements' | 'a repeated member' | 'a repeated field'): void {
+    this.fail(`${what} before`);
+  }
+
+  /** Call for content that has no meaning here. The reader of files reports it. */
+  drop(_what: string): void {}
 
   /** Call before creating `count` elements. Fails above the limit. */
   expectElements(count: number): void {

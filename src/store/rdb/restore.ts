@@ -1,11 +1,12 @@
 /**
- * Reads dumps of this release and of Redis 2.6 to 7.4, apart from kinds that no server has written since
- * Redis 2.6. The bytes may come from anybody: invalid ones end in a `FormatError`, before much memory is
- * allocated and before an impossible value is built.
+ * Reads dumps of this release and of Redis 2.6 to 8.8 and Valkey 9, apart from kinds that no server has
+ * written since Redis 2.6. The bytes may come from anybody: invalid ones end in a `FormatError`, before much
+ * memory is allocated and before an impossible value is built.
  */
 import { FormatError } from '../base/bytes.ts';
 import { parseDouble } from '../base/double.ts';
-import { parseInteger } from '../base/integer.ts';
+import { clampInteger, parseInteger } from '../base/integer.ts';
+import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { type Field, Hash } from '../types/hash.ts';
 import { List } from '../types/list.ts';
 import { MemberSet } from '../types/set.ts';
@@ -13,32 +14,53 @@ import { type Member, SortedSet } from '../types/sorted-set.ts';
 import type { Value } from '../types/value.ts';
 import { readBloom } from './bloom.ts';
 import { crc64 } from './crc64.ts';
-import { FOOTER_BYTES, KIND, NODE, VERSION_DEADLINES } from './kinds.ts';
+import { FOOTER_BYTES, KIND, NODE, VERSION_DEADLINES, VERSION_NEWEST, VERSION_VALKEY } from './kinds.ts';
 import { readIntset, readListpack, readZiplist } from './packed.ts';
 import { DumpReader, readCount, readInt64, readString, readText, readUnsigned } from './primitives.ts';
 import { readStream } from './streams.ts';
 
-/** Whether the dump ends with a known version and the checksum of everything before. */
-export function isIntact(dump: Buffer): boolean {
-  const version = dump.length - FOOTER_BYTES;
-  if (version < 0 || dump.readUInt16LE(version) > VERSION_DEADLINES) return false;
+/** Returns the version in the footer of a dump. */
+export function versionOf(dump: Buffer): number {
+  return dump.readUInt16LE(dump.length - FOOTER_BYTES);
+}
+
+export function isKnownVersion(version: number): boolean {
+  return version <= VERSION_NEWEST || version === VERSION_VALKEY;
+}
+
+/**
+ * Whether the dump ends with a known version and the checksum of everything before. `format`: of the entry.
+ */
+export function isIntact(dump: Buffer, format: number = FORMAT_MAX): boolean {
+  if (dump.length < FOOTER_BYTES) return false;
+  const version = versionOf(dump);
+  if (format < FORMAT_WITH_DATABASES ? version > VERSION_DEADLINES : !isKnownVersion(version)) return false;
   const checksum = dump.length - 8;
   return crc64(dump.subarray(0, checksum)).equals(dump.subarray(checksum));
 }
 
 /** Returns the value in an intact dump; undefined if there is none. Ignores bytes behind it, like Redis. */
-export function valueOf(dump: Buffer): Value | undefined {
+export function valueOf(dump: Buffer, format: number = FORMAT_MAX): Value | undefined {
+  const reader = new DumpReader(dump.subarray(0, dump.length - FOOTER_BYTES));
+  reader.format = format;
+  return readValue(reader, versionOf(dump));
+}
+
+/** Reads a kind and a value; undefined if the bytes are none. */
+export function readValue(reader: DumpReader, version: number): Value | undefined {
   try {
-    return read(new DumpReader(dump.subarray(0, dump.length - FOOTER_BYTES)));
+    return read(reader, version);
   } catch (error) {
     if (error instanceof FormatError) return undefined;
     throw error;
   }
 }
 
-function read(reader: DumpReader): Value {
+function read(reader: DumpReader, version: number): Value {
   const kind = reader.byte('the kind of a value');
   const packed = (): Buffer => readString(reader, 'a value');
+  if (version >= VERSION_VALKEY && kind > KIND.stream3)
+    return kind === KIND.hashAbsolute ? readValkeyHash(reader) : reader.fail(`Valkey's kind ${kind} before`);
   switch (kind) {
     case KIND.string:
       return readText(reader, 'a string');
@@ -68,9 +90,16 @@ function read(reader: DumpReader): Value {
       return hashOf(readZiplist(packed(), reader), reader);
     case KIND.hashListpack:
       return hashOf(readListpack(packed(), reader), reader);
+    case KIND.hashAbsolute:
+      reader.tolerate('a hash of a release candidate');
+      return readHashWithDeadlines(reader, 1);
+    case KIND.hashAbsoluteListpack:
+      reader.tolerate('a hash of a release candidate');
+      return readListpackWithDeadlines(reader);
     case KIND.hashDeadlines:
-      return readHashWithDeadlines(reader);
+      return readHashWithDeadlines(reader, Number(readInt64(reader, 'the first deadline')));
     case KIND.hashDeadlinesListpack:
+      readInt64(reader, 'the first deadline');
       return readListpackWithDeadlines(reader);
     case KIND.sortedSetText:
       return sortedSetOf(readScored(reader, readScoreText), reader);
@@ -89,6 +118,10 @@ function read(reader: DumpReader): Value {
       return readStream(reader, 2);
     case KIND.stream3:
       return readStream(reader, 3);
+    case KIND.stream4:
+    case KIND.stream5:
+      reader.tolerate('a stream of Redis 8');
+      return readStream(reader, kind === KIND.stream4 ? 4 : 5);
     case KIND.module:
       return readBloom(reader);
     default:
@@ -119,7 +152,7 @@ function readListNode(reader: DumpReader): string[] {
 function listOf(elements: Iterable<string>, reader: DumpReader): List {
   const list = new List();
   for (const element of elements) list.push('tail', element);
-  if (list.vanishes) reader.fail('an empty list before');
+  if (list.vanishes) reader.flaw('no elements');
   return list;
 }
 
@@ -127,8 +160,8 @@ function listOf(elements: Iterable<string>, reader: DumpReader): List {
 
 function setOf(members: Iterable<string>, reader: DumpReader): MemberSet {
   const set = new MemberSet();
-  for (const member of members) if (!set.add(member)) reader.fail('the same member a second time before');
-  if (set.vanishes) reader.fail('an empty set before');
+  for (const member of members) if (!set.add(member)) reader.flaw('a repeated member');
+  if (set.vanishes) reader.flaw('no elements');
   return set;
 }
 
@@ -139,42 +172,57 @@ function hashOf(elements: Iterable<string>, reader: DumpReader): Hash {
   for (const element of elements) {
     if (field === null) field = element;
     else {
-      if (hash.put(field, element) !== undefined) reader.fail('the same field a second time before');
+      if (hash.put(field, element) !== undefined) reader.flaw('a repeated field');
       field = null;
     }
   }
   if (field !== null) reader.fail('a field without a value before');
-  if (hash.vanishes) reader.fail('an empty hash before');
+  if (hash.vanishes) reader.flaw('no elements');
   return hash;
 }
 
-function readHashWithDeadlines(reader: DumpReader): Hash {
+/** Reads fields, each followed by its value and its deadline or -1. */
+function readValkeyHash(reader: DumpReader): Hash {
+  reader.tolerate('a hash of Valkey');
   const hash = new Hash();
-  const first = readInt64(reader, 'the first deadline');
+  const count = readCount(reader, 'the number of fields', 10);
+  reader.expectElements(2 * count);
+  for (let left = count; left > 0; left--) {
+    const name = readText(reader, 'a field');
+    const value = readText(reader, 'a value');
+    const deadline = clampInteger(readInt64(reader, 'a deadline'));
+    putWithDeadline(hash, { name, value, expiresAt: deadline === -1 ? null : deadline }, reader);
+  }
+  if (hash.vanishes) reader.flaw('no elements');
+  return hash;
+}
+
+/** `first`: the deadline that is written as 1. */
+function readHashWithDeadlines(reader: DumpReader, first: number): Hash {
+  const hash = new Hash();
   const count = readCount(reader, 'the number of fields', 3);
   reader.expectElements(2 * count);
   for (let left = count; left > 0; left--) {
     const offset = readUnsigned(reader, 'a deadline');
     const name = readText(reader, 'a field');
     const value = readText(reader, 'a value');
-    const expiresAt = offset === 0 ? null : Number(first) + Number(offset) - 1;
+    const expiresAt = offset === 0 ? null : first + Number(offset) - 1;
     putWithDeadline(hash, { name, value, expiresAt }, reader);
   }
-  if (hash.vanishes) reader.fail('an empty hash before');
+  if (hash.vanishes) reader.flaw('no elements');
   return hash;
 }
 
-/** Reads the first deadline, then fields, each followed by its value and its deadline or 0. */
+/** Reads fields, each followed by its value and its deadline or 0. */
 function readListpackWithDeadlines(reader: DumpReader): Hash {
   const hash = new Hash();
-  readInt64(reader, 'the first deadline');
   const elements = readListpack(readString(reader, 'a hash'), reader);
   for (let at = 0; at < elements.length; at += 3) {
     const [name = '', value = '', deadline = ''] = elements.slice(at, at + 3);
     const expiresAt = deadline === '0' ? null : Number(parseInteger(deadline) ?? NaN);
     putWithDeadline(hash, { name, value, expiresAt }, reader);
   }
-  if (hash.vanishes) reader.fail('an empty hash before');
+  if (hash.vanishes) reader.flaw('no elements');
   return hash;
 }
 
@@ -185,7 +233,7 @@ function putWithDeadline(
 ): void {
   if (expiresAt !== null && (!Number.isSafeInteger(expiresAt) || expiresAt <= 0))
     reader.fail(`the deadline ${expiresAt} before`);
-  if (hash.put(name, value, expiresAt) !== undefined) reader.fail('the same field a second time before');
+  if (hash.put(name, value, expiresAt) !== undefined) reader.flaw('a repeated field');
 }
 
 // --- Sorted sets -------------------------------------------------------------------------------------------
@@ -220,12 +268,13 @@ function scoredOf(elements: readonly string[]): Member[] {
 }
 
 function sortedSetOf(members: readonly Member[], reader: DumpReader): SortedSet {
-  if (members.length === 0) reader.fail('an empty sorted set before');
+  if (members.length === 0) reader.flaw('no elements');
   const names = new Set<string>();
   for (const { name, score } of members) {
     if (Number.isNaN(score)) reader.fail('a score that is no number before');
     names.add(name);
   }
-  if (names.size !== members.length) reader.fail('the same member a second time before');
-  return SortedSet.of(members);
+  if (names.size === members.length) return SortedSet.of(members);
+  reader.flaw('a repeated member');
+  return SortedSet.of(members.toReversed().filter(({ name }) => names.delete(name)));
 }

@@ -12,6 +12,8 @@
  * pending  := id:16  deliveredAt:i64le  deliveries
  * consumer := name  seenAt:i64le  number  id:16*         Redis 7.2 has a second time behind seenAt
  * ```
+ *
+ * Redis 8.6 adds its idempotent producers to a stream. Redis 8.8 adds to a group the ids that XNACK released.
  */
 import type { ByteWriter } from '../base/bytes.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
@@ -116,26 +118,46 @@ function writeGroup(group: StreamGroup, writer: ByteWriter): void {
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
-/** `version`: 1 in Redis 5 and 6, 2 in 7.0, 3 from 7.2 on. */
-export function readStream(reader: DumpReader, version: 1 | 2 | 3): Stream {
+/** `version`: 1 in Redis 5 and 6, 2 in 7.0, 3 from 7.2 on, 4 in 8.6, 5 in 8.8. */
+export function readStream(reader: DumpReader, version: number): Stream {
   const stream = new Stream();
   let last: StreamId | null = null;
   for (let left = readCount(reader, 'the nodes of a stream', NODE_BYTES_MIN); left > 0; left--)
     last = readNode(stream, reader, last);
   const size = readUnsigned(reader, 'the size of a stream');
-  if (size !== stream.size) reader.fail(`a stream of ${size} entries that has ${stream.size} before`);
+  // Release candidates of Redis 5 miscounted, and Redis passes the number on.
+  if (size !== stream.size) reader.tolerate(`a stream of ${size} entries that has ${stream.size}`);
   const lastId = readId(reader);
   if (last !== null && last > lastId) reader.fail('the last id of a stream that has a higher one before');
-  stream.entriesAdded = size;
+  stream.entriesAdded = stream.size;
   if (version > 1) {
     readId(reader);
     stream.maxDeletedId = readId(reader);
     stream.entriesAdded = readSigned(reader, 'the entries ever added');
+    if (size !== stream.size && stream.entriesAdded < stream.size) stream.entriesAdded = stream.size;
   }
   stream.lastId = lastId;
   for (let left = readCount(reader, 'the groups of a stream', GROUP_BYTES_MIN); left > 0; left--)
     readGroup(stream, reader, version);
+  if (version >= 4) readProducers(reader);
   return stream;
+}
+
+/** Reads what Redis keeps for XADD with IDMP, an option that does not exist here. */
+function readProducers(reader: DumpReader): void {
+  readUnsigned(reader, 'a duration');
+  readUnsigned(reader, 'a size');
+  const producers = readCount(reader, 'the producers of a stream', 2);
+  if (producers > 0) reader.drop('the ids of idempotent producers');
+  for (let left = producers; left > 0; left--) {
+    readString(reader, 'a producer');
+    for (let ids = readCount(reader, 'the ids of a producer', 3); ids > 0; ids--) {
+      readString(reader, 'the id of a message');
+      readId(reader);
+    }
+  }
+  readUnsigned(reader, 'the ids ever added');
+  readUnsigned(reader, 'the duplicates');
 }
 
 function readId(reader: DumpReader): StreamId {
@@ -187,8 +209,8 @@ class Elements {
   }
 }
 
-/** Appends a node, whose ids must be higher than `before`. Returns the id of its last entry. */
-function readNode(stream: Stream, reader: DumpReader, before: StreamId | null): StreamId {
+/** Appends a node, whose ids must be higher than `before`. Returns the highest id so far. */
+function readNode(stream: Stream, reader: DumpReader, before: StreamId | null): StreamId | null {
   const first = readText(reader, 'the id of a node');
   if (first.length !== ID_BYTES || (before !== null && first <= before))
     reader.fail('a node of a stream out of order before');
@@ -232,10 +254,14 @@ function readNode(stream: Stream, reader: DumpReader, before: StreamId | null): 
     entries.push({ id: last, fields: own, values });
   }
   const highest = entries.at(-1)?.id;
-  if (highest === undefined || highest > last)
-    return reader.fail('a node without entries or out of order before');
   if (count !== entries.length || deleted !== gone)
     reader.fail('a node with other entries than it says before');
+  if (highest === undefined) {
+    // XTRIM with MINID can leave such a node.
+    reader.tolerate('a node without entries');
+    return before;
+  }
+  if (highest > last) reader.fail('a node out of order before');
   if (entries.length + gone <= NODE_ENTRIES_MAX)
     stream.restoreNode({ first, last, fields, entries, deleted: gone, listpackBytes: listpack.length });
   // The dump comes from a server with longer nodes: divide the entries anew.
@@ -243,7 +269,7 @@ function readNode(stream: Stream, reader: DumpReader, before: StreamId | null): 
   return highest;
 }
 
-function readGroup(stream: Stream, reader: DumpReader, version: 1 | 2 | 3): void {
+function readGroup(stream: Stream, reader: DumpReader, version: number): void {
   const name = readText(reader, 'the name of a group');
   if (stream.group(name) !== undefined) reader.fail('the same group a second time before');
   const lastId = readId(reader);
@@ -258,11 +284,7 @@ function readGroup(stream: Stream, reader: DumpReader, version: 1 | 2 | 3): void
     if (pending.has(id)) reader.fail('an entry that is pending twice before');
     pending.set(id, { deliveredAt, deliveries });
   }
-  for (let left = readCount(reader, 'consumers', CONSUMER_BYTES_MIN); left > 0; left--) {
-    const consumer = readText(reader, 'the name of a consumer');
-    if (!group.see(consumer, readTime(reader))) reader.fail('the same consumer a second time before');
-    // When the consumer was last given an entry: not stored here.
-    if (version === 3) readInt64(reader, 'a time');
+  const readIds = (consumer: string): void => {
     for (let ids = readCount(reader, 'what is pending', ID_BYTES); ids > 0; ids--) {
       const id = reader.characters(ID_BYTES, 'an id');
       const delivery = pending.get(id);
@@ -270,6 +292,18 @@ function readGroup(stream: Stream, reader: DumpReader, version: 1 | 2 | 3): void
       group.assign({ id, consumer, ...delivery });
       pending.delete(id);
     }
+  };
+  for (let left = readCount(reader, 'consumers', CONSUMER_BYTES_MIN); left > 0; left--) {
+    const consumer = readText(reader, 'the name of a consumer');
+    if (!group.see(consumer, readTime(reader))) reader.fail('the same consumer a second time before');
+    // When the consumer was last given an entry: not stored here.
+    if (version >= 3) readInt64(reader, 'a time');
+    readIds(consumer);
+  }
+  if (version >= 5) {
+    // Redis's XPENDING shows released entries under the empty name, too.
+    if (pending.size > 0 && group.consumer('') === undefined) group.see('', 0);
+    readIds('');
   }
   if (pending.size > 0) reader.fail('an entry that is pending for nobody before');
 }

@@ -26,10 +26,10 @@ export function dumpLibraries(texts: Iterable<string>): string {
   return writer.view().toString('latin1');
 }
 
-/** Returns the texts in a payload, or an error. */
-export function readLibraries(payload: string): string[] | string {
+/** Returns the texts in a payload, or an error. `format`: of the log entry. */
+export function readLibraries(payload: string, format: number): string[] | string {
   const bytes = Buffer.from(payload, 'latin1');
-  if (!isIntact(bytes)) return 'ERR DUMP payload version or checksum are wrong';
+  if (!isIntact(bytes, format)) return 'ERR DUMP payload version or checksum are wrong';
   const reader = new DumpReader(bytes.subarray(0, -FOOTER_BYTES));
   const texts: string[] = [];
   try {
