@@ -21,7 +21,7 @@ interface Layer {
  */
 export const LAYERS: Readonly<Record<string, Layer>> = {
   raft: { imports: [], typesOf: [], packages: [] },
-  store: { imports: [], typesOf: [], packages: ['node:zlib', 'node:crypto'] },
+  store: { imports: [], typesOf: [], packages: ['node:buffer', 'node:zlib', 'node:crypto'] },
   formats: { imports: ['store'], typesOf: [], packages: ['node:buffer'] },
   memory: { imports: [], typesOf: [] },
   console: {
@@ -50,6 +50,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
  * are.
  */
 const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
+  'store/json/packages.ts': ['node:module', 'json-p3', 're2js'],
   'store/scripts/interpreter.ts': ['node:fs', 'node:module'],
 };
 

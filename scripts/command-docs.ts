@@ -25,6 +25,7 @@ const SECTIONS: readonly (readonly [group: string, title: string])[] = [
   ['hyperloglog', 'HyperLogLogs'],
   ['geo', 'Geospatial indexes'],
   ['bf', 'Bloom filters'],
+  ['json', 'JSON documents'],
   ['pubsub', 'Publish and subscribe'],
   ['transactions', 'Transactions'],
   ['scripting', 'Scripts and functions'],

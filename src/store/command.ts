@@ -99,6 +99,8 @@ export interface DataCommand extends CommandSpec {
   readonly takesLittle?: true;
   /** May write far more than its arguments hold. The amount is known only after the run. */
   readonly writesUnseen?: true;
+  /** Bytes of memory that the arguments take as values, beyond their length. */
+  readonly expansion?: (args: readonly string[]) => number;
   /** The reply differs from node to node (number of subscribers, last use of a key), so it is never kept. */
   readonly replyVaries?: true;
   /** First cluster version in which all members know the command, see `entry-format.ts`. Missing: any. */

@@ -7,6 +7,10 @@
 export interface ReplyWriter {
   /** The reply is discarded: a handler may end a long one early. */
   readonly unread?: boolean;
+  /** For {@link byProtocol} alone. Missing: 2. */
+  readonly protocol?: 2 | 3;
+  /** Takes both forms of a reply, because the protocol is chosen later. */
+  both?(write: ProtocolReply): void;
   /** `+OK`. */
   ok(): void;
   /** A simple string without CR or LF: `+PONG`. */
@@ -44,6 +48,15 @@ export interface ReplyWriter {
   verbatim(format: string, text: string): void;
   /** An integer of any size in decimal digits: `(` in RESP3, a bulk string in RESP2. */
   bigNumber(digits: string): void;
+}
+
+/** Writes one reply and does nothing else. May be called several times. */
+export type ProtocolReply = (reply: ReplyWriter, protocol: 2 | 3) => void;
+
+/** Writes a reply whose content differs between RESP2 and RESP3. From version 6 of the cluster on. */
+export function byProtocol(reply: ReplyWriter, write: ProtocolReply): void {
+  if (reply.both === undefined) write(reply, reply.protocol ?? 2);
+  else reply.both(write);
 }
 
 /** Discards the reply: for nodes that apply an entry without its client. */

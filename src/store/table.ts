@@ -14,6 +14,9 @@ import { geoSearchCommands } from './commands/geo-searches.ts';
 import { geoCommands } from './commands/geo.ts';
 import { hashCommands } from './commands/hashes.ts';
 import { hyperLogLogCommands } from './commands/hyperloglogs.ts';
+import { jsonReadCommands } from './commands/json-reads.ts';
+import { jsonUpdateCommands } from './commands/json-updates.ts';
+import { jsonWriteCommands } from './commands/json-writes.ts';
 import { keyCommands } from './commands/keys.ts';
 import { listMoveCommands } from './commands/list-moves.ts';
 import { listPopCommands } from './commands/list-pops.ts';
@@ -81,6 +84,9 @@ export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
     ...bitmapCommands,
     ...bitFieldCommands,
     ...bloomCommands,
+    ...jsonWriteCommands,
+    ...jsonUpdateCommands,
+    ...jsonReadCommands,
     ...dumpCommands,
     ...setCommands,
     ...setAlgebraCommands,

@@ -120,6 +120,20 @@ test('keys are those of the chosen database', async () => {
   expect(await send(node, 'MGET', 'stays', 'moved')).toEqual([null, 'edited']);
 });
 
+test('a JSON document is shown exactly, edited, and searched by a path', async () => {
+  await send(node, 'JSON.SET', 'doc', '$', '{"id":9007199254740993,"tags":["<b>"]}');
+  const page = await visit(node, '#keys');
+  await click(page, 'doc');
+  await sees(page, '"id": 9007199254740993');
+  await click(page, 'Edit');
+  await confirm(page, { Value: '{"price": 1.0}' });
+  await sees(page, '"price": 1.0');
+  expect(await send(node, 'JSON.GET', 'doc')).toBe('{"price":1.0}');
+  await page.getByLabel('Path').fill('.missing');
+  await page.getByLabel('Path').press('Enter');
+  await sees(page, 'does not exist');
+});
+
 test('a field keeps its TTL, a key that is gone stays so, and a Bloom filter opens', async () => {
   await send(node, 'HSETEX', 'h', 'EX', '1000', 'FIELDS', '1', 'f', 'v');
   await send(node, 'BF.ADD', 'filter', 'x');

@@ -4,7 +4,7 @@
  *
  * ```
  * npm run test:extremes            all of it, some minutes
- * npm run test:extremes -- lua     one of: value, set, subscribers, blocked, lua
+ * npm run test:extremes -- lua     one of: value, json, set, subscribers, blocked, lua
  * ```
  */
 import { once } from 'node:events';
@@ -125,6 +125,24 @@ const scenarios: Record<string, Scenario> = {
     say(`the followers have it: ${seconds(from)} later`);
     from = performance.now();
     say(`DEL: ${told(await stage.run('DEL', 'long'))} in ${seconds(from)}`);
+  },
+
+  async json(stage, say) {
+    const items = Array.from({ length: MEMBERS / 4 }, (_, id) => ({ id, name: `item ${id}`, sold: false }));
+    for (const [name = '', path = '', ...rest] of [
+      ['JSON.SET', '$', JSON.stringify({ items, text: `${'a'.repeat(100_000)}!` })],
+      ['JSON.NUMINCRBY', '$.items[123456].id', '1'],
+      ['JSON.DEL', '$.items[0]'],
+      ['JSON.GET', '$.items[?(@.id==200000)].name'],
+      ['JSON.TOGGLE', '$..sold'],
+      ['JSON.DEL', '$..[?($..[?($..x)])]'],
+      ['JSON.DEL', '$[?(@=~"^(a+)+$")]'],
+      ['JSON.GET', `$[${'"items",'.repeat(100)}"items"]`],
+    ]) {
+      const from = performance.now();
+      const reply = await stage.run(name, 'document', path, ...rest);
+      say(`${name} ${path.slice(0, 32)}: ${told(reply).slice(0, 64)} in ${seconds(from)}`);
+    }
   },
 
   async set(stage, say) {

@@ -1,10 +1,11 @@
 /** The random commands of the clients in the replica test. Includes every command that writes. */
 import type { Group, Source } from '../differential/group.ts';
 import { loadGroups } from '../differential/groups.ts';
+import { documents } from './json.ts';
 
 export async function replicatedGroups(): Promise<readonly Group[]> {
   const groups = await loadGroups();
-  return [...[...groups.values()].filter(({ local }) => local !== true), others];
+  return [...[...groups.values()].filter(({ local }) => local !== true), others, documents];
 }
 
 /** Returns mostly one key for hashes with field TTLs, so that commands meet on its fields. */

@@ -70,6 +70,7 @@ function isUnknownToThem(name: string, since: string): boolean {
   return (
     name === 'delete' ||
     name.startsWith('bf.') ||
+    name.startsWith('json.') ||
     name.startsWith('kvorum.') ||
     major > 7 ||
     (major === 7 && minor > 0)

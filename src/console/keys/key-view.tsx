@@ -8,6 +8,7 @@ import { useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
 import { Fact, Pending } from '../parts/widgets.tsx';
 import { CollectionView } from './collection-view.tsx';
+import { DOCUMENT, DocumentView } from './document-view.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
 import { GONE, runIf } from './store.ts';
 import { StringView } from './string-view.tsx';
@@ -34,10 +35,10 @@ function msOf(text: string): number {
 /** One command after the other: with a name of megabytes, several at once would hold up the node. */
 async function factsOf(key: string): Promise<KeyFacts> {
   const type = await command<string>(['TYPE', key]);
-  const length = await command<number>([
-    type === BLOOM ? 'BF.CARD' : (COLLECTIONS[type] ?? STRING).length,
-    key,
-  ]);
+  const length =
+    type === DOCUMENT
+      ? 0
+      : await command<number>([type === BLOOM ? 'BF.CARD' : (COLLECTIONS[type] ?? STRING).length, key]);
   const ttlMs = Number(await command(['PTTL', key]));
   // The value is shown to a user without this right, too.
   const bytes = await command<number | null>(['MEMORY', 'USAGE', key]).catch(() => null);
@@ -134,7 +135,9 @@ export function KeyView({
               <Fact name="Type">
                 <span class={`badge ${facts.type}`}>{facts.type}</span>
               </Fact>
-              <Fact name={facts.type === 'string' ? 'Bytes' : 'Elements'}>{count(facts.length)}</Fact>
+              {facts.type !== DOCUMENT && (
+                <Fact name={facts.type === 'string' ? 'Bytes' : 'Elements'}>{count(facts.length)}</Fact>
+              )}
               {facts.bytes !== null && <Fact name="Memory">{size(facts.bytes)}</Fact>}
               <Fact name="Expires">{facts.ttlMs < 0 ? 'never' : `in ${duration(facts.ttlMs)}`}</Fact>
             </dl>
@@ -146,6 +149,8 @@ export function KeyView({
           </div>
           {collection ? (
             <CollectionView key={facts.type} facts={facts} type={collection} edited={edited} />
+          ) : facts.type === DOCUMENT ? (
+            <DocumentView facts={facts} edited={edited} />
           ) : facts.type === BLOOM ? (
             <p class="empty">
               A Bloom filter can’t list its elements. Ask it with BF.EXISTS on the command line.

@@ -33,6 +33,7 @@ const READS: Readonly<Record<CollectionType, readonly string[]>> = {
   zset: ['ZRANGE', '0', '-1', 'WITHSCORES'],
   stream: ['XRANGE', '-', '+'],
   'MBbloom--': ['BF.INFO'],
+  'ReJSON-RL': ['JSON.GET'],
 };
 
 const raw = {
@@ -124,12 +125,17 @@ function answer(caller: Caller, services: Services, key: string): unknown {
   const value = forkOf(entry.value);
   if (isString(value)) return sendString(caller, services, plainOf(value), version);
   if (request.method === 'HEAD') return reply.type('application/json').send();
-  if (value.bytes <= COLLECTION_BYTES_MAX)
-    return answers.sendJson(reply, [Buffer.from(JSON.stringify(readCollection(caller, services, call)))]);
+  if (value.bytes <= COLLECTION_BYTES_MAX) {
+    const content = readCollection(caller, services, call);
+    // A document is JSON text already.
+    return answers.sendJson(reply, [
+      Buffer.from(typeof content === 'string' ? content : JSON.stringify(content)),
+    ]);
+  }
   throw new HttpError(
     502,
     'TOOLONG',
-    `the ${value.type} takes ${value.bytes} bytes, more than ${COLLECTION_BYTES_MAX}; read it in parts with POST /v1/command: HSCAN, SSCAN, LRANGE, ZRANGE, XRANGE`,
+    `the ${value.type} takes ${value.bytes} bytes, more than ${COLLECTION_BYTES_MAX}; read it in parts with POST /v1/command: HSCAN, SSCAN, LRANGE, ZRANGE, XRANGE, JSON.GET`,
   );
 }
 

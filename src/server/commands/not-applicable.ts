@@ -106,7 +106,7 @@ export const notApplicableClusterSubcommands: readonly SubcommandSpec[] = Object
 export const notApplicableModuleSubcommands: readonly SubcommandSpec[] = ['load', 'loadex', 'unload'].map(
   (name): SubcommandSpec => {
     const text =
-      'MODULE command not allowed. Modules run only in Redis; Bloom filters are built in, and FUNCTION LOAD adds commands in Lua';
+      'MODULE command not allowed. Modules run only in Redis; Bloom filters and JSON are built in, and FUNCTION LOAD adds commands in Lua';
     return { ...shared, name, arity: -2, summary: text, since: '4.0.0', absent: true, run: refusing(text) };
   },
 );

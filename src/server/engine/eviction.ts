@@ -100,19 +100,20 @@ export class Eviction {
     return unseen >= Math.max(1, left / UNSEEN_BYTES) || this.#lengthened(request) > UNSEEN_BYTES;
   }
 
-  /** Bytes of zeros that the request puts in front of what it writes. */
+  /** Bytes that the request is known to write beyond its own: zeros before an offset, or parsed values. */
   #lengthened(request: Request): number {
-    if (request.kind === 'command') return this.#zeros(request, request.database);
+    if (request.kind === 'command') return this.#added(request, request.database);
     if (request.kind !== 'transaction') return 0;
-    let [zeros, database] = [0, request.database ?? 0];
+    let [added, database] = [0, request.database ?? 0];
     for (const call of request.calls) {
       database = databaseAfter(call, database);
-      zeros += this.#zeros(call, database);
+      added += this.#added(call, database);
     }
-    return zeros;
+    return added;
   }
 
-  #zeros({ command: { name }, args }: Call, database = 0): number {
+  #added({ command: { name, expansion }, args }: Call, database = 0): number {
+    if (expansion !== undefined) return expansion(args);
     if (name !== 'setrange' && name !== 'setbit') return 0;
     const end = Number(args[2]) / (name === 'setbit' ? 8 : 1);
     // The command itself refuses an invalid offset.

@@ -5,7 +5,7 @@
 import type { CommandSpec } from '../command.ts';
 import type { RuleProblem } from './rules.ts';
 
-/** In the order in which Redis lists them. The last category is that of a module. */
+/** In the order in which Redis lists them. The last two are those of modules. */
 export const CATEGORIES: readonly string[] = [
   'keyspace',
   'read',
@@ -29,6 +29,7 @@ export const CATEGORIES: readonly string[] = [
   'transaction',
   'scripting',
   'bloom',
+  'json',
 ];
 
 /** A command or a subcommand. */

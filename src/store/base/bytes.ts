@@ -183,6 +183,11 @@ export class ByteReader {
     return this.#bytes[this.#at];
   }
 
+  /** Whether the next bytes are these, without moving on. */
+  startsWith(text: string): boolean {
+    return this.#bytes.toString('latin1', this.#at, this.#at + text.length) === text;
+  }
+
   /** Reads `count` bytes as a view of the input. */
   view(count: number, what: string): Buffer {
     if (this.remaining < count) this.short(count, what);

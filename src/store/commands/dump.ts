@@ -6,6 +6,7 @@ import { NOT_AN_INTEGER, SYNTAX_ERROR, refuse } from '../errors.ts';
 import { addWrapping, clampInteger, type Integer, parseInteger } from '../base/integer.ts';
 import { dumpOf } from '../rdb/dump.ts';
 import { FOOTER_BYTES, VERSION_DEADLINES } from '../rdb/kinds.ts';
+import { isJsonDump, jsonExpansion } from '../rdb/json.ts';
 import { isIntact, isKnownVersion, valueOf } from '../rdb/restore.ts';
 import { isString, type Value } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
@@ -122,7 +123,8 @@ export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
     summary: 'Creates a key from the output of DUMP, from here or from Redis',
     since: '2.6.0',
     complexity: 'O(N) where N is the number of bytes, O(N * log N) for sorted sets and sets',
-    newOption: newerDump,
+    newOption: (args) => (isJsonDump(args[3] ?? '') ? 'a JSON document' : newerDump(args)),
+    expansion: (args) => jsonExpansion(args[3] ?? ''),
     run: runRestore,
   },
 ]);

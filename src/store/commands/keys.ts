@@ -13,6 +13,7 @@ import { ALL_KEYS, NO_KEYS, TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { INVALID_CURSOR, NameFilter, parseCursor, parseScanOptions } from './scan-options.ts';
 import { parseDatabase } from './databases.ts';
+import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 
 type Run = DataCommand['run'];
 
@@ -60,11 +61,16 @@ function collectKeys(
   for (const entry of context.keyspace.table.entriesOf(shard)) {
     const { key } = entry;
     if (isExpired(entry, context.now)) continue;
-    if (type !== null && typeOf(entry.value) !== type) continue;
+    if (type !== null && scannedType(context, typeOf(entry.value)) !== type) continue;
     if (names === null || names.matches(key)) matches.push(key);
   }
   if (matches.length > 1) matches.sort();
   for (const key of matches) found.push(key);
+}
+
+/** The option TYPE is in lower case. In older entries it finds no type that has capitals. */
+function scannedType({ format }: Context, type: string): string {
+  return format < FORMAT_WITH_DATABASES ? type : type.toLowerCase();
 }
 
 function replyKeys(keys: readonly string[], reply: ReplyWriter): void {

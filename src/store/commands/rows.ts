@@ -32,6 +32,7 @@ const CATEGORY_OF_GROUP: Readonly<Record<string, string>> = {
   bitmap: 'bitmap',
   hyperloglog: 'hyperloglog',
   geo: 'geo',
+  json: 'json',
   connection: 'connection',
   transactions: 'transaction',
   scripting: 'scripting',

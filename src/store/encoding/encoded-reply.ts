@@ -9,8 +9,8 @@
  *
  * Part of the snapshot format and of the wire format between nodes, so a tag must never change its meaning.
  */
-import { type ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
-import type { ReplyWriter } from '../reply.ts';
+import { ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
+import { byProtocol, noReply, type ProtocolReply, type ReplyWriter } from '../reply.ts';
 
 const TAG = {
   ok: 0,
@@ -33,6 +33,8 @@ const TAG = {
   named: 17,
   digits: 18,
   bigNumber: 19,
+  /** The encoded replies for RESP2 and for RESP3, each behind its length. */
+  both: 20,
 } as const;
 
 const BUFFER_BYTES = 64;
@@ -172,6 +174,18 @@ export class ReplyEncoder implements ReplyWriter {
     this.#text(TAG.bigNumber, digits);
   }
 
+  both(write: ProtocolReply): void {
+    byProtocol(this.#target, write);
+    const [resp2, resp3] = [new ReplyEncoder(noReply, Infinity), new ReplyEncoder(noReply, Infinity)];
+    write(resp2, 2);
+    write(resp3, 3);
+    if (!this.#tag(TAG.both, resp2.length + resp3.length + 2 * VARINT_BYTES_MAX)) return;
+    for (const form of [resp2, resp3]) {
+      this.#writer.varint(form.length);
+      this.#writer.bytes(form.view());
+    }
+  }
+
   #text(tag: number, text: string): void {
     if (this.#tag(tag, text.length + VARINT_BYTES_MAX)) this.#writer.string(text);
   }
@@ -272,9 +286,25 @@ export function writeEncodedElement(reader: ByteReader, reply: ReplyWriter): num
     case TAG.bigNumber:
       reply.bigNumber(reader.string('a big number'));
       return 0;
+    case TAG.both: {
+      const forms = { 2: readForm(reader), 3: readForm(reader) };
+      byProtocol(reply, (writer, protocol) => writeEncodedReply(new ByteReader(forms[protocol]), writer));
+      return 0;
+    }
     default:
       return reader.fail(`the unknown reply tag ${tag} before`);
   }
+}
+
+/** Reads and checks one of two forms, so that malformed bytes show whatever the protocol is. */
+function readForm(reader: ByteReader): Uint8Array {
+  const bytes = reader.bytes('a form of a reply');
+  const form = new ByteReader(bytes, reader.offset - bytes.length);
+  for (let left = 1; left > 0; left--) {
+    if (form.peek() === TAG.both) form.fail('two forms inside a form');
+    left += writeEncodedElement(form, noReply);
+  }
+  return bytes;
 }
 
 function readInteger(reader: ByteReader): number | bigint {

@@ -6,7 +6,7 @@ import type { Entry } from './entry.ts';
 
 /**
  * Classes of keyspace events, by the letters of `notify-keyspace-events`: generic, string, list, hash, set,
- * sorted set, stream, expired, evicted, new key, module (Bloom filters).
+ * sorted set, stream, expired, evicted, new key, module (Bloom filters, JSON).
  */
 export type EventClass = 'g' | '$' | 'l' | 'h' | 's' | 'z' | 't' | 'x' | 'e' | 'n' | 'd';
 

@@ -24,6 +24,8 @@ import { FOOTER_BYTES, KIND, NODE, VERSION, VERSION_DEADLINES } from './kinds.ts
 import { intsetOf, listpackOf } from './packed.ts';
 import { writeBlob, writeInt64, writeInteger, writeText } from './primitives.ts';
 import { writeStream } from './streams.ts';
+import { JsonDocument } from '../types/json.ts';
+import { fitsDump, writeJson } from './json.ts';
 
 /**
  * Maximum size of a list node, as with Redis's default of `list-max-listpack-size`; one longer element makes
@@ -43,6 +45,7 @@ const STRING_OVERHEAD_BYTES = 10 + FOOTER_BYTES;
 export function dumpOf(value: Value, now: number): string | null {
   const bytes = isString(value) ? value.length + STRING_OVERHEAD_BYTES : value.bytes + FOOTER_BYTES;
   if (bytes > MAX_STRING_BYTES) return null;
+  if (value instanceof JsonDocument && !fitsDump(value)) return null;
   const writer = new ByteWriter(64);
   const version = write(value, now, writer);
   writer.byte(version);
@@ -57,6 +60,7 @@ function write(value: Value, now: number, writer: ByteWriter): number {
     writer.byte(KIND.string);
     writeText(writer, textOf(value));
   } else if (value instanceof List) writeList(value, writer);
+  else if (value instanceof JsonDocument) writeJson(value, writer);
   else if (value instanceof Hash) return writeHash(value, now, writer);
   else if (value instanceof MemberSet) writeSet(value, writer);
   else if (value instanceof SortedSet) writeSortedSet(value, writer);

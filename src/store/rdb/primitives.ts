@@ -14,7 +14,7 @@ import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { compress, decompress } from './lzf.ts';
 
 const ENCODED = 0xc0;
-const COMPRESSED = 0xc3;
+export const COMPRESSED = 0xc3;
 const LENGTH_32 = 0x80;
 const LENGTH_64 = 0x81;
 /** Longer texts are not tried as integers, which have 32 bits here. */

@@ -14,6 +14,7 @@ import { type Member, SortedSet } from '../types/sorted-set.ts';
 import type { Value } from '../types/value.ts';
 import { readBloom } from './bloom.ts';
 import { crc64 } from './crc64.ts';
+import { isJsonDump, readJson } from './json.ts';
 import { FOOTER_BYTES, KIND, NODE, VERSION_DEADLINES, VERSION_NEWEST, VERSION_VALKEY } from './kinds.ts';
 import { readIntset, readListpack, readZiplist } from './packed.ts';
 import { DumpReader, readCount, readInt64, readString, readText, readUnsigned } from './primitives.ts';
@@ -49,6 +50,7 @@ export function valueOf(dump: Buffer, format: number = FORMAT_MAX): Value | unde
 /** Reads a kind and a value; undefined if the bytes are none. */
 export function readValue(reader: DumpReader, version: number): Value | undefined {
   try {
+    if (reader.format >= FORMAT_WITH_DATABASES && isJsonDump(reader)) return readJson(reader);
     return read(reader, version);
   } catch (error) {
     if (error instanceof FormatError) return undefined;

@@ -166,6 +166,7 @@ export class ScriptCalls implements ScriptHost {
 
   call(args: readonly string[], reply: Recording): string | null {
     reply.clear();
+    reply.protocol = this.protocol;
     this.#callSteps = REFUSED_STEPS;
     if ((args[0] ?? '').length > NAME_MAX) return UNKNOWN;
     const command = this.#find(args);

@@ -29,6 +29,8 @@ export type Word = (typeof WORD)[keyof typeof WORD];
 type WordValue = string | number | bigint | boolean | null;
 
 export class Recording implements ReplyWriter {
+  /** The protocol that the calling script has chosen. */
+  protocol: 2 | 3 = 2;
   readonly words: Word[] = [];
   /**
    * The value of each word: a text, a number or a length. The format of a verbatim text precedes its text.

@@ -10,7 +10,15 @@ import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 /**
  * Types as TYPE names them. `string`: an in-place or compressed string; other strings are JavaScript's own.
  */
-export type CollectionType = 'string' | 'list' | 'hash' | 'set' | 'zset' | 'stream' | 'MBbloom--';
+export type CollectionType =
+  | 'string'
+  | 'list'
+  | 'hash'
+  | 'set'
+  | 'zset'
+  | 'stream'
+  | 'MBbloom--'
+  | 'ReJSON-RL';
 
 export interface Collection {
   readonly type: CollectionType;

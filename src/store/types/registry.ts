@@ -8,6 +8,7 @@ import { SortedSet } from './sorted-set.ts';
 import { CompressedString } from './compressed-string.ts';
 import { MemberSet } from './set.ts';
 import { Stream } from './stream.ts';
+import { JsonDocument } from './json.ts';
 
 /** Name of compressed strings in snapshots, where `string` is the name of in-place strings. */
 const PACKED = 'packed';
@@ -16,6 +17,7 @@ const CLASSES: Readonly<Partial<Record<CollectionType | typeof PACKED, Collectio
   string: Bytes,
   [PACKED]: CompressedString,
   'MBbloom--': BloomFilter,
+  'ReJSON-RL': JsonDocument,
   list: List,
   hash: Hash,
   zset: SortedSet,

@@ -13,6 +13,7 @@ import { EVICTION_POLICIES } from '../../../src/store/replicated/settings.ts';
 import { dataCommandOf } from '../../../src/store/table.ts';
 import { commandOf, type Group, Source } from '../../differential/group.ts';
 import { loadGroups } from '../../differential/groups.ts';
+import { documents } from '../../replicas/json.ts';
 
 const DIFFERENTIAL: readonly Group[] = [...(await loadGroups()).values()];
 
@@ -272,7 +273,7 @@ export class Commands {
     this.#source = source;
     this.#wild = wild;
     const hostile = hostileScripts(source);
-    const all = [...DIFFERENTIAL, BLOOM, DATABASES, LOTS, SCRIPTS, hostile, deadlines(lifeMs)];
+    const all = [...DIFFERENTIAL, BLOOM, documents, DATABASES, LOTS, SCRIPTS, hostile, deadlines(lifeMs)];
     // Commands of a few groups meet more often than commands of all groups.
     this.#usual = scripting
       ? [hostile]

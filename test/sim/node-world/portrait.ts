@@ -17,6 +17,7 @@ const LOOKS: Readonly<Record<string, (store: StateMachine, key: string) => reado
     set: (_store, key) => [['SMEMBERS', key]],
     zset: (_store, key) => [['ZRANGE', key, '0', '-1', 'WITHSCORES']],
     stream: (_store, key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
+    'ReJSON-RL': (_store, key) => [['JSON.GET', key]],
     'MBbloom--': (_store, key) => [['BF.INFO', key]],
     hash: (store, key) => {
       const fields = texts(ask(store, 'HKEYS', key));

@@ -1,0 +1,165 @@
+/** What the commands over JSON documents share; see `json/value.ts`. */
+import { clampInteger, parseInteger } from '../base/integer.ts';
+import type { DataCommand } from '../command.ts';
+import { type Context, entryAs, readAs } from '../context.ts';
+import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { refuse, wrongArity } from '../errors.ts';
+import { DOCUMENT_BYTES_MAX, Work } from '../json/limits.ts';
+import { type JsonNumber, SIGNED_MAX } from '../json/numbers.ts';
+import { overheadOf, parseJson } from '../json/parse.ts';
+import { parsePath, type Path } from '../json/path.ts';
+import { isArray, isNumber, isObject, type Container, type Json } from '../json/value.ts';
+import type { ReplyWriter } from '../reply.ts';
+import { JsonDocument } from '../types/json.ts';
+import { commandsOf, type DataRow } from './rows.ts';
+
+export const NO_DOCUMENT = "ERR could not perform this operation on a key that doesn't exist";
+
+/** A type of value that a command works on. */
+export interface Kind<V extends Json> {
+  readonly name: string;
+  readonly is: (value: Json) => value is V;
+  /** Ends Redis's error for another type. */
+  readonly otherwise: string;
+}
+
+export const ARRAY: Kind<Container> = { name: 'array', is: isArray, otherwise: 'not an array' };
+export const OBJECT: Kind<Container> = { name: 'object', is: isObject, otherwise: 'not an object' };
+export const NUMBER: Kind<JsonNumber> = {
+  name: 'number',
+  is: isNumber,
+  otherwise: 'does not contains a number',
+};
+export const STRING: Kind<string> = {
+  name: 'string',
+  is: (value) => typeof value === 'string',
+  otherwise: 'not a string',
+};
+export const BOOLEAN: Kind<boolean> = {
+  name: 'boolean',
+  is: (value) => typeof value === 'boolean',
+  otherwise: 'not a bool',
+};
+
+export function noPath({ shown }: Path, kind?: Kind<Json>): never {
+  return refuse(`ERR Path '${shown}' does not exist${kind === undefined ? '' : ` or ${kind.otherwise}`}`);
+}
+
+export function wrongKind({ name }: Kind<Json>, found: string): never {
+  return refuse(`WRONGTYPE wrong type of path value - expected ${name} but found ${found}`);
+}
+
+/** One run of a command: its arguments, its documents, and the count of its work. */
+export class JsonCall {
+  readonly context: Context;
+  readonly args: readonly string[];
+  readonly key: string;
+  readonly work: Work;
+  readonly #event: string;
+
+  constructor(context: Context, args: readonly string[], event: string) {
+    this.context = context;
+    this.args = args;
+    this.key = args[1] ?? '';
+    this.work = new Work(context);
+    this.#event = event;
+  }
+
+  /** A missing path is the root. */
+  path(at = 2): Path {
+    return parsePath(this.args[at] ?? '.', this.work);
+  }
+
+  json(at: number): Json {
+    return parseJson(this.args[at] ?? '', this.work);
+  }
+
+  integer(at: number, missing = 0): number {
+    const text = this.args[at];
+    return text === undefined
+      ? missing
+      : clampInteger(parseInteger(text) ?? refuse("ERR Couldn't parse as integer"));
+  }
+
+  read(key: string = this.key): JsonDocument | undefined {
+    return readAs(this.context, key, JsonDocument);
+  }
+
+  readForWrite(key: string = this.key): JsonDocument | undefined {
+    return entryAs(this.context, key, JsonDocument)?.value;
+  }
+
+  /** Only after `readForWrite`. Keeps the key's deadline; undefined removes the key. */
+  save(root: Json | undefined, key: string = this.key): void {
+    const { keyspace } = this.context;
+    const entry = keyspace.peek(key);
+    if (root === undefined) keyspace.delete(key);
+    else if (entry === undefined) keyspace.set(key, new JsonDocument(root), 0);
+    else keyspace.replace(key, entry, new JsonDocument(root));
+    this.context.notify('d', this.#event, key);
+  }
+}
+
+/** The outcome for one match. A number is a count. */
+export type Result = null | number | string | readonly Result[];
+
+export function writeResult(reply: ReplyWriter, result: Result): void {
+  if (typeof result === 'number') reply.integer(result);
+  else if (result === null || typeof result === 'string') reply.bulk(result);
+  else {
+    reply.array(result.length);
+    for (const each of result) writeResult(reply, each);
+  }
+}
+
+export function writeNumber(reply: ReplyWriter, number: JsonNumber): void {
+  if (typeof number === 'number') reply.double(number);
+  // An integer of the protocol has a sign.
+  else if (number > SIGNED_MAX) reply.double(Number(number), String(number));
+  else reply.integer(Number.isSafeInteger(Number(number)) ? Number(number) : number);
+}
+
+export type JsonRun = (call: JsonCall, reply: ReplyWriter) => void;
+
+export interface JsonRow extends Omit<DataRow, 'run' | 'since' | 'complexity'> {
+  /** Release of the module. */
+  readonly since?: string;
+  /** Most arguments, the name included. */
+  readonly arityMax?: number;
+  /** The keyspace event, if it is not the name. */
+  readonly event?: string;
+  readonly run: JsonRun;
+}
+
+/** The room that `writesUnseen` keeps free is enough for the values of shorter requests. */
+const ESTIMATED_FROM_BYTES = 32_768;
+
+function expansion(args: readonly string[]): number {
+  if (args.reduce((sum, { length }) => sum + length, 0) < ESTIMATED_FROM_BYTES) return 0;
+  return Math.min(
+    DOCUMENT_BYTES_MAX,
+    args.reduce((sum, text) => sum + overheadOf(text), 0),
+  );
+}
+
+export const GROWS: Pick<JsonRow, 'flags' | 'writesUnseen' | 'expansion'> = {
+  flags: ['write', 'denyoom'],
+  writesUnseen: true,
+  expansion,
+};
+
+export function jsonCommandsOf(rows: readonly JsonRow[]): readonly DataCommand[] {
+  return commandsOf(
+    'json',
+    rows.map(({ run, event, arityMax = Infinity, ...row }) => ({
+      since: '1.0.0',
+      complexity: 'O(N) where N is the number of values that are visited, given or returned',
+      clusterVersion: FORMAT_WITH_DATABASES,
+      ...row,
+      run(context, args, reply) {
+        if (args.length > arityMax) refuse(wrongArity(row.name));
+        run(new JsonCall(context, args, event ?? row.name), reply);
+      },
+    })),
+  );
+}

@@ -1,0 +1,180 @@
+/** Commands that set, merge and remove values of any type in JSON documents. */
+import type { DataCommand } from '../command.ts';
+import { refuse, SYNTAX_ERROR, wrongArity } from '../errors.ts';
+import type { Work } from '../json/limits.ts';
+import type { Path, Segment } from '../json/path.ts';
+import { checkRoom, merged, rewrite } from '../json/rewrite.ts';
+import { select } from '../json/select.ts';
+import {
+  arrayOf,
+  Container,
+  EMPTY_ARRAY,
+  EMPTY_OBJECT,
+  isArray,
+  isNumber,
+  isObject,
+  type Json,
+} from '../json/value.ts';
+import { GROWS, jsonCommandsOf, type JsonRun, NO_DOCUMENT } from './json-call.ts';
+import { OptionReader } from './option-reader.ts';
+
+type Mode = 'set' | 'nx' | 'xx' | 'merge';
+
+/**
+ * Returns the root with the value at the path; undefined if nothing is set. `root`: undefined for a missing
+ * key.
+ */
+function put(
+  root: Json | undefined,
+  { segments }: Path,
+  value: Json,
+  mode: Mode,
+  work: Work,
+): Json | undefined {
+  if (root === undefined) {
+    if (mode === 'xx') return undefined;
+    return segments.length === 0 ? value : refuse('ERR new objects must be created at the root');
+  }
+  if (segments.length === 0 && mode === 'set') return value;
+  const matches = select(root, segments, work);
+  if (matches.length === 0) return mode === 'xx' ? undefined : addMember(root, segments, value, work);
+  if (mode === 'nx') return undefined;
+  checkRoom(value, matches, work);
+  return mode === 'merge'
+    ? rewrite(root, matches, 'each', work, (old) => merged(old, value, work))
+    : rewrite(root, matches, 'outermost', work, () => value);
+}
+
+function namesOnePlace({ descends, selectors }: Segment): boolean {
+  return (
+    !descends && selectors.length === 1 && selectors.every(({ kind }) => kind === 'name' || kind === 'index')
+  );
+}
+
+function addMember(root: Json, segments: readonly Segment[], value: Json, work: Work): Json | undefined {
+  if (!segments.every(namesOnePlace))
+    refuse('ERR wrong static path: nothing matches, and only a path of names and indexes adds a member');
+  const last = segments.at(-1)?.selectors[0];
+  if (last?.kind !== 'name') refuse('ERR array index out of range');
+  const parents = select(root, segments.slice(0, -1), work);
+  const object = parents[0]?.value ?? null;
+  if (!isObject(object)) return undefined;
+  checkRoom(arrayOf([value]), parents, work);
+  return rewrite(root, parents, 'each', work, () => object.withMember(last.name, value));
+}
+
+function parseMode(args: readonly string[]): Mode {
+  let mode: Mode = 'set';
+  const reader = new OptionReader(args, 4);
+  while (reader.left > 0) {
+    const word = reader.word();
+    if ((word === 'nx' || word === 'xx') && mode === 'set') mode = word;
+    else if (word !== 'fpha' || !['bf16', 'fp16', 'fp32', 'fp64'].includes(reader.word()))
+      refuse(SYNTAX_ERROR);
+  }
+  return mode;
+}
+
+function putting(modeOf: (args: readonly string[]) => Mode): JsonRun {
+  return (call, reply) => {
+    const mode = modeOf(call.args);
+    const root = put(call.readForWrite()?.root, call.path(), call.json(3), mode, call.work);
+    if (root === undefined) return reply.bulk(null);
+    call.save(root);
+    reply.ok();
+  };
+}
+
+const runMultiSet: JsonRun = (call, reply) => {
+  const { args, work } = call;
+  if (args.length % 3 !== 1) refuse(wrongArity('json.mset'));
+  const roots = new Map<string, Json>();
+  for (let at = 1; at < args.length; at += 3) {
+    const key = args[at] ?? '';
+    const old = roots.has(key) ? roots.get(key) : call.readForWrite(key)?.root;
+    const root = put(old, call.path(at + 1), call.json(at + 2), 'set', work);
+    if (root !== undefined) roots.set(key, root);
+  }
+  for (const [key, root] of roots) call.save(root, key);
+  reply.ok();
+};
+
+const runDelete: JsonRun = (call, reply) => {
+  const { segments } = call.path();
+  const old = call.readForWrite()?.root;
+  if (old === undefined) return reply.integer(0);
+  if (segments.length === 0) {
+    call.save(undefined);
+    return reply.integer(1);
+  }
+  let count = 0;
+  const root = rewrite(old, select(old, segments, call.work), 'outermost', call.work, () => void count++);
+  // As in Redis 8, the key goes with the last value of the root.
+  if (count > 0) call.save(hasContent(root) ? root : undefined);
+  reply.integer(count);
+};
+
+function hasContent(value: Json): boolean {
+  return value instanceof Container ? value.size > 0 : isNumber(value) && Number(value) !== 0;
+}
+
+const runClear: JsonRun = (call, reply) => {
+  const { segments } = call.path();
+  const { root: old } = call.readForWrite() ?? refuse(NO_DOCUMENT);
+  const matches = select(old, segments, call.work).filter(({ value }) => hasContent(value));
+  let count = 0;
+  const root = rewrite(old, matches, 'outermost', call.work, (value) => {
+    count++;
+    return isNumber(value) ? 0n : isArray(value) ? EMPTY_ARRAY : EMPTY_OBJECT;
+  });
+  if (count > 0) call.save(root);
+  reply.integer(count);
+};
+
+const removing = { flags: ['write'], arity: -2, arityMax: 3, usage: '<key> [<path>]' } as const;
+
+export const jsonWriteCommands: readonly DataCommand[] = jsonCommandsOf([
+  {
+    ...GROWS,
+    name: 'json.set',
+    arity: -4,
+    usage: '<key> <path> <value> [NX|XX] [FPHA <type>]',
+    summary: 'Sets a JSON document, or values in it',
+    differs: '`FPHA` has no effect: floats keep 64 bits.',
+    run: putting(parseMode),
+  },
+  {
+    ...GROWS,
+    name: 'json.mset',
+    arity: -4,
+    keys: { first: 1, last: -1, step: 3 },
+    usage: '<key> <path> <value> [<key> <path> <value> ...]',
+    summary: 'Sets values in several JSON documents atomically',
+    since: '2.6.0',
+    run: runMultiSet,
+  },
+  {
+    ...GROWS,
+    name: 'json.merge',
+    arity: 4,
+    usage: '<key> <path> <value>',
+    summary: 'Applies a merge patch (RFC 7396) to JSON values',
+    since: '2.6.0',
+    run: putting(() => 'merge'),
+  },
+  { ...removing, name: 'json.del', summary: 'Removes JSON values and returns their number', run: runDelete },
+  {
+    ...removing,
+    name: 'json.forget',
+    event: 'json.del',
+    summary: 'Removes JSON values, like JSON.DEL',
+    run: runDelete,
+  },
+  {
+    ...removing,
+    name: 'json.clear',
+    summary: 'Empties JSON arrays and objects, and sets numbers to 0',
+    since: '2.0.0',
+    run: runClear,
+  },
+]);

@@ -1,0 +1,342 @@
+import * as fc from 'fast-check';
+import { describe, expect, test } from 'vitest';
+import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { splitWords } from '../base/split-words.ts';
+import { tooNew } from '../encoding/logged.ts';
+import { Work } from '../json/limits.ts';
+import { parseJson } from '../json/parse.ts';
+import { printJson } from '../json/print.ts';
+import { crc64 } from '../rdb/crc64.ts';
+import { StateMachine } from '../state-machine.ts';
+import { call, eventsOf, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
+import { JsonDocument } from '../types/json.ts';
+
+const utf8 = (text: string): string => Buffer.from(text).toString('latin1');
+const shown = (reply: Reply): string =>
+  Array.isArray(reply)
+    ? `(${reply.map(shown).join(' ')})`
+    : reply instanceof Error
+      ? `-${reply.message}`
+      : `${reply ?? 'nil'}`;
+
+/** Returns a function that runs a command in an entry of this format, and shows the reply. */
+function runner(store = new StateMachine(), format = 6) {
+  return (...args: string[]): string => {
+    const recorder = new Recorder();
+    store.beginEntry(store.appliedIndex + 1, 1000, format);
+    store.executeTransaction([call(...args)], [], recorder);
+    store.endEntry();
+    return shown((recorder.replies[0] as Reply[])[0]!);
+  };
+}
+
+/** Lines of `command => reply`. A missing reply is OK. An error need only begin as given. */
+function play(lines: string, run = runner()): void {
+  for (const line of utf8(lines).trim().split(/\n */)) {
+    const [command = '', wanted = 'OK'] = line.split(' => ');
+    const reply = run(...splitWords(command)!);
+    expect(/^-[A-Z]/.test(wanted) ? reply.slice(0, wanted.length) : reply, command).toBe(wanted);
+  }
+}
+
+test.each(
+  Object.entries({
+    'setting and getting': String.raw`
+    JSON.SET d $.a 1 => -ERR new objects must be created at the root
+    JSON.SET d $ 1 XX => nil
+    JSON.SET d $ '{"a":2,"nested":{"a":4,"b":null}}' NX
+    JSON.SET d $ 1 NX => nil
+    JSON.SET d $ 1 NX XX => -ERR syntax
+    JSON.SET d $.b 3 XX => nil
+    JSON.SET d $.b 3 FPHA FP32
+    JSON.SET d $.x.y 3 => nil
+    JSON.SET d $..x 3 => -ERR wrong static path
+    JSON.SET d $.a[3] 3 => -ERR array index out of range
+    JSON.GET d ..a $..b => {"..a":[2,4],"$..b":[3,null]}
+    JSON.GET d a nested.b => {"a":2,"nested.b":null}
+    JSON.GET d .x => -ERR Path '$.x' does not exist
+    JSON.SET d $..a []
+    JSON.GET d INDENT > NEWLINE | SPACE _ $.nested => [|>{|>>"a":_[],|>>"b":_null|>}|]
+    JSON.GET none $ => nil
+    SET s 1
+    JSON.SET s $ 1 => -WRONGTYPE
+    JSON.MSET d $.b 5 s $ 1 => -WRONGTYPE
+    JSON.MSET e $ {} e $.b null
+    JSON.MGET d e s none $..b => ([3,null] [null] nil nil)
+    JSON.MGET d e .a => ([] nil)`,
+    'exact text': String.raw`
+    JSON.SET d . ' {"b":1, "2":2, "__proto__":{}, "1":"\u00e9\ud83d\ude00\/\u0001\n", "b":5} '
+    JSON.GET d => {"b":5,"2":2,"__proto__":{},"1":"é😀/\u0001\n"}
+    JSON.SET d . [1.0,1E2,-0,1e16,1e-5,1e-6,-9223372036854775808,18446744073709551615,18446744073709551616]
+    JSON.GET d => [1.0,100.0,-0.0,1e16,0.00001,1e-6,-9223372036854775808,18446744073709551615,1.8446744073709552e19]
+    JSON.SET d . 1e999 => -ERR number out of range
+    JSON.SET d . "[1,\n ]" => -ERR expected value at line 2 column 2
+    JSON.SET d . '"\ud800"' => -ERR invalid escape
+    JSON.SET d . "\"\xe9\"" => -ERR the JSON text is not UTF-8
+    JSON.SET d . "\xef\xbb\xbf1" => -ERR the JSON text begins with a byte-order mark`,
+    merging: `
+    JSON.MERGE d $ '{"a":2}'
+    JSON.MERGE d $.b [2,4]
+    JSON.MERGE d $.b [10]
+    JSON.MERGE d $.a '{"x":1,"y":null}'
+    JSON.MERGE d $ '{"a":{"z":3}}'
+    JSON.GET d => {"a":{"x":1,"z":3},"b":[10]}
+    JSON.MERGE d $ '{"a":null,"b":null}'
+    JSON.GET d $ => [{}]`,
+    'removing and clearing': `
+    JSON.SET d $ [[1],[1,2,3]]
+    JSON.DEL d $..[0] => 2
+    JSON.GET d => [[2,3]]
+    JSON.FORGET d $[0][0,1,0] => 2
+    JSON.DEL d [-1] => 1
+    EXISTS d => 0
+    JSON.DEL d => 0
+    JSON.SET d $ '{"obj":{"a":1,"b":2},"arr":[1,2,3],"str":"foo","bool":true,"int":42,"float":3.14}'
+    JSON.CLEAR d $.* => 4
+    JSON.CLEAR d $.* => 0
+    JSON.GET d => {"obj":{},"arr":[],"str":"foo","bool":true,"int":0,"float":0}
+    JSON.DEL d => 1`,
+    numbers: `
+    JSON.SET d . '{"a":"b","b":[{"a":2},{"a":5},{"a":"c"}]}'
+    JSON.NUMINCRBY d $.a 2 => [null]
+    JSON.NUMINCRBY d $..a 2 => [null,4,7,null]
+    JSON.NUMMULTBY d ..a 2.0 => 14.0
+    JSON.NUMINCRBY d .a 2 => -ERR Path '$.a' does not exist or
+    JSON.NUMINCRBY none $ 2 => -ERR could not perform
+    JSON.SET d . [3,9223372036854775806,15]
+    JSON.NUMINCRBY d $[*] 1 => [4,9223372036854775807,16]
+    JSON.NUMINCRBY d $[*] 1 => -ERR numeric overflow
+    JSON.NUMMULTBY d $[*] 1e300 => -ERR result is not a number
+    JSON.NUMPOWBY d [0] 9999999999 => -ERR numeric overflow
+    JSON.NUMPOWBY d [0] 3 => 64
+    JSON.NUMPOWBY d [2] -1.25 => 0.03125`,
+    'strings, booleans and objects': `
+    JSON.SET d $ '{"a":"foo","n":{"a":"é"},"m":{"a":true,"b":[1,1.5,null]}}'
+    JSON.STRAPPEND d $..a '"baz"' => (6 5 nil)
+    JSON.STRAPPEND d .a 1 => -WRONGTYPE
+    JSON.STRLEN d $..a => (6 5 nil)
+    JSON.STRLEN none => nil
+    JSON.TOGGLE d $..a => (nil nil 0)
+    JSON.TOGGLE d m.a => true
+    JSON.OBJKEYS d $.* => (nil (a) (a b))
+    JSON.OBJLEN d => 3
+    JSON.OBJLEN d .x => nil
+    JSON.TYPE d $.m..* => (boolean array integer number null)
+    JSON.TYPE d .x => nil
+    JSON.RESP d .m => ({ a true b ([ 1 1.5 nil))
+    JSON.DEBUG MEMORY d $.a => (46)
+    JSON.SET d $ '"a"'
+    JSON.STRAPPEND d '"b"' => 2`,
+    arrays: `
+    JSON.SET d $ '{"a":[1],"b":[],"c":0}'
+    JSON.ARRPOP d $.* => (1 nil nil)
+    JSON.ARRAPPEND d $.* 1 2.0 '{"x":1,"y":2}' => (3 3 nil)
+    JSON.ARRINSERT d .b -1 7 8 => 5
+    JSON.ARRINSERT d $.* 4 9 => -ERR index out of bounds
+    JSON.ARRLEN d $.* => (3 5 nil)
+    JSON.ARRINDEX d $.* '{"y":2,"x":1}' => (2 4 nil)
+    JSON.ARRINDEX d .b 2 => -1
+    JSON.ARRINDEX d .b 8 1 -2 => -1
+    JSON.ARRINDEX d .b 8 -2 0 => 3
+    JSON.ARRTRIM d $.* 1 -2 => (1 3 nil)
+    JSON.ARRPOP d .b 99 => 8
+    JSON.ARRPOP d .b -99 => 2.0
+    JSON.ARRTRIM d .a 1 9 => 0
+    JSON.GET d => {"a":[],"b":[7],"c":0}`,
+    paths: String.raw`
+    JSON.SET d $ '{"a-b:c":{"0":{"à b":1,"à":2,"\"":3}},"max":1,"l":[{"n":0.25,"s":"Alloy"},{"n":1,"s":"é1","p":"^.1"},{"n":9007199254740993,"s":null}]}'
+    JSON.GET d $.a-b:c.0.à => [2]
+    JSON.GET d '$..0.["à b", "\""]' => [1,3]
+    JSON.GET d $.l[::2].s => ["Alloy",null]
+    JSON.GET d $.l[-2:-1].n => [1]
+    JSON.GET d '$.l[?(@.n < 0.5)].n' => [0.25]
+    JSON.GET d '$.l[?@.n>=$.max].s' => ["é1",null]
+    JSON.GET d $.l[?(@.n==1.0)].n => [1]
+    JSON.GET d $.l[?(@.n>9007199254740992)].s => [null]
+    JSON.GET d $.l[?(@.n&&@.s&&@.p)].n => [1]
+    JSON.GET d $.l[?(@.n<1||@.n>1&&@.p)].n => [0.25]
+    JSON.GET d $.l[?(!@.p&&(@.s!=null))].n => [0.25]
+    JSON.GET d '$..[?(@.s =~ "(?i)al")].n' => [0.25]
+    JSON.GET d '$.l[?(@.s =~ "\\d" && @.s =~ @.p)].n' => [1]
+    JSON.GET d '$.l[?(@.s =~ "(")]' => []
+    JSON.GET d $.l[?(@..n==1)].n => [1]
+    JSON.GET d $.l[1.5] => -ERR invalid JSON path
+    JSON.GET d $.l[::0] => -ERR invalid JSON path
+    JSON.DEL d '' => -ERR invalid JSON path
+    JSON.DEL d $.. => -ERR invalid JSON path`,
+    'commands for any key, and scripts': `
+    JSON.SET d $ [1]
+    EXPIRE d 100 => 1
+    JSON.SET d $ [2]
+    TTL d => 100
+    TYPE d => ReJSON-RL
+    OBJECT ENCODING d => raw
+    SCAN 0 TYPE ReJSON-RL COUNT 100000 => (0 (d))
+    COPY d e => 1
+    RENAME e f
+    EVAL "return redis.call('json.numincrby', 'd', '$[0]', 1)" 0 => [3]
+    EVAL "redis.setresp(3) return redis.call('json.numincrby', 'd', '$[0]', 1)" 0 => (4)
+    JSON.MGET d f . => ([4] [2])`,
+  }),
+)('%s', (_, lines) => play(lines));
+
+test('only changes are events', () => {
+  const store = new StateMachine();
+  const events = eventsOf(store);
+  play('JSON.SET d $ []\nJSON.ARRPOP d => nil\nJSON.DEL d .x => 0\nJSON.FORGET d => 1', runner(store));
+  expect(events).toEqual(['n new d', 'd json.set d', 'd json.del d']);
+});
+
+test('limits refuse a command and leave the document', () => {
+  const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
+  const steps = '-ERR the JSON command takes more than';
+  play(`
+    JSON.SET d $ ${nested(129)} => -ERR recursion limit
+    JSON.SET d $ ${nested(128)}
+    JSON.SET d $[0] ${nested(128)} => -ERR recursion limit
+    JSON.ARRAPPEND d $..* [] => -ERR recursion limit
+    JSON.DEL d $..[?($..[?($..[?($..x)])])] => ${steps}
+    JSON.DEL d $[?${'('.repeat(300)}@${')'.repeat(300)}] => -ERR invalid JSON path
+    JSON.GET d => ${nested(128)}
+    JSON.SET d $ '["${'a'.repeat(50_000)}!"]'
+    JSON.DEL d '$[?(@=~"^(a+)+$")]' => 0
+    JSON.DEL d '$[?(@=~"a{1000}")]' => ${steps}
+    JSON.STRAPPEND d $[${'0,'.repeat(6000)}0] '"${'a'.repeat(50_000)}"' => ${steps}
+    JSON.GET d $[${'0,'.repeat(6000)}0] => -ERR the JSON reply would take
+    JSON.STRLEN d [0] => 50001`);
+});
+
+test('a script pays for the values that a path visits', () => {
+  const run = runner();
+  run('JSON.SET', 'd', '$', `[${'0,'.repeat(10_000)}0]`);
+  const script = "for i = 1, 300 do redis.call('json.get', 'd', ARGV[1]) end";
+  expect(run('EVAL', script, '0', '$[5000]')).toBe('nil');
+  expect(run('EVAL', script, '0', '$..x')).toContain('steps');
+});
+
+const jumbled = (pieces: string) =>
+  fc.array(fc.constantFrom(' ', ...pieces.split(' ')), { maxLength: 7 }).map((some) => some.join(''));
+
+test('texts are read as JSON.parse reads them', () => {
+  const run = runner();
+  fc.assert(
+    fc.property(
+      fc.oneof(
+        fc.json({ stringUnit: fc.constantFrom('a', 'é', '😀', '\0', '"', '\\'), maxDepth: 3 }),
+        jumbled('[ ] { } , : "a" " \\ 0 1 - . true'),
+      ),
+      (text) => {
+        if (run('JSON.SET', 'd', '$', utf8(text)) !== 'OK')
+          expect(() => JSON.parse(text)).toThrow(SyntaxError);
+        else
+          expect(JSON.parse(Buffer.from(run('JSON.GET', 'd'), 'latin1').toString())).toEqual(
+            JSON.parse(text),
+          );
+      },
+    ),
+    { numRuns: 300 },
+  );
+});
+
+test('any path is answered or refused', () => {
+  const run = runner();
+  run('JSON.SET', 'd', '$', '[{"a":["a",1]}]');
+  fc.assert(
+    fc.property(
+      fc.constantFrom('$[', '$[?', '$[?(@'),
+      jumbled('[ ] ( ) ? @ $ .a .. * , : 1 0.5 "a" == =~ && ! null'),
+      (head, rest) => {
+        expect(run('JSON.GET', 'd', `${head}${rest}]`)).toMatch(/^\[|^-ERR invalid JSON path/);
+      },
+    ),
+    { numRuns: 1000 },
+  );
+});
+
+test('long containers keep their order, and their memory is that of their content', () => {
+  fc.assert(
+    fc.property(fc.array(fc.tuple(fc.boolean(), fc.nat(130)), { minLength: 80 }), (steps) => {
+      const store = new StateMachine();
+      const run = runner(store);
+      const list = Array.from({ length: 66 }, (_, at) => 130 - 2 * at);
+      const members = new Map(list.map((name) => [name, 0]));
+      const text = () =>
+        `[[${list.join()}],{${Array.from(members, ([name, value]) => `"${name}":${value}`).join()}}]`;
+      const first = text();
+      play(`JSON.SET d $ '${first}'\nCOPY d old => 1`, run);
+      for (const [step, [adds, name]] of steps.entries()) {
+        const at = name % Math.max(1, list.length);
+        if (adds) {
+          run('JSON.SET', 'd', `$[1].${name}`, `${step}`);
+          run('JSON.ARRINSERT', 'd', '$[0]', `${at}`, `${step}`);
+          members.set(name, step);
+          list.splice(at, 0, step);
+        } else {
+          run('JSON.DEL', 'd', `$[*][${at},"${name}"]`);
+          members.delete(name);
+          list.splice(at, 1);
+        }
+      }
+      const copy = restored(snapshotOf(store));
+      expect(copy.bytes).toBe(store.bytes);
+      for (const each of [run, runner(copy)]) play(`JSON.MGET d old . => (${text()} ${first})`, each);
+    }),
+    { numRuns: 10 },
+  );
+});
+
+const SAMPLE = '{"a":[1.0,-2,null,true],"b":"x"}';
+
+test('a part of a snapshot may end behind any value, also with two readers', () => {
+  const text = `[[],${SAMPLE},{},-0.0]`;
+  const [document, copy] = [new JsonDocument(parseJson(text, new Work())), new JsonDocument()];
+  for (let cursor: number | null = 0; cursor !== null; ) {
+    expect(copy.vanishes).toBe(true);
+    if (cursor % 3 === 0) document.encode(0, new ByteWriter(8), 1);
+    const writer = new ByteWriter(8);
+    cursor = document.encode(cursor, writer, 1);
+    copy.decode(new ByteReader(writer.view()));
+  }
+  expect(printJson(copy.root, new Work())).toBe(text);
+});
+
+describe('dumps', () => {
+  const string = (hex: string): string =>
+    `05${Buffer.of(hex.replaceAll(' ', '').length / 2).toString('hex')}${hex}`;
+  const text = (json: string): string => string(Buffer.from(json).toString('hex'));
+  function dump(fields: string): string {
+    const body = Buffer.from(`07 8145e25238df912c ${fields} 00 0a00`.replaceAll(' ', ''), 'hex');
+    return Buffer.concat([body, crc64(body)]).toString('latin1');
+  }
+
+  test.each([
+    [
+      `00 0220 0202 024080 050161 024040 0204 0204 04000000000000f03f 0208 0281fffffffffffffffe 0201 0210 05c001 024080 050162 0202 050178`,
+      SAMPLE,
+    ],
+    [`02 ${text(SAMPLE)} 0201 050169 05016b`, SAMPLE],
+    [`03 ${text(SAMPLE)}`, SAMPLE],
+    ['03 05c07b', '123'],
+    [`04 ${string('a2 6161 84 f93c00 21 f6 f5 6162 6178')}`, SAMPLE],
+    [
+      `04 ${string('84 d848 42ff02 d854 4400c10100 da00010000 42c03f 1903e8')}`,
+      '[[-1,2],[-2.5,5.960464477539063e-8],[1.5],1000]',
+    ],
+  ])('sample %# is read, and refused if cut short', (fields, json) => {
+    const run = runner();
+    const hex = fields.replaceAll(' ', '');
+    for (let end = 0; end < hex.length; end += 2)
+      expect(run('RESTORE', 'd', '0', dump(hex.slice(0, end)))).toBe('-ERR Bad data format');
+    expect([run('RESTORE', 'd', '0', dump(hex)), run('JSON.GET', 'd')]).toEqual(['OK', json]);
+  });
+
+  test('version 3 is written, and older entries know no documents', () => {
+    const [run, old] = [runner(), runner(new StateMachine(), 5)];
+    const dumped = dump(`03 ${text('[1.0]')}`);
+    run('JSON.SET', 'd', '$', '[1.0]');
+    expect(run('DUMP', 'd')).toBe(dumped);
+    expect(old('RESTORE', 'd', '0', dumped)).toBe('-ERR Bad data format');
+    expect(old('EVAL', "return redis.call('json.set', 'd', '$', 1)", '0')).toContain('Unknown Redis command');
+    expect(tooNew(call('RESTORE', 'd', '0', dumped), 5)).toContain('needs version 6');
+  });
+});

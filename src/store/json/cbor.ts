@@ -1,0 +1,110 @@
+/**
+ * Reads the CBOR (RFC 8949) in the dumps of Redis's JSON: definite lengths, and arrays of numbers as tagged
+ * bytes (RFC 8746). Decoders for JavaScript don't tell 1.0 from 1.
+ */
+import { isUtf8 } from 'node:buffer';
+import { ByteReader } from '../base/bytes.ts';
+import { refuse } from '../errors.ts';
+import { DEPTH_MAX, TOO_DEEP, type Work } from './limits.ts';
+import { type JsonNumber, numberOf } from './numbers.ts';
+import { Builder, CONTAINER_BYTES, type Json, memoryOf, NAME_BYTES, SCALAR_BYTES } from './value.ts';
+
+const MAJOR = { unsigned: 0, negative: 1, bytes: 2, text: 3, array: 4, map: 5, tag: 6 } as const;
+
+/** A width in bytes, and how to read a number of this width. */
+type Packing = readonly [number, (bytes: Buffer) => JsonNumber];
+
+const WORDS: Readonly<Record<number, Json>> = { 0xf4: false, 0xf5: true, 0xf6: null };
+const FLOATS: Readonly<Record<number, Packing>> = {
+  0xf9: [2, (bytes) => shortFloat(bytes.readUInt16BE(), 10)],
+  0xfa: [4, (bytes) => bytes.readFloatBE()],
+  0xfb: [8, (bytes) => bytes.readDoubleBE()],
+};
+/** By tag. The last one is Redis's own, for bfloat16. */
+const ARRAYS: Readonly<Record<number, Packing>> = {
+  64: [1, (bytes) => BigInt(bytes.readUInt8())],
+  69: [2, (bytes) => BigInt(bytes.readUInt16LE())],
+  70: [4, (bytes) => BigInt(bytes.readUInt32LE())],
+  71: [8, (bytes) => bytes.readBigUInt64LE()],
+  72: [1, (bytes) => BigInt(bytes.readInt8())],
+  77: [2, (bytes) => BigInt(bytes.readInt16LE())],
+  78: [4, (bytes) => BigInt(bytes.readInt32LE())],
+  79: [8, (bytes) => bytes.readBigInt64LE()],
+  84: [2, (bytes) => shortFloat(bytes.readUInt16LE(), 10)],
+  85: [4, (bytes) => bytes.readFloatLE()],
+  86: [8, (bytes) => bytes.readDoubleLE()],
+  65536: [2, (bytes) => shortFloat(bytes.readUInt16LE(), 7)],
+};
+
+/** Throws a `FormatError` for malformed bytes, and refuses a value beyond the limits. */
+export function parseCbor(bytes: Buffer, work: Work): Json {
+  const reader = new ByteReader(bytes);
+  const value = readValue(reader, work, 1);
+  return reader.remaining === 0 ? value : reader.fail('bytes behind a JSON document');
+}
+
+function readValue(reader: ByteReader, work: Work, depth: number): Json {
+  const major = (reader.peek() ?? 0) >> 5;
+  if (major < MAJOR.array || major > MAJOR.tag) {
+    const scalar = readScalar(reader, major);
+    work.input(memoryOf(scalar));
+    return scalar;
+  }
+  if (depth > DEPTH_MAX) refuse(TOO_DEEP);
+  work.input(CONTAINER_BYTES);
+  const argument = Number(readHead(reader, major));
+  if (major === MAJOR.tag)
+    return readPacked(reader, work, ARRAYS[argument] ?? reader.fail(`the unknown tag ${argument} before`));
+  const named = major === MAJOR.map;
+  const builder = new Builder(named);
+  for (let left = argument; left > 0; left--) {
+    const name = named ? readText(reader) : '';
+    if (named) work.input(NAME_BYTES + name.length);
+    builder.add(name, readValue(reader, work, depth + 1));
+  }
+  return builder.finish();
+}
+
+function readPacked(reader: ByteReader, work: Work, packing: Packing): Json {
+  const numbers = new ByteReader(reader.view(Number(readHead(reader, MAJOR.bytes)), 'numbers'));
+  work.input(SCALAR_BYTES * Math.ceil(numbers.remaining / packing[0]));
+  const builder = new Builder(false);
+  while (numbers.remaining > 0) builder.add('', readNumber(numbers, packing));
+  return builder.finish();
+}
+
+function readScalar(reader: ByteReader, major: number): Json {
+  if (major === MAJOR.unsigned) return readHead(reader, major);
+  if (major === MAJOR.negative) return numberOf(String(-1n - readHead(reader, major)));
+  if (major === MAJOR.text) return readText(reader);
+  const head = reader.byte('a value');
+  const word = WORDS[head];
+  return word === undefined
+    ? readNumber(reader, FLOATS[head] ?? reader.fail('a value that JSON lacks before'))
+    : word;
+}
+
+/** Returns the number in the head of an item, which must have this major type. */
+function readHead(reader: ByteReader, major: number): bigint {
+  const size = reader.byte('a value') - (major << 5);
+  if (size < 0 || size > 27) reader.fail('an unexpected item before');
+  return BigInt(size < 24 ? size : `0x${reader.view(1 << (size - 24), 'a number').toString('hex')}`);
+}
+
+function readText(reader: ByteReader): string {
+  const bytes = reader.view(Number(readHead(reader, MAJOR.text)), 'a text');
+  return isUtf8(bytes) ? bytes.toString('latin1') : reader.fail('a text that is not UTF-8 before');
+}
+
+function readNumber(reader: ByteReader, [width, read]: Packing): JsonNumber {
+  const number = read(reader.view(width, 'a number'));
+  return Number.isFinite(Number(number)) ? number : reader.fail('a float that JSON lacks before');
+}
+
+/** A float of 16 bits: a sign, an exponent, and `fractionBits`. */
+function shortFloat(bits: number, fractionBits: number): number {
+  const [exponent, top] = [(bits & 0x7fff) >> fractionBits, 0x7fff >> fractionBits];
+  if (exponent === top) return NaN;
+  const digits = (bits % 2 ** fractionBits) / 2 ** fractionBits + Math.min(1, exponent);
+  return (bits > 0x7fff ? -digits : digits) * 2 ** (Math.max(1, exponent) - (top >> 1));
+}

@@ -1,0 +1,75 @@
+/** The names of an object's members, in the order in which they were added. Never changed. */
+import { Tree } from '../base/tree.ts';
+import { SHORT_MAX } from './sequence.ts';
+
+/** An array is the implementation for few names. */
+export interface Names {
+  readonly length: number;
+  at(position: number): string | undefined;
+  indexOf(name: string): number;
+  concat(name: string): Names;
+  toSpliced(position: number, count: 1): Names;
+}
+
+interface Name {
+  readonly name: string;
+  /** Ascends with the position, and stays when names before this one are removed. */
+  readonly serial: number;
+}
+
+const bySerial = (a: Name, b: Name): number => a.serial - b.serial;
+const byName = (a: Name, b: Name): number => (a.name < b.name ? -1 : a.name === b.name ? 0 : 1);
+
+/** Every operation takes O(log n). */
+export class ManyNames implements Names {
+  #ordered = new Tree(bySerial);
+  #sorted = new Tree(byName);
+
+  constructor(names: readonly string[]) {
+    for (const name of names) this.push(name);
+  }
+
+  get length(): number {
+    return this.#ordered.size;
+  }
+
+  at(position: number): string | undefined {
+    return this.#ordered.at(position)?.name;
+  }
+
+  indexOf(name: string): number {
+    const found = this.#sorted.get({ name, serial: 0 });
+    return found === undefined ? -1 : this.#ordered.rank(found);
+  }
+
+  /** Adds a new name in place. Only while no object has these names. */
+  push(name: string): void {
+    const added = { name, serial: (this.#ordered.at(this.length - 1)?.serial ?? 0) + 1 };
+    this.#ordered.push(added);
+    this.#sorted.insertAt(this.#sorted.rank(added), added);
+  }
+
+  concat(name: string): Names {
+    const copy = this.#fork();
+    copy.push(name);
+    return copy;
+  }
+
+  toSpliced(position: number): Names {
+    const copy = this.#fork();
+    copy.#sorted.delete(copy.#ordered.deleteAt(position));
+    return copy.length > SHORT_MAX ? copy : copy.#ordered.slice().map(({ name }) => name);
+  }
+
+  #fork(): ManyNames {
+    const fork = new ManyNames([]);
+    fork.#ordered = this.#ordered.fork();
+    fork.#sorted = this.#sorted.fork();
+    return fork;
+  }
+}
+
+/** Returns the names in the form that suits their number. */
+export function indexed<Some extends Names>(names: Some): Some | ManyNames {
+  return Array.isArray(names) && names.length > SHORT_MAX ? new ManyNames(names) : names;
+}

@@ -1,0 +1,64 @@
+/**
+ * Regular expressions for `=~`. `re2js` takes time in proportion to text and pattern, and has its own tables
+ * of Unicode, so the release of Node does not matter. The worst case is counted before the work is done.
+ */
+import { refuse } from '../errors.ts';
+import type { Work } from './limits.ts';
+import { type Re2, re2 } from './packages.ts';
+
+export const PATTERN_BYTES_MAX = 512;
+/** A document can hold any number of patterns. */
+const KEPT_MAX = 16;
+/** The limit of RE2 for counts such as `{3}`, also nested ones. */
+const REPEATS_MAX = 1000;
+/** Steps of compiling: once, per byte and repeat, per `\p`, and per range that `(?i)` may have to fold. */
+const STEPS = { pattern: 2000, byte: 40, unicodeClass: 50_000, wideRange: 300_000 } as const;
+
+/** The patterns of one search. */
+export class Patterns {
+  readonly #compiled = new Map<string, Re2.RE2JS | null>();
+
+  /** Whether a part of the text matches. As in Redis, a malformed pattern matches nothing. */
+  test(pattern: string, text: string, work: Work): boolean {
+    work.bytes(pattern.length);
+    let compiled = this.#compiled.get(pattern);
+    if (compiled === undefined) {
+      if (this.#compiled.size === KEPT_MAX) this.#compiled.clear();
+      compiled = compile(pattern, work);
+      this.#compiled.set(pattern, compiled);
+    }
+    if (compiled === null) return false;
+    work.steps(16 + Math.ceil((compiled.programSize() * (text.length + 1)) / 2));
+    return compiled.matcher(decoded(text)).find();
+  }
+}
+
+function compile(pattern: string, work: Work): Re2.RE2JS | null {
+  if (pattern.length > PATTERN_BYTES_MAX)
+    refuse(`ERR the pattern has ${pattern.length} bytes, more than ${PATTERN_BYTES_MAX}; shorten it`);
+  work.steps(stepsToCompile(pattern));
+  const { RE2JS, RE2JSException } = re2();
+  try {
+    return RE2JS.compile(decoded(pattern));
+  } catch (error) {
+    if (error instanceof RE2JSException) return null;
+    throw error;
+  }
+}
+
+function stepsToCompile(pattern: string): number {
+  const count = (what: RegExp): number => pattern.match(what)?.length ?? 0;
+  let repeats = 1;
+  for (const [, least, most] of pattern.matchAll(/\{(\d+)(?:,(\d*))?\}/g))
+    repeats = Math.min(REPEATS_MAX, repeats * Math.max(1, Number(least), Number(most ?? 0)));
+  return (
+    STEPS.pattern +
+    STEPS.byte * pattern.length * repeats +
+    STEPS.unicodeClass * count(/\\[pP]/g) +
+    STEPS.wideRange * count(/-\\?(?:x\{|[\xc4-\xff])/g)
+  );
+}
+
+function decoded(bytes: string): string {
+  return /[\x80-\xff]/.test(bytes) ? Buffer.from(bytes, 'latin1').toString() : bytes;
+}

@@ -1,0 +1,195 @@
+/**
+ * JSON values. A value never changes: a write makes new containers from the changed place up to the root, and
+ * shares everything else. So a snapshot keeps the old root, and a command that fails has changed nothing.
+ *
+ * JavaScript's own objects would not do: they reorder names that look like integers. For exact numbers, an
+ * integer is a `bigint` and a float is a `number`. Strings are UTF-8, one character per byte.
+ *
+ * `parse.ts` and `print.ts` convert texts, `path.ts` reads a path, `select.ts` finds its matches, and
+ * `rewrite.ts` changes them.
+ */
+import { Tree } from '../base/tree.ts';
+import type { Work } from './limits.ts';
+import { indexed, ManyNames, type Names } from './names.ts';
+import { lengthOf, type Sequence, SHORT_MAX, spliced } from './sequence.ts';
+
+export type Json = null | boolean | bigint | number | string | Container;
+
+/** Approximate memory besides characters. A scalar's also exceeds its longest text. */
+export const SCALAR_BYTES = 40;
+export const NAME_BYTES = 80;
+export const CONTAINER_BYTES = 128;
+
+/** An array or an object. The values of both have positions. */
+export class Container {
+  /** Null for an array. */
+  readonly names: Names | null;
+  readonly values: Sequence<Json>;
+  /** Memory with all values below. Depends on the content alone. */
+  readonly bytes: number;
+
+  constructor(names: Names | null, values: Sequence<Json>, bytes: number) {
+    this.names = names;
+    this.values = values;
+    this.bytes = bytes;
+  }
+
+  get size(): number {
+    return lengthOf(this.values);
+  }
+
+  at(position: number): Json {
+    return this.values.at(position) ?? null;
+  }
+
+  nameAt(position: number): string {
+    return this.names?.at(position) ?? '';
+  }
+
+  /** -1 if there is no such member. */
+  positionOf(name: string): number {
+    return this.names?.indexOf(name) ?? -1;
+  }
+
+  forEach(visit: (value: Json, position: number) => void): void {
+    const { values } = this;
+    let position = 0;
+    if (values instanceof Tree) values.visit(0, values.size, (value) => visit(value, position++));
+    else for (const value of values) visit(value, position++);
+  }
+
+  with(position: number, value: Json): Container {
+    const bytes = this.bytes + memoryOf(value) - memoryOf(this.at(position));
+    return new Container(this.names, spliced(this.values, position, 1, [value]), bytes);
+  }
+
+  without(position: number): Container {
+    if (this.names === null) return this.spliced(position, 1, []);
+    const bytes = this.bytes - NAME_BYTES - this.nameAt(position).length - memoryOf(this.at(position));
+    return new Container(this.names.toSpliced(position, 1), spliced(this.values, position, 1, []), bytes);
+  }
+
+  /** Objects only. The name must be new. */
+  withMember(name: string, value: Json): Container {
+    const names = indexed(this.names?.concat(name) ?? [name]);
+    const bytes = this.bytes + NAME_BYTES + name.length + memoryOf(value);
+    return new Container(names, spliced(this.values, this.size, 0, [value]), bytes);
+  }
+
+  /** Arrays only. */
+  spliced(from: number, count: number, added: readonly Json[]): Container {
+    const bytes = this.bytes + memoryOfAll(added) - memoryOfAll(this.values.slice(from, from + count));
+    return new Container(null, spliced(this.values, from, count, added), bytes);
+  }
+}
+
+export const EMPTY_ARRAY: Container = new Container(null, [], CONTAINER_BYTES);
+export const EMPTY_OBJECT: Container = new Container([] as string[], [], CONTAINER_BYTES);
+
+/** Collects the values of a new container. */
+export class Builder {
+  #names: string[] | ManyNames | null;
+  #values: Json[] | Tree<Json> = [];
+  #bytes = CONTAINER_BYTES;
+
+  constructor(named: boolean) {
+    this.#names = named ? [] : null;
+  }
+
+  /** An array ignores the name. A repeated name keeps its first position and gets the last value. */
+  add(name: string, value: Json): void {
+    const values = this.#values;
+    const position = this.#names?.indexOf(name) ?? -1;
+    this.#bytes += memoryOf(value);
+    if (position !== -1) {
+      this.#bytes -= memoryOf(values.at(position) ?? null);
+      if (values instanceof Tree) values.replaceAt(position, value);
+      else values[position] = value;
+      return;
+    }
+    if (this.#names !== null) {
+      this.#names.push(name);
+      this.#names = indexed(this.#names);
+      this.#bytes += NAME_BYTES + name.length;
+    }
+    values.push(value);
+    if (values instanceof Tree || values.length <= SHORT_MAX) return;
+    this.#values = new Tree();
+    for (const each of values) this.#values.push(each);
+  }
+
+  finish(): Container {
+    const names = this.#names;
+    const values = this.#values;
+    if (lengthOf(values) === 0) return names === null ? EMPTY_ARRAY : EMPTY_OBJECT;
+    // The copies have no spare capacity.
+    return new Container(
+      names === null || names instanceof ManyNames ? names : names.slice(),
+      values instanceof Tree ? values : values.slice(),
+      this.#bytes,
+    );
+  }
+}
+
+export function arrayOf(values: readonly Json[]): Container {
+  return EMPTY_ARRAY.spliced(0, 0, values);
+}
+
+export function isArray(value: Json): value is Container & { readonly names: null } {
+  return value instanceof Container && value.names === null;
+}
+
+export function isObject(value: Json): value is Container & { readonly names: Names } {
+  return value instanceof Container && value.names !== null;
+}
+
+export function isNumber(value: Json): value is number | bigint {
+  return typeof value === 'number' || typeof value === 'bigint';
+}
+
+/** The name that JSON.TYPE gives. */
+export function kindOf(value: Json): string {
+  if (value instanceof Container) return value.names === null ? 'array' : 'object';
+  return value === null ? 'null' : typeof value === 'bigint' ? 'integer' : typeof value;
+}
+
+export function memoryOf(value: Json): number {
+  if (value instanceof Container) return value.bytes;
+  return SCALAR_BYTES + (typeof value === 'string' ? value.length : 0);
+}
+
+export function memoryOfAll(values: readonly Json[]): number {
+  return values.reduce<number>((sum, value) => sum + memoryOf(value), 0);
+}
+
+/** Levels of containers; 0 for a scalar. O(n). */
+export function depthOf(value: Json): number {
+  if (!(value instanceof Container)) return 0;
+  let deepest = 0;
+  value.forEach((each) => (deepest = Math.max(deepest, depthOf(each))));
+  return 1 + deepest;
+}
+
+/** Whether both have the same type and content. The order of members does not count. */
+export function isEqual(a: Json, b: Json, work: Work): boolean {
+  work.steps(1);
+  if (memoryOf(a) !== memoryOf(b)) return false;
+  if (typeof a === 'string') work.bytes(a.length);
+  // No shortcut for the same container: nodes differ in what they share, and must count the same steps.
+  if (!(a instanceof Container && b instanceof Container)) return a === b;
+  if (a.size !== b.size || kindOf(a) !== kindOf(b)) return false;
+  for (let at = 0; at < a.size; at++) {
+    const position = a.names === null ? at : lookUp(b, a.nameAt(at), work);
+    if (position === -1 || !isEqual(a.at(at), b.at(position), work)) return false;
+  }
+  return true;
+}
+
+const SEARCH_STEPS = 16;
+
+/** As {@link Container.positionOf}, and counts the work. */
+export function lookUp(container: Container, name: string, work: Work): number {
+  work.bytes(name.length);
+  if (container.names !== null && container.size > SHORT_MAX) work.steps(SEARCH_STEPS);
+  return container.positionOf(name);
+}

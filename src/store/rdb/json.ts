@@ -1,0 +1,155 @@
+/**
+ * JSON documents in dumps, as the module `ReJSON-RL` writes them. The lowest ten bits of the type are the
+ * version of the fields. Version 3 is written, which every release from 2.0 on reads.
+ *
+ * ```
+ * module := type:length  (2 length | 4 f64le | 5 string)*  0
+ * 0: a tree of fields      2: text  0 | text  1  string  string      3: text      4: CBOR
+ * ```
+ */
+import { isUtf8 } from 'node:buffer';
+import { ByteReader, type ByteWriter, FormatError, MAX_STRING_BYTES } from '../base/bytes.ts';
+import { Refusal, refusalOf, refuse } from '../errors.ts';
+import { parseCbor } from '../json/cbor.ts';
+import { DEPTH_MAX, DOCUMENT_BYTES_MAX, TOO_DEEP, Work } from '../json/limits.ts';
+import { parseJson } from '../json/parse.ts';
+import { printJson } from '../json/print.ts';
+import { Builder, CONTAINER_BYTES, type Json, memoryOf, NAME_BYTES, SCALAR_BYTES } from '../json/value.ts';
+import { JsonDocument } from '../types/json.ts';
+import { KIND } from './kinds.ts';
+import {
+  COMPRESSED,
+  type DumpReader,
+  readSigned,
+  readString,
+  readUnsigned,
+  writeText,
+} from './primitives.ts';
+
+const FIELD = { end: 0, integer: 2, double: 4, string: 5 } as const;
+const NODE = {
+  null: 1,
+  string: 2,
+  float: 4,
+  integer: 8,
+  boolean: 16,
+  object: 32,
+  array: 64,
+  member: 128,
+} as const;
+/**
+ * A dump up to the last byte of the type: the kind, the mark of 64 bits, and the name in six bits a
+ * character.
+ */
+const HEAD = `${String.fromCharCode(KIND.module)}\x81${Buffer.from('ReJSON-RLA', 'base64url').toString('latin1')}`;
+const VERSION_WRITTEN = 3;
+/** A control character becomes `\u0000`. */
+const ESCAPE_BYTES_MAX = 6;
+
+export function isJsonDump(dump: string | ByteReader): boolean {
+  return dump.startsWith(HEAD);
+}
+
+/** Estimates, rather too high, the memory of the document in a dump; 0 for other values. */
+export function jsonExpansion(dump: string): number {
+  if (!isJsonDump(dump)) return 0;
+  // Behind the version and the kind of the first field: a mark and two lengths, if the string is compressed.
+  const reader = new ByteReader(Buffer.from(dump.slice(HEAD.length + 2, HEAD.length + 32), 'latin1'));
+  let length = dump.length;
+  try {
+    if (reader.byte('a string') === COMPRESSED) {
+      readUnsigned(reader, 'a length');
+      length = Number(readUnsigned(reader, 'a length'));
+    }
+  } catch (error) {
+    if (!(error instanceof FormatError)) throw error;
+  }
+  return Math.min(DOCUMENT_BYTES_MAX, SCALAR_BYTES * length);
+}
+
+function textOf({ root }: JsonDocument): string {
+  return printJson(root, new Work(undefined, MAX_STRING_BYTES));
+}
+
+/** Whether the text is no longer than a string can be. */
+export function fitsDump(document: JsonDocument): boolean {
+  return ESCAPE_BYTES_MAX * document.bytes <= MAX_STRING_BYTES || refusalOf(() => textOf(document)) === null;
+}
+
+/** Writes kind and value. */
+export function writeJson(document: JsonDocument, writer: ByteWriter): void {
+  writer.characters(HEAD);
+  writer.byte(VERSION_WRITTEN);
+  writer.byte(FIELD.string);
+  writeText(writer, textOf(document));
+  writer.byte(FIELD.end);
+}
+
+/** Reads kind and value of a dump for which {@link isJsonDump} holds. */
+export function readJson(reader: DumpReader): JsonDocument {
+  reader.view(HEAD.length, 'the type of a module');
+  try {
+    const root = readRoot(reader, new Work());
+    field(reader, FIELD.end);
+    return new JsonDocument(root);
+  } catch (error) {
+    if (error instanceof Refusal) reader.fail(`a JSON document that is refused (${error.text})`);
+    throw error;
+  }
+}
+
+/** Returns the reader at the content of the next field, which must be of this kind. */
+function field(reader: DumpReader, kind: number): DumpReader {
+  return readUnsigned(reader, 'the kind of a field') === kind
+    ? reader
+    : reader.fail('a field of another kind before');
+}
+
+function integer(reader: DumpReader): number | bigint {
+  return readSigned(field(reader, FIELD.integer), 'a field');
+}
+
+function text(reader: DumpReader): string {
+  const bytes = readString(field(reader, FIELD.string), 'a field');
+  return isUtf8(bytes) ? bytes.toString('latin1') : reader.fail('a text that is not UTF-8 before');
+}
+
+function readRoot(reader: DumpReader, work: Work): Json {
+  const version = reader.byte('the version of a module');
+  if (version === 0) return readNode(reader, work, 1);
+  if (version === 4) return parseCbor(readString(field(reader, FIELD.string), 'a field'), work);
+  if (version !== 2 && version !== 3) reader.fail(`a JSON document in the unknown version ${version}`);
+  const root = parseJson(text(reader), work);
+  // Two names for a search index.
+  if (version === 2 && integer(reader) !== 0) for (let left = 2; left > 0; left--) text(reader);
+  return root;
+}
+
+function readNode(reader: DumpReader, work: Work, depth: number): Json {
+  const kind = Number(integer(reader));
+  if (kind !== NODE.object && kind !== NODE.array) {
+    const scalar = readScalar(reader, kind);
+    work.input(memoryOf(scalar));
+    return scalar;
+  }
+  if (depth > DEPTH_MAX) refuse(TOO_DEEP);
+  work.input(CONTAINER_BYTES);
+  const named = kind === NODE.object;
+  const builder = new Builder(named);
+  for (let left = Number(integer(reader)); left > 0; left--) {
+    if (named && integer(reader) !== NODE.member) reader.fail('a member without a name before');
+    const name = named ? text(reader) : '';
+    if (named) work.input(NAME_BYTES + name.length);
+    builder.add(name, readNode(reader, work, depth + 1));
+  }
+  return builder.finish();
+}
+
+function readScalar(reader: DumpReader, kind: number): Json {
+  if (kind === NODE.null) return null;
+  if (kind === NODE.string) return text(reader);
+  if (kind === NODE.boolean) return text(reader) === '1';
+  if (kind === NODE.integer) return BigInt(integer(reader));
+  const float = kind === NODE.float ? field(reader, FIELD.double).double('a field') : NaN;
+  return Number.isFinite(float) ? float : reader.fail('a value that JSON lacks before');
+}
