@@ -9,6 +9,7 @@ import { commandTable } from '../src/server/commands/table.ts';
 import type { CommandSpec } from '../src/store/command.ts';
 import { fixedSettings, settings } from '../src/store/replicated/settings.ts';
 import { writeOrCheck } from './generated.ts';
+import { aliases, constantSettings, inertSettings, refusedSettings } from '../src/store/replicated/tuning.ts';
 
 const REDIS_COMMANDS = join(import.meta.dirname, 'redis-7.0.15-commands.txt');
 
@@ -45,7 +46,7 @@ const HEAD = `# Commands
 <!-- Written by scripts/command-docs.ts from the command table: change the declarations there, then run npm run docs. -->
 
 The commands follow Redis 7.0.15: arguments, replies and error texts are the same, over RESP2 and RESP3. Random tests compare them
-with a real server. Commands from newer versions of Redis name the version. Some differences concern all commands:
+with a real server. [Commands from newer versions](newer-commands.md) name the version. Some differences concern all commands:
 
 - Writes go through the log: the reply is sent when a majority has the write on disk. A follower answers commands
   for keys with \`-MOVED\`, or forwards them to the leader; see [Clients](clients.md).
@@ -83,7 +84,10 @@ function hasHelp({ name, subcommands }: CommandSpec): boolean {
 
 function rowText({ name, spec }: Row): string {
   const newer = spec.since > '7.0.15' && /^\d/.test(spec.since);
-  const notes = [newer ? `Since Redis ${spec.since}.` : '', spec.differs ?? ''].filter((note) => note !== '');
+  const notes = [
+    newer ? `Since ${spec.ofValkey === true ? 'Valkey' : 'Redis'} ${spec.since}.` : '',
+    spec.differs ?? '',
+  ].filter((note) => note !== '');
   const line = `${name.toUpperCase()} ${spec.usage ?? ''}`.trimEnd().replaceAll('|', '\\|');
   const title = `\`${line}\`${hasHelp(spec) ? `, \`${name.toUpperCase()} HELP\`` : ''}`;
   return `| ${title} | ${spec.since} | ${cell(spec.summary)} | ${notes.join(' ').replaceAll('|', '\\|')} |\n`;
@@ -142,14 +146,26 @@ function parameters(): string {
   const lines = [...settings.values()].map(
     ({ name, initial, summary }) => `| \`${name}\` | \`${shown(initial)}\` | ${cell(summary)} |\n`,
   );
-  const fixed = [...fixedSettings].flatMap(([name, value]) =>
+  const fixed = [...fixedSettings, ...constantSettings].flatMap(([name, value]) =>
     value === null ? [] : [`\`${name}\` (\`${shown(value)}\`)`],
   );
-  const known = [...fixedSettings].flatMap(([name, value]) => (value === null ? [`\`${name}\``] : []));
+  const listed = (names: Iterable<string>): string =>
+    Array.from(names, (name) => `\`${name}\``)
+      .sort()
+      .join(', ');
+  const refused = refusedSettings.map(({ patterns, reason }) => `| ${listed(patterns)} | ${reason} |\n`);
   return `\n${SETTINGS_NOTE}\n| parameter | default | meaning |\n|---|---|---|\n${lines.join('')}
-CONFIG GET also shows fixed parameters. CONFIG SET accepts these only with their present value: ${fixed.join(', ')};
-it refuses to set these: ${known.join(', ')}. Parameters of Redis that do not apply here are unknown.
-`;
+These are stored and shown, but have **no effect**, not on OBJECT ENCODING or on trimming with \`~\` either: ${listed(inertSettings.keys())}.
+
+These are accepted only with their present value: ${fixed.join(', ')}.
+
+These other names work, too: ${listed(aliases.keys())}.
+
+All remaining parameters of Redis and Valkey are refused:
+
+| parameters | reason |
+|---|---|
+${refused.join('')}`;
 }
 
 if (import.meta.main) writeOrCheck('commands.md', commandDocs());

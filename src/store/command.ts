@@ -52,6 +52,7 @@ export interface CommandSpec {
   readonly findKeys?: (args: readonly string[]) => readonly KeyReference[];
   /** What differs for scripts in entries of older formats, which must do the same in every release. */
   readonly beforeFormat5?: Pick<CommandSpec, 'findKeys'>;
+  readonly beforeFormat6?: Pick<CommandSpec, 'arity'>;
   /** ACL categories without `@`. */
   readonly categories: readonly string[];
   readonly summary: string;
@@ -59,6 +60,8 @@ export interface CommandSpec {
   readonly differs?: string;
   /** Redis version that introduced the command. */
   readonly since: string;
+  /** Only Valkey has the command, and `since` is a version of Valkey. */
+  readonly ofValkey?: true;
   /** Group on redis.io: `string`, `generic`, `connection`, … */
   readonly group: string;
   readonly complexity: string;

@@ -11,3 +11,8 @@ export const FORMAT_WITH_USERS = 5;
 export const FORMAT_WITH_DATABASES = 6;
 /** Newest format that this release reads. */
 export const FORMAT_MAX: number = FORMAT_WITH_DATABASES;
+
+/** Whether commands know their options from after Redis 7.0: see `DataCommand.newOption`. */
+export function hasNewOptions({ format }: { readonly format: number }): boolean {
+  return format >= FORMAT_WITH_DATABASES;
+}

@@ -37,7 +37,7 @@ export interface KeySpec {
    */
   readonly find:
     | { readonly last: number; readonly step: number; readonly share: number }
-    | { readonly first: number }
+    | { readonly first: number; readonly step: number }
     | null;
   readonly notes?: string;
   /** Name of the argument in `usage`, where the specification can't locate it. */
@@ -60,8 +60,10 @@ export type KeyUse =
   | 'RW access update'
   | 'RW access update variable_flags'
   | 'RW delete'
+  | 'RW delete variable_flags'
   | 'RW insert'
   | 'RW update'
+  | 'RW update delete'
   | 'OW insert'
   | 'OW update'
   | 'RM delete'
@@ -94,8 +96,8 @@ export function keysAt(index: number, use: KeyUse, count = 1): KeySpec {
 }
 
 /** Keys that follow their number, which is the argument at `index`. */
-export function keysCountedAt(index: number, use: KeyUse): KeySpec {
-  return { flags: flagsOf(use), begin: { index }, find: { first: 1 } };
+export function keysCountedAt(index: number, use: KeyUse, step = 1): KeySpec {
+  return { flags: flagsOf(use), begin: { index }, find: { first: 1, step } };
 }
 
 /** The key behind a keyword, or the first half of all arguments behind it. */
@@ -152,7 +154,11 @@ function rangeOf(
   let range;
   if ('first' in find) {
     const count = clampInteger(parseInteger(args[start] ?? '') ?? 0);
-    range = { first: start + find.first, last: start + find.first + count - 1, step: 1 };
+    range = {
+      first: start + find.first,
+      last: start + find.first + (count - 1) * find.step,
+      step: find.step,
+    };
   } else {
     const { last, step, share } = find;
     const left = share === 0 ? args.length - start : Math.floor((args.length - start) / share);

@@ -45,6 +45,8 @@ import { streamCommands } from './commands/streams.ts';
 import { stringCommands } from './commands/strings.ts';
 import { userCommands } from './commands/users.ts';
 import type { CommandFinder } from './scripts/calls.ts';
+import { comparisonCommands } from './commands/comparisons.ts';
+import { streamDeletionCommands } from './commands/stream-deletions.ts';
 
 /** Finds commands that scripts may call. Used only while a script runs: the tables below exist by then. */
 const finder: CommandFinder = {
@@ -65,6 +67,7 @@ const functions = functionCommands(finder);
 export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
   [
     ...stringCommands, //
+    ...comparisonCommands,
     ...commonSubsequenceCommands,
     ...keyCommands,
     ...databaseCommands,
@@ -91,6 +94,7 @@ export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
     ...setCommands,
     ...setAlgebraCommands,
     ...streamCommands,
+    ...streamDeletionCommands,
     ...streamReadCommands,
     ...publishingCommands,
     ...hyperLogLogCommands,

@@ -8,8 +8,9 @@ import type { Call, Watch } from '../../src/store/command.ts';
 import { wrongArity } from '../../src/store/errors.ts';
 import { StateMachine } from '../../src/store/state-machine.ts';
 import { hasArity } from '../../src/store/arity.ts';
-import { dataCommands } from '../../src/store/table.ts';
+import { dataCommandOf } from '../../src/store/table.ts';
 import { PAUSE_MS, type Step } from './generate.ts';
+import { FORMAT_OF_ALL } from '../../src/store/entry-format.ts';
 
 interface Connection {
   readonly reply: RespWriter;
@@ -25,7 +26,8 @@ export class InProcess {
   #now: number;
 
   /** `start`: the clock in ms since 1970. Only pauses move the clock. */
-  constructor(protocol: 2 | 3, start: number) {
+  constructor(protocol: 2 | 3, start: number, format: number = FORMAT_OF_ALL) {
+    this.#batch.format = format;
     this.#now = start;
     this.#connections = [0, 1].map(() => {
       const reply = new RespWriter();
@@ -68,8 +70,8 @@ export class InProcess {
         return reply.ok();
       default:
     }
-    const command = dataCommands.get(name)!;
-    if (!hasArity(command, args)) return reply.error(wrongArity(name));
+    const command = dataCommandOf(args)!;
+    if (!hasArity(command, args)) return reply.error(wrongArity(command.name));
     if (connection.queue !== null) {
       connection.queue.push({ command, args });
       return reply.simple('QUEUED');
@@ -99,7 +101,7 @@ export class InProcess {
 
   #entry(apply: () => void): void {
     const index = this.leader.appliedIndex + 1;
-    this.leader.beginEntry(index, this.#now);
+    this.leader.beginEntry(index, this.#now, this.#batch.format);
     apply();
     this.leader.endEntry();
     this.follower.applyBatch(index, this.#batch.finish(this.#now));

@@ -1,12 +1,15 @@
 /**
  * Sends the same random commands to a real redis-server and to a real kvorum node, and compares every reply.
  *
- *   npm run test:differential -- [--commands N] [--seed FIRST] [--groups a,b] [--protocol 2|3]
+ *   npm run test:differential -- [--commands N] [--seed FIRST] [--groups a,b] [--protocol 2|3] [--newer PATH]
+ *
+ * `--newer` names the program of Redis 8.6 or Valkey 9.1, which gets the groups of `newer.ts`.
  *
  * Commands come in sequences of {@link SEQUENCE}. Each sequence has its own seed and starts on an empty
  * server. All groups are mixed, so that types meet on the same keys. The first difference is reduced to the
  * fewest commands that show it, and ends the run with exit code 1.
  */
+import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Cluster } from '../integration/cluster.ts';
 import { means } from './compare.ts';
@@ -15,6 +18,9 @@ import { comparisonOf, loadGroups } from './groups.ts';
 import { Link } from './link.ts';
 import { RedisServer } from './redis-server.ts';
 import { elements } from './reply.ts';
+import { dataCommandOf } from '../../src/store/table.ts';
+import { databases } from './databases.ts';
+import { NEWER } from './newer.ts';
 
 /** Number of commands in one sequence. */
 const SEQUENCE = 250;
@@ -92,6 +98,12 @@ function sequence(groups: readonly Group[], basics: Group | undefined, seed: num
   const chosen = groups.filter(() => source.chance(Math.max(0.3, 1 / groups.length)));
   if (chosen.length === 0) chosen.push(source.pick(groups));
   while (commands.length < SEQUENCE) {
+    if (source.chance(0.04)) {
+      const some = source.chance(0.3)
+        ? source.pick(databases.scenes ?? [])(source)
+        : [commandOf(databases, source)];
+      commands.push(...some);
+    }
     const group = basics !== undefined && source.chance(0.15) ? basics : source.pick(chosen);
     if (source.chance(0.02) && group.local !== true) {
       const calls = Array.from({ length: source.below(5) }, () => commandOf(group, source));
@@ -101,6 +113,13 @@ function sequence(groups: readonly Group[], basics: Group | undefined, seed: num
     } else commands.push(commandOf(group, source));
   }
   return commands;
+}
+
+/** Whether Redis 7.0 knows all options of the command. Random arguments can make a newer one. */
+function isOld(command: Command): boolean {
+  const args = command.slice(isSecond(command) ? 1 : 0);
+  const found = dataCommandOf(args);
+  return found?.name === 'config|set' || (found?.newOption?.(args) ?? null) === null;
 }
 
 const SPOILT = "scores can't be converted into double";
@@ -118,7 +137,13 @@ async function fight(
   { groups, redis, kvorum }: Duel,
   commands: readonly Command[],
 ): Promise<Difference | null> {
-  const before = [['DISCARD'], ['FLUSHALL'], ...groups.flatMap((group) => group.before ?? [])];
+  const before = [
+    ['DISCARD'],
+    ['UNWATCH'],
+    ['SELECT', '0'],
+    ['FLUSHALL'],
+    ...groups.flatMap((group) => group.before ?? []),
+  ];
   const all = [...before, ...commands];
   const [expected, actual] = await Promise.all([redis.send(all), kvorum.send(all)]);
   const queues = new Map<boolean, Command[]>();
@@ -180,9 +205,16 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     groups: { type: 'string', default: 'all' },
     protocol: { type: 'string', default: 'both' },
+    newer: { type: 'string' },
   },
 });
-const known = await loadGroups();
+const { newer } = values;
+const known =
+  newer === undefined
+    ? await loadGroups()
+    : new Map(
+        NEWER[basename(newer).startsWith('valkey') ? 'valkey' : 'redis'].map((group) => [group.name, group]),
+      );
 const groups =
   values.groups === 'all'
     ? [...known.values()]
@@ -195,7 +227,8 @@ const groups =
 const total = Number(values.commands);
 const protocols =
   values.protocol === 'both' ? ([2, 3] as const) : ([values.protocol === '3' ? 3 : 2] as const);
-await using redis = await RedisServer.start();
+// Redis notices timeouts of blocked clients `hz` times a second.
+await using redis = await RedisServer.start(['--databases', '16', '--hz', '500'], null, newer);
 const cluster = await Cluster.start(1, ['--fsync', 'never']);
 const port = cluster.nodes[0]?.port ?? 0;
 let failed = false;
@@ -214,7 +247,9 @@ try {
     const sequences = Math.ceil(total / SEQUENCE / protocols.length);
     let done = 0;
     for (let seed = Number(values.seed); done < sequences && !failed; seed++, done++) {
-      const commands = sequence(groups, known.get('basics'), seed);
+      const commands = sequence(groups, known.get('basics'), seed).filter(
+        (command) => newer !== undefined || isOld(command),
+      );
       const difference = await fight(duel, commands);
       if (difference === null) continue;
       failed = true;

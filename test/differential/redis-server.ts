@@ -32,11 +32,15 @@ export class RedisServer implements AsyncDisposable {
    * Starts a server with one database and no persistence, on a socket in its own folder. `more`: additional
    * options. `snapshot`: file with the initial data.
    */
-  static async start(more: readonly string[] = [], snapshot: string | null = null): Promise<RedisServer> {
+  static async start(
+    more: readonly string[] = [],
+    snapshot: string | null = null,
+    program = 'redis-server',
+  ): Promise<RedisServer> {
     const folder = mkdtempSync(join(tmpdir(), 'kvorum-redis-'));
     if (snapshot !== null) cpSync(snapshot, join(folder, 'dump.rdb'));
     const options = ['--port', '0', '--save', '', '--databases', '1', '--dir', folder, ...more];
-    const child = spawn('redis-server', [...options, '--unixsocket', join(folder, 'socket')], {
+    const child = spawn(program, [...options, '--unixsocket', join(folder, 'socket')], {
       stdio: 'ignore',
     });
     const server = new RedisServer(folder, child);

@@ -2,10 +2,17 @@
 import type { Group, Source } from '../differential/group.ts';
 import { loadGroups } from '../differential/groups.ts';
 import { documents } from './json.ts';
+import { NEWER } from '../differential/newer.ts';
 
 export async function replicatedGroups(): Promise<readonly Group[]> {
   const groups = await loadGroups();
-  return [...[...groups.values()].filter(({ local }) => local !== true), others, documents];
+  return [
+    ...[...groups.values()].filter(({ local }) => local !== true),
+    ...NEWER.redis,
+    ...NEWER.valkey,
+    others,
+    documents,
+  ];
 }
 
 /** Returns mostly one key for hashes with field TTLs, so that commands meet on its fields. */

@@ -14,6 +14,11 @@ import {
 
 /** Commands whose arguments differ on purpose, or whose usage can't express them. */
 const DIFFERENT: Readonly<Record<string, string>> = {
+  ...Object.fromEntries(
+    'bitcount client|list hscan set shutdown xadd xreadgroup zrank zrevrank zscan'
+      .split(' ')
+      .map((name) => [name, 'has options from after Redis 7.0']),
+  ),
   bitop: 'Redis names no operations',
   'client|kill': 'Redis says of each filter by itself that it may be missing',
   'command|getkeys': 'Redis says nothing',
@@ -108,6 +113,7 @@ test('every key is told once, and what is no key is not', async () => {
   const found = await ours();
   expect(keysIn(found.get('georadius'))).toEqual([0, 1, 2]);
   expect(keysIn(found.get('xreadgroup'))).toEqual([0]);
+  expect(keysIn(found.get('msetex'))).toEqual([0]);
   expect(keysIn(found.get('mset'))).toEqual([0]);
   expect(keysIn(found.get('ssubscribe'))).toEqual([]);
 });

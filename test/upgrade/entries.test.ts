@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import * as library from '../../src/embedded/index.ts';
 import { BatchEncoder } from '../../src/store/encoding/batch.ts';
-import type { Call, DataCommand } from '../../src/store/command.ts';
+import { type Call, type DataCommand, isKnownAt } from '../../src/store/command.ts';
 import { FORMAT_OF_ALL } from '../../src/store/entry-format.ts';
 import { loggedCommand } from '../../src/store/encoding/logged.ts';
 import type { Once } from '../../src/store/replicated/exactly-once.ts';
@@ -18,6 +18,8 @@ import * as table from '../../src/store/table.ts';
 import { commandOf, type Group, Source } from '../differential/group.ts';
 import { replicatedGroups } from '../replicas/commands.ts';
 import { ReleaseBefore } from './release.ts';
+import { NEWER } from '../differential/newer.ts';
+import { commandsFor } from '../differential/newer-recordings.ts';
 
 const SEEDS = 25;
 const ENTRIES = 60;
@@ -53,7 +55,7 @@ test('a command of the release before is the same to the log and to scripts, and
   });
   for (const [name, command] of old) {
     const same = now.get(name);
-    expect(same && facts(same), name).toEqual(facts(command));
+    expect(same && facts({ ...same, ...same.beforeFormat6 }), name).toEqual(facts(command));
   }
   const untold = [...now.values()].filter(
     ({ name, clusterVersion = 0 }) => !old.has(name) && clusterVersion <= FORMAT_OF_ALL,
@@ -80,7 +82,7 @@ function writeEntry(encoder: BatchEncoder, source: Source, chosen: readonly Grou
     for (let size = source.chance(0.2) ? 4 : 1; size > 0; size -= 1) {
       const args = commandOf(source.pick(chosen), source);
       const command = loggedCommand(args, false);
-      if (command !== undefined) calls.push({ command, args });
+      if (command !== undefined && isKnownAt(command, FORMAT_OF_ALL)) calls.push({ command, args });
     }
     const [first] = calls;
     if (first === undefined) continue;
@@ -124,6 +126,18 @@ test('both releases make the same of all writes, and read the snapshots of the o
       if (index === SNAPSHOT_AT) [old, now] = [copyOf(now, StoreBefore), copyOf(old, StateMachine)];
       expect(now.digest(), `seed ${seed}, entry ${index}: ${JSON.stringify(asked)}`).toBe(old.digest());
     }
+  }
+});
+
+test.each([...NEWER.redis, ...NEWER.valkey])('scripts see the newer commands of $name alike', (group) => {
+  const script = "redis.call('SET', 'seen', cmsgpack.pack(redis.pcall(unpack(ARGV))))";
+  const encoder = new BatchEncoder();
+  const [old, now] = [new StoreBefore(), new StateMachine()];
+  for (const [at, args] of commandsFor(group, 1).entries()) {
+    encoder.addCommand(['EVAL', script, '0', ...args]);
+    const payload = encoder.finish(START);
+    for (const store of [old, now]) store.applyBatch(at + 1, payload);
+    expect(now.peek('seen'), args.join(' ')).toBe(old.peek('seen') ?? 'a reply');
   }
 });
 

@@ -3,6 +3,7 @@
  * history of the REPL.
  */
 import { fixedSettings, settings } from '../../store/replicated/settings.ts';
+import { aliases, inertSettings } from '../../store/replicated/tuning.ts';
 
 /** Shown in place of a secret. */
 export const REDACTED = '(redacted)';
@@ -36,5 +37,8 @@ function follows(args: readonly string[], at: number, word: string, count: numbe
  */
 function isSettingOrValue(args: readonly string[], at: number): boolean {
   const name = (args[at - 1] ?? '').toLowerCase();
-  return args.length % 2 === 0 && (at % 2 === 0 || settings.has(name) || fixedSettings.has(name));
+  return (
+    args.length % 2 === 0 &&
+    (at % 2 === 0 || [settings, fixedSettings, inertSettings, aliases].some((known) => known.has(name)))
+  );
 }

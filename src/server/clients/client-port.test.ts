@@ -328,7 +328,7 @@ describe('transactions', () => {
     await redis.expect(...Array.from({ length: 8 }, () => '+QUEUED'));
     await redis.expect(
       '*8\r\n$-1\r\n+OK\r\n+OK\r\n$1\r\n1\r\n$2\r\nme\r\n+OK',
-      "-ERR CONFIG SET failed (possibly related to argument 'port') - can't set immutable config",
+      "-ERR CONFIG SET failed (possibly related to argument 'port') - can't set immutable config: a node listens on TCP, as --host, --port and --insecure say",
       ':0',
     );
     expect(engine.setting('maxmemory-samples')).toBe('7');

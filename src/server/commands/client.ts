@@ -12,11 +12,10 @@ import { wrongSubcommand } from '../errors.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
 import { redirectOf, trackingSubcommands } from './client-tracking.ts';
 import { container } from './container.ts';
+import { announce, FILTER_USAGE, flagsOf, matching, isFilter } from './client-filters.ts';
+import { notApplicableClientSubcommands } from './not-applicable.ts';
 
 export const PLAIN_NAME_ERROR = 'ERR Client names cannot contain spaces, newlines or special characters.';
-
-/** Types of clients in CLIENT LIST and KILL. Connections of other nodes come by another port. */
-const TYPES: ReadonlySet<string> = new Set(['normal', 'master', 'replica', 'slave', 'pubsub']);
 
 /** Whether CLIENT LIST can show the name: visible ASCII without blanks. */
 export function isPlainName(name: string): boolean {
@@ -89,9 +88,10 @@ export const clientCommands: readonly LocalCommand[] = [
         ...shared,
         ...administrative,
         name: 'list',
-        usage: '[TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID <client-id> [<client-id> ...]]',
+        usage: `[${FILTER_USAGE} ...]`,
         arity: -2,
-        summary: 'Lists the connections, one per line.',
+        summary:
+          'Lists the connections that match all given filters, one per line; NOT- before a filter negates it.',
         differs: `${ONE_NODE} Fields for buffers that do not exist here are 0.`,
         since: '2.4.0',
         complexity: 'O(n) in the connections',
@@ -110,8 +110,7 @@ export const clientCommands: readonly LocalCommand[] = [
         ...shared,
         ...administrative,
         name: 'kill',
-        usage:
-          '<ip:port>|(ID <client-id>|TYPE (NORMAL|MASTER|REPLICA|PUBSUB)|USER <username>|ADDR <ip:port>|LADDR <ip:port>|SKIPME <yes/no> ...)',
+        usage: `<ip:port>|(${FILTER_USAGE} ...)`,
         arity: -3,
         summary:
           'Closes the connections that match all given filters; spares this connection unless SKIPME is NO.',
@@ -167,6 +166,22 @@ export const clientCommands: readonly LocalCommand[] = [
         run: unblock,
       },
       ...trackingSubcommands,
+      ...notApplicableClientSubcommands,
+      {
+        ...shared,
+        name: 'capa',
+        early: true,
+        usage: '<capability> [<capability> ...]',
+        arity: -3,
+        summary: 'Announces what the client is capable of.',
+        differs: 'Matters only to the filter CAPA: followers redirect with MOVED in any case.',
+        since: '8.0.0',
+        ofValkey: true,
+        run(connection, args, reply) {
+          announce(connection, args.slice(2));
+          reply.ok();
+        },
+      },
       {
         ...shared,
         ...administrative,
@@ -272,8 +287,6 @@ function unblock(connection: ClientConnection, args: readonly string[], reply: R
 
 // --- CLIENT KILL -------------------------------------------------------------------------------------------
 
-type Filter = (connection: ClientConnection) => boolean;
-
 function kill(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const connections = [...connection.port.connections.values()];
   if (args.length === 3) {
@@ -285,9 +298,7 @@ function kill(connection: ClientConnection, args: readonly string[], reply: Repl
     }
     return;
   }
-  const filters = filtersOf(connection, args);
-  if (typeof filters === 'string') refuse(filters);
-  const victims = connections.filter((each) => filters.every((filter) => filter(each)));
+  const victims = matching(connection, args, true);
   reply.integer(victims.length);
   for (const victim of victims) end(victim, connection);
 }
@@ -298,79 +309,22 @@ function end(victim: ClientConnection, asking: ClientConnection): void {
   else victim.destroy();
 }
 
-/** Returns the filters that a connection must pass to be closed, or the text of the error. */
-function filtersOf(connection: ClientConnection, args: readonly string[]): Filter[] | string {
-  const filters: Filter[] = [];
-  let skipMe = true;
-  for (let at = 2; at < args.length; at += 2) {
-    const value = args[at + 1];
-    if (value === undefined) return SYNTAX_ERROR;
-    switch ((args[at] ?? '').toLowerCase()) {
-      case 'id': {
-        const id = parseInteger(value);
-        if (id === undefined || id < 1) return 'ERR client-id should be greater than 0';
-        filters.push((each) => each.id === Number(id));
-        break;
-      }
-      case 'type': {
-        const type = value.toLowerCase();
-        if (!TYPES.has(type)) return `ERR Unknown client type '${value}'`;
-        filters.push((each) => typeOf(each) === type);
-        break;
-      }
-      case 'addr':
-        filters.push((each) => each.remoteAddress === value);
-        break;
-      case 'laddr':
-        filters.push((each) => each.localAddress === value);
-        break;
-      case 'user':
-        if (connection.port.users.get(value) === undefined) return `ERR No such user '${value}'`;
-        filters.push((each) => each.userName === value);
-        break;
-      case 'skipme':
-        if (!/^(?:yes|no)$/i.test(value)) return SYNTAX_ERROR;
-        skipMe = value.toLowerCase() === 'yes';
-        break;
-      default:
-        return SYNTAX_ERROR;
-    }
-  }
-  if (skipMe) filters.push((each) => each !== connection);
-  return filters;
-}
-
 // --- CLIENT LIST -------------------------------------------------------------------------------------------
-
-function typeOf(connection: ClientConnection): 'normal' | 'pubsub' {
-  return listens(connection) ? 'pubsub' : 'normal';
-}
 
 function list(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const { connections } = connection.port;
   const option = (args[2] ?? '').toLowerCase();
   let chosen: ClientConnection[] = [];
-  if (args.length === 2) chosen = [...connections.values()];
-  else if (option === 'type' && args.length === 4) {
-    const type = (args[3] ?? '').toLowerCase();
-    if (!TYPES.has(type)) refuse(`ERR Unknown client type '${args[3] ?? ''}'`);
-    chosen = [...connections.values()].filter((each) => typeOf(each) === type);
-  } else if (option === 'id' && args.length > 3) {
+  // Ids alone are answered in their order, as by Redis.
+  if (option === 'id' && args.length > 3 && !args.some((arg, at) => at > 3 && isFilter(arg))) {
     for (const text of args.slice(3)) {
       const id = parseInteger(text);
       if (id === undefined) refuse('ERR Invalid client ID');
       const found = connections.get(Number(id));
       if (found !== undefined) chosen.push(found);
     }
-  } else {
-    reply.error(SYNTAX_ERROR);
-    return;
-  }
+  } else chosen = matching(connection, args, false);
   reply.verbatim('txt', chosen.map((each) => `${describeSession(each)}\n`).join(''));
-}
-
-function listens({ subscribed }: ClientConnection): boolean {
-  return subscribed.channels.size + subscribed.patterns.size + subscribed.shards.size > 0;
 }
 
 /**
@@ -413,20 +367,4 @@ export function describeSession(connection: ClientConnection): string {
     ['lib-ver', connection.libraryVersion],
   ];
   return fields.map(([name, value]) => `${name}=${value}`).join(' ');
-}
-
-/** Redis's letters, in Redis's order. */
-function flagsOf(connection: ClientConnection): string {
-  let flags = connection.port.engine.activity.monitors.has(connection) ? 'O' : '';
-  if (listens(connection)) flags += 'P';
-  if (connection.queuedCommands >= 0) flags += 'x';
-  if (connection.blocked) flags += 'b';
-  if (connection.tracker !== null) flags += 't';
-  if (connection.tracker?.redirectBroken === true) flags += 'R';
-  if (connection.tracker?.options.broadcast === true) flags += 'B';
-  if (connection.closing) flags += 'c';
-  if (connection.readsHere) flags += 'r';
-  if (connection.noEvict) flags += 'e';
-  if (connection.noTouch) flags += 'T';
-  return flags === '' ? 'N' : flags;
 }

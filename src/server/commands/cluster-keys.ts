@@ -1,17 +1,25 @@
-/** CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT. Both look at every key: one shard needs no index by slot. */
+/** Commands that find or count keys by slot. They look at every key: one shard needs no index by slot. */
 import type { DataCommand } from '../../store/command.ts';
 import type { Context } from '../../store/context.ts';
-import { NOT_AN_INTEGER } from '../../store/errors.ts';
+import { NOT_AN_INTEGER, refuse, SYNTAX_ERROR, wrongSubcommand } from '../../store/errors.ts';
 import { parseInteger } from '../../store/base/integer.ts';
 import { NO_KEYS } from '../../store/commands/positions.ts';
 import { commandsOf } from '../../store/commands/rows.ts';
 import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
 import { isExpired } from '../../store/keyspace/keyspace.ts';
 import { keySlot, SLOTS } from './slot.ts';
+import { scanKeys } from '../../store/commands/keys.ts';
+import { OptionReader } from '../../store/commands/option-reader.ts';
+import { parseScanOptions } from '../../store/commands/scan-options.ts';
+import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import type { ReplyWriter } from '../../store/reply.ts';
+import { hasArity } from '../../store/arity.ts';
 
 const shared = {
   keys: NO_KEYS,
   flags: ['stale'],
+  // Leaders of older releases can't take these from a follower.
+  clusterVersion: FORMAT_WITH_DATABASES,
   since: '3.0.0',
   complexity: 'O(N) where N is the number of keys',
 } as const;
@@ -50,7 +58,108 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
       }
     },
   },
+  {
+    ...shared,
+    name: 'cluster|slot-stats',
+    usage: '(SLOTSRANGE <start-slot> <end-slot>|ORDERBY <metric> [LIMIT <limit>] [ASC|DESC])',
+    arity: -4,
+    summary: 'Returns the number of keys for a range of slots, or for the fullest or emptiest slots.',
+    differs: 'Visits all keys of the selected database. The only metric is `key-count`.',
+    since: '8.2.0',
+    run: slotStatistics,
+  },
 ]);
+
+export const clusterScanCommands: readonly DataCommand[] = commandsOf('cluster', [
+  {
+    name: 'clusterscan',
+    arity: -2,
+    flags: ['readonly'],
+    keyUse: 'not_key',
+    categories: ['keyspace', 'read', 'slow'],
+    clusterVersion: FORMAT_WITH_DATABASES,
+    usage: '<cursor> [MATCH <pattern>] [COUNT <count>] [TYPE <type>] [SLOT <slot>]',
+    summary: 'Iterates over the keys of the cluster or of one slot, some in each call',
+    differs: 'Has the cursors of SCAN, and visits all keys even with SLOT. Not in scripts.',
+    since: '9.1.0',
+    ofValkey: true,
+    complexity: 'O(COUNT) per step',
+    run: clusterScan,
+  },
+]);
+
+/** Finds a command of this file for a forwarded request: the table of the store has none of them. */
+export function slotCommandOf(args: readonly string[]): DataCommand | undefined {
+  const names = [args[0], `${args[0]}|${args[1]}`].map((name) => name?.toLowerCase());
+  return [...clusterKeyCommands, ...clusterScanCommands].find(
+    (command) => names.includes(command.name) && hasArity(command, args),
+  );
+}
+
+function parseSlot(text: string): number {
+  const slot = parseInteger(text) ?? -1;
+  return slot < 0 || slot >= SLOTS ? refuse('ERR Invalid or out of range slot') : Number(slot);
+}
+
+function clusterScan(context: Context, args: readonly string[], reply: ReplyWriter): void {
+  const cursor = parseInteger(args[1] ?? '') ?? -1;
+  if (cursor < 0) refuse('ERR Invalid cursor');
+  const at = args.findIndex((arg, index) => index % 2 === 0 && arg.toLowerCase() === 'slot');
+  const slot = at === -1 ? null : parseSlot(args[at + 1] ?? refuse(SYNTAX_ERROR));
+  const options = parseScanOptions(at === -1 ? args : args.toSpliced(at, 2), 2, true);
+  const { next, found } = scanKeys(context, Number(cursor), options);
+  const keys = slot === null ? found : found.filter((key) => keySlot(key) === slot);
+  reply.array(2);
+  reply.bulk(String(next));
+  reply.array(keys.length);
+  for (const key of keys) reply.bulk(key);
+}
+
+const SLOTS_SHOWN_BY_DEFAULT = 16;
+
+/** Returns the order of slots by their keys (1 ascending, -1 descending, 0 none), and the part to show. */
+function parseStatistics(args: readonly string[]): { order: number; from: number; to: number } {
+  const reader = new OptionReader(args, 2);
+  const form = reader.word();
+  if (form === 'slotsrange' && reader.left === 2) {
+    const [from, last] = [parseSlot(reader.value()), parseSlot(reader.value())];
+    if (from > last) refuse(`ERR Start slot number ${from} is greater than end slot number ${last}`);
+    return { order: 0, from, to: last + 1 };
+  }
+  if (form !== 'orderby') refuse(wrongSubcommand(args));
+  if (reader.word() !== 'key-count') refuse('ERR Unrecognized sort metric for ORDERBY.');
+  const badLimit = `ERR Limit has to lie in between 1 and ${SLOTS} (maximum number of slots).`;
+  let order: number | null = null;
+  let limit: number | null = null;
+  while (reader.left > 0) {
+    const word = reader.word();
+    if (!['limit', 'asc', 'desc'].includes(word)) refuse(SYNTAX_ERROR);
+    if ((word === 'limit' ? limit : order) !== null)
+      refuse('ERR Multiple filters of the same type are disallowed.');
+    if (word === 'limit') limit = Number(reader.integer(badLimit));
+    else order = word === 'asc' ? 1 : -1;
+  }
+  if (limit !== null && (limit < 1 || limit > SLOTS)) refuse(badLimit);
+  return { order: order ?? -1, from: 0, to: limit ?? SLOTS_SHOWN_BY_DEFAULT };
+}
+
+function slotStatistics({ keyspace, now }: Context, args: readonly string[], reply: ReplyWriter): void {
+  const { order, from, to } = parseStatistics(args);
+  const slots = Array.from({ length: SLOTS }, (_, slot) => ({ slot, keys: 0 }));
+  for (let shard = 0; shard < SHARD_COUNT; shard++)
+    for (const entry of keyspace.table.entriesOf(shard)) {
+      const slot = slots[keySlot(entry.key)];
+      if (slot !== undefined && !isExpired(entry, now)) slot.keys++;
+    }
+  reply.array(to - from);
+  for (const { slot, keys } of slots.sort((a, b) => order * (a.keys - b.keys)).slice(from, to)) {
+    reply.array(2);
+    reply.integer(slot);
+    reply.map(1);
+    reply.bulk('key-count');
+    reply.integer(keys);
+  }
+}
 
 /** Returns at most `max` keys of a slot, the first in order. */
 function keysIn({ keyspace, now }: Context, slot: number, max: number): string[] {

@@ -84,6 +84,15 @@ export const clusterCommands: readonly LocalCommand[] = [
       },
       {
         ...shared,
+        name: 'myshardid',
+        arity: 2,
+        summary: 'Returns the ID of the shard, which is the same on all nodes.',
+        since: '7.2.0',
+        complexity: 'O(1)',
+        run: ({ port }, _args, reply) => reply.bulk(nodeName(`shard ${port.engine.status().clusterId}`)),
+      },
+      {
+        ...shared,
         name: 'keyslot',
         early: true,
         usage: '<key>',

@@ -183,7 +183,7 @@ function writeKeySpec({ flags, begin, find, notes }: KeySpec, reply: ReplyWriter
     writeTyped(reply, 'keynum', [
       ['keynumidx', 0],
       ['firstkey', find.first],
-      ['keystep', 1],
+      ['keystep', find.step],
     ]);
   else
     writeTyped(reply, 'range', [

@@ -420,13 +420,15 @@ test('CONFIG GET tells what is fixed, under the name that was asked for', async 
 });
 
 test('CONFIG GET matches patterns in any case', async () => {
-  expect(await ask('CONFIG', 'GET', 'MAX*', 'port', 'nope')).toEqual([
+  expect(await ask('CONFIG', 'GET', 'MAX[CM]*', 'port', 'nope')).toEqual([
     'maxclients',
     '100',
     'maxmemory',
     '0',
     'maxmemory-clients',
     '0',
+    'maxmemory-eviction-tenacity',
+    '10',
     'maxmemory-policy',
     'noeviction',
     'maxmemory-samples',

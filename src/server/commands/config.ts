@@ -1,5 +1,5 @@
 /**
- * CONFIG: the parameters of Redis that have a truthful value here, because client libraries ask for them.
+ * CONFIG: the parameters of Redis that have a truthful value here, or are harmless (`tuning.ts`).
  * Parameters that can be set hold on all nodes and are in the log, see `settings.ts` of the store. The others
  * say how this node was started.
  */
@@ -10,6 +10,7 @@ import type { LocalCommand, PortContext } from './context.ts';
 import { settingCommands, settingsProblem } from '../../store/commands/settings.ts';
 import { fixedSettings, settings as replicated } from '../../store/replicated/settings.ts';
 import { container, proposing, type SubcommandSpec } from './container.ts';
+import { aliases, constantSettings, inertSettings } from '../../store/replicated/tuning.ts';
 
 /** Seconds before an idle connection is probed. */
 export const KEEPALIVE_SECONDS: number = Number(fixedSettings.get('tcp-keepalive'));
@@ -20,6 +21,8 @@ function parameters({ engine, settings, memory }: PortContext): [string, string]
   const found: [string, string][] = [
     ['appendfsync', FSYNC[engine.status().fsync]],
     ['bind', settings.host],
+    ['client-query-buffer-limit', String(settings.maxRequestBytes)],
+    ['cluster-databases', String(engine.databases)],
     ['cluster-enabled', 'yes'],
     ['databases', String(engine.databases)],
     ['maxclients', String(settings.maxClients)],
@@ -29,11 +32,14 @@ function parameters({ engine, settings, memory }: PortContext): [string, string]
     ...[...fixedSettings].flatMap(([name, value]): [string, string][] =>
       value === null ? [] : [[name, value]],
     ),
-    ...Array.from(replicated.values(), ({ name, initial }): [string, string] => [
+    ...constantSettings,
+    ...[...replicated.values(), ...inertSettings.values()].map(({ name, initial }): [string, string] => [
       name,
       engine.setting(name) ?? initial,
     ]),
   ];
+  const values = new Map(found);
+  for (const [alias, name] of aliases) found.push([alias, values.get(name) ?? '']);
   return found.sort(([one], [other]) => (one < other ? -1 : 1));
 }
 
@@ -57,7 +63,7 @@ export const configCommands: readonly LocalCommand[] = [
         arity: -3,
         flags: ['admin', 'noscript', 'loading', 'stale'],
         summary: 'Returns the parameters that match one of the patterns, with their values.',
-        differs: 'Knows only the parameters of Redis that apply here.',
+        differs: 'Leaves out parameters that have no true value here.',
         since: '2.0.0',
         complexity: 'O(n) in the parameters, times the patterns',
         run(connection, args, reply) {

@@ -15,7 +15,7 @@ import type { Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import type { Tracker, Tracking } from '../pubsub/tracking.ts';
 import type { Users } from '../access/users.ts';
 
-/** The Redis release whose behaviour the commands follow, as clients are told. */
+/** The Redis release whose replies the commands have, as clients are told: see `docs/newer-commands.md`. */
 export const REDIS_VERSION = '7.0.15';
 
 /** One client connection. */

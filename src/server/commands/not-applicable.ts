@@ -55,6 +55,20 @@ const COMMANDS: readonly NotApplicable[] = [
     since: '2.8.9',
     group: 'hyperloglog',
   })),
+  { name: 'trimslots', reason: `TRIMSLOTS is not supported: ${SLOTS}`, since: '8.4.0', group: 'server' },
+  {
+    name: 'hotkeys',
+    reason:
+      'HOTKEYS is not supported: with an LFU policy, redis-cli --hotkeys finds the keys that are used most',
+    since: '8.6.0',
+    group: 'server',
+  },
+  ...['xcfgset', 'xidmprecord'].map((name) => ({
+    name,
+    reason: `${name.toUpperCase()} is not supported: streams keep no IDs of producers; in a KVORUM.SESSION every write runs once`,
+    since: '8.6.0',
+    group: 'stream',
+  })),
 ];
 
 const shared = {
@@ -84,6 +98,8 @@ const CLUSTER: Readonly<Record<string, readonly string[]>> = {
     'flushslots',
     'setslot',
   ],
+  [SLOTS]: ['migration', 'migrateslots', 'cancelslotmigrations', 'getslotmigrations', 'syncslots'],
+  'keys are not kept by slot; find them with CLUSTER GETKEYSINSLOT and remove them with DEL': ['flushslot'],
   "nodes join with 'kvorum serve --join' or 'kvorum cluster add'": ['meet'],
   "members are removed with 'kvorum cluster remove'": ['forget'],
   'the epoch is the term of the log, which elections count': ['bumpepoch', 'set-config-epoch'],
@@ -110,3 +126,17 @@ export const notApplicableModuleSubcommands: readonly SubcommandSpec[] = ['load'
     return { ...shared, name, arity: -2, summary: text, since: '4.0.0', absent: true, run: refusing(text) };
   },
 );
+
+const NO_IMPORT_MODE = 'CLIENT IMPORT-SOURCE is not supported: there is no import mode; use kvorum import';
+
+export const notApplicableClientSubcommands: readonly SubcommandSpec[] = [
+  {
+    ...shared,
+    name: 'import-source',
+    arity: -2,
+    summary: NO_IMPORT_MODE,
+    since: '8.1.0',
+    absent: true,
+    run: refusing(NO_IMPORT_MODE),
+  },
+];

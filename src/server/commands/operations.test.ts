@@ -139,3 +139,53 @@ test('CLUSTER: keys of slots, replicas, links', async () => {
   redis.request('CLUSTER LINKS');
   await redis.expect('*1', '*12', '$9', 'direction', '$2', 'to');
 });
+
+test('CONFIG keeps a harmless parameter under both names, and says why it refuses a misleading one', async () => {
+  await answers('CONFIG SET hash-max-ziplist-value 1kb', '+OK');
+  await answers(
+    'CONFIG GET hash-max-*-value',
+    '*4',
+    ...['listpack', 'ziplist'].flatMap((word) => [
+      `$${15 + word.length}`,
+      `hash-max-${word}-value`,
+      '$4',
+      '1024',
+    ]),
+  );
+  await answers(
+    'CONFIG SET hz 50 min-slaves-to-write 2',
+    "-ERR CONFIG SET failed (possibly related to argument 'min-slaves-to-write') - can't set immutable config: every write waits for a majority; WAIT waits for more nodes",
+  );
+  expect(engine.setting('hz')).toBeUndefined();
+  await answers('CONFIG SET commandlog-slow-execution-max-len 7', '+OK');
+  expect(engine.setting('slowlog-max-len')).toBe('7');
+});
+
+test('keys are counted and scanned by slot', async () => {
+  const slot = (number: number, keys: number) => ['*2', `:${number}`, '*2', '$9', 'key-count', `:${keys}`];
+  await answers('MSET a 1 {a}2 2 b 3', '+OK');
+  await answers(
+    'CLUSTER SLOT-STATS ORDERBY key-count LIMIT 3',
+    '*3',
+    ...slot(15495, 2),
+    ...slot(3300, 1),
+    ...slot(0, 0),
+  );
+  await answers('CLUSTER SLOT-STATS SLOTSRANGE 3299 3300', '*2', ...slot(3299, 0), ...slot(3300, 1));
+  await answers('CLUSTER SLOT-STATS ORDERBY cpu-usec', '-ERR Unrecognized sort metric for ORDERBY.');
+  await answers('CLUSTERSCAN 0 SLOT 3300 COUNT 100', '*2', '$1', '0', '*1', '$1', 'b');
+});
+
+test.each([
+  ['NAME me LIB-NAME lib IP 127.0.0.1 CAPA r FLAGS N DB 0', 1],
+  ['ID 7 1 8 NOT-TYPE primary', 1],
+  ['NOT-ID 7 1', 0],
+  ['NOT-NAME me', 0],
+  ['FLAGS b', 0],
+  ['MAXAGE 1000', 0],
+  ['IDLE 1000', 0],
+])('CLIENT KILL %s closes %i', async (filters, count) => {
+  for (const line of ['SETNAME me', 'SETINFO LIB-NAME lib', 'CAPA redirect'])
+    await answers(`CLIENT ${line}`, '+OK');
+  await answers(`CLIENT KILL ${filters} SKIPME no`, `:${count}`);
+});

@@ -35,7 +35,7 @@ export const operationCommands: readonly LocalCommand[] = [
       arity: -1,
       usage: '[SCHEDULE]',
       summary: 'Starts a snapshot of this node',
-      differs: 'Takes the snapshot in small steps, without a fork.',
+      differs: 'Takes the snapshot in small steps, without a fork. CANCEL is refused.',
       since: '1.0.0',
       complexity: 'O(1)',
       run: saveInBackground,
@@ -81,9 +81,10 @@ export const operationCommands: readonly LocalCommand[] = [
       name: 'shutdown',
       arity: -1,
       flags: ['admin', 'noscript', 'loading', 'stale', 'no_multi', 'allow_busy'],
-      usage: '[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]',
+      usage: '[NOSAVE|SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]',
       summary: 'Transfers leadership, answers open requests and stops this node; SAVE takes a snapshot first',
-      differs: 'Transfers leadership and answers open requests first. Loses no data, even with NOSAVE.',
+      differs:
+        'Transfers leadership and answers open requests first. Loses no data, even with NOSAVE. SAFE refuses unless a majority of the voters remains.',
       since: '1.0.0',
       complexity: 'O(1), with SAVE O(n) in the keys',
       alone: true,
@@ -125,7 +126,13 @@ function saveInBackground(
 ): void {
   const scheduled = args.length === 2 && args[1]?.toLowerCase() === 'schedule';
   const { inProgress } = engine.snapshots;
-  if (args.length > 1 && !scheduled) reply.error(SYNTAX_ERROR);
+  if (args.length === 2 && args[1]?.toLowerCase() === 'cancel')
+    reply.error(
+      inProgress
+        ? "ERR a snapshot can't be cancelled: it keeps the log short, and blocks no client"
+        : 'ERR Background saving is currently not in progress or scheduled',
+    );
+  else if (args.length > 1 && !scheduled) reply.error(SYNTAX_ERROR);
   else if (inProgress && !scheduled) reply.error('ERR Background save already in progress');
   else {
     reply.simple(inProgress ? 'Background saving scheduled' : 'Background saving started');
@@ -201,8 +208,24 @@ function failOverOf(args: readonly string[]): FailOver | string {
 
 // --- SHUTDOWN ----------------------------------------------------------------------------------------------
 
-/** NOW and FORCE change nothing: only the next leader is waited for, and nothing unsaved can be lost. */
-const SHUTDOWN_OPTIONS: ReadonlySet<string> = new Set(['save', 'nosave', 'now', 'force', 'abort']);
+/** NOW and FAILOVER change nothing: only the next leader is waited for, and nothing unsaved can be lost. */
+const SHUTDOWN_OPTIONS: ReadonlySet<string> = new Set([
+  'save',
+  'nosave',
+  'now',
+  'force',
+  'abort',
+  'safe',
+  'failover',
+]);
+
+const NOT_SAFE =
+  'ERR Errors trying to SHUTDOWN. The other voters that this node reaches are no majority; leave out SAFE to stop it all the same';
+
+function leavesMajority({ port }: ClientConnection): boolean {
+  const voters = port.engine.status().members.filter(({ role }) => role !== 'learner');
+  return 2 * voters.filter(({ self, connected }) => connected && !self).length > voters.length;
+}
 
 function shutDown(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   const options = args.slice(1).map((option) => option.toLowerCase());
@@ -214,6 +237,7 @@ function shutDown(connection: ClientConnection, args: readonly string[], reply: 
   )
     reply.error(SYNTAX_ERROR);
   else if (has('abort')) reply.error('ERR No shutdown in progress.');
+  else if (has('safe') && !has('force') && !leavesMajority(connection)) reply.error(NOT_SAFE);
   else if (!has('save')) connection.port.shutDown();
   else {
     connection.later(

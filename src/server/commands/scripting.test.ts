@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { Harness } from '../../store/testing/harness.ts';
 import { dataContainers } from './data-containers.ts';
 import { commandTable } from './table.ts';
+import { FORMAT_MAX } from '../../store/entry-format.ts';
 
 const own = [...new Set(commandTable.values())].filter(
   (command) =>
@@ -11,7 +12,7 @@ const own = [...new Set(commandTable.values())].filter(
 );
 
 test.each(own.map(({ name }) => name))('no script may call %s, which only this node could answer', (name) => {
-  const harness = new Harness();
+  const harness = new Harness(FORMAT_MAX);
   const script = 'return redis.pcall(unpack(ARGV)).err';
   // A container is called with one of its subcommands that does not go into the log.
   const subcommand = own.find((command) => command.name === name);

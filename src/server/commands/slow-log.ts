@@ -1,4 +1,4 @@
-/** SLOWLOG: the commands that took this node longest; see `slow-log.ts` of the server. */
+/** SLOWLOG and COMMANDLOG: the commands that took this node longest; see `slow-log.ts` of the server. */
 import { refuse } from '../../store/errors.ts';
 import { wrongSubcommand } from '../errors.ts';
 import { parseInteger } from '../../store/base/integer.ts';
@@ -14,6 +14,8 @@ const shared = {
   complexity: 'O(1)',
   since: '2.2.12',
 } as const;
+
+const ofValkey = { since: '8.1.0', ofValkey: true } as const;
 
 export const slowLogCommands: readonly LocalCommand[] = [
   container(
@@ -40,21 +42,57 @@ export const slowLogCommands: readonly LocalCommand[] = [
         name: 'len',
         arity: 2,
         summary: 'Counts the commands that the slow log holds.',
-        run: ({ port }, _args, reply) => reply.integer(port.engine.activity.slowLog.entries.length),
+        run: length,
       },
       {
         ...shared,
         name: 'reset',
         arity: 2,
         summary: 'Clears the slow log.',
-        run({ port }, _args, reply) {
-          port.engine.activity.slowLog.reset();
-          reply.ok();
-        },
+        run: reset,
       },
     ],
   ),
+  container(
+    'server',
+    {
+      ...ofValkey,
+      name: 'commandlog',
+      summary: 'Groups subcommands for the slow log',
+      differs: 'Refuses the types LARGE-REQUEST and LARGE-REPLY.',
+    },
+    [
+      { name: 'get', usage: '<count> SLOW', arity: 4, run: typed(get) },
+      { name: 'len', usage: 'SLOW', arity: 3, run: typed(length) },
+      { name: 'reset', usage: 'SLOW', arity: 3, run: typed(reset) },
+    ].map((row) => ({
+      ...shared,
+      ...ofValkey,
+      ...row,
+      summary: `Does what SLOWLOG ${row.name.toUpperCase()} does.`,
+    })),
+  ),
 ];
+
+/** Makes a subcommand of COMMANDLOG, whose last argument is the type of the log. */
+function typed(run: LocalCommand['run']): LocalCommand['run'] {
+  return (connection, args, reply) => {
+    const type = (args.at(-1) ?? '').toLowerCase();
+    if (type === 'large-request' || type === 'large-reply')
+      refuse(`ERR the log ${type} is not kept, only slow is; redis-cli --bigkeys finds large values`);
+    if (type !== 'slow') refuse('ERR type should be one of the following: slow, large-request, large-reply');
+    run(connection, args.slice(0, -1), reply);
+  };
+}
+
+function length({ port }: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  reply.integer(port.engine.activity.slowLog.entries.length);
+}
+
+function reset({ port }: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  port.engine.activity.slowLog.reset();
+  reply.ok();
+}
 
 function get({ port }: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
   if (args.length > 3) refuse(wrongSubcommand('slowlog', args[1] ?? ''));

@@ -556,3 +556,46 @@ test('whatever comes in whatever order: nothing is lost, nobody waits in vain, a
     }),
   );
 });
+
+describe('XREADGROUP with CLAIM', () => {
+  const CLAIM = 'XREADGROUP GROUP g rescuer BLOCK 0 CLAIM 5000 STREAMS s >';
+
+  function pass(ms: number): void {
+    for (let left = ms; left > 0; left -= 50) {
+      clock.pass(50);
+      settle();
+    }
+  }
+
+  beforeEach(() => {
+    clock.now = engine.now();
+    engine.now = () => clock.now;
+    apply('XGROUP CREATE s g 0 MKSTREAM');
+  });
+
+  test('takes an entry when it has become idle, and writes nothing to the log until then', () => {
+    const [, rescuer] = waiting('XREADGROUP GROUP g first BLOCK 0 STREAMS s >', CLAIM);
+    pass(300);
+    apply('XADD s 1 f v');
+    settle();
+    tries();
+    pass(4950);
+    expect(tries()).toEqual([]);
+    pass(50);
+    expect(rescuer!.replies).toEqual(['s', '1-0', 'f', 'v', ':5000', ':1']);
+  });
+
+  test.each(['XACK s g 1', 'XDEL s 1'])('goes on waiting after %s', (line) => {
+    apply('XADD s 1 f v', 'XREADGROUP GROUP g first STREAMS s >');
+    const [rescuer] = waiting(CLAIM);
+    apply(line);
+    settle();
+    tries();
+    pass(7000);
+    expect(tries()).toEqual([]);
+    apply('XADD s 2 f v');
+    settle();
+    expect(rescuer!.replies).toEqual(['s', '2-0', 'f', 'v', ':0', ':0']);
+    expect(clock.alarms).toBe(0);
+  });
+});

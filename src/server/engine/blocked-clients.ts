@@ -25,12 +25,15 @@
  * any other end of the wait, comes too late once a run has left: the outcome of the run is the answer, unless
  * the run finds nothing.
  *
+ * For XREADGROUP with CLAIM, time alone can bring entries. A timer of the line checks the applied state, and
+ * calls clients only when a pending entry has been idle for long enough.
+ *
  * When this node stops leading, it ends the waits that only a leader can serve. A client whose requests are
  * forwarded goes on waiting. Runs that had left have an unknown outcome.
  */
 import type { CollectionType } from '../../store/types/collection.ts';
 import { type DataCommand, keysOf, type Watch } from '../../store/command.ts';
-import { forOneKey, groupOf } from '../../store/commands/one-key.ts';
+import { forOneKey, groupOf, streamsOf } from '../../store/commands/one-key.ts';
 import type { Wait } from '../../store/context.ts';
 import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
@@ -55,6 +58,8 @@ const WAITER_OVERHEAD_BYTES = 512;
 const KEY_OVERHEAD_BYTES = 256;
 /** Clients whose run was refused (disk full, or leadership handed over) are called again after this time. */
 const CALL_AGAIN_MS = 100;
+/** Longest time between two checks for idle entries: XCLAIM can make one idle without changing the key. */
+const IDLE_CHECK_MS_MAX = 1000;
 /** The longest time that a timer can be set to. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
@@ -111,6 +116,8 @@ interface Line {
   readonly waiters: Set<Waiter>;
   /** How many of the clients were called for this key and have a run under way. */
   called: number;
+  /** Cancels the next check for idle entries. */
+  cancelIdleCheck?: () => void;
 }
 
 /** All blocked clients of this node. */
@@ -195,7 +202,11 @@ class Lines {
 
   add(waiter: Waiter, { wait, seen }: Waiting): void {
     const store = this.#store;
-    for (const key of waiter.keys) this.#line(key, waiter).waiters.add(waiter);
+    for (const key of waiter.keys) {
+      const line = this.#line(key, waiter);
+      line.waiters.add(waiter);
+      if (waiter.claimMs !== Infinity) this.#checkIdleIn(0, key, line);
+    }
     this.#setTimer(waiter, wait.timeoutMs);
     // This node may have applied changes that the other node had not when it ran the command.
     for (const { key, version } of seen)
@@ -251,7 +262,10 @@ class Lines {
       const line = lines?.get(waiter.line);
       if (lines === undefined || line === undefined) continue;
       line.waiters.delete(waiter);
-      if (line.waiters.size === 0) lines.delete(waiter.line);
+      if (line.waiters.size === 0) {
+        line.cancelIdleCheck?.();
+        lines.delete(waiter.line);
+      }
       if (lines.size === 0) this.#lines.delete(key);
     }
   }
@@ -302,6 +316,23 @@ class Lines {
     }
   }
 
+  #checkIdleIn(ms: number, key: string, line: Line): void {
+    line.cancelIdleCheck?.();
+    line.cancelIdleCheck = this.#clock.after(ms, () => {
+      const since = idleSince(this.#store.peek(key, this.database), line.group);
+      const idleMs = Math.max(this.#store.time, this.#clock.wall()) - since;
+      let nextMs = Infinity;
+      for (const waiter of line.waiters) {
+        const { claimMs } = waiter;
+        if (idleMs >= claimMs) waiter.call(key);
+        // An entry that is delivered from now on is idle after `claimMs` at the earliest.
+        const dueMs = Math.min(claimMs - idleMs, Math.max(claimMs, CALL_AGAIN_MS));
+        nextMs = Math.min(nextMs, dueMs > 0 ? dueMs : CALL_AGAIN_MS);
+      }
+      if (nextMs !== Infinity) this.#checkIdleIn(Math.min(nextMs, IDLE_CHECK_MS_MAX), key, line);
+    });
+  }
+
   #line(key: string, waiter: Waiter): Line {
     let lines = this.#lines.get(key);
     if (lines === undefined) this.#lines.set(key, (lines = new Map()));
@@ -328,6 +359,8 @@ export class Waiter extends StandIn implements Client, Waits {
   readonly retry: readonly string[];
   /** The name of the client's line. */
   readonly line: string;
+  /** Idle time from which on the client takes pending entries of its group. Infinity: never. */
+  readonly claimMs: number;
   readonly bytes: number;
   readonly anyLeader: boolean;
   /** Cancels the timeout. */
@@ -355,6 +388,7 @@ export class Waiter extends StandIn implements Client, Waits {
     this.keys = wait.keys;
     this.retry = wait.retry;
     const group = groupOf(wait.retry);
+    this.claimMs = group === null ? Infinity : streamsOf(wait.retry).claimMs;
     this.line = group === null ? command.group : `${command.group} ${group}`;
     let bytes = WAITER_OVERHEAD_BYTES;
     for (const key of wait.keys) bytes += KEY_OVERHEAD_BYTES + key.length;
@@ -503,6 +537,17 @@ function emptyLine({ command, retry }: Waiter): Line {
 function whyGone(value: Value | undefined, group: string): string | null {
   if (!(value instanceof Stream)) return STREAM_GONE;
   return value.group(group) === undefined ? GROUP_GONE : null;
+}
+
+/** Returns the earliest delivery of the group's pending entries that still exist; Infinity without any. */
+function idleSince(value: Value | undefined, group: string): number {
+  let since = Infinity;
+  if (value instanceof Stream)
+    value.group(group)?.visitByDelivery(({ id, deliveredAt }) => {
+      if (value.get(id) !== undefined) since = deliveredAt;
+      return since === Infinity;
+    });
+  return since;
 }
 
 /** Returns how many clients of the line the value may have something for. */

@@ -1,7 +1,7 @@
 /** Requests of clients to the engine: how they are answered, and which keys and how much memory they take. */
 import { type Call, type DataCommand, keysOf, type Watch } from '../../store/command.ts';
 import type { Wait } from '../../store/context.ts';
-import { tooNew, unloggable } from '../../store/encoding/logged.ts';
+import { tooNew, unloggable, optionTooNew } from '../../store/encoding/logged.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
@@ -164,6 +164,14 @@ export function unreadable(request: Request, version: number): string | null {
     if (error !== null) return error;
   }
   return null;
+}
+
+/** Returns the error for an option that needs a newer version of the cluster, in a read as in a write. */
+export function unknownOption(request: Request, version: number): string | null {
+  if (version >= FORMAT_WITH_DATABASES) return null;
+  if (request.kind === 'command') return optionTooNew(request, version);
+  if (request.kind !== 'transaction') return null;
+  return request.calls.reduce<string | null>((error, call) => error ?? optionTooNew(call, version), null);
 }
 
 function unreadableCall(call: Call, once: Once | null, version: number): string | null {

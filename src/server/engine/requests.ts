@@ -64,6 +64,7 @@ import {
   sizeOf,
   tellUnknown,
   unreadable,
+  unknownOption,
 } from './request.ts';
 import { busy, diskFull } from '../errors.ts';
 import { Eviction, type Room, writesUnseen } from './eviction.ts';
@@ -229,6 +230,7 @@ export class Requests {
     const refusal = full
       ? busy(held)
       : (this.#eviction.refusal(request, size) ??
+        unknownOption(request, this.#store.format) ??
         (lane === 'log' ? unreadable(request, this.#store.format) : null));
     const taken = refusal === null ? request : refusedWith(refusal, request);
     const bytes = refusal === null ? size : sizeOf(taken);

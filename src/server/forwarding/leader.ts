@@ -13,6 +13,7 @@ import { type Asker, permittedTo } from '../access/permission.ts';
 import { BATCH_BYTES_MAX } from '../engine/requests.ts';
 import type { User, Users } from '../access/users.ts';
 import { databaseAfter } from '../../store/commands/databases.ts';
+import { slotCommandOf } from '../commands/cluster-keys.ts';
 
 /** Limit of one reply, and of all replies to the writes of one question and to the reads before them. */
 export const FORWARDED_REPLY_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -213,7 +214,7 @@ function requestOf(arrived: Arrived, client: ForwardedClient): Request {
 }
 
 function callOf(args: readonly string[]): Call {
-  const command = loggedCommand(args, true);
+  const command = loggedCommand(args, true) ?? slotCommandOf(args);
   if (command !== undefined) return { command, args };
   throw new Error(`a forwarded '${args[0] ?? ''}' is unknown here; run the same release on all nodes`);
 }

@@ -8,6 +8,7 @@ import { keysAt } from '../key-specs.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { Bytes, CHUNK_BYTES } from '../types/bytes.ts';
 import { byteAt, isString, MAX_STRING_BYTES, plainOf, type PlainString } from '../types/value.ts';
+import { hasNewOptions } from '../entry-format.ts';
 
 type Run = DataCommand['run'];
 
@@ -155,7 +156,7 @@ function countBits(value: PlainString, { from, to }: BitRange): number {
 }
 
 const runBitCount: Run = (context, args, reply) => {
-  const [, key = '', start, end, unit] = args;
+  const [, key = '', start, end = hasNewOptions(context) ? '-1' : undefined, unit] = args;
   const value = context.keyspace.get(key, context.now)?.value;
   if (value === undefined) {
     reply.integer(0);
@@ -276,10 +277,62 @@ function wordsOf(chunk: Buffer): Int32Array {
   return new Int32Array(chunk.buffer, chunk.byteOffset, CHUNK_BYTES / 4);
 }
 
+/** Computes 32 bits from those set in the first source, in any other source, and in several other sources. */
+type Selection = (first: number, any: number, several: number) => number;
+
+const SELECTIONS: ReadonlyMap<string, Selection> = new Map<string, Selection>([
+  ['diff', (first, any) => first & ~any],
+  ['diff1', (first, any) => ~first & any],
+  ['andor', (first, any) => first & any],
+  ['one', (first, any, several) => (first ^ any) & ~several],
+]);
+
+const ANY = new Int32Array(CHUNK_BYTES / 4);
+const SEVERAL = new Int32Array(CHUNK_BYTES / 4);
+const ZEROS = new Int32Array(CHUNK_BYTES / 4);
+
+function select(selection: Selection, [first = '', ...others]: readonly PlainString[]): Bytes {
+  const result = new Bytes();
+  result.grow(others.reduce((longest, source) => Math.max(longest, source.length), first.length));
+  for (let at = 0; at * CHUNK_BYTES < result.length; at++) {
+    const found = tally(others, at);
+    const chunk = chunkOf(first, at);
+    if (chunk === null && !found) continue;
+    const words = chunk === null ? ZEROS : wordsOf(chunk);
+    const into = wordsOf(result.writable(at));
+    for (let index = 0; index < into.length; index++)
+      into[index] = selection(words[index] ?? 0, ANY[index] ?? 0, SEVERAL[index] ?? 0);
+  }
+  return result;
+}
+
+/** Fills {@link ANY} and {@link SEVERAL} from one chunk of each source. False: no source has the chunk. */
+function tally(sources: readonly PlainString[], at: number): boolean {
+  ANY.fill(0);
+  SEVERAL.fill(0);
+  let found = false;
+  for (const source of sources) {
+    const chunk = chunkOf(source, at);
+    if (chunk === null) continue;
+    found = true;
+    const words = wordsOf(chunk);
+    for (let index = 0; index < words.length; index++) {
+      const word = words[index] ?? 0;
+      const before = ANY[index] ?? 0;
+      SEVERAL[index] = (SEVERAL[index] ?? 0) | (before & word);
+      ANY[index] = before | word;
+    }
+  }
+  return found;
+}
+
 const runBitOp: Run = (context, args, reply) => {
   const [, name = '', to = '', ...keys] = args;
   const operation = name.toLowerCase();
-  if (!OPERATIONS.has(operation)) refuse(SYNTAX_ERROR);
+  const selection = hasNewOptions(context) ? SELECTIONS.get(operation) : undefined;
+  if (selection === undefined && !OPERATIONS.has(operation)) refuse(SYNTAX_ERROR);
+  if (selection !== undefined && operation !== 'one' && keys.length < 2)
+    refuse(`ERR BITOP ${name.toUpperCase()} must be called with at least two source keys.`);
   if (operation === 'not' && keys.length !== 1)
     refuse('ERR BITOP NOT must be called with a single source key.');
   const { keyspace, now } = context;
@@ -289,7 +342,8 @@ const runBitOp: Run = (context, args, reply) => {
     if (!isString(value)) refuse(WRONG_TYPE);
     sources.push(plainOf(value));
   }
-  const result = combine(operation as BitOperation, sources);
+  const result =
+    selection === undefined ? combine(operation as BitOperation, sources) : select(selection, sources);
   const there = keyspace.getForWrite(to, now) !== undefined;
   if (result.length > 0) {
     keyspace.set(to, stringOf(result), 0);
@@ -330,7 +384,8 @@ export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
     arity: -2,
     flags: ['readonly'],
     scriptSteps: allUnderKeys,
-    usage: '<key> [<start> <end> [BYTE|BIT]]',
+    newOption: (args) => (args.length === 3 ? 'a start and no end' : null),
+    usage: '<key> [<start> [<end> [BYTE|BIT]]]',
     summary: 'Counts the set bits of a string or of a part of it',
     since: '2.6.0',
     complexity: 'O(N) where N is the number of bytes',
@@ -355,7 +410,8 @@ export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
     keySpecs: [keysAt(2, 'OW update'), keysAt(3, 'RO access', 0)],
     scriptSteps: allUnderKeys,
     writesUnseen: true,
-    usage: 'AND|OR|XOR|NOT <destkey> <key> [<key> ...]',
+    newOption: ([, name = '']) => (SELECTIONS.has(name.toLowerCase()) ? name.toUpperCase() : null),
+    usage: 'AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE <destkey> <key> [<key> ...]',
     summary: 'Combines strings bit by bit and stores the result in a key',
     since: '2.6.0',
     complexity: 'O(N) where N is the number of bytes of all strings',

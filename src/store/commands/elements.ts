@@ -9,6 +9,7 @@ import type { Collection, CollectionClass } from '../types/collection.ts';
 import { type Choices, chooseOne, REPEATS_MAX, writeChosen } from '../types/random-choice.ts';
 import { OptionReader } from './option-reader.ts';
 import { INVALID_CURSOR, NameFilter, parseCursor, parseScanOptions } from './scan-options.ts';
+import { hasNewOptions } from '../entry-format.ts';
 
 const LONG_MAX = 2n ** 63n - 1n;
 
@@ -18,6 +19,7 @@ export function scanOf<C extends Collection, E>(
   {
     scan,
     nameOf,
+    namesOnly,
     width,
     write,
   }: {
@@ -29,6 +31,8 @@ export function scanOf<C extends Collection, E>(
       visit: (element: E) => void,
     ) => number;
     readonly nameOf: (element: E) => string;
+    /** The option that asks for names alone. */
+    readonly namesOnly?: string;
     readonly width: 1 | 2;
     readonly write: (element: E, reply: ReplyWriter) => void;
   },
@@ -39,9 +43,12 @@ export function scanOf<C extends Collection, E>(
     const collection = readAs(context, args[1] ?? '', type);
     const found: E[] = [];
     let next = 0;
+    let bare = false;
     // Redis checks the options only if there is something to scan.
     if (collection !== undefined) {
-      const { pattern, count } = parseScanOptions(args, 3, false);
+      const options = parseScanOptions(args, 3, false, hasNewOptions(context) ? namesOnly : undefined);
+      const { pattern, count } = options;
+      bare = options.namesOnly;
       const names = new NameFilter(context, pattern);
       next = scan(collection, cursor, count, context.now, (element) => {
         if (names.matches(nameOf(element))) found.push(element);
@@ -50,8 +57,11 @@ export function scanOf<C extends Collection, E>(
     }
     reply.array(2);
     reply.bulk(String(next));
-    reply.array(width * found.length);
-    for (const element of found) write(element, reply);
+    reply.array(bare ? found.length : width * found.length);
+    for (const element of found) {
+      if (bare) reply.bulk(nameOf(element));
+      else write(element, reply);
+    }
   };
 }
 

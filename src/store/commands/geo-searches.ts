@@ -14,6 +14,9 @@ import { parsePlace, parseUnit, writeDistance, writePlace } from './geo.ts';
 import { TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { storeMembers } from './sorted-set-ranges.ts';
+import { hasNewOptions } from '../entry-format.ts';
+import { type Polygon, polygonOf } from '../types/geo-polygon.ts';
+import { optionAmong } from './option-reader.ts';
 
 type Run = DataCommand['run'];
 
@@ -23,16 +26,19 @@ interface Form {
   readonly by: 'place' | 'member' | 'options';
   /** Whether the result is stored: never, always, or if an option says so. */
   readonly stores: 'never' | 'always' | 'maybe';
+  /** Whether BYPOLYGON is known. */
+  readonly polygons?: boolean;
 }
 
 /** A shape without its middle. */
 type Size =
+  | Polygon
   | { readonly kind: 'circle'; readonly radius: number; readonly unit: number }
   | { readonly kind: 'box'; readonly width: number; readonly height: number; readonly unit: number };
 
 interface Query {
   /** Source of the middle. Only one source is allowed. */
-  from: 'member' | 'place' | null;
+  from: 'member' | 'place' | 'polygon' | null;
   /** Null if the middle is a member of a missing set. */
   middle: Place | null;
   size: Size | null;
@@ -66,6 +72,29 @@ function parseBox(widthText: string, heightText: string, unitText: string): Size
   if (height < 0 || width < 0) refuse('ERR height or width cannot be negative');
   const unit = parseUnit(unitText);
   return { kind: 'box', width, height, unit };
+}
+
+/** Each member near a polygon is compared with each edge. */
+const VERTICES_MAX = 10_000;
+/** Cost of a vertex for a script, besides one step for each member of the set. */
+const VERTEX_STEPS = 3000;
+
+/** Parses the vertices behind their number at `at`. Returns the position behind them. */
+function parsePolygon(args: readonly string[], at: number, query: Query): number {
+  if (args.length - at < 2 || (query.from ?? query.size?.kind ?? 'polygon') !== 'polygon')
+    refuse(SYNTAX_ERROR);
+  const count = clampInteger(parseInteger(args[at] ?? '') ?? refuse('ERR invalid number of vertices'));
+  const end = at + 1 + 2 * count;
+  if (count < 3 || end > args.length) refuse('ERR GEOSEARCH BYPOLYGON must have at least 3 vertices');
+  if (count > VERTICES_MAX)
+    refuse(`ERR the polygon has ${count} vertices, and ${VERTICES_MAX} are allowed; simplify or divide it`);
+  const vertices: Place[] = [];
+  for (let next = at + 1; next < end; next += 2)
+    vertices.push(parsePlace(args[next] ?? '', args[next + 1] ?? ''));
+  query.size = polygonOf(vertices);
+  query.middle = query.size.middle;
+  query.from = 'polygon';
+  return end;
 }
 
 /** Returns the place of a member; `null` if the set is missing. */
@@ -113,6 +142,10 @@ function parseOptions(form: Form, args: readonly string[], set: SortedSet | unde
   let at = firstOption(form);
   while (at < args.length) {
     const [option = '', ...rest] = args.slice(at, at + 4);
+    if (form.polygons === true && option.toLowerCase() === 'bypolygon') {
+      at = parsePolygon(args, at + 1, query);
+      continue;
+    }
     const taken =
       parseCommonOption(option.toLowerCase(), rest, query) ??
       (form.by === 'options'
@@ -189,13 +222,13 @@ function parseShapeOption(
       query.storesDistances = true;
       return 0;
     case 'frommember': {
-      if (rest.length < 1 || query.from === 'place') return null;
+      if (rest.length < 1 || (query.from ?? 'member') !== 'member') return null;
       query.middle = placeOfMember(set, first);
       query.from = 'member';
       return 1;
     }
     case 'fromlonlat': {
-      if (rest.length < 2 || query.from === 'member') return null;
+      if (rest.length < 2 || (query.from ?? 'place') !== 'place') return null;
       query.middle = parsePlace(first, second);
       query.from = 'place';
       return 2;
@@ -230,10 +263,13 @@ function checkQuery({ by }: Form, name: string, query: Query): void {
 
 function runSearch(form: Form): Run {
   const event = form.by === 'options' ? 'geosearchstore' : 'georadiusstore';
+  const newest = { ...form, polygons: form.by === 'options' };
   return (context, args, reply) => {
     const key = args[form.stores === 'always' ? 2 : 1] ?? '';
     const set = form.stores === 'never' ? readAs(context, key, SortedSet) : setToWrite(context, key);
-    const query = parseQuery(form, args, set);
+    const query = parseQuery(hasNewOptions(context) ? newest : form, args, set);
+    if (query.size?.kind === 'polygon')
+      context.extraSteps += query.size.vertices.length * (VERTEX_STEPS + (set?.size ?? 0));
     const found = set === undefined ? [] : find(set, query);
     const { target, storesDistances } = query;
     if (target === null) writeFound(found, query, reply);
@@ -346,11 +382,12 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
   {
     name: 'geosearch',
     arity: -7,
+    newOption: optionAmong(['bypolygon'], 2, new Map([['frommember', 1]])),
     flags: ['readonly'],
     scriptSteps: allUnderKeys,
     usage:
-      '<key> (FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI)) [ASC|DESC] [COUNT <count> [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
-    summary: 'Finds the members in a circle or a box around a position or a member',
+      '<key> ((FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI))|BYPOLYGON <num-vertices> <longitude> <latitude> <longitude> <latitude> <longitude> <latitude> [<longitude> <latitude> ...]) [ASC|DESC] [COUNT <count> [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
+    summary: 'Finds the members in a circle or a box around a position or a member, or in a polygon',
     since: '6.2.0',
     complexity: SEARCH,
     run: runSearch({ by: 'options', stores: 'never' }),
@@ -358,14 +395,15 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
   {
     name: 'geosearchstore',
     arity: -8,
+    newOption: optionAmong(['bypolygon'], 3, new Map([['frommember', 1]])),
     flags: ['write', 'denyoom'],
     keys: TWO_KEYS,
     keySpecs: [keysAt(1, 'OW update'), keysAt(2, 'RO access')],
     scriptSteps: allUnderKeys,
     writesUnseen: true,
     usage:
-      '<destination> <source> (FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI)) [ASC|DESC] [COUNT <count> [ANY]] [STOREDIST]',
-    summary: 'Finds the members in a circle or a box and stores them as another sorted set',
+      '<destination> <source> ((FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI))|BYPOLYGON <num-vertices> <longitude> <latitude> <longitude> <latitude> <longitude> <latitude> [<longitude> <latitude> ...]) [ASC|DESC] [COUNT <count> [ANY]] [STOREDIST]',
+    summary: 'Finds the members in a circle, a box or a polygon and stores them as another sorted set',
     since: '6.2.0',
     complexity: SEARCH,
     run: runSearch({ by: 'options', stores: 'always' }),

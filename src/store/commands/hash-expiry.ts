@@ -5,12 +5,14 @@
  */
 import type { DataCommand } from '../command.ts';
 import { type Context, entryAs, readAs } from '../context.ts';
-import { invalidExpireTime, NOT_AN_INTEGER, wrongArity, refuse } from '../errors.ts';
+import { invalidExpireTime, NOT_AN_INTEGER, wrongArity, refuse, SYNTAX_ERROR } from '../errors.ts';
 import { TIME_OPTIONS, type TimeUnit, unitName } from './expire-time.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { type Field, Hash } from '../types/hash.ts';
+import { hasNewOptions } from '../entry-format.ts';
+import { optionAmong } from './option-reader.ts';
 
 type Run = DataCommand['run'];
 
@@ -205,6 +207,8 @@ function renew(context: Context, key: string, entry: Entry<Hash>, field: Field, 
 }
 
 interface SetOptions {
+  /** `xx`: the key must exist; `nx`: it must not. */
+  ofKey: 'nx' | 'xx' | null;
   /** `fxx`: all fields must exist; `fnx`: none of them. */
   condition: 'fnx' | 'fxx' | null;
   expiry: Expiry;
@@ -213,8 +217,9 @@ interface SetOptions {
 }
 
 /** Parses the arguments behind HSETEX's key. */
-function parseSetOptions(args: readonly string[], now: number): SetOptions {
-  const options: SetOptions = { condition: null, expiry: { kind: 'persist' }, pairs: [] };
+function parseSetOptions(args: readonly string[], context: Context): SetOptions {
+  const { now } = context;
+  const options: SetOptions = { ofKey: null, condition: null, expiry: { kind: 'persist' }, pairs: [] };
   let hasExpiry = false;
   for (let at = 2; at < args.length; at++) {
     const word = (args[at] ?? '').toLowerCase();
@@ -230,6 +235,9 @@ function parseSetOptions(args: readonly string[], now: number): SetOptions {
       if (options.condition !== null && options.condition !== word)
         refuse('ERR Only one of FXX or FNX arguments can be specified');
       options.condition = word;
+    } else if ((word === 'nx' || word === 'xx') && hasNewOptions(context)) {
+      if ((options.ofKey ?? word) !== word) refuse(SYNTAX_ERROR);
+      options.ofKey = word;
     } else if (unit !== undefined || word === 'keepttl') {
       if (hasExpiry) refuse('ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified');
       hasExpiry = true;
@@ -247,13 +255,13 @@ function parseSetOptions(args: readonly string[], now: number): SetOptions {
 const runHsetex: Run = (context, args, reply) => {
   const key = args[1] ?? '';
   const { keyspace, now } = context;
-  const { condition, expiry, pairs } = parseSetOptions(args, now);
+  const { ofKey, condition, expiry, pairs } = parseSetOptions(args, context);
   const entry = entryAs(context, key, Hash);
   const met = pairs.every((name, at) => {
     if (condition === null || at % 2 === 1) return true;
     return (entry?.value.field(name, now) !== undefined) === (condition === 'fxx');
   });
-  if (!met) {
+  if (!met || ofKey === (entry === undefined ? 'xx' : 'nx')) {
     reply.integer(0);
     return;
   }
@@ -354,9 +362,10 @@ const rows: readonly ExpiryRow[] = [
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'RW update',
     usage:
-      '<key> [FNX|FXX] [EX <seconds>|PX <milliseconds>|EXAT <unix-time-seconds>|PXAT <unix-time-milliseconds>|KEEPTTL] FIELDS <numfields> <field> <value> [<field> <value> ...]',
+      '<key> [NX|XX] [FNX|FXX] [EX <seconds>|PX <milliseconds>|EXAT <unix-time-seconds>|PXAT <unix-time-milliseconds>|KEEPTTL] FIELDS <numfields> <field> <value> [<field> <value> ...]',
     summary: 'Sets hash fields with an expiry time; creates a missing hash',
     since: '8.0.0',
+    newOption: optionAmong(['nx', 'xx'], 2, new Map([['fields', Infinity]])),
     run: runHsetex,
   },
 ];

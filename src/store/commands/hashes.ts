@@ -9,6 +9,7 @@ import { payForElements, someElements } from '../scripts/costs.ts';
 import { type Field, Hash, isAlive } from '../types/hash.ts';
 import { randomOf, scanOf } from './elements.ts';
 import { commandsOf, withFlags } from './rows.ts';
+import { scanOption } from './scan-options.ts';
 
 type Run = DataCommand['run'];
 
@@ -72,6 +73,7 @@ const nameOf = ({ name }: Field): string => name;
 const runHscan = scanOf(Hash, {
   scan: (hash, cursor, count, now, visit) => hash.scan(cursor, count, now, visit),
   nameOf,
+  namesOnly: 'novalues',
   width: 2,
   write({ name, value }, reply) {
     reply.bulk(name);
@@ -263,7 +265,8 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
         name: 'hscan',
         arity: -3,
         scriptSteps: someElements,
-        usage: '<key> <cursor> [MATCH <pattern>] [COUNT <count>]',
+        newOption: scanOption('novalues'),
+        usage: '<key> <cursor> [MATCH <pattern>] [COUNT <count>] [NOVALUES]',
         summary: 'Iterates over the fields of a hash, some in each call',
         since: '2.8.0',
         complexity: 'O(log N + COUNT) per step',

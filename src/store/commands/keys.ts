@@ -11,7 +11,13 @@ import { forkOf, typeOf } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
 import { ALL_KEYS, NO_KEYS, TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
-import { INVALID_CURSOR, NameFilter, parseCursor, parseScanOptions } from './scan-options.ts';
+import {
+  INVALID_CURSOR,
+  NameFilter,
+  parseCursor,
+  parseScanOptions,
+  type ScanOptions,
+} from './scan-options.ts';
 import { parseDatabase } from './databases.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 
@@ -90,10 +96,11 @@ const runKeys: Run = (context, args, reply) => {
  * The cursor is the number of the next shard. A step returns whole shards until it has visited COUNT keys. A
  * key never changes its shard, so a key that exists during the whole scan is returned exactly once.
  */
-const runScan: Run = (context, args, reply) => {
-  const cursor = parseCursor(args[1] ?? '');
-  if (cursor === undefined) refuse(INVALID_CURSOR);
-  const options = parseScanOptions(args, 2, true);
+export function scanKeys(
+  context: Context,
+  cursor: number,
+  options: ScanOptions,
+): { next: number; found: string[] } {
   const names = new NameFilter(context, options.pattern);
   const found: string[] = [];
   let shard = Math.min(cursor, SHARD_COUNT);
@@ -104,8 +111,14 @@ const runScan: Run = (context, args, reply) => {
   if (names.error !== null) refuse(names.error);
   // Skip empty shards at the end: they would cost the client a round trip for nothing.
   while (shard < SHARD_COUNT && context.keyspace.table.sizeOf(shard) === 0) shard++;
+  return { next: shard === SHARD_COUNT ? 0 : shard, found };
+}
+
+const runScan: Run = (context, args, reply) => {
+  const cursor = parseCursor(args[1] ?? '') ?? refuse(INVALID_CURSOR);
+  const { next, found } = scanKeys(context, cursor, parseScanOptions(args, 2, true));
   reply.array(2);
-  reply.bulk(String(shard === SHARD_COUNT ? 0 : shard));
+  reply.bulk(String(next));
   replyKeys(found, reply);
 };
 

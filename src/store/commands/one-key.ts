@@ -42,18 +42,28 @@ export function groupOf(args: readonly string[]): string | null {
 
 /**
  * Reads the options before the streams of XREAD and XREADGROUP. `first`: position of the first stream, or the
- * number of arguments if there is none.
+ * number of arguments if there is none. `claimMs`: the idle time behind CLAIM; Infinity without.
  */
-export function streamsOf(args: readonly string[]): { first: number; blocks: boolean; group: string | null } {
+export function streamsOf(args: readonly string[]): {
+  first: number;
+  blocks: boolean;
+  group: string | null;
+  claimMs: number;
+} {
+  let claimMs = Infinity;
   let blocks = false;
   let group: string | null = null;
   for (let at = 1; at < args.length; at++) {
     switch ((args[at] ?? '').toLowerCase()) {
       case 'streams':
-        return { first: at + 1, blocks, group };
+        return { first: at + 1, blocks, group, claimMs };
       case 'block':
         blocks = true;
         at += 1;
+        break;
+      case 'claim':
+        // The number is not skipped, so that older entries find the same keys as ever.
+        claimMs = Number(args[at + 1]);
         break;
       case 'count':
         at += 1;
@@ -63,5 +73,5 @@ export function streamsOf(args: readonly string[]): { first: number; blocks: boo
         at += 2;
     }
   }
-  return { first: args.length, blocks, group };
+  return { first: args.length, blocks, group, claimMs };
 }

@@ -42,3 +42,22 @@ export class OptionReader {
     return this.#args.slice(this.#at);
   }
 }
+
+/**
+ * Makes a `DataCommand.newOption` that finds one of `words` among options that begin at `from`. `values`: how
+ * many values follow an option, where a value could be mistaken for one of the words.
+ */
+export function optionAmong(
+  words: readonly string[],
+  from: number,
+  values: ReadonlyMap<string, number> = new Map(),
+): (args: readonly string[]) => string | null {
+  return (args) => {
+    for (let at = from; at < args.length; at++) {
+      const word = (args[at] ?? '').toLowerCase();
+      if (words.includes(word)) return word.toUpperCase();
+      at += values.get(word) ?? 0;
+    }
+    return null;
+  };
+}

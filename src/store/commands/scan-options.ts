@@ -5,7 +5,7 @@ import { SYNTAX_ERROR, refuse } from '../errors.ts';
 import { COMPARISONS_PER_BYTE, compareGlob } from '../base/glob.ts';
 import { clampInteger } from '../base/integer.ts';
 import { SCRIPT_STEPS_MAX } from '../scripts/engine.ts';
-import { OptionReader } from './option-reader.ts';
+import { OptionReader, optionAmong } from './option-reader.ts';
 
 export const INVALID_CURSOR = 'ERR invalid cursor';
 
@@ -25,16 +25,26 @@ export interface ScanOptions {
   /** As TYPE names it; null: all types. */
   type: string | null;
   count: number;
+  namesOnly: boolean;
 }
 
-/** Parses the options from `args[from]` on. `typed`: whether TYPE is allowed. */
-export function parseScanOptions(args: readonly string[], from: number, typed: boolean): ScanOptions {
-  const options: ScanOptions = { pattern: '*', type: null, count: COUNT_DEFAULT };
+/**
+ * Parses the options from `args[from]` on. `typed`: whether TYPE is allowed. `namesOnly`: the option that
+ * leaves out values or scores, if there is one.
+ */
+export function parseScanOptions(
+  args: readonly string[],
+  from: number,
+  typed: boolean,
+  namesOnly?: string,
+): ScanOptions {
+  const options: ScanOptions = { pattern: '*', type: null, count: COUNT_DEFAULT, namesOnly: false };
   const reader = new OptionReader(args, from);
   while (reader.left > 0) {
     const word = reader.word();
     if (word === 'match') options.pattern = reader.value();
     else if (word === 'type' && typed) options.type = reader.value().toLowerCase();
+    else if (word === namesOnly) options.namesOnly = true;
     else if (word === 'count') {
       const count = reader.integer();
       if (count < 1) refuse(SYNTAX_ERROR);
@@ -42,6 +52,11 @@ export function parseScanOptions(args: readonly string[], from: number, typed: b
     } else refuse(SYNTAX_ERROR);
   }
   return options;
+}
+
+/** Makes the `newOption` of HSCAN or ZSCAN. */
+export function scanOption(word: string): (args: readonly string[]) => string | null {
+  return optionAmong([word], 3, new Map([['match', 1]]));
 }
 
 /** Finds names of keys, fields or members that match a pattern. Scripts pay for the comparisons. */

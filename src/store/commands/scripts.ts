@@ -16,6 +16,7 @@ import { sha1 } from '../scripts/sha1.ts';
 import { readScript } from '../scripts/shebang.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
+import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 
 /** Maximum size of all scripts together. The oldest scripts are removed for a new one. */
 const SCRIPTS_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -82,6 +83,9 @@ const runExists: Run = (context, args, reply) => {
   for (const sha of args.slice(2))
     reply.integer(context.meta.get('scripts', sha.toLowerCase()) === undefined ? 0 : 1);
 };
+
+const runShow: Run = ({ meta }, [, , sha = ''], reply) =>
+  reply.bulk(meta.get('scripts', sha.toLowerCase()) ?? refuse('NOSCRIPT No matching script.'));
 
 const runFlush: Run = (context, args, reply) => {
   const mode = (args[2] ?? 'sync').toLowerCase();
@@ -151,6 +155,20 @@ const subcommands: readonly DataCommand[] = commandsOf('scripting', [
     summary: 'Returns for each SHA-1 digest whether the script is cached.',
     complexity: 'O(N) where N is the number of scripts asked for',
     run: runExists,
+  },
+  {
+    ...management,
+    name: 'script|show',
+    write: false,
+    usage: '<sha1>',
+    arity: 3,
+    flags: ['noscript', 'stale'],
+    clusterVersion: FORMAT_WITH_DATABASES,
+    summary: 'Returns the source of a cached script.',
+    since: '8.0.0',
+    ofValkey: true,
+    complexity: 'O(1)',
+    run: runShow,
   },
   {
     ...management,

@@ -4,39 +4,64 @@ import { refusalOf, refuse, SYNTAX_ERROR } from '../errors.ts';
 import { fixedSettings, settings } from '../replicated/settings.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
+import { hasNewOptions } from '../entry-format.ts';
+import { aliases, constantSettings, inertSettings, whyFixed } from '../replicated/tuning.ts';
 
 const IMMUTABLE = "can't set immutable config";
 
 /** Sets all parameters, or none. */
 const runSet: DataCommand['run'] = (context, args, reply) => {
-  const values = valuesOf(args);
+  const values = valuesOf(args, hasNewOptions(context));
   for (const [name, value] of values) context.setMeta('settings', name, value);
   reply.ok();
 };
 
 /** Returns why CONFIG SET refuses these arguments, on any node and at any time; `null` if it accepts them. */
 export function settingsProblem(args: readonly string[]): string | null {
-  return refusalOf(() => valuesOf(args));
+  return refusalOf(() => valuesOf(args, true));
 }
 
-/** Returns the settings to change. All names are checked before any value, as in Redis. */
-function valuesOf(args: readonly string[]): ReadonlyMap<string, string> {
+/** Whether entries before format 6 know the parameter. */
+function isOld(name: string): boolean {
+  return settings.has(name) || fixedSettings.has(name);
+}
+
+function fixedValueOf(name: string): string | undefined {
+  return fixedSettings.get(name) ?? constantSettings.get(name);
+}
+
+function unknown(written: string): string {
+  return `ERR Unknown option or number of arguments for CONFIG SET - '${written}'`;
+}
+
+/**
+ * Returns the settings to change. All names are checked before any value, as in Redis. `tuning`: whether
+ * `tuning.ts` applies.
+ */
+function valuesOf(args: readonly string[], tuning: boolean): ReadonlyMap<string, string> {
   if (args.length % 2 !== 0) refuse(SYNTAX_ERROR);
+  const immutable = (name: string, written: string): string => {
+    const reason = whyFixed(name);
+    if (reason === undefined) return unknown(written);
+    return settingRefused(written, tuning ? `${IMMUTABLE}: ${reason}` : IMMUTABLE);
+  };
   const asked = new Map<string, { readonly written: string; readonly text: string }>();
   for (let at = 2; at < args.length; at += 2) {
     const [written = '', text = ''] = args.slice(at, at + 2);
-    const name = written.toLowerCase();
-    if (!settings.has(name) && !fixedSettings.has(name))
-      refuse(`ERR Unknown option or number of arguments for CONFIG SET - '${written}'`);
-    if (fixedSettings.get(name) === null) refuse(settingRefused(written, IMMUTABLE));
-    if (asked.has(name)) refuse(settingRefused(written, 'duplicate parameter'));
-    asked.set(name, { written, text });
+    const given = written.toLowerCase();
+    if (!tuning && !isOld(given)) refuse(unknown(written));
+    const name = aliases.get(given) ?? given;
+    if (!settings.has(name) && !inertSettings.has(name) && fixedValueOf(name) === undefined)
+      refuse(immutable(name, written));
+    if (asked.has(given)) refuse(settingRefused(written, 'duplicate parameter'));
+    asked.set(given, { written, text });
   }
   const values = new Map<string, string>();
-  for (const [name, { written, text }] of asked) {
-    const setting = settings.get(name);
+  for (const [given, { written, text }] of asked) {
+    const name = aliases.get(given) ?? given;
+    const setting = settings.get(name) ?? inertSettings.get(name);
     if (setting === undefined) {
-      if (fixedSettings.get(name) !== text.toLowerCase()) refuse(settingRefused(written, IMMUTABLE));
+      if (fixedValueOf(name) !== text.toLowerCase()) refuse(immutable(name, written));
       continue;
     }
     const parsed = setting.parse(text);
@@ -59,6 +84,7 @@ export const settingCommands: readonly DataCommand[] = commandsOf('server', [
     flags: ['write', 'admin', 'noscript', 'no_multi', 'loading', 'stale'],
     keys: NO_KEYS,
     categories: ['admin', 'slow', 'dangerous'],
+    newOption: (args) => args.find((arg, at) => at > 0 && at % 2 === 0 && !isOld(arg.toLowerCase())) ?? null,
     usage: '<parameter> <value> [<parameter> <value> ...]',
     summary: 'Sets parameters on all nodes: all of them, or none if one is refused.',
     differs: 'Sets the parameters on all nodes; see [CONFIG](#parameters-of-config-set).',

@@ -2,12 +2,14 @@
 import type { DataCommand } from '../command.ts';
 import { changeAs, type Context, entryAs, readAs } from '../context.ts';
 import { doubleText, parseDouble } from '../base/double.ts';
-import { NOT_A_FLOAT, SYNTAX_ERROR, refuse } from '../errors.ts';
+import { NOT_A_FLOAT, SYNTAX_ERROR, refuse, wrongArity } from '../errors.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { someElements } from '../scripts/costs.ts';
 import { type Member, SortedSet } from '../types/sorted-set.ts';
 import { randomOf, scanOf } from './elements.ts';
 import { commandsOf } from './rows.ts';
+import { scanOption } from './scan-options.ts';
+import { hasNewOptions } from '../entry-format.ts';
 
 type Run = DataCommand['run'];
 
@@ -194,11 +196,16 @@ const runCard: Run = (context, args, reply) => {
 /** ZRANK, and ZREVRANK, which counts from the highest score. */
 function runRank(backwards: boolean): Run {
   return (context, args, reply) => {
-    const [, key = '', name = ''] = args;
+    const [, key = '', name = '', option] = args;
+    if (args.length > (hasNewOptions(context) ? 4 : 3)) refuse(wrongArity(backwards ? 'zrevrank' : 'zrank'));
+    const withScore = option !== undefined;
+    if (withScore && option.toLowerCase() !== 'withscore') refuse(SYNTAX_ERROR);
     const set = readAs(context, key, SortedSet);
     const member = set?.get(name);
-    if (set === undefined || member === undefined) reply.bulk(null);
-    else reply.integer(backwards ? set.size - 1 - set.rankOf(member) : set.rankOf(member));
+    if (set === undefined || member === undefined) return withScore ? reply.nullArray() : reply.bulk(null);
+    if (withScore) reply.array(2);
+    reply.integer(backwards ? set.size - 1 - set.rankOf(member) : set.rankOf(member));
+    if (withScore) reply.double(member.score);
   };
 }
 
@@ -209,6 +216,7 @@ const nameOf = ({ name }: Member): string => name;
 const runScan = scanOf(SortedSet, {
   scan: (set, cursor, count, _now, visit: (member: Member) => void) => set.scan(cursor, count, visit),
   nameOf,
+  namesOnly: 'noscores',
   width: 2,
   write({ name, score }, reply) {
     reply.bulk(name);
@@ -227,6 +235,15 @@ const runRandom = randomOf(SortedSet, {
 });
 
 // --- The table ---------------------------------------------------------------------------------------------
+
+const ranking = {
+  arity: -3,
+  beforeFormat6: { arity: 3 },
+  // Any further argument counts: older releases can't read an entry with one.
+  newOption: (args: readonly string[]) => (args.length > 3 ? 'WITHSCORE' : null),
+  flags: ['readonly', 'fast'],
+  usage: '<key> <member> [WITHSCORE]',
+} as const;
 
 export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set', [
   {
@@ -293,20 +310,16 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
     run: runCard,
   },
   {
+    ...ranking,
     name: 'zrank',
-    arity: 3,
-    flags: ['readonly', 'fast'],
-    usage: '<key> <member>',
     summary: 'Returns the rank of a member, counted from the lowest score',
     since: '2.0.0',
     complexity: 'O(log N)',
     run: runRank(false),
   },
   {
+    ...ranking,
     name: 'zrevrank',
-    arity: 3,
-    flags: ['readonly', 'fast'],
-    usage: '<key> <member>',
     summary: 'Returns the rank of a member, counted from the highest score',
     since: '2.0.0',
     complexity: 'O(log N)',
@@ -317,7 +330,8 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
     arity: -3,
     flags: ['readonly'],
     scriptSteps: someElements,
-    usage: '<key> <cursor> [MATCH <pattern>] [COUNT <count>]',
+    newOption: scanOption('noscores'),
+    usage: '<key> <cursor> [MATCH <pattern>] [COUNT <count>] [NOSCORES]',
     summary: 'Iterates over the members and scores of a sorted set, some in each call',
     since: '2.8.0',
     complexity: 'O(log N + COUNT) per step, O(N) for the whole walk',

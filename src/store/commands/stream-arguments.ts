@@ -73,7 +73,30 @@ export function parseIds(texts: readonly string[]): StreamId[] | undefined {
 /** Maximum number of entries that `~` trims at once if no LIMIT is given. */
 const LIMIT_DEFAULT = 100 * NODE_ENTRIES_MAX;
 
+/**
+ * What happens to a removed entry that groups still need. `keepref`: its id stays pending. `delref`: its id
+ * is removed from the groups. `acked`: the entry stays until all groups have read and acknowledged it.
+ */
+export type References = 'keepref' | 'delref' | 'acked';
+
+export function isReferences(word: string): word is References {
+  return word === 'keepref' || word === 'delref' || word === 'acked';
+}
+
+/** The `newOption` of XADD and XTRIM. Stops at XADD's id, because a field may have the name of an option. */
+export function referencesOption(args: readonly string[]): string | null {
+  for (let at = 2; at < args.length; at++) {
+    const word = (args[at] ?? '').toLowerCase();
+    if (isReferences(word)) return word.toUpperCase();
+    if (word === 'maxlen' || word === 'minid' || word === 'limit')
+      at += args[at + 1] === '~' || args[at + 1] === '=' ? 2 : 1;
+    else if (word !== 'nomkstream') break;
+  }
+  return null;
+}
+
 export interface AddArguments {
+  readonly references: References;
   readonly trim: Trim | null;
   /** XADD: whether a missing stream stays missing. */
   readonly onlyIfThere: boolean;
@@ -84,7 +107,12 @@ export interface AddArguments {
 }
 
 /** Parses the options of XADD up to its id, or all options of XTRIM. */
-export function parseAdd(args: readonly string[], command: 'xadd' | 'xtrim'): AddArguments {
+export function parseAdd(
+  args: readonly string[],
+  command: 'xadd' | 'xtrim',
+  newOptions: boolean,
+): AddArguments {
+  let references: References | null = null;
   const adds = command === 'xadd';
   let strategy: { readonly by: 'length'; lengthMax: number } | { by: 'id'; idMin: StreamId } | null = null;
   let approximate = false;
@@ -110,6 +138,11 @@ export function parseAdd(args: readonly string[], command: 'xadd' | 'xtrim'): Ad
       limit = clampInteger(reader.integer());
       if (limit < 0) refuse('ERR The LIMIT argument must be >= 0.');
     } else if (adds && option === 'nomkstream') onlyIfThere = true;
+    else if (newOptions && references === null && isReferences(option)) references = option;
+    else if (newOptions && adds && (option === 'idmp' || option === 'idmpauto'))
+      refuse(
+        `ERR XADD with ${option.toUpperCase()} is not supported: in a KVORUM.SESSION every write runs once`,
+      );
     else if (adds) {
       given = parseGivenId(reader.written) ?? refuse(INVALID_ID);
       break;
@@ -124,5 +157,11 @@ export function parseAdd(args: readonly string[], command: 'xadd' | 'xtrim'): Ad
     strategy === null
       ? null
       : { ...strategy, approximate, limit: limit ?? (approximate ? LIMIT_DEFAULT : 0) };
-  return { trim, onlyIfThere, given, fieldsAt: args.length - reader.left };
+  return {
+    references: references ?? 'keepref',
+    trim,
+    onlyIfThere,
+    given,
+    fieldsAt: args.length - reader.left,
+  };
 }

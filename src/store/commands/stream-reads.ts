@@ -13,8 +13,8 @@ import { addWrapping, clampInteger, parseInteger } from '../base/integer.ts';
 import { keyReference, type KeyReference, keysBehind } from '../key-specs.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { ReplyWriter } from '../reply.ts';
-import { pendingProbe, type StreamGroup } from '../types/stream-group.ts';
-import { formatId, MAX_ID, nextId, parseId, type StreamId, ZERO_ID } from '../types/stream-id.ts';
+import { pendingProbe, type StreamGroup, type Pending } from '../types/stream-group.ts';
+import { formatId, MAX_ID, nextId, parseId, type StreamId, ZERO_ID, previousId } from '../types/stream-id.ts';
 import { noteRead } from '../types/stream-lag.ts';
 import type { StreamEntry } from '../types/stream-node.ts';
 import { Stream } from '../types/stream.ts';
@@ -25,6 +25,8 @@ import { commandsOf } from './rows.ts';
 import { INVALID_ID, noKeyOrGroup } from './stream-arguments.ts';
 import { seeConsumer } from './stream-groups.ts';
 import { replyEntries, replyEntry, replyId } from './stream-replies.ts';
+import { hasNewOptions } from '../entry-format.ts';
+import { payForElements } from '../scripts/costs.ts';
 
 type Run = DataCommand['run'];
 
@@ -60,6 +62,8 @@ interface ReadOptions {
   readonly count: number;
   readonly group: { readonly name: string; readonly consumer: string } | null;
   readonly noAck: boolean;
+  /** Pending entries that were idle for so long are delivered before new ones. null: none are. */
+  readonly claimMs: number | null;
   readonly keys: readonly string[];
   readonly ids: readonly string[];
 }
@@ -74,7 +78,8 @@ function parseTimeout(text: string, now: number): number {
 }
 
 /** Parses the arguments, except for the meaning of the ids. */
-function parseRead(args: readonly string[], grouped: boolean, now: number): ReadOptions {
+function parseRead(args: readonly string[], grouped: boolean, context: Context): ReadOptions {
+  let claimMs: number | null = null;
   let timeoutMs: number | null = null;
   let again = false;
   let count = 0;
@@ -87,20 +92,24 @@ function parseRead(args: readonly string[], grouped: boolean, now: number): Read
     if (option === 'block') {
       const text = reader.value();
       again = text.endsWith('+');
-      timeoutMs = parseTimeout(again ? text.slice(0, -1) : text, now);
+      timeoutMs = parseTimeout(again ? text.slice(0, -1) : text, context.now);
     } else if (option === 'count') count = Math.max(0, clampInteger(reader.integer()));
     else if (option === 'streams' && left > 0) {
       if (left % 2 !== 0) refuse(UNBALANCED);
       if (grouped && group === null) refuse('ERR Missing GROUP option for XREADGROUP');
       const streams = reader.rest();
       const [keys, ids] = [streams.slice(0, left / 2), streams.slice(left / 2)];
-      return { timeoutMs, again, count, group, noAck, keys, ids };
+      return { timeoutMs, again, count, group, noAck, claimMs, keys, ids };
     } else if (option === 'group' && left > 1) {
       if (!grouped) refuse(GROUP_NEEDS_XREADGROUP);
       group = { name: reader.value(), consumer: reader.value() };
     } else if (option === 'noack') {
       if (!grouped) refuse(NOACK_NEEDS_XREADGROUP);
       noAck = true;
+    } else if (option === 'claim' && left > 0 && hasNewOptions(context)) {
+      if (!grouped) refuse('ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.');
+      claimMs = clampInteger(reader.integer('ERR min-idle-time is not an integer or out of range'));
+      if (claimMs < 0) refuse('ERR min-idle-time must be a positive integer');
     } else refuse(SYNTAX_ERROR);
   }
   refuse(SYNTAX_ERROR);
@@ -139,6 +148,8 @@ function newsOf(
   const stream = found instanceof Stream ? found : undefined;
   if (found !== stream && !again) refuse(WRONG_TYPE);
   if (text === '$') return { stream, after: stream?.lastId ?? ZERO_ID };
+  if (text === '+' && hasNewOptions(context))
+    return { stream, after: previousId(stream?.last()?.id ?? ZERO_ID) ?? ZERO_ID };
   if (text === '>') refuse(NEEDS_XREADGROUP);
   const after = parseId(text);
   return after === undefined ? refuse(INVALID_ID) : { stream, after };
@@ -153,7 +164,7 @@ function entriesAfter(stream: Stream, after: StreamId, count: number): StreamEnt
 }
 
 const runXread: Run = (context, args, reply) => {
-  const options = parseRead(args, false, context.now);
+  const options = parseRead(args, false, context);
   const { keys, ids, count, again } = options;
   const news: { readonly key: string; readonly entries: readonly StreamEntry[] }[] = [];
   const meanings: string[] = [];
@@ -211,14 +222,65 @@ function deliver(
   group: StreamGroup,
   consumer: string | null,
   entries: readonly StreamEntry[],
-  reply: ReplyWriter,
 ): void {
   for (const { id } of entries) {
     noteRead(stream, group, id);
     group.lastId = id;
     if (consumer !== null) group.assign({ id, consumer, deliveredAt: context.now, deliveries: 1 });
   }
-  replyEntries(reply, entries);
+}
+
+interface Idle {
+  readonly pending: Pending;
+  readonly entry: StreamEntry;
+}
+
+const NONE_IDLE: readonly Idle[] = [];
+
+/** Returns the entries that CLAIM takes, the longest idle first. Deleted entries stay pending as they are. */
+function idleEntries(
+  context: Context,
+  stream: Stream,
+  group: StreamGroup,
+  { claimMs, count }: ReadOptions,
+): readonly Idle[] {
+  if (claimMs === null) return NONE_IDLE;
+  const idle: Idle[] = [];
+  group.visitByDelivery((pending) => {
+    if (context.now - pending.deliveredAt < claimMs) return false;
+    payForElements(context, 1);
+    const entry = stream.get(pending.id);
+    return entry === undefined || idle.push({ pending, entry }) !== count;
+  });
+  return idle;
+}
+
+/** Gives the consumer the idle entries. Writes them and the new ones, with idle time and past deliveries. */
+function claim(
+  { now }: Context,
+  group: StreamGroup,
+  consumer: string,
+  idle: readonly Idle[],
+  news: readonly StreamEntry[],
+  reply: ReplyWriter,
+): void {
+  reply.array(idle.length + news.length);
+  for (const { pending, entry } of idle) {
+    group.assign({
+      id: entry.id,
+      consumer,
+      deliveredAt: now,
+      deliveries: addWrapping(pending.deliveries, 1),
+    });
+    replyEntry(reply, entry, 2);
+    reply.integer(now - pending.deliveredAt);
+    reply.integer(pending.deliveries);
+  }
+  for (const entry of news) {
+    replyEntry(reply, entry, 2);
+    reply.integer(0);
+    reply.integer(0);
+  }
 }
 
 /** Gives the consumer its pending entries once more. */
@@ -254,26 +316,33 @@ function deliverAgain(
 }
 
 const runXreadgroup: Run = (context, args, reply) => {
-  const options = parseRead(args, true, context.now);
+  const options = parseRead(args, true, context);
   const { keys, ids, count, again, noAck } = options;
   const { name, consumer } = options.group ?? { name: '', consumer: '' };
-  const served: (Wanted & { readonly entries: readonly StreamEntry[] })[] = [];
+  const served: (Wanted & { readonly idle: readonly Idle[]; readonly entries: readonly StreamEntry[] })[] =
+    [];
   // A key may be named twice. The second time, the group has already read the entries of the first time.
   const reached = new Map<string, StreamId>();
   for (let at = 0; at < keys.length; at++) {
     const wanted = wantedOf(context, keys[at] ?? '', ids[at] ?? '', name, again);
     const { key, entry, group, after } = wanted;
-    const entries = after === null ? entriesAfter(entry.value, reached.get(key) ?? group.lastId, count) : [];
-    const last = entries.at(-1);
-    if (last !== undefined) reached.set(key, last.id);
-    if (after !== null || last !== undefined) served.push({ ...wanted, entries });
+    if (after !== null) {
+      served.push({ ...wanted, idle: NONE_IDLE, entries: [] });
+      continue;
+    }
+    const idle = reached.has(key) ? NONE_IDLE : idleEntries(context, entry.value, group, options);
+    const from = reached.get(key) ?? group.lastId;
+    const full = count > 0 && idle.length === count;
+    const entries = full ? [] : entriesAfter(entry.value, from, Math.max(0, count - idle.length));
+    reached.set(key, entries.at(-1)?.id ?? from);
+    if (idle.length + entries.length > 0) served.push({ ...wanted, idle, entries });
   }
   if (served.length === 0) {
     waitOrNothing(context, args, options, ids, reply);
     return;
   }
   reply.names(served.length);
-  for (const { key, entry, after, entries } of served) {
+  for (const { key, entry, after, idle, entries } of served) {
     const stream = entry.value;
     const found = stream.group(name);
     if (found === undefined) continue;
@@ -283,7 +352,9 @@ const runXreadgroup: Run = (context, args, reply) => {
     reply.named();
     reply.bulk(key);
     if (after === null) {
-      deliver(context, stream, group, noAck ? null : consumer, entries, reply);
+      if (options.claimMs === null) replyEntries(reply, entries);
+      else claim(context, group, consumer, idle, entries, reply);
+      deliver(context, stream, group, noAck ? null : consumer, entries);
       // Another client may be waiting for the entries that this one has left.
       if (group.lastId < (stream.last()?.id ?? ZERO_ID)) context.keyspace.changed(key);
     } else deliverAgain(context, stream, group, consumer, after, count, reply);
@@ -310,8 +381,10 @@ export const streamReadCommands: readonly DataCommand[] = commandsOf('stream', [
     flags: ['readonly', 'blocking', 'movablekeys'],
     keySpecs: [keysBehind('STREAMS', 1, 'RO access', true)],
     findKeys: keysOfRead,
+    newOption: (args) => (args.includes('+', (streamsOf(args).first + args.length) / 2) ? 'the ID +' : null),
     usage: '[COUNT <count>] [BLOCK <milliseconds>] STREAMS <key> [<key> ...] <id> [<id> ...]',
-    summary: 'Returns the entries of streams after the given IDs; BLOCK waits for new ones',
+    summary:
+      'Returns the entries of streams after the given IDs, or the last entry for +; BLOCK waits for new ones',
     run: runXread,
   },
   {
@@ -322,9 +395,11 @@ export const streamReadCommands: readonly DataCommand[] = commandsOf('stream', [
     keySpecs: [keysBehind('STREAMS', 4, 'RO access', true)],
     findKeys: keysOfRead,
     takesLittle: true,
+    newOption: (args) => (streamsOf(args).claimMs === Infinity ? null : 'CLAIM'),
     usage:
-      'GROUP <group> <consumer> [COUNT <count>] [BLOCK <milliseconds>] [NOACK] STREAMS <key> [<key> ...] <id> [<id> ...]',
-    summary: 'Returns entries of streams to a consumer: new ones for its group, or its own pending ones',
+      'GROUP <group> <consumer> [COUNT <count>] [BLOCK <milliseconds>] [CLAIM <min-idle-time>] [NOACK] STREAMS <key> [<key> ...] <id> [<id> ...]',
+    summary:
+      'Returns entries of streams to a consumer: new ones for its group, or its own pending ones; CLAIM adds idle ones of any consumer',
     run: runXreadgroup,
   },
 ]);

@@ -7,9 +7,9 @@ export function replyId(reply: ReplyWriter, id: StreamId): void {
   reply.bulk(formatId(id));
 }
 
-/** Writes the id, and the fields, each followed by its value. */
-export function replyEntry(reply: ReplyWriter, { id, fields, values }: StreamEntry): void {
-  reply.array(2);
+/** Writes the id, and the fields, each followed by its value. `more`: further replies that follow. */
+export function replyEntry(reply: ReplyWriter, { id, fields, values }: StreamEntry, more = 0): void {
+  reply.array(2 + more);
   replyId(reply, id);
   reply.array(2 * fields.length);
   for (let at = 0; at < fields.length; at++) {

@@ -18,8 +18,17 @@ import {
 import type { StreamEntry } from '../types/stream-node.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
-import { type AddArguments, INVALID_ID, parseAdd, parseIds, parseRange } from './stream-arguments.ts';
+import {
+  type AddArguments,
+  INVALID_ID,
+  parseAdd,
+  parseIds,
+  parseRange,
+  referencesOption,
+} from './stream-arguments.ts';
 import { replyEntries, replyId } from './stream-replies.ts';
+import { hasNewOptions } from '../entry-format.ts';
+import { trimWithGroups } from './stream-deletions.ts';
 
 type Run = DataCommand['run'];
 
@@ -48,7 +57,7 @@ function trim(context: Context, key: string, stream: Stream, by: Trim): number {
 }
 
 const runXadd: Run = (context, args, reply) => {
-  const options = parseAdd(args, 'xadd');
+  const options = parseAdd(args, 'xadd', hasNewOptions(context));
   const { fieldsAt, given } = options;
   const [, key = ''] = args;
   const strings = args.length - fieldsAt;
@@ -76,13 +85,18 @@ const runXadd: Run = (context, args, reply) => {
   const stream = changeAs(context, key, Stream);
   stream.add(id, fields, values);
   context.notify('t', 'xadd', key);
-  if (options.trim !== null) trim(context, key, stream, options.trim);
+  if (options.trim !== null) {
+    if (options.references === 'keepref') trim(context, key, stream, options.trim);
+    else trimWithGroups(context, key, options.trim, options.references);
+  }
   replyId(reply, id);
 };
 
 const runXtrim: Run = (context, args, reply) => {
-  const options = parseAdd(args, 'xtrim');
+  const options = parseAdd(args, 'xtrim', hasNewOptions(context));
   const [, key = ''] = args;
+  if (options.trim !== null && options.references !== 'keepref')
+    return reply.integer(trimWithGroups(context, key, options.trim, options.references));
   const entry = entryAs(context, key, Stream);
   if (entry === undefined || options.trim === null || !entry.value.trims(options.trim)) {
     reply.integer(0);
@@ -207,8 +221,9 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
         notes: 'UPDATE instead of INSERT because of the optional trimming feature',
       },
     ],
+    newOption: referencesOption,
     usage:
-      '<key> [NOMKSTREAM] [(MAXLEN|MINID) [=|~] <threshold> [LIMIT <count>]] *|<id> <field> <value> [<field> <value> ...]',
+      '<key> [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [(MAXLEN|MINID) [=|~] <threshold> [LIMIT <count>]] *|<id> <field> <value> [<field> <value> ...]',
     summary: 'Adds an entry to a stream; creates a missing stream',
     since: '5.0.0',
     complexity: 'O(1), and O(N) where N entries are trimmed',
@@ -261,7 +276,8 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
     arity: -4,
     flags: ['write'],
     keyUse: 'RW delete',
-    usage: '<key> (MAXLEN|MINID) [=|~] <threshold> [LIMIT <count>]',
+    newOption: referencesOption,
+    usage: '<key> (MAXLEN|MINID) [=|~] <threshold> [LIMIT <count>] [KEEPREF|DELREF|ACKED]',
     summary: 'Removes the oldest entries of a stream, down to a length or an ID',
     since: '5.0.0',
     complexity: 'O(N) where N is the number of entries removed',

@@ -15,11 +15,14 @@ import { editString } from './in-place.ts';
 import { addIntegers, clampInteger, type Integer, negateInteger, parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { addLongDoubles, parseLongDouble } from '../base/long-double.ts';
-import { keyReference, type KeyReference, keysAt } from '../key-specs.ts';
+import { keyReference, type KeyReference, keysAt, keysCountedAt } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { append, isString, MAX_STRING_BYTES, plainOf, type StringValue, textOf } from '../types/value.ts';
-import { ALL_KEYS, KEY_VALUE_PAIRS } from './positions.ts';
+import { ALL_KEYS, KEY_VALUE_PAIRS, NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
+import { FORMAT_WITH_DATABASES, hasNewOptions } from '../entry-format.ts';
+import { compares, type Comparison, COMPARISON_USAGE, COMPARISONS, isComparison } from './comparisons.ts';
+import { optionAmong } from './option-reader.ts';
 
 type Run = DataCommand['run'];
 
@@ -64,17 +67,26 @@ const runGet: Run = (context, args, reply) => {
 };
 
 interface SetOptions {
-  condition: 'nx' | 'xx' | null;
+  condition: 'nx' | 'xx' | Comparison | null;
+  /** The value or digest of a comparison. */
+  operand: string;
   get: boolean;
   keepTtl: boolean;
   unit: TimeUnit | null;
   time: string;
 }
 
-/** Parses the options behind SET's value. */
-function parseSetOptions(args: readonly string[]): SetOptions {
-  const options: SetOptions = { condition: null, get: false, keepTtl: false, unit: null, time: '' };
-  for (let at = 3; at < args.length; at++) {
+/** Parses the options of SET or MSETEX, which begin at `from`. */
+function parseSetOptions(args: readonly string[], from: number, mayCompare: boolean): SetOptions {
+  const options: SetOptions = {
+    condition: null,
+    operand: '',
+    get: false,
+    keepTtl: false,
+    unit: null,
+    time: '',
+  };
+  for (let at = from; at < args.length; at++) {
     const word = (args[at] ?? '').toLowerCase();
     const unit = TIME_OPTIONS.get(word);
     if (unit !== undefined) {
@@ -89,9 +101,34 @@ function parseSetOptions(args: readonly string[]): SetOptions {
       options.condition = word;
     } else if (word === 'get') options.get = true;
     else if (word === 'keepttl' && options.unit === null) options.keepTtl = true;
-    else refuse(SYNTAX_ERROR);
+    else if (mayCompare && isComparison(word) && (options.condition ?? word) === word) {
+      options.condition = word;
+      options.operand = args[++at] ?? refuse(SYNTAX_ERROR);
+    } else refuse(SYNTAX_ERROR);
   }
   return options;
+}
+
+function isMet(context: Context, entry: Entry | undefined, { condition, operand }: SetOptions): boolean {
+  if (condition === null) return true;
+  if (condition === 'nx' || condition === 'xx') return (entry === undefined) === (condition === 'nx');
+  return compares(context, entry?.value, condition, operand);
+}
+
+/** `expiresAt`: 0 without a new deadline. `kept`: the key's entry, if its deadline stays. */
+function store(
+  context: Context,
+  key: string,
+  value: string,
+  expiresAt: number,
+  kept: Entry | undefined,
+): void {
+  if (expiresAt !== 0) setWithDeadline(context, key, value, expiresAt);
+  else if (kept === undefined) set(context, key, value);
+  else {
+    context.keyspace.replace(key, kept, value);
+    context.notify('$', 'set', key);
+  }
 }
 
 const runSet: Run = (context, args, reply) => {
@@ -101,31 +138,29 @@ const runSet: Run = (context, args, reply) => {
     reply.ok();
     return;
   }
-  const options = parseSetOptions(args);
+  const options = parseSetOptions(args, 3, hasNewOptions(context));
   let expiresAt = 0;
   if (options.unit !== null)
     expiresAt = parsePositiveDeadline(options.time, options.unit, context.now, 'set');
   const entry = context.keyspace.getForWrite(key, context.now);
+  const blocked = !isMet(context, entry, options);
   if (options.get && !replyValue(entry, reply)) return;
-  const blocked = options.condition === (entry === undefined ? 'xx' : 'nx');
-  if (!blocked) {
-    if (expiresAt !== 0) setWithDeadline(context, key, value, expiresAt);
-    else if (options.keepTtl && entry !== undefined) {
-      context.keyspace.replace(key, entry, value);
-      context.notify('$', 'set', key);
-    } else set(context, key, value);
-  }
+  if (!blocked) store(context, key, value, expiresAt, options.keepTtl ? entry : undefined);
   if (options.get) return;
   if (blocked) reply.bulk(null);
   else reply.ok();
 };
 
 const OVERWRITTEN = [keyReference(1, 'OW update')];
+const COMPARED = [keyReference(1, 'RW update')];
 const READ_AND_WRITTEN = [keyReference(1, 'RW access update')];
+
+const comparisonOfSet = optionAmong(COMPARISONS, 3);
 
 function keysOfSet(args: readonly string[]): readonly KeyReference[] {
   const gets = args.some((arg, position) => position > 2 && arg.toLowerCase() === 'get');
-  return gets ? READ_AND_WRITTEN : OVERWRITTEN;
+  if (gets) return READ_AND_WRITTEN;
+  return comparisonOfSet(args) === null ? OVERWRITTEN : COMPARED;
 }
 
 const runSetNx: Run = (context, args, reply) => {
@@ -231,6 +266,34 @@ const runMSetNx: Run = (context, args, reply) => {
     return;
   }
   setPairs(context, args);
+  reply.integer(1);
+};
+
+const KEY_COUNT_MAX = 0x7fff_ffff;
+
+const runMSetEx: Run = (context, args, reply) => {
+  const { keyspace, now } = context;
+  const count = parseInteger(args[1] ?? '') ?? 0;
+  if (count < 1 || count > KEY_COUNT_MAX) refuse('ERR invalid numkeys value');
+  const end = 2 + 2 * Number(count);
+  if (end > args.length) refuse('ERR wrong number of key-value pairs');
+  const options = parseSetOptions(args, end, false);
+  if (options.get) refuse(SYNTAX_ERROR);
+  const expiresAt =
+    options.unit === null ? 0 : parsePositiveDeadline(options.time, options.unit, now, 'msetex');
+  for (let at = 2; at < end; at += 2)
+    if (!isMet(context, keyspace.getForWrite(args[at] ?? '', now), options)) return reply.integer(0);
+  for (let at = 2; at < end; at += 2) {
+    const key = args[at] ?? '';
+    const kept = options.keepTtl ? keyspace.getForWrite(key, now) : undefined;
+    const value = args[at + 1] ?? '';
+    if (expiresAt > now) {
+      // Redis has these events in another order than for SET.
+      keyspace.set(key, value, expiresAt);
+      context.notify('g', 'expire', key);
+      context.notify('$', 'set', key);
+    } else store(context, key, value, expiresAt, kept);
+  }
   reply.integer(1);
 };
 
@@ -365,6 +428,9 @@ const runIncrByFloat: Run = (context, args, reply) => {
 
 // --- The table ---------------------------------------------------------------------------------------------
 
+const EXPIRY_USAGE =
+  '[EX <seconds>|PX <milliseconds>|EXAT <unix-time-seconds>|PXAT <unix-time-milliseconds>|KEEPTTL]';
+
 export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   {
     name: 'get',
@@ -387,8 +453,8 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
       },
     ],
     findKeys: keysOfSet,
-    usage:
-      '<key> <value> [NX|XX] [GET] [EX <seconds>|PX <milliseconds>|EXAT <unix-time-seconds>|PXAT <unix-time-milliseconds>|KEEPTTL]',
+    newOption: comparisonOfSet,
+    usage: `<key> <value> [NX|XX|${COMPARISON_USAGE}] [GET] ${EXPIRY_USAGE}`,
     summary: 'Sets a key; options add a condition or an expiry time',
     since: '1.0.0',
     complexity: 'O(1)',
@@ -495,6 +561,19 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
     since: '1.0.1',
     complexity: 'O(N) where N is the number of keys',
     run: runMSetNx,
+  },
+  {
+    name: 'msetex',
+    arity: -4,
+    flags: ['write', 'denyoom', 'movablekeys'],
+    keys: NO_KEYS,
+    keySpecs: [keysCountedAt(1, 'OW update', 2)],
+    clusterVersion: FORMAT_WITH_DATABASES,
+    usage: `<numkeys> <key> <value> [<key> <value> ...] [NX|XX] ${EXPIRY_USAGE}`,
+    summary: 'Sets several keys atomically; options add a condition for all or an expiry time',
+    since: '8.4.0',
+    complexity: 'O(N) where N is the number of keys',
+    run: runMSetEx,
   },
   {
     name: 'append',

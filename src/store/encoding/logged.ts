@@ -32,8 +32,15 @@ export function loggedCommand(args: readonly string[], reads: boolean): DataComm
 }
 
 /** Returns an error for the client if the call needs a newer version of the cluster, otherwise null. */
-export function tooNew({ command, args }: Call, version: number): string | null {
-  if (!isKnownAt(command, version)) return needs(command.name, command.clusterVersion, version);
+export function tooNew(call: Call, version: number): string | null {
+  const { command } = call;
+  return isKnownAt(command, version)
+    ? optionTooNew(call, version)
+    : needs(command.name, command.clusterVersion, version);
+}
+
+/** As {@link tooNew}, for options alone. */
+export function optionTooNew({ command, args }: Call, version: number): string | null {
   if (version >= FORMAT_WITH_DATABASES) return null;
   const option = command.newOption?.(args) ?? null;
   return option === null ? null : needs(`${command.name} with ${option}`, FORMAT_WITH_DATABASES, version);

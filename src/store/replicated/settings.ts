@@ -40,7 +40,7 @@ const UNITS: ReadonlyMap<string, number> = new Map([
   ['gb', 2 ** 30],
 ]);
 
-function memory(text: string): ReturnType<Setting['parse']> {
+export function memory(text: string): ReturnType<Setting['parse']> {
   const [, digits = '', unit = ''] = /^(\d{1,16})([a-z]*)$/.exec(text.toLowerCase()) ?? [];
   const bytes = Number(digits) * (UNITS.get(unit) ?? NaN);
   return digits !== '' && Number.isSafeInteger(bytes)
@@ -48,7 +48,7 @@ function memory(text: string): ReturnType<Setting['parse']> {
     : { problem: 'argument must be a memory value' };
 }
 
-function whole(least: number, most: number | bigint): Setting['parse'] {
+export function whole(least: number, most: number | bigint): Setting['parse'] {
   return (text) => {
     const number = parseInteger(text);
     if (number === undefined) return { problem: "argument couldn't be parsed into an integer" };
@@ -58,7 +58,7 @@ function whole(least: number, most: number | bigint): Setting['parse'] {
   };
 }
 
-function oneOf(values: readonly string[]): Setting['parse'] {
+export function oneOf(values: readonly string[]): Setting['parse'] {
   return (text) => {
     const value = text.toLowerCase();
     return values.includes(value)
@@ -79,8 +79,8 @@ function events(text: string): ReturnType<Setting['parse']> {
   };
 }
 
-const INT_MAX = 2_147_483_647;
-const INT64_MAX = 9_223_372_036_854_775_807n;
+export const INT_MAX = 2_147_483_647;
+export const INT64_MAX = 9_223_372_036_854_775_807n;
 
 const SETTINGS: readonly Setting[] = [
   {

@@ -6,7 +6,7 @@ import { type Rights, sortDenialText } from '../acl/rights.ts';
 import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
 import type { Context, Wait } from '../context.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_WITH_USERS, hasNewOptions } from '../entry-format.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
@@ -59,6 +59,11 @@ const ELSEWHERE: ReadonlySet<string> = new Set(
     'readwrite replconf replicaof reset restore-asking role save shutdown slaveof slowlog ssubscribe subscribe sunsubscribe ' +
     'sync unsubscribe unwatch wait waitaof watch'
   ).split(' '),
+);
+
+/** More such commands. In entries before format 6 they are unknown. */
+const NEWLY_ELSEWHERE: ReadonlySet<string> = new Set(
+  'clusterscan commandlog hotkeys trimslots xcfgset xidmprecord'.split(' '),
 );
 
 /** The script's context as its commands see it. Commands never block, and message receivers count as 0. */
@@ -135,6 +140,7 @@ function allowed({ flags, write, replyVaries }: DataCommand): boolean {
 export class ScriptCalls implements ScriptHost {
   protocol: 2 | 3 = 2;
   readonly countsAll: boolean;
+  readonly hasServer: boolean;
   readonly random: RedisRandom = new RedisRandom();
   readonly #finder: CommandFinder;
   readonly #context: CallContext;
@@ -149,6 +155,7 @@ export class ScriptCalls implements ScriptHost {
   constructor(finder: CommandFinder, context: Context, { readOnly, full }: ScriptLimits) {
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_WITH_USERS;
+    this.hasServer = hasNewOptions(context);
     this.#context = new CallContext(context);
     this.#readOnly = readOnly;
     this.#full = full;
@@ -194,7 +201,7 @@ export class ScriptCalls implements ScriptHost {
   knows(args: readonly string[]): boolean {
     if ((args[0] ?? '').length > NAME_MAX) return false;
     const name = (args[0] ?? '').toLowerCase();
-    if (this.#find(args) !== undefined || ELSEWHERE.has(name)) return true;
+    if (this.#find(args) !== undefined || this.#isElsewhere(name)) return true;
     return args.length === 1 && this.#finder.isContainer(name);
   }
 
@@ -210,8 +217,10 @@ export class ScriptCalls implements ScriptHost {
     const { format } = this.#context;
     if (command === undefined) return undefined;
     if (!isKnownAt(command, format)) return withOneDatabase.get(command.name);
+    if (hasNewOptions(this.#context)) return command;
     const older = format < FORMAT_WITH_USERS ? command.beforeFormat5 : undefined;
-    return older === undefined ? command : { ...command, ...older };
+    const { beforeFormat6 } = command;
+    return (older ?? beforeFormat6) === undefined ? command : { ...command, ...beforeFormat6, ...older };
   }
 
   /** Returns the reason why the user who runs the script may not run this command, or null. */
@@ -227,9 +236,13 @@ export class ScriptCalls implements ScriptHost {
     return option === null ? null : `-${sortDenialText(option)}`;
   }
 
+  #isElsewhere(name: string): boolean {
+    return ELSEWHERE.has(name) || (hasNewOptions(this.#context) && NEWLY_ELSEWHERE.has(name));
+  }
+
   #missing(args: readonly string[]): string {
     const name = (args[0] ?? '').toLowerCase();
-    if (ELSEWHERE.has(name)) return NOT_ALLOWED;
+    if (this.#isElsewhere(name)) return NOT_ALLOWED;
     return args.length === 1 && this.#finder.isContainer(name) ? WRONG_ARITY : UNKNOWN;
   }
 }

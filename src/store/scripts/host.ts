@@ -17,6 +17,8 @@ export interface ScriptHost {
   permits(args: readonly string[]): boolean;
   /** Whether all work is counted. False for older entries, whose scripts must stop where they always did. */
   readonly countsAll: boolean;
+  /** Whether `server` is another name of `redis`, as in Valkey. False for older entries. */
+  readonly hasServer: boolean;
   /** The protocol in which the script sees replies. */
   protocol: 2 | 3;
   readonly random: RedisRandom;

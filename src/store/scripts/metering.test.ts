@@ -13,6 +13,7 @@ function stepsOf(code: string): number {
     call: () => null,
     callSteps: 0,
     countsAll: true,
+    hasServer: true,
     knows: () => true,
     permits: () => true,
     protocol: 2,

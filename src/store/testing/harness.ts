@@ -5,6 +5,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { StateMachine } from '../state-machine.ts';
 import { dataCommandOf } from '../table.ts';
 import type { CompressedString } from '../types/compressed-string.ts';
+import { FORMAT_OF_ALL } from '../entry-format.ts';
 
 /** A reply as a JavaScript value; an error is an `Error`. */
 export type Reply = string | number | bigint | boolean | null | Error | Reply[];
@@ -97,6 +98,11 @@ export class Harness {
   now = 1_000_000;
   readonly #batch = new BatchEncoder();
 
+  /** `format`: of the entries. */
+  constructor(format: number = FORMAT_OF_ALL) {
+    this.#batch.format = format;
+  }
+
   run(...args: string[]): Reply {
     const { command } = call(...args);
     const recorder = new Recorder();
@@ -133,7 +139,7 @@ export class Harness {
 
   #entry(apply: () => void): void {
     const index = this.store.appliedIndex + 1;
-    this.store.beginEntry(index, this.now);
+    this.store.beginEntry(index, this.now, this.#batch.format);
     apply();
     this.store.endEntry();
     this.payloads.push(this.#batch.finish(this.now));

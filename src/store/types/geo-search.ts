@@ -1,7 +1,7 @@
 /**
- * Finds the members of a sorted set of places that are in a circle or a rectangle. At most nine cells are
- * searched, the middle one and its neighbours, which are just large enough to cover the shape. Every member
- * in them is checked.
+ * Finds the members of a sorted set of places that are in a circle, a rectangle or a polygon. At most nine
+ * cells are searched, the middle one and its neighbours, which are just large enough to cover the shape.
+ * Every member in them is checked.
  *
  * The steps are exactly those of Redis, because replies show the order in which members are found, and
  * because the cells miss parts of a shape near the poles and at the borders of the map.
@@ -23,9 +23,11 @@ import {
 } from './geohash.ts';
 import { cosine } from '../base/trigonometry.ts';
 import type { Member, SortedSet } from './sorted-set.ts';
+import { encloses, type Polygon } from './geo-polygon.ts';
 
 /** The area to search. `unit`: metres per unit. */
 export type Shape =
+  | Polygon
   | { readonly kind: 'circle'; readonly middle: Place; readonly radius: number; readonly unit: number }
   | {
       readonly kind: 'box';
@@ -71,6 +73,7 @@ export function search(set: SortedSet, shape: Shape, limit: number): Found[] {
 /** The distance of the place from the middle. Null if the place is outside the shape. */
 function distanceWithin(shape: Shape, place: Place): number | null {
   const { middle, unit } = shape;
+  if (shape.kind === 'polygon') return encloses(shape, place) ? distanceBetween(middle, place) : null;
   if (shape.kind === 'circle') {
     const distance = distanceBetween(middle, place);
     return distance > shape.radius * unit ? null : distance;
@@ -103,7 +106,7 @@ function cellsOf(shape: Shape): (Cell | null)[] {
 
 /** The greatest distance of the shape's border from the middle, in metres. */
 function radiusOf(shape: Shape): number {
-  if (shape.kind === 'circle') return shape.radius * shape.unit;
+  if (shape.kind !== 'box') return shape.radius * shape.unit;
   const [half, otherHalf] = [shape.width / 2, shape.height / 2];
   return Math.sqrt(half * half + otherHalf * otherHalf) * shape.unit;
 }
@@ -124,6 +127,7 @@ function stepFor(radius: number, latitude: number): number {
 
 /** The borders around the shape. East and west are those nearer to the pole, where a degree is shorter. */
 function boundsOf(shape: Shape): Area {
+  if (shape.kind === 'polygon') return shape.bounds;
   const { middle, unit } = shape;
   const height = unit * (shape.kind === 'circle' ? shape.radius : shape.height / 2);
   const width = unit * (shape.kind === 'circle' ? shape.radius : shape.width / 2);

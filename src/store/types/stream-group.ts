@@ -50,6 +50,10 @@ function byId(a: Pending, b: Pending): number {
   return a.id < b.id ? -1 : a.id > b.id ? 1 : 0;
 }
 
+function byDelivery(a: Pending, b: Pending): number {
+  return a.deliveredAt - b.deliveredAt || byId(a, b);
+}
+
 export function byName(a: { readonly name: string }, b: { readonly name: string }): number {
   return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
 }
@@ -63,6 +67,8 @@ export class StreamGroup {
   entriesRead: Integer;
   readonly #pending: Tree<Pending>;
   readonly #consumers: Tree<OwnedConsumer>;
+  /** An index of `#pending`, made at its first use. No part of the state. */
+  #byDelivery: Tree<Pending> | null = null;
 
   private constructor(
     owner: Owner,
@@ -89,7 +95,16 @@ export class StreamGroup {
   ownedBy(owner: Owner): StreamGroup {
     if (this.owner === owner) return this;
     const { name, lastId, entriesRead } = this;
-    return new StreamGroup(owner, name, this.#pending.fork(), this.#consumers.fork(), lastId, entriesRead);
+    const copy = new StreamGroup(
+      owner,
+      name,
+      this.#pending.fork(),
+      this.#consumers.fork(),
+      lastId,
+      entriesRead,
+    );
+    copy.#byDelivery = this.#byDelivery?.fork() ?? null;
+    return copy;
   }
 
   /** Approximate memory in bytes. */
@@ -134,7 +149,10 @@ export class StreamGroup {
     const removed = this.#consumers.delete(probeOf(name));
     if (removed === undefined) return undefined;
     const { size } = removed.pending;
-    removed.pending.visit(0, size, (pending) => void this.#pending.delete(pending));
+    removed.pending.visit(0, size, (pending) => {
+      this.#pending.delete(pending);
+      this.#byDelivery?.delete(pending);
+    });
     this.owner.groupBytes -= CONSUMER_OVERHEAD_BYTES + name.length + size * PENDING_BYTES;
     return size;
   }
@@ -144,6 +162,17 @@ export class StreamGroup {
   /** Pending entries of all consumers. */
   get pending(): ReadonlyPending {
     return this.#pending;
+  }
+
+  /** Calls `visit` for the pending entries, the longest idle first, until it returns false. */
+  visitByDelivery(visit: (pending: Pending) => boolean): void {
+    const { size } = this.#pending;
+    if (this.#byDelivery === null) {
+      const index = new Tree(byDelivery);
+      this.#pending.visit(0, size, (pending) => void index.put(pending));
+      this.#byDelivery = index;
+    }
+    this.#byDelivery.visit(0, size, visit);
   }
 
   pendingOf(id: StreamId): Pending | undefined {
@@ -158,6 +187,8 @@ export class StreamGroup {
     if (before === undefined) this.owner.groupBytes += PENDING_BYTES;
     else if (before.consumer !== pending.consumer) this.#ownByName(before.consumer).pending.delete(before);
     this.#ownByName(pending.consumer).pending.put(pending);
+    if (before !== undefined) this.#byDelivery?.delete(before);
+    this.#byDelivery?.put(pending);
   }
 
   /** Ends the pending state of an entry. Returns false if the entry was not pending. */
@@ -165,6 +196,7 @@ export class StreamGroup {
     const removed = this.#pending.delete(pendingProbe(id));
     if (removed === undefined) return false;
     this.#ownByName(removed.consumer).pending.delete(removed);
+    this.#byDelivery?.delete(removed);
     this.owner.groupBytes -= PENDING_BYTES;
     return true;
   }

@@ -124,13 +124,19 @@ export class Stream implements Collection {
 
   /** Deletes an entry. Returns false if there was none. */
   delete(id: StreamId): boolean {
+    if (!this.trimOne(id)) return false;
+    if (id > this.maxDeletedId) this.maxDeletedId = id;
+    return true;
+  }
+
+  /** As `delete`, but leaves `maxDeletedId` as it is. */
+  trimOne(id: StreamId): boolean {
     const at = this.#nodeOf(id);
     const found = this.#nodes.at(at);
     const place = found?.countBefore(id) ?? 0;
     if (found === undefined || found.entries[place]?.id !== id) return false;
     if (found.entries.length === 1) this.#removeNode(at, found);
     else this.#removeEntries(this.#ownNode(at, found), place, 1);
-    if (id > this.maxDeletedId) this.maxDeletedId = id;
     return true;
   }
 

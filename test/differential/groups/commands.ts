@@ -3,9 +3,9 @@ import { dataCommands, dataSubcommands } from '../../../src/store/table.ts';
 import type { Value } from '../compare.ts';
 import type { Group, Source } from '../group.ts';
 
-/** The commands of Redis 7.0 itself. */
+/** The commands of Redis 7.0 itself, without those whose arity has changed since. */
 const NAMES: readonly string[] = [...dataCommands.values(), ...dataSubcommands.values()]
-  .filter(({ since, name }) => since < '7.1' && !/^(delete|kvorum|config|bf)/.test(name))
+  .filter(({ since, name }) => since < '7.1' && !/^(delete|kvorum|config|zrank|zrevrank|bf)/.test(name))
   .map(({ name }) => name);
 
 const LOCAL = [
@@ -103,7 +103,7 @@ export const group: Group = {
     (source) => ['COMMAND', 'GETKEYSANDFLAGS', ...request(source)],
     (source) => ['COMMAND', 'GETKEYS', ...request(source)],
     () => ['COMMAND', 'LIST', 'FILTERBY', 'ACLCAT', 'transaction'],
-    () => ['COMMAND', 'LIST', 'FILTERBY', 'PATTERN', 'X[ag]*'],
+    () => ['COMMAND', 'LIST', 'FILTERBY', 'PATTERN', 'X[gi]*'],
     (source) => ['COMMAND', 'LIST', ...source.some(() => source.pick(['FILTERBY', 'MODULE', 'nope']))],
   ],
   // Without arguments, some subcommands return all commands, and the two servers do not have the same.

@@ -234,6 +234,11 @@ export const refuseMissing: HostFunction = (lua, state) => {
   if (api.lua_isstring(state, -1) === 0)
     lua.fail(state, 'Second argument to luaProtectedTableError must be a string or number');
   const name = lua.string(state, -1);
+  // A real global would change the memory that scripts of older entries begin with.
+  if (name === 'server' && lua.host?.hasServer === true) {
+    lua.getField(state, INDEX.globals, 'redis');
+    return 1;
+  }
   const end = name.indexOf('\0');
   return lua.fail(
     state,

@@ -1,0 +1,135 @@
+/** The filters by which CLIENT LIST and CLIENT KILL choose connections: those of Redis and of Valkey. */
+import { parseInteger } from '../../store/base/integer.ts';
+import { refuse, SYNTAX_ERROR } from '../../store/errors.ts';
+import type { ClientConnection, PortContext } from './context.ts';
+
+export const FILTER_USAGE: string =
+  'ID <client-id> [<client-id> ...]|TYPE (NORMAL|MASTER|REPLICA|PUBSUB)|USER <username>|ADDR <ip:port>|' +
+  'LADDR <ip:port>|SKIPME <yes/no>|MAXAGE <seconds>|IDLE <seconds>|NAME <name>|FLAGS <flags>|' +
+  'LIB-NAME <lib-name>|LIB-VER <lib-ver>|DB <db>|CAPA <capa>|IP <ip>';
+
+type Filter = (connection: ClientConnection) => boolean;
+type FilterOf = (value: string, port: PortContext) => Filter;
+
+/** Connections of other nodes come by another port, so only two of these types occur. */
+const TYPES: ReadonlySet<string> = new Set(['normal', 'master', 'primary', 'replica', 'slave', 'pubsub']);
+
+/** Connections that have announced the only capability there is. */
+const redirectable = new WeakSet<ClientConnection>();
+
+export function announce(connection: ClientConnection, capabilities: readonly string[]): void {
+  if (capabilities.some((name) => name.toLowerCase() === 'redirect')) redirectable.add(connection);
+}
+
+function integerOf(name: string, text: string): number {
+  return Number(parseInteger(text) ?? refuse(`ERR ${name} is not an integer or out of range`));
+}
+
+function olderThan(name: string, field: 'connectedAt' | 'activeAt'): FilterOf {
+  return (value, port) => {
+    const seconds = integerOf(name, value);
+    if (seconds < 1) refuse(`ERR ${name} should be greater than 0`);
+    const latest = port.monotonic() - 1000 * seconds;
+    return (each) => each[field] <= latest;
+  };
+}
+
+/** Filters with one value. */
+const FILTERS: ReadonlyMap<string, FilterOf> = new Map(
+  Object.entries<FilterOf>({
+    addr: (value) => (each) => each.remoteAddress === value,
+    laddr: (value) => (each) => each.localAddress === value,
+    ip: (value) => (each) => each.remoteAddress.replaceAll(/^\[?(::ffff:)?|\]?:\d+$/g, '') === value,
+    name: (value) => (each) => value !== '' && each.name === value,
+    'lib-name': (value) => (each) => value !== '' && each.libraryName === value,
+    'lib-ver': (value) => (each) => value !== '' && each.libraryVersion === value,
+    maxage: olderThan('maxage', 'connectedAt'),
+    idle: olderThan('idle', 'activeAt'),
+    type(value) {
+      const type = value.toLowerCase();
+      if (!TYPES.has(type)) refuse(`ERR Unknown client type '${value}'`);
+      return (each) => (listens(each) ? 'pubsub' : 'normal') === type;
+    },
+    user(value, { users }) {
+      if (users.get(value) === undefined) refuse(`ERR No such user '${value}'`);
+      return (each) => each.userName === value;
+    },
+    db(value, { engine: { databases } }) {
+      const database = integerOf('DB', value);
+      if (database < 0 || database >= databases)
+        refuse(`ERR DB number should be between 0 and ${databases - 1}`);
+      return (each) => each.database === database;
+    },
+    flags(value) {
+      if (/[^OSMPxbtRBdcuAUreTIiEN]/.test(value))
+        refuse(`ERR Unknown flags found in the provided filter: ${value}`);
+      const flags = [...new Set(value)];
+      return (each) => flags.every((flag) => flagsOf(each).includes(flag));
+    },
+    capa(value) {
+      if (/[^r]/.test(value)) refuse(`ERR Unknown capa found in the provided filter: ${value}`);
+      return (each) => value === '' || redirectable.has(each);
+    },
+  }),
+);
+
+const NOT = /^not-/;
+
+export function isFilter(word: string): boolean {
+  const name = word.toLowerCase().replace(NOT, '');
+  return name === 'skipme' || name === 'id' || FILTERS.has(name);
+}
+
+/** Returns the connections that pass all filters among `args`. `skipMe`: the default of SKIPME. */
+export function matching(
+  asking: ClientConnection,
+  args: readonly string[],
+  skipMe: boolean,
+): ClientConnection[] {
+  const filters: Filter[] = [];
+  let skips = skipMe;
+  for (let at = 2; at < args.length; ) {
+    const word = (args[at++] ?? '').toLowerCase();
+    const value = args[at++] ?? refuse(SYNTAX_ERROR);
+    if (word === 'skipme') {
+      if (!/^(?:yes|no)$/i.test(value)) refuse(SYNTAX_ERROR);
+      skips = value.toLowerCase() === 'yes';
+      continue;
+    }
+    const name = word.replace(NOT, '');
+    let filter: Filter;
+    if (name === 'id') {
+      const ids = new Set([idOf(value)]);
+      while (parseInteger(args[at] ?? '') !== undefined) ids.add(idOf(args[at++] ?? ''));
+      filter = (each) => ids.has(each.id);
+    } else filter = (FILTERS.get(name) ?? refuse(SYNTAX_ERROR))(value, asking.port);
+    filters.push(name === word ? filter : (each) => !filter(each));
+  }
+  if (skips) filters.push((each) => each !== asking);
+  return [...asking.port.connections.values()].filter((each) => filters.every((filter) => filter(each)));
+}
+
+function idOf(text: string): number {
+  const id = parseInteger(text) ?? 0;
+  return id < 1 ? refuse('ERR client-id should be greater than 0') : Number(id);
+}
+
+function listens({ subscribed }: ClientConnection): boolean {
+  return subscribed.channels.size + subscribed.patterns.size + subscribed.shards.size > 0;
+}
+
+/** Redis's letters, in Redis's order. */
+export function flagsOf(connection: ClientConnection): string {
+  let flags = connection.port.engine.activity.monitors.has(connection) ? 'O' : '';
+  if (listens(connection)) flags += 'P';
+  if (connection.queuedCommands >= 0) flags += 'x';
+  if (connection.blocked) flags += 'b';
+  if (connection.tracker !== null) flags += 't';
+  if (connection.tracker?.redirectBroken === true) flags += 'R';
+  if (connection.tracker?.options.broadcast === true) flags += 'B';
+  if (connection.closing) flags += 'c';
+  if (connection.readsHere) flags += 'r';
+  if (connection.noEvict) flags += 'e';
+  if (connection.noTouch) flags += 'T';
+  return flags === '' ? 'N' : flags;
+}

@@ -1,0 +1,120 @@
+/** Comparing a string with a value or a digest: the conditions of SET, and DELEX, DELIFEQ and DIGEST. */
+import { xxh3 } from '../base/xxh3.ts';
+import type { DataCommand } from '../command.ts';
+import type { Context } from '../context.ts';
+import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { refuse, WRONG_TYPE, wrongArity } from '../errors.ts';
+import { keyReference } from '../key-specs.ts';
+import { isString, type StringValue, textOf, type Value } from '../types/value.ts';
+import { commandsOf } from './rows.ts';
+
+type Run = DataCommand['run'];
+
+export const COMPARISONS = ['ifeq', 'ifne', 'ifdeq', 'ifdne'] as const;
+export type Comparison = (typeof COMPARISONS)[number];
+export const COMPARISON_USAGE =
+  'IFEQ <ifeq-value>|IFNE <ifne-value>|IFDEQ <ifdeq-digest>|IFDNE <ifdne-digest>';
+
+const DIGEST_DIGITS = 16;
+/** Cost of a digest for a script, besides two steps per byte. */
+const DIGEST_STEPS = 5000;
+
+export function isComparison(word: string): word is Comparison {
+  return (COMPARISONS as readonly string[]).includes(word);
+}
+
+function digestOf(context: Context, value: StringValue): string {
+  context.extraSteps += DIGEST_STEPS + 2 * value.length;
+  return xxh3(textOf(value));
+}
+
+/** Whether the comparison holds. A missing key differs from everything. Refuses a value of another type. */
+export function compares(
+  context: Context,
+  value: Value | undefined,
+  how: Comparison,
+  operand: string,
+): boolean {
+  const wantsEqual = how === 'ifeq' || how === 'ifdeq';
+  if (value === undefined) return !wantsEqual;
+  if (!isString(value)) refuse(WRONG_TYPE);
+  if (how === 'ifeq' || how === 'ifne')
+    return (value.length === operand.length && textOf(value) === operand) === wantsEqual;
+  if (operand.length !== DIGEST_DIGITS) refuse(`ERR must be exactly ${DIGEST_DIGITS} hexadecimal characters`);
+  return (digestOf(context, value) === operand.toLowerCase()) === wantsEqual;
+}
+
+const runDigest: Run = (context, args, reply) => {
+  const value = context.keyspace.get(args[1] ?? '', context.now)?.value;
+  if (value === undefined) reply.bulk(null);
+  else reply.bulk(isString(value) ? digestOf(context, value) : refuse(WRONG_TYPE));
+};
+
+/** Removes an existing key. Returns the number of removed keys. */
+function remove(context: Context, key: string): 1 {
+  context.keyspace.delete(key);
+  context.notify('g', 'del', key);
+  return 1;
+}
+
+const runDelEx: Run = (context, args, reply) => {
+  if (args.length !== 2 && args.length !== 4) refuse(wrongArity('delex'));
+  const [, key = '', word, operand = ''] = args;
+  const value = context.keyspace.getForWrite(key, context.now)?.value;
+  if (value === undefined) return reply.integer(0);
+  if (word === undefined) return reply.integer(remove(context, key));
+  if (!isString(value)) refuse('ERR Key should be of string type if conditions are specified');
+  const how = word.toLowerCase();
+  if (!isComparison(how)) refuse('ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE');
+  reply.integer(compares(context, value, how, operand) ? remove(context, key) : 0);
+};
+
+const runDelIfEq: Run = (context, args, reply) => {
+  const [, key = '', operand = ''] = args;
+  const value = context.keyspace.getForWrite(key, context.now)?.value;
+  reply.integer(compares(context, value, 'ifeq', operand) ? remove(context, key) : 0);
+};
+
+const COMPARED = [keyReference(1, 'RW delete')];
+const REMOVED = [keyReference(1, 'RM delete')];
+
+const shared = {
+  clusterVersion: FORMAT_WITH_DATABASES,
+  since: '8.4.0',
+  complexity: 'O(N) where N is the length of the value',
+} as const;
+
+export const comparisonCommands: readonly DataCommand[] = commandsOf('string', [
+  {
+    ...shared,
+    name: 'digest',
+    arity: 2,
+    flags: ['readonly', 'fast'],
+    usage: '<key>',
+    summary: 'Returns the XXH3 hash of a string, for IFDEQ and IFDNE',
+    run: runDigest,
+  },
+  {
+    ...shared,
+    name: 'delex',
+    arity: -2,
+    flags: ['write', 'fast'],
+    keyUse: 'RW delete variable_flags',
+    findKeys: (args) => (isComparison((args[2] ?? '').toLowerCase()) ? COMPARED : REMOVED),
+    usage: `<key> [${COMPARISON_USAGE}]`,
+    summary: 'Removes a key; options add a condition on its value or digest',
+    run: runDelEx,
+  },
+  {
+    ...shared,
+    name: 'delifeq',
+    arity: 3,
+    flags: ['write', 'fast'],
+    keyUse: 'RM delete',
+    usage: '<key> <value>',
+    summary: 'Removes a key if it holds the given string',
+    since: '9.0.0',
+    ofValkey: true,
+    run: runDelIfEq,
+  },
+]);

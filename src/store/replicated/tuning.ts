@@ -1,0 +1,135 @@
+/**
+ * The parameters of Redis and Valkey that change nothing here. Those that only trade speed against memory are
+ * accepted and stored, because tools set them at their start. Those that promise a behaviour are refused.
+ */
+import { matchesGlob } from '../base/glob.ts';
+import { INT_MAX, INT64_MAX, memory, oneOf, type Setting, whole } from './settings.ts';
+
+const wordsOf = (text: string): string[] => text.trim().split(/\s+/);
+
+const yesOrNo: Setting['parse'] = (text) =>
+  /^(?:yes|no)$/i.test(text) ? { value: text.toLowerCase() } : { problem: "argument must be 'yes' or 'no'" };
+
+/** Names with the defaults of Redis, by the values that they take. */
+const INERT: readonly (readonly [Setting['parse'], string])[] = [
+  [
+    whole(0, INT64_MAX),
+    `
+      active-defrag-cycle-us=500 active-defrag-max-scan-fields=1000 auto-aof-rewrite-percentage=100
+      cluster-migration-barrier=1 hash-max-listpack-entries=512 hz=10 io-threads=1 list-compress-depth=0
+      lookahead=16 max-new-connections-per-cycle=10 max-new-tls-connections-per-cycle=1
+      prefetch-batch-max-size=16 repl-backlog-ttl=3600 repl-diskless-sync-delay=5
+      repl-diskless-sync-max-replicas=0 repl-ping-replica-period=10 repl-timeout=60
+      set-max-intset-entries=512 set-max-listpack-entries=128 set-max-listpack-value=64
+      stream-node-max-entries=100 zset-max-listpack-entries=128`,
+  ],
+  [
+    whole(0, 100),
+    `
+      active-defrag-cycle-max=25 active-defrag-cycle-min=1 cluster-compatibility-sample-ratio=0
+      maxmemory-eviction-tenacity=10`,
+  ],
+  [whole(0, 1000), 'active-defrag-threshold-lower=10 active-defrag-threshold-upper=100'],
+  [whole(1, 10), 'active-expire-effort=1'],
+  [whole(-INT_MAX - 1, INT_MAX), 'list-max-listpack-size=-2'],
+  [
+    memory,
+    `
+      active-defrag-ignore-bytes=104857600 auto-aof-rewrite-min-size=67108864 hash-max-listpack-value=64
+      hll-sparse-max-bytes=3000 repl-backlog-size=1048576 replica-full-sync-buffer-limit=0
+      stream-node-max-bytes=4096 zset-max-listpack-value=64`,
+  ],
+  [oneOf(['no', 'yes', 'clients']), 'sanitize-dump-payload=no'],
+  [oneOf(['disabled', 'on-empty-db', 'swapdb']), 'repl-diskless-load=disabled'],
+  [
+    yesOrNo,
+    `
+      activedefrag=no activerehashing=yes aof-rewrite-incremental-fsync=yes aof-use-rdb-preamble=yes
+      cluster-allow-replica-migration=yes cluster-require-full-coverage=yes
+      dual-channel-replication-enabled=no dynamic-hz=yes extended-redis-compatibility=no
+      io-threads-do-reads=no jemalloc-bg-thread=yes latency-tracking=yes lazyfree-lazy-eviction=no
+      lazyfree-lazy-expire=no lazyfree-lazy-server-del=no lazyfree-lazy-user-del=no
+      lazyfree-lazy-user-flush=no no-appendfsync-on-rewrite=no rdb-del-sync-files=no
+      rdb-save-incremental-fsync=yes rdbchecksum=yes rdbcompression=yes repl-disable-tcp-nodelay=no
+      repl-diskless-sync=yes replica-lazy-flush=no`,
+  ],
+];
+
+/** Settings without an effect, by name. Part of format 6: a further one needs a new format. */
+export const inertSettings: ReadonlyMap<string, Omit<Setting, 'summary'>> = new Map(
+  INERT.flatMap(([parse, pairs]) =>
+    wordsOf(pairs).map((pair) => {
+      const [name = '', initial = ''] = pair.split('=');
+      return [name, { name, initial, parse }] as const;
+    }),
+  ),
+);
+
+/** Parameters with a value that is true here. CONFIG SET accepts that value alone. Part of format 6. */
+export const constantSettings: ReadonlyMap<string, string> = new Map([
+  ['acl-pubsub-default', 'resetchannels'],
+  ['cluster-allow-reads-when-down', 'no'],
+  ['cluster-slot-stats-enabled', 'no'],
+  ['lfu-decay-time', '1'],
+  ['lfu-log-factor', '10'],
+  ['replica-serve-stale-data', 'no'],
+]);
+
+/** Older names, and those of Valkey, each with the name that the setting has here. */
+export const aliases: ReadonlyMap<string, string> = new Map([
+  ['commandlog-execution-slower-than', 'slowlog-log-slower-than'],
+  ['commandlog-slow-execution-max-len', 'slowlog-max-len'],
+  ['hash-max-ziplist-entries', 'hash-max-listpack-entries'],
+  ['hash-max-ziplist-value', 'hash-max-listpack-value'],
+  ['list-max-ziplist-size', 'list-max-listpack-size'],
+  ['repl-ping-slave-period', 'repl-ping-replica-period'],
+  ['slave-lazy-flush', 'replica-lazy-flush'],
+  ['slave-read-only', 'replica-read-only'],
+  ['slave-serve-stale-data', 'replica-serve-stale-data'],
+  ['zset-max-ziplist-entries', 'zset-max-listpack-entries'],
+  ['zset-max-ziplist-value', 'zset-max-listpack-value'],
+]);
+
+/** Why the remaining parameters can't be set, with patterns of their names. The first match counts. */
+export const refusedSettings: readonly { readonly reason: string; readonly patterns: readonly string[] }[] =
+  Object.entries({
+    'start the node with --fsync': 'appendfsync',
+    'every write is in the log, and snapshots follow --snapshot-entries and --snapshot-bytes':
+      'appendonly save stop-writes-on-bgsave-error aof-* rdb-version-check',
+    'the files of a node are in its --data-dir; kvorum backup makes a copy':
+      'dir dbfilename appenddirname appendfilename',
+    'a node listens on TCP, as --host, --port and --insecure say': `
+      bind bind-source-addr port protected-mode unixsocket* rdma-* mptcp socket-mark-id tcp-backlog`,
+    'start the node with --tls-cert and the other --tls flags': 'tls-*',
+    'start the nodes with --databases': 'databases cluster-databases',
+    'start the node with --max-clients': 'maxclients',
+    'start the node with --max-request-bytes': 'proto-max-bulk-len client-query-buffer-limit',
+    'what clients may hold follows from --memory': 'maxmemory-clients client-output-buffer-limit',
+    'idle connections stay open and are probed after 300 s; CLIENT KILL IDLE closes them':
+      'timeout tcp-keepalive',
+    'users are in the log; set passwords and rights with ACL SETUSER':
+      'requirepass aclfile acl-pubsub-default',
+    'nodes know each other by --cluster-secret': 'masterauth masteruser primaryauth primaryuser',
+    'scripts are stopped after a fixed number of steps, not after a time':
+      'busy-reply-threshold lua-time-limit',
+    'every write waits for a majority; WAIT waits for more nodes': 'min-replicas-*',
+    'start the node with --announce': 'cluster-announce-* replica-announce* cluster-preferred-endpoint-type',
+    'these statistics are fixed; see INFO, SLOWLOG and /metrics': `
+      commandlog-* latency-tracking-info-percentiles key-memory-histograms cluster-slot-stats-enabled`,
+    'members replicate and elect by Raft; see kvorum cluster, --heartbeat and --follower-reads': `
+      cluster-* replica-* replicaof repl-mptcp slot-migration-* propagation-error-behavior
+      availability-zone`,
+    'a node logs as --log-level and --log-format say': `
+      loglevel logfile log-* syslog-* crash-* always-show-logo hide-user-data-from-log ignore-warnings`,
+    'leave the process to systemd or the container': `
+      daemonize supervised pidfile *cpulist oom-score-adj* disable-thp *proc-title* shutdown-*`,
+    'all nodes count, order and hash keys in one fixed way': 'lfu-* locale-collate hash-seed',
+    'kvorum does not have this feature': 'enable-* import-mode stream-idmp-* vset-*',
+  }).map(([reason, patterns]) => ({ reason, patterns: wordsOf(patterns) }));
+
+/** Returns why a parameter can't be set; undefined for an unknown one. */
+export function whyFixed(name: string): string | undefined {
+  const modern = name.replace('slave', 'replica');
+  return refusedSettings.find(({ patterns }) => patterns.some((pattern) => matchesGlob(pattern, modern)))
+    ?.reason;
+}

@@ -1,0 +1,287 @@
+/**
+ * Commands and options from after Redis 7.0, by the server that they are compared with. Older commands only
+ * prepare and show the data: their edge cases follow Redis 7.0.
+ */
+import type { Value } from './compare.ts';
+import type { Group, Source } from './group.ts';
+
+const keyOf = (source: Source, usual: string): string => (source.chance(0.85) ? usual : source.key());
+
+// --- Strings -----------------------------------------------------------------------------------------------
+
+const text = (source: Source): string => source.pick(['', 'x', '12']);
+/** The digests of these texts, and that of none. */
+const DIGESTS = ['2d06800538d394c2', 'EAF06C6480B2CD11', '7ecd2e572c949f74', 'z'.repeat(16)];
+
+function comparison(source: Source): string[] {
+  if (source.chance(0.5)) return [source.pick(['IFEQ', 'IFNE']), text(source)];
+  return [source.pick(['IFDEQ', 'IFDNE']), source.pick(DIGESTS)];
+}
+
+function setOptions(source: Source): string[] {
+  const options = [
+    ['NX'],
+    ['XX'],
+    ['GET'],
+    ['KEEPTTL'],
+    ['EX', '100000'],
+    ['PXAT', '4102444800000'],
+    ['EX', '0'],
+  ];
+  return source.options(options.map((option) => () => option));
+}
+
+/** Returns bytes of a length near one at which XXH3 changes its method. */
+function bytes(source: Source): string {
+  const length = source.pick([0, 3, 7, 15, 31, 63, 95, 127, 239, 255, 1023]) + source.below(3);
+  return String.fromCharCode(...Array.from({ length }, () => source.below(256)));
+}
+
+function msetex(source: Source): string[] {
+  const pairs = source.some(() => [source.key(), text(source)]);
+  return [
+    'MSETEX',
+    source.chance(0.9) ? String(pairs.length / 2) : source.integer(),
+    ...pairs,
+    ...setOptions(source),
+  ];
+}
+
+const set = (source: Source): string[] => ['SET', keyOf(source, 'a'), text(source)];
+const STRINGS: Group['commands'] = [
+  set,
+  (source) => ['GET', keyOf(source, 'a')],
+  (source) => ['PERSIST', source.key()],
+  (source) => ['DEL', source.key()],
+];
+
+const strings: Group = {
+  name: 'comparisons',
+  commands: [
+    ...STRINGS,
+    // Redis overlooks the conflict with an NX or XX that comes later.
+    (source) => [
+      ...set(source),
+      ...comparison(source),
+      ...setOptions(source).filter((word) => !/^[nx]x$/i.test(word)),
+    ],
+    (source) => [...set(source), ...setOptions(source), ...source.some(() => comparison(source), 2)],
+    (source) => [...set(source), 'IFDEQ', 'short'],
+    (source) => ['DELEX', keyOf(source, 'a'), ...comparison(source)],
+    (source) => ['DELEX', source.key(), ...source.pick([[], ['IF', 'x'], ['ifdne', '1']])],
+    (source) => ['DIGEST', source.key()],
+    msetex,
+    (source) => ['SET', source.key(), bytes(source)],
+    (source) => [
+      'BITOP',
+      source.pick(['DIFF', 'diff1', 'ANDOR', 'ONE']),
+      'a',
+      ...source.some(() => source.key(), 4),
+    ],
+  ],
+  scenes: [
+    (source) => [
+      ...['x', 'y', 'z'].map((key) => ['SETRANGE', key, String(source.below(5) * 32_760), bytes(source)]),
+      ['BITOP', source.pick(['DIFF', 'DIFF1', 'ANDOR', 'ONE']), 'long', 'x', 'y', 'z'],
+      ['DIGEST', 'long'],
+    ],
+  ],
+};
+
+// --- Hashes and sorted sets --------------------------------------------------------------------------------
+
+const zadd = (source: Source): string[] => [
+  'ZADD',
+  keyOf(source, 'c'),
+  String(source.below(9) / 2),
+  source.member(),
+];
+const match = (source: Source): string[] => source.pick([[], ['MATCH', 'm*'], ['COUNT', '100']]);
+
+const collections: Group = {
+  name: 'collections',
+  commands: [
+    zadd,
+    (source) => [
+      source.pick(['ZRANK', 'ZREVRANK']),
+      keyOf(source, 'c'),
+      source.member(),
+      source.pick(['WITHSCORE', 'withscore', 'WITHSCORES']),
+    ],
+    (source) => ['HSET', keyOf(source, 'd'), `m${source.below(9)}`, text(source)],
+    (source) => ['HSCAN', keyOf(source, 'd'), '0', ...match(source), 'NOVALUES', ...match(source)],
+  ],
+  asMade: ([name]) => name === 'HSET',
+};
+
+// --- Streams -----------------------------------------------------------------------------------------------
+
+const stream = (source: Source): string => keyOf(source, 's');
+const groupOf = (source: Source): string => source.pick(['g', 'g', 'h']);
+const id = (source: Source): string => (source.chance(0.02) ? 'x' : `1-${source.below(16)}`);
+const references = (source: Source): string[] =>
+  source.pick([[], ['KEEPREF'], ['DELREF'], ['delref'], ['ACKED'], ['acked'], ['ACKED', 'DELREF']]);
+
+function ids(source: Source): string[] {
+  const all = source.some(() => id(source), 4);
+  const block = ['IDS', source.chance(0.9) ? String(all.length) : source.integer(), ...all];
+  return source.chance(0.8) ? [...references(source), ...block] : [...block, ...references(source)];
+}
+
+function trimming(source: Source): string[] {
+  const sign = source.pick([[], ['='], ['~']]);
+  const by = source.chance(0.5)
+    ? ['MAXLEN', ...sign, String(source.below(9))]
+    : ['MINID', ...sign, id(source)];
+  return [...by, ...(sign[0] === '~' ? source.pick([[], ['LIMIT', '4']]) : []), ...references(source)];
+}
+
+/** Long values end a node of the stream. */
+const entry = (source: Source): string[] => ['1-*', 'acked', source.chance(0.2) ? 'v'.repeat(2100) : 'v'];
+
+/** Each pending entry gets a time of its own, so that the order of claims does not depend on the clock. */
+function claims(source: Source): string[][] {
+  const all = ['1', '2', '3', '4', '5'];
+  const read = (): string[] => [
+    'XREADGROUP',
+    'GROUP',
+    'g',
+    source.pick(['c', 'd']),
+    ...source.options([() => ['COUNT', source.small()], () => ['NOACK']]),
+    'CLAIM',
+    source.pick(['600000', '600000', '600000', '9223372036854775807', '-1', 'x']),
+    'STREAMS',
+    'jobs',
+    source.pick(['>', '>', '>', '0']),
+  ];
+  return [
+    ['DEL', 'jobs'],
+    ...all.map((one) => ['XADD', 'jobs', one, 'f', one]),
+    ['XGROUP', 'CREATE', 'jobs', 'g', '3'],
+    ...all
+      .slice(0, 3)
+      .map((one) => [
+        'XCLAIM',
+        'jobs',
+        'g',
+        'c',
+        '0',
+        one,
+        'FORCE',
+        'RETRYCOUNT',
+        one,
+        'IDLE',
+        `${1 + source.below(3)}${one}000000`,
+      ]),
+    [
+      ...source.pick([
+        ['XDEL', 'jobs'],
+        ['XACK', 'jobs', 'g'],
+      ]),
+      source.pick(all),
+    ],
+    read(),
+    read(),
+    ['XPENDING', 'jobs', 'g'],
+  ];
+}
+
+/** Compares replies with their idle times rounded to 100 s. */
+function butForIdleTimes(one: Value, other: Value): boolean {
+  const rounded = (value: Value): unknown => {
+    if (!('items' in value)) return value;
+    return [
+      value.type,
+      value.items.map((item, at) =>
+        at === 2 && item.type === ':' ? Math.round(Number(item.text) / 1e5) : rounded(item),
+      ),
+    ];
+  };
+  return JSON.stringify(rounded(one)) === JSON.stringify(rounded(other));
+}
+
+const streams: Group = {
+  name: 'references',
+  commands: [
+    (source) => ['XADD', stream(source), ...entry(source)],
+    (source) => ['XADD', 's', ...entry(source)],
+    (source) => ['XADD', stream(source), ...trimming(source), ...entry(source)],
+    (source) => ['XTRIM', stream(source), ...trimming(source)],
+    (source) => ['XGROUP', 'CREATE', stream(source), groupOf(source), '0', 'MKSTREAM'],
+    (source) => ['XREADGROUP', 'GROUP', groupOf(source), 'c', 'COUNT', '4', 'STREAMS', stream(source), '>'],
+    (source) => ['XACK', 's', groupOf(source), ...source.some(() => id(source), 6)],
+    (source) => ['XDELEX', stream(source), ...ids(source)],
+    (source) => ['XACKDEL', stream(source), groupOf(source), ...ids(source)],
+    (source) => ['XREAD', 'STREAMS', stream(source), '+'],
+    (source) => ['XPENDING', 's', groupOf(source)],
+    () => ['XLEN', 's'],
+  ],
+  scenes: [claims],
+  compare: { xreadgroup: butForIdleTimes },
+  asMade: ([name = '']) => name.startsWith('XREAD'),
+};
+
+// --- Valkey ------------------------------------------------------------------------------------------------
+
+function polygons(source: Source): string[][] {
+  const [east, north, size] = [source.below(300) - 170, source.below(120) - 75, source.pick([0.01, 1, 30])];
+  const place = (): string[] =>
+    [east, north].map((from) => (from + (size * source.below(1e6)) / 1e6).toFixed(8));
+  const vertices = [...place(), ...source.some(place, 7)];
+  const polygon = [
+    'BYPOLYGON',
+    source.chance(0.9) ? String(vertices.length / 2) : source.small(),
+    ...vertices,
+  ];
+  const options = [
+    ['WITHDIST'],
+    ['WITHDIST', 'ASC'],
+    ['DESC'],
+    ['COUNT', '2'],
+    ['FROMMEMBER', '0'],
+    ['BYRADIUS', '1', 'm'],
+  ];
+  const more = source.options(options.map((option) => () => option));
+  return [
+    ['GEOADD', 'places', ...Array.from({ length: 15 }, (_, name) => [...place(), String(name)]).flat()],
+    ['GEOSEARCH', 'places', ...(source.chance(0.5) ? [...polygon, ...more] : [...more, ...polygon])],
+    ['GEOSEARCHSTORE', 'found', 'places', ...polygon],
+    ['ZRANGE', 'found', '0', '-1'],
+  ];
+}
+
+const valkey: Group = {
+  name: 'valkey',
+  commands: [
+    ...STRINGS,
+    (source) => [...set(source), 'IFEQ', text(source), ...setOptions(source)],
+    (source) => ['DELIFEQ', keyOf(source, 'a'), text(source)],
+    (source) => ['BITCOUNT', source.key(), source.small()],
+    zadd,
+    (source) => ['ZSCAN', keyOf(source, 'c'), '0', 'COUNT', '1000', 'NOSCORES', ...match(source)],
+    (source) => [
+      'HSETEX',
+      source.key(),
+      source.pick(['NX', 'XX']),
+      ...source.pick([[], ['FNX'], ['FXX']]),
+      'FIELDS',
+      '1',
+      text(source),
+      'v',
+    ],
+    (source) => ['EVAL', "return {server.call('EXISTS', KEYS[1]), server == redis}", '1', source.key()],
+    (source) => ['HLEN', source.key()],
+    (source) => ['SCRIPT', ...source.pick([['LOAD', 'return 1'], ['FLUSH']])],
+    (source) => ['SCRIPT', 'SHOW', source.pick(['E0E1F9FABFC9D4800C877A703B823AC0578FF8DB', 'x'])],
+  ],
+  scenes: [polygons],
+  before: [['SCRIPT', 'FLUSH']],
+  compare: { zscan: 'unordered' },
+  // Valkey words the errors of these commands in its own way.
+  asMade: ([name = '']) => ['HSETEX', 'BITCOUNT', 'SCRIPT', 'EVAL'].includes(name),
+};
+
+export const NEWER: Readonly<Record<'redis' | 'valkey', readonly Group[]>> = {
+  redis: [strings, collections, streams],
+  valkey: [valkey],
+};
