@@ -22,7 +22,7 @@ interface Layer {
 export const LAYERS: Readonly<Record<string, Layer>> = {
   raft: { imports: [], typesOf: [], packages: [] },
   store: { imports: [], typesOf: [], packages: ['node:buffer', 'node:zlib', 'node:crypto'] },
-  formats: { imports: ['store'], typesOf: [], packages: ['node:buffer'] },
+  formats: { imports: ['store'], typesOf: [], packages: ['node:buffer', 'csv-parse', 'csv-parse/sync'] },
   memory: { imports: [], typesOf: [] },
   console: {
     imports: [],

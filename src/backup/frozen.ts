@@ -1,7 +1,7 @@
 /** The state of one moment as bytes, made in small slices while writes go on. */
-import { entriesOf } from '../embedded/export.ts';
-import type { Entry } from '../formats/format.ts';
-import { rdbEncoder } from '../formats/rdb.ts';
+import { entriesOf, rdbVersionOf } from '../embedded/export.ts';
+import type { Encoder, Entry } from '../formats/format.ts';
+import { rdbEncoder } from '../formats/rdb/encoder.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 
 /** Making a slice takes a fraction of a millisecond. */
@@ -30,7 +30,8 @@ export function freezeState(store: StateMachine): Frozen {
 export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
   const view = store.freeze();
   const libraries = [...store.meta.entries('libraries').values()];
-  const slices = rdbSlices(entriesOf(libraries, withKeys ? view : [], store.time), store.time);
+  const encoder = rdbEncoder(store.time, withKeys ? rdbVersionOf(store) : null);
+  const slices = rdbSlices(entriesOf(libraries, withKeys ? view : [], store.time), encoder);
   return {
     next: () => slices.next().value ?? null,
     heldBytes: () => view.heldBytes,
@@ -38,8 +39,7 @@ export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
   };
 }
 
-function* rdbSlices(entries: Iterable<Entry>, now: number): Generator<Buffer, undefined, void> {
-  const encoder = rdbEncoder(now);
+function* rdbSlices(entries: Iterable<Entry>, encoder: Encoder): Generator<Buffer, undefined, void> {
   let [waiting, bytes] = [[encoder.head], 0];
   for (const entry of entries) {
     const encoded = encoder.entry(entry);

@@ -1,7 +1,13 @@
 /** The verbs and their options, for commander. The code of a verb is loaded only when the verb is called. */
 import { Command, Option } from 'commander';
 
-import { type Format, FORMATS } from '../formats/format.ts';
+import {
+  type Format,
+  FORMATS,
+  IMPORT_FORMATS,
+  type ImportFormat,
+  type TextOptions,
+} from '../formats/format.ts';
 import { ConfigError, SETTINGS, readConfig, readOne, variableOf } from '../server/config.ts';
 import { VERSION } from '../server/version.ts';
 import type { DevFlags } from './dev/dev.ts';
@@ -293,13 +299,24 @@ function importCommand(): Command {
     .description(
       'Import a data file into a cluster or a data directory. The whole file is checked before anything is written. Existing keys of the same names are replaced.',
     )
-    .argument('<file>', 'the file; for append-only files from Redis 7 on, their manifest')
-    .addOption(formatOption('recognised by the beginning of the file'))
+    .argument('<file>', 'the file; for append-only files from Redis 7 on, their directory or manifest')
+    .addOption(formatOption('recognised by the name and the beginning of the file').choices(IMPORT_FORMATS))
     .option('--to <host:port>', `client port of any node of the cluster (default: ${DEFAULT_CLIENT_ADDRESS})`)
     .option('--into <dir>', 'instead: the data directory of an embedded store, created if missing')
     .addOption(userOption())
     .addOption(passwordOption())
-    .option('--db <number|all>', 'which database of a Redis file; needed if a database other than 0 has keys')
+    .option(
+      '--db <number|all>',
+      'put only this database, or all, into database 0 (default: each key keeps its database)',
+    )
+    .option('--encoding <name>', 'of a text file, such as windows-1252 (default: UTF-8 or UTF-16)')
+    .option(
+      '--key <name>',
+      'csv, jsonl: the column or member with the key; without --value, all the rest is stored',
+    )
+    .option('--value <name>', 'csv, jsonl: the column or member with the value')
+    .option('--no-header', 'csv: the first row holds data; columns are named 1, 2, and so on')
+    .option('--delimiter <character>', 'csv: a character, or tab (default: found in the first row)')
     .option('--lossy', "skip what can't be imported, and list it")
     .option(
       '--torn-end',
@@ -314,7 +331,7 @@ function importCommand(): Command {
 function exportCommand(): Command {
   return new Command('export')
     .description(
-      'Write all keys of a cluster or a data directory into a file. An export is no backup: it has no users and no settings, and under writes its keys are not of one moment. See kvorum backup.',
+      'Write all keys of a cluster or a data directory into a file. An export is no backup: it has no users and no settings. The keys of a Redis are not of one moment. See kvorum backup.',
     )
     .argument('<file>', 'the file; - is the standard output')
     .addOption(formatOption('by the ending of the file'))
@@ -324,6 +341,7 @@ function exportCommand(): Command {
     )
     .addOption(userOption())
     .addOption(passwordOption())
+    .option('--db <number>', 'only this database, as database 0 (default: all in rdb and resp, otherwise 0)')
     .option('--lossy', "skip what the format can't express, and list it")
     .action(async (file: string, options: ExportFlags) => {
       const { exportFrom } = await import('./transfer/verbs.ts');
@@ -337,8 +355,8 @@ interface CredentialFlags {
 }
 
 /** Flags as commander parses them. */
-export interface ImportFlags extends CredentialFlags {
-  readonly format?: Format;
+export interface ImportFlags extends CredentialFlags, TextOptions {
+  readonly format?: ImportFormat;
   readonly to?: string;
   readonly into?: string;
   readonly db?: string;
@@ -349,6 +367,7 @@ export interface ImportFlags extends CredentialFlags {
 export interface ExportFlags extends CredentialFlags {
   readonly format?: Format;
   readonly from?: string;
+  readonly db?: string;
   readonly lossy?: true;
 }
 

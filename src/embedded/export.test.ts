@@ -21,7 +21,9 @@ import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import type { Entry } from '../formats/format.ts';
 import { FileSink, writeEntries } from './export.ts';
 import { type Format, open, type Store } from './index.ts';
-import { sourceOf, wholeOf } from './load.ts';
+import { STORE_ABILITIES, wholeOf } from './load.ts';
+import { sourceOf } from './load-source.ts';
+import { encoderOf } from '../formats/formats.ts';
 
 let folder: string;
 let store: Store;
@@ -113,11 +115,11 @@ test('what is exported and loaded leaves time for others', async () => {
       yield { kind: 'string', key: `k${at}`, value: 'v', expiresAt: null };
     }
   })();
-  await writeEntries(await FileSink.open(path('file')), 'rdb', entries, () => {});
+  await writeEntries(await FileSink.open(path('file')), encoderOf('rdb', 0), entries, () => {});
   expect(exported.most()).toBeLessThanOrEqual(1000);
 
   const checked = counted();
-  await wholeOf(await sourceOf(path('file'), null), undefined, (_bytes, commands) => {
+  await wholeOf(await sourceOf(path('file'), null), undefined, STORE_ABILITIES, (_bytes, commands) => {
     if (commands > 0) checked.step();
   });
   expect(checked.most()).toBeLessThanOrEqual(1000);
@@ -158,7 +160,7 @@ test('what can not be read twice is not loaded', async () => {
 test('a file that is given up is closed', async () => {
   const openFiles = (): string[] => readdirSync('/proc/self/fd');
   // Larger than the read-ahead.
-  writeFileSync(path('damaged'), `{"version":2,"data":{"a":"${'x'.repeat(4 * 1024 * 1024)}"}}`);
+  writeFileSync(path('damaged'), `{"version":1,"data":{,"a":"${'x'.repeat(4 * 1024 * 1024)}"}}`);
   writeFileSync(path('refused'), `LPUSH a x\n${'SET b 1\n'.repeat(512 * 1024)}`);
   const before = openFiles().length;
   await expect(store.load(path('damaged'))).rejects.toMatchObject({ code: 'DAMAGED' });

@@ -4,7 +4,9 @@ import type { Stats } from 'node:fs';
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { encoderOf } from '../formats/formats.ts';
-import { type Entry, type Format, Unrepresentable } from '../formats/format.ts';
+import { type Encoder, type Entry, type Format, Unrepresentable } from '../formats/format.ts';
+import { rdbEncoder } from '../formats/rdb/encoder.ts';
+import { VERSION, VERSION_DEADLINES } from '../store/rdb/kinds.ts';
 import type { FrozenKey } from '../store/keyspace/view.ts';
 import { isExpired } from '../store/keyspace/keyspace.ts';
 import { dumpOf } from '../store/rdb/dump.ts';
@@ -12,7 +14,7 @@ import type { StateMachine } from '../store/state-machine.ts';
 import { isString, textOf } from '../store/types/value.ts';
 import { nodeStorage } from '../wal/node-storage.ts';
 import { StoreError } from './errors.ts';
-import { checkFormat } from './load.ts';
+import { checkFormat } from './load-source.ts';
 import { toText } from './text.ts';
 
 const CHUNK_BYTES: number = 1024 * 1024;
@@ -38,11 +40,10 @@ export interface Sink {
  */
 export async function writeEntries(
   sink: Sink,
-  format: Format,
+  encoder: Encoder,
   entries: Iterable<Entry> | AsyncIterable<Entry>,
   leaveOut: (refused: Unrepresentable) => void,
 ): Promise<number> {
-  const encoder = encoderOf(format, Date.now());
   let written = 0;
   let waiting = [encoder.head];
   let waitingBytes = encoder.head.length;
@@ -90,11 +91,13 @@ export async function exportFile(
 ): Promise<{ entries: number; path: string; bytes: number }> {
   checkFormat(format);
   const libraries = [...machine.meta.entries('libraries').values()];
+  const encoder =
+    format === 'rdb' ? rdbEncoder(Date.now(), rdbVersionOf(machine)) : encoderOf(format, Date.now());
   const frozen = machine.freeze();
   try {
     const sink = await FileSink.open(file);
     const all = entriesOf(libraries, frozen, now);
-    const written = await writeEntries(sink, format, sorted ? inOrder(all) : all, (refused) => {
+    const written = await writeEntries(sink, encoder, sorted ? inOrder(all) : all, (refused) => {
       const what = `${file}: ${format} has no words for ${refused.message}`;
       throw new StoreError('INVALID_ARGUMENT', what, refused);
     });
@@ -104,6 +107,11 @@ export async function exportFile(
   }
 }
 
+/** Returns the version of Redis's format that the present keys need. */
+export function rdbVersionOf({ databases }: StateMachine): number {
+  return databases.all.some((keyspace) => keyspace.hasExpiringParts) ? VERSION_DEADLINES : VERSION;
+}
+
 /** Yields the libraries, then the keys that have not expired at `now`. */
 export function* entriesOf(
   libraries: readonly string[],
@@ -111,15 +119,15 @@ export function* entriesOf(
   now: number,
 ): Generator<Entry, void, void> {
   for (const code of libraries) yield { kind: 'library', code };
-  for (const { key, image } of frozen) {
+  for (const { database, key, image } of frozen) {
     if (isExpired(image, now)) continue;
     const expiresAt = image.expiresAt === 0 ? null : image.expiresAt;
-    if (isString(image.value)) yield { kind: 'string', key, value: textOf(image.value), expiresAt };
+    if (isString(image.value)) yield { kind: 'string', database, key, value: textOf(image.value), expiresAt };
     else {
       const dump = dumpOf(image.value, now);
       if (dump === null)
         throw new StoreError('INVALID_ARGUMENT', `${toText(key)}: too large to be written as one value`);
-      yield { kind: 'dump', key, dump, expiresAt };
+      yield { kind: 'dump', database, key, dump, expiresAt };
     }
   }
 }

@@ -18,5 +18,5 @@ export type { ExecuteOptions } from './store.ts';
 export type { Value } from './value-reply.ts';
 export type { Change, Target, WatchOptions } from './watch.ts';
 export type { SnapshotInfo } from './snapshots.ts';
-export type { Format } from '../formats/format.ts';
+export type { Format, ImportFormat } from '../formats/format.ts';
 export { StoreError, type StoreErrorCode, CommandError } from './errors.ts';

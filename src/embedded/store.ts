@@ -15,7 +15,7 @@
  * as UTF-8, or bytes. `get` returns text and `getBuffer` returns bytes.
  */
 import { EventEmitter } from 'node:events';
-import type { Format } from '../formats/format.ts';
+import type { Format, ImportFormat } from '../formats/format.ts';
 import { HeapRoom } from '../memory/heap-room.ts';
 import { memoryThere } from '../memory/process-memory.ts';
 import { hasArity } from '../store/arity.ts';
@@ -591,7 +591,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * and rejects with `DAMAGED`. A refused command ends the load; the error says how many commands were run
    * before. Resolves to the number of commands when all their writes are durable.
    */
-  async load(file: string, format: Format | null = null): Promise<{ commands: number }> {
+  async load(file: string, format: ImportFormat | null = null): Promise<{ commands: number }> {
     this.#writer.check();
     const commands = await loadFile(file, format, this.#executor);
     await this.flush();

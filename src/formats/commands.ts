@@ -1,17 +1,20 @@
 /**
  * Commands that rebuild a value, whatever the key held before. Used for command files, and for values of a
- * snapshot that are too large for one request. Streams and Bloom filters have states that no commands lead
- * to, so they stay RESTORE.
+ * snapshot that are too large for one request. Streams and Bloom filters stay RESTORE while they are small.
  */
-import { doubleText } from '../store/base/double.ts';
+import { doubleText, parseDouble } from '../store/base/double.ts';
 import { valueOf } from '../store/rdb/restore.ts';
+import { BloomFilter } from '../store/types/bloom.ts';
 import { Hash } from '../store/types/hash.ts';
 import { List } from '../store/types/list.ts';
 import { MemberSet } from '../store/types/set.ts';
 import { SortedSet } from '../store/types/sorted-set.ts';
-import { isString, textOf } from '../store/types/value.ts';
+import { Stream } from '../store/types/stream.ts';
+import { formatId, MAX_ID, type StreamId, ZERO_ID } from '../store/types/stream-id.ts';
+import type { StreamEntry } from '../store/types/stream-node.ts';
+import { isString, textOf, type Value } from '../store/types/value.ts';
 
-type Command = readonly string[];
+export type Command = readonly string[];
 
 /**
  * Elements in one command at most, as in Redis's own append-only files. A command also ends as soon as it has
@@ -21,47 +24,126 @@ const ELEMENTS_MAX = 64;
 const PIECE_BYTES = 64 * 1024;
 /** A longer string is written in pieces of this size. */
 const STRING_PIECE_BYTES: number = 4 * 1024 * 1024;
+/** A larger value is rebuilt by several commands, each of which is a small request. */
+export const LARGE_BYTES: number = 8 * 1024 * 1024;
 
-/**
- * Returns the commands that rebuild the value in `dump`, which must be intact. None if `dump` holds no value.
- */
+/** Returns the commands that rebuild the value in `dump`, which must be intact. */
 export function* commandsOf(key: string, dump: string, expiresAt: number | null): Generator<Command> {
   const value = valueOf(Buffer.from(dump, 'latin1'));
-  if (value === undefined) return;
-  if (isString(value)) {
-    yield* stringCommands(key, textOf(value), expiresAt);
-    return;
-  }
-  if (value instanceof List) {
-    const elements: string[] = [];
-    value.visit(0, value.size, (element) => void elements.push(element));
-    yield ['DEL', key];
-    yield* inPieces(['RPUSH', key], elements, 1);
-  } else if (value instanceof MemberSet) {
-    const members: string[] = [];
-    value.visit((name) => void members.push(name));
-    yield ['DEL', key];
-    yield* inPieces(['SADD', key], members, 1);
-  } else if (value instanceof SortedSet) {
-    const members: string[] = [];
-    value.visit({ from: 0, to: value.size }, ({ name, score }) => void members.push(doubleText(score), name));
-    yield ['DEL', key];
-    yield* inPieces(['ZADD', key], members, 2);
-  } else if (value instanceof Hash) {
-    const fields: string[] = [];
-    const deadlines: Command[] = [];
-    value.visit(0, ({ name, value: text, expiresAt: deadline }) => {
-      fields.push(name, text);
-      if (deadline !== null) deadlines.push(['HPEXPIREAT', key, String(deadline), 'FIELDS', '1', name]);
-    });
-    yield ['DEL', key];
-    yield* inPieces(['HSET', key], fields, 2);
-    yield* deadlines;
-  } else {
-    yield restoreCommand(key, dump, expiresAt);
-    return;
-  }
+  if (value !== undefined && isString(value)) return yield* stringCommands(key, textOf(value), expiresAt);
+  const whole = dump.length <= LARGE_BYTES && (value instanceof Stream || value instanceof BloomFilter);
+  const adding = value === undefined || whole ? null : addingCommands(key, value);
+  if (adding === null) return yield restoreCommand(key, dump, expiresAt);
+  yield ['DEL', key];
+  yield* adding;
   if (expiresAt !== null) yield ['PEXPIREAT', key, String(expiresAt)];
+}
+
+/** Returns the commands that add the content of a value to a key; null if its type has none. */
+export function addingCommands(key: string, value: Value): Iterable<Command> | null {
+  if (isString(value)) return stringCommands(key, textOf(value), null);
+  const elements: string[] = [];
+  if (value instanceof List) {
+    value.visit(0, value.size, (element) => void elements.push(element));
+    return inPieces(['RPUSH', key], elements, 1);
+  }
+  if (value instanceof MemberSet) {
+    value.visit((name) => void elements.push(name));
+    return inPieces(['SADD', key], elements, 1);
+  }
+  if (value instanceof SortedSet) {
+    value.visit(
+      { from: 0, to: value.size },
+      ({ name, score }) => void elements.push(doubleText(score), name),
+    );
+    return inPieces(['ZADD', key], elements, 2);
+  }
+  if (value instanceof Hash) return hashCommands(key, value);
+  if (value instanceof Stream) return streamCommands(key, value);
+  return value instanceof BloomFilter ? bloomCommands(key, value) : null;
+}
+
+function* hashCommands(key: string, hash: Hash): Generator<Command> {
+  const fields: string[] = [];
+  const deadlines: Command[] = [];
+  hash.visit(0, ({ name, value, expiresAt }) => {
+    fields.push(name, value);
+    if (expiresAt !== null) deadlines.push(['HPEXPIREAT', key, String(expiresAt), 'FIELDS', '1', name]);
+  });
+  yield* inPieces(['HSET', key], fields, 2);
+  yield* deadlines;
+}
+
+/** Keeps everything but the times at which consumers were last seen. */
+function* streamCommands(key: string, stream: Stream): Generator<Command> {
+  const entries: StreamEntry[] = [];
+  stream.visit(ZERO_ID, MAX_ID, (entry) => void entries.push(entry));
+  const first = entries[0]?.id ?? MAX_ID;
+  const groups: Command[] = [];
+  // XCLAIM needs the entry, so one that is pending but deleted is added for the time being.
+  const gone = new Set<StreamId>();
+  stream.groups.visit(0, stream.groups.size, ({ name, lastId, entriesRead, consumers, pending }) => {
+    groups.push(['XGROUP', 'CREATE', key, name, formatId(lastId), 'ENTRIESREAD', String(entriesRead)]);
+    consumers.visit(
+      0,
+      consumers.size,
+      (each) => void groups.push(['XGROUP', 'CREATECONSUMER', key, name, each.name]),
+    );
+    pending.visit(0, pending.size, ({ id, consumer, deliveredAt, deliveries }) => {
+      if (stream.get(id) === undefined) gone.add(id);
+      const delivery = ['TIME', String(deliveredAt), 'RETRYCOUNT', String(deliveries), 'JUSTID', 'FORCE'];
+      groups.push(['XCLAIM', key, name, consumer, '0', formatId(id), ...delivery]);
+    });
+  });
+  for (const id of gone) entries.push({ id, fields: [''], values: [''] });
+  if (entries.length === 0) yield ['XADD', key, 'MAXLEN', '0', '0-1', '', ''];
+  for (const { id, fields, values } of entries.sort((a, b) => (a.id < b.id ? -1 : 1)))
+    yield ['XADD', key, formatId(id), ...fields.flatMap((field, at) => [field, values[at] ?? ''])];
+  const added = ['ENTRIESADDED', String(stream.entriesAdded), 'MAXDELETEDID', formatId(stream.maxDeletedId)];
+  yield* groups;
+  // Unlike XDEL, XTRIM leaves the highest deleted id alone.
+  if (gone.size > 0) yield ['XTRIM', key, 'MINID', formatId(first)];
+  yield* inPieces(['XDEL', key], [...gone].filter((id) => id > first).map(formatId), 1);
+  yield ['XSETID', key, formatId(stream.lastId), ...added];
+}
+
+function* bloomCommands(key: string, filter: BloomFilter): Generator<Command> {
+  yield ['BF.LOADCHUNK', key, '1', filter.header().toString('latin1')];
+  for (let at = 0; ; ) {
+    const bytes = filter.dump(at, STRING_PIECE_BYTES);
+    if (bytes === null) return;
+    at += bytes.length;
+    yield ['BF.LOADCHUNK', key, String(at + 1), bytes];
+  }
+}
+
+/** Commands that do the same in pieces: the arguments of their head, and of each element. */
+const DIVISIBLE = new Map<string, readonly [head: number, each: number]>([
+  ...['DEL', 'UNLINK'].map((name) => [name, [1, 1]] as const),
+  ...['SADD', 'SREM', 'LPUSH', 'RPUSH', 'HDEL', 'ZREM', 'PFADD'].map((name) => [name, [2, 1]] as const),
+  ...['HSET', 'HMSET', 'ZADD'].map((name) => [name, [2, 2]] as const),
+  ['MSET', [1, 2]],
+]);
+
+/** Returns the bytes of a command in RESP. */
+export function requestBytes(args: Command): number {
+  let bytes = 3 + String(args.length).length;
+  for (const { length } of args) bytes += length + 5 + String(length).length;
+  return bytes;
+}
+
+/** Returns smaller commands that do the same as a large one, or else the command itself. */
+export function divided(args: Command): Iterable<Command> {
+  if (requestBytes(args) <= LARGE_BYTES) return [args];
+  const [typed = '', key = '', first = '', option = '', deadline] = args;
+  const name = typed.toUpperCase();
+  if (name === 'SET' && args.length === 3) return stringCommands(key, first, null);
+  if (name === 'SET' && args.length === 5 && option === 'PXAT')
+    return stringCommands(key, first, Number(deadline));
+  const [head = 0, each = 1] = DIVISIBLE.get(name) ?? [];
+  const hasOptions = name === 'ZADD' && parseDouble(first) === undefined;
+  if (head === 0 || hasOptions || (args.length - head) % each !== 0) return [args];
+  return inPieces(args.slice(0, head), args.slice(head), each);
 }
 
 /** Returns the command that replaces whatever the key held by a value. */

@@ -13,7 +13,6 @@
  *
  * None of the formats has a checksum: everything of the right shape is taken for data.
  */
-import { FormatError } from '../store/base/bytes.ts';
 import { valueOf } from '../store/rdb/restore.ts';
 import { isString, textOf } from '../store/types/value.ts';
 import { type Encoder, type Entry, quoted, type ReadCommand, Unrepresentable } from './format.ts';
@@ -113,7 +112,7 @@ export function plainOf(entry: Entry): { readonly key: string; readonly value: s
 
 function stringIn(dump: string, key: string): string {
   const value = valueOf(Buffer.from(dump, 'latin1'));
-  if (value === undefined) throw new FormatError(`the dump of ${quoted(key)} is none`, 0);
+  if (value === undefined) throw new Unrepresentable(`${quoted(key)}, which is no string`);
   if (!isString(value)) throw new Unrepresentable(`${quoted(key)}, which is a ${value.type}`);
   return textOf(value);
 }

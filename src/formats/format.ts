@@ -14,7 +14,7 @@
  * never left out silently.
  *
  * Nothing here opens a file. A reader holds one record at a time, and trusts a length in a file only when the
- * announced bytes are there. The first error in a file ends the reading with a {@link DamagedFile}.
+ * announced bytes are there. The first error in a file ends the reading with a `FileError`.
  *
  * Keys, values and arguments are byte strings: one character per byte.
  */
@@ -27,6 +27,34 @@
 export type Format = 'json' | 'binary' | 'kvsp' | 'kvlg' | 'rdb' | 'resp';
 export const FORMATS: readonly Format[] = ['json', 'binary', 'kvsp', 'kvlg', 'rdb', 'resp'];
 
+/**
+ * A format that can be read. Beyond those that can be written: `object` (a plain JSON object), `jsonl` (JSON
+ * records, one a line or in an array) and `csv`.
+ */
+export type ImportFormat = Format | 'object' | 'jsonl' | 'csv';
+export const IMPORT_FORMATS: readonly ImportFormat[] = [...FORMATS, 'object', 'jsonl', 'csv'];
+
+/** Returns the format if files can be written in it, otherwise null. */
+export function writable(format: ImportFormat): Format | null {
+  return FORMATS.find((each) => each === format) ?? null;
+}
+
+export function hasDatabases(format: Format): boolean {
+  return format === 'rdb' || format === 'resp';
+}
+
+/** What the user says about a text file. */
+export interface TextOptions {
+  /** Name of the encoding; `binary`: typed commands may hold any bytes. Default: UTF-8 or UTF-16. */
+  readonly encoding?: string;
+  /** Names of the columns or members that hold keys and values. */
+  readonly key?: string;
+  readonly value?: string;
+  /** False: the first row of a table holds data, and columns are named 1, 2, and so on. */
+  readonly header?: boolean;
+  readonly delimiter?: string;
+}
+
 /** A command to run, and its offset in the file. */
 export interface ReadCommand {
   readonly args: readonly string[];
@@ -36,25 +64,31 @@ export interface ReadCommand {
 }
 
 /** Options of a reader. */
-export interface Reading {
+export interface Reading extends TextOptions {
   /**
    * Whether to check the inside of every value, and not only find its end. For the first reading of a file.
    */
   readonly check: boolean;
   /** Called for content that can't be taken over. Throws, or lets the reader go on without it. */
   readonly leaveOut: (what: string, offset: number) => void;
+  /** Called for a key without elements, which is skipped. */
+  readonly onEmpty?: () => void;
+  /** Called when the file turns out to be the append-only file of a server. */
+  readonly onAppendOnly?: () => void;
+}
+
+interface EntryKey {
+  /** Missing: 0. */
+  readonly database?: number;
+  readonly key: string;
+  readonly expiresAt: number | null;
 }
 
 /** Input of an encoder. */
 export type Entry =
-  | {
-      readonly kind: 'string';
-      readonly key: string;
-      readonly value: string;
-      readonly expiresAt: number | null;
-    }
+  | (EntryKey & { readonly kind: 'string'; readonly value: string })
   /** Any value, as DUMP gives it. */
-  | { readonly kind: 'dump'; readonly key: string; readonly dump: string; readonly expiresAt: number | null }
+  | (EntryKey & { readonly kind: 'dump'; readonly dump: string })
   /** A library of functions. */
   | { readonly kind: 'library'; readonly code: string };
 
@@ -81,6 +115,7 @@ export const RECOGNISED_BYTES = 64;
 /** The first bytes of files, by format. */
 const MAGICS: readonly (readonly [string, Format])[] = [
   ['REDIS', 'rdb'],
+  ['VALKEY', 'rdb'],
   ['KVSP', 'kvsp'],
   ['KVLG', 'kvlg'],
   ['\x00KV\xdb', 'binary'],
@@ -90,17 +125,44 @@ const MAGICS: readonly (readonly [string, Format])[] = [
   // A manifest of Redis's append-only files.
   ['file ', 'resp'],
 ];
-/** A byte order mark may come first. */
-const JSON_START = /^(?:\xef\xbb\xbf)?[ \t\r\n]*\{/;
-const INLINE_START = /^[ \t\r\n]*[A-Za-z]/;
+/** How text files begin, behind a byte order mark and blank lines. */
+const TEXT_STARTS: readonly (readonly [RegExp, ImportFormat])[] = [
+  [/^\{/, 'json'],
+  [/^\[/, 'jsonl'],
+  [/^(?:sep=|"?key"?[,;\t|])/i, 'csv'],
+  [/^(?:"?[A-Za-z]|[*#])/, 'resp'],
+];
 
-/** Returns the format of a file that begins with these bytes; null if there is none. */
-export function recognise(start: Uint8Array): Format | null {
+/**
+ * Returns the format of a file that begins with these bytes; null if there is none. `json` stands for all
+ * files that begin with an object: see `shapeOf`.
+ */
+export function recognise(start: Uint8Array): ImportFormat | null {
   const text = Buffer.from(start.subarray(0, RECOGNISED_BYTES)).toString('latin1');
   const found = MAGICS.find(([magic]) => text.startsWith(magic));
   if (found !== undefined) return found[1];
-  if (JSON_START.test(text)) return 'json';
-  return INLINE_START.test(text) ? 'resp' : null;
+  const content = text.replace(/^(?:\xef\xbb\xbf)?[ \t\r\n]*/, '');
+  return TEXT_STARTS.find(([pattern]) => pattern.test(content))?.[1] ?? null;
+}
+
+/** The first bytes of files that people may take for importable ones. */
+const OTHERS: readonly (readonly [string, string])[] = [
+  ['\x1f\x8b', 'compressed with gzip; unpack it first'],
+  ['\x28\xb5\x2f\xfd', 'compressed with zstd; unpack it first'],
+  ['\xfd7zXZ', 'compressed with xz; unpack it first'],
+  ['BZh9', 'compressed with bzip2; unpack it first'],
+  ['PK\x03\x04', 'a ZIP archive or a workbook; unpack it, or save the sheet as CSV'],
+  ['\xd0\xcf\x11\xe0', 'a file of Microsoft Office; save the sheet as CSV'],
+  ['SQLite format 3', 'a database of SQLite; write the table as CSV'],
+  ['```', 'a code block of Markdown; remove the lines with ```'],
+  ['{\\rtf', 'rich text; save it as plain text'],
+  ['\xff\xfe\0\0', 'text in UTF-32; save it as UTF-8'],
+  ['\0\0\xfe\xff', 'text in UTF-32; save it as UTF-8'],
+];
+
+/** Names a file of another sort, with the remedy; null if the sort is not known. */
+export function otherSort(start: Buffer): string | null {
+  return OTHERS.find(([magic]) => start.toString('latin1').startsWith(magic))?.[1] ?? null;
 }
 
 /** Other endings that people give files. */

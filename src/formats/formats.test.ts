@@ -23,9 +23,17 @@ import { LIBRARY, MANIFEST, readSaid, SNAPSHOT } from '../../test/formats/snapsh
 import { crc64 } from '../store/rdb/crc64.ts';
 import { Harness } from '../store/testing/harness.ts';
 import { commandsOf } from './commands.ts';
-import { type Entry, type Format, FORMATS, type ReadCommand, recognise, Unrepresentable } from './format.ts';
+import {
+  type Entry,
+  type Format,
+  FORMATS,
+  type ImportFormat,
+  type ReadCommand,
+  recognise,
+  Unrepresentable,
+} from './format.ts';
 import { encoderOf, readFormat } from './formats.ts';
-import { DamagedFile, Input } from './input.ts';
+import { DamagedFile, FileError, Input } from './input.ts';
 import { encodeCommand, isManifest, manifestFiles } from './resp.ts';
 
 const GOLDEN = join(import.meta.dirname, '../../test/fixtures/formats');
@@ -43,7 +51,7 @@ interface Read {
   readonly leftOut: string[];
 }
 
-async function read(format: Format, bytes: Uint8Array, size = 65_536, check = true): Promise<Read> {
+async function read(format: ImportFormat, bytes: Uint8Array, size = 65_536, check = true): Promise<Read> {
   const leftOut: string[] = [];
   const commands: ReadCommand[] = [];
   const reading = { check, leaveOut: (what: string): void => void leftOut.push(what) };
@@ -58,7 +66,7 @@ async function argsIn(format: Format, bytes: Uint8Array, size?: number): Promise
   return commands.map(({ args }) => [...args]);
 }
 
-async function damageIn(format: Format, bytes: Uint8Array): Promise<DamagedFile> {
+async function damageIn(format: ImportFormat, bytes: Uint8Array): Promise<DamagedFile> {
   const error: unknown = await read(format, bytes).then(
     () => null,
     (thrown: unknown) => thrown,
@@ -168,7 +176,7 @@ test.each<[Format, Buffer]>([
 });
 
 test('what begins like no format is not taken for one', () => {
-  for (const bytes of ['', '\x00\x01', '[1]', '\x1f\x8b', '<xml>'])
+  for (const bytes of ['', '\x00\x01', '\x1f\x8b', '<xml>'])
     expect(recognise(Buffer.from(bytes, 'latin1'))).toBe(null);
 });
 
@@ -229,14 +237,15 @@ describe('rdb', () => {
     ]);
   });
 
-  test('a hash of Redis 2.4 becomes commands, and needs no checksum', async () => {
+  test('a hash of Redis 2.4 becomes one of today, and needs no checksum', async () => {
     const zipmap = '\x02\x01a\x01\x00b\x01c\x02\x01dd.\xff';
-    expect(
-      await argsIn('rdb', snapshot(2, `\x09\x01k${String.fromCharCode(zipmap.length)}${zipmap}`)),
-    ).toEqual([
-      ['DEL', 'k'],
-      ['HSET', 'k', 'a', 'b', 'c', 'dd'],
-    ]);
+    const store = new Harness();
+    for (const args of await argsIn(
+      'rdb',
+      snapshot(2, `\x09\x01k${String.fromCharCode(zipmap.length)}${zipmap}`),
+    ))
+      store.run(...args);
+    expect(store.run('HMGET', 'k', 'a', 'c')).toEqual(['b', 'dd']);
   });
 
   test('what belongs to other modules is named and left out', async () => {
@@ -336,7 +345,6 @@ describe('resp', () => {
   test.each([
     ['SET a 1\nMULTI\nSET b 2\n', 'the end of the file, in the transaction that begins at byte 8', 8],
     ['SET a 1\n*2\r\n$3\r\nDE', 'the end of the file, inside what begins at byte 8', 8],
-    ['SUBSCRIBE a\n', 'SUBSCRIBE at byte 0', null],
     ['*1\r\n$3\r\nGETxx', '78 78 ("xx")', null],
     ['\x00\x01', '00 01 ("..")', null],
     ['SET "a\n', '53 45 54 20 22 61 0a ("SET \\"a.")', null],
@@ -433,15 +441,7 @@ test.each<[Format, string | Buffer, number, string, string]>([
     'no value for a deleted key',
     'one of 1 bytes',
   ],
-  ['json', '{"version": 2}', 12, 'version 1', '32 7d ("2}")'],
   ['json', '{"version": 1}', 14, 'a member "data" before the end', 'none'],
-  [
-    'json',
-    '{"version": 1, "data": {"a": null}}',
-    29,
-    'a value, which is a string or a number',
-    '6e 75 6c 6c 7d 7d ("null}}")',
-  ],
   [
     'json',
     '{"version": 1, "data": {"a": "\\ud800"}}',
@@ -457,7 +457,6 @@ test.each<[Format, string | Buffer, number, string, string]>([
     'the end of the file, inside what begins at byte 32',
   ],
   ['json', '{"version": 1, "data": {}} x', 27, 'the end of the file', '78 ("x")'],
-  ['rdb', 'REDIS0013', 5, 'a version from 0001 to 0012', '"0013"'],
   ['rdb', 'REDIS0011\x08', 9, 'a key, or what is known to stand between keys', ''],
 ])('%s: %j', async (format, bytes, offset, expected, found) => {
   const damage = await damageIn(format, Buffer.from(bytes as string, 'latin1'));
@@ -501,9 +500,7 @@ test('a record that never ends is given up', async () => {
   }
   const reading = { check: true, leaveOut: (): void => {} };
   const reader = readFormat('rdb', new Input('a file', endless(), 1_000_000), reading);
-  await expect(reader.next()).rejects.toThrow(
-    'expected at most 1000000 bytes until the length of an element',
-  );
+  await expect(reader.next()).rejects.toThrow('a value of more than 1000000 bytes, which is the limit');
   expect(given).toBeLessThan(60);
 });
 
@@ -555,7 +552,7 @@ describe('fuzz', () => {
             const { commands } = await read(format, bytes, size);
             for (const { args } of commands) expect(args.length).toBeGreaterThan(0);
           } catch (error) {
-            if (!(error instanceof DamagedFile)) throw error;
+            if (!(error instanceof FileError)) throw error;
             expect(error.offset).toBeLessThanOrEqual(bytes.length);
           }
         },
@@ -590,7 +587,7 @@ describe('fuzz', () => {
         try {
           await read(format, Buffer.concat([start, rest]), 50);
         } catch (error) {
-          if (!(error instanceof DamagedFile)) throw error;
+          if (!(error instanceof FileError)) throw error;
         }
       }),
       { numRuns: 1000 },

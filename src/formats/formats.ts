@@ -1,20 +1,29 @@
 /** All formats by their names. */
+import { readCsv } from './csv.ts';
 import { binaryEncoder, logEncoder, readBinary, readLog, readSnapshot, snapshotEncoder } from './entries.ts';
-import type { Encoder, Format, ReadCommand, Reading } from './format.ts';
+import type { Encoder, Format, ImportFormat, ReadCommand, Reading } from './format.ts';
 import type { Input } from './input.ts';
-import { jsonEncoder, readJson } from './json.ts';
-import { rdbEncoder, readRdb } from './rdb.ts';
+import { jsonEncoder, readJson, readObject } from './json.ts';
+import { readJsonLines } from './json-lines.ts';
+import { rdbEncoder } from './rdb/encoder.ts';
+import { isSnapshot } from './rdb/parts.ts';
 import { readResp, respEncoder } from './resp.ts';
 
 /** Reads the commands of a file, to its end. */
 export async function* readFormat(
-  format: Format,
+  format: ImportFormat,
   input: Input,
   reading: Reading,
 ): AsyncGenerator<ReadCommand> {
   switch (format) {
     case 'json':
       return yield* readJson(input);
+    case 'object':
+      return yield* readObject(input);
+    case 'jsonl':
+      return yield* readJsonLines(input, reading);
+    case 'csv':
+      return yield* readCsv(input, reading);
     case 'binary':
       return yield* readBinary(input);
     case 'kvsp':
@@ -22,11 +31,9 @@ export async function* readFormat(
     case 'kvlg':
       return yield* readLog(input);
     case 'rdb':
-      yield* readRdb(input, reading);
-      if (!(await input.atEnd())) input.wrong('the end of the file', 'more bytes');
-      return;
+      return yield* readResp(input, reading, true);
     case 'resp':
-      return yield* readResp(input, reading);
+      return yield* readResp(input, reading, await isSnapshot(input));
     default:
       format satisfies never;
   }

@@ -16,11 +16,34 @@ const FOUND_BYTES = 16;
 
 const EMPTY: Buffer = Buffer.alloc(0);
 
+/** A file can't be read on from `offset`. */
+export abstract class FileError extends Error {
+  readonly offset: number;
+  readonly #subject: string;
+  readonly #reason: string;
+
+  constructor(subject: string, offset: number, reason: string) {
+    super(`${subject} at byte ${offset}: ${reason}`);
+    this.offset = offset;
+    this.#subject = subject;
+    this.#reason = reason;
+  }
+
+  /** Returns the message with other words for the place, such as its line. */
+  at(place: string): string {
+    return `${this.#subject} at ${place}: ${this.#reason}`;
+  }
+}
+
+/** The file may be sound, but its content is unknown, ambiguous or beyond a limit. */
+export class UnreadableFile extends FileError {
+  override readonly name = 'UnreadableFile';
+}
+
 /** The bytes at `offset` are not as expected. */
-export class DamagedFile extends Error {
+export class DamagedFile extends FileError {
   override readonly name = 'DamagedFile';
   readonly file: string;
-  readonly offset: number;
   readonly expected: string;
   readonly found: string;
   /** If the file merely ends too early: everything before this offset is whole. */
@@ -35,9 +58,8 @@ export class DamagedFile extends Error {
       wholeTo = null,
     }: Omit<Damage, 'wholeTo'> & { readonly wholeTo?: number | null },
   ) {
-    super(`${file} is damaged at byte ${offset}: expected ${expected}, found ${found}`);
+    super(`${file} is damaged`, offset, `expected ${expected}, found ${found}`);
     this.file = file;
-    this.offset = offset;
     this.expected = expected;
     this.found = found;
     this.wholeTo = wholeTo;
@@ -97,6 +119,11 @@ export class Cursor extends ByteReader {
       expected,
       found: found ?? foundIn(this.#record.subarray(offset - this.#start)),
     });
+  }
+
+  /** Throws an {@link UnreadableFile}. */
+  refuse(reason: string, offset: number = this.offset): never {
+    throw new UnreadableFile(this.#file, offset, reason);
   }
 
   /** Requires that this many more bytes are there for `what`. */
@@ -214,6 +241,24 @@ export class Input {
     throw new DamagedFile(this.file, { offset: this.offset, expected, found, wholeTo });
   }
 
+  /** Throws an {@link UnreadableFile}. */
+  refuse(reason: string, offset: number = this.offset): never {
+    throw new UnreadableFile(this.file, offset, reason);
+  }
+
+  /** Returns the next `count` bytes without reading them; fewer at the end of the file. */
+  peek(count: number): Promise<Buffer> {
+    return this.read((cursor) => {
+      if (!cursor.last) cursor.need(count, 'more');
+      return cursor.ahead().subarray(0, count);
+    });
+  }
+
+  /** Yields all bytes that were not read yet, as they arrive. */
+  async *rest(): AsyncGenerator<Buffer> {
+    while (!(await this.atEnd())) yield await this.read((cursor) => cursor.view(cursor.remaining, 'more'));
+  }
+
   /** Ends the reading. */
   async close(): Promise<void> {
     await this.#chunks.return?.();
@@ -231,7 +276,12 @@ export class Input {
 
   async #fetch({ needed, what }: Short): Promise<void> {
     const rest = this.#buffer.subarray(this.#at);
-    if (needed > this.#recordBytesMax || rest.length >= this.#recordBytesMax)
+    // Most of such a record has arrived, so its length is no mere claim of damaged bytes.
+    if (needed > this.#recordBytesMax && 2 * rest.length > this.#recordBytesMax)
+      this.refuse(
+        `a value of more than ${this.#recordBytesMax} bytes, which is the limit; trim or divide it`,
+      );
+    if (needed > this.#recordBytesMax)
       throw new DamagedFile(this.file, {
         offset: this.offset,
         expected: `at most ${this.#recordBytesMax} bytes until ${what}`,

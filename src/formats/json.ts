@@ -14,142 +14,79 @@
  * Keys and values are bytes, and JSON is text: the text is their UTF-8, and bytes that are not UTF-8 can't be
  * written. Numbers among the values are read as the characters that they are written with. Order and white
  * space are ignored when reading.
+ *
+ * A plain object is read like `data`, and its values may be of any sort.
  */
 import { isUtf8 } from 'node:buffer';
 import { plainOf } from './entries.ts';
 import { type Encoder, quoted, type ReadCommand, Unrepresentable } from './format.ts';
 import type { Cursor, Input } from './input.ts';
+import { expectEnd, itemsOf, next, nextInFile, readName, readValue } from './json-tokens.ts';
 
 const VERSION = '1';
-const SPACES = new Set([0x20, 0x09, 0x0a, 0x0d]);
-const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
-const BYTE_ORDER_MARK = 0xef;
-/** A byte that can't be part of a number or word. */
-const WORD_END = /[^-+.0-9A-Za-z]/;
-const WORD_CHARACTERS_MAX = 400;
+const AS_OBJECT = 'the format object takes each member of the outer object as a key';
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
-export async function* readJson(input: Input): AsyncGenerator<ReadCommand> {
-  await input.read((cursor) => {
-    if (cursor.peek() === BYTE_ORDER_MARK) cursor.view(3, 'a byte order mark');
-    expect(cursor, '{');
-  });
+/** Tells apart the formats that begin with an object. May read the whole object for that. */
+export async function shapeOf(input: Input): Promise<'json' | 'object' | 'jsonl'> {
+  if ((await nextInFile(input)) === '[') return 'jsonl';
   const seen = new Set<string>();
-  let first = true;
-  while (await input.read((cursor) => more(cursor, first))) {
-    first = false;
-    const { offset } = input;
-    const name = await input.read((cursor) => readName(cursor));
+  for await (const _ of itemsOf(input, '}')) {
+    const [name, first] = await input.read((cursor) => [readName(cursor), next(cursor)] as const);
+    const isData = name === 'data' && first === '{';
+    seen.add(isData || ['version', 'key', 'value'].includes(name) ? name : 'other');
+    if (seen.has('version') && seen.has('data')) return 'json';
+    if (isData) for await (const _ of readMembers(input, readValue));
+    else await input.read(readValue);
+  }
+  if ((await nextInFile(input)) === '{') return 'jsonl';
+  if (seen.size === 2 && seen.has('key') && seen.has('value'))
+    input.refuse('"key" and "value" may be one record or two keys; give the format jsonl or object', 0);
+  return 'object';
+}
+
+export async function* readObject(input: Input): AsyncGenerator<ReadCommand> {
+  await nextInFile(input);
+  yield* readMembers(input, readValue);
+  await expectEnd(input);
+}
+
+export async function* readJson(input: Input): AsyncGenerator<ReadCommand> {
+  await nextInFile(input);
+  const seen = new Set<string>();
+  for await (const offset of itemsOf(input, '}')) {
+    const name = await input.read(readName);
     if (seen.has(name)) input.wrong(`one member ${quoted(name)}`, `a second one at byte ${offset}`);
     seen.add(name);
-    if (name === 'data') yield* readData(input);
-    else await input.read((cursor) => readMember(cursor, name));
+    if (name === 'data') yield* readMembers(input, readScalar);
+    else {
+      const value = await input.read(readScalar);
+      if (name === 'version' && value !== VERSION)
+        input.refuse(
+          `{version, data} has only version ${VERSION}, not ${quoted(value)}; ${AS_OBJECT}`,
+          offset,
+        );
+    }
   }
   for (const name of ['version', 'data'])
     if (!seen.has(name)) input.wrong(`a member ${quoted(name)} before the end`, 'none');
-  while (!(await input.atEnd()))
-    await input.read((cursor) => {
-      if (!SPACES.has(cursor.byte('a space'))) cursor.wrong('the end of the file', cursor.offset - 1);
-    });
+  await expectEnd(input);
 }
 
-async function* readData(input: Input): AsyncGenerator<ReadCommand> {
-  await input.read((cursor) => expect(cursor, '{'));
-  let first = true;
-  while (await input.read((cursor) => more(cursor, first))) {
-    first = false;
-    const { offset } = input;
-    const args = await input.read((cursor) => ['SET', readName(cursor), readScalar(cursor, 'a value')]);
-    yield { args, database: 0, offset };
-  }
+async function* readMembers(input: Input, read: (cursor: Cursor) => string): AsyncGenerator<ReadCommand> {
+  for await (const offset of itemsOf(input, '}'))
+    yield {
+      args: await input.read((cursor) => ['SET', readName(cursor), read(cursor)]),
+      database: 0,
+      offset,
+    };
 }
 
-/** Whether an object has another member. Moves past the comma, or past the closing brace. */
-function more(cursor: Cursor, first: boolean): boolean {
-  skipSpaces(cursor);
-  const next = String.fromCharCode(cursor.peek() ?? 0);
-  if (first ? next !== '}' && next !== '"' : next !== '}' && next !== ',')
-    cursor.wrong(first ? 'a member or }' : ', or }');
-  if (next === '"') return true;
-  cursor.byte(next);
-  return next === ',';
-}
-
-/** Reads `"name":`. */
-function readName(cursor: Cursor): string {
-  skipSpaces(cursor);
-  const name = readString(cursor, 'a key');
-  expect(cursor, ':');
-  return name;
-}
-
-/** Reads a member other than `data`. */
-function readMember(cursor: Cursor, name: string): void {
-  skipSpaces(cursor);
-  const at = cursor.offset;
-  const value = readScalar(cursor, `the ${name}`);
-  if (name === 'version' && value !== VERSION) cursor.wrong(`version ${VERSION}`, at);
-}
-
-/** Reads a string, or a number as its characters. */
-function readScalar(cursor: Cursor, what: string): string {
-  skipSpaces(cursor);
-  if (cursor.peek() === QUOTE) return readString(cursor, what);
-  const at = cursor.offset;
-  const text = cursor.ahead().toString('latin1', 0, WORD_CHARACTERS_MAX);
-  const size = text.search(WORD_END);
-  if (size === -1 && text.length < WORD_CHARACTERS_MAX) cursor.need(text.length + 1, what);
-  const word = size === -1 ? text : text.slice(0, size);
-  if (!/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?$/.test(word))
-    cursor.wrong(`${what}, which is a string or a number`, at);
-  return cursor.characters(word.length, what);
-}
-
-/** Reads a string, and returns the bytes of its UTF-8. */
-function readString(cursor: Cursor, what: string): string {
-  const start = cursor.offset;
-  if (cursor.peek() !== QUOTE) cursor.wrong(`${what} in quotes`);
-  const bytes = cursor.ahead();
-  let at = 1;
-  let escaped = false;
-  for (; bytes[at] !== QUOTE; at++) {
-    const byte = bytes[at];
-    if (byte === undefined) return cursor.lack(at + 1, `the end of ${what}`);
-    if (byte < 0x20) cursor.wrong(`${what} without control characters`, start + at);
-    if (byte === BACKSLASH) {
-      escaped = true;
-      at++;
-    }
-  }
-  const whole = cursor.view(at + 1, what);
-  if (!isUtf8(whole)) cursor.wrong(`${what} in UTF-8`, start);
-  if (!escaped) return whole.toString('latin1', 1, at);
-  const text = unescaped(whole);
-  if (text === null) return cursor.wrong(`${what} with escapes that JSON knows, of whole characters`, start);
-  return Buffer.from(text).toString('latin1');
-}
-
-function unescaped(whole: Buffer): string | null {
-  try {
-    const text = JSON.parse(whole.toString()) as string;
-    return text.isWellFormed() ? text : null;
-  } catch {
-    return null;
-  }
-}
-
-function expect(cursor: Cursor, character: string): void {
-  skipSpaces(cursor);
-  if (cursor.peek() !== character.charCodeAt(0)) cursor.wrong(character);
-  cursor.byte(character);
-}
-
-/** Skips spaces. Something else must follow. */
-function skipSpaces(cursor: Cursor): void {
-  while (SPACES.has(cursor.peek() ?? -1)) cursor.byte('a space');
-  cursor.need(1, 'more');
+function readScalar(cursor: Cursor): string {
+  if ('{[tfn'.includes(next(cursor)))
+    cursor.refuse(`values in {version, data} are strings or numbers; ${AS_OBJECT}`);
+  return readValue(cursor);
 }
 
 // --- Writing -----------------------------------------------------------------------------------------------

@@ -8,20 +8,21 @@
  *
  * From Redis 7 on an append-only file is a folder of several files, and a manifest gives their order.
  */
+import { isUtf8 } from 'node:buffer';
 import { MAX_STRING_BYTES } from '../store/base/bytes.ts';
 import { splitWords } from '../store/base/split-words.ts';
 import { commandsOf, stringCommands } from './commands.ts';
 import type { Encoder, Entry, ReadCommand, Reading } from './format.ts';
 import type { Cursor, Input } from './input.ts';
-import { isSnapshot, readRdb } from './rdb.ts';
+import { readRdb } from './rdb/reader.ts';
+import { CR, LF, NOT_UTF8, skipMark } from './text.ts';
 
-const ARGUMENTS_MAX: number = 1024 * 1024;
+const ARGUMENTS_MAX: number = 2 ** 31 - 1;
 const INLINE_BYTES_MAX: number = 64 * 1024;
 const LENGTH_DIGITS_MAX = 10;
 const STAR = 0x2a;
 const DOLLAR = 0x24;
-const HASH = 0x23;
-const LF = 0x0a;
+const NOTE = /^[ \t]*#/;
 
 /** Commands that concern a connection, or change its mode. They mean nothing in a file. */
 const OF_CONNECTIONS: ReadonlySet<string> = new Set(
@@ -32,26 +33,32 @@ const OF_CONNECTIONS: ReadonlySet<string> = new Set(
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
-export async function* readResp(input: Input, reading: Reading): AsyncGenerator<ReadCommand> {
-  if (await input.atEnd()) return;
-  const snapshot = await input.read((cursor) => {
-    if (!cursor.last) cursor.need(5, 'a command');
-    return isSnapshot(cursor);
-  });
+/** How servers begin an append-only file that has no snapshot. */
+const APPEND_ONLY_START = /^(?:#TS:|\*2\r\n\$6\r\nSELECT\r\n)/;
+
+/** `snapshot`: whether the file begins with one. */
+export async function* readResp(
+  input: Input,
+  reading: Reading,
+  snapshot: boolean,
+): AsyncGenerator<ReadCommand> {
   if (snapshot) yield* readRdb(input, reading);
+  if (await input.atEnd()) return;
+  if (snapshot || APPEND_ONLY_START.test((await input.peek(16)).toString('latin1'))) reading.onAppendOnly?.();
+  const read = (cursor: Cursor): readonly string[] => readCommand(cursor, reading.encoding === 'binary');
   let database = 0;
   /** Offset at which the open transaction began; `null` outside of one. */
   let opened: number | null = null;
   while (!(await input.atEnd())) {
     const { offset } = input;
-    const args = await input.read(readCommand);
+    const args = await input.read(read);
     const name = args[0]?.toUpperCase();
     if (name === undefined) continue;
     if (name === 'SELECT' && args.length === 2 && /^\d{1,9}$/.test(args[1] ?? '')) database = Number(args[1]);
     else if (name === 'MULTI' && opened === null) opened = offset;
     else if (name === 'EXEC' && opened !== null) opened = null;
     else if (OF_CONNECTIONS.has(name) || name === 'MULTI' || name === 'EXEC' || name === 'SELECT')
-      input.wrong('a command that changes data', `${name} at byte ${offset}`);
+      input.refuse(`${name} is malformed or has no place here; expected a command that changes data`, offset);
     else yield { args, database, offset };
   }
   if (opened !== null)
@@ -59,8 +66,9 @@ export async function* readResp(input: Input, reading: Reading): AsyncGenerator<
 }
 
 /** Reads one command. Returns an empty list for a note or a blank line. */
-function readCommand(cursor: Cursor): readonly string[] {
-  if (cursor.peek() !== STAR) return readInline(cursor);
+function readCommand(cursor: Cursor, anyBytes: boolean): readonly string[] {
+  if (skipMark(cursor)) return [];
+  if (cursor.peek() !== STAR) return readInline(cursor, anyBytes);
   const start = cursor.offset;
   const count = readLength(cursor, 'a number of arguments');
   if (count > ARGUMENTS_MAX) cursor.wrong(`at most ${ARGUMENTS_MAX} arguments`, start);
@@ -86,6 +94,11 @@ function readLength(cursor: Cursor, what: string): number {
   const start = cursor.offset;
   const text = cursor.ahead().toString('latin1', 1, LENGTH_DIGITS_MAX + 4);
   const end = text.indexOf('\r\n');
+  if (/^\d+(?:\n|\r[^\n])/.test(text))
+    cursor.refuse(
+      'lines of RESP end with CR LF, and these were converted; copy the file again as binary',
+      start,
+    );
   if (end === -1 && text.length < LENGTH_DIGITS_MAX + 3) cursor.need(text.length + 2, what);
   const digits = text.slice(0, end);
   if (end === -1 || !/^(?:-1|\d+)$/.test(digits)) cursor.wrong(what, start);
@@ -94,45 +107,59 @@ function readLength(cursor: Cursor, what: string): number {
 }
 
 /** Reads one line: a note, or words. The last line of a file needs no line break. */
-function readInline(cursor: Cursor): readonly string[] {
+function readInline(cursor: Cursor, anyBytes: boolean): readonly string[] {
   const start = cursor.offset;
-  const ahead = cursor.ahead();
-  const found = ahead.indexOf(LF);
+  const ahead = cursor.ahead().subarray(0, INLINE_BYTES_MAX + 1);
+  const found = lineEnd(ahead);
   const size = found === -1 ? ahead.length : found;
-  if (size > INLINE_BYTES_MAX) cursor.wrong(`a line of at most ${INLINE_BYTES_MAX} bytes`, start);
+  if (size > INLINE_BYTES_MAX)
+    cursor.refuse(`a line of more than ${INLINE_BYTES_MAX} bytes; write so long a command in RESP`, start);
   if (found === -1 && !cursor.last) cursor.need(ahead.length + 1, 'the end of a line');
-  const line = cursor.characters(size, 'a line');
+  const bytes = cursor.view(size, 'a line');
   if (found !== -1) cursor.byte('the end of a line');
-  if (line.charCodeAt(0) === HASH) return [];
-  const words = splitWords(line.endsWith('\r') ? line.slice(0, -1) : line);
-  const word = words?.[0];
+  const line = bytes.toString('latin1');
+  if (NOTE.test(line)) return [];
+  const words =
+    splitWords(line) ?? cursor.wrong('a command whose quotes are closed, with a space behind them', start);
   // The line can't be a command: it is a piece of something else.
-  if (words === null || (word !== undefined && !/^[A-Za-z][\w.|-]*$/.test(word)))
-    return cursor.wrong('a command', start);
+  if (words[0] !== undefined && !/^[A-Za-z][\w.|-]*$/.test(words[0])) {
+    if (words[0].includes('\xc2\xa0')) cursor.wrong('a command', start, 'a no-break space');
+    cursor.wrong(/[,;]/.test(words[0]) ? 'a command (for a table, give the format csv)' : 'a command', start);
+  }
+  if (!anyBytes && !isUtf8(bytes)) cursor.refuse(`${NOT_UTF8}; --encoding binary keeps the bytes`, start);
   return words;
 }
 
-const MANIFEST_LINE = /^file (?:"((?:[^"\\]|\\.)*)"|(\S+)) seq (\d+) type ([bhi])\s*$/;
+/** Returns the position of the first LF, or of the first CR outside of quotes; -1 if there is none. */
+function lineEnd(bytes: Buffer): number {
+  const first = bytes.findIndex((byte) => byte === LF || byte === CR);
+  if (first === -1 || bytes[first] === LF || bytes[first + 1] === LF) return first;
+  const line = bytes.toString('latin1', 0, first);
+  return NOTE.test(line) || splitWords(line) !== null ? first : bytes.indexOf(LF);
+}
 
 /** Whether a file that begins like this is a manifest. */
 export function isManifest(start: Uint8Array): boolean {
-  return Buffer.from(start).toString('latin1', 0, 5) === 'file ';
+  const text = Buffer.from(start).toString('latin1');
+  return /^(?:\xef\xbb\xbf)?(?:(?:#[^\r\n]*)?[\r\n])*(?:type [bhi] )?(?:file|seq) /.test(text);
 }
 
 /**
  * Returns the files that a manifest names, in the order in which they are read; null if `text` is not a
- * manifest. Names are as in the manifest.
+ * manifest. Names are as in the manifest. A line has pairs of name and value, and unknown ones are ignored.
  */
 export function manifestFiles(text: string): readonly string[] | null {
   const files: { readonly name: string; readonly rank: number }[] = [];
-  for (const line of text.split('\n')) {
-    if (line.trim() === '' || line.startsWith('#')) continue;
-    const found = MANIFEST_LINE.exec(line);
-    const name = found?.[1] ?? found?.[2];
-    if (found === null || name === undefined || name.includes('/')) return null;
+  for (const line of text.replace(/^\xef\xbb\xbf/, '').split(/[\r\n]/)) {
+    if (line.trim() === '' || NOTE.test(line)) continue;
+    const words = splitWords(line) ?? [];
+    const [name = '', sequence = '', type = ''] = ['file', 'seq', 'type'].map((wanted) =>
+      words.find((_, at) => at % 2 === 1 && words[at - 1]?.toLowerCase() === wanted),
+    );
+    if (words.length % 2 === 1 || !/^[^/]+$/.test(name) || !/^\d+ [bhi]$/.test(`${sequence} ${type}`))
+      return null;
     // History files are those that a rewrite has replaced.
-    if (found[4] === 'h') continue;
-    files.push({ name: name.replaceAll(/\\(.)/g, '$1'), rank: found[4] === 'b' ? -1 : Number(found[3]) });
+    if (type !== 'h') files.push({ name, rank: type === 'b' ? -1 : Number(sequence) });
   }
   return files.sort((a, b) => a.rank - b.rank).map(({ name }) => name);
 }
@@ -141,9 +168,16 @@ export function manifestFiles(text: string): readonly string[] | null {
 
 /** Writes RESP commands that rebuild each key, whatever the key held before. */
 export function respEncoder(): Encoder {
+  let selected = 0;
   return {
     head: Buffer.alloc(0),
-    entry: (entry) => Buffer.concat(Array.from(commandsFor(entry), encodeCommand)),
+    entry(entry) {
+      const commands = Array.from(commandsFor(entry), encodeCommand);
+      const database = entry.kind === 'library' ? selected : (entry.database ?? 0);
+      if (database !== selected) commands.unshift(encodeCommand(['SELECT', String(database)]));
+      selected = database;
+      return Buffer.concat(commands);
+    },
     end: () => ({ tail: Buffer.alloc(0), head: null }),
   };
 }

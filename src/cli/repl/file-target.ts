@@ -8,10 +8,10 @@
  */
 import { stat } from 'node:fs/promises';
 import { CommandError as Refusal, StoreError } from '../../embedded/errors.ts';
-import { type Source, sourceOf } from '../../embedded/load.ts';
+import { type Source, sourceOf } from '../../embedded/load-source.ts';
 import { open, type Store } from '../../embedded/store.ts';
 import { type Value, ValueReply } from '../../embedded/value-reply.ts';
-import { type Format, formatNamed, Unrepresentable } from '../../formats/format.ts';
+import { type Format, formatNamed, Unrepresentable, writable } from '../../formats/format.ts';
 import { resolve } from '../../server/commands/table.ts';
 import { CommandError } from '../command-error.ts';
 import type { Described } from '../../server/commands/hints.ts';
@@ -31,7 +31,7 @@ export class FileTarget implements Target {
   readonly spaced: boolean = true;
   readonly extraWords: readonly Described[];
   readonly #file: string;
-  /** Format in which the file is saved; null for a manifest, whose files are only read. */
+  /** Format in which the file is saved; null if it is only read. */
   readonly #format: Format | null;
   readonly #store: Store;
   readonly #intervalMs: number;
@@ -73,8 +73,7 @@ export class FileTarget implements Target {
       const store = await open();
       if (source === null) return new FileTarget(file, formatNamed(file) ?? 'json', store, intervalMs);
       await store.load(file, source.format);
-      const isManifest = source.parts.every((part) => part.file !== file);
-      return new FileTarget(file, isManifest ? null : source.format, store, intervalMs);
+      return new FileTarget(file, source.isManifest ? null : writable(source.format), store, intervalMs);
     } catch (error) {
       throw asCommandError(error);
     }
@@ -219,7 +218,7 @@ export class FileTarget implements Target {
   async #write(): Promise<void> {
     if (this.#format === null)
       throw new CommandError(
-        `${this.#file} is the manifest of an append-only file, which is only read; kvorum import takes it over`,
+        `${this.#file} is a table, plain JSON or the manifest of an append-only file, which is only read; kvorum import takes it over`,
       );
     try {
       await this.#store.export(this.#file, this.#format, { sorted: true });

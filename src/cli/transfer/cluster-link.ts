@@ -14,7 +14,7 @@ import {
   NEEDS_TLS,
 } from '../address.ts';
 import { bytesOf } from '../repl/words.ts';
-import { type Credentials, NodeLink, type Reply, ReplyError } from './node-link.ts';
+import { type Credentials, itemsOf, NodeLink, type Reply, ReplyError } from './node-link.ts';
 
 /** Error codes of commands that were not run and never will be. */
 const REFUSALS: ReadonlySet<string> = new Set([
@@ -48,6 +48,7 @@ export class ClusterLink {
   /** Null without a session, which not every server has. */
   #session: { readonly id: string; next: number } | null = null;
   #lastTrouble = '';
+  #shards: readonly Address[] = [];
 
   private constructor(address: Address, credentials: Credentials) {
     this.#addresses = [address];
@@ -62,6 +63,21 @@ export class ClusterLink {
       throw error;
     });
     return link;
+  }
+
+  /** The first node of each shard; none if the server is no cluster. */
+  get shards(): readonly Address[] {
+    return this.#shards;
+  }
+
+  /** Opens a further connection, which follows no redirect. Default: to the node that answered last. */
+  direct(address: Address = this.#addresses[0] ?? { host: '', port: 0 }): Promise<NodeLink> {
+    return this.#connect(address);
+  }
+
+  /** Sends requests that change no data, one after the other. */
+  ask(requests: readonly Command[]): Promise<readonly Reply[]> {
+    return this.#insist((node) => node.ask(requests));
   }
 
   /** Runs reads, in one step. */
@@ -183,6 +199,7 @@ export class ClusterLink {
       throw new CommandError(`${nameOf(address)} says: ${slots.text} Give --password.`);
     if (slots instanceof ReplyError && slots.text.startsWith(NEEDS_TLS))
       throw new CommandError(`${nameOf(address)} says: ${slots.text}`);
+    this.#shards = shardsIn(slots, address);
     for (const other of nodesIn(slots ?? null))
       if (!this.#addresses.some((known) => same(known, other))) this.#addresses.push(other);
   }
@@ -211,6 +228,16 @@ function* flatten(replies: readonly Reply[]): Generator<ReplyError> {
 
 function flat(replies: readonly Reply[]): readonly ReplyError[] {
   return [...flatten(replies)];
+}
+
+/** Returns the first nodes in a reply to CLUSTER SLOTS. A node without a host has that of `asked`. */
+function shardsIn(slots: Reply | undefined, asked: Address): Address[] {
+  const shards = itemsOf(slots).map((range): [string, Address] => {
+    const [host, port] = itemsOf(itemsOf(range)[2]);
+    const address = { host: typeof host === 'string' && host !== '' ? host : asked.host, port: Number(port) };
+    return [nameOf(address), address];
+  });
+  return [...new Map(shards).values()];
 }
 
 /** The addresses in a reply to CLUSTER SLOTS. */

@@ -8,13 +8,17 @@ import { CommandError as Refused, StoreError } from '../../embedded/errors.ts';
 import { holdsData } from '../../embedded/journal.ts';
 import { open, openCopy, type Store } from '../../embedded/store.ts';
 import type { Value } from '../../embedded/value-reply.ts';
+import { WalError } from '../../wal/errors.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
 import { CommandError } from '../command-error.ts';
-import type { Origin } from './export.ts';
 import { type Reply, ReplyError } from './node-link.ts';
 import type { Target } from './target.ts';
 
-export class Directory implements Target, Origin {
+/** Only its cluster knows which entries in the log of a node are committed. */
+const OF_A_SERVER =
+  'this is the data directory of a server: start the server, and give --from <host>:<port> to export, or --to <host>:<port> to import';
+
+export class Directory implements Target {
   readonly #store: Store;
   /** Gives a new directory its name. */
   readonly #finish: () => Promise<void>;
@@ -85,8 +89,9 @@ async function mended<T>(work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (error) {
-    if (error instanceof StoreError) throw new CommandError(error.message, { cause: error });
-    throw error;
+    if (!(error instanceof StoreError)) throw error;
+    const ofServer = error.cause instanceof WalError && error.cause.code === 'WAL_FOREIGN';
+    throw new CommandError(ofServer ? OF_A_SERVER : error.message, { cause: error });
   }
 }
 

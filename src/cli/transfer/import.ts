@@ -7,34 +7,39 @@
  */
 import { StoreError } from '../../embedded/errors.ts';
 import {
+  type Abilities,
   type Batch,
   batchesOf,
   listOf,
-  sourceOf,
+  STORE_ABILITIES,
   type Taking,
-  totalOf,
   type Whole,
   wholeOf,
 } from '../../embedded/load.ts';
-import { type Format, quoted } from '../../formats/format.ts';
+import { placeIn, sourceOf, totalOf } from '../../embedded/load-source.ts';
+import type { Command } from '../../formats/commands.ts';
+import type { ImportFormat, ReadCommand, TextOptions } from '../../formats/format.ts';
+import { described } from '../../formats/replay/checks.ts';
 import { CommandError } from '../command-error.ts';
 import { note, say } from '../visible.ts';
-import { ReplyError } from './node-link.ts';
+import { type Reply, ReplyError } from './node-link.ts';
 import { Progress } from './progress.ts';
 import { inAWord } from './system-error.ts';
 import type { Target } from './target.ts';
 
 export interface ImportOptions extends Taking {
-  readonly format: Format | null;
+  readonly format: ImportFormat | null;
+  readonly text?: TextOptions;
 }
 
-/** `connect`: called when the file is known to be whole. */
+/** `connect`: called when the file is known to be whole. `inspect`: called before it is read. */
 export async function importFile(
   file: string,
   options: ImportOptions,
   connect: () => Promise<Target>,
+  inspect: () => Promise<Abilities> = async () => STORE_ABILITIES,
 ): Promise<void> {
-  const whole = await check(file, options);
+  const whole = await check(file, options, inspect);
   const target = await connect();
   let run = 0;
   try {
@@ -57,19 +62,26 @@ export async function importFile(
   } finally {
     await target.close();
   }
-  const { format, skipped, leftOut } = whole;
+  const { format, skipped, leftOut, empty, parts } = whole;
+  const encoding = parts[0]?.encoding?.toUpperCase();
   say(
-    `${file} (${format}): ${run} commands were run${skipped > 0 ? `, ${skipped} of other databases were not` : ''}`,
+    `${file} (${format}${encoding === undefined ? '' : `, ${encoding}`}): ${run} commands were run${skipped > 0 ? `, ${skipped} of other databases were not` : ''}`,
   );
+  if (empty > 0) say(`${empty} keys without elements were skipped, as Redis skips them`);
   if (leftOut.count > 0) say(`left out: ${listOf(leftOut)}`);
 }
 
-async function check(file: string, options: ImportOptions): Promise<Whole> {
+async function check(
+  file: string,
+  options: ImportOptions,
+  inspect: () => Promise<Abilities>,
+): Promise<Whole> {
   try {
-    const source = await sourceOf(file, options.format);
+    const source = await sourceOf(file, options.format, options.text);
+    const abilities = await inspect();
     const progress = new Progress('checking', totalOf(source));
     const advance = (bytes: number, commands: number): void => progress.advance(bytes, commands);
-    const whole = await wholeOf(source, options, advance).finally(() => progress.end());
+    const whole = await wholeOf(source, options, abilities, advance).finally(() => progress.end());
     if (whole.torn > 0)
       note(
         `${whole.parts.at(-1)?.file}: the last ${whole.torn} bytes are cut off in the middle, and left out`,
@@ -82,8 +94,34 @@ async function check(file: string, options: ImportOptions): Promise<Whole> {
   }
 }
 
-async function runBatch(target: Target, { file, commands }: Batch, before: number): Promise<void> {
-  const replies = await target.run(commands.map(({ args }) => args));
+/**
+ * Runs each command in its database. A step ends in database 0, so it can be sent again on a new connection.
+ */
+async function runSelecting(
+  target: Target,
+  commands: readonly ReadCommand[],
+): Promise<readonly Reply[] | null> {
+  const step: Command[] = [];
+  let selected = 0;
+  const places = commands.map(({ args, database }) => {
+    if (database !== selected) step.push(['SELECT', String(database)]);
+    selected = database;
+    return step.push(args) - 1;
+  });
+  if (selected !== 0) step.push(['SELECT', '0']);
+  const replies = await target.run(step);
+  if (replies === null) return null;
+  // A refused SELECT counts as the refusal of the command behind it.
+  return places.map((at) => {
+    const selecting = step[at - 1]?.[0] === 'SELECT' ? replies[at - 1] : null;
+    return selecting instanceof ReplyError && selecting.code !== 'EXECABORT'
+      ? selecting
+      : (replies[at] ?? null);
+  });
+}
+
+async function runBatch(target: Target, { part, commands }: Batch, before: number): Promise<void> {
+  const replies = await runSelecting(target, commands);
   if (replies === null) return;
   // The command whose error spoilt the step. A step that is refused as a whole has none.
   const spoilt = replies.findIndex((reply) => reply instanceof ReplyError && reply.code !== 'EXECABORT');
@@ -92,9 +130,8 @@ async function runBatch(target: Target, { file, commands }: Batch, before: numbe
   const command = commands[at];
   if (!(reply instanceof ReplyError) || command === undefined) return;
   const { args, offset } = command;
-  const name = `${args[0]}${args[1] === undefined ? '' : ` ${quoted(args[1])}`}`;
   const others = replies.filter((other) => !(other instanceof ReplyError)).length;
   throw new CommandError(
-    `${file} at byte ${offset}: ${name} was refused: ${Buffer.from(reply.text, 'latin1').toString()}; of the ${commands.length} commands from number ${before + 1} on, which are one step, ${others} were run`,
+    `${part.file} at ${await placeIn(part, offset)}: ${described(args)} was refused: ${Buffer.from(reply.text, 'latin1').toString()}; of the ${commands.length} commands from number ${before + 1} on, which are one step, ${others} were run`,
   );
 }

@@ -28,6 +28,11 @@ export class ReplyError {
 
 export type Reply = string | number | null | ReplyError | readonly Reply[];
 
+/** Returns the elements of an array, and none of any other reply. */
+export function itemsOf(reply: Reply | undefined): readonly Reply[] {
+  return Array.isArray(reply) ? (reply as readonly Reply[]) : [];
+}
+
 /** A node that is silent for this time is given up. */
 const SILENCE_MS_MAX = 30_000;
 const DEPTH_MAX = 8;
@@ -96,6 +101,31 @@ export class NodeLink {
     return replies;
   }
 
+  /**
+   * Asks a node of kvorum for a snapshot in Redis's format. Returns its bytes, or the refusal. Afterwards the
+   * connection can only be closed.
+   */
+  async snapshot(): Promise<Input | ReplyError> {
+    const [agreed] = await this.ask([['REPLCONF', 'capa', 'eof', 'rdb-only', '1']]);
+    if (agreed instanceof ReplyError) return agreed;
+    const [start] = await this.ask([['SYNC']]);
+    return start instanceof ReplyError ? start : new Input(this.#replies.file, this.#rest());
+  }
+
+  /** Only the time of waiting for the node counts as its silence, not that of a slow reader. */
+  async *#rest(): AsyncGenerator<Buffer> {
+    try {
+      this.#socket.setTimeout(SILENCE_MS_MAX);
+      for await (const chunk of this.#replies.rest()) {
+        this.#socket.setTimeout(0);
+        yield chunk;
+        this.#socket.setTimeout(SILENCE_MS_MAX);
+      }
+    } catch (error) {
+      throw new ConnectionLost(`${this.#replies.file}: ${(error as Error).message}`, false);
+    }
+  }
+
   close(): void {
     this.#socket.destroy();
   }
@@ -120,6 +150,8 @@ function readPart(cursor: Cursor): Part {
     case 0x3a:
       return { kind: 'reply', reply: Number(line) };
     case 0x24: {
+      // Announces a snapshot of unknown length.
+      if (line.startsWith('EOF:')) return { kind: 'reply', reply: line };
       const length = Number(line);
       const reply = length < 0 ? null : cursor.characters(length + 2, 'a reply').slice(0, -2);
       return { kind: 'reply', reply };

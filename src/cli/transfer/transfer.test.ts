@@ -16,6 +16,7 @@ import { program, run } from '../program.ts';
 import { exportFile } from './export.ts';
 import { importFile } from './import.ts';
 import { type Reply, ReplyError } from './node-link.ts';
+import { quietOrigin } from './origin.ts';
 import { Progress } from './progress.ts';
 
 let folder: string;
@@ -138,7 +139,7 @@ test('a log that breaks off is taken up to there if asked, a transaction whole o
   const log = file('a.aof', 'SET a 1\nMULTI\nSET b 2\n*3\r\n$3\r\nSET\r\n$1\r\nc\r\n$5\r\nab');
   const report = await kvorum('import', log, '--into', store);
   expect(report).toBe(
-    'kvorum: a.aof is damaged at byte 48: expected an argument, found the end of the file, inside what begins at byte 22; everything before byte 22 is whole: kvorum import --torn-end takes that; nothing was imported',
+    'kvorum: a.aof is damaged at byte 48 (line 10): expected an argument, found the end of the file, inside what begins at byte 22; everything before byte 22 is whole: kvorum import --torn-end takes that; nothing was imported',
   );
   expect(await kvorum('import', log, '--into', store, '--torn-end')).toContain('1 commands were run');
   expect(await contents()).toEqual({ a: '1' });
@@ -162,7 +163,7 @@ test('a new directory has its name only once everything is in it', async () => {
 test('databases are chosen', async () => {
   const commands = file('commands.txt', 'SET a 0\nSELECT 3\nSET a 3\nSET b 3\n');
   expect(await kvorum('import', commands, '--into', store)).toContain(
-    'databases 0 (1 commands), 3 (2 commands), and kvorum has one',
+    'databases 0 (1 commands), 3 (2 commands), and a store of the library has only database 0',
   );
   expect(existsSync(store)).toBe(false);
   expect(await kvorum('import', commands, '--into', store, '--db', '0')).toContain(
@@ -176,7 +177,7 @@ test('databases are chosen', async () => {
 test('a command that is refused ends it, and what was run is said', async () => {
   const commands = `${'INCR n\n'.repeat(500)}LPUSH n 1\nINCR n\n`;
   expect(await kvorum('import', file('commands.txt', commands), '--into', store)).toBe(
-    'kvorum: commands.txt at byte 3500: LPUSH "n" was refused: WRONGTYPE Operation against a key holding the wrong kind of value; of the 2 commands from number 501 on, which are one step, 1 were run; 500 commands were run before it, and are not undone',
+    'kvorum: commands.txt at byte 3500 (line 501): LPUSH "n" was refused: WRONGTYPE Operation against a key holding the wrong kind of value; of the 2 commands from number 501 on, which are one step, 1 were run; 500 commands were run before it, and are not undone',
   );
 });
 
@@ -188,7 +189,7 @@ test.each([
   [['import', SNAPSHOT, '--into', 'x', '--db', 'b'], '--db: "b" is no database'],
   [
     ['import', import.meta.filename, '--into', 'x', '--format', 'resp'],
-    'is damaged at byte 0: expected a command',
+    'is damaged at byte 0 (line 1): expected a command',
   ],
   [['export', 'a.xyz'], 'its ending says no format; give --format, one of json, binary'],
   [['export', 'a.rdb', '--from', '/nowhere'], '/nowhere: neither a directory nor <host>:<port>'],
@@ -199,7 +200,7 @@ test.each([
 
 test('the first bytes say the format, or that there is none', async () => {
   expect(await kvorum('import', file('a', '\x00\x01'), '--into', store)).toBe(
-    'kvorum: a: no format begins like this (0001); give its format, one of json, binary, kvsp, kvlg, rdb, resp; nothing was imported',
+    'kvorum: a: no format begins like this (0001); give its format, one of json, binary, kvsp, kvlg, rdb, resp, object, jsonl, csv; nothing was imported',
   );
 });
 
@@ -246,9 +247,12 @@ test('an export asks for no more at a time than a few megabytes', async () => {
       steps.push([]);
       return requests.map(answer);
     },
-    close: async (): Promise<void> => {},
   };
-  await exportFile(origin, join(folder, 'x.rdb'), { format: 'rdb', lossy: false });
+  await exportFile(await quietOrigin(origin.read), join(folder, 'x.rdb'), {
+    format: 'rdb',
+    lossy: false,
+    database: null,
+  });
   const asked = steps.filter((step) => step.length > 0);
   expect(asked.flat()).toEqual(keys);
   // 3 × 5 MB, then one by one, then 256.
@@ -267,7 +271,7 @@ test('a step that is refused as a whole is no success', async () => {
   const target = { run: async () => [aborted, aborted], close: async () => {} };
   const options = { format: null, database: null, lossy: false, tornEnd: false };
   await expect(importFile(commands, options, async () => target)).rejects.toThrow(
-    'c.resp at byte 0: SET "a" was refused: EXECABORT Transaction discarded because of: OOM ü; of the 2 commands from number 1 on, which are one step, 0 were run; 0 commands were run before it',
+    'c.resp at byte 0 (line 1): SET "a" was refused: EXECABORT Transaction discarded because of: OOM ü; of the 2 commands from number 1 on, which are one step, 0 were run; 0 commands were run before it',
   );
 });
 

@@ -1,14 +1,17 @@
 /** `kvorum import` and `kvorum export`: turns their flags into options, and starts the work. */
-import { FORMATS, type Format, formatNamed } from '../../formats/format.ts';
-import type { Address } from '../address.ts';
+import { FORMATS, type Format, formatNamed, type TextOptions } from '../../formats/format.ts';
+import { FileError } from '../../formats/input.ts';
+import { type Address, ConnectionLost } from '../address.ts';
 import { CommandError } from '../command-error.ts';
 import type { ExportFlags, ImportFlags } from '../program.ts';
+import { abilitiesOf } from './abilities.ts';
 import { DEFAULT_CLIENT_ADDRESS } from './addresses.ts';
 import { ClusterLink } from './cluster-link.ts';
 import { Directory } from './directory.ts';
 import { exportFile } from './export.ts';
 import { importFile } from './import.ts';
-import type { Credentials } from './node-link.ts';
+import type { Credentials, NodeLink } from './node-link.ts';
+import { quietOrigin, serverOrigin } from './origin.ts';
 
 export async function importInto(file: string, flags: ImportFlags, credentials: Credentials): Promise<void> {
   const { into } = flags;
@@ -17,25 +20,70 @@ export async function importInto(file: string, flags: ImportFlags, credentials: 
   const to = addressOf('--to', flags.to ?? DEFAULT_CLIENT_ADDRESS);
   const options = {
     format: flags.format ?? null,
+    text: textOf(flags),
     database: databaseOf(flags.db),
     lossy: flags.lossy ?? false,
     tornEnd: flags.tornEnd ?? false,
   };
-  await importFile(file, options, async () => {
-    if (into !== undefined) return Directory.create(into);
-    const link = await ClusterLink.to(to, credentials);
-    await link.openSession();
-    return link;
-  });
+  if (into !== undefined) return importFile(file, options, () => Directory.create(into));
+  // The check of a large file may outlast an idle connection, so the commands get a new one.
+  const asked: ClusterLink[] = [];
+  try {
+    await importFile(
+      file,
+      options,
+      async () => {
+        const link = await ClusterLink.to(to, credentials);
+        await link.openSession();
+        return link;
+      },
+      async () => {
+        const link = await ClusterLink.to(to, credentials);
+        asked.push(link);
+        return abilitiesOf(link);
+      },
+    );
+  } finally {
+    for (const link of asked) await link.close();
+  }
+}
+
+function textOf({ encoding, key, value, header, delimiter }: ImportFlags): TextOptions {
+  const character = delimiter === 'tab' || delimiter === '\\t' ? '\t' : delimiter;
+  if (character !== undefined && !/^[^"\r\n]$/u.test(character))
+    throw new CommandError(`--delimiter: "${delimiter}" is no delimiter; use one character, or tab`);
+  return {
+    ...(encoding !== undefined && { encoding }),
+    ...(key !== undefined && { key }),
+    ...(value !== undefined && { value }),
+    ...(header === false && { header }),
+    ...(character !== undefined && { delimiter: character }),
+  };
 }
 
 export async function exportFrom(file: string, flags: ExportFlags, credentials: Credentials): Promise<void> {
   const format = flags.format ?? formatOf(file);
   const from = flags.from ?? DEFAULT_CLIENT_ADDRESS;
-  const origin = ADDRESS.test(from)
+  const database = databaseOf(flags.db);
+  if (database === 'all')
+    throw new CommandError('--db: give a number; without it rdb and resp hold all databases');
+  const source = ADDRESS.test(from)
     ? await ClusterLink.to(addressOf('--from', from), credentials)
     : await Directory.existing(from);
-  await exportFile(origin, file, { format, lossy: flags.lossy ?? false });
+  const opened: NodeLink[] = [];
+  try {
+    const origin =
+      source instanceof ClusterLink
+        ? await serverOrigin(source, opened)
+        : await quietOrigin((requests) => source.read(requests));
+    await exportFile(origin, file, { format, lossy: flags.lossy ?? false, database });
+  } catch (error) {
+    if (!(error instanceof ConnectionLost || error instanceof FileError)) throw error;
+    throw new CommandError(`${error.message}; the export was given up`, { cause: error });
+  } finally {
+    for (const node of opened) node.close();
+    await source.close();
+  }
 }
 
 const ADDRESS = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/;

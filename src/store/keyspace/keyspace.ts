@@ -101,6 +101,11 @@ export class Keyspace {
     return this.#deadlines.count;
   }
 
+  /** Whether a part of some value has a deadline, such as a field of a hash. */
+  get hasExpiringParts(): boolean {
+    return this.#partTimers.size > 0;
+  }
+
   /** When the next key or part of a value expires, in ms since 1970, or Infinity. Amortised O(1). */
   get earliestDeadline(): number {
     return Math.min(this.#deadlines.earliest(), this.#partDeadlines.earliest());

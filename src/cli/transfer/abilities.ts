@@ -1,0 +1,74 @@
+/** Asks a server what it takes, so that an import is refused before it has changed anything. */
+import type { Abilities } from '../../embedded/load.ts';
+import { type Command, requestBytes } from '../../formats/commands.ts';
+import { ownObjection, UNKNOWN_COMMAND, WRONG_ARITY } from '../../formats/replay/checks.ts';
+import { tooNew } from '../../store/encoding/logged.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { dataCommandOf } from '../../store/table.ts';
+import { CommandError } from '../command-error.ts';
+import type { ClusterLink } from './cluster-link.ts';
+import { itemsOf, type Reply, ReplyError } from './node-link.ts';
+
+/** Position of the subcommands in an entry of COMMAND. */
+const SUBCOMMANDS = 9;
+const FINALIZE = 'upgrade all nodes, then run kvorum cluster finalize';
+
+export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
+  if (link.shards.length > 1)
+    throw new CommandError(
+      `the target is a Redis Cluster of ${link.shards.length} shards, and an import needs all keys in one; nothing was imported`,
+    );
+  const [table, info, limit] = await link.ask([
+    ['COMMAND'],
+    ['INFO', 'raft'],
+    ['CONFIG', 'GET', 'proto-max-bulk-len'],
+  ]);
+  const arities = new Map(aritiesIn(table));
+  const isKvorum = arities.has('kvorum.session');
+  const version =
+    isKvorum && typeof info === 'string'
+      ? Number(/^raft_cluster_version:(\d+)/m.exec(info)?.[1] ?? FORMAT_OF_ALL)
+      : Infinity;
+  const bytesMax = Number((isKvorum ? itemsOf(limit)[1] : undefined) ?? Infinity);
+  return {
+    objection(args) {
+      const unknown = arities.size === 0 ? ownObjection(args) : objectionBy(arities, args);
+      if (unknown !== null) return unknown;
+      if (requestBytes(args) > bytesMax)
+        return `is longer than the target's --max-request-bytes of ${bytesMax}`;
+      const command = dataCommandOf(args);
+      if (command === undefined || tooNew({ command, args }, version) === null) return null;
+      return `needs a cluster of a newer version than ${version} (${FINALIZE})`;
+    },
+    async lacks(database) {
+      if (version < FORMAT_WITH_DATABASES)
+        return `a cluster of version ${version} has only database 0 (${FINALIZE})`;
+      const [reply] = await link.ask([
+        ['SELECT', String(database)],
+        ['SELECT', '0'],
+      ]);
+      if (!(reply instanceof ReplyError)) return null;
+      const remedy = reply.text.endsWith('out of range')
+        ? ` (start it with --databases ${database + 1})`
+        : '';
+      return `the target answers SELECT ${database} with "${reply.text}"${remedy}`;
+    },
+  };
+}
+
+/** Yields names and arities. The arity of a command that has subcommands is null. */
+function* aritiesIn(table: Reply | undefined): Generator<[string, number | null]> {
+  for (const entry of itemsOf(table).map(itemsOf)) {
+    const [name, arity] = entry;
+    if (typeof name !== 'string' || typeof arity !== 'number') continue;
+    yield [name.toLowerCase(), itemsOf(entry[SUBCOMMANDS]).length > 0 ? null : arity];
+    yield* aritiesIn(entry[SUBCOMMANDS]);
+  }
+}
+
+function objectionBy(arities: ReadonlyMap<string, number | null>, args: Command): string | null {
+  let arity = arities.get((args[0] ?? '').toLowerCase());
+  if (arity === null) arity = arities.get(args.slice(0, 2).join('|').toLowerCase());
+  if (typeof arity !== 'number') return UNKNOWN_COMMAND;
+  return (arity < 0 ? args.length >= -arity : args.length === arity) ? null : WRONG_ARITY;
+}

@@ -1,0 +1,170 @@
+/**
+ * The sources of an export. A kvorum sends a snapshot of one moment. A Redis is scanned, database by database
+ * and shard by shard: that needs no fork of its process, and works where SYNC is switched off.
+ */
+import type { Entry } from '../../formats/format.ts';
+import { DamagedFile, type Input } from '../../formats/input.ts';
+import { readParts, readVersion } from '../../formats/rdb/parts.ts';
+import { DATABASES_MAX } from '../../store/keyspace/databases.ts';
+import { CommandError } from '../command-error.ts';
+import { note } from '../visible.ts';
+import type { ClusterLink } from './cluster-link.ts';
+import { itemsOf, type NodeLink, ReplyError } from './node-link.ts';
+import { librariesOf, type Read, scan, sizeOf } from './scan.ts';
+
+export interface Origin {
+  /** Number of keys in each database, at about the time of the export. */
+  readonly sizes: ReadonlyMap<number, number>;
+  /** Why the keys are not of one moment; null if they are. */
+  readonly caveat: string | null;
+  /** The version of Redis's format that the entries need. If it is known, they can be read only once. */
+  readonly version: number | null;
+  /** Yields the libraries, and the keys of one database or of all. */
+  entries(only: number | null): AsyncIterable<Entry>;
+}
+
+/** One database of one shard. */
+interface Place {
+  readonly database: number;
+  readonly read: Read;
+  readonly size: number;
+}
+
+/** Returns the origin for a store that nobody writes to. */
+export async function quietOrigin(read: Read): Promise<Origin> {
+  return scanned(read, [{ database: 0, read, size: await sizeOf(read) }], null);
+}
+
+/** `opened`: takes the further connections, which the caller closes. */
+export async function serverOrigin(link: ClusterLink, opened: NodeLink[]): Promise<Origin> {
+  const ask: Read = (requests) => link.ask(requests);
+  const [known] = await ask([['COMMAND', 'INFO', 'kvorum.session']]);
+  const isKvorum = itemsOf(itemsOf(known)[0]).length > 0;
+  if (!isKvorum && link.shards.length > 0) return shardedOrigin(link, opened);
+  // INFO of a follower may be behind.
+  const databases = (isKvorum ? null : await listedDatabases(ask)) ?? (await selectableDatabases(ask));
+  const places = await placesOf((requests) => link.read(requests), databases);
+  if (!isKvorum) return scanned(ask, places, 'the server was scanned');
+  const node = await link.direct();
+  opened.push(node);
+  const snapshot = await node.snapshot();
+  if (snapshot instanceof ReplyError)
+    return scanned(ask, places, `a snapshot was refused (${snapshot.text})`);
+  const version = await readVersion(snapshot);
+  return {
+    sizes: sizesOf(places),
+    caveat: null,
+    version,
+    entries: (only) => entriesIn(snapshot, version, only),
+  };
+}
+
+async function* entriesIn(snapshot: Input, version: number, only: number | null): AsyncGenerator<Entry> {
+  try {
+    for await (const part of readParts(snapshot, version, Infinity)) {
+      if (part.kind === 'library') yield part;
+      else if (part.kind === 'value' && part.database === (only ?? part.database))
+        yield { ...part, kind: 'dump', dump: part.dump.toString('latin1') };
+    }
+  } catch (error) {
+    if (!(error instanceof DamagedFile) || error.wholeTo === null) throw error;
+    throw new CommandError(
+      `${snapshot.file} broke off its snapshot; see the log of that node, and export again`,
+      { cause: error },
+    );
+  }
+}
+
+/** A Redis Cluster refuses transactions over several slots, so its reads are only pipelined. */
+async function shardedOrigin(link: ClusterLink, opened: NodeLink[]): Promise<Origin> {
+  const ask: Read = (requests) => link.ask(requests);
+  const owners = async (): Promise<string> => {
+    const [slots] = await ask([['CLUSTER', 'SLOTS']]);
+    return itemsOf(slots)
+      .map((range) => JSON.stringify(itemsOf(range).slice(0, 3)))
+      .sort()
+      .join();
+  };
+  const before = await owners();
+  const places: Place[] = [];
+  for (const address of link.shards) {
+    const node = await link.direct(address);
+    opened.push(node);
+    const read: Read = (requests) => node.ask(requests);
+    places.push(
+      ...(await placesOf(read, (await listedDatabases(read)) ?? (await selectableDatabases(read)))),
+    );
+  }
+  const origin = scanned(ask, places, `${opened.length} shards were scanned`);
+  return {
+    ...origin,
+    async *entries(only) {
+      yield* origin.entries(only);
+      if ((await owners()) !== before)
+        throw new CommandError(
+          'slots have moved between shards, so keys may be missing; export again afterwards',
+        );
+    },
+  };
+}
+
+function scanned(read: Read, places: readonly Place[], caveat: string | null): Origin {
+  return {
+    sizes: sizesOf(places),
+    caveat,
+    version: null,
+    async *entries(only) {
+      yield* librariesOf(read);
+      for (const place of places)
+        if (place.database === (only ?? place.database)) yield* scan(place.read, place.database);
+    },
+  };
+}
+
+function sizesOf(places: readonly Place[]): Map<number, number> {
+  const sizes = new Map<number, number>();
+  for (const { database, size } of places) sizes.set(database, (sizes.get(database) ?? 0) + size);
+  return sizes;
+}
+
+/** Leaves out empty databases. Each step ends in database 0, where a new connection begins. */
+async function placesOf(step: Read, databases: readonly number[]): Promise<Place[]> {
+  const places: Place[] = [];
+  for (const database of databases) {
+    const selecting: Read = async (requests) => {
+      const [selected, ...replies] = await step([['SELECT', String(database)], ...requests, ['SELECT', '0']]);
+      if (selected instanceof ReplyError && selected.code !== 'EXECABORT')
+        throw new CommandError(`SELECT ${database} was refused: ${selected.text}`);
+      return replies.slice(0, -1);
+    };
+    const read = database === 0 ? step : selecting;
+    const size = await sizeOf(read);
+    if (size > 0) places.push({ database, read, size });
+  }
+  return places;
+}
+
+/** Returns the databases that have keys; null if the user may not ask. */
+async function listedDatabases(ask: Read): Promise<number[] | null> {
+  const [info] = await ask([['INFO', 'keyspace']]);
+  return typeof info === 'string'
+    ? Array.from(info.matchAll(/^db(\d+):/gm), ([, number]) => Number(number))
+    : null;
+}
+
+async function selectableDatabases(ask: Read): Promise<number[]> {
+  const databases = [0];
+  let forbidden = false;
+  for (let database = 1; database < DATABASES_MAX; database++) {
+    const [reply] = await ask([
+      ['SELECT', String(database)],
+      ['SELECT', '0'],
+    ]);
+    if (!(reply instanceof ReplyError)) databases.push(database);
+    else if (reply.code === 'NOPERM') forbidden = true;
+    else break;
+  }
+  if (forbidden)
+    note(`this user may select only the databases ${databases.join(', ')}; any others are left out`);
+  return databases;
+}

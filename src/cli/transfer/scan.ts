@@ -1,0 +1,101 @@
+/**
+ * Reads the keys of a database with SCAN, while clients write. Each key is as it was at one moment, and every
+ * key that existed all the time is among them.
+ */
+import type { Command } from '../../formats/commands.ts';
+import { type Entry, quoted } from '../../formats/format.ts';
+import { CommandError } from '../command-error.ts';
+import { itemsOf, type Reply, ReplyError } from './node-link.ts';
+
+const SCAN_COUNT = '1000';
+/** Keys read at a time; fewer if they are large. */
+const KEYS_MAX = 256;
+const ANSWER_BYTES: number = 16 * 1024 * 1024;
+/** The reply of PEXPIRETIME and PTTL for a missing key. */
+const MISSING = -2;
+
+/** Runs reads in one database, in one step if the server can do that. */
+export type Read = (requests: readonly Command[]) => Promise<readonly Reply[]>;
+
+export async function sizeOf(read: Read): Promise<number> {
+  const [size] = await read([['DBSIZE']]);
+  if (size instanceof ReplyError) throw new CommandError(`DBSIZE was refused: ${size.text}`);
+  return typeof size === 'number' ? size : 0;
+}
+
+function isUnknown(reply: Reply | undefined): boolean {
+  return reply instanceof ReplyError && /^ERR unknown (?:sub)?command/i.test(reply.text);
+}
+
+export async function* scan(read: Read, database: number): AsyncGenerator<Entry> {
+  // Redis has PEXPIRETIME from 7.0 on.
+  const relative = isUnknown((await read([['PEXPIRETIME', '']]))[0]);
+  let cursor = '0';
+  do {
+    const [page] = await read([['SCAN', cursor, 'COUNT', SCAN_COUNT]]);
+    if (page instanceof ReplyError) throw new CommandError(`SCAN was refused: ${page.text}`);
+    const [next, keys] = itemsOf(page);
+    cursor = typeof next === 'string' ? next : '0';
+    for await (const some of inSteps(read, itemsOf(keys) as readonly string[]))
+      yield* await entriesFor(read, some, database, relative);
+  } while (cursor !== '0');
+}
+
+/**
+ * Splits keys into groups whose values should fit into one answer: the server builds the answer in memory,
+ * and so does this program.
+ */
+async function* inSteps(read: Read, keys: readonly string[]): AsyncGenerator<readonly string[]> {
+  const sizes = keys.length === 0 ? [] : await read(keys.map((key) => ['MEMORY', 'USAGE', key]));
+  let step: string[] = [];
+  let bytes = 0;
+  for (const [index, key] of keys.entries()) {
+    const reply = sizes[index];
+    // A value of unknown size may have any size.
+    const size = typeof reply === 'number' ? reply : reply === null ? 0 : ANSWER_BYTES;
+    if (step.length === KEYS_MAX || (step.length > 0 && bytes + size > ANSWER_BYTES)) {
+      yield step;
+      step = [];
+      bytes = 0;
+    }
+    step.push(key);
+    bytes += size;
+  }
+  if (step.length > 0) yield step;
+}
+
+/** Returns the entries of these keys, without keys that are gone meanwhile. */
+async function entriesFor(
+  read: Read,
+  keys: readonly string[],
+  database: number,
+  relative: boolean,
+): Promise<Entry[]> {
+  const replies = await read(
+    keys.flatMap((key) => [
+      ['DUMP', key],
+      [relative ? 'PTTL' : 'PEXPIRETIME', key],
+    ]),
+  );
+  const base = relative ? Date.now() : 0;
+  const entries: Entry[] = [];
+  for (const [index, key] of keys.entries()) {
+    const [dump, deadline] = replies.slice(2 * index, 2 * index + 2);
+    for (const reply of [dump, deadline])
+      if (reply instanceof ReplyError) throw new CommandError(`${quoted(key)} can't be read: ${reply.text}`);
+    if (typeof dump !== 'string' || typeof deadline !== 'number' || deadline === MISSING) continue;
+    entries.push({ kind: 'dump', database, key, dump, expiresAt: deadline < 0 ? null : base + deadline });
+  }
+  return entries;
+}
+
+export async function* librariesOf(read: Read): AsyncGenerator<Entry> {
+  const [list] = await read([['FUNCTION', 'LIST', 'WITHCODE']]);
+  if (isUnknown(list)) return;
+  if (list instanceof ReplyError) throw new CommandError(`FUNCTION LIST was refused: ${list.text}`);
+  for (const library of itemsOf(list)) {
+    const fields = itemsOf(library);
+    const code = fields[fields.indexOf('library_code') + 1];
+    if (typeof code === 'string') yield { kind: 'library', code };
+  }
+}

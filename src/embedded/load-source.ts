@@ -1,0 +1,202 @@
+/**
+ * Finds out what a file to load is: its format, its encoding and its parts. An append-only file of Redis 7
+ * consists of several files, which its manifest names.
+ */
+import { createReadStream } from 'node:fs';
+import { readdir, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import {
+  FORMATS,
+  IMPORT_FORMATS,
+  type ImportFormat,
+  otherSort,
+  recognise,
+  RECOGNISED_BYTES,
+  type TextOptions,
+} from '../formats/format.ts';
+import { DamagedFile, FileError, Input } from '../formats/input.ts';
+import { shapeOf } from '../formats/json.ts';
+import { isManifest, manifestFiles } from '../formats/resp.ts';
+import { encodingIn, encodingNamed, inUtf8, lineAt } from '../formats/text.ts';
+import { BACKUP_MAGIC, HEAD_MAGIC } from '../wal/snapshot-file.ts';
+import { StoreError } from './errors.ts';
+import { toText } from './text.ts';
+
+const CHUNK_BYTES: number = 256 * 1024;
+const MANIFEST_BYTES_MAX: number = 1024 * 1024;
+const TABLE_NAME = /\.[ct]sv$/i;
+const RECORDS_NAME = /\.(?:jsonl|ndjson)$/i;
+const BINARY: ReadonlySet<ImportFormat | null> = new Set(['rdb', 'binary', 'kvsp', 'kvlg'] as const);
+
+export interface Part {
+  readonly file: string;
+  /** Number of bytes to read from the file. */
+  readonly end: number;
+  /** Whether the file has lines. */
+  readonly isText: boolean;
+  /** The encoding from which the file is turned into UTF-8; null: its bytes are read as they are. */
+  readonly encoding: string | null;
+}
+
+export interface Source {
+  /** The name of the file as given by the caller. */
+  readonly file: string;
+  readonly format: ImportFormat;
+  /** The parts in reading order. */
+  readonly parts: readonly Part[];
+  readonly text: TextOptions;
+  readonly isManifest: boolean;
+}
+
+/** Finds the format of a file by its name and its beginning, unless the caller has given one. */
+export async function sourceOf(
+  name: string,
+  given: ImportFormat | null,
+  text: TextOptions = {},
+): Promise<Source> {
+  if (given !== null) checkFormat(given, IMPORT_FORMATS);
+  const file = (await manifestIn(name)) ?? name;
+  const part = await partOf(file, text.encoding);
+  const start = await withInput(part, (input) => input.peek(MANIFEST_BYTES_MAX));
+  const manifest =
+    (given ?? 'resp') === 'resp' && !TABLE_NAME.test(file) && isManifest(start.subarray(0, 4096));
+  const format = manifest ? 'resp' : await formatOf(part, start, given, text);
+  checkOptions(file, format, text);
+  const source = { file: name, format, text, isManifest: manifest };
+  if (!manifest) return { ...source, parts: [part] };
+  const names = part.end > MANIFEST_BYTES_MAX ? null : manifestFiles(start.toString('latin1'));
+  if (names === null)
+    throw invalid(
+      `${file}: not a manifest of append-only files; each line needs file <name> seq <number> type <b|h|i>`,
+    );
+  return {
+    ...source,
+    parts: await Promise.all(names.map((each) => partOf(join(dirname(file), toText(each))))),
+  };
+}
+
+function checkOptions(
+  file: string,
+  format: ImportFormat,
+  { key, value, header, delimiter }: TextOptions,
+): void {
+  if (format === 'csv') return;
+  if ((header ?? delimiter) !== undefined)
+    throw invalid(`${file} is read as ${format}; --no-header and --delimiter need --format csv`);
+  if (format !== 'jsonl' && (key ?? value) !== undefined)
+    throw invalid(`${file} is read as ${format}; --key and --value need --format csv or jsonl`);
+}
+
+/** Returns the only manifest in a directory; null if there is no such directory. */
+async function manifestIn(directory: string): Promise<string | null> {
+  if (!(await stat(directory)).isDirectory()) return null;
+  const [name, second] = (await readdir(directory)).filter((each) => each.endsWith('.manifest'));
+  return name === undefined || second !== undefined ? null : join(directory, name);
+}
+
+async function formatOf(
+  part: Part,
+  start: Buffer,
+  given: ImportFormat | null,
+  text: TextOptions,
+): Promise<ImportFormat> {
+  const { file } = part;
+  const named = TABLE_NAME.test(file) ? 'csv' : RECORDS_NAME.test(file) ? 'jsonl' : null;
+  const found = recognise(start);
+  // A file of JSON that begins with a comment is best refused by its own reader.
+  const format =
+    given ??
+    (part.isText && part.end > 0 ? named : null) ??
+    found ??
+    (part.end > 0 && /\.json$/i.test(file) ? 'json' : null);
+  if (format === null)
+    throw invalid(
+      `${file}: no format begins like this (${start.toString('hex', 0, 8) || 'it is empty'}); give its format, one of ${IMPORT_FORMATS.join(', ')}`,
+    );
+  if (format !== 'json') return format;
+  return (text.key ?? text.value) === undefined ? withInput(part, shapeOf) : 'jsonl';
+}
+
+/** Checks the format at run time, for programs without types. */
+export function checkFormat(format: ImportFormat, known: readonly ImportFormat[] = FORMATS): void {
+  if (!known.includes(format)) throw invalid(`format: ${format}; expected one of ${known.join(', ')}`);
+}
+
+async function partOf(file: string, given = 'utf-8'): Promise<Part> {
+  const found = await stat(file);
+  if (!found.isFile())
+    throw invalid(
+      `${file}: ${found.isDirectory() ? 'a directory' : 'a device or a pipe'}; expected a file, which can be read twice`,
+    );
+  const raw = { file, end: found.size, isText: false, encoding: null };
+  const start = await withInput(raw, (input) => input.peek(RECOGNISED_BYTES));
+  if (start.toString('latin1').startsWith(HEAD_MAGIC))
+    throw invalid(
+      `${file}: a snapshot of a node or a store: kvorum restore makes a cluster of it, and a store's restore() reads it`,
+    );
+  if (start.toString('latin1').startsWith(BACKUP_MAGIC))
+    throw invalid(`${file}: a backup: kvorum restore makes a cluster of it`);
+  const sort = otherSort(start);
+  if (sort !== null) throw invalid(`${file} is ${sort}`);
+  const named = given === 'binary' ? 'utf-8' : encodingNamed(given);
+  if (named === null)
+    throw invalid(`--encoding: "${given}" is not known; use a name such as windows-1252 or shift_jis`);
+  if (BINARY.has(recognise(start))) return raw;
+  const encoding = encodingIn(start) ?? named;
+  return { ...raw, isText: true, encoding: encoding === 'utf-8' ? null : encoding };
+}
+
+export function totalOf({ parts }: Pick<Source, 'parts'>): number {
+  return parts.reduce((sum, { end }) => sum + end, 0);
+}
+
+async function withInput<T>(part: Part, read: (input: Input) => Promise<T>): Promise<T> {
+  const input = inputOf(part);
+  try {
+    return await read(input);
+  } catch (error) {
+    throw await located(error, part);
+  } finally {
+    await input.close();
+  }
+}
+
+/** `advance`: called with the number of bytes that were read since the last call. */
+export function inputOf(part: Part, advance: (bytes: number) => void = () => {}): Input {
+  const { file, encoding } = part;
+  const chunks = chunksOf(part, advance);
+  return new Input(file, encoding === null ? chunks : inUtf8(file, chunks, encoding));
+}
+
+async function* chunksOf({ file, end }: Part, advance: (bytes: number) => void): AsyncGenerator<Buffer> {
+  if (end === 0) return;
+  const stream = createReadStream(file, { highWaterMark: CHUNK_BYTES, end: end - 1 });
+  for await (const chunk of stream as AsyncIterable<Buffer>) {
+    advance(chunk.length);
+    yield chunk;
+  }
+}
+
+/** Returns a place in words. Lines are counted only now, so that sound files don't pay for it. */
+export async function placeIn(part: Part, offset: number): Promise<string> {
+  if (!part.isText) return `byte ${offset}`;
+  const input = inputOf(part);
+  try {
+    const line = await lineAt(input.rest(), offset);
+    // Offsets count the bytes of UTF-8.
+    return part.encoding === null ? `byte ${offset} (line ${line})` : `line ${line}`;
+  } finally {
+    await input.close();
+  }
+}
+
+/** Turns an error in a file into a `StoreError` that names the line. Other errors stay as they are. */
+export async function located(error: unknown, part: Part, remedy = ''): Promise<unknown> {
+  if (!(error instanceof FileError)) return error;
+  const code = error instanceof DamagedFile ? 'DAMAGED' : 'INVALID_ARGUMENT';
+  return new StoreError(code, `${error.at(await placeIn(part, error.offset))}${remedy}`, error);
+}
+
+function invalid(message: string): StoreError {
+  return new StoreError('INVALID_ARGUMENT', message);
+}

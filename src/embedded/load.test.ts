@@ -1,0 +1,351 @@
+/** Files of other programs, from the disk into a state machine with 16 databases. */
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, describe, expect, test } from 'vitest';
+import { type Recorded, SERVERS } from '../../test/formats/servers.ts';
+import { addingCommands, LARGE_BYTES } from '../formats/commands.ts';
+import type { TextOptions } from '../formats/format.ts';
+import { rdbEncoder } from '../formats/rdb/encoder.ts';
+import { withFooter } from '../formats/rdb/parts.ts';
+import { portable } from '../formats/rdb/values.ts';
+import { ownObjection } from '../formats/replay/checks.ts';
+import { encodeCommand } from '../formats/resp.ts';
+import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../store/entry-format.ts';
+import { StateMachine } from '../store/state-machine.ts';
+import { callOf } from '../store/table.ts';
+import { Recorder } from '../store/testing/harness.ts';
+import { batchesOf, type Taking, type Whole, wholeOf } from './load.ts';
+import { sourceOf } from './load-source.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'kvorum-load-'));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+/** Later than the short TTLs of the recorded files. */
+const NOW = Date.UTC(2090, 0);
+const FAR = '4102444800000';
+
+class Target {
+  readonly machine = new StateMachine();
+  version = FORMAT_WITH_DATABASES;
+
+  /** Returns the words of the reply, and throws an error reply. */
+  run(line: string | readonly string[], database = 0): string[] {
+    const { machine } = this;
+    const { command, args } = callOf(typeof line === 'string' ? line.split(' ') : line);
+    const recorder = new Recorder();
+    machine.databases.count = 16;
+    machine.beginEntry(machine.appliedIndex + 1, NOW, this.version);
+    if (command.write) machine.execute(command, args, recorder, database);
+    machine.endEntry();
+    if (!command.write) machine.read(command, args, recorder, NOW, database);
+    if (recorder.replies[0] instanceof Error) throw recorder.replies[0];
+    return (recorder.replies as unknown[]).flat(9).map(String);
+  }
+
+  strings(database = 0): Record<string, string> {
+    const text = (word = ''): string => Buffer.from(word, 'latin1').toString();
+    return Object.fromEntries(
+      this.run('KEYS *', database).map((key) => [text(key), text(this.run(['GET', key], database)[0])]),
+    );
+  }
+}
+
+type Options = Partial<Taking> & TextOptions;
+
+function file(content: string | Buffer, name = 'file'): string {
+  writeFileSync(join(folder, name), content);
+  return join(folder, name);
+}
+
+async function check(path: string, options: Options = {}): Promise<Whole> {
+  const taking = { database: null, lossy: false, tornEnd: false, ...options };
+  return wholeOf(await sourceOf(path, null, options), taking, {
+    objection: ownObjection,
+    lacks: async () => null,
+  });
+}
+
+async function load(path: string, options: Options = {}, target = new Target()): Promise<Target & Whole> {
+  const whole = await check(path, options);
+  for await (const { commands } of batchesOf(whole, undefined, NOW))
+    for (const { args, database } of commands) target.run(args, database);
+  return Object.assign(target, whole);
+}
+
+const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
+const sized = (...texts: string[]): string =>
+  texts.map((text) => String.fromCharCode(text.length) + text).join('');
+const snapshot = (parts: string, magic = 'REDIS0009'): string => `${magic}${parts}\xff${'\0'.repeat(8)}`;
+const [A, B] = [`\0${sized('a', '1')}`, `\0${sized('b', '2')}`];
+const saidBy = (server: string): Recorded =>
+  JSON.parse(readFileSync(join(SERVERS, server, 'said.json'), 'utf8')) as Recorded;
+
+describe.each(readdirSync(SERVERS))('%s', (server) => {
+  const { reads, dumps } = saidBy(server);
+
+  test.each(['saved.rdb', 'mixed', 'plain'])('%s holds what the server held', async (name) => {
+    const target = new Target();
+    // A snapshot needs no finalized cluster.
+    if (name === 'saved.rdb') target.version = FORMAT_WITH_USERS;
+    await load(join(SERVERS, server, name), {}, target);
+    expect(reads.map(([database, read]) => [database, read, target.run(read, database)])).toEqual(reads);
+    expect([target.run('EXISTS counter expired'), target.run('HLEN hash')]).toEqual([['0'], ['3']]);
+  });
+
+  test('RESTORE takes its dumps, and an export of them says its true version', async () => {
+    const target = new Target();
+    const encoder = rdbEncoder(0);
+    const body = Object.entries(dumps).map(([key, dump]) => {
+      const expiresAt = key === 'session' ? Number(FAR) : null;
+      target.run(['RESTORE', key, String(expiresAt ?? 0), atob(dump), 'ABSTTL']);
+      return encoder.entry({
+        kind: 'dump',
+        key,
+        dump: portable(key, bytes(atob(dump)), expect.unreachable)!,
+        expiresAt,
+      });
+    });
+    const { head, tail } = encoder.end();
+    const written = Buffer.concat([head ?? encoder.head, ...body, tail]);
+    expect(written.toString('latin1', 0, 9)).toBe(server < 'redis-7.4' ? 'REDIS0010' : 'REDIS0012');
+    for (const each of [target, await load(file(written))])
+      for (const [database, read, words] of reads)
+        if (database === 0) expect(each.run(read), read).toEqual(words);
+  });
+});
+
+const miscounted = atob(saidBy('redis-7.0').dumps['stream']!).replace('\xff\x02\x02\x01', '\xff\x03\x02\x01');
+const CANDIDATE_HASH = `\x01\x81\0\0\x03\xbb\x2c\xc3\xd8\0${sized('f', 'v')}`;
+const footed = (content: string): string => withFooter([bytes(content)], 10).toString('latin1');
+
+test.each([
+  ['Redis 8.6', atob(saidBy('redis-8.6').dumps['text']!), 'version or checksum'],
+  ['Valkey 9', atob(saidBy('valkey-9.1').dumps['hash']!), 'version or checksum'],
+  [
+    'a new kind under an old version',
+    footed(atob(saidBy('redis-8.8').dumps['stream']!).slice(0, -10)),
+    'Bad data',
+  ],
+  ['an empty node', atob(saidBy('redis-7.0').dumps['trimmed']!), 'Bad data'],
+  ['a wrong length', footed(miscounted.slice(0, -10)), 'Bad data'],
+  ['a release candidate', footed(`\x16${CANDIDATE_HASH}`), 'Bad data'],
+])('RESTORE of %s waits for version 6 of the log', (_what, dump, error) => {
+  const target = new Target();
+  target.version = FORMAT_WITH_USERS;
+  expect(() => target.run(['RESTORE', 'k', '0', dump])).toThrow(error);
+  expect(new Target().run(['RESTORE', 'k', '0', dump])).toEqual(['OK']);
+});
+
+describe('snapshots', () => {
+  test.each([
+    [
+      'a deadline before a field of KeyDB',
+      `\xfc\0\xd8\xc3\x2c\xbb\x03\0\0\xfa${sized('mvcc-tstamp', '1')}${A}`,
+      'PEXPIRETIME a',
+      FAR,
+    ],
+    ['notes of Redis Enterprise', `\x6b\x40\x43\x79\x01${A}`, 'GET a', '1'],
+    ['a hash of a release candidate', `\x16\x01h${CANDIDATE_HASH}`, 'HPEXPIRETIME h FIELDS 1 f', FAR],
+    ['a miscounted stream', `\x13\x01s${miscounted.slice(1, -10)}`, 'XLEN s', '2'],
+  ])('%s', async (_what, parts, read, word) => {
+    const target = await load(file(bytes(snapshot(parts + B))));
+    expect([target.run(read), target.run('PTTL b')]).toEqual([[word], ['-1']]);
+  });
+
+  test('empty keys are counted', async () => {
+    const target = await load(file(bytes(snapshot(`\x01\x01x\0\x02\x01x\0\x04\x01x\0\x05\x01x\0${A}`))));
+    expect([target.empty, target.strings()]).toEqual([4, { a: '1' }]);
+  });
+
+  test.each([
+    ['the library "lib"', `\xf6${sized('lib', 'LUA')}\0${sized('code')}`],
+    ['a repeated field of "h"', `\x04\x01h\x02${sized('f', '1', 'f', '2')}`],
+    ['the member "m" of "a"', `\xfa${sized('keydb-subexpire-key', 'm')}`],
+    ['a cron job', `\x40${sized('job', 'code')}${'\0'.repeat(18)}`],
+  ])('%s is named', async (what, part) => {
+    const path = file(bytes(snapshot(A + part + B)));
+    await expect(check(path)).rejects.toThrow(what);
+    const target = await load(path, { lossy: true });
+    expect([target.leftOut.named, target.run('MGET a b')]).toEqual([
+      [expect.stringContaining(what)],
+      ['1', '2'],
+    ]);
+  });
+
+  test('arrays and producers of Redis 8.8 are named, and released entries can be claimed', async () => {
+    const target = await load(join(SERVERS, 'redis-8.8/foreign.rdb'), { lossy: true });
+    expect(target.leftOut.named.toSorted()).toEqual([
+      '"array", which is an array of Redis 8.8',
+      'the ids of idempotent producers of "producer"',
+    ]);
+    expect(target.run(`XAUTOCLAIM stream g c ${NOW - 1} 0 JUSTID`)).toEqual(['0-0', '2-1']);
+  });
+
+  test.each([
+    ['REDIS0017', 'Redis'],
+    ['VALKEY081', 'Valkey'],
+  ])('%s is read as far as it is known', async (magic, server) => {
+    expect((await load(file(bytes(snapshot(A, magic))))).strings()).toEqual({ a: '1' });
+    await expect(check(file(bytes(snapshot('\x22', magic))))).rejects.toThrow(
+      `file at byte 9: written by a newer ${server}`,
+    );
+  });
+
+  test('commands behind a snapshot may break off, the snapshot may not', async () => {
+    const torn = { tornEnd: true };
+    expect((await load(file(bytes(`${snapshot(A)}SET b 2\n*2\r\n`)), torn)).strings()).toEqual({
+      a: '1',
+      b: '2',
+    });
+    await expect(check(file(bytes(`REDIS0009${A}\0`)), torn)).rejects.toThrow('damaged');
+  });
+
+  test('streams and Bloom filters are rebuilt by commands', () => {
+    const [origin, copy] = [new Target(), new Target()];
+    for (let id = 1; id < 7; id++) origin.run(`XADD s ${id} f v`);
+    const changes = `XGROUP CREATE s g 0,XREADGROUP GROUP g c STREAMS s >,XGROUP CREATECONSUMER s g idle,XTRIM s MINID 2,COPY s t,XDEL s 3 6,XGROUP CREATE e g $ MKSTREAM,BF.RESERVE f 0.1 2,BF.MADD f a b c d e`;
+    for (const line of changes.split(',')) origin.run(line);
+    for (const key of ['s', 't', 'e', 'f']) {
+      for (const args of addingCommands(key, origin.machine.peek(key)!)!) copy.run(args);
+      const read = key === 'f' ? 'DUMP f' : `XINFO STREAM ${key} FULL`;
+      expect(copy.run(read)).toEqual(origin.run(read));
+    }
+  });
+});
+
+describe('commands', () => {
+  const typed = (lines: string): string => file(lines.replaceAll(',', '\n'));
+
+  test.each<[string, Taking['database'], object | string]>([
+    ['SET a 1,SELECT 1,FLUSHALL,SELECT 0,SET b 2', 0, { b: '2' }],
+    ['SET a 1,SET b 2,MOVE a 1,COPY b c DB 1,COPY b d DB 0,SWAPDB 1 2', 0, { b: '2', d: '2' }],
+    ['SELECT 1,SET a 1,COPY a b DB 1', 1, { a: '1', b: '1' }],
+    ['SET a 1,MOVE a 1,SELECT 1,COPY a b DB 2,SELECT 3,FLUSHDB', 'all', { a: '1', b: '1' }],
+    ['SELECT 1,SET a 1,FLUSHDB,SET b 2', 'all', { b: '2' }],
+    ['SET a 1,SELECT 1,SET b 1,FLUSHDB', 'all', '(line 4): FLUSHDB, which empties only database 1'],
+    ['SELECT 1,COPY a b DB 0', 0, 'needs the keys of database 1'],
+    ['SWAPDB 0 2', 0, 'needs the keys of database 2'],
+  ])('%s with --db %s', async (lines, database, wanted) => {
+    if (typeof wanted === 'string') return expect(check(typed(lines), { database })).rejects.toThrow(wanted);
+    const target = new Target();
+    target.run('SET other 1', 1);
+    await load(typed(lines), { database }, target);
+    expect([target.strings(), target.strings(1)]).toEqual([wanted, { other: '1' }]);
+  });
+
+  test('functions come with any database', async () => {
+    const code = "#!lua name=l\nredis.register_function('f', function() return 1 end)";
+    expect(
+      (await load(file(encodeCommand(['FUNCTION', 'LOAD', code])), { database: 1 })).run('FCALL f 0'),
+    ).toEqual(['1']);
+  });
+
+  test.each([
+    ['TS.ADD t 1 1', 'is no command'],
+    ['SET x', 'wrong number'],
+    ['SET x two words', 'needs straight quotes'],
+    ['XADD s MAXLEN ~ 5 IDMP p i 1-1 f v', 'idempotent producer'],
+  ])('%s is found by the first reading', async (line, reason) => {
+    const path = typed(`SET a 1,${line},SET b 2`);
+    await expect(check(path)).rejects.toThrow(new RegExp(`line 2.*${reason}`));
+    expect((await load(path, { lossy: true })).run('MGET a b')).toEqual(['1', '2']);
+  });
+
+  test('a large command is divided', async () => {
+    const half = 'x'.repeat(LARGE_BYTES / 2);
+    const whole = await check(file(encodeCommand(['HSET', 'h', 'a', half, 'b', half])));
+    const heads: string[] = [];
+    for await (const { commands } of batchesOf(whole)) heads.push(commands[0]!.args.slice(0, -1).join(' '));
+    expect(heads).toEqual(['HSET h a', 'HSET h b']);
+  });
+
+  test('a manifest has pairs in any order', async () => {
+    file('SET a 1\n', 'ü 1');
+    expect((await load(file('# note\r\nseq 1 new 5 type i file "\\xc3\\xbc 1"\r\n'))).strings()).toEqual({
+      a: '1',
+    });
+  });
+});
+
+describe('text', () => {
+  const BIG = '12345678901234567890.50';
+  const wanted = { zoë: 'à; "5 €"', n: BIG };
+  const QUOTED = JSON.stringify(wanted.zoë);
+
+  test.each([
+    ['a.txt', `# it's a note\nSET zoë ${QUOTED}\nSET n ${BIG}\n`],
+    ['a.json', `{"data": {\n"zoë": ${QUOTED}, "n": ${BIG}}, "version": 1}\n`],
+    ['a.json', `{\n"zoë": ${QUOTED},\n"n": ${BIG}\n}\n`],
+    ['a.json', `[\n{"key": "zoë", "value": ${QUOTED}},\n["n", ${BIG}]]\n`],
+    ['a', `{"value": ${BIG}, "key": "n"}\n{"key": "zoë", "value": ${QUOTED}}\n`],
+    ['a.jsonl', `["n", ${BIG}]\n["zoë", ${QUOTED}]\n`],
+    ['a.csv', `Value;Key;\n"à; ""5 €""";zoë;\n;;\n${BIG};n;\n`],
+    ['a', `key\tvalue\nzoë\t"à; ""5 €"""\nn\t${BIG}\n`],
+  ])('%s, however it was saved: %j', async (name, text) => {
+    const wide = (of: string): Buffer => Buffer.from(of, 'utf16le');
+    const marked = `\ufeff${text.replaceAll('\n', '\r\n')}`;
+    for (const saved of [
+      text.trim(),
+      `\n${text}\n`,
+      text.replaceAll('\n', '\r'),
+      marked,
+      wide(marked),
+      wide(marked).swap16(),
+      wide(text),
+    ])
+      expect((await load(file(saved, name))).strings()).toEqual(wanted);
+    const path = file(bytes(marked.slice(1).replace('€', '\x80')), name);
+    await expect(check(path)).rejects.toThrow('(line 2): this text is not UTF-8');
+    expect((await load(path, { encoding: 'windows-1252' })).strings()).toEqual(wanted);
+  });
+
+  test.each<[string, string, Options, object]>([
+    [
+      'a.json',
+      '{"version": "2", "a": { "b": [1.0, 1E400, " "] }, "c": null}',
+      {},
+      { version: '2', a: '{"b":[1.0,1E400," "]}', c: 'null' },
+    ],
+    ['a.json', '{"id": 7, "n": 1.0}', { key: 'id' }, { 7: '{"id":7,"n":1.0}' }],
+    ['a.json', '{"id": 7, "n": 1.0}', { key: 'id', value: 'n' }, { 7: '1.0' }],
+    ['a.csv', 'sep=:\nkey:value\na:"1\r\n2"', {}, { a: '1\r\n2' }],
+    ['a.csv', 'a;"1,5"\nb;007', { header: false }, { a: '1,5', b: '007' }],
+    ['a.csv', 'a;1,5;x', { header: false, delimiter: ';', key: '3', value: '2' }, { x: '1,5' }],
+  ])('%s %j with %j', async (name, text, options, strings) => {
+    expect((await load(file(text, name), options)).strings()).toEqual(strings);
+  });
+
+  test('rows become hashes', async () => {
+    const target = await load(file('name,id,age\nAda,7,36\n', 'a.csv'), { key: 'id' });
+    expect(target.run('HMGET 7 name age')).toEqual(['Ada', '36']);
+  });
+
+  test.each<[string, string, string, Options?]>([
+    ['a.csv', 'a,1\nb,2', '--no-header'],
+    ['a.csv', 'a;1,5', 'may be "," or ";"', { header: false }],
+    ['a.csv', 'key,value,ttl', 'more columns'],
+    ['a.csv', 'key, value', 'spaces around'],
+    ['a.csv', 'key,value\na,"1\n2"\nb,1,5', '(line 4): cell 3'],
+    ['a.csv', 'key,value\na', 'only 1 of 2'],
+    ['a.csv', 'key,value\n,1', 'key is empty'],
+    ['a.csv', 'key,value\na,"1\nb,2\n', '(line 2): a quote of this row is never closed'],
+    ['a.csv', 'key,value\na,5" disk\nb,2\n', '(line 2): a quote in a cell'],
+    ['a.csv', 'key,value\n\ufeffkey,value', 'header a second time'],
+    ['a.csv', 'PK\x03\x04', 'workbook'],
+    ['a.csv', '', 'it is empty'],
+    ['a.json', '{"key": "a", "value": 1}', 'one record or two keys'],
+    ['a.json', '{"version": 2, "data": {}}', 'only version 1'],
+    ['a.json', '{"version": 1, "data": {"a": null}}', 'strings or numbers'],
+    ['a.json', '{\n"a": [1,\n]}', '(line 2): expected ], found a trailing comma'],
+    ['a.json', `{"a": ${'['.repeat(600)}`, 'more than 512 levels'],
+    ['a.jsonl', '{"key": "a", "value": 1, "ttl": 5}', '"ttl" would be lost'],
+    ['a.jsonl', '["a", 1, 2]', 'no pair'],
+    ['a.aof', '*2\n$3\nDEL\n$1\na\n', 'were converted'],
+    ['a.txt', 'SUBSCRIBE a', 'has no place here'],
+    ['a.txt', 'SET a 1', 'need --format', { key: 'id' }],
+    ['a.txt', 'SET a 1', '"ansi" is not known', { encoding: 'ansi' }],
+  ])('%s %j is refused: %s', async (name, text, reason, options = {}) => {
+    await expect(check(file(text, name), options)).rejects.toThrow(reason);
+  });
+});

@@ -1,0 +1,86 @@
+/**
+ * JSON records, one a line or all in an array: `{"key": …, "value": …}` or `[key, value]`. Other objects need
+ * the name of the member that is the key. The value is then a named member, or the whole record.
+ */
+import { quoted, type ReadCommand, type TextOptions } from './format.ts';
+import { Cursor, type Input } from './input.ts';
+import {
+  expectEnd,
+  itemsOf,
+  more,
+  next,
+  nextInFile,
+  readName,
+  readValue,
+  unexpected,
+} from './json-tokens.ts';
+import { utf8Of } from './text.ts';
+
+export async function* readJsonLines(input: Input, options: TextOptions): AsyncGenerator<ReadCommand> {
+  const names = { key: utf8Of(options.key ?? 'key'), value: utf8Of(options.value ?? 'value') };
+  const read = (cursor: Cursor): ReadCommand => {
+    const { offset } = cursor;
+    const pair = next(cursor) === '[' ? readPair(cursor) : readRecord(cursor, names, options);
+    return { args: ['SET', ...pair], database: 0, offset };
+  };
+  if ((await nextInFile(input)) === '[' && (await input.read(holdsRecords))) {
+    for await (const _ of itemsOf(input, ']')) yield await input.read(read);
+    return expectEnd(input);
+  }
+  while ((await nextInFile(input)) !== null) yield await input.read(read);
+}
+
+/** Whether the array ahead holds records, and is not the first pair itself. Reads nothing. */
+function holdsRecords(cursor: Cursor): boolean {
+  const first = cursor
+    .ahead()
+    .subarray(1)
+    .find((byte) => byte > 0x20);
+  return '{[]'.includes(String.fromCharCode(first ?? cursor.lack(cursor.remaining + 1, 'a record')));
+}
+
+function readPair(cursor: Cursor): [string, string] {
+  const { offset } = cursor;
+  const wrong = (): never => cursor.refuse('an array that is no pair; expected [key, value]', offset);
+  if (!more(cursor, true, ']')) wrong();
+  const key = readKey(cursor);
+  if (!more(cursor, false, ']')) wrong();
+  const value = readValue(cursor);
+  return more(cursor, false, ']') ? wrong() : [key, value];
+}
+
+function readKey(cursor: Cursor): string {
+  if ('{[tfn'.includes(next(cursor))) cursor.refuse('a key must be a string or a number');
+  return readValue(cursor);
+}
+
+function readRecord(
+  cursor: Cursor,
+  names: { key: string; value: string },
+  given: TextOptions,
+): [string, string] {
+  const { offset, taken } = cursor;
+  if (next(cursor) !== '{') unexpected(cursor, 'a record: {"key": …, "value": …} or [key, value]');
+  const members = new Map<string, string>();
+  for (let first = true; more(cursor, first, '}'); first = false) {
+    const name = readName(cursor);
+    if (members.has(name)) cursor.refuse(`the record has the member ${quoted(name)} twice`, offset);
+    members.set(name, name === names.key ? readKey(cursor) : readValue(cursor));
+  }
+  const member = (role: 'key' | 'value'): string =>
+    members.get(names[role]) ??
+    cursor.refuse(
+      `the record has no member ${quoted(names[role])}; kvorum import --${role} <name> says which one is the ${role}`,
+      offset,
+    );
+  const key = member('key');
+  if (given.value !== undefined) return [key, member('value')];
+  if (given.key !== undefined) return [key, readValue(new Cursor('', cursor.since(taken), offset, true))];
+  for (const name of members.keys())
+    if (name !== names.key && name !== names.value)
+      cursor.refuse(
+        `the member ${quoted(name)} would be lost; kvorum import --key key stores whole records, and --value <name> one member`,
+        offset,
+      );
+  return [key, member('value')];
+}

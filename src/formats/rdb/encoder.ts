@@ -1,0 +1,99 @@
+/** Writes a snapshot as Redis 7.0 does, or as 7.4 if fields of hashes have expiry times. */
+import { ByteWriter } from '../../store/base/bytes.ts';
+import { Crc64 } from '../../store/rdb/crc64.ts';
+import { dumpOf } from '../../store/rdb/dump.ts';
+import { FOOTER_BYTES, VERSION } from '../../store/rdb/kinds.ts';
+import { writeBlob, writeInteger, writeText } from '../../store/rdb/primitives.ts';
+import { type Encoder, type Entry, quoted, Unrepresentable } from '../format.ts';
+import { PART } from './parts.ts';
+import { versionFor } from './values.ts';
+
+const ZERO_BYTES: number = 64 * 1024;
+
+export function versionNeeded(entry: Entry): number {
+  return entry.kind === 'dump' ? versionFor(entry.dump.charCodeAt(0)) : VERSION;
+}
+
+/**
+ * `fixed`: the version, for output whose head can't be written again. Without it the end brings a new head if
+ * an entry needs one.
+ */
+export function rdbEncoder(now: number, fixed: number | null = null): Encoder {
+  const checksum = new Crc64();
+  let [size, selected, needed] = [0, 0, VERSION];
+  const counted = (bytes: Buffer): Buffer => {
+    checksum.add(bytes);
+    size += bytes.length;
+    return bytes;
+  };
+  const head = counted(headOf(fixed ?? VERSION, now));
+  return {
+    head,
+    entry(entry) {
+      const writer = new ByteWriter(64);
+      const database = entry.kind === 'library' ? selected : (entry.database ?? 0);
+      if (database !== selected) {
+        writer.byte(PART.select);
+        writeInteger(writer, database);
+      }
+      writeEntry(writer, entry, now);
+      selected = database;
+      needed = Math.max(needed, versionNeeded(entry));
+      return counted(writer.view());
+    },
+    end() {
+      const end = counted(Buffer.of(PART.end));
+      if (fixed !== null || needed === VERSION)
+        return { tail: Buffer.concat([end, checksum.bytes()]), head: null };
+      // The checksum is linear: it changes by the checksum of the difference between the two files.
+      const newHead = headOf(needed, now);
+      const difference = new Crc64().add(xor(head, newHead));
+      const zeros = Buffer.alloc(ZERO_BYTES);
+      for (let left = size - head.length; left > 0; left -= ZERO_BYTES)
+        difference.add(zeros.subarray(0, left));
+      return { tail: Buffer.concat([end, xor(checksum.bytes(), difference.bytes())]), head: newHead };
+    },
+  };
+}
+
+function xor(one: Buffer, other: Buffer): Uint8Array {
+  return one.map((byte, at) => byte ^ (other[at] ?? 0));
+}
+
+function headOf(version: number, now: number): Buffer {
+  const start = new ByteWriter(128);
+  start.characters(`REDIS${String(version).padStart(4, '0')}`);
+  for (const [name, value] of [
+    ['redis-ver', '7.0.15'],
+    ['redis-bits', '64'],
+    ['ctime', String(Math.floor(now / 1000))],
+  ] as const) {
+    start.byte(PART.auxiliary);
+    writeText(start, name);
+    writeText(start, value);
+  }
+  // Libraries and keys of database 0 follow.
+  start.byte(PART.select);
+  start.byte(0);
+  return start.view();
+}
+
+function writeEntry(writer: ByteWriter, entry: Entry, now: number): void {
+  if (entry.kind === 'library') {
+    writer.byte(PART.library);
+    writeBlob(writer, Buffer.from(entry.code, 'latin1'));
+    return;
+  }
+  const { key, expiresAt } = entry;
+  const dump = entry.kind === 'dump' ? entry.dump : dumpOf(entry.value, now);
+  if (dump === null) throw new Unrepresentable(`${quoted(key)}, which is too long`);
+  if (expiresAt !== null) {
+    writer.byte(PART.expiresMs);
+    const deadline = Buffer.allocUnsafe(8);
+    deadline.writeBigInt64LE(BigInt(expiresAt));
+    writer.bytes(deadline);
+  }
+  writer.byte(dump.charCodeAt(0));
+  writeText(writer, key);
+  writer.characters(dump.slice(1, -FOOTER_BYTES));
+}

@@ -1,0 +1,214 @@
+/** Finds where the values of a snapshot end, without decoding them. */
+import { KIND, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
+import { DumpReader, readString } from '../../store/rdb/primitives.ts';
+import type { Cursor } from '../input.ts';
+
+/** Kinds that RESTORE does not read: of Redis 2.4, of Redis 8.8, and of KeyDB. */
+export const HASH_ZIPMAP = 9;
+export const ARRAY = 28;
+export const CRON_JOB = 64;
+
+type Skip = (cursor: Cursor) => void;
+
+/** The layout of a kind: a head, and for some kinds a number of items behind it. */
+export interface Extent {
+  readonly head?: Skip;
+  readonly item?: Skip;
+}
+
+const text: Skip = (cursor) => skipString(cursor, 'an element');
+const number: Skip = (cursor) => void cursor.length('a number');
+const eightBytes: Skip = (cursor) => skip(cursor, 8, 'a score or a time');
+const texts: Skip = (cursor) => skipStrings(cursor, cursor.length('the number of elements'));
+
+function all(...skips: readonly Skip[]): Skip {
+  return (cursor) => {
+    for (const each of skips) each(cursor);
+  };
+}
+
+const ONE_STRING = [
+  KIND.string,
+  HASH_ZIPMAP,
+  KIND.listZiplist,
+  KIND.setIntset,
+  KIND.sortedSetZiplist,
+  KIND.hashZiplist,
+  KIND.hashListpack,
+  KIND.sortedSetListpack,
+  KIND.setListpack,
+  KIND.hashAbsoluteListpack,
+];
+const STREAMS = [KIND.stream1, KIND.stream2, KIND.stream3, KIND.stream4, KIND.stream5];
+
+const EXTENTS = new Map<number, Extent>([
+  ...ONE_STRING.map((kind): [number, Extent] => [kind, { head: (cursor) => skipString(cursor, 'a value') }]),
+  ...STREAMS.map((kind, at): [number, Extent] => [kind, { head: (cursor) => skipStream(cursor, at + 1) }]),
+  [KIND.list, { item: text }],
+  [KIND.set, { item: text }],
+  [KIND.listZiplists, { item: text }],
+  [KIND.listListpacks, { item: all(number, text) }],
+  [KIND.hash, { item: all(text, text) }],
+  [KIND.sortedSetText, { item: all(text, skipScoreText) }],
+  [KIND.sortedSet, { item: all(text, eightBytes) }],
+  [KIND.hashAbsolute, { item: all(number, text, text) }],
+  [KIND.hashDeadlines, { head: eightBytes, item: all(number, text, text) }],
+  [KIND.hashDeadlinesListpack, { head: all(eightBytes, text) }],
+  [KIND.module, { head: readModule }],
+  [ARRAY, { head: skipArray }],
+  [CRON_JOB, { head: all(text, eightBytes, eightBytes, texts, texts) }],
+]);
+const VALKEY_HASH: Extent = { item: all(text, text, eightBytes) };
+
+/** Returns undefined for a kind that is not known. */
+export function extentOf(kind: number, version: number): Extent | undefined {
+  if (version < VERSION_VALKEY || kind <= KIND.stream3) return EXTENTS.get(kind);
+  return kind === KIND.hashAbsolute ? VALKEY_HASH : undefined;
+}
+
+export function readText(cursor: Cursor, what: string): string {
+  const from = cursor.taken;
+  skipString(cursor, what);
+  const bytes = cursor.since(from);
+  const start = cursor.offset - bytes.length;
+  const reader = new DumpReader(bytes, start);
+  try {
+    return readString(reader, what).toString('latin1');
+  } catch {
+    return cursor.wrong(`${what}, compressed`, start);
+  }
+}
+
+export function skipString(cursor: Cursor, what: string): void {
+  const start = cursor.offset;
+  const first = cursor.peek();
+  if (first === undefined || first < 0xc0) {
+    skip(cursor, cursor.length(`the length of ${what}`), what);
+    return;
+  }
+  cursor.byte(what);
+  switch (first) {
+    case 0xc0:
+    case 0xc1:
+    case 0xc2:
+      skip(cursor, 1 << (first & 3), what);
+      return;
+    case 0xc3: {
+      const size = cursor.length(`the compressed length of ${what}`);
+      cursor.length(`the length of ${what}`);
+      skip(cursor, size, what);
+      return;
+    }
+    default:
+      cursor.wrong(`the length of ${what}`, start);
+  }
+}
+
+function skip(cursor: Cursor, count: number, what: string): void {
+  cursor.view(count, what);
+}
+
+function skipStrings(cursor: Cursor, count: number): void {
+  for (let left = count; left > 0; left--) skipString(cursor, 'an element');
+}
+
+function skipScoreText(cursor: Cursor): void {
+  const size = cursor.byte('the length of a score');
+  if (size < 253) skip(cursor, size, 'a score');
+}
+
+function skipArray(cursor: Cursor): void {
+  const count = cursor.length('the number of elements');
+  if (cursor.length('whether a position follows') !== 0) number(cursor);
+  for (let left = count; left > 0; left--) {
+    number(cursor);
+    const tag = cursor.length('the kind of an element');
+    // An integer or a double; the others are strings.
+    if (tag === 1 || tag === 2) eightBytes(cursor);
+    else text(cursor);
+  }
+}
+
+const ID_BYTES = 16;
+
+function skipStream(cursor: Cursor, version: number): void {
+  const lengths = (count: number): void => {
+    for (let left = count; left > 0; left--) cursor.length('a number of a stream');
+  };
+  const count = (what: string): number => cursor.length(`the number of ${what}`);
+  skipStrings(cursor, 2 * count('nodes'));
+  // The size and the last id; the first id, the highest deleted one and the entries ever added.
+  lengths(version === 1 ? 3 : 8);
+  for (let groups = count('groups'); groups > 0; groups--) {
+    skipString(cursor, 'a group');
+    lengths(version === 1 ? 2 : 3);
+    for (let pending = count('pending entries'); pending > 0; pending--) {
+      skip(cursor, ID_BYTES + 8, 'a pending entry');
+      cursor.length('a number of deliveries');
+    }
+    for (let consumers = count('consumers'); consumers > 0; consumers--) {
+      skipString(cursor, 'a consumer');
+      skip(cursor, version >= 3 ? 16 : 8, 'a time');
+      for (let pending = count('pending entries'); pending > 0; pending--)
+        skip(cursor, ID_BYTES, 'a pending entry');
+    }
+    if (version >= 5) skip(cursor, ID_BYTES * count('released entries'), 'a released entry');
+  }
+  if (version < 4) return;
+  lengths(2);
+  for (let producers = count('producers'); producers > 0; producers--) {
+    skipString(cursor, 'a producer');
+    for (let ids = count('ids'); ids > 0; ids--) {
+      skipString(cursor, 'the id of a message');
+      lengths(2);
+    }
+  }
+  lengths(2);
+}
+
+/** Skips the fields of a module. Returns the module's name. */
+export function readModule(cursor: Cursor): string {
+  const from = cursor.taken;
+  cursor.length('the type of a module');
+  const name = moduleIn(cursor.since(from));
+  for (;;) {
+    const at = cursor.offset;
+    const kind = cursor.length('the kind of a field');
+    switch (kind) {
+      case 0:
+        return name;
+      case 1:
+      case 2:
+        cursor.length('a field');
+        break;
+      case 3:
+        skip(cursor, 4, 'a field');
+        break;
+      case 4:
+        skip(cursor, 8, 'a field');
+        break;
+      case 5:
+        skipString(cursor, 'a field');
+        break;
+      default:
+        cursor.wrong('a field of a module', at);
+    }
+  }
+}
+
+const NAME_CHARACTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+
+/**
+ * Returns the name in a module's type: nine characters of six bits each, in a length of 64 bits that ends
+ * with ten bits for the version.
+ */
+export function moduleIn(bytes: Buffer): string {
+  if (bytes.length < 9) return '?';
+  let rest = bytes.readBigUInt64BE(1) >> 10n;
+  let name = '';
+  for (let left = 9; left > 0; left--) {
+    name = (NAME_CHARACTERS[Number(rest & 63n)] ?? '') + name;
+    rest >>= 6n;
+  }
+  return name;
+}

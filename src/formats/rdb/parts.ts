@@ -1,0 +1,258 @@
+/**
+ * Redis's snapshots, from version 1 (Redis 1.3) to 14 (Redis 8.8), and those of Valkey, KeyDB and Redis
+ * Enterprise. A newer version is read as long as it holds only known parts.
+ *
+ * ```
+ * file := "REDIS" version:4 digits  part*  0xff  crc64:u64le          no checksum before version 5; 0 stands for none
+ *       | "VALKEY" version:3 digits  …
+ * part := 0xfa name value            facts about the server
+ *       | 0xfe database | 0xfb keys expiring | 0xf4 slot keys expiring
+ *       | 0xf5 code                  a library of functions
+ *       | 0xf7 module field* 0       data of a module that belong to no key
+ *       | (0xfc ms:i64le | 0xfd seconds:i32le)?  (0xf8 idle)?  (0xf9 frequency:u8)?  kind:u8 key value
+ * ```
+ *
+ * RESTORE takes the bytes of a value with its kind before them, and with the version and a checksum after
+ * them. So all that this file has to know of a kind is where its values end.
+ */
+import { ByteWriter } from '../../store/base/bytes.ts';
+import { Crc64, crc64 } from '../../store/rdb/crc64.ts';
+import { FOOTER_BYTES, VERSION_DEADLINES, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
+import { writeInteger } from '../../store/rdb/primitives.ts';
+import { isKnownVersion } from '../../store/rdb/restore.ts';
+import { quoted } from '../format.ts';
+import type { Cursor, Input } from '../input.ts';
+import { type Extent, extentOf, readModule, readText, skipString } from './extents.ts';
+
+/** First bytes of parts. Other bytes are kinds of values. */
+export const PART = {
+  /** Redis Enterprise's notes about the next key, of one number each. */
+  enterprise1: 107,
+  enterprise2: 121,
+  /** Redis: data of modules about the next key. Valkey: a migration of slots. */
+  keyMetadata: 0xf3,
+  slot: 0xf4,
+  library: 0xf5,
+  libraryOfCandidate: 0xf6,
+  module: 0xf7,
+  idle: 0xf8,
+  frequency: 0xf9,
+  auxiliary: 0xfa,
+  resize: 0xfb,
+  expiresMs: 0xfc,
+  expiresSeconds: 0xfd,
+  select: 0xfe,
+  end: 0xff,
+} as const;
+
+const CHECKSUM_VERSION = 5;
+const MODULE_WITHOUT_FIELDS = 6;
+const WAY_ROUND = 'load the file into its server, and use kvorum export --lossy --from <host>:<port>';
+
+/** A value, or one of the pieces of a large collection. */
+export interface Piece {
+  readonly kind: 'value';
+  readonly database: number;
+  readonly key: string;
+  /** The elements of this piece, as DUMP would give them. */
+  readonly dump: Buffer;
+  readonly first: boolean;
+  readonly last: boolean;
+  readonly expiresAt: number | null;
+  /** Options of RESTORE: how long the key has not been used, or how often it was used. */
+  readonly usage: readonly string[];
+}
+
+type Content =
+  | { readonly kind: 'library'; readonly code: string }
+  /** Content that has no counterpart here. */
+  | { readonly kind: 'foreign'; readonly what: string };
+
+export type Part = (Piece | Content) & { readonly offset: number };
+
+/** What earlier parts say about later ones. Parsers may run twice, so they only overwrite it. */
+interface State {
+  readonly version: number;
+  /** The server that wrote the file, if it has parts that are not known here. */
+  writer: string | null;
+  database: number;
+  key: string;
+  expiresAt: number | null;
+  usage: readonly string[];
+}
+
+interface ValueStart {
+  readonly kind: 'value';
+  /** The kind of the value and its head. */
+  readonly head: readonly Buffer[];
+  readonly item: Extent['item'];
+  readonly count: number;
+}
+
+export async function isSnapshot(input: Input): Promise<boolean> {
+  return /^(?:REDIS|VALKEY)/.test((await input.peek(6)).toString('latin1'));
+}
+
+/** Reads the first bytes of a snapshot. */
+export function readVersion(input: Input): Promise<number> {
+  input.checksum = new Crc64();
+  return input.read((cursor) => {
+    const expected = 'REDIS or VALKEY, and a version';
+    const version = Number(/^(?:REDIS|VALKEY)(\d+)$/.exec(cursor.characters(9, expected))?.[1]);
+    return version > 0 ? version : cursor.wrong(expected, 0);
+  });
+}
+
+/**
+ * Reads from behind the version to the end of the snapshot, which commands may follow. A collection of more
+ * than `pieceBytes` comes in pieces.
+ */
+export async function* readParts(input: Input, version: number, pieceBytes: number): AsyncGenerator<Part> {
+  const newer = `a newer ${version >= VERSION_VALKEY ? 'Valkey' : 'Redis'} (format ${version})`;
+  const writer = isKnownVersion(version) ? null : newer;
+  const state: State = { version, writer, database: 0, key: '', expiresAt: null, usage: [] };
+  for (;;) {
+    const { offset } = input;
+    const part = await input.read((cursor) => readPart(cursor, state));
+    if (part === 'end') return await readChecksum(input, version);
+    if (part === null) continue;
+    if (part.kind !== 'value') {
+      yield { ...part, offset };
+      continue;
+    }
+    const { database, key, expiresAt, usage } = state;
+    const { head, item } = part;
+    for (let left = part.count, first = true; first || left > 0; first = false) {
+      const { count, bytes } =
+        item === undefined
+          ? { count: 0, bytes: [] }
+          : await input.read((cursor) => readItems(cursor, item, left, pieceBytes));
+      left -= count;
+      const dump = withFooter([...head, ...bytes], version);
+      yield { kind: 'value', database, key, dump, first, last: left === 0, expiresAt, usage, offset };
+    }
+    state.expiresAt = null;
+    state.usage = [];
+  }
+}
+
+/** Returns the number of items that were read, and their bytes with that number before them. */
+function readItems(
+  cursor: Cursor,
+  item: (cursor: Cursor) => void,
+  countMax: number,
+  bytesMax: number,
+): { count: number; bytes: Buffer[] } {
+  let count = 0;
+  for (; count < countMax && cursor.taken < bytesMax; count++) item(cursor);
+  const writer = new ByteWriter(9);
+  writeInteger(writer, count);
+  return { count, bytes: [writer.view(), cursor.since(0)] };
+}
+
+const FOOTER = Buffer.alloc(FOOTER_BYTES);
+
+/** Returns the dump of a kind and a value. */
+export function withFooter(content: readonly Buffer[], version: number): Buffer {
+  const dump = Buffer.concat([...content, FOOTER]);
+  dump.writeUInt16LE(version, dump.length - FOOTER_BYTES);
+  crc64(dump.subarray(0, -8)).copy(dump, dump.length - 8);
+  return dump;
+}
+
+async function readChecksum(input: Input, version: number): Promise<void> {
+  const checksum = input.checksum?.bytes();
+  input.checksum = null;
+  if (version < CHECKSUM_VERSION || checksum === undefined) return;
+  await input.read((cursor) => {
+    const found = cursor.view(8, 'the checksum');
+    if (found.every((byte) => byte === 0) || found.equals(checksum)) return;
+    cursor.wrong(
+      `the checksum ${checksum.toString('hex')} of all bytes before`,
+      cursor.offset - 8,
+      `${found.toString('hex')}: something before is damaged`,
+    );
+  });
+}
+
+/** Returns null for a part that at most changes the state. */
+function readPart(cursor: Cursor, state: State): Content | ValueStart | 'end' | null {
+  const type = cursor.byte('the next key or the end of the snapshot');
+  const numbers = (count: number): null => {
+    for (let left = count; left > 0; left--) cursor.length('a number');
+    return null;
+  };
+  switch (type) {
+    case PART.auxiliary:
+      return readAuxiliary(cursor, state);
+    case PART.enterprise1:
+    case PART.enterprise2:
+      return numbers(1);
+    case PART.resize:
+      return numbers(2);
+    case PART.slot:
+      return numbers(3);
+    case PART.select:
+      state.database = cursor.length('a database');
+      return null;
+    case PART.library:
+      return { kind: 'library', code: readText(cursor, 'a library') };
+    case PART.libraryOfCandidate: {
+      const name = readText(cursor, 'the name of a library');
+      skipString(cursor, 'an engine');
+      if (cursor.length('whether a description follows') !== 0) skipString(cursor, 'a description');
+      skipString(cursor, 'a library');
+      return { kind: 'foreign', what: `the library ${quoted(name)}, of a release candidate of Redis 7.0` };
+    }
+    case PART.module:
+      return { kind: 'foreign', what: `data of the module ${readModule(cursor)} that belong to no key` };
+    case PART.end:
+      return 'end';
+    case PART.expiresMs:
+      state.expiresAt = Number(cursor.view(8, 'a deadline').readBigInt64LE());
+      return null;
+    case PART.expiresSeconds:
+      state.expiresAt = cursor.view(4, 'a deadline').readInt32LE() * 1000;
+      return null;
+    case PART.idle:
+      state.usage = ['IDLETIME', String(cursor.length('an idle time'))];
+      return null;
+    case PART.frequency:
+      state.usage = ['FREQ', String(cursor.byte('a frequency'))];
+      return null;
+    default: {
+      const { head, item } = extentOf(type, state.version) ?? unknown(cursor, type, state);
+      state.key = readText(cursor, 'a key');
+      const from = cursor.taken;
+      head?.(cursor);
+      const bytes = [cursor.since(0).subarray(0, 1), cursor.since(from)];
+      const count = item === undefined ? 0 : cursor.length('the number of elements');
+      return { kind: 'value', head: bytes, item, count };
+    }
+  }
+}
+
+function readAuxiliary(cursor: Cursor, state: State): Content | null {
+  const name = readText(cursor, 'a name');
+  const value = readText(cursor, 'what the server says of itself');
+  if (name === 'df-ver') state.writer = 'Dragonfly';
+  if (name !== 'keydb-subexpire-key') return null;
+  return {
+    kind: 'foreign',
+    what: `KeyDB's expiry time of the member ${quoted(value)} of ${quoted(state.key)}`,
+  };
+}
+
+/** Ends the reading at a part whose end can't be found. */
+function unknown(cursor: Cursor, type: number, { version, writer }: State): never {
+  const start = cursor.offset - 1;
+  if (type === PART.keyMetadata && version >= VERSION_VALKEY)
+    cursor.refuse('Valkey saved this file during a migration of slots; save it again afterwards', start);
+  if (type === PART.keyMetadata && version > VERSION_DEADLINES)
+    cursor.refuse(`data of a module about a key, which this release can't skip; ${WAY_ROUND}`, start);
+  if (type === MODULE_WITHOUT_FIELDS)
+    cursor.refuse(`a value of a module for a release candidate of Redis 4.0; ${WAY_ROUND}`, start);
+  if (writer !== null)
+    cursor.refuse(`written by ${writer}, whose kind ${type} this release does not know; ${WAY_ROUND}`, start);
+  return cursor.wrong('a key, or what is known to stand between keys', start);
+}

@@ -1,0 +1,63 @@
+/** Turns a snapshot of Redis into commands: RESTORE for most values, and several commands for large ones. */
+import { dumpOf } from '../../store/rdb/dump.ts';
+import { KIND } from '../../store/rdb/kinds.ts';
+import { isString } from '../../store/types/value.ts';
+import { addingCommands, type Command, LARGE_BYTES, restoreCommand } from '../commands.ts';
+import { quoted, type ReadCommand, type Reading } from '../format.ts';
+import { DamagedFile, type Input } from '../input.ts';
+import { type Part, type Piece, readParts, readVersion } from './parts.ts';
+import { decode, relabelled } from './values.ts';
+
+/** Compression may hide more elements than RESTORE takes, so the size in memory counts, too. */
+const LARGE_IN_MEMORY_BYTES: number = 16 * LARGE_BYTES;
+
+export async function* readRdb(input: Input, reading: Reading): AsyncGenerator<ReadCommand> {
+  try {
+    for await (const part of readParts(input, await readVersion(input), LARGE_BYTES)) {
+      const { offset } = part;
+      if (part.kind === 'foreign') reading.leaveOut(part.what, offset);
+      else if (part.kind === 'library')
+        yield { args: ['FUNCTION', 'LOAD', 'REPLACE', part.code], database: 0, offset };
+      else
+        for (const args of commandsFor(part, input, reading)) yield { args, database: part.database, offset };
+    }
+  } catch (error) {
+    if (!(error instanceof DamagedFile)) throw error;
+    // Unlike a log, a snapshot that breaks off has no whole beginning.
+    const { offset, expected, found } = error;
+    throw new DamagedFile(input.file, { offset, expected, found });
+  }
+}
+
+function* commandsFor(piece: Part & Piece, input: Input, reading: Reading): Generator<Command> {
+  const { key, dump, first, last, expiresAt, usage, offset } = piece;
+  // RESTORE takes 0 for no expiry time, so a deadline of 0 or less, which is long past, becomes 1.
+  const deadline = expiresAt === null ? null : Math.max(1, Math.min(expiresAt, Number.MAX_SAFE_INTEGER));
+  const small = first && last && dump.length <= LARGE_BYTES;
+  if (small && dump[0] === KIND.string && !reading.check)
+    return yield restoreCommand(key, relabelled(dump), deadline, usage);
+  const decoded = decode(key, dump);
+  if (decoded.kind === 'foreign') return reading.leaveOut(decoded.what, offset);
+  if (decoded.kind === 'damaged')
+    input.wrong(
+      `the value of ${quoted(key)}, of kind ${dump[0]}, from byte ${offset} on`,
+      'none of that kind',
+    );
+  let adding: Iterable<Command> | null = [];
+  if (decoded.kind === 'value') {
+    const { value, mended, dropped } = decoded;
+    for (const what of dropped) reading.leaveOut(what, offset);
+    adding =
+      small && (isString(value) || value.bytes <= LARGE_IN_MEMORY_BYTES) ? null : addingCommands(key, value);
+    if (adding === null)
+      return yield restoreCommand(
+        key,
+        (mended ? dumpOf(value, 0) : null) ?? relabelled(dump),
+        deadline,
+        usage,
+      );
+  } else if (first && last) return reading.onEmpty?.();
+  if (first) yield ['DEL', key];
+  yield* adding;
+  if (last && deadline !== null) yield ['PEXPIREAT', key, String(deadline)];
+}

@@ -1,0 +1,128 @@
+/**
+ * Values of other servers, as dumps that every target restores: Redis 7.0 (7.4 for deadlines of fields), and
+ * a cluster of any version. A file is read more leniently than the argument of RESTORE.
+ */
+import { dumpOf } from '../../store/rdb/dump.ts';
+import { FOOTER_BYTES, KIND, VERSION, VERSION_DEADLINES, VERSION_VALKEY } from '../../store/rdb/kinds.ts';
+import { DumpReader, readString } from '../../store/rdb/primitives.ts';
+import { isKnownVersion, readValue, versionOf } from '../../store/rdb/restore.ts';
+import { FormatError } from '../../store/base/bytes.ts';
+import { Hash } from '../../store/types/hash.ts';
+import type { Value } from '../../store/types/value.ts';
+import { quoted } from '../format.ts';
+import { ARRAY, CRON_JOB, extentOf, HASH_ZIPMAP, moduleIn } from './extents.ts';
+import { withFooter } from './parts.ts';
+
+class FileReader extends DumpReader {
+  mended = false;
+  empty = false;
+  readonly dropped = new Set<string>();
+
+  override expectElements(): void {}
+
+  override tolerate(): void {
+    this.mended = true;
+  }
+
+  override flaw(what: Parameters<DumpReader['flaw']>[0]): void {
+    this.mended = true;
+    if (what === 'no elements') this.empty = true;
+    else this.drop(what);
+  }
+
+  override drop(what: string): void {
+    this.dropped.add(what);
+  }
+}
+
+export type Decoded =
+  /** `mended`: not every RESTORE takes the dump. `dropped`: content that the value lacks, in words. */
+  | { readonly kind: 'value'; readonly value: Value; readonly mended: boolean; readonly dropped: string[] }
+  | { readonly kind: 'foreign'; readonly what: string }
+  | { readonly kind: 'empty' | 'damaged' };
+
+export function decode(key: string, dump: Buffer): Decoded {
+  const reader = new FileReader(dump.subarray(0, -FOOTER_BYTES));
+  const value = dump[0] === HASH_ZIPMAP ? readZipmap(reader) : readValue(reader, versionOf(dump));
+  if (value === undefined) {
+    const sort = foreignSort(dump);
+    return sort === null ? { kind: 'damaged' } : { kind: 'foreign', what: `${quoted(key)}, which ${sort}` };
+  }
+  if (reader.empty) return { kind: 'empty' };
+  const dropped = Array.from(reader.dropped, (what) => `${what} of ${quoted(key)}`);
+  return { kind: 'value', value, mended: reader.mended, dropped };
+}
+
+function foreignSort(dump: Buffer): string | null {
+  const [kind = 0] = dump;
+  const version = versionOf(dump);
+  if (kind === KIND.module) return `belongs to the module ${moduleIn(dump.subarray(1))}`;
+  if (kind === ARRAY && version < VERSION_VALKEY) return 'is an array of Redis 8.8';
+  if (kind === CRON_JOB) return 'is a cron job of KeyDB';
+  const known = isKnownVersion(version) && extentOf(kind, version) !== undefined;
+  return known ? null : `is of kind ${kind} in format ${version}, unknown to this release`;
+}
+
+/** Returns the oldest version of Redis's format, from 7.0 on, that has a kind that RESTORE always read. */
+export function versionFor(kind: number): number {
+  if (kind <= KIND.stream2) return VERSION;
+  return kind <= KIND.stream3 ? VERSION + 1 : VERSION_DEADLINES;
+}
+
+/** Returns the dump under a version that is no newer than its kind needs. */
+export function relabelled(dump: Buffer): string {
+  const version = versionFor(dump[0] ?? 0);
+  return (
+    versionOf(dump) <= version ? dump : withFooter([dump.subarray(0, -FOOTER_BYTES)], version)
+  ).toString('latin1');
+}
+
+/** Returns a dump for an export; null if the key is left out. Values of modules pass as they are. */
+export function portable(key: string, dump: Buffer, leaveOut: (what: string) => void): string | null {
+  if ((dump[0] ?? 0) <= KIND.stream2) return relabelled(dump);
+  const decoded = decode(key, dump);
+  if (decoded.kind === 'empty') return null;
+  const written = decoded.kind === 'value' ? dumpOf(decoded.value, 0) : null;
+  if (decoded.kind === 'value') for (const what of decoded.dropped) leaveOut(what);
+  if (written === null)
+    leaveOut(decoded.kind === 'foreign' ? decoded.what : `${quoted(key)}, which is malformed or too large`);
+  return written;
+}
+
+function readZipmap(reader: FileReader): Hash | undefined {
+  reader.tolerate();
+  try {
+    reader.byte('the kind of a value');
+    const fields = zipmapFields(readString(reader, 'a hash')) ?? reader.fail('no zipmap');
+    const hash = new Hash();
+    for (let at = 0; at < fields.length; at += 2) hash.put(fields[at] ?? '', fields[at + 1] ?? '');
+    if (hash.vanishes) reader.flaw('no elements');
+    return hash;
+  } catch (error) {
+    if (error instanceof FormatError) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Returns the fields and values of a hash in the packing of Redis 2.4; null if `bytes` is not such a hash.
+ */
+function zipmapFields(bytes: Buffer): string[] | null {
+  const fields: string[] = [];
+  let at = 1;
+  const take = (free: boolean): boolean => {
+    let size = bytes[at++] ?? 255;
+    if (size === 254) {
+      if (at + 4 > bytes.length) return false;
+      size = bytes.readUInt32LE(at);
+      at += 4;
+    } else if (size === 255) return false;
+    const spare = free ? (bytes[at++] ?? 0) : 0;
+    if (at + size + spare >= bytes.length) return false;
+    fields.push(bytes.toString('latin1', at, at + size));
+    at += size + spare;
+    return true;
+  };
+  while (at < bytes.length && bytes[at] !== 255) if (!take(false) || !take(true)) return null;
+  return at === bytes.length - 1 ? fields : null;
+}

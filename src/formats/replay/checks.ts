@@ -1,0 +1,43 @@
+/** Finds commands that a target would refuse, whatever its keys hold. */
+import { hasArity } from '../../store/arity.ts';
+import { dataCommandOf } from '../../store/table.ts';
+import type { Command } from '../commands.ts';
+import { quoted } from '../format.ts';
+
+/** Returns the end of a sentence "…, which", or null if the target takes the command. */
+export type Objection = (args: Command) => string | null;
+
+export const UNKNOWN_COMMAND = 'is no command of the target';
+export const WRONG_ARITY = 'has the wrong number of arguments';
+
+/** The objections of a store of this release. */
+export const ownObjection: Objection = (args) => {
+  const command = dataCommandOf(args);
+  if (command === undefined) return UNKNOWN_COMMAND;
+  return hasArity(command, args) ? null : WRONG_ARITY;
+};
+
+/** Finds the commonest slip in typed files: a value of several words without quotes. */
+export const strayWord: Objection = ([name = '', , , option]) =>
+  option === undefined ||
+  name.toUpperCase() !== 'SET' ||
+  /^(?:[nx]x|get|[ep]x(?:at)?|keepttl|ifd?(?:eq|ne))$/i.test(option)
+    ? null
+    : `has no option ${quoted(option)} (a value with spaces needs straight quotes)`;
+
+/** Returns XADD without the option IDMP or IDMPAUTO of Redis 8.6; null for any other command. */
+export function withoutProducer(args: Command): Command | null {
+  if (args[0]?.toUpperCase() !== 'XADD') return null;
+  for (let at = 2; at < args.length; at++) {
+    const word = (args[at] ?? '').toUpperCase();
+    if (word === 'IDMP' || word === 'IDMPAUTO') return args.toSpliced(at, word === 'IDMP' ? 3 : 2);
+    if (/^(?:MAXLEN|MINID|LIMIT)$/.test(word)) at += /^[~=]$/.test(args[at + 1] ?? '') ? 2 : 1;
+    else if (/^[\d*]/.test(word)) break;
+  }
+  return null;
+}
+
+/** Returns the name and the first argument of a command, for messages. */
+export function described([name = '', first]: Command): string {
+  return `${/^[\w.|-]{1,64}$/.test(name) ? name : quoted(name)}${first === undefined ? '' : ` ${quoted(first)}`}`;
+}

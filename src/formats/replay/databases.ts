@@ -1,0 +1,99 @@
+/**
+ * Brings the commands of a file into the databases of a target. Most commands concern the selected database.
+ * The others are FLUSHALL, MOVE, COPY with DB, SWAPDB, and those about functions and scripts.
+ */
+import type { Command } from '../commands.ts';
+import type { ReadCommand } from '../format.ts';
+
+/** Null: each key keeps its database. Otherwise the database that becomes database 0, or all of them. */
+export type Choice = number | 'all' | null;
+
+const OF_THE_SERVER: ReadonlySet<string> = new Set(['FUNCTION', 'SCRIPT']);
+
+/** Returns the position of the number in COPY's option DB; 0 if there is none. */
+function copyOption(args: Command): number {
+  return 1 + args.findIndex((arg, at) => at > 2 && arg.toUpperCase() === 'DB');
+}
+
+/** Returns the two databases of a command; twice the same for most. `name`: in upper case. */
+export function databasesOf(
+  name: string,
+  { args, database }: ReadCommand,
+): readonly [from: number, to: number] {
+  if (name === 'SWAPDB') return [numberOf(args[1]), numberOf(args[2])];
+  const at = name === 'MOVE' ? 2 : name === 'COPY' ? copyOption(args) : 0;
+  return [database, at === 0 ? database : numberOf(args[at])];
+}
+
+function numberOf(text = ''): number {
+  return /^\d{1,9}$/.test(text) ? Number(text) : NaN;
+}
+
+export class DatabaseChoice {
+  /** Number of commands for each database of the target. */
+  readonly counts: Map<number, number> = new Map();
+  /** Number of commands for databases that were not chosen. */
+  skipped = 0;
+  readonly #choice: Choice;
+  /** When all are merged: the databases of the file that may have keys. */
+  readonly #filled = new Set<number>();
+
+  constructor(choice: Choice) {
+    this.#choice = choice;
+  }
+
+  /** Returns the command for the target, null if none is needed, or the reason why there can be none. */
+  place(command: ReadCommand): ReadCommand | string | null {
+    const name = (command.args[0] ?? '').toUpperCase();
+    const choice = this.#choice;
+    if (OF_THE_SERVER.has(name)) return { ...command, database: 0 };
+    if (name === 'FLUSHALL') {
+      this.#filled.clear();
+      return { ...command, args: choice === null ? command.args : ['FLUSHDB'], database: 0 };
+    }
+    const [from, to] = databasesOf(name, command);
+    if (Number.isNaN(from + to)) return 'names no database';
+    if (choice === null) {
+      this.counts.set(from, (this.counts.get(from) ?? 0) + 1);
+      if (to !== from) this.counts.set(to, (this.counts.get(to) ?? 0) + 1);
+      return name === 'SWAPDB' ? { ...command, database: 0 } : command;
+    }
+    const args =
+      choice === 'all'
+        ? this.#merged(name, command.args, from, to)
+        : this.#alone(name, command.args, from, to);
+    return args === null || typeof args === 'string' ? args : { ...command, args, database: 0 };
+  }
+
+  #alone(name: string, args: Command, from: number, to: number): Command | string | null {
+    const choice = this.#choice;
+    if (from === choice && to === choice) return withinOne(name, args);
+    if (to === choice || (from === choice && name === 'SWAPDB'))
+      return `needs the keys of database ${to === choice ? from : to} (a server takes the file without --db)`;
+    // A server logs MOVE only if the key was moved.
+    if (from === choice && name === 'MOVE') return ['DEL', args[1] ?? ''];
+    this.skipped++;
+    return null;
+  }
+
+  #merged(name: string, args: Command, from: number, to: number): Command | string | null {
+    const filled = this.#filled;
+    if (name !== 'FLUSHDB') {
+      filled.add(from).add(to);
+      return withinOne(name, args);
+    }
+    const hadKeys = filled.delete(from);
+    if (filled.size === 0) return args;
+    return hadKeys
+      ? `empties only database ${from} of those that --db all merges (a server takes the file without --db)`
+      : null;
+  }
+}
+
+/** Returns the command for the case that both of its databases are the same; null if it does nothing then. */
+function withinOne(name: string, args: Command): Command | null {
+  if (name === 'MOVE' || name === 'SWAPDB') return null;
+  const at = name === 'COPY' ? copyOption(args) : 0;
+  if (at === 0) return args;
+  return args[1] === args[2] ? null : args.toSpliced(at - 1, 2);
+}

@@ -1,0 +1,162 @@
+/**
+ * Keeps keys from expiring while an append-only file is replayed, as Redis does while it loads one. Otherwise
+ * a session would be gone at its first deadline, which has passed, before the command that renewed it. And a
+ * counter would come back without any deadline.
+ *
+ * Deadlines that are past or near are moved far ahead. At the end a script moves back those that still apply.
+ */
+import { KIND } from '../../store/rdb/kinds.ts';
+import { type Command, commandsOf } from '../commands.ts';
+import type { ReadCommand } from '../format.ts';
+import { databasesOf } from './databases.ts';
+
+/** About 1,100 years. Fields of hashes may have deadlines up to twice as much. */
+const SHIFT_MS: number = 2 ** 45;
+/** A deadline counts as near if an import may take until then. */
+const NEAR_MS = 3_600_000;
+const RELEASED_AT_ONCE = 20;
+/** Keys of a database, and fields of a key: the size limit of a Map. Further ones may expire on the way. */
+const HELD_MAX: number = 2 ** 24 - 1;
+
+/** ARGV: the first and the last moved deadline, then fields. Without fields, the keys are meant. */
+const RELEASE = `local low, high = tonumber(ARGV[1]), tonumber(ARGV[2])
+local function back(command, key, at, ...)
+  if at and at >= low and at <= high then redis.call(command, key, string.format('%.0f', at - low), ...) end
+end
+for _, key in ipairs(KEYS) do
+  if #ARGV == 2 then back('PEXPIREAT', key, redis.call('PEXPIRETIME', key)) end
+  for i = 3, #ARGV do
+    back('HPEXPIREAT', key, redis.pcall('HPEXPIRETIME', key, 'FIELDS', 1, ARGV[i])[1], 'FIELDS', 1, ARGV[i])
+  end
+end`;
+
+/** Commands that the target must have. */
+export const RELEASING: readonly Command[] = [
+  ['EVAL', RELEASE, '0'],
+  ['PEXPIRETIME', ''],
+];
+
+/** Keys whose deadline may have been moved, each with such fields. */
+type Keys = Map<string, Set<string> | null>;
+
+export class HeldDeadlines {
+  readonly #until: number;
+  readonly #databases = new Map<number, Keys>();
+
+  /** `now`: ms since 1970. */
+  constructor(now: number) {
+    this.#until = now + NEAR_MS;
+  }
+
+  /** Returns the commands to run in place of one. */
+  hold(command: ReadCommand): ReadCommand[] {
+    const { args, database } = command;
+    const name = (args[0] ?? '').toUpperCase();
+    const [, key = '', deadline, dump = ''] = args;
+    const kind = name === 'RESTORE' ? dump.charCodeAt(0) : null;
+    const timedFields = kind === KIND.hashDeadlines || kind === KIND.hashDeadlinesListpack;
+    if (timedFields && (deadline === '0' || find(args, 'ABSTTL', 4) > 0))
+      return Array.from(commandsOf(key, dump, Number(deadline) || null), (each) => ({
+        ...command,
+        args: this.#moved(each[0] ?? '', each, database),
+      }));
+    this.#follow(name, command);
+    return [{ ...command, args: this.#moved(name, args, database) }];
+  }
+
+  /** Yields the commands that end the replay. */
+  *release(offset: number): Generator<ReadCommand> {
+    const low = String(SHIFT_MS);
+    for (const [database, keys] of this.#databases) {
+      for (const [key, fields] of keys)
+        for (const some of inGroups(fields ?? []))
+          yield { args: ['EVAL', RELEASE, '1', key, low, String(2 * SHIFT_MS), ...some], database, offset };
+      for (const some of inGroups(keys.keys()))
+        yield {
+          args: ['EVAL', RELEASE, String(some.length), ...some, low, String(SHIFT_MS + this.#until)],
+          database,
+          offset,
+        };
+    }
+  }
+
+  #keysOf(database: number): Keys {
+    const keys: Keys = this.#databases.get(database) ?? new Map();
+    this.#databases.set(database, keys);
+    return keys;
+  }
+
+  /** Returns false if there is no room. */
+  #note(database: number, key: string, fields: Iterable<string>): boolean {
+    const keys = this.#keysOf(database);
+    if (keys.size === HELD_MAX) return false;
+    let known = keys.get(key) ?? null;
+    for (const field of fields) {
+      known ??= new Set();
+      if (known.size === HELD_MAX) return false;
+      known.add(field);
+    }
+    keys.set(key, known);
+    return true;
+  }
+
+  /** Follows keys that go, or take their deadline to another name or database. */
+  #follow(name: string, command: ReadCommand): void {
+    const [from, to] = databasesOf(name, command);
+    const [, key = '', other = ''] = command.args;
+    const keys = this.#keysOf(from);
+    if (name === 'DEL' || name === 'UNLINK') for (const each of command.args.slice(1)) keys.delete(each);
+    else if (name === 'SWAPDB') this.#databases.set(from, this.#keysOf(to)).set(to, keys);
+    else if (/^(?:RENAME|RENAMENX|COPY|MOVE)$/.test(name) && keys.has(key))
+      this.#note(to, name === 'MOVE' ? key : other, keys.get(key) ?? []);
+  }
+
+  #moved(name: string, given: Command, database: number): Command {
+    // The condition held, or the command would not be in the file. A moved deadline must not decide it anew.
+    const args = name === 'PEXPIREAT' ? given.slice(0, 3) : given;
+    const at = deadlinePosition(name, args);
+    const deadline = at === 0 ? 0 : Number(args[at]);
+    // HPEXPIREAT is logged with a condition that may have held for only some fields. So all deadlines of
+    // fields are moved, which keeps their order.
+    const ofFields = name.startsWith('H');
+    if (!(deadline > 0 && deadline < (ofFields ? SHIFT_MS : this.#until))) return args;
+    const keys = name === 'MSETEX' ? everyOther(args.slice(2, 2 + 2 * Number(args[1]))) : args.slice(1, 2);
+    const listed = ofFields ? args.slice(find(args, 'FIELDS', 2) + 2) : [];
+    const fields = name === 'HSETEX' ? everyOther(listed) : listed;
+    return keys.every((key) => this.#note(database, key, fields))
+      ? args.with(at, String(deadline + SHIFT_MS))
+      : args;
+  }
+}
+
+/** Returns the position of the deadline in the forms that servers log; 0 if there is none. */
+function deadlinePosition(name: string, args: Command): number {
+  switch (name) {
+    case 'PEXPIREAT':
+    case 'HPEXPIREAT':
+      return 2;
+    case 'RESTORE':
+      return find(args, 'ABSTTL', 4) > 0 ? 2 : 0;
+    case 'SET':
+      return find(args, 'PXAT', 3) + 1;
+    case 'MSETEX':
+      return find(args, 'PXAT', 2 + 2 * Number(args[1])) + 1;
+    case 'HSETEX':
+      return find(args.slice(0, find(args, 'FIELDS', 2)), 'PXAT', 2) + 1;
+    default:
+      return 0;
+  }
+}
+
+function find(args: Command, word: string, from: number): number {
+  return args.findIndex((arg, at) => at >= from && arg.length === word.length && arg.toUpperCase() === word);
+}
+
+function everyOther(words: Command): Command {
+  return words.filter((_, at) => at % 2 === 0);
+}
+
+function* inGroups(words: Iterable<string>): Generator<Command> {
+  const all = [...words];
+  for (let at = 0; at < all.length; at += RELEASED_AT_ONCE) yield all.slice(at, at + RELEASED_AT_ONCE);
+}

@@ -1,0 +1,131 @@
+/** `kvorum import` and `export` with several databases, shards and large values, on real servers. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { RedisServer, redisServerFound } from '../differential/redis-server.ts';
+import { SERVERS } from '../formats/servers.ts';
+import { Cluster, MAIN, until } from '../integration/cluster.ts';
+import { present, run } from '../integration/tools.ts';
+
+const withRedis = test.runIf(present('redis-server', redisServerFound()));
+const folder = mkdtempSync(join(tmpdir(), 'kvorum-transfer-'));
+const path = (name: string): string => join(folder, name);
+const at = (port: number): string => `127.0.0.1:${port}`;
+let cluster: Cluster;
+/** Hands out free ports. */
+let spare: Cluster;
+let leader: number;
+let follower: number;
+
+beforeAll(async () => {
+  cluster = await Cluster.start(3, ['--max-request-bytes', '9000000']);
+  spare = await Cluster.prepare();
+});
+beforeEach(async () => {
+  [leader, follower] = [(await cluster.leader()).port, (await cluster.follower()).port];
+});
+afterAll(async () => {
+  await cluster.stop();
+  await spare.stop();
+  rmSync(folder, { recursive: true });
+});
+
+/** Returns both outputs, whatever the exit code. */
+async function kvorum(...args: string[]): Promise<string> {
+  const { stdout, stderr } = spawn(process.execPath, [MAIN, ...args]);
+  return (await Promise.all([text(stdout), text(stderr)])).join('');
+}
+
+async function cli(port: number, words: string, ...more: string[]): Promise<string> {
+  return (await run('redis-cli', ['-c', '-p', String(port), ...words.split(' '), ...more])).trim();
+}
+
+async function redis(
+  options: string[],
+  snapshot: string | null = null,
+): Promise<{ port: number; bus: number; saved: string }> {
+  const { port, httpPort: bus } = await spare.add(`r${spare.nodes.length}`);
+  const place = `--bind 127.0.0.1 --port ${port} --cluster-port ${bus} --databases 16`.split(' ');
+  const server = await RedisServer.start([...place, '--enable-debug-command', 'yes', ...options], snapshot);
+  onTestFinished(() => server[Symbol.asyncDispose]());
+  return { port, bus, saved: server.snapshot };
+}
+
+withRedis('databases go from an old Redis through a cluster and back', async () => {
+  await cli(leader, 'FLUSHALL');
+  const old = await redis(['FUNCTION', 'PEXPIRETIME'].flatMap((name) => ['--rename-command', name, '']));
+  for (const line of ['SET a 0', '-n 1 SET a 1 EX 5000', '-n 15 RPUSH a 1 2', '-n 2 SET b 2'])
+    await cli(old.port, line);
+  await kvorum('export', path('old.resp'), '--from', at(old.port));
+  await kvorum('import', path('old.resp'), '--to', at(follower));
+  await cli(leader, 'ACL SETUSER reader on >p ~* +@read +@connection +@transaction +function|list');
+  for (const user of [[], ['--user', 'reader', '--password', 'p']]) {
+    const said = await kvorum('export', path('all.rdb'), '--from', at(follower), ...user);
+    expect(said).toContain('4 entries');
+    expect(said.includes('not of one moment')).toBe(user.length > 0);
+    const back = await redis([], path('all.rdb'));
+    expect(await cli(back.port, 'DEBUG DIGEST')).toBe(await cli(old.port, 'DEBUG DIGEST'));
+  }
+  expect(await kvorum('export', path('a.json'), '--from', at(leader))).toContain(
+    'left out: database 1 (1 keys), database 2',
+  );
+  expect(await kvorum('export', '-', '--format', 'resp', '--db', '2', '--from', at(leader))).toMatch(
+    /^\*3\s+\$3\s+SET\s+\$1\s+b\s/,
+  );
+});
+
+withRedis('an append-only file of Valkey keeps its databases and renewed keys', async () => {
+  await cli(leader, 'FLUSHALL');
+  expect(await kvorum('import', join(SERVERS, 'valkey-9.1/mixed'), '--to', at(follower))).toMatch(
+    /\d+ commands were run\n$/,
+  );
+  expect([await cli(leader, 'MGET session kept'), await cli(leader, '-n 15 KEYS *')]).toEqual([
+    '1\n2',
+    'swapped',
+  ]);
+  await cli(leader, '--rdb', path('sync.rdb'));
+  expect(readFileSync(path('sync.rdb'), 'latin1')).toMatch(/^REDIS0012/);
+});
+
+withRedis('what the target lacks is said before anything is changed', async () => {
+  for (const [line, reason] of [
+    ['MOVE first 16', '--databases 17'],
+    ['XGROUP CRATE s g 0', 'is no command'],
+    [`*3\r\n$6\r\nAPPEND\r\n$1\r\nk\r\n$9000000\r\n${'x'.repeat(9e6)}`, '--max-request-bytes'],
+  ] as const) {
+    writeFileSync(path('lacking.txt'), `PING\nSET first 1\n${line}\r\n`);
+    expect(await kvorum('import', path('lacking.txt'), '--to', at(leader))).toContain(reason);
+  }
+  expect(await cli(leader, 'EXISTS first')).toBe('0');
+});
+
+withRedis('values larger than a request are imported, and exported as of one moment', async () => {
+  await cli(leader, 'FLUSHALL');
+  const origin = await redis(['--rdbcompression', 'no']);
+  const fill = `local v = string.rep('v', 10000) for i = 1, 1000 do
+    redis.call('XADD', 's', i, 'f', v) redis.call('HSET', 'h', i, v) end`;
+  await cli(origin.port, 'EVAL', fill, '0');
+  for (const line of ['-n 1 SET last old', 'SAVE']) await cli(origin.port, line);
+  await kvorum('import', origin.saved, '--to', at(leader));
+  expect([await cli(leader, 'XLEN s'), await cli(leader, 'HLEN h')]).toEqual(['1000', '1000']);
+  const { stdout } = spawn(process.execPath, [MAIN, 'export', '-', '--format', 'resp', '--from', at(leader)]);
+  await once(stdout, 'readable');
+  await cli(leader, '-n 1 SET last new');
+  expect((await text(stdout)).slice(-15)).toBe('last\r\n$3\r\nold\r\n');
+});
+
+withRedis('all shards of a Redis Cluster are exported', async () => {
+  const [one, other] = [await redis(['--cluster-enabled', 'yes']), await redis(['--cluster-enabled', 'yes'])];
+  await cli(one.port, 'CLUSTER ADDSLOTSRANGE 0 4000 12001 16383');
+  await cli(other.port, 'CLUSTER ADDSLOTSRANGE 4001 12000');
+  await cli(one.port, `CLUSTER MEET 127.0.0.1 ${other.port} ${other.bus}`);
+  for (const { port } of [one, other])
+    await until('the shards to meet', async () => (await cli(port, 'CLUSTER INFO')).includes('state:ok'));
+  for (let key = 0; key < 20; key++) await cli(one.port, `SET k${key} 1`);
+  expect(await kvorum('export', path('shards.rdb'), '--from', at(one.port))).toContain('20 entries');
+  expect(await kvorum('import', path('shards.rdb'), '--to', at(one.port))).toContain('of 2 shards');
+});
