@@ -1,10 +1,14 @@
 /** Asks a server what it takes, so that an import is refused before it has changed anything. */
 import type { Abilities } from '../../embedded/load.ts';
 import { type Command, requestBytes } from '../../formats/commands.ts';
-import { ownObjection, UNKNOWN_COMMAND, WRONG_ARITY } from '../../formats/replay/checks.ts';
-import { tooNew } from '../../store/encoding/logged.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
-import { dataCommandOf } from '../../store/table.ts';
+import {
+  isTooNew,
+  OLDEST_VERSION,
+  ownObjection,
+  VERSION_WITH_DATABASES,
+  UNKNOWN_COMMAND,
+  WRONG_ARITY,
+} from '../../formats/replay/checks.ts';
 import { CommandError } from '../command-error.ts';
 import type { ClusterLink } from './cluster-link.ts';
 import { itemsOf, type Reply, ReplyError } from './node-link.ts';
@@ -27,7 +31,7 @@ export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
   const isKvorum = arities.has('kvorum.session');
   const version =
     isKvorum && typeof info === 'string'
-      ? Number(/^raft_cluster_version:(\d+)/m.exec(info)?.[1] ?? FORMAT_OF_ALL)
+      ? Number(/^raft_cluster_version:(\d+)/m.exec(info)?.[1] ?? OLDEST_VERSION)
       : Infinity;
   const bytesMax = Number((isKvorum ? itemsOf(limit)[1] : undefined) ?? Infinity);
   return {
@@ -36,12 +40,11 @@ export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
       if (unknown !== null) return unknown;
       if (requestBytes(args) > bytesMax)
         return `is longer than the target's --max-request-bytes of ${bytesMax}`;
-      const command = dataCommandOf(args);
-      if (command === undefined || tooNew({ command, args }, version) === null) return null;
+      if (!isTooNew(args, version)) return null;
       return `needs a cluster of a newer version than ${version} (${FINALIZE})`;
     },
     async lacks(database) {
-      if (version < FORMAT_WITH_DATABASES)
+      if (version < VERSION_WITH_DATABASES)
         return `a cluster of version ${version} has only database 0 (${FINALIZE})`;
       const [reply] = await link.ask([
         ['SELECT', String(database)],

@@ -7,9 +7,8 @@ import { FileSink, type Sink, writeEntries } from '../../embedded/export.ts';
 import { type LeftOut, listOf, noteLeftOut } from '../../embedded/load.ts';
 import { type Encoder, type Entry, type Format, hasDatabases } from '../../formats/format.ts';
 import { encoderOf } from '../../formats/formats.ts';
-import { rdbEncoder, versionNeeded } from '../../formats/rdb/encoder.ts';
+import { rdbEncoder, versionOfAll } from '../../formats/rdb/encoder.ts';
 import { portable } from '../../formats/rdb/values.ts';
-import { VERSION } from '../../store/rdb/kinds.ts';
 import { CommandError } from '../command-error.ts';
 import { note } from '../visible.ts';
 import { inAWord } from './system-error.ts';
@@ -76,10 +75,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
 
 /** The standard output can't take back its first bytes, so the version has to be known beforehand. */
 async function streamingEncoder(origin: Origin, only: number | null): Promise<Encoder> {
-  if (origin.version !== null) return rdbEncoder(Date.now(), origin.version);
-  for await (const entry of entriesOf(origin, only, () => {}))
-    if (versionNeeded(entry) > VERSION) return rdbEncoder(Date.now(), versionNeeded(entry));
-  return rdbEncoder(Date.now(), VERSION);
+  return rdbEncoder(Date.now(), origin.version ?? (await versionOfAll(entriesOf(origin, only, () => {}))));
 }
 
 async function* entriesOf(

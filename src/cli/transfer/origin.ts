@@ -5,12 +5,14 @@
 import type { Entry } from '../../formats/format.ts';
 import { DamagedFile, type Input } from '../../formats/input.ts';
 import { readParts, readVersion } from '../../formats/rdb/parts.ts';
-import { DATABASES_MAX } from '../../store/keyspace/databases.ts';
 import { CommandError } from '../command-error.ts';
 import { note } from '../visible.ts';
 import type { ClusterLink } from './cluster-link.ts';
 import { itemsOf, type NodeLink, ReplyError } from './node-link.ts';
 import { librariesOf, type Read, scan, sizeOf } from './scan.ts';
+
+/** Databases that are tried where INFO does not list them: as many as a kvorum can have. */
+const TRIED_DATABASES_MAX = 1024;
 
 export interface Origin {
   /** Number of keys in each database, at about the time of the export. */
@@ -155,7 +157,7 @@ async function listedDatabases(ask: Read): Promise<number[] | null> {
 async function selectableDatabases(ask: Read): Promise<number[]> {
   const databases = [0];
   let forbidden = false;
-  for (let database = 1; database < DATABASES_MAX; database++) {
+  for (let database = 1; database < TRIED_DATABASES_MAX; database++) {
     const [reply] = await ask([
       ['SELECT', String(database)],
       ['SELECT', '0'],

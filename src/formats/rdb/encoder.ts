@@ -10,7 +10,14 @@ import { versionFor } from './values.ts';
 
 const ZERO_BYTES: number = 64 * 1024;
 
-export function versionNeeded(entry: Entry): number {
+/** Returns the version that a file of these entries needs. */
+export async function versionOfAll(entries: AsyncIterable<Entry>): Promise<number> {
+  let version = VERSION;
+  for await (const entry of entries) version = Math.max(version, versionNeeded(entry));
+  return version;
+}
+
+function versionNeeded(entry: Entry): number {
   return entry.kind === 'dump' ? versionFor(entry.dump.charCodeAt(0)) : VERSION;
 }
 

@@ -1,5 +1,7 @@
 /** Finds commands that a target would refuse, whatever its keys hold. */
 import { hasArity } from '../../store/arity.ts';
+import { tooNew } from '../../store/encoding/logged.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import type { Command } from '../commands.ts';
 import { quoted } from '../format.ts';
@@ -16,6 +18,16 @@ export const ownObjection: Objection = (args) => {
   if (command === undefined) return UNKNOWN_COMMAND;
   return hasArity(command, args) ? null : WRONG_ARITY;
 };
+
+/** Versions of a cluster. Nodes of the oldest release report none. */
+export const OLDEST_VERSION: number = FORMAT_OF_ALL;
+export const VERSION_WITH_DATABASES: number = FORMAT_WITH_DATABASES;
+
+/** Whether a command or one of its options needs a newer version of the cluster. */
+export function isTooNew(args: Command, version: number): boolean {
+  const command = dataCommandOf(args);
+  return command !== undefined && tooNew({ command, args }, version) !== null;
+}
 
 /** Finds the commonest slip in typed files: a value of several words without quotes. */
 export const strayWord: Objection = ([name = '', , , option]) =>
