@@ -64,6 +64,23 @@ test.each(
     JSON.MSET e $ {} e $.b null
     JSON.MGET d e s none $..b => ([3,null] [null] nil nil)
     JSON.MGET d e .a => ([] nil)`,
+    'the tutorial of Redis': `
+    JSON.SET crashes $ 0
+    JSON.NUMINCRBY crashes $ 1 => [1]
+    JSON.NUMINCRBY crashes $ 1.5 => [2.5]
+    JSON.NUMINCRBY crashes $ -0.75 => [1.75]
+    JSON.SET r $ []
+    JSON.ARRAPPEND r $ '"N"' => (1)
+    JSON.ARRINSERT r $ 1 '"P"' '"R"' '"C"' => (4)
+    JSON.DEL r $.[-1] => 1
+    JSON.ARRTRIM r $ 1 1 => (1)
+    JSON.ARRPOP r $ => ("P")
+    JSON.ARRPOP r $ => (nil)
+    JSON.SET b $ '{"all":{"hill":[{"price":1920,"colors":[1]},{"price":2072}],"town":[{"price":1475,"colors":[]}]}}'
+    JSON.GET b $..hill[0:2].price => [1920,2072]
+    JSON.ARRAPPEND b $.all.*[?(@.price<2000)].colors 2 => (2 1)
+    JSON.GET b $..[*].colors => [[1,2],[2]]
+    JSON.NUMINCRBY b $..price -100 => [1820,1972,1375]`,
     'exact text': String.raw`
     JSON.SET d . ' {"b":1, "2":2, "__proto__":{}, "1":"\u00e9\ud83d\ude00\/\u0001\n", "b":5} '
     JSON.GET d => {"b":5,"2":2,"__proto__":{},"1":"é😀/\u0001\n"}
