@@ -254,7 +254,7 @@ function meaning(rules: string): string {
   const open = catalogue.all
     .filter(
       ({ spec: { name, since, absent } }) =>
-        absent !== true && since < '7.1' && !/^(delete|kvorum|bf|h?expire)/.test(name),
+        absent !== true && since < '7.1' && !/^(delete|kvorum|bf|json|h?expire)/.test(name),
     )
     .map(
       ({ id, spec }) => `${spec.name}${allowed.bits[id]}${(allowed.firstArguments.get(id) ?? []).join('|')}`,

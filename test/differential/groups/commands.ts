@@ -5,7 +5,7 @@ import type { Group, Source } from '../group.ts';
 
 /** The commands of Redis 7.0 itself, without those whose arity has changed since. */
 const NAMES: readonly string[] = [...dataCommands.values(), ...dataSubcommands.values()]
-  .filter(({ since, name }) => since < '7.1' && !/^(delete|kvorum|config|zrank|zrevrank|bf)/.test(name))
+  .filter(({ since, name }) => since < '7.1' && !/^(delete|kvorum|config|zrank|zrevrank|bf|json)/.test(name))
   .map(({ name }) => name);
 
 const LOCAL = [

@@ -23,7 +23,7 @@ type Evaluate = (exports: object, require: (name: string) => unknown, math: Math
  * observers are never released. Failures are the simulator's own class.
  */
 const COMMON =
-  /\/src\/(raft|wal|memory)\/|\/src\/server\/version\.ts$|\/src\/store\/scripts\/interpreter\.ts$|\/test\/sim\/failure\.ts$/;
+  /\/src\/(raft|wal|memory)\/|\/src\/server\/version\.ts$|\/src\/store\/(scripts\/interpreter|json\/packages)\.ts$|\/test\/sim\/failure\.ts$/;
 
 /** Endless scripts are stopped after fewer steps, because they run on every node and in every replay. */
 const ENGINE = '/src/store/scripts/engine.ts';
