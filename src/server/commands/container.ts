@@ -74,7 +74,7 @@ export function container(
     ...(spec.early === undefined ? {} : { early: spec.early }),
     categories: ['slow', ...helpCategories],
     summary: 'Lists these subcommands.',
-    since: '5.0.0',
+    since: spec.since > '5.0.0' ? spec.since : '5.0.0',
     complexity: 'O(1)',
     run(_session, _args, reply) {
       reply.array(lines.length);

@@ -330,7 +330,11 @@ export const group: Group = {
     (source) => ['ACL', 'GETUSER', source.pick(USERS)],
     () => ['ACL', 'LIST'],
     () => ['ACL', 'USERS'],
-    (source) => ['ACL', 'CAT', ...source.pick([[], [source.pick(CATEGORIES.slice(0, -2))], ['nope']])],
+    (source) => [
+      'ACL',
+      'CAT',
+      ...source.pick([[], [source.pick(CATEGORIES.slice(0, CATEGORIES.indexOf('scripting')))], ['nope']]),
+    ],
     (source) => ['ACL', 'GENPASS', source.pick(['5', '0', '-1', '256', 'x', '4096', '4097'])],
     (source) => ['ACL', 'LOG', ...source.pick([[], ['3'], ['RESET'], ['-1'], ['x'], ['1', '2']])],
     (source) => ['ACL', 'DRYRUN', source.pick(USERS), ...request(source)],
