@@ -73,7 +73,7 @@ function body(name: string, node: Node): string {
   if (isFunctionDeclaration(node)) return `${code(`${name}${signature(node)}`)}${text}\n`;
   if (isTypeAliasDeclaration(node)) {
     const type = node.type.getText();
-    return `${code(`type ${name} =${type.startsWith('|') ? '\n  ' : ' '}${type}`)}${text}\n`;
+    return `${code(`type ${name}${generics(node)} =${type.startsWith('|') ? '\n  ' : ' '}${type}`)}${text}\n`;
   }
   if (isInterfaceDeclaration(node))
     return `${text}\n\n| | type | |\n|---|---|---|\n${node.members.map((member) => row(name, member)).join('')}`;
@@ -83,12 +83,12 @@ function body(name: string, node: Node): string {
     .filter((clause) => !isHidden(clause, node))
     .map((clause) => ` ${clause}`)
     .join('');
-  return `${code(`class ${name}${heritage}`)}${text}\n${items(name, node.members)}`;
+  return `${code(`class ${name}${generics(node)}${heritage}`)}${text}\n${items(name, node.members)}`;
 }
 
 /** Whether the clause names a class of the same file that is not exported. */
 function isHidden(clause: string, node: Node): boolean {
-  const base = /^extends (\w+)$/.exec(clause)?.[1];
+  const base = /^extends (\w+)/.exec(clause)?.[1];
   return (
     base !== undefined && new RegExp(`^(?:abstract )?class ${base}\\b`, 'm').test(node.getSourceFile().text)
   );
@@ -147,8 +147,11 @@ function isOverloaded(member: Node, name: string): boolean {
 
 function signature(node: FunctionLikeBase): string {
   const parameters = node.parameters.map(parameter).join(', ');
-  const types = node.typeParameters?.map((each) => each.getText()).join(', ');
-  return `${types === undefined ? '' : `<${types}>`}(${parameters})${typeOf(node.type)}`;
+  return `${generics(node)}(${parameters})${typeOf(node.type)}`;
+}
+
+function generics({ typeParameters }: Pick<FunctionLikeBase, 'typeParameters'>): string {
+  return typeParameters === undefined ? '' : `<${typeParameters.map((each) => each.getText()).join(', ')}>`;
 }
 
 /** A destructured parameter is one object for the caller. */

@@ -4,12 +4,12 @@
  * loaded: the verbs are in `program.ts`, each with a file of its own.
  */
 import module from 'node:module';
+import { tooOld } from '../embedded/runtime.ts';
 import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { hearSignals } from './process-one.ts';
 
 hearSignals();
 
-const NODE_MAJOR_MIN = 24;
 /**
  * Threads for disks and DNS lookups; Node's own default is 4. Lookups get half of them, and the lookup of an
  * unknown name can take 10 s. With 2 threads for lookups, two nodes that are down would make a healthy third
@@ -17,11 +17,9 @@ const NODE_MAJOR_MIN = 24;
  */
 const POOL_THREADS = 16;
 
-const major = Number(process.versions.node.split('.')[0]);
-if (major < NODE_MAJOR_MIN) {
-  console.error(
-    `kvorum: this is Node ${process.versions.node}, kvorum needs Node ${NODE_MAJOR_MIN} or newer; install it, or start a checkout through npm, which brings its own`,
-  );
+const refusal = tooOld(process.versions.node);
+if (refusal !== null) {
+  console.error(`kvorum: ${refusal}; install it, or start a checkout through npm, which brings its own`);
   process.exitCode = isCheck(process.argv) ? EXIT_UNKNOWN : 1;
 } else {
   // Takes effect until the pool is used for the first time.

@@ -7,11 +7,13 @@
  */
 import type { EventEmitter } from 'node:events';
 import type { StateMachine } from '../store/state-machine.ts';
+import { isString, textOf } from '../store/types/value.ts';
 import type { EvictionOrder } from './eviction.ts';
 import type { RecentEntries } from './recent-entries.ts';
 import { allKeys, KeyIndex } from './scan.ts';
-import { textOrNull, toText } from './text.ts';
-import { type Change, Watchers } from './watch.ts';
+import { toText } from './text.ts';
+import { TEXT } from './views/encoding.ts';
+import { type Change, decoded, Watchers } from './views/watch.ts';
 
 export class ChangeNotifier {
   readonly index: KeyIndex;
@@ -22,6 +24,8 @@ export class ChangeNotifier {
   readonly #recent: RecentEntries;
   /** Whether anything needs to know which keys change. */
   listening: boolean;
+  /** Called in the middle of a write, for each changed key. Set while transactions run. */
+  onChanged: ((key: string) => void) | null = null;
   /** Keys changed by the write under way, if `listening`. */
   #changed: string[] = [];
   /** Whether a group of writes is under way. Notifications wait until the group is complete. */
@@ -47,6 +51,7 @@ export class ChangeNotifier {
     machine.listener = {
       changed: (key) => {
         recent.changed(key);
+        this.onChanged?.(key);
         if (this.listening) this.#changed.push(key);
       },
       cleared: () => this.#noteCleared(),
@@ -113,8 +118,8 @@ export class ChangeNotifier {
       if (!watched) continue;
       this.#noteChange(
         value === undefined
-          ? { type: 'delete', key: toText(key) }
-          : { type: 'set', key: toText(key), value: textOrNull(value) },
+          ? { type: 'delete', key }
+          : { type: 'set', key, value: isString(value) ? textOf(value) : null },
       );
     }
   }
@@ -132,7 +137,8 @@ export class ChangeNotifier {
   #noteChange(change: Change): void {
     this.add(() => {
       this.watchers.tell(change);
-      this.#emitter.emit('change', change);
+      if (this.#emitter.listenerCount('change') > 0)
+        this.#emitter.emit('change', decoded(change, { name: toText, codec: TEXT }));
     });
   }
 

@@ -13,7 +13,7 @@
  * regardless of its options.
  */
 import { promisify } from 'node:util';
-import { constants, gunzip, gzip, zstdCompress, zstdDecompress } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { FormatError } from '../store/base/bytes.ts';
 import { FRAME_BYTES_MAX } from '../store/encoding/snapshot.ts';
 import type { Algorithm } from '../store/types/compressed-string.ts';
@@ -26,17 +26,23 @@ const MARKER = 'KVZ';
 /** Fast, and nearly as small as higher levels: level 6 of gzip takes four times as long to save 3 %. */
 const LEVEL = 1;
 const GZIP = { level: LEVEL };
-const ZSTD = { params: { [constants.ZSTD_c_compressionLevel]: LEVEL } };
+const ZSTD = { params: { [zlib.constants.ZSTD_c_compressionLevel]: LEVEL } };
 /** Zstandard allocates memory before it has seen the data. The limit is the size of the largest block. */
-const ZSTD_READ = { params: { [constants.ZSTD_d_windowLogMax]: Math.log2(FRAME_BYTES_MAX) } };
+const ZSTD_READ = { params: { [zlib.constants.ZSTD_d_windowLogMax]: Math.log2(FRAME_BYTES_MAX) } };
 
 const ALGORITHMS = {
-  gzip: { letter: 'g', compress: promisify(gzip), options: GZIP, expand: promisify(gunzip), readOptions: {} },
+  gzip: {
+    letter: 'g',
+    compress: promisify(zlib.gzip),
+    options: GZIP,
+    expand: promisify(zlib.gunzip),
+    readOptions: {},
+  },
   zstd: {
     letter: 's',
-    compress: promisify(zstdCompress),
+    compress: promisify(zlib.zstdCompress),
     options: ZSTD,
-    expand: promisify(zstdDecompress),
+    expand: promisify(zlib.zstdDecompress),
     readOptions: ZSTD_READ,
   },
 } as const satisfies Record<Algorithm, unknown>;

@@ -36,7 +36,7 @@ test('no time to live is for ever where a key is set, and no time where it has o
   await expect(store.expire('a', -1)).rejects.toThrow(
     'ttl: -1; expected milliseconds, from 0 (gone at once) on',
   );
-  expect(() => store.set('a', '1', { ttl: -1 })).toThrow('from 0 (for ever) on');
+  await expect(store.set('a', '1', { ttl: -1 })).rejects.toThrow('from 0 (for ever) on');
   expect(await store.expire('a', 0)).toBe(true);
   expect(store.has('a')).toBe(false);
 });
@@ -44,7 +44,9 @@ test('no time to live is for ever where a key is set, and no time where it has o
 test('what no string can hold is too large, and not a fault', async () => {
   // Never touched, so the buffer takes no memory.
   const huge = Buffer.alloc(512 * 1024 * 1024);
-  expect(() => store.set('a', huge)).toThrow(refused('bytes; no store takes more than', 'VALUE_TOO_LARGE'));
+  await expect(store.set('a', huge)).rejects.toThrow(
+    refused('bytes; no store takes more than', 'VALUE_TOO_LARGE'),
+  );
   expect(() => store.get(huge)).toThrow(refused('bytes; no store takes more than', 'VALUE_TOO_LARGE'));
 });
 

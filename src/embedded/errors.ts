@@ -8,7 +8,8 @@
  *   `--max-old-space-size`.
  * - `COMMAND`: a command replied with an error; `reply` has the text as sent by a server, for example
  *   `WRONGTYPE …`.
- * - `CONFLICT`: in every run of a transaction, another write changed a key that the transaction had read.
+ * - `CONFLICT`: in every run of a transaction, another write changed a key that the transaction had read. Or
+ *   the function of the transaction does so itself.
  * - `BUSY`: too many bytes wait for the disk, or a snapshot is being restored; nothing was changed. Wait for
  *   the promises of earlier calls.
  * - `OVERFLOW`: a watcher did not read its changes in time.
@@ -19,7 +20,7 @@
  * - `DISK`: the disk failed; `cause` has the reason. The store accepts no more writes: close it and open it
  *   again. If the disk is only full, the message says so; the write is kept in memory and goes to disk with
  *   the next write that finds space.
- * - `CLOSED`: the store is closed.
+ * - `CLOSED`: the store is closed, or the transaction is over.
  */
 export type StoreErrorCode =
   | 'INVALID_OPTION'

@@ -1,6 +1,12 @@
 /** The order in which entries are evicted. */
 import type { StateMachine } from '../store/state-machine.ts';
 import type { Eviction } from './options.ts';
+import { allKeys } from './scan.ts';
+
+/** A `Map` of V8 holds 2^24 keys, deleted ones included, and fails before it drops those. */
+const MAP_KEYS_MAX: number = 2 ** 22;
+/** Random keys to try before all keys are searched for one that is not spared. */
+const SAMPLES_MAX = 1000;
 
 export interface EvictionOrder {
   /** Notes a read or write of the key. */
@@ -9,8 +15,8 @@ export interface EvictionOrder {
   gone(key: string): void;
   /** Notes that all keys are gone. */
   cleared(): void;
-  /** Returns the key to evict next; undefined if no key may be evicted. */
-  next(): string | undefined;
+  /** Returns the key to evict next; undefined if no key may be evicted. `spared`: keys that must stay. */
+  next(spared: ReadonlySet<string>): string | undefined;
 }
 
 /** Returns the order for an eviction; null for `none`. */
@@ -19,93 +25,123 @@ export function evictionOrder(eviction: Eviction, machine: StateMachine): Evicti
     case 'none':
       return null;
     case 'lru':
-      return new LeastRecentlyUsed();
+      return new UseOrder(0);
     case 'lfu':
-      return new LeastFrequentlyUsed();
+      return new UseOrder(1);
     case 'random':
-      return { ...careless, next: () => machine.sampleKeys('all', 1, Math.random)[0]?.key };
+      return { ...careless, next: (spared) => randomKey(machine, spared) };
     case 'ttl':
-      return { ...careless, next: () => machine.dueKeys(Number.MAX_SAFE_INTEGER, 1)[0] };
+      return { ...careless, next: (spared) => firstToExpire(machine, spared) };
   }
 }
 
 const careless = { used(): void {}, gone(): void {}, cleared(): void {} };
 
-/** Exact LRU: a `Set` keeps the order in which keys were added. */
-class LeastRecentlyUsed implements EvictionOrder {
-  readonly #keys = new Set<string>();
-
-  used(key: string): void {
-    this.#keys.delete(key);
-    this.#keys.add(key);
+function randomKey(machine: StateMachine, spared: ReadonlySet<string>): string | undefined {
+  for (let left = machine.size === 0 ? 0 : SAMPLES_MAX; left > 0; left--) {
+    const key = machine.sampleKeys('all', 1, Math.random)[0]?.key;
+    if (key !== undefined && !spared.has(key)) return key;
   }
+  return allKeys(machine).find((key) => !spared.has(key));
+}
 
-  gone(key: string): void {
-    this.#keys.delete(key);
+function firstToExpire(machine: StateMachine, spared: ReadonlySet<string>): string | undefined {
+  for (let count = 1; ; count *= 2) {
+    const keys = machine.dueKeys(Number.MAX_SAFE_INTEGER, count);
+    const key = keys.find((each) => !spared.has(each));
+    if (key !== undefined || keys.length < count) return key;
   }
+}
 
-  cleared(): void {
-    this.#keys.clear();
-  }
+class Link {
+  readonly key: string;
+  uses = 0;
+  before: Link = this;
+  after: Link = this;
 
-  next(): string | undefined {
-    return first(this.#keys);
+  constructor(key: string) {
+    this.key = key;
   }
 }
 
 /**
- * Exact LFU in O(1). Keys are grouped by their number of uses. In a group, the key that reached the number
- * first is evicted first. An evicted key that returns starts again at one use.
+ * Exact LFU and LRU in O(1). The keys form a ring, ordered by their number of uses and then by their last
+ * use. LRU counts no uses. An evicted key that returns starts again.
  */
-class LeastFrequentlyUsed implements EvictionOrder {
-  readonly #uses = new Map<string, number>();
-  readonly #keys = new Map<number, Set<string>>();
-  /** No key has fewer uses than this number. */
-  #least = 1;
+export class UseOrder implements EvictionOrder {
+  readonly #step: number;
+  readonly #mapKeysMax: number;
+  #maps: Map<string, Link>[] = [];
+  #ring = new Link('');
+  /** The last link for each number of uses. */
+  readonly #lasts = new Map<number, Link>();
+
+  /** `step`: what a use counts. */
+  constructor(step: 0 | 1, mapKeysMax: number = MAP_KEYS_MAX) {
+    this.#step = step;
+    this.#mapKeysMax = mapKeysMax;
+  }
 
   used(key: string): void {
-    const uses = this.#uses.get(key) ?? 0;
-    if (uses > 0) this.#leave(key, uses);
-    else this.#least = 1;
-    this.#uses.set(key, uses + 1);
-    const there = this.#keys.get(uses + 1);
-    if (there === undefined) this.#keys.set(uses + 1, new Set([key]));
-    else there.add(key);
-    if (this.#least === uses && !this.#keys.has(uses)) this.#least = uses + 1;
+    let link = this.#find(key);
+    let before = this.#ring;
+    if (link === undefined) link = this.#add(key);
+    else {
+      this.#unlink(link);
+      before = this.#lasts.get(link.uses) ?? link.before;
+      link.uses += this.#step;
+    }
+    link.before = this.#lasts.get(link.uses) ?? before;
+    link.after = link.before.after;
+    link.before.after = link;
+    link.after.before = link;
+    this.#lasts.set(link.uses, link);
   }
 
   gone(key: string): void {
-    const uses = this.#uses.get(key);
-    if (uses === undefined) return;
-    this.#uses.delete(key);
-    this.#leave(key, uses);
+    const link = this.#find(key);
+    if (link === undefined) return;
+    this.#unlink(link);
+    for (const map of this.#maps) map.delete(key);
   }
 
   cleared(): void {
-    this.#uses.clear();
-    this.#keys.clear();
-    this.#least = 1;
+    this.#maps = [];
+    this.#ring = new Link('');
+    this.#lasts.clear();
   }
 
-  next(): string | undefined {
-    if (this.#uses.size === 0) return undefined;
-    let there = this.#keys.get(this.#least);
-    // Only happens after the last key with the lowest number was removed.
-    if (there === undefined) {
-      this.#least = Math.min(...this.#keys.keys());
-      there = this.#keys.get(this.#least);
+  next(spared: ReadonlySet<string>): string | undefined {
+    for (let link = this.#ring.after; link !== this.#ring; link = link.after)
+      if (!spared.has(link.key)) return link.key;
+    return undefined;
+  }
+
+  #find(key: string): Link | undefined {
+    for (const map of this.#maps) {
+      const link = map.get(key);
+      if (link !== undefined) return link;
     }
-    return there === undefined ? undefined : first(there);
+    return undefined;
   }
 
-  #leave(key: string, uses: number): void {
-    const there = this.#keys.get(uses);
-    there?.delete(key);
-    if (there?.size === 0) this.#keys.delete(uses);
+  #add(key: string): Link {
+    const link = new Link(key);
+    for (const map of this.#maps) {
+      if (map.size >= this.#mapKeysMax) continue;
+      map.set(key, link);
+      return link;
+    }
+    this.#maps.push(new Map([[key, link]]));
+    return link;
   }
-}
 
-function first(keys: ReadonlySet<string>): string | undefined {
-  for (const key of keys) return key;
-  return undefined;
+  #unlink(link: Link): void {
+    const { before, after, uses } = link;
+    before.after = after;
+    after.before = before;
+    if (after !== this.#ring && after.uses === uses) return;
+    if (before !== this.#ring && before.uses === uses) this.#lasts.set(uses, before);
+    else this.#lasts.delete(uses);
+  }
 }

@@ -1,8 +1,9 @@
 /**
  * Removes expired entries. Reads treat them as missing even before. The log entry of this turn must be open.
  */
+import { isString, textOf, type Value } from '../store/types/value.ts';
 import type { Parts } from './parts.ts';
-import { textOrNull, toText } from './text.ts';
+import { toBuffer, toText } from './text.ts';
 
 /** Maximum number of expired entries to remove at once. */
 const EXPIRED_AT_ONCE = 1000;
@@ -20,14 +21,9 @@ export function expireDue(parts: Parts): void {
  * Removes the keys that have expired at `at`. Of the other keys, removes the expired parts of their values.
  */
 export function expire(parts: Parts, keys: readonly string[], at: number): void {
-  const { settings, machine, journal, notifier, counts } = parts;
-  const { onExpire } = settings;
+  const { machine, journal, notifier, counts } = parts;
   const gone = [...new Set(keys)].filter((key) => machine.find(key, at) === undefined);
-  if (onExpire !== null)
-    for (const key of gone) {
-      const value = textOrNull(machine.stored(key)?.value);
-      notifier.add(() => onExpire(toText(key), value));
-    }
+  for (const key of gone) noteRemoval(parts, key, machine.stored(key)?.value, 'expired');
   counts.expired += gone.length;
   if (machine.time >= at) {
     machine.expire(keys);
@@ -39,4 +35,20 @@ export function expire(parts: Parts, keys: readonly string[], at: number): void 
     journal?.batch.addEvict(gone);
   }
   notifier.noteChanges();
+}
+
+/** Queues the calls of `onEvict`, `onExpire` and `onRemove`. */
+export function noteRemoval(
+  { settings, notifier }: Parts,
+  key: string,
+  value: Value | undefined,
+  reason: 'evicted' | 'expired',
+): void {
+  const { onRemove } = settings;
+  const onText = reason === 'evicted' ? settings.onEvict : settings.onExpire;
+  if (onText === null && onRemove === null) return;
+  const stored = value !== undefined && isString(value) ? textOf(value) : null;
+  if (onText !== null) notifier.add(() => onText(toText(key), stored === null ? null : toText(stored)));
+  if (onRemove !== null)
+    notifier.add(() => onRemove(toBuffer(key), stored === null ? null : toBuffer(stored), reason));
 }

@@ -4,19 +4,22 @@
  */
 // For TypeScript programs that have Node's types installed but do not name them.
 /// <reference types="node" preserve="true" />
+import './check-runtime.ts';
+
 export { open, Store } from './store.ts';
 export type { StoreOptions, Persistence, Sync, Eviction } from './options.ts';
 export type { Compression } from './compression.ts';
 export type { Bytes } from './text.ts';
-export type { SetOptions, StoredEntry, StoreStats } from './store.ts';
-export type { RangeOptions } from './range.ts';
-export { Batch, type BatchResult } from './batch.ts';
-export { Transaction } from './transaction.ts';
-export { List, Hash, MemberSet, SortedSet, type Scored, Counter } from './collections.ts';
-export type { Argument } from './value-reply.ts';
-export type { ExecuteOptions } from './store.ts';
-export type { Value } from './value-reply.ts';
-export type { Change, Target, WatchOptions } from './watch.ts';
+export type { StoredEntry, StoreStats } from './store.ts';
+export { type SetOptions, View, type ViewOptions } from './views/view.ts';
+export type { Encoding } from './views/encoding.ts';
+export type { Keyed, AsBuffers } from './views/keyed.ts';
+export type { RangeOptions } from './views/range.ts';
+export { Batch, type BatchResult } from './atomic/batch.ts';
+export { Transaction } from './atomic/transaction.ts';
+export { List, Hash, MemberSet, SortedSet, type Scored, Counter } from './views/collections.ts';
+export type { Argument, ExecuteOptions, Value } from './value-reply.ts';
+export type { Change, Target, WatchOptions } from './views/watch.ts';
 export type { SnapshotInfo } from './snapshots.ts';
 export type { Format, ImportFormat } from '../formats/format.ts';
 export { StoreError, type StoreErrorCode, CommandError } from './errors.ts';

@@ -8,6 +8,7 @@
  */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { asIndex, asTerm, type Entry, EntryType, type SnapshotMeta } from '../raft/types.ts';
 import { FormatError } from '../store/base/bytes.ts';
 import { BatchEncoder } from '../store/encoding/batch.ts';
@@ -17,18 +18,26 @@ import { CorruptError } from '../wal/errors.ts';
 import { IDENTITY_FILE } from '../wal/identity.ts';
 import { readDirectory } from '../wal/read-only.ts';
 import { isOurs } from '../wal/setup.ts';
-import { Wal, WalError } from '../wal/wal.ts';
+import { type Identity, Wal, WalError, type WalOptions } from '../wal/wal.ts';
 import { StoreError } from './errors.ts';
 import { Fit } from './fit.ts';
 import type { Settings } from './options.ts';
 import { decodeAll, standingAt } from './snapshot-file.ts';
 
-const IDENTITY = { clusterId: 'embedded', nodeId: 'store', group: 'embedded' };
+export const IDENTITY: Omit<Identity, 'incarnation'> = {
+  clusterId: 'embedded',
+  nodeId: 'store',
+  group: 'embedded',
+};
 /** The group in all snapshots of the library. */
 export const GROUP: string = IDENTITY.group;
 const TERM = asTerm(1);
 /** Smaller than a node's, because a store in a program is often small and its directory should be, too. */
 const SEGMENT_BYTES = 4 * 1024 * 1024;
+/** For the first segment, and for all of a store that logs nothing. */
+const SMALL_SEGMENT_BYTES = 64 * 1024;
+/** Time between two attempts to get the lock of a directory. */
+const LOCK_RETRY_MS = 50;
 /** Bytes of log to read at once when a store opens. */
 const REPLAY_BYTES = 8 * 1024 * 1024;
 /** Maximum bytes that wait for the disk. */
@@ -68,11 +77,12 @@ export class Journal {
   /** Opens the directory and restores its contents into the state machine. */
   static async open(directory: string, settings: Settings, machine: StateMachine): Promise<Journal> {
     let journal: Journal | null = null;
-    const opened = await Wal.open({
+    const opened = await openWhenFree(settings.lockTimeout, {
       directory,
       fsync: settings.sync,
       fsyncIntervalMs: settings.syncInterval,
-      segmentBytes: SEGMENT_BYTES,
+      segmentBytes: settings.persistence === 'snapshot' ? SMALL_SEGMENT_BYTES : SEGMENT_BYTES,
+      firstSegmentBytes: SMALL_SEGMENT_BYTES,
       identity: IDENTITY,
       acceptLoss: settings.acceptLoss,
       bootstrap: { hardState: { term: TERM, vote: null, recovering: false }, entries: [] },
@@ -139,7 +149,7 @@ export class Journal {
       );
   }
 
-  /** Completes the entry in `batch`. A turn has two entries when it raises the version of the log. */
+  /** Completes the entry in `batch`. Most turns have only one. */
   add(index: number, time: number): void {
     const payload = this.batch.finish(time);
     if (!this.#logs) return;
@@ -150,7 +160,7 @@ export class Journal {
 
   /** Writes the entries of this turn, all or none; resolves when they are as durable as `sync` asks. */
   endTurn(): Promise<void> {
-    this.#queue.push(...this.#turn);
+    for (const entry of this.#turn) this.#queue.push(entry);
     this.#turn = [];
     return this.flush();
   }
@@ -304,7 +314,20 @@ export async function readJournal(machine: StateMachine, directory: string): Pro
   }
 }
 
-function openingRefusal(directory: string, error: unknown): unknown {
+async function openWhenFree(timeoutMs: number, options: WalOptions): ReturnType<typeof Wal.open> {
+  const deadline = performance.now() + timeoutMs;
+  for (;;) {
+    try {
+      return await Wal.open(options);
+    } catch (error) {
+      const left = deadline - performance.now();
+      if (!(error instanceof WalError) || error.code !== 'WAL_LOCKED' || left <= 0) throw error;
+      await sleep(Math.min(left, LOCK_RETRY_MS));
+    }
+  }
+}
+
+export function openingRefusal(directory: string, error: unknown): unknown {
   if (error instanceof WalError && error.code === 'WAL_FOREIGN')
     return new StoreError(
       'INVALID_OPTION',
@@ -344,7 +367,7 @@ export function refusal(path: string, error: unknown): unknown {
     case 'WAL_LOCKED':
       return new StoreError(
         'LOCKED',
-        `${path} is open already, here or in another process; close it there first`,
+        `${path} is open already, here or in another process; close it there first, wait for it with the option lockTimeout, or read beside it with readOnly`,
         error,
       );
     case 'WAL_CORRUPT':

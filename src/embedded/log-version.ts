@@ -12,12 +12,29 @@ import { functionIndex } from '../store/scripts/function-index.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { dataCommands } from '../store/table.ts';
 
-const QUOTED_WORD = /(?<=['"[])[a-z][\w.]*(?=['"\]])/gi;
-/** Options that version 6 adds to older commands. */
-const NEW_OPTIONS: ReadonlySet<string> = new Set(
-  'acked andor bypolygon claim delref diff diff1 ifdeq ifdne ifeq ifne keepref noscores novalues one withscore'.split(
-    ' ',
-  ),
+const QUOTED_WORD = /(?<=['"[])[\w.+]+(?=['"\]])/g;
+const REFERENCES = ['keepref', 'delref', 'acked'];
+/**
+ * For each command with a `newOption`, the words that may show it. Where none does, the command's own name.
+ */
+export const NEW_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map(
+  Object.entries({
+    bitcount: ['bitcount'],
+    bitop: ['diff', 'diff1', 'andor', 'one'],
+    geosearch: ['bypolygon'],
+    geosearchstore: ['bypolygon'],
+    hscan: ['novalues'],
+    hsetex: ['nx', 'xx'],
+    restore: ['restore'],
+    set: ['ifeq', 'ifne', 'ifdeq', 'ifdne'],
+    xadd: REFERENCES,
+    xread: ['+'],
+    xreadgroup: ['claim'],
+    xtrim: REFERENCES,
+    zrank: ['withscore'],
+    zrevrank: ['withscore'],
+    zscan: ['noscores'],
+  }),
 );
 
 /** Whether the call needs a newer version than the store has. */
@@ -29,7 +46,10 @@ export function needsNewVersion(
   if (machine.format >= FORMAT_WITH_DATABASES) return false;
   if (command.runsScripts !== true) return tooNew({ command, args }, FORMAT_OF_ALL) !== null;
   const quoted = sourceOf(machine, command, args[1] ?? '')?.match(QUOTED_WORD) ?? [];
-  return quoted.some(isNew) || args.some(isNew);
+  const words = new Set(
+    [...quoted, ...args].filter(({ length }) => length <= NAME_MAX).map((word) => word.toLowerCase()),
+  );
+  return [...words].some((name) => isNew(name) || NEW_OPTIONS.get(name)?.some((option) => words.has(option)));
 }
 
 function sourceOf({ meta }: StateMachine, { name }: DataCommand, first: string): string | undefined {
@@ -38,9 +58,7 @@ function sourceOf({ meta }: StateMachine, { name }: DataCommand, first: string):
   return first;
 }
 
-function isNew(word: string): boolean {
-  if (word.length > NAME_MAX) return false;
-  const name = word.toLowerCase();
+function isNew(name: string): boolean {
   const command = withOneDatabase.get(name) ?? dataCommands.get(name);
-  return command === undefined ? NEW_OPTIONS.has(name) : !isKnownAt(command, FORMAT_OF_ALL);
+  return command !== undefined && !isKnownAt(command, FORMAT_OF_ALL);
 }

@@ -3,6 +3,7 @@
  * and the expected values.
  */
 import { MAX_STRING_BYTES } from '../store/base/bytes.ts';
+import { isRecord } from './arguments.ts';
 import type { Compression } from './compression.ts';
 import { StoreError } from './errors.ts';
 
@@ -17,7 +18,7 @@ export type Eviction = 'none' | 'lru' | 'lfu' | 'random' | 'ttl';
  * Data that is kept on disk.
  * - `none`: nothing.
  * - `wal`: every write, in a log that only a call of `snapshot()` shortens.
- * - `snapshot`: regular snapshots. When the process ends, writes since the last snapshot are lost.
+ * - `snapshot`: regular snapshots. When the process is killed, writes since the last snapshot are lost.
  * - `hybrid`: every write, and a snapshot whenever the log has become long.
  */
 export type Persistence = 'none' | 'wal' | 'snapshot' | 'hybrid';
@@ -35,99 +36,129 @@ export type Sync = 'always' | 'interval' | 'never';
 /** Options of `open`. An invalid value is refused with `INVALID_OPTION`, and the message names the option. */
 export interface StoreOptions {
   /**
-   * Directory of the data. Created if missing; only one process can open it at a time. Required unless
+   * Directory of the data. Created if missing; only one process can write it at a time. `undefined` is
+   * refused unless
    * `persistence` is `none`.
    */
-  directory?: string;
+  directory?: string | undefined;
+  /**
+   * Milliseconds to wait while another store has the directory open, as during a restart: 0 to 2^31 − 1. Then
+   * `open` rejects with `LOCKED`. Default: 0.
+   */
+  lockTimeout?: number | undefined;
+  /**
+   * Whether to only read the directory, which another process may write meanwhile. Takes no lock. Writes are
+   * refused with
+   * `INVALID_OPTION`. Default: false.
+   */
+  readOnly?: boolean | undefined;
+  /**
+   * Milliseconds between two looks for new writes with `readOnly`, up to 2^31 − 1; 0: only `refresh()` looks.
+   * Default: 100.
+   */
+  refreshInterval?: number | undefined;
   /** Data that is kept on disk. Default: `hybrid` with a directory, `none` without. */
-  persistence?: Persistence;
+  persistence?: Persistence | undefined;
   /** When a write counts as durable. Default: `always`. */
-  sync?: Sync;
+  sync?: Sync | undefined;
   /** Milliseconds between two syncs for `sync: 'interval'`: 1 to 2^31 − 1. Default: 1000. */
-  syncInterval?: number;
+  syncInterval?: number | undefined;
   /**
    * Milliseconds between two snapshots, up to 2^31 − 1; 0: no regular snapshots. Default: 300 000 for
    * `snapshot`, else 0.
    */
-  snapshotInterval?: number;
+  snapshotInterval?: number | undefined;
   /**
    * Bytes of log after which `hybrid` takes a snapshot, at least 1. If the last snapshot was larger, its size
    * counts instead. Default: 64 MiB.
    */
-  snapshotBytes?: number;
-  /** Whether `close` takes a snapshot. Default: true for `snapshot`, else false. */
-  snapshotOnClose?: boolean;
+  snapshotBytes?: number | undefined;
+  /**
+   * Whether `close` takes a snapshot. With `snapshot`, so does a program that ends by itself. Default: true
+   * for `snapshot`, else false.
+   */
+  snapshotOnClose?: boolean | undefined;
   /** Number of snapshots to keep in the directory: 1 to 1000. Default: 2. */
-  keepSnapshots?: number;
+  keepSnapshots?: number | undefined;
   /**
    * Compression of new snapshots, in the directory and in other files. Snapshots of every compression can be
    * read. Default: `none`.
    */
-  snapshotCompression?: Compression;
+  snapshotCompression?: Compression | undefined;
   /**
    * Maximum bytes of a key, 1 to 512 MiB − 24. Longer keys are refused with `KEY_TOO_LARGE`. Default: 512 MiB
    * − 24.
    */
-  maxKeySize?: number;
+  maxKeySize?: number | undefined;
   /**
    * Maximum bytes of a value, 1 to 512 MiB − 24. Longer values are refused with `VALUE_TOO_LARGE`. Default:
    * 512 MiB − 24.
    */
-  maxValueSize?: number;
+  maxValueSize?: number | undefined;
   /**
    * Maximum number of keys, at least 1. `eviction` decides what happens when the store is full. Only a script
    * can exceed the limit. Default: `Infinity`.
    */
-  maxEntries?: number;
+  maxEntries?: number | undefined;
+  /**
+   * Maximum of `stats().bytes`, at least 1: keys, values, and 128 bytes for each entry. `eviction` decides
+   * what happens when the store is full. Where nothing can be evicted, one command can exceed the limit.
+   * Default: `Infinity`.
+   */
+  maxBytes?: number | undefined;
   /**
    * Compression of strings written by `set`, batches and transactions, in memory and on disk. Applies to
    * values of at least `valueCompressionMinSize` bytes that become shorter. All calls return the original
    * string. Default: `none`.
    */
-  valueCompression?: Compression;
+  valueCompression?: Compression | undefined;
   /** Minimum bytes of a value for `valueCompression`: 1 to 512 MiB − 24. Default: 1024. */
-  valueCompressionMinSize?: number;
-  /** Entry to evict when `maxEntries` is reached. Default: `none`. */
-  eviction?: Eviction;
+  valueCompressionMinSize?: number | undefined;
+  /** Entry to evict when `maxEntries` or `maxBytes` is reached. Default: `none`. */
+  eviction?: Eviction | undefined;
   /**
    * Time to live in milliseconds of keys that `set`, a batch or a transaction writes without a TTL; 0: never
    * expire. Default: 0.
    */
-  defaultTtl?: number;
+  defaultTtl?: number | undefined;
   /**
    * Whether `get` and `getBuffer` extend the TTL of an entry that expires to `defaultTtl`. Extensions by less
    * than a sixteenth of `defaultTtl` are skipped. Default: false.
    */
-  refreshTtlOnAccess?: boolean;
+  refreshTtlOnAccess?: boolean | undefined;
   /**
    * Whether entries record when they were created and last changed, for `getEntry`. Costs about 50 bytes of
    * memory per entry. Default: false.
    */
-  timestamps?: boolean;
+  timestamps?: boolean | undefined;
   /**
    * Milliseconds between two removals of expired entries: 1 to 2^31 − 1. Expired entries are invisible even
    * before their removal. Default: 100.
    */
-  cleanupInterval?: number;
+  cleanupInterval?: number | undefined;
   /**
    * Whether to open a directory whose log is damaged at its end and has lost acknowledged writes. The store
    * continues with the remaining entries. Default: false.
    */
-  acceptLoss?: boolean;
+  acceptLoss?: boolean | undefined;
   /**
    * Called after an entry was evicted, with its key and the text of its value; null if the value was not a
    * string. An exception thrown by the function becomes an uncaught exception of the program.
    */
-  onEvict?: (key: string, value: string | null) => void;
+  onEvict?: ((key: string, value: string | null) => void) | undefined;
   /** Called after an entry has expired, with the same arguments as `onEvict`. */
-  onExpire?: (key: string, value: string | null) => void;
+  onExpire?: ((key: string, value: string | null) => void) | undefined;
+  /** Called like `onEvict` and `onExpire`, with the bytes of key and value. */
+  onRemove?: ((key: Buffer, value: Buffer | null, reason: 'evicted' | 'expired') => void) | undefined;
 }
 
+type WithoutDefault = 'directory' | 'onEvict' | 'onExpire' | 'onRemove';
+
 /** All options with their defaults filled in. */
-export type Settings = Required<Omit<StoreOptions, 'directory' | 'onEvict' | 'onExpire'>> & {
-  readonly directory: string | null;
-  readonly onEvict: NonNullable<StoreOptions['onEvict']> | null;
-  readonly onExpire: NonNullable<StoreOptions['onExpire']> | null;
+export type Settings = {
+  readonly [Name in keyof StoreOptions]-?:
+    | NonNullable<StoreOptions[Name]>
+    | (Name extends WithoutDefault ? null : never);
 };
 
 const MIB = 1024 * 1024;
@@ -136,14 +167,20 @@ const MS_MAX = 2 ** 31 - 1;
 
 export function settingsOf(options: StoreOptions): Settings {
   // A URL or another value without options would silently open a store in memory, and its data would be lost.
-  if (typeof options !== 'object' || options instanceof URL)
+  if (!isRecord(options))
     throw new StoreError(
       'INVALID_OPTION',
-      `${show(options)}: expected the path of a directory as a string, or an object of options`,
+      `${show(options)}: expected the path of a directory as a string, or an object of options; open() makes a store in memory`,
     );
   for (const name of Object.keys(options))
     if (!NAMES.includes(name)) throw invalid(name, 'is no option', `one of ${NAMES.join(', ')}`);
-  const { directory = null, onEvict = null, onExpire = null } = options;
+  const { directory = null, onEvict = null, onExpire = null, onRemove = null } = options;
+  if ('directory' in options && options.directory === undefined && options.persistence !== 'none')
+    throw invalid(
+      'directory',
+      'undefined',
+      'a path; for a store in memory leave the option out, or add persistence: "none"',
+    );
   if (directory !== null && (typeof directory !== 'string' || directory === ''))
     throw invalid('directory', show(directory), 'a path');
   const persistence = choice(
@@ -156,6 +193,9 @@ export function settingsOf(options: StoreOptions): Settings {
     throw invalid('persistence', show(persistence), 'a directory beside it, or "none"');
   const settings: Settings = {
     directory,
+    lockTimeout: whole(options, 'lockTimeout', 0, MS_MAX, 0),
+    readOnly: flag(options, 'readOnly', false),
+    refreshInterval: whole(options, 'refreshInterval', 0, MS_MAX, 100),
     persistence,
     sync: choice(options, 'sync', ['always', 'interval', 'never'], 'always'),
     syncInterval: whole(options, 'syncInterval', 1, MS_MAX, 1000),
@@ -166,10 +206,8 @@ export function settingsOf(options: StoreOptions): Settings {
     snapshotCompression: choice(options, 'snapshotCompression', ['none', 'gzip', 'zstd'], 'none'),
     maxKeySize: whole(options, 'maxKeySize', 1, MAX_STRING_BYTES, MAX_STRING_BYTES),
     maxValueSize: whole(options, 'maxValueSize', 1, MAX_STRING_BYTES, MAX_STRING_BYTES),
-    maxEntries:
-      options.maxEntries === Infinity
-        ? Infinity
-        : whole(options, 'maxEntries', 1, Number.MAX_SAFE_INTEGER, Infinity),
+    maxEntries: limit(options, 'maxEntries'),
+    maxBytes: limit(options, 'maxBytes'),
     valueCompression: choice(options, 'valueCompression', ['none', 'gzip', 'zstd'], 'none'),
     valueCompressionMinSize: whole(options, 'valueCompressionMinSize', 1, MAX_STRING_BYTES, 1024),
     eviction: choice(options, 'eviction', ['none', 'lru', 'lfu', 'random', 'ttl'], 'none'),
@@ -180,7 +218,10 @@ export function settingsOf(options: StoreOptions): Settings {
     acceptLoss: flag(options, 'acceptLoss', false),
     onEvict: callback('onEvict', onEvict),
     onExpire: callback('onExpire', onExpire),
+    onRemove: callback('onRemove', onRemove),
   };
+  if (settings.readOnly && persistence === 'none')
+    throw invalid('readOnly', 'true', 'a directory to read beside it');
   if (settings.refreshTtlOnAccess && settings.defaultTtl === 0)
     throw invalid(
       'refreshTtlOnAccess',
@@ -220,6 +261,10 @@ function whole(
   return value;
 }
 
+function limit(options: StoreOptions, name: keyof StoreOptions): number {
+  return options[name] === Infinity ? Infinity : whole(options, name, 1, Number.MAX_SAFE_INTEGER, Infinity);
+}
+
 function flag(options: StoreOptions, name: keyof StoreOptions, fallback: boolean): boolean {
   const value = options[name];
   if (value === undefined) return fallback;
@@ -233,6 +278,7 @@ function callback<T>(name: string, value: T): T {
 }
 
 function show(value: unknown): string {
+  if (typeof value === 'bigint') return `${value}n`;
   return typeof value === 'function' ? 'a function' : (JSON.stringify(value) ?? String(value));
 }
 

@@ -1,13 +1,18 @@
-/** Makes room for new entries: in the store, which takes `maxEntries`, and in the heap of the program. */
+/**
+ * Makes room for new entries: in the store, which takes `maxEntries` and `maxBytes`, and in the heap of the
+ * program.
+ */
 import { type DataCommand, keysOf } from '../store/command.ts';
+import { bytesOf, type Value } from '../store/types/value.ts';
 import { StoreError } from './errors.ts';
-import { expire, expireDue } from './expiry.ts';
-import type { Operation } from './operation.ts';
+import { expire, expireDue, noteRemoval } from './expiry.ts';
+import type { Put } from './atomic/operation.ts';
 import type { Parts } from './parts.ts';
-import { textOrNull, toText } from './text.ts';
+
+const NO_KEYS: ReadonlySet<string> = new Set();
 
 /** Throws if the operations would overfill the store and eviction can't make room for all of them. */
-export function checkRoom(parts: Parts, operations: readonly Operation[]): void {
+export function checkRoom(parts: Parts, operations: readonly Put[]): void {
   const { settings, machine } = parts;
   const { maxEntries, eviction } = settings;
   if (maxEntries === Infinity || (eviction !== 'none' && eviction !== 'ttl')) return;
@@ -62,13 +67,72 @@ export function makeRoom(parts: Parts, more: number, wanted?: ReadonlySet<string
   }
 }
 
+/** Removes other entries until the keys fit with their new values; undefined: the key is deleted. */
+export function makeRoomAround(
+  parts: Parts,
+  written: ReadonlyMap<string, { readonly value: Value } | undefined>,
+): void {
+  const { machine, settings } = parts;
+  const { maxEntries, maxBytes } = settings;
+  const own = { entries: 0, bytes: 0 };
+  const old = { entries: 0, bytes: 0 };
+  for (const [key, image] of written) {
+    count(own, key, image?.value);
+    count(old, key, machine.stored(key)?.value);
+  }
+  const spared = new Set(written.keys());
+  while (own.bytes > old.bytes && machine.bytes + own.bytes - old.bytes > maxBytes)
+    if (own.bytes > maxBytes || !removeOne(parts, spared)) throw noBytes(parts, own.bytes);
+  while (own.entries > old.entries && machine.size + own.entries - old.entries > maxEntries)
+    if (own.entries > maxEntries || !removeOne(parts, spared)) throw full(maxEntries);
+}
+
+function count(sum: { entries: number; bytes: number }, key: string, value: Value | undefined): void {
+  if (value === undefined) return;
+  sum.entries++;
+  sum.bytes += bytesOf(key, value);
+}
+
+/** Makes room below `maxBytes` for a command over `keys` that adds about `more` bytes. */
+export function makeByteRoom(parts: Parts, keys: readonly string[], more: number): void {
+  const { machine, settings } = parts;
+  while (machine.bytes + more > settings.maxBytes)
+    if (more > settings.maxBytes || !removeOne(parts, new Set(keys))) throw noBytes(parts, more);
+}
+
+/** Removes other entries after a command over `keys` has added more than its arguments showed. */
+export function trimBytes(parts: Parts, keys: readonly string[]): void {
+  parts.notifier.noteChanges();
+  const spared = new Set(keys);
+  while (parts.machine.bytes > parts.settings.maxBytes) if (!removeOne(parts, spared)) return;
+}
+
+/** Removes an expired entry, or else evicts one; returns false if there is neither. */
+function removeOne(parts: Parts, spared: ReadonlySet<string>): boolean {
+  const { machine, now } = parts;
+  const at = now();
+  const [due] = machine.dueKeys(at, 1);
+  if (due === undefined || spared.has(due) || machine.find(due, at) !== undefined)
+    return evictNext(parts, spared) !== undefined;
+  expire(parts, [due], at);
+  return true;
+}
+
+function noBytes({ machine, settings }: Parts, bytes: number): StoreError {
+  return new StoreError(
+    'STORE_FULL',
+    `no room for ${bytes} bytes: the store holds ${machine.bytes}, and maxBytes allows ${settings.maxBytes}; ` +
+      (settings.eviction === 'none' ? 'delete entries, or choose an eviction' : 'raise maxBytes'),
+  );
+}
+
 /** Evicts entries until the heap of the program has room for `more` bytes. */
-export function makeHeapRoom(parts: Parts, more: number): void {
+export function makeHeapRoom(parts: Parts, more: number, spared: ReadonlySet<string> = NO_KEYS): void {
   const { machine, heap } = parts;
   for (;;) {
     const { bytes } = machine;
     if (bytes + more <= heap.limit(bytes, bytes + more)) return;
-    if (evictNext(parts) === undefined)
+    if (evictNext(parts, spared) === undefined)
       throw new StoreError(
         'MEMORY',
         `the heap of the program has no room for ${more} bytes more beside the ${machine.bytes} of the store; delete entries, ` +
@@ -78,17 +142,16 @@ export function makeHeapRoom(parts: Parts, more: number): void {
 }
 
 /** Evicts the next entry of the order and returns its key; `undefined` when none may be evicted. */
-function evictNext(parts: Parts): string | undefined {
-  const { settings, machine, journal, notifier, order, counts } = parts;
-  const { onEvict } = settings;
-  const key = order?.next();
+function evictNext(parts: Parts, spared = NO_KEYS): string | undefined {
+  const { machine, journal, notifier, order, counts } = parts;
+  const key = order?.next(spared);
   if (key === undefined) return undefined;
-  const value = onEvict === null ? null : textOrNull(machine.stored(key)?.value);
+  const value = machine.stored(key)?.value;
   machine.evict([key]);
   journal?.batch.addEvict([key]);
   counts.evicted++;
   notifier.noteChanges();
-  if (onEvict !== null) notifier.add(() => onEvict(toText(key), value));
+  noteRemoval(parts, key, value, 'evicted');
   return key;
 }
 

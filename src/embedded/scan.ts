@@ -7,12 +7,13 @@ import { isExpired } from '../store/keyspace/keyspace.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { Tree } from '../store/base/tree.ts';
 import { isString, type Value } from '../store/types/value.ts';
-import type { Range, RangeOptions } from './range.ts';
-import { toText } from './text.ts';
+import type { Range, RangeOptions } from './views/range.ts';
 
 /** If more than this share of the keys has changed, building a new index is cheaper. */
 const CHANGED_SHARE_MAX = 0.25;
 const CHANGED_MIN = 1024;
+/** Far below the 2^24 keys that a `Set` can hold. */
+const CHANGED_MAX = 2 ** 22;
 /** Number of keys that a sorted iteration reads from the index at once. */
 const KEYS_AT_ONCE = 64;
 
@@ -53,7 +54,10 @@ export class KeyIndex {
     this.#changes++;
     if (this.#keys === null) return;
     this.#changed.add(key);
-    if (this.#changed.size > Math.max(CHANGED_MIN, CHANGED_SHARE_MAX * this.#keys.size)) this.forget();
+    if (
+      this.#changed.size > Math.max(CHANGED_MIN, Math.min(CHANGED_MAX, CHANGED_SHARE_MAX * this.#keys.size))
+    )
+      this.forget();
   }
 
   /** Drops the index after all keys have changed. */
@@ -145,7 +149,7 @@ export function* chosen(
   if (left === 0) return;
   for (const found of all) {
     if (strings && !isString(found.value)) continue;
-    if (filter !== undefined && !filter(toText(found.key))) continue;
+    if (filter !== undefined && !filter(found.key)) continue;
     yield found;
     if (--left === 0) return;
   }

@@ -3,6 +3,7 @@
  * Only one task runs at a time.
  */
 import { StateMachine } from '../store/state-machine.ts';
+import { beforeExit } from './before-exit.ts';
 import { StoreError } from './errors.ts';
 import { GROUP, Journal, refusal } from './journal.ts';
 import type { Parts } from './parts.ts';
@@ -31,16 +32,35 @@ export class Snapshots {
    * Whether the program was warned that a snapshot failed. Reset when a snapshot in the background succeeds.
    */
   #warned = false;
+  /** The last write that the end of the program need not save. */
+  #saved: number;
+  readonly #ignoreExit: (() => void) | null;
 
   constructor(parts: Parts, writer: Writer) {
     this.#parts = parts;
     this.#writer = writer;
+    const { settings, machine, journal } = parts;
+    this.#saved = machine.writeNumber;
+    const saves = journal !== null && settings.persistence === 'snapshot' && settings.snapshotOnClose;
+    this.#ignoreExit = saves ? beforeExit(() => this.#saveAtExit()) : null;
+  }
+
+  /**
+   * Tries once for each state, or a full disk would keep the program from ending. Expiry alone needs no
+   * snapshot.
+   */
+  #saveAtExit(): void {
+    const { writeNumber } = this.#parts.machine;
+    if (writeNumber === this.#saved) return;
+    this.#saved = writeNumber;
+    this.writeInBackground();
   }
 
   /** Writes a snapshot into the file. Without a file name, writes it into the store's directory. */
   async write(file?: string): Promise<SnapshotInfo> {
     this.#writer.check();
     if (file !== undefined) return this.#alone(() => this.#write(file));
+    this.#writer.checkWritable();
     const { journal } = this.#parts;
     if (journal === null)
       throw new StoreError(
@@ -100,7 +120,7 @@ export class Snapshots {
 
   /** Replaces everything in the store by the contents of the file, or changes nothing. */
   async restore(file: string): Promise<void> {
-    this.#writer.check();
+    this.#writer.checkWritable();
     await this.#alone(() => this.#restore(file));
   }
 
@@ -116,6 +136,7 @@ export class Snapshots {
       await readInto(copy, file, index);
       await journal?.replace(index, slices(copy.startSnapshot(), settings.snapshotCompression));
       machine.takeOver(copy);
+      this.#saved = machine.writeNumber;
     } finally {
       this.#writer.restoring = false;
       notifier.tell();
@@ -128,6 +149,7 @@ export class Snapshots {
    */
   async close(): Promise<void> {
     const { settings, journal } = this.#parts;
+    this.#ignoreExit?.();
     while (this.#task !== null) await this.#task.catch(() => undefined);
     if (journal !== null && settings.snapshotOnClose) await this.#write(journal);
   }

@@ -713,7 +713,7 @@ describe('limits', () => {
     });
     const long = 'x'.repeat(800);
     const written = [store.set('a', long), store.set('b', long)];
-    expect(() => store.set('c', long)).toThrow(StoreError);
+    written.push(expect(store.set('c', long)).rejects.toThrow(StoreError));
     expect(() => store.execute(['SET', 'c', long])).toThrow(StoreError);
     await Promise.all(written);
     await store.batch().put('d', long).put('e', long).put('f', long).write();

@@ -3,10 +3,13 @@
  * when the write is as durable as `sync` asks.
  *
  * ```
- * get, entries, …        the state machine                                            here, scan.ts
+ * get, entries, …        the state machine                                            core.ts, scan.ts
  * set, delete, execute … the state machine, then the journal at the end of the turn   writer.ts, journal.ts
  *                        expired entries are removed, others evicted                  expiry.ts, eviction.ts
  *                        watchers and listeners are notified                          change-notifier.ts
+ * view, list, watch, …   prefixes and encodings                                       views/
+ * batch, transaction     tried out beside the store, then applied at once             atomic/
+ * refresh                the log of another process                                   follower.ts
  * snapshot, restore                                                                   snapshots.ts
  * load, export           files of other programs                                      load.ts, export.ts
  * ```
@@ -18,45 +21,36 @@ import { EventEmitter } from 'node:events';
 import type { Format, ImportFormat } from '../formats/format.ts';
 import { HeapRoom } from '../memory/heap-room.ts';
 import { memoryThere } from '../memory/process-memory.ts';
-import { hasArity } from '../store/arity.ts';
-import { keysOf } from '../store/command.ts';
-import { withOneDatabase } from '../store/commands/databases.ts';
-import { FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
-import { needsNewVersion } from './log-version.ts';
-import { type Entry, isPlain, notePlain, TimedEntry } from '../store/keyspace/entry.ts';
+import { isPlain, notePlain, TimedEntry } from '../store/keyspace/entry.ts';
 import { StateMachine } from '../store/state-machine.ts';
-import { dataCommandOf } from '../store/table.ts';
-import { bytesOf, isString, textOf, type Value as StoredValue } from '../store/types/value.ts';
-import { Batch } from './batch.ts';
+import { bytesOf } from '../store/types/value.ts';
+import { callOf, checked, toArguments } from './arguments.ts';
+import type { Batch } from './atomic/batch.ts';
+import type { Transaction } from './atomic/transaction.ts';
 import { ChangeNotifier } from './change-notifier.ts';
 import { clockOf } from './clock.ts';
-import { Counter, Hash, List, MemberSet, SortedSet } from './collections.ts';
-import { CommandError, StoreError } from './errors.ts';
+import { Core } from './core.ts';
+import { StoreError } from './errors.ts';
 import { evictionOrder } from './eviction.ts';
 import { exportFile } from './export.ts';
+import { Follower } from './follower.ts';
 import { Journal, readJournal } from './journal.ts';
 import { loadFile } from './load.ts';
 import { type Settings, settingsOf, type StoreOptions } from './options.ts';
 import type { Parts } from './parts.ts';
-import { type RangeOptions, rangeOf } from './range.ts';
 import { RecentEntries } from './recent-entries.ts';
-import { chosen, scanUnordered, type Visited } from './scan.ts';
+import { showAs } from './shown.ts';
 import { type SnapshotInfo, Snapshots } from './snapshots.ts';
-import { type Bytes, textOrNull, toBuffer, toStored, toText } from './text.ts';
-import { runTransaction, type Transaction } from './transaction.ts';
-import { type Argument, type Executor, type Value, ValueReply } from './value-reply.ts';
-import type { Change, Target, WatchOptions } from './watch.ts';
+import { type Bytes, stringOf, textOrNull, toBuffer, toStored, toText } from './text.ts';
+import type { Argument, ExecuteOptions, Executor, Value } from './value-reply.ts';
+import type { Counter, Hash, List, MemberSet, SortedSet } from './views/collections.ts';
+import { type Encoding, TEXT } from './views/encoding.ts';
+import type { AsBuffers } from './views/keyed.ts';
+import type { RangeOptions } from './views/range.ts';
+import type { Scope } from './views/scope.ts';
+import { SET_OPTIONS, type SetOptions, View, type ViewOptions } from './views/view.ts';
+import type { Change, Target, WatchOptions } from './views/watch.ts';
 import { Writer } from './writer.ts';
-
-/** Options for setting a key. */
-export interface SetOptions {
-  /** Time to live in milliseconds; 0: the entry never expires. Default: the store's `defaultTtl`. */
-  ttl?: number;
-  /** Set the key only if it does not exist. Default: false. */
-  nx?: boolean;
-  /** Set the key only if it exists. Default: false. */
-  xx?: boolean;
-}
 
 /** An entry with its metadata. */
 export interface StoredEntry {
@@ -102,12 +96,6 @@ export interface StoreStats {
   readonly evicted: number;
 }
 
-/** Options for the reply of a command. */
-export interface ExecuteOptions {
-  /** Return strings of the reply as buffers. Default: false, strings are text. */
-  buffers?: boolean;
-}
-
 /**
  * Maximum share of the heap that may be live. The program takes what it needs; the data gets only the rest.
  */
@@ -117,13 +105,22 @@ const OUTSIDE_SHARE = 0.8;
 
 /**
  * Opens a store. The argument is the path of a directory, where every write is on disk before its promise
- * settles, or an object of options. Without an argument, the store is in memory only. Rejects with
+ * settles, or an object of options. Without an argument, the store is in memory only; `undefined`, as from an
+ * unset variable, is refused. Rejects with
  * `INVALID_OPTION`, and for a directory also with `LOCKED`, `DAMAGED`, `MEMORY` or `DISK`.
  */
 export async function open(directory?: string | StoreOptions): Promise<Store> {
-  const settings = settingsOf(typeof directory === 'string' ? { directory } : (directory ?? {}));
+  const given = arguments.length === 0 ? {} : (directory as string | StoreOptions);
+  if (typeof arguments[1] === 'object')
+    throw new StoreError('INVALID_OPTION', 'open takes one argument; write open({ directory, …options })');
+  const settings = settingsOf(typeof given === 'string' ? { directory: given } : given);
   const heap = heapOfProgram();
   const machine = new StateMachine(settings.timestamps);
+  if (settings.readOnly && settings.directory !== null) {
+    const follower = new Follower(settings.directory, machine);
+    await follower.refresh();
+    return new Store(settings, machine, null, heap, follower);
+  }
   const journal =
     settings.directory === null || settings.persistence === 'none'
       ? null
@@ -153,8 +150,8 @@ export async function openCopy(directory: string): Promise<Store> {
  * Reads are synchronous. Writes apply at once and return a promise that settles when the write is as durable
  * as `sync` asks. A refused write changes nothing. The codes are `KEY_TOO_LARGE`, `VALUE_TOO_LARGE`,
  * `STORE_FULL`, `MEMORY`, `BUSY` (256 MiB wait for the disk), `INVALID_ARGUMENT` and `COMMAND` (the key holds
- * another type). After `DISK` it is unknown whether the write is durable. `set`, `clear` and `execute` throw
- * the error of a refused write; the other methods reject with the error.
+ * another type). After `DISK` it is unknown whether the write is durable. Methods that return a promise
+ * reject it and never throw. Unknown options are refused with `INVALID_ARGUMENT`.
  *
  * `on('change', listener)` reports every `Change` as soon as the change has happened, before it is durable.
  * The changes of a batch are reported after the whole batch. An exception thrown by a listener does not reach
@@ -165,6 +162,10 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   readonly #machine: StateMachine;
   readonly #recent: RecentEntries;
   readonly #writer: Writer;
+  readonly #core: Core;
+  /** All keys, as text. Only `get` and `set` have a shorter way. */
+  readonly #all: View<string, Bytes>;
+  readonly #follower: Follower | null;
   readonly #snapshots: Snapshots;
   readonly #now: () => number;
   readonly #timers: NodeJS.Timeout[] = [];
@@ -173,32 +174,78 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     durable: () => this.#writer.durable,
   };
   #closing: Promise<void> | null = null;
-  #hits = 0;
-  #misses = 0;
+
+  static {
+    showAs(this.prototype, (store) => ({ entries: store.size, directory: store.#parts.settings.directory }));
+  }
 
   /** @internal Use {@link open}. */
-  constructor(settings: Settings, machine: StateMachine, journal: Journal | null, heap: HeapRoom) {
+  constructor(
+    settings: Settings,
+    machine: StateMachine,
+    journal: Journal | null,
+    heap: HeapRoom,
+    follower: Follower | null = null,
+  ) {
     super();
     const order = evictionOrder(settings.eviction, machine);
     const recent = new RecentEntries(order !== null);
     const notifier = new ChangeNotifier(this, machine, order, recent);
     const now = clockOf(machine);
     const counts = { sets: 0, deletes: 0, expired: 0, evicted: 0 };
-    this.#parts = { settings, machine, journal, notifier, order, recent, heap, now, counts };
+    this.#parts = {
+      settings,
+      machine,
+      journal,
+      notifier,
+      order,
+      recent,
+      heap,
+      now,
+      counts,
+      loading: new Map(),
+    };
     this.#machine = machine;
     this.#recent = recent;
     this.#now = now;
     this.#writer = new Writer(this.#parts, () => this.#snapshots.writeInBackground());
     this.#snapshots = new Snapshots(this.#parts, this.#writer);
+    this.#core = new Core(this.#parts, this.#writer);
+    this.#all = new View(this.#core, { owner: this, prefix: '', codec: TEXT });
+    this.#follower = follower;
     // Covers every way to add a listener: `on`, `once`, `prependListener`.
     super.on('newListener' as 'change', () => {
       notifier.listening = true;
     });
     const every = (ms: number, task: () => void): void =>
       void this.#timers.push(setInterval(task, ms).unref());
-    every(settings.cleanupInterval, () => this.#writer.cleanUp());
+    if (follower === null) every(settings.cleanupInterval, () => this.#writer.cleanUp());
+    else {
+      follower.onChanged = () => notifier.wrote();
+      if (settings.refreshInterval > 0) {
+        // A program that only waits for changes must not end.
+        const timer = setInterval(() => follower.refreshInBackground(), settings.refreshInterval).unref();
+        notifier.watchers.onSize = (size) => void (size > 0 ? timer.ref() : timer.unref());
+        this.#timers.push(timer);
+      }
+    }
     if (journal !== null && settings.snapshotInterval > 0)
       every(settings.snapshotInterval, () => this.#snapshots.writeInBackground());
+  }
+
+  /** @internal */
+  get scope(): Scope<string, Bytes> {
+    return this.#all.scope;
+  }
+
+  /** Returns a `View` with buffers for values. */
+  view(options: ViewOptions<'bytes'>): View<Buffer, Bytes>;
+  /** Returns a `View` with values of the type `V`. Only an `Encoding` of your own can check that type. */
+  view<V = unknown>(options: ViewOptions<'json' | 'v8' | Encoding<V>>): View<V>;
+  /** Returns a `View` with text for values. */
+  view(options: Partial<ViewOptions<'text' | undefined>>): View<string, Bytes>;
+  view(options: object): unknown {
+    return this.#all.view(options);
   }
 
   // --- Reading ---------------------------------------------------------------------------------------------
@@ -212,12 +259,12 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     if (slot !== undefined) {
       const recent = this.#recent.text(slot);
       if (recent !== undefined) {
-        this.#hits++;
+        this.#core.hits++;
         return recent;
       }
     }
     const storedKey = toStored(key);
-    const entry = this.#use(storedKey);
+    const entry = this.#core.use(storedKey);
     if (entry === undefined) return undefined;
     const { value } = entry;
     if (typeof value !== 'string') return toText(stringOf(value));
@@ -234,29 +281,8 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * holds another type.
    */
   getBuffer(key: Bytes): Buffer | undefined {
-    const entry = this.#use(toStored(key));
+    const entry = this.#core.use(toStored(key));
     return entry === undefined ? undefined : toBuffer(stringOf(entry.value));
-  }
-
-  #use(key: string): Entry | undefined {
-    this.#writer.check();
-    const { settings, order } = this.#parts;
-    const entry = this.#machine.use(key, this.#now);
-    if (entry === undefined) {
-      this.#misses++;
-      return undefined;
-    }
-    this.#hits++;
-    if (order !== null) order.used(key);
-    if (!settings.refreshTtlOnAccess || entry.expiresAt === 0) return entry;
-    this.#writer.refresh(key, entry.expiresAt);
-    // A listener that was notified of the new expiry time may have written the key.
-    return this.#machine.find(key, this.#now());
-  }
-
-  #find(key: string): Readonly<Entry> | undefined {
-    this.#writer.check();
-    return this.#machine.find(key, this.#now());
   }
 
   /**
@@ -265,7 +291,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    */
   getEntry(key: Bytes): StoredEntry | undefined {
     const stored = toStored(key);
-    const entry = this.#find(stored);
+    const entry = this.#core.find(stored);
     if (entry === undefined) return undefined;
     const { value, expiresAt, version } = entry;
     const { createdAt, updatedAt } = entry instanceof TimedEntry ? entry : { createdAt: 0, updatedAt: 0 };
@@ -283,7 +309,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
 
   /** Whether the key exists, with a value of any type. */
   has(key: Bytes): boolean {
-    return this.#find(toStored(key)) !== undefined;
+    return this.#core.find(toStored(key)) !== undefined;
   }
 
   /** The same as `has`. */
@@ -301,9 +327,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * key does not exist.
    */
   ttl(key: Bytes): number | null | undefined {
-    const entry = this.#find(toStored(key));
-    if (entry === undefined) return undefined;
-    return entry.expiresAt === 0 ? null : Math.max(0, entry.expiresAt - this.#now());
+    return this.#all.ttl(key);
   }
 
   /**
@@ -312,21 +336,25 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * many `?` and can't stand in brackets.
    */
   keys(pattern: string): string[];
+  /** Returns keys as buffers. */
+  keys(options: RangeOptions & AsBuffers): IterableIterator<Buffer>;
   /** Returns the keys within the bounds and in the order that the options set. */
   keys(options?: RangeOptions): IterableIterator<string>;
-  keys(options: string | RangeOptions = {}): string[] | IterableIterator<string> {
-    if (typeof options !== 'string') return this.#keysIn(options);
+  keys(options: string | RangeOptions = {}): Iterable<unknown> {
+    if (typeof options !== 'string') return this.#all.keys(options);
     return this.execute(['KEYS', options]) as unknown as string[];
   }
 
+  /** Returns the values of strings as buffers. */
+  values(options: RangeOptions & AsBuffers): IterableIterator<Buffer>;
   /** Returns the values of strings. Entries of other types are left out. */
-  *values(options: RangeOptions = {}): IterableIterator<string> {
-    for (const found of this.#visit(options, true)) {
-      const text = textFound(found);
-      if (text !== null) yield text;
-    }
+  values(options?: RangeOptions): IterableIterator<string>;
+  values(options?: RangeOptions): unknown {
+    return this.#all.values(options);
   }
 
+  /** Returns keys and values of strings as buffers. */
+  entries(options: RangeOptions & AsBuffers): IterableIterator<[key: Buffer, value: Buffer]>;
   /**
    * Returns keys and values of strings. Entries of other types are left out.
    *
@@ -334,32 +362,14 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * iteration visits the keys that existed at its start. Keys that no longer exist when their turn comes are
    * skipped. Each value is read when the iteration reaches its key.
    */
-  *entries(options: RangeOptions = {}): IterableIterator<[key: string, value: string]> {
-    for (const found of this.#visit(options, true)) {
-      const text = textFound(found);
-      if (text !== null) yield [toText(found.key), text];
-    }
+  entries(options?: RangeOptions): IterableIterator<[key: string, value: string]>;
+  entries(options?: RangeOptions): unknown {
+    return this.#all.entries(options);
   }
 
   /** Returns the same as `entries()`. */
   [Symbol.iterator](): IterableIterator<[key: string, value: string]> {
     return this.entries();
-  }
-
-  *#keysIn(options: RangeOptions): IterableIterator<string> {
-    for (const { key } of this.#visit(options, false)) yield toText(key);
-  }
-
-  /** `strings`: entries of other types do not count towards the limit. The caller leaves them out. */
-  #visit(options: RangeOptions, strings: boolean): IterableIterator<Visited> {
-    this.#writer.check();
-    const range = rangeOf(options);
-    if (range.sorted) this.#parts.notifier.listening = true;
-    const all = range.sorted
-      ? this.#parts.notifier.index.scan(range, this.#now)
-      : scanUnordered(this.#machine, range, this.#now);
-    const { filter } = options;
-    return filter === undefined && range.limit === Infinity ? all : chosen(all, filter, range.limit, strings);
   }
 
   // --- Writing ---------------------------------------------------------------------------------------------
@@ -369,95 +379,91 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * was set.
    */
   set(key: Bytes, value: Bytes, options?: SetOptions): Promise<void> {
-    const slot = this.#recent.slot(key);
-    // Keys with a slot are plain.
-    const storedKey = slot === undefined ? toStored(key) : (key as string);
-    if (
-      options !== undefined &&
-      (options.nx === true || options.xx === true) &&
-      !this.#allows(storedKey, options)
-    )
+    try {
+      const slot = this.#recent.slot(key);
+      // Keys with a slot are plain.
+      const storedKey = slot === undefined ? toStored(key) : (key as string);
+      if (options !== undefined) {
+        const { nx, xx } = checked('set', options, SET_OPTIONS);
+        if (!this.#core.allows(storedKey, nx, xx)) return this.#writer.durable;
+      }
+      const storedValue = toStored(value, 'value');
+      this.#writer.put(
+        storedKey,
+        storedValue,
+        options?.ttl,
+        storedKey === key && storedValue === value,
+        slot,
+      );
       return this.#writer.durable;
-    const storedValue = toStored(value);
-    this.#writer.put(storedKey, storedValue, options?.ttl, storedKey === key && storedValue === value, slot);
-    return this.#writer.durable;
+    } catch (error) {
+      // An async function would make a promise for every write.
+      return Promise.reject(error);
+    }
   }
 
   /** Sets the key like `set`; resolves to whether the key was set. */
-  async setIf(key: Bytes, value: Bytes, options: SetOptions): Promise<boolean> {
-    const storedKey = toStored(key);
-    const allowed = this.#allows(storedKey, options);
-    if (allowed) this.#writer.put(storedKey, toStored(value), options.ttl);
-    await this.#writer.durable;
-    return allowed;
+  setIf(key: Bytes, value: Bytes, options: SetOptions): Promise<boolean> {
+    return this.#all.setIf(key, value, options);
   }
 
   /** Sets the key if it does not exist; resolves to whether the key was set. */
-  setNX(key: Bytes, value: Bytes, options: Pick<SetOptions, 'ttl'> = {}): Promise<boolean> {
-    return this.setIf(key, value, { ...options, nx: true });
+  async setNX(key: Bytes, value: Bytes, options: Pick<SetOptions, 'ttl'> = {}): Promise<boolean> {
+    return this.setIf(key, value, { ...checked<SetOptions>('setNX', options, ['ttl', 'nx']), nx: true });
   }
 
   /**
    * Sets the key if it holds the value `expected`, or if `expected` is `undefined` and the key does not
    * exist. Resolves to whether the key was set.
    */
-  async compareAndSet(
+  compareAndSet(
     key: Bytes,
     expected: Bytes | undefined,
     value: Bytes,
     options: Pick<SetOptions, 'ttl'> = {},
   ): Promise<boolean> {
-    const storedKey = toStored(key);
-    const found = this.#find(storedKey)?.value;
-    const isExpected =
-      expected === undefined
-        ? found === undefined
-        : found !== undefined && isString(found) && textOf(found) === toStored(expected);
-    if (isExpected) this.#writer.put(storedKey, toStored(value), options.ttl);
-    await this.#writer.durable;
-    return isExpected;
+    return this.#all.compareAndSet(key, expected, value, options);
+  }
+
+  /**
+   * Resolves to the text of the key. A missing key is set to the result of `load`, which runs once for all
+   * callers that come meanwhile. If `load` throws, they all reject and nothing is stored. A `set`, `delete`
+   * or `clear` of the key during the load wins over the loaded value.
+   */
+  getOrSet(
+    key: Bytes,
+    load: () => Bytes | Promise<Bytes>,
+    options?: Pick<SetOptions, 'ttl'>,
+  ): Promise<string> {
+    return this.#all.getOrSet(key, load, options);
   }
 
   /** Deletes the key; resolves to whether the key existed. */
-  async delete(key: Bytes): Promise<boolean> {
-    const gone = this.#writer.remove(toStored(key));
-    await this.#writer.durable;
-    return gone;
+  delete(key: Bytes): Promise<boolean> {
+    return this.#all.delete(key);
   }
 
-  /** Deletes all keys. */
-  clear(): Promise<void> {
-    this.execute(['FLUSHALL']);
-    return this.#writer.durable;
+  /** Deletes all keys at once, or those with a prefix. */
+  clear(options?: { prefix?: Bytes }): Promise<void> {
+    return this.#all.clear(options);
   }
 
   /**
    * Sets the time to live to `ttl` milliseconds from now; resolves to whether the key existed. With 0 the
    * entry expires at once. To remove the expiry time, use {@link persist}.
    */
-  async expire(key: Bytes, ttl: number): Promise<boolean> {
-    const done = this.#writer.expire(key, ttl);
-    await this.#writer.durable;
-    return done;
+  expire(key: Bytes, ttl: number): Promise<boolean> {
+    return this.#all.expire(key, ttl);
   }
 
   /** Removes the expiry time, so that the entry never expires; resolves to whether the entry had one. */
-  async persist(key: Bytes): Promise<boolean> {
-    const done = this.execute(['PERSIST', key]) === 1;
-    await this.#writer.durable;
-    return done;
-  }
-
-  #allows(key: string, { nx = false, xx = false }: SetOptions): boolean {
-    if (nx && xx)
-      throw new StoreError('INVALID_ARGUMENT', 'nx and xx together allow nothing; give one of them');
-    const there = this.#find(key) !== undefined;
-    return nx ? !there : !xx || there;
+  persist(key: Bytes): Promise<boolean> {
+    return this.#all.persist(key);
   }
 
   /** Creates a batch: writes that are applied together or not at all. */
   batch(): Batch {
-    return new Batch((operations) => this.#writer.apply(operations));
+    return this.#all.batch();
   }
 
   /**
@@ -467,19 +473,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * result of `run` when the writes are durable.
    */
   transaction<T>(run: (transaction: Transaction) => T | Promise<T>): Promise<T> {
-    return runTransaction(run, {
-      generation: () => this.#machine.generation,
-      find: (key) => {
-        this.#writer.check();
-        const at = this.#now();
-        const value = this.#machine.find(key, at)?.value;
-        return {
-          value: value !== undefined && isString(value) ? textOf(value) : undefined,
-          version: this.#machine.version(key, at),
-        };
-      },
-      apply: (operations) => this.#writer.apply(operations),
-    });
+    return this.#all.transaction(run);
   }
 
   /**
@@ -487,73 +481,66 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * when {@link flush} resolves. Throws a `CommandError` if the command replies with an error, and
    * `INVALID_ARGUMENT` if the library has no such command. `BLPOP` and other blocking commands do not wait.
    */
-  execute(args: readonly [string, ...Argument[]], { buffers = false }: ExecuteOptions = {}): Value {
-    const stored = args.map((arg) =>
-      typeof arg === 'number' || typeof arg === 'bigint' ? String(arg) : toStored(arg),
-    );
-    const named = dataCommandOf(stored);
-    const command = named && (withOneDatabase.get(named.name) ?? named);
-    if (command === undefined)
-      throw new StoreError(
-        'INVALID_ARGUMENT',
-        `${args[0]}: no such command here; expected one that concerns data`,
-      );
-    if (!hasArity(command, stored))
-      throw new CommandError(command.name, `ERR wrong number of arguments for '${command.name}' command`);
-    const reply = new ValueReply(command.name, buffers);
-    if (command.write) this.#writer.execute(command, stored, reply);
-    else {
-      this.#writer.check();
-      const format = needsNewVersion(this.#machine, command, stored)
-        ? FORMAT_WITH_DATABASES
-        : this.#machine.format;
-      this.#machine.readIn(format, command, stored, reply, this.#now());
-      const { order } = this.#parts;
-      if (order !== null)
-        for (const key of keysOf(command, stored))
-          if (this.#machine.stored(key) !== undefined) order.used(key);
-    }
-    return reply.result();
+  execute(args: readonly [string, ...Argument[]], options: ExecuteOptions = {}): Value {
+    const stored = toArguments(args);
+    const { buffers = false } = checked('execute', options, ['buffers']);
+    return this.#core.execute(callOf(stored), buffers);
   }
 
   // --- Other types -----------------------------------------------------------------------------------------
 
+  /** Returns the list at the key, with buffers for its contents. */
+  list(key: Bytes, options: AsBuffers): List<Buffer>;
   /** Returns the list at the key. The key need not exist yet. */
-  list(key: Bytes): List {
-    return new List(this.#executor, key);
+  list(key: Bytes): List;
+  list(key: Bytes, options?: AsBuffers): unknown {
+    return this.#all.list(key, options as AsBuffers);
   }
 
+  /** Returns the hash at the key, with buffers for its contents. */
+  hash(key: Bytes, options: AsBuffers): Hash<Buffer, Bytes, Buffer>;
   /** Returns the hash at the key. The key need not exist yet. */
-  hash(key: Bytes): Hash {
-    return new Hash(this.#executor, key);
+  hash(key: Bytes): Hash;
+  hash(key: Bytes, options?: AsBuffers): unknown {
+    return this.#all.hash(key, options as AsBuffers);
   }
 
+  /** Returns the set at the key, with buffers for its contents. */
+  memberSet(key: Bytes, options: AsBuffers): MemberSet<Buffer>;
   /** Returns the set at the key. The key need not exist yet. */
-  memberSet(key: Bytes): MemberSet {
-    return new MemberSet(this.#executor, key);
+  memberSet(key: Bytes): MemberSet;
+  memberSet(key: Bytes, options?: AsBuffers): unknown {
+    return this.#all.memberSet(key, options as AsBuffers);
   }
 
+  /** Returns the sorted set at the key, with buffers for its contents. */
+  sortedSet(key: Bytes, options: AsBuffers): SortedSet<Buffer>;
   /** Returns the sorted set at the key. The key need not exist yet. */
-  sortedSet(key: Bytes): SortedSet {
-    return new SortedSet(this.#executor, key);
+  sortedSet(key: Bytes): SortedSet;
+  sortedSet(key: Bytes, options?: AsBuffers): unknown {
+    return this.#all.sortedSet(key, options as AsBuffers);
   }
 
   /** Returns the counter at the key. The key need not exist yet. */
   counter(key: Bytes): Counter {
-    return new Counter(this.#executor, key);
+    return this.#all.counter(key);
   }
 
   // --- Watching --------------------------------------------------------------------------------------------
 
+  /** Returns changes with buffers for keys and values. */
+  watch(
+    target: string | Target<Bytes>,
+    options: WatchOptions & AsBuffers,
+  ): AsyncIterableIterator<Change<Buffer, Buffer>>;
   /**
    * Returns the changes of a key, or of all keys with a prefix, from now on. The iteration ends when the
    * signal in the options is aborted or the store is closed. Rejects with `OVERFLOW` when too many changes
    * are waiting to be read.
    */
-  watch(target: string | Target, options: WatchOptions = {}): AsyncIterableIterator<Change> {
-    this.#writer.check();
-    this.#parts.notifier.listening = true;
-    return this.#parts.notifier.watchers.add(typeof target === 'string' ? { key: target } : target, options);
+  watch(target: string | Target, options?: WatchOptions): AsyncIterableIterator<Change>;
+  watch(target: string | Target<Bytes>, options?: WatchOptions): unknown {
+    return this.#all.watch(target as Target, options);
   }
 
   // --- Files and the end -----------------------------------------------------------------------------------
@@ -563,6 +550,16 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     this.#writer.check();
     await this.#writer.durable;
     await this.#parts.journal?.flush();
+  }
+
+  /**
+   * With `readOnly`: resolves when the store has all that was written to its directory before the call.
+   * Rejects with
+   * `DAMAGED`, `MEMORY` or `DISK`; the store then keeps an older state. Other stores are always up to date.
+   */
+  async refresh(): Promise<void> {
+    this.#writer.check();
+    await this.#follower?.refresh();
   }
 
   /**
@@ -606,21 +603,22 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   async export(
     file: string,
     format: Format,
-    { sorted = false }: { sorted?: boolean } = {},
+    options: { sorted?: boolean | undefined } = {},
   ): Promise<SnapshotInfo> {
+    const { sorted = false } = checked('export', options, ['sorted']);
     this.#writer.check();
     return exportFile(this.#machine, this.#now(), file, format, sorted);
   }
 
   /** Returns the counts of the store. */
   stats(): StoreStats {
-    const gets = this.#hits + this.#misses;
+    const gets = this.#core.hits + this.#core.misses;
     return {
       entries: this.#machine.size,
       bytes: this.#machine.bytes,
-      hits: this.#hits,
-      misses: this.#misses,
-      hitRate: gets === 0 ? 0 : this.#hits / gets,
+      hits: this.#core.hits,
+      misses: this.#core.misses,
+      hitRate: gets === 0 ? 0 : this.#core.hits / gets,
       gets,
       ...this.#parts.counts,
     };
@@ -646,6 +644,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     try {
       await this.#snapshots.close();
     } finally {
+      await this.#follower?.close();
       await this.#parts.journal?.close();
     }
   }
@@ -654,16 +653,4 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
-}
-
-/** Returns the text of a string; null for other types. */
-function textFound({ value, plain }: Visited): string | null {
-  return plain && typeof value === 'string' ? value : textOrNull(value);
-}
-
-/** Returns the bytes of a string. Throws a `CommandError` for other types. */
-function stringOf(value: StoredValue): string {
-  if (!isString(value))
-    throw new CommandError('get', 'WRONGTYPE Operation against a key holding the wrong kind of value');
-  return textOf(value);
 }

@@ -5,24 +5,32 @@
  */
 import { MAX_STRING_BYTES } from '../store/base/bytes.ts';
 import { isString, textOf, type Value } from '../store/types/value.ts';
-import { StoreError } from './errors.ts';
+import { CommandError, StoreError } from './errors.ts';
+import { shown } from './shown.ts';
 
 /** A key or a value: text, held as UTF-8, or bytes. */
 export type Bytes = string | Uint8Array;
 
-/** Returns the value as the store holds it. */
-export function toStored(value: Bytes): string {
+/** Returns the value as the store holds it. `what`: names the value in an error. */
+export function toStored(value: Bytes, what = 'key'): string {
   if (typeof value === 'string') {
     const bytes = Buffer.byteLength(value);
     return bytes === value.length ? value : Buffer.from(fitting(value, bytes)).latin1Slice();
   }
-  if (!ArrayBuffer.isView(value))
-    throw new StoreError(
-      'INVALID_ARGUMENT',
-      `${typeof value} ${String(value)}: keys and values are strings or Uint8Arrays`,
-    );
+  if (!ArrayBuffer.isView(value)) throw notBytes(what, value);
   const { buffer, byteOffset, byteLength } = fitting(value, value.byteLength);
   return Buffer.from(buffer, byteOffset, byteLength).latin1Slice();
+}
+
+function notBytes(what: string, value: unknown): StoreError {
+  const remedy =
+    what === 'key' || what === 'prefix' || value === undefined
+      ? ''
+      : ": use JSON.stringify, or store.view({ encoding: 'json' })";
+  return new StoreError(
+    'INVALID_ARGUMENT',
+    `${what}: ${shown(value)}; keys and values are strings or Uint8Arrays${remedy}`,
+  );
 }
 
 /** Returns the value. Throws if a string can't have that many bytes. */
@@ -47,4 +55,11 @@ export function textOrNull(value: Value | undefined): string | null {
 
 export function toBuffer(stored: string): Buffer {
   return Buffer.from(stored, 'latin1');
+}
+
+/** Returns the bytes of a string. Throws a `CommandError` for other types. */
+export function stringOf(value: Value): string {
+  if (!isString(value))
+    throw new CommandError('get', 'WRONGTYPE Operation against a key holding the wrong kind of value');
+  return textOf(value);
 }

@@ -24,6 +24,15 @@ export type Value =
   | readonly Value[]
   | ReadonlyMap<Value, Value>;
 
+/** Options for the reply of a command. */
+export interface ExecuteOptions {
+  /** Return strings of the reply as buffers. Default: false, strings are text. */
+  buffers?: boolean | undefined;
+}
+
+/** How a reply has its strings: as buffers (true), as text (false), or as the store holds them. */
+export type Strings = boolean | 'stored';
+
 /** Runs commands in a store. */
 export interface Executor {
   execute(args: readonly [string, ...Argument[]]): Value;
@@ -38,16 +47,16 @@ interface Open {
   readonly isMap: boolean;
 }
 
-/** Builds one reply. `buffers`: returns strings of the store as buffers instead of text. */
+/** Builds one reply. */
 export class ValueReply implements ReplyWriter {
   readonly #command: string;
-  readonly #buffers: boolean;
+  readonly #strings: Strings;
   readonly #open: Open[] = [];
   #result: Value = null;
 
-  constructor(command: string, buffers: boolean) {
+  constructor(command: string, strings: Strings) {
     this.#command = command;
-    this.#buffers = buffers;
+    this.#strings = strings;
   }
 
   /** Returns the whole reply. Throws an error reply. */
@@ -70,8 +79,8 @@ export class ValueReply implements ReplyWriter {
     this.#add(exact ? Number(value) : value);
   }
   bulk(value: string | null): void {
-    if (value === null) this.#add(null);
-    else this.#add(this.#buffers ? toBuffer(value) : toText(value));
+    if (value === null || this.#strings === 'stored') this.#add(value);
+    else this.#add(this.#strings ? toBuffer(value) : toText(value));
   }
   double(value: number): void {
     this.#add(value);

@@ -7,18 +7,28 @@
  * does it change anything.
  */
 import { type DataCommand, keysOf } from '../store/command.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
+import { FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
 import { notePlain } from '../store/keyspace/entry.ts';
 import { dataCommands } from '../store/table.ts';
 import { CompressedString } from '../store/types/compressed-string.ts';
-import type { BatchResult } from './batch.ts';
+import { bytesOf } from '../store/types/value.ts';
+import type { BatchResult } from './atomic/batch.ts';
+import { Draft } from './atomic/draft.ts';
+import { isPut, keysOfOperation, type Operation } from './atomic/operation.ts';
+import { wholeMs } from './arguments.ts';
 import { StoreError, type StoreErrorCode } from './errors.ts';
-import { checkRoom, makeHeapRoom, makeRoom, makeRoomFor } from './room.ts';
-import { expireDue } from './expiry.ts';
+import {
+  checkRoom,
+  makeByteRoom,
+  makeHeapRoom,
+  makeRoom,
+  makeRoomAround,
+  makeRoomFor,
+  trimBytes,
+} from './room.ts';
+import { expire, expireDue } from './expiry.ts';
 import { needsNewVersion } from './log-version.ts';
-import type { Operation } from './operation.ts';
 import type { Parts } from './parts.ts';
-import { type Bytes, toStored } from './text.ts';
 import { type Value, ValueReply } from './value-reply.ts';
 
 /**
@@ -49,6 +59,10 @@ export class Writer {
   /** Whether a snapshot is being restored. Writes are refused meanwhile. */
   restoring = false;
   closed = false;
+  /**
+   * Whether the writes under way were tried out and have room. Nothing may expire or be evicted among them.
+   */
+  #rehearsed = false;
 
   /** `snapshotDue` is called when the log has grown enough for a snapshot. */
   constructor(parts: Parts, snapshotDue: () => void) {
@@ -61,20 +75,30 @@ export class Writer {
     if (this.closed) throw new StoreError('CLOSED', 'the store is closed');
   }
 
+  /** Throws when the store is closed or only reads. */
+  checkWritable(): void {
+    this.check();
+    if (this.#parts.settings.readOnly)
+      throw new StoreError(
+        'INVALID_OPTION',
+        'the store was opened with readOnly; write in the process that has opened it without',
+      );
+  }
+
   // --- The entry of a turn ---------------------------------------------------------------------------------
 
   /** Opens the log entry of this turn unless it is open. Throws when writes are impossible. */
-  #begin(): void {
+  #begin(at?: number): void {
     const { machine, journal, notifier, now } = this.#parts;
     if (this.#writing) {
       if (!notifier.held) journal?.check(journal.batch.bytes);
       return;
     }
-    this.check();
+    this.checkWritable();
     if (this.restoring)
       throw new StoreError('BUSY', 'a snapshot is being restored; wait for the promise of restore()');
     journal?.check();
-    this.#beginEntry(now(), machine.format < FORMAT_WITH_DATABASES ? FORMAT_OF_ALL : machine.format);
+    this.#beginEntry(at ?? now(), machine.format);
     this.#writing = true;
     if (journal === null) this.durable = DONE;
     else {
@@ -97,12 +121,15 @@ export class Writer {
     if (journal !== null) journal.batch.format = format;
   }
 
-  /** Continues the turn in a second entry, because its earlier writes ran by the rules of the old version. */
-  #raiseVersion(): void {
+  /**
+   * Continues the turn in another entry, because its earlier writes must replay with their own time and
+   * format.
+   */
+  #nextEntry(time: number, format: number): void {
     const { machine, journal } = this.#parts;
     machine.endEntry();
     journal?.add(machine.appliedIndex, machine.time);
-    this.#beginEntry(machine.time, FORMAT_WITH_DATABASES);
+    this.#beginEntry(time, format);
   }
 
   /**
@@ -142,16 +169,13 @@ export class Writer {
    */
   put(key: string, value: string, ttl: number | undefined, plain = false, slot?: number): void {
     const { settings, machine, journal, notifier, recent, now, counts } = this.#parts;
-    const { maxKeySize, maxValueSize, maxEntries, defaultTtl } = settings;
+    const { maxKeySize, maxValueSize, defaultTtl } = settings;
     if (key.length > maxKeySize) throw tooLarge('KEY_TOO_LARGE', 'key', key.length, maxKeySize);
     if (value.length > maxValueSize) throw tooLarge('VALUE_TOO_LARGE', 'value', value.length, maxValueSize);
     const lives = ttl === undefined ? defaultTtl : wholeMs(ttl);
     const held = this.#held(value);
     this.#begin();
-    if (settings.onExpire !== null) expireDue(this.#parts);
-    // A batch has made room for all of its writes before the first one.
-    if (!notifier.held) makeHeapRoom(this.#parts, key.length + value.length);
-    if (machine.size >= maxEntries && machine.stored(key) === undefined) makeRoom(this.#parts, 1);
+    if (!this.#rehearsed) this.#makeRoomToPut(key, held);
     counts.sets++;
     // The expiry time counts from the time of the log entry or later, even if the clock was set back.
     const expiresAt = lives === 0 ? 0 : deadlineIn(lives, Math.max(now(), machine.time));
@@ -174,6 +198,19 @@ export class Writer {
     notifier.wrote();
   }
 
+  #makeRoomToPut(key: string, value: string | CompressedString): void {
+    const parts = this.#parts;
+    const { settings, machine, notifier } = parts;
+    if (settings.onExpire !== null || settings.onRemove !== null) expireDue(parts);
+    // A batch has made room for all of its writes before the first one.
+    if (!notifier.held) makeHeapRoom(parts, key.length + value.length);
+    if (settings.maxBytes !== Infinity && machine.bytes + bytesOf(key, value) > settings.maxBytes) {
+      expireDue(parts);
+      makeRoomAround(parts, new Map([[key, { value }]]));
+    }
+    if (machine.size >= settings.maxEntries && machine.stored(key) === undefined) makeRoom(parts, 1);
+  }
+
   /** Returns the value in the form that the options ask for. */
   #held(value: string): string | CompressedString {
     const { valueCompression, valueCompressionMinSize } = this.#parts.settings;
@@ -184,13 +221,14 @@ export class Writer {
   /** Deletes a key; returns whether the key existed. */
   remove(key: string): boolean {
     this.#parts.counts.deletes++;
+    this.#parts.loading.delete(key);
     return this.#run(DEL, ['DEL', key]) === 1;
   }
 
   /** Sets the time to live of a key in milliseconds from now; returns whether the key existed. */
-  expire(key: Bytes, ttl: number): boolean {
+  expire(key: string, ttl: number): boolean {
     const deadline = String(deadlineIn(wholeMs(ttl, 'gone at once'), this.#parts.now()));
-    return this.#run(PEXPIREAT, ['PEXPIREAT', toStored(key), deadline]) === 1;
+    return this.#run(PEXPIREAT, ['PEXPIREAT', key, deadline]) === 1;
   }
 
   /** Extends the TTL of a key that was read to `defaultTtl`, unless the gain is too small. */
@@ -210,27 +248,81 @@ export class Writer {
   /** Runs a write command. */
   execute(command: DataCommand, args: readonly string[], reply: ValueReply): void {
     const { settings, machine, journal, notifier } = this.#parts;
-    this.#checkSizes(command, args);
+    if (!notifier.held) this.#checkSizes(command, args);
     this.#begin();
-    // The command runs at the time of the log entry. It must not find keys that reads already treat as
-    // expired.
-    expireDue(this.#parts);
-    if (command.flags.includes('denyoom')) {
-      makeHeapRoom(this.#parts, lengthOf(args));
-      if (settings.maxEntries !== Infinity) makeRoomFor(this.#parts, command, args);
-    } else if (command.takesLittle === true) makeHeapRoom(this.#parts, lengthOf(args));
-    if (needsNewVersion(machine, command, args)) this.#raiseVersion();
+    if (!this.#rehearsed) this.#makeRoomToRun(command, args);
+    if (needsNewVersion(machine, command, args)) this.#nextEntry(machine.time, FORMAT_WITH_DATABASES);
     machine.execute(command, args, reply);
     journal?.batch.addCommand(args);
+    if (machine.bytes > settings.maxBytes && !notifier.held) trimBytes(this.#parts, keysOf(command, args));
     notifier.wrote();
   }
 
-  /** Applies all operations, or throws and applies none; resolves when the writes are durable. */
-  apply(operations: readonly Operation[]): Promise<BatchResult> {
-    const { settings, journal, notifier, recent } = this.#parts;
+  #makeRoomToRun(command: DataCommand, args: readonly string[]): void {
+    const parts = this.#parts;
+    const { maxEntries, maxBytes } = parts.settings;
+    // The command runs at the time of the log entry. It must not find keys that reads already treat as
+    // expired.
+    expireDue(parts);
+    if (command.flags.includes('denyoom')) {
+      makeHeapRoom(parts, lengthOf(args) + (command.expansion?.(args) ?? 0));
+      if (maxBytes !== Infinity) makeByteRoom(parts, keysOf(command, args), lengthOf(args));
+      if (maxEntries !== Infinity) makeRoomFor(parts, command, args);
+    } else if (command.takesLittle === true) makeHeapRoom(parts, lengthOf(args));
+  }
+
+  /**
+   * Applies all operations, or throws and applies none; resolves when the writes are durable. `at`: the time
+   * by which their keys have expired.
+   */
+  apply(given: readonly Operation[], at: number = this.#parts.now()): Promise<BatchResult> {
+    const { settings, notifier, recent } = this.#parts;
+    const bytes = this.#measure(given);
+    if (given.length > 0) this.#begin(at);
+    else this.check();
+    let operations = given;
+    if (!given.every(isPut)) operations = this.#rehearse(given, bytes, at);
+    else if (given.some(({ value }) => value !== null)) {
+      if (settings.maxBytes !== Infinity) operations = this.#rehearse(given, bytes, at);
+      else {
+        makeHeapRoom(this.#parts, bytes);
+        checkRoom(this.#parts, given);
+      }
+    }
+    let deleted = 0;
+    notifier.held = true;
+    this.#rehearsed = operations !== given;
+    try {
+      for (const operation of operations) {
+        if (!isPut(operation)) {
+          this.#run(operation.command, operation.args);
+          continue;
+        }
+        const { key, value, ttl, plain } = operation;
+        if (value !== null) this.put(key, value, ttl, plain, plain ? recent.slot(key) : undefined);
+        else if (this.remove(key)) deleted++;
+      }
+    } finally {
+      notifier.held = false;
+      this.#rehearsed = false;
+    }
+    notifier.wrote();
+    const result = { successful: given.length, failed: 0, deleted };
+    return this.durable.then(() => result);
+  }
+
+  /** Returns the bytes of the operations. Throws if one of them, or their sum, is beyond a limit. */
+  #measure(operations: readonly Operation[]): number {
+    const { settings, journal } = this.#parts;
     const { maxKeySize, maxValueSize } = settings;
     let bytes = 0;
-    for (const { key, value, ttl } of operations) {
+    for (const operation of operations) {
+      if (!isPut(operation)) {
+        this.#checkSizes(operation.command, operation.args);
+        bytes += lengthOf(operation.args);
+        continue;
+      }
+      const { key, value, ttl } = operation;
       bytes += key.length + (value?.length ?? 0);
       if (ttl !== undefined) wholeMs(ttl);
       if (key.length > maxKeySize) throw tooLarge('KEY_TOO_LARGE', 'key', key.length, maxKeySize);
@@ -239,23 +331,28 @@ export class Writer {
     }
     if (journal !== null && bytes > TOGETHER_BYTES_MAX)
       throw tooLarge('VALUE_TOO_LARGE', 'batch', bytes, TOGETHER_BYTES_MAX);
-    if (operations.length > 0) this.#begin();
-    else this.check();
-    if (operations.some(({ value }) => value !== null)) makeHeapRoom(this.#parts, bytes);
-    checkRoom(this.#parts, operations);
-    let deleted = 0;
-    notifier.held = true;
-    try {
-      for (const { key, value, ttl, plain } of operations) {
-        if (value !== null) this.put(key, value, ttl, plain, plain ? recent.slot(key) : undefined);
-        else if (this.remove(key)) deleted++;
-      }
-    } finally {
-      notifier.held = false;
-    }
-    notifier.wrote();
-    const result = { successful: operations.length, failed: 0, deleted };
-    return this.durable.then(() => result);
+    return bytes;
+  }
+
+  /** Tries the operations out and makes room for their result; returns them in a form that can't fail. */
+  #rehearse(operations: readonly Operation[], bytes: number, at: number): readonly Operation[] {
+    const parts = this.#parts;
+    const { settings, machine } = parts;
+    // The turn may have begun before keys or fields expired that the caller has seen as missing.
+    if (at > machine.time) this.#nextEntry(at, machine.format);
+    const keys = new Set(operations.flatMap(keysOfOperation));
+    const { time } = machine;
+    const due = [...keys].filter((key) => machine.stored(key) !== machine.find(key, time));
+    if (due.length > 0) expire(parts, due, time);
+    const draft = new Draft(
+      (key) => machine.stored(key),
+      () => time,
+      settings.defaultTtl,
+    );
+    for (const operation of operations) draft.run(operation);
+    if (operations.some(takesMemory)) makeHeapRoom(parts, bytes, keys);
+    makeRoomAround(parts, draft.written);
+    return draft.operations;
   }
 
   /** Removes all expired entries, a part of them in each turn, so that the program can run in between. */
@@ -280,6 +377,11 @@ export class Writer {
   }
 }
 
+function takesMemory(operation: Operation): boolean {
+  if (isPut(operation)) return operation.value !== null;
+  return operation.command.flags.includes('denyoom') || operation.command.takesLittle === true;
+}
+
 function lengthOf(args: readonly string[]): number {
   let length = 0;
   for (const arg of args) length += arg.length;
@@ -290,12 +392,6 @@ function commandNamed(name: string): DataCommand {
   const command = dataCommands.get(name);
   if (command === undefined) throw new Error(`the table has no ${name}`);
   return command;
-}
-
-function wholeMs(ttl: number, zero = 'for ever'): number {
-  if (!Number.isFinite(ttl) || ttl < 0)
-    throw new StoreError('INVALID_ARGUMENT', `ttl: ${ttl}; expected milliseconds, from 0 (${zero}) on`);
-  return Math.ceil(ttl);
 }
 
 /** Returns the time in ms since 1970. */

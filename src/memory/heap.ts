@@ -10,7 +10,7 @@ const MIB: number = 2 ** 20;
  * V8's default for `--max-semi-space-size`, in MiB. The young generation takes three of them, and is no place
  * for data.
  */
-const SEMI_SPACE_MIB = 64;
+const SEMI_SPACE_MIB = Number.parseInt(process.versions.node, 10) < 24 ? 16 : 64;
 const YOUNG_SPACES: ReadonlySet<string> = new Set(['new_space', 'new_large_object_space']);
 
 /** Result of the full collections of this process or worker. */

@@ -7,7 +7,7 @@
  * magic 8 | format u32 | JSON length u32 | CRC-32 of all the rest u32 | JSON
  * ```
  */
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { WalError } from './errors.ts';
 
 const HEAD_BYTES = 20;
@@ -64,5 +64,5 @@ export function foreignFormat(file: string, format: number): WalError {
 }
 
 function checksum(page: Buffer, length: number): number {
-  return crc32(page.subarray(HEAD_BYTES, HEAD_BYTES + length), crc32(page.subarray(0, 16)));
+  return zlib.crc32(page.subarray(HEAD_BYTES, HEAD_BYTES + length), zlib.crc32(page.subarray(0, 16)));
 }

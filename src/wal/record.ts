@@ -13,7 +13,7 @@
  *
  * Every batch begins on a new sector, so that a torn write of batch n+1 can't damage the durable batch n.
  */
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import type { Entry, EntryType, Index, Term } from '../raft/types.ts';
 import { alignToSector } from './storage.ts';
 
@@ -136,7 +136,7 @@ export class BatchEncoder {
     buffer.writeUInt16LE(0, at + 14);
     putU64(buffer, position.term, at + 16);
     putU64(buffer, position.index, at + 24);
-    this.#chain = crc32(buffer.subarray(at + 4, end), crcStart(this.#sequence, this.#base + at));
+    this.#chain = zlib.crc32(buffer.subarray(at + 4, end), crcStart(this.#sequence, this.#base + at));
     buffer.writeUInt32LE(this.#chain, at);
     this.#at = at + recordBytes(payloadBytes);
     buffer.fill(0, end, this.#at);
@@ -157,7 +157,7 @@ export function decodeRecord(buffer: Buffer, at: number, sequence: number, base 
   if (kind !== RecordKind.begin && kind !== RecordKind.entry && kind !== RecordKind.end) return null;
   if (kind !== RecordKind.entry && payloadBytes !== MARK_BYTES) return null;
   const crc = buffer.readUInt32LE(at);
-  if (crc32(buffer.subarray(at + 4, end), crcStart(sequence, base + at)) !== crc) return null;
+  if (zlib.crc32(buffer.subarray(at + 4, end), crcStart(sequence, base + at)) !== crc) return null;
   return {
     kind,
     type: type as EntryType,

@@ -365,7 +365,7 @@ function whatIsWrong(facts: LogEnd['facts'], batch: number): string {
  * Examines the bytes after the sound log. `zero`: all are zero. `used`: offset after the last non-zero
  * sector. `proves`: a later batch was written when `batch` was durable.
  */
-function scanBehind(
+export function scanBehind(
   bytes: Buffer,
   from: number,
   sequence: number,

@@ -10,7 +10,7 @@
  * A segment gets its final name only when its head is durable, so a crash leaves no segment without a head.
  */
 import { join } from 'node:path';
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { asIndex, asTerm, type Entry, type Index } from '../raft/types.ts';
 import { corrupt } from './errors.ts';
 import type { Identity, Ownership } from './identity.ts';
@@ -160,7 +160,7 @@ export async function writeIdentifier(
   putU64(sector, identifier.end, 24);
   sector[32] = identifier.sealed ? 1 : 0;
   const offset = slotOffset(slot);
-  sector.writeUInt32LE(crc32(sector.subarray(4), crcStart(sequence, offset)), 0);
+  sector.writeUInt32LE(zlib.crc32(sector.subarray(4), crcStart(sequence, offset)), 0);
   await file.write([sector], offset);
 }
 
@@ -176,7 +176,7 @@ export function readRing(bytes: Buffer, sequence: number): Ring {
   for (let slot = 0; slot < RING_SLOTS; slot += 1) {
     const offset = slotOffset(slot);
     const sector = bytes.subarray(offset, offset + SECTOR_BYTES);
-    const sound = crc32(sector.subarray(4), crcStart(sequence, offset)) === sector.readUInt32LE(0);
+    const sound = zlib.crc32(sector.subarray(4), crcStart(sequence, offset)) === sector.readUInt32LE(0);
     if (!sound && !isZero(sector)) bad.push(slot);
     slots.push(sound && !isZero(sector) ? decodeIdentifier(sector) : null);
   }

@@ -10,7 +10,7 @@
  * The file is written under a temporary name and renamed when it is durable. Nodes send each other the same
  * bytes, so the file contains nothing that belongs to one node.
  */
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { decodeConfiguration, encodeConfiguration } from '../raft/configuration.ts';
 import { asIndex, asTerm, type SnapshotMeta } from '../raft/types.ts';
 import { corrupt, WalError } from './errors.ts';
@@ -55,7 +55,7 @@ export class SnapshotEncoder {
     }
     const head = Buffer.alloc(BLOCK_HEAD_BYTES);
     head.writeUInt32LE(block.length, 0);
-    head.writeUInt32LE(crc32(block, this.#bytes >>> 0), 4);
+    head.writeUInt32LE(zlib.crc32(block, this.#bytes >>> 0), 4);
     return this.#count([head, block]);
   }
 
@@ -86,7 +86,7 @@ export class SnapshotEncoder {
 
   #count(buffers: Uint8Array[]): Uint8Array[] {
     for (const buffer of buffers) {
-      this.#digest = crc32(buffer, this.#digest);
+      this.#digest = zlib.crc32(buffer, this.#digest);
       this.#bytes += buffer.length;
     }
     return buffers;
@@ -118,7 +118,7 @@ export async function readFooter(
     configuration: decodeConfiguration(Buffer.from(String(configuration), 'utf8')),
     configurationIndex: asIndex(Number(configurationIndex)),
     bytes: size,
-    checksum: crc32(footer, Number(digest)),
+    checksum: zlib.crc32(footer, Number(digest)),
   };
   return { meta, blocksEnd, digest: Number(digest) };
 }
@@ -128,7 +128,7 @@ export async function verifySnapshot(file: StorageFile, path: string): Promise<S
   const { meta, blocksEnd, digest } = await readFooter(file, path);
   let found = 0;
   for (let at = 0; at < blocksEnd; at += SCAN_BYTES) {
-    found = crc32(await readExactly(file, at, Math.min(blocksEnd, at + SCAN_BYTES)), found);
+    found = zlib.crc32(await readExactly(file, at, Math.min(blocksEnd, at + SCAN_BYTES)), found);
   }
   if (found !== digest) throw damaged(path, 0, 'the content does not match its checksum');
   return meta;
@@ -149,7 +149,7 @@ export async function* readBlocks(
     const end = at + BLOCK_HEAD_BYTES + head.readUInt32LE(0);
     if (end > blocksEnd) throw damaged(path, at, 'the length of a block is impossible');
     const block = await readExactly(file, at + BLOCK_HEAD_BYTES, end);
-    if (crc32(block, at >>> 0) !== head.readUInt32LE(4)) throw damaged(path, at, 'a block is damaged');
+    if (zlib.crc32(block, at >>> 0) !== head.readUInt32LE(4)) throw damaged(path, at, 'a block is damaged');
     yield block;
     at = end;
   }

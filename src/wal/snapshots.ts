@@ -3,7 +3,7 @@
  * changes. Its name contains its index and checksum.
  */
 import { join } from 'node:path';
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { invariant, type SnapshotMeta } from '../raft/types.ts';
 import { corrupt, CorruptError, ioError, isMissing, WalError } from './errors.ts';
 import {
@@ -59,6 +59,10 @@ export function snapshotName({ index, checksum }: SnapshotId): string {
   return `snapshot-${String(index).padStart(16, '0')}-${checksum.toString(16).padStart(8, '0')}.snap`;
 }
 
+export function isSnapshotName(name: string): boolean {
+  return NAME.test(name);
+}
+
 /** A finished file, with the result of its check. */
 export type FoundSnapshot = { readonly name: string; readonly bytes: number } & (
   | { readonly meta: SnapshotMeta }
@@ -67,7 +71,7 @@ export type FoundSnapshot = { readonly name: string; readonly bytes: number } & 
 
 /** Reads and checks every finished file, oldest first. Changes nothing. Throws `WAL_FORMAT` or `WAL_IO`. */
 export async function readSnapshots(storage: Storage, directory: string): Promise<FoundSnapshot[]> {
-  const names = (await storage.list(directory)).filter((name) => NAME.test(name)).sort();
+  const names = (await storage.list(directory)).filter(isSnapshotName).sort();
   const found: FoundSnapshot[] = [];
   for (const name of names) found.push(await readSnapshot(storage, directory, name));
   return found;
@@ -257,7 +261,7 @@ export class Snapshots {
       const size = await file.size();
       for (let at = offset; at < size; at += PIECE_BYTES) {
         const piece = await readExactly(file, at, Math.min(size, at + PIECE_BYTES));
-        checksum = crc32(piece, checksum);
+        checksum = zlib.crc32(piece, checksum);
         // Checked before the last piece, because the receiver requests nothing after that piece. A transfer
         // that continues in the middle can't be checked.
         if (offset === 0 && at + piece.length === size && checksum !== id.checksum)
@@ -422,7 +426,7 @@ class Receiver implements SnapshotReceiver {
     } catch (error) {
       throw ioError('write', this.#path, error);
     }
-    this.#received.checksum = crc32(chunk, this.#received.checksum);
+    this.#received.checksum = zlib.crc32(chunk, this.#received.checksum);
     this.#received.offset += chunk.length;
   }
 

@@ -120,6 +120,11 @@ export interface WalOptions {
   /** Size of a segment file. */
   readonly segmentBytes?: number;
   /**
+   * For directories that should stay small: the size of the first segment. With it, `close` removes the
+   * prepared segment.
+   */
+  readonly firstSegmentBytes?: number;
+  /**
    * Must match the owner of a directory that is claimed or set up. The cluster id is ignored if the directory
    * is set up, because the directory has its own. The directory also has its own incarnation.
    */
@@ -161,6 +166,7 @@ export class Wal {
   readonly #storage: Storage;
   readonly #directory: string;
   readonly #fsync: FsyncMode;
+  readonly #staysSmall: boolean;
   readonly #onFailure: (error: WalError) => void;
   readonly #hardState: HardStateFiles;
   readonly #snapshots: Snapshots;
@@ -209,6 +215,7 @@ export class Wal {
     this.#storage = storage;
     this.#directory = options.directory;
     this.#fsync = options.fsync;
+    this.#staysSmall = options.firstSegmentBytes !== undefined;
     this.segmentBytes = segmentBytesOf(options);
     this.#onFailure = options.onFailure ?? ((): void => undefined);
     this.#hardState = hardState;
@@ -273,7 +280,13 @@ export class Wal {
         ? claimed.identity
         : normalized({ ...options.identity, incarnation: claimed.incarnation });
     if (claimed.state === 'claimed')
-      await setUp(storage, directory, identity, options.bootstrap, segmentBytesOf(options));
+      await setUp(
+        storage,
+        directory,
+        identity,
+        options.bootstrap,
+        options.firstSegmentBytes ?? segmentBytesOf(options),
+      );
     const found = await examine(storage, directory, options);
     const { log, snapshot } = found;
     if (found.refusal !== null) throw found.refusal;
@@ -618,6 +631,9 @@ export class Wal {
       throw ioError('sync', join(this.#directory, this.#tail.name), error);
     } finally {
       await (await this.#prepared)?.close();
+      // After a failure the directory may belong to another process.
+      if (this.#staysSmall && this.#failure === null)
+        await this.#storage.remove(join(this.#directory, PREPARED_NAME)).catch(() => undefined);
       await this.#tail.file.close();
       await this.#hardState.close();
       await this.#unlock();

@@ -29,9 +29,10 @@ test.each(['', 'await '])(
   'a store that fills the heap refuses writes, and takes them again (%sset)',
   (waits) => {
     const body = `
-    let error;
-    for (let at = 0; error === undefined && at < 100_000; at++)
-      try { ${waits}store.set('key:' + at, value(at)); } catch (refused) { error = refused; }
+    let last;
+    for (let at = 0; store.size === at && at < 100_000; at++)
+      last = ${waits}store.set('key:' + at, value(at)).catch((refused) => refused);
+    const error = await last;
     const { size } = store;
     const before = store.get('key:0') === value(0);
     for (let at = 0; at < size; at += 2) store.delete('key:' + at);
@@ -47,16 +48,17 @@ test('what was garbage when the store was opened takes no room from it', () => {
     const work = () => Array.from({ length: 1500 }, (_, at) => new Array(13_000).fill(at)).length;
     work();
     const store = await open();
-    let error;
-    for (let at = 0; error === undefined && at < 50_000; at++)
-      try { store.set('key:' + at, String(at).padStart(1000, 'value ')); } catch (refused) { error = refused; }
-    console.log(error?.code ?? 'none');`;
+    for (let at = 0; at < 50_000; at++) store.set('key:' + at, String(at).padStart(1000, 'value '));
+    console.log(store.size);`;
   const args = ['--max-old-space-size=200', '--input-type=module', '--eval', program];
-  expect(execFileSync(process.execPath, args, { encoding: 'utf8' }).trim()).toBe('none');
+  expect(execFileSync(process.execPath, args, { encoding: 'utf8' }).trim()).toBe('50000');
 });
 
 test.each([
-  ['strings of which two fill a page', "store.set('key:' + at, Buffer.alloc(100_000, at))"],
+  [
+    'strings of which two fill a page',
+    "const set = store.set('key:' + at, Buffer.alloc(100_000, at)); if (store.size === at) await set",
+  ],
   [
     'strings by scripts',
     `store.execute(['EVAL', "redis.call('SET', KEYS[1], string.rep('x', 20000))", 1, 'key:' + at])`,

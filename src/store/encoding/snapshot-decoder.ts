@@ -1,5 +1,5 @@
 /** Reads the format that `snapshot.ts` describes and writes. */
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { ByteReader, FormatError, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import { Chunks } from './chunks.ts';
 import type { Collection } from '../types/collection.ts';
@@ -104,7 +104,8 @@ export class SnapshotDecoder {
       throw new FormatError(`a snapshot frame of ${length} bytes`, offset);
     if (this.#frames.length < FRAME_HEADER_BYTES + length) return false;
     const body = this.#frames.take(FRAME_HEADER_BYTES + length).subarray(FRAME_HEADER_BYTES);
-    if (crc32(body) !== checksum) throw new FormatError('a wrong checksum of the snapshot frame', offset);
+    if (zlib.crc32(body) !== checksum)
+      throw new FormatError('a wrong checksum of the snapshot frame', offset);
     this.#bodies.push(body);
     if (this.#position === null) this.#position = this.#readHeader();
     while (this.#readRecord());

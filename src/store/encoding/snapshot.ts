@@ -29,7 +29,7 @@
  *
  * A snapshot shows one moment, although the store changes while the snapshot is written: see `view.ts`.
  */
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import type { Collection } from '../types/collection.ts';
 import { FORMAT_WITH_USERS } from '../entry-format.ts';
@@ -160,7 +160,7 @@ export class SnapshotEncoder {
     const frame = Buffer.allocUnsafeSlow(this.#writer.length);
     frame.set(this.#writer.view());
     frame.writeUInt32LE(frame.length - FRAME_HEADER_BYTES, 0);
-    frame.writeUInt32LE(crc32(frame.subarray(FRAME_HEADER_BYTES)), 4);
+    frame.writeUInt32LE(zlib.crc32(frame.subarray(FRAME_HEADER_BYTES)), 4);
     return frame;
   }
 

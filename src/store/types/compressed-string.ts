@@ -13,7 +13,7 @@
  * Decoding doesn't decompress as a test. A checksum has verified the bytes already, and decompressing all
  * values would double the time of a start.
  */
-import { constants, gunzipSync, gzipSync, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { type ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { type Collection, ELEMENT_OVERHEAD_BYTES } from './collection.ts';
 import { invariant } from '../base/invariant.ts';
@@ -24,7 +24,7 @@ export type Algorithm = 'gzip' | 'zstd';
 const NUMBERS: Readonly<Record<Algorithm, number>> = { gzip: 1, zstd: 2 };
 /** A fast level. Higher ones save little more. */
 const LEVEL = 1;
-const ZSTD = { params: { [constants.ZSTD_c_compressionLevel]: LEVEL } };
+const ZSTD = { params: { [zlib.constants.ZSTD_c_compressionLevel]: LEVEL } };
 
 export class CompressedString implements Collection {
   readonly type = 'string';
@@ -40,7 +40,7 @@ export class CompressedString implements Collection {
   static of(text: string, algorithm: Algorithm): CompressedString | null {
     const bytes = Buffer.from(text, 'latin1');
     const compressed =
-      algorithm === 'gzip' ? gzipSync(bytes, { level: LEVEL }) : zstdCompressSync(bytes, ZSTD);
+      algorithm === 'gzip' ? zlib.gzipSync(bytes, { level: LEVEL }) : zlib.zstdCompressSync(bytes, ZSTD);
     if (ELEMENT_OVERHEAD_BYTES + compressed.length >= text.length) return null;
     const packed = new CompressedString();
     packed.#algorithm = algorithm;
@@ -70,7 +70,8 @@ export class CompressedString implements Collection {
   toString(): string {
     const bytes = Buffer.from(this.#compressed, 'latin1');
     const options = { maxOutputLength: this.#length };
-    const text = this.#algorithm === 'gzip' ? gunzipSync(bytes, options) : zstdDecompressSync(bytes, options);
+    const text =
+      this.#algorithm === 'gzip' ? zlib.gunzipSync(bytes, options) : zlib.zstdDecompressSync(bytes, options);
     invariant(text.length === this.#length, 'a compressed value that has another length');
     return text.latin1Slice();
   }

@@ -1,33 +1,34 @@
 /** Bounds and order of an iteration. */
-import { StoreError } from './errors.ts';
-import { type Bytes, toStored } from './text.ts';
+import { checkFunction } from '../arguments.ts';
+import { StoreError } from '../errors.ts';
+import { type Bytes, toStored } from '../text.ts';
 
 /** Bounds and order of an iteration. */
 export interface RangeOptions {
   /** Only keys with this prefix. */
-  prefix?: Bytes;
+  prefix?: Bytes | undefined;
   /**
    * Only keys greater than or equal to this one. Keys are ordered by their bytes; for text, that is the order
    * of code points.
    */
-  gte?: Bytes;
+  gte?: Bytes | undefined;
   /** Only keys greater than this one. */
-  gt?: Bytes;
+  gt?: Bytes | undefined;
   /** Only keys less than this one. */
-  lt?: Bytes;
+  lt?: Bytes | undefined;
   /** Only keys less than or equal to this one. */
-  lte?: Bytes;
+  lte?: Bytes | undefined;
   /** Only keys for which the function returns true. */
-  filter?: (key: string) => boolean;
+  filter?: ((key: string) => boolean) | undefined;
   /**
    * Whether to sort by key. Default: true with a prefix, a bound or `reverse`; otherwise the order is
    * undefined.
    */
-  sorted?: boolean;
+  sorted?: boolean | undefined;
   /** Whether to iterate in descending order. Default: false. */
-  reverse?: boolean;
+  reverse?: boolean | undefined;
   /** Maximum number of results: a whole number from 0 on. Default: no limit. */
-  limit?: number;
+  limit?: number | undefined;
 }
 
 /** Keys from `from` (included) to `to` (excluded). `to` is null for a range without an upper bound. */
@@ -39,32 +40,41 @@ export interface Range {
   readonly limit: number;
 }
 
-export function rangeOf({
-  prefix,
-  gte,
-  gt,
-  lt,
-  lte,
-  sorted,
-  reverse = false,
-  limit = Infinity,
-}: RangeOptions): Range {
+export const RANGE_OPTIONS = [
+  'prefix',
+  'gte',
+  'gt',
+  'lt',
+  'lte',
+  'filter',
+  'sorted',
+  'reverse',
+  'limit',
+  'buffers',
+] as const;
+
+/** `base`: the prefix of a view, which stands before all bounds. */
+export function rangeOf(
+  base: string,
+  { filter, prefix, gte, gt, lt, lte, sorted, reverse = false, limit = Infinity }: RangeOptions,
+): Range {
   if (limit !== Infinity && (!Number.isInteger(limit) || limit < 0))
     throw new StoreError('INVALID_ARGUMENT', `limit: ${limit}; expected a whole number from 0 on`);
-  let from = '';
-  let to: string | null = null;
+  if (filter !== undefined) checkFunction('filter', filter);
+  let from = base;
+  let to = behindPrefix(base);
   const raise = (bound: string): void => void (from = bound > from ? bound : from);
   const lower = (bound: string | null): void => {
     if (bound !== null) to = to === null || bound < to ? bound : to;
   };
   if (prefix !== undefined) {
-    raise(toStored(prefix));
-    lower(behindPrefix(toStored(prefix)));
+    raise(base + toStored(prefix));
+    lower(behindPrefix(base + toStored(prefix)));
   }
-  if (gte !== undefined) raise(toStored(gte));
-  if (gt !== undefined) raise(`${toStored(gt)}\0`);
-  if (lt !== undefined) lower(toStored(lt));
-  if (lte !== undefined) lower(`${toStored(lte)}\0`);
+  if (gte !== undefined) raise(base + toStored(gte));
+  if (gt !== undefined) raise(`${base + toStored(gt)}\0`);
+  if (lt !== undefined) lower(base + toStored(lt));
+  if (lte !== undefined) lower(`${base + toStored(lte)}\0`);
   const bounded = from !== '' || to !== null;
   return { from, to, sorted: sorted ?? (bounded || reverse), reverse, limit };
 }

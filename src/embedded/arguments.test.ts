@@ -1,0 +1,95 @@
+/**
+ * Mistakes of programs without types are refused by name, in the way that the method reports all its errors.
+ */
+import { readFileSync } from 'node:fs';
+import { inspect } from 'node:util';
+import { expect, test } from 'vitest';
+import * as browser from './browser.ts';
+import * as library from './index.ts';
+import { NODE_MIN, tooOld } from './runtime.ts';
+import { opened, refused } from './testing/stores.ts';
+
+test.each([
+  [{ EX: 60 }, 'EX is no option'],
+  [60_000, '60000; expected an object of options'],
+  [new Map([['ttl', 1]]), 'expected an object of options'],
+])('every call refuses the options %o', async (given, message) => {
+  const options = given as never;
+  const store = await opened();
+  await store.set('kept', '1');
+  for (const call of [
+    ...(['keys', 'values', 'entries', 'view'] as const).map(
+      (name) => () => Reflect.apply(store[name], store, [options]),
+    ),
+    ...(['watch', 'list', 'hash', 'memberSet', 'sortedSet'] as const).map(
+      (name) => () => Reflect.apply(store[name], store, ['a', options]),
+    ),
+    () => store.execute(['DEL', 'kept'], options),
+    () => store.batch().put('a', '1', options),
+    () => store.sortedSet('z').rank('a', options),
+    () => store.sortedSet('z').slice(0, 1, options),
+  ])
+    expect(call).toThrow(refused(message));
+  for (const call of [
+    () => store.set('a', '1', options),
+    () => store.setIf('a', '1', options),
+    () => store.setNX('a', '1', options),
+    () => store.compareAndSet('a', undefined, '1', options),
+    () => store.getOrSet('a', () => '1', options),
+    () => store.clear(options),
+    () => store.export('', 'json', options),
+    () => store.transaction((tx) => tx.set('a', '1', options)),
+  ])
+    await expect(call()).rejects.toEqual(refused(message));
+  expect([...store]).toEqual([['kept', '1']]);
+});
+
+test('an unset variable neither opens a store in memory nor clears all keys', async () => {
+  for (const given of [undefined, null as never, { directory: undefined }])
+    await expect(library.open(given)).rejects.toEqual(refused('in memory', 'INVALID_OPTION'));
+  await expect(Reflect.apply(library.open, null, ['', {}])).rejects.toThrow('one argument');
+  const store = await opened({ directory: undefined, persistence: 'none', maxEntries: undefined });
+  await store.set('a', '1', { ttl: undefined });
+  for (const prefix of [undefined, null])
+    await expect(store.clear({ prefix } as never)).rejects.toEqual(refused('prefix: '));
+  expect(store.size).toBe(1);
+});
+
+test('errors say what to write, and a closed store rejects', async () => {
+  const store = await opened();
+  expect(() => store.execute('GET a' as never)).toThrow("such as ['GET', 'a']");
+  await expect(store.set('k', { a: 1 } as never)).rejects.toThrow(/^value: { a: 1 }.*JSON\.stringify/);
+  await expect(store.set(1 as never, 'v')).rejects.toThrow(/^key: 1/);
+  await expect(store.transaction([] as never)).rejects.toEqual(refused('expected a function'));
+  expect(await store.hash('h').assign(new Map([['f', '1']]))).toBe(1);
+  for (const fields of ['ab', ['f', '1'], new Date(), null])
+    await expect(store.hash('h').assign(fields as never)).rejects.toEqual(refused('a Map'));
+  await store.close();
+  await expect(store.set('a', '1')).rejects.toEqual(refused('closed', 'CLOSED'));
+  await expect(store.clear()).rejects.toEqual(refused('closed', 'CLOSED'));
+});
+
+test('objects show what they are', async () => {
+  const store = await opened();
+  const all = [
+    store,
+    store.view({ prefix: 'a:' }),
+    store.list('l'),
+    store.batch(),
+    await store.transaction((tx) => tx),
+  ];
+  expect(all.map((each) => inspect(each))).toEqual([
+    'Store { entries: 0, directory: null }',
+    "View { prefix: 'a:', encoding: 'text' }",
+    "List { key: 'l' }",
+    'Batch { size: 0 }',
+    'Transaction { writes: 0, over: true }',
+  ]);
+  expect(JSON.stringify(store)).toBe('{"entries":0,"directory":null}');
+});
+
+test('other runtimes learn what they lack', () => {
+  expect(Object.keys(browser).sort()).toEqual(Object.keys(library).sort());
+  expect(['20.20.0', '22.9.0', '22.19.0', '24.0.0'].filter(tooOld)).toEqual(['20.20.0', '22.9.0']);
+  expect(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')).toContain(`">=${NODE_MIN}"`);
+});

@@ -1,0 +1,68 @@
+/** Checks the arguments of calls at run time, for programs without types. Nothing is silently ignored. */
+import { hasArity } from '../store/arity.ts';
+import type { Call } from '../store/command.ts';
+import { withOneDatabase } from '../store/commands/databases.ts';
+import { dataCommandOf } from '../store/table.ts';
+import { CommandError, StoreError } from './errors.ts';
+import { shown } from './shown.ts';
+import { toStored } from './text.ts';
+import type { Argument } from './value-reply.ts';
+
+export function invalidArgument(name: string, value: unknown, expected: string): StoreError {
+  return new StoreError('INVALID_ARGUMENT', `${name}: ${shown(value)}; expected ${expected}`);
+}
+
+/** Whether the value keeps its contents in properties, unlike a `Map`, a `Date` or an array. */
+export function isRecord(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null) return false;
+  return value.constructor === Object || Object.prototype.toString.call(value) === '[object Object]';
+}
+
+/** Returns the options. Throws if they have other names than `names`. */
+export function checked<T extends object>(call: string, options: T, names: readonly (keyof T & string)[]): T {
+  if (!isRecord(options))
+    throw invalidArgument(call, options, `an object of options: { ${names.join(', ')} }`);
+  for (const name in options)
+    if (!names.includes(name))
+      throw new StoreError(
+        'INVALID_ARGUMENT',
+        `${call}: ${name} is no option; expected one of ${names.join(', ')}`,
+      );
+  return options;
+}
+
+export function checkFunction(name: string, value: unknown): void {
+  if (typeof value !== 'function') throw invalidArgument(name, value, 'a function');
+}
+
+/** Returns a TTL in whole milliseconds. `zero`: what 0 means. */
+export function wholeMs(ttl: number, zero = 'for ever'): number {
+  if (!Number.isFinite(ttl) || ttl < 0)
+    throw invalidArgument('ttl', ttl, `milliseconds, from 0 (${zero}) on`);
+  return Math.ceil(ttl);
+}
+
+/** Returns the argument of a command as the store holds it. */
+export function toArgument(arg: Argument): string {
+  return typeof arg === 'number' || typeof arg === 'bigint' ? String(arg) : toStored(arg, 'argument');
+}
+
+export function toArguments(args: readonly Argument[]): string[] {
+  if (!Array.isArray(args) || args.length === 0)
+    throw invalidArgument('execute', args, "an array of a command and its arguments, such as ['GET', 'a']");
+  return Array.from(args, toArgument);
+}
+
+/** Finds the command that the arguments name, and checks their number. */
+export function callOf(args: readonly string[]): Call {
+  const command = dataCommandOf(args);
+  // The library has database 0 only.
+  if (command === undefined || withOneDatabase.has(command.name))
+    throw new StoreError(
+      'INVALID_ARGUMENT',
+      `${args[0]}: no such command here; expected one that concerns data`,
+    );
+  if (!hasArity(command, args))
+    throw new CommandError(command.name, `ERR wrong number of arguments for '${command.name}' command`);
+  return { command, args };
+}

@@ -1,0 +1,86 @@
+/** One run of the function of a transaction: the versions that it has read, and the writes that it wants. */
+import { StoreError } from '../errors.ts';
+import type { Parts } from '../parts.ts';
+import type { Strings, Value } from '../value-reply.ts';
+import { Draft, type Image } from './draft.ts';
+import { isPut, type Operation } from './operation.ts';
+
+export class Attempt {
+  /** The attempt that takes the writes of a nested transaction; null: the store does. */
+  readonly parent: Attempt | null;
+  /** Keys that were read, and then changed by the function itself past its transaction. */
+  readonly spoiled: string[] = [];
+  /** Errors of writes to collections. The function may not have awaited them. */
+  readonly failures: unknown[] = [];
+  over = false;
+  readonly #parts: Parts;
+  readonly #draft: Draft;
+  /** Replaced when all entries are. The new entries may have the same versions as the old ones. */
+  readonly #generation: object;
+  readonly #versions = new Map<string, unknown>();
+
+  constructor(parts: Parts, parent: Attempt | null) {
+    this.parent = parent;
+    this.#parts = parts;
+    this.#generation = parts.machine.generation;
+    this.#draft = new Draft((key) => this.#read(key), parts.now, parts.settings.defaultTtl);
+  }
+
+  find(key: string): Image | undefined {
+    this.check();
+    return this.#draft.find(key);
+  }
+
+  run(operation: Operation, strings?: Strings): Value {
+    this.check();
+    return this.#draft.run(operation, strings);
+  }
+
+  check(): void {
+    if (this.over)
+      throw new StoreError(
+        'CLOSED',
+        'the transaction is over: its function must await everything that uses the transaction, with for … of in place of forEach',
+      );
+  }
+
+  hasRead(key: string): boolean {
+    return this.#versions.has(key);
+  }
+
+  /** Returns a key that has changed since it was read. `at`: the time in ms since 1970. */
+  conflict(at: number): string | undefined {
+    const { machine } = this.#parts;
+    const replaced = this.parent === null && machine.generation !== this.#generation;
+    for (const [key, version] of this.#versions)
+      if (replaced || this.#version(key, at) !== version) return key;
+    return undefined;
+  }
+
+  /** The writes. Without commands, only the last write of each key. */
+  get operations(): readonly Operation[] {
+    const { operations, written } = this.#draft;
+    if (operations.length === written.size || !operations.every(isPut)) return operations;
+    return [...new Map(operations.map((put) => [put.key, put])).values()];
+  }
+
+  #read(key: string): Image | undefined {
+    const { machine, now } = this.#parts;
+    const at = now();
+    if (!this.#versions.has(key)) this.#versions.set(key, this.#version(key, at));
+    return this.parent === null ? machine.find(key, at) : this.parent.find(key);
+  }
+
+  #version(key: string, at: number): unknown {
+    if (this.parent !== null) {
+      const { written } = this.parent.#draft;
+      return written.get(key) ?? written.has(key);
+    }
+    const { machine } = this.#parts;
+    const entry = machine.find(key, at);
+    if (entry === undefined || typeof entry.value === 'string' || entry.value.expiring === null)
+      return machine.version(key, at);
+    // A hash also changes without a write, when its next field expires.
+    return `${entry.version} ${entry.value.expiring.next(at)}`;
+  }
+}

@@ -1,0 +1,113 @@
+/** Writes that are collected and applied together. */
+import { StoreError } from '../errors.ts';
+import { showAs } from '../shown.ts';
+import { type Bytes, toStored } from '../text.ts';
+import type { Argument } from '../value-reply.ts';
+import { checked } from '../arguments.ts';
+import { type Scope, type Scoped, scopeOf } from '../views/scope.ts';
+import { deleteOperation, keyedCall, type Operation, putOperation } from './operation.ts';
+
+/** The operations that a batch shares with its forms for other views. */
+interface Collected {
+  operations: Operation[];
+  apply(operations: readonly Operation[]): Promise<BatchResult>;
+}
+
+/** Result of a batch. */
+export interface BatchResult {
+  /** Number of applied operations: always all of them. */
+  readonly successful: number;
+  /** Always 0: a batch that can't be applied as a whole rejects and changes nothing. */
+  readonly failed: number;
+  /** Number of existing keys that `delete` has removed. */
+  readonly deleted: number;
+}
+
+/**
+ * Collects writes and applies them together or not at all. Created by `store.batch()`; calls can be chained.
+ */
+export class Batch<In = Bytes> {
+  readonly #collected: Collected;
+  readonly #scope: Scope<unknown, In>;
+
+  static {
+    showAs(this.prototype, ({ size }) => ({ size }));
+  }
+
+  /** @internal Use `store.batch()`. */
+  constructor(collected: Collected, scope: Scope<unknown, In>) {
+    this.#collected = collected;
+    this.#scope = scope;
+  }
+
+  /** Number of collected operations. */
+  get size(): number {
+    return this.#collected.operations.length;
+  }
+
+  /** Sets a key. `ttl`: as for `set`. */
+  put(key: Bytes, value: In, options?: { ttl?: number | undefined }): this {
+    this.#collected.operations.push(
+      putOperation(
+        this.#scope,
+        key,
+        value,
+        options === undefined ? undefined : checked('put', options, ['ttl']).ttl,
+      ),
+    );
+    return this;
+  }
+
+  /** Sets a key with a time to live of `ttl` milliseconds; 0: the entry never expires. */
+  putWithTtl(key: Bytes, value: In, ttl: number): this {
+    this.#collected.operations.push(putOperation(this.#scope, key, value, ttl));
+    return this;
+  }
+
+  /** Deletes a key if it exists. */
+  delete(key: Bytes): this {
+    this.#collected.operations.push(deleteOperation(this.#scope.prefix + toStored(key)));
+    return this;
+  }
+
+  /** Adds a positive or negative number to the counter at the key. */
+  increment(key: Bytes, by: number | bigint = 1): this {
+    return this.execute(['INCRBY', key, by]);
+  }
+
+  /** Adds a command that writes, such as `['RPUSH', 'jobs', 'a']`, by the rules of `execute` of a `View`. */
+  execute(args: readonly [string, ...Argument[]]): this {
+    const call = keyedCall(this.#scope.prefix, args);
+    if (!call.command.write)
+      throw new StoreError(
+        'INVALID_ARGUMENT',
+        `${call.command.name} only reads, and a batch has no replies; use a transaction`,
+      );
+    this.#collected.operations.push(call);
+    return this;
+  }
+
+  /** Returns the same batch with the prefix and encoding of another view, or of the store. */
+  in<WIn>(view: Scoped<unknown, WIn>): Batch<WIn> {
+    return new Batch(this.#collected, scopeOf(view, this.#scope.owner));
+  }
+
+  /**
+   * Applies all operations at once, in order, and empties the batch; resolves when the writes are durable. If
+   * one write is refused, the promise rejects, nothing is changed and the batch keeps its operations. The
+   * codes are those of `Store`'s writes.
+   */
+  async write(): Promise<BatchResult> {
+    const operations = this.#collected.operations;
+    // Emptied before the change listeners run, because a listener may add new operations to this batch.
+    this.#collected.operations = [];
+    let result: Promise<BatchResult>;
+    try {
+      result = this.#collected.apply(operations);
+    } catch (error) {
+      this.#collected.operations = operations;
+      throw error;
+    }
+    return result;
+  }
+}

@@ -1,0 +1,113 @@
+/**
+ * Writes that are tried out beside the store. Commands run in an empty keyspace, on forks of the values that
+ * they name. A fork costs O(1), however large the collection is.
+ */
+import { type Call, keysOf, runCommand } from '../../store/command.ts';
+import { StoreContext } from '../../store/context.ts';
+import { FORMAT_MAX } from '../../store/entry-format.ts';
+import { Databases } from '../../store/keyspace/databases.ts';
+import { ExactlyOnceTable } from '../../store/replicated/exactly-once.ts';
+import { Meta } from '../../store/replicated/meta.ts';
+import { forkOf, type Value as StoredValue } from '../../store/types/value.ts';
+import { callOf, wholeMs } from '../arguments.ts';
+import { type Strings, type Value, ValueReply } from '../value-reply.ts';
+import { isPut, type Operation } from './operation.ts';
+
+/** What a key holds. */
+export interface Image {
+  readonly value: StoredValue;
+  /** In ms since 1970; 0: never. */
+  readonly expiresAt: number;
+}
+
+/** Shared by all drafts, because a keyspace takes 80 KB. Empty between commands. */
+let scratch: StoreContext | undefined;
+
+export class Draft {
+  /** The keys that were written; undefined for deleted ones. Each write makes a new image. */
+  readonly written: Map<string, Image | undefined> = new Map();
+  /** The writes in order, in a form that does the same when it runs again. */
+  readonly operations: Operation[] = [];
+  readonly #below: (key: string) => Image | undefined;
+  readonly #now: () => number;
+  readonly #defaultTtl: number;
+
+  /** `below` finds the keys that the draft has not written. */
+  constructor(below: (key: string) => Image | undefined, now: () => number, defaultTtl: number) {
+    this.#below = below;
+    this.#now = now;
+    this.#defaultTtl = defaultTtl;
+  }
+
+  find(key: string): Image | undefined {
+    return this.written.has(key) ? this.written.get(key) : this.#below(key);
+  }
+
+  /** Returns the reply of a command. Throws an error reply, and then changes nothing. */
+  run(operation: Operation, strings: Strings = 'stored'): Value {
+    if (!isPut(operation)) return this.#call(operation, strings);
+    const { key, value, ttl = this.#defaultTtl } = operation;
+    const expiresAt = wholeMs(ttl) === 0 ? 0 : this.#now() + wholeMs(ttl);
+    this.written.set(key, value === null ? undefined : { value, expiresAt });
+    this.operations.push(operation);
+    return null;
+  }
+
+  #call(call: Call, strings: Strings): Value {
+    const { command, args } = call;
+    const keys = keysOf(command, args);
+    scratch ??= new StoreContext(new Databases(), new ExactlyOnceTable(), new Meta());
+    const { keyspace } = scratch;
+    scratch.format = FORMAT_MAX;
+    scratch.now = this.#now();
+    scratch.seed(Math.floor(Math.random() * 2 ** 32), 0);
+    try {
+      for (const key of keys) {
+        const image = this.find(key);
+        if (image !== undefined) keyspace.set(key, forkOf(image.value), image.expiresAt);
+      }
+      const reply = new NotingReply(command.name, strings);
+      runCommand(command, scratch, args, reply);
+      keyspace.settle();
+      const result = reply.result();
+      if (!command.write) return result;
+      for (const key of keys) {
+        const entry = keyspace.peek(key);
+        this.written.set(key, entry && { value: entry.value, expiresAt: entry.expiresAt });
+      }
+      this.operations.push(repeatable(call, reply.strings));
+      return result;
+    } finally {
+      for (const key of keys) keyspace.delete(key);
+    }
+  }
+}
+
+/** Keeps the strings of a reply as the store holds them. */
+class NotingReply extends ValueReply {
+  readonly strings: string[] = [];
+
+  override bulk(value: string | null): void {
+    if (value !== null) this.strings.push(value);
+    super.bulk(value);
+  }
+}
+
+/** Replaces what a command has chosen by chance or by the clock with the choice in its reply. */
+function repeatable(call: Call, replied: readonly string[]): Call {
+  const { command, args } = call;
+  const [first] = replied;
+  if (first === undefined) return call;
+  if (command.name === 'spop') return callOf(['SREM', args[1] ?? '', ...replied]);
+  return command.name === 'xadd' ? { command, args: args.with(placeOfId(args), first) } : call;
+}
+
+/** Returns the position of the id in a valid XADD: the first one that is not the value of an option. */
+function placeOfId(args: readonly string[]): number {
+  return args.findIndex(
+    (arg, at) =>
+      at >= 2 &&
+      /^[^a-z~=]/i.test(arg) &&
+      (at === 2 || !/^(?:maxlen|minid|limit|~|=)$/i.test(args[at - 1] ?? '')),
+  );
+}

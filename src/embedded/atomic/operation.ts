@@ -1,0 +1,59 @@
+/** A write of a batch or a transaction. */
+import { type Call, keysOf } from '../../store/command.ts';
+import { keyReferences } from '../../store/key-specs.ts';
+import { callOf, toArguments } from '../arguments.ts';
+import { StoreError } from '../errors.ts';
+import { type Bytes, toStored } from '../text.ts';
+import type { Argument } from '../value-reply.ts';
+import type { Scope } from '../views/scope.ts';
+
+/** A write with key and value as the store holds them. */
+export interface Put {
+  readonly key: string;
+  /** The new value; null deletes the key. */
+  readonly value: string | null;
+  readonly ttl: number | undefined;
+  /** Whether key and value are known to be pure ASCII. */
+  readonly plain: boolean;
+}
+
+export type Operation = Put | Call;
+
+export function isPut(operation: Operation): operation is Put {
+  return 'key' in operation;
+}
+
+export function keysOfOperation(operation: Operation): string[] {
+  return isPut(operation) ? [operation.key] : keysOf(operation.command, operation.args);
+}
+
+/** Creates an operation that sets a key, from the caller's values. */
+export function putOperation<In>(
+  { prefix, codec }: Scope<unknown, In>,
+  key: Bytes,
+  value: In,
+  ttl: number | undefined,
+): Put {
+  const storedKey = prefix + toStored(key);
+  const storedValue = codec.encode(value);
+  const plain = storedKey === key && storedValue === value && codec.name === 'text';
+  return { key: storedKey, value: storedValue, ttl, plain };
+}
+
+/** Creates an operation that deletes a key, given as the store holds it. */
+export function deleteOperation(key: string): Put {
+  return { key, value: null, ttl: undefined, plain: false };
+}
+
+/** Returns the call with the prefix before its keys. Refuses commands that may use keys they do not name. */
+export function keyedCall(prefix: string, given: readonly Argument[]): Call {
+  const args = toArguments(given);
+  const { command } = callOf(args);
+  const positions = new Set(keyReferences(command, args).map(({ position }) => position));
+  if (positions.size === 0 || command.runsScripts === true || /^(?:sort|kvorum\.)/.test(command.name))
+    throw new StoreError(
+      'INVALID_ARGUMENT',
+      `${command.name}: batches, transactions and views take only commands that name all their keys; use store.execute()`,
+    );
+  return { command, args: args.map((arg, at) => (positions.has(at) ? prefix + arg : arg)) };
+}

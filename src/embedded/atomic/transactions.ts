@@ -1,0 +1,144 @@
+/**
+ * Runs the transactions of a store. A function runs without locks, and again if a key that it has read has
+ * changed. Repeats for the same key take turns, or only one of them would succeed in each round.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { StoreError } from '../errors.ts';
+import type { Parts } from '../parts.ts';
+import { shown } from '../shown.ts';
+import { toText } from '../text.ts';
+import type { Strings, Value } from '../value-reply.ts';
+import type { Writer } from '../writer.ts';
+import { Attempt } from './attempt.ts';
+import { isPut, keysOfOperation, type Operation } from './operation.ts';
+
+/** Maximum number of runs before the promise of a transaction rejects with `CONFLICT`. */
+const ATTEMPTS_MAX = 100;
+/** Time after which a repeat lets the next one begin, because it may be waiting for that one. */
+const TURN_MS_MAX = 1000;
+
+/** The end of the last turn for each key. */
+type Turns = Map<string, Promise<void>>;
+
+export class Transactions {
+  readonly #parts: Parts;
+  readonly #writer: Writer;
+  /** The attempts from whose functions the running code was called, outermost first. */
+  readonly #callers = new AsyncLocalStorage<readonly Attempt[]>();
+  /** By the attempt that takes the writes, or by `this` for the store. */
+  readonly #turns = new WeakMap<object, Turns>();
+  #running = 0;
+
+  constructor(parts: Parts, writer: Writer) {
+    this.#parts = parts;
+    this.#writer = writer;
+  }
+
+  /** `parent`: the attempt around a nested transaction. */
+  async run<T>(parent: Attempt | null, run: (attempt: Attempt) => T | Promise<T>): Promise<T> {
+    const spoiled = new Set<string>();
+    let conflict: string | undefined;
+    for (let count = 0; count < ATTEMPTS_MAX; count++) {
+      const endTurn = conflict === undefined ? null : await this.#turn(parent ?? this, conflict);
+      const attempt = new Attempt(this.#parts, parent);
+      const callers = this.#enter();
+      try {
+        this.#writer.check();
+        parent?.check();
+        const returned = this.#callers.run([...callers, attempt], run, attempt);
+        // A nested function without `await` is complete when its caller continues.
+        const result = parent !== null && !isThenable(returned) ? returned : await returned;
+        attempt.over = true;
+        const at = this.#parts.now();
+        conflict = attempt.conflict(at);
+        if (conflict === undefined) return this.#commit(attempt, callers, at).then(() => result);
+      } finally {
+        attempt.over = true;
+        this.#leave();
+        endTurn?.();
+      }
+      // Once is no mistake: a function may create a missing key, and find it in its second run.
+      const again = attempt.spoiled.find((key) => spoiled.has(key));
+      if (again !== undefined) throw ownConflict(again);
+      for (const key of attempt.spoiled) spoiled.add(key);
+    }
+    throw new StoreError(
+      'CONFLICT',
+      `after ${ATTEMPTS_MAX} attempts somebody still changed what the transaction had read: ${shown(toText(conflict ?? ''))}`,
+    );
+  }
+
+  /** Runs an operation in an attempt. */
+  operate(attempt: Attempt, operation: Operation, strings?: Strings): Value {
+    const reply = attempt.run(operation, strings);
+    if (this.#running > 1 && (isPut(operation) || operation.command.write))
+      for (const key of keysOfOperation(operation)) this.#changed(key, attempt);
+    return reply;
+  }
+
+  #commit(
+    { parent, operations, failures }: Attempt,
+    callers: readonly Attempt[],
+    at: number,
+  ): Promise<unknown> {
+    if (failures.length > 0) throw failures[0];
+    for (const caller of callers) {
+      const key = operations.flatMap(keysOfOperation).find((each) => dependsOn(caller, each, parent));
+      if (key !== undefined) throw ownConflict(key);
+    }
+    if (parent === null) return this.#writer.apply(operations, at);
+    for (const operation of operations) parent.run(operation);
+    return Promise.resolve();
+  }
+
+  /** Notes that the running code has changed a key in an attempt, or in the store. */
+  readonly #changed = (key: string, where: Attempt | null = null): void => {
+    for (const caller of this.#callers.getStore() ?? [])
+      if (dependsOn(caller, key, where)) caller.spoiled.push(key);
+  };
+
+  /** Returns the attempts that are running around the caller. */
+  #enter(): readonly Attempt[] {
+    this.#running++;
+    this.#parts.notifier.onChanged = this.#changed;
+    return this.#callers.getStore()?.filter(({ over }) => !over) ?? [];
+  }
+
+  #leave(): void {
+    if (--this.#running > 0) return;
+    this.#parts.notifier.onChanged = null;
+    // On Node 22 an enabled storage slows down every promise of the program.
+    this.#callers.disable();
+  }
+
+  /** Waits for earlier repeats; resolves to the function that ends this turn. */
+  async #turn(place: object, key: string): Promise<() => void> {
+    const turns: Turns = this.#turns.get(place) ?? new Map();
+    this.#turns.set(place, turns);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const earlier = turns.get(key);
+    turns.set(key, promise);
+    await earlier;
+    const timer = setTimeout(resolve, TURN_MS_MAX);
+    return () => {
+      clearTimeout(timer);
+      if (turns.get(key) === promise) turns.delete(key);
+      resolve();
+    };
+  }
+}
+
+function dependsOn(attempt: Attempt, key: string, where: Attempt | null): boolean {
+  return !attempt.over && attempt.parent === where && attempt.hasRead(key);
+}
+
+function isThenable<T>(value: T | Promise<T>): value is Promise<T> {
+  return typeof (value as Partial<Promise<T>> | undefined)?.then === 'function';
+}
+
+function ownConflict(key: string): StoreError {
+  return new StoreError(
+    'CONFLICT',
+    `a transaction has read ${shown(toText(key))}, and its own function changes that key outside of the transaction; write with tx.set(), and nest with tx.transaction()`,
+  );
+}

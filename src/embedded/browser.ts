@@ -1,0 +1,31 @@
+/**
+ * What a bundler for browsers gets in place of the library: the same names, and one error that says what is
+ * missing.
+ */
+import { StoreError } from './errors.ts';
+
+export { CommandError, StoreError } from './errors.ts';
+
+function unavailable(): never {
+  throw new StoreError(
+    'INVALID_OPTION',
+    "kvorum's store needs the files, buffers and zlib of Node, Bun or Deno, and this bundle is for browsers; " +
+      "bundle for the platform node, or use a server's HTTP API and kvorum/client",
+  );
+}
+
+export async function open(): Promise<never> {
+  return unavailable();
+}
+
+export {
+  unavailable as Store,
+  unavailable as View,
+  unavailable as Batch,
+  unavailable as Transaction,
+  unavailable as List,
+  unavailable as Hash,
+  unavailable as MemberSet,
+  unavailable as SortedSet,
+  unavailable as Counter,
+};

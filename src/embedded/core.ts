@@ -1,0 +1,121 @@
+/** What a store and all its views call. Keys and values are byte strings here, as the store holds them. */
+import { type Call, keysOf } from '../store/command.ts';
+import { FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
+import type { Entry } from '../store/keyspace/entry.ts';
+import { callOf } from './arguments.ts';
+import { Transactions } from './atomic/transactions.ts';
+import { StoreError } from './errors.ts';
+import { needsNewVersion } from './log-version.ts';
+import type { Parts } from './parts.ts';
+import { chosen, scanUnordered, type Visited } from './scan.ts';
+import { stringOf, toText } from './text.ts';
+import { type Strings, type Value, ValueReply } from './value-reply.ts';
+import type { Runner } from './views/collections.ts';
+import { type RangeOptions, rangeOf } from './views/range.ts';
+import type { Writer } from './writer.ts';
+
+export class Core implements Runner {
+  readonly parts: Parts;
+  readonly writer: Writer;
+  readonly transactions: Transactions;
+  hits = 0;
+  misses = 0;
+
+  constructor(parts: Parts, writer: Writer) {
+    this.parts = parts;
+    this.writer = writer;
+    this.transactions = new Transactions(parts, writer);
+  }
+
+  /** Returns the entry, and counts a use of it. */
+  use(key: string): Entry | undefined {
+    this.writer.check();
+    const { settings, machine, order, now } = this.parts;
+    const entry = machine.use(key, now);
+    if (entry === undefined) {
+      this.misses++;
+      return undefined;
+    }
+    this.hits++;
+    if (order !== null) order.used(key);
+    if (!settings.refreshTtlOnAccess || entry.expiresAt === 0) return entry;
+    this.writer.refresh(key, entry.expiresAt);
+    // A listener that was notified of the new expiry time may have written the key.
+    return machine.find(key, now());
+  }
+
+  find(key: string): Readonly<Entry> | undefined {
+    this.writer.check();
+    return this.parts.machine.find(key, this.parts.now());
+  }
+
+  /** Whether the options `nx` and `xx` allow to set the key. */
+  allows(key: string, nx = false, xx = false): boolean {
+    if (!nx && !xx) return true;
+    if (nx && xx)
+      throw new StoreError('INVALID_ARGUMENT', 'nx and xx together allow nothing; give one of them');
+    return this.find(key) === undefined ? nx : xx;
+  }
+
+  /** `strings`: entries of other types do not count towards the limit. The caller leaves them out. */
+  visit(prefix: string, options: RangeOptions, strings: boolean): IterableIterator<Visited> {
+    this.writer.check();
+    const { machine, notifier, now } = this.parts;
+    const range = rangeOf(prefix, options);
+    if (range.sorted) notifier.listening = true;
+    const all = range.sorted ? notifier.index.scan(range, now) : scanUnordered(machine, range, now);
+    const { filter } = options;
+    if (filter === undefined && range.limit === Infinity) return all;
+    return chosen(all, filter && ((key) => filter(toText(key.slice(prefix.length)))), range.limit, strings);
+  }
+
+  execute({ command, args }: Call, strings: Strings): Value {
+    const reply = new ValueReply(command.name, strings);
+    if (command.write) this.writer.execute(command, args, reply);
+    else {
+      this.writer.check();
+      const { machine, order, now } = this.parts;
+      const format = needsNewVersion(machine, command, args) ? FORMAT_WITH_DATABASES : machine.format;
+      machine.readIn(format, command, args, reply, now());
+      if (order !== null)
+        for (const key of keysOf(command, args)) if (machine.stored(key) !== undefined) order.used(key);
+    }
+    return reply.result();
+  }
+
+  run(args: readonly string[]): Value {
+    return this.execute(callOf(args), 'stored');
+  }
+
+  async write<T>(work: () => T): Promise<T> {
+    const result = work();
+    await this.writer.durable;
+    return result;
+  }
+
+  getOrSet(key: string, load: () => Promise<string>, ttl: number | undefined): string | Promise<string> {
+    const entry = this.use(key);
+    if (entry !== undefined) return stringOf(entry.value);
+    const { loading } = this.parts;
+    const running = loading.get(key);
+    if (running !== undefined) return running;
+    /** Returns false if the key was deleted meanwhile, so that the loaded value may be stale. */
+    const end = (): boolean => loading.get(key) === loaded && loading.delete(key);
+    const loaded: Promise<string> = load().then(
+      (value) =>
+        this.write(() => {
+          const isWanted = end();
+          const newer = this.find(key);
+          if (newer !== undefined) return stringOf(newer.value);
+          if (isWanted) this.writer.put(key, value, ttl);
+          return value;
+        }),
+      (error: unknown) => {
+        end();
+        throw error;
+      },
+    );
+    loading.set(key, loaded);
+    return loaded;
+  }
+}

@@ -1,0 +1,71 @@
+/** Two stores on one directory. `test/system/library-processes.test.ts` has them in two processes. */
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { folder, opened, refused } from './testing/stores.ts';
+
+const reading = (directory: string) => opened({ directory, readOnly: true, refreshInterval: 0 });
+const filesOf = (directory: string) =>
+  readdirSync(directory)
+    .sort()
+    .map((name) => join(directory, name));
+
+test('a reader follows writes, compaction and a restore, and writes nothing', async () => {
+  const [directory, file] = [folder(), join(folder(), 'copy')];
+  const writer = await opened({ directory, keepSnapshots: 1 });
+  await writer.counter('n').add();
+  await writer.snapshot(file);
+  const reader = await reading(directory);
+  const seen: string[] = [];
+  reader.on('change', (change) => seen.push(change.type === 'clear' ? 'clear' : change.key));
+  expect(reader.get('n')).toBe('1');
+  await writer.counter('n').add();
+  await writer.set('next segment', 'v'.repeat(100_000));
+  await writer.snapshot();
+  await reader.refresh();
+  expect([reader.get('n'), (await reading(directory)).get('n')]).toEqual(['2', '2']);
+  await writer.restore(file);
+  await reader.refresh();
+  expect([...reader]).toEqual([['n', '1']]);
+  expect(seen).toEqual(['n', 'next segment', 'clear']);
+  for (const write of [
+    () => reader.set('a', '1'),
+    () => reader.clear(),
+    () => reader.restore(file),
+    () => reader.snapshot(),
+  ])
+    await expect(write()).rejects.toEqual(refused('readOnly', 'INVALID_OPTION'));
+});
+
+test('a reader waits for the rest of a batch, and reports damage', async () => {
+  const directory = folder();
+  const writer = await opened({ directory });
+  await writer.set('a', 'first');
+  await writer.batch().put('b', '2').put('c', 'last').write();
+  const [log = ''] = filesOf(directory);
+  const unconfirmed = readFileSync(log);
+  await writer.close();
+  const closed = readFileSync(log);
+  const spoil = (bytes: Buffer) => writeFileSync(log, Buffer.from(bytes).fill(0, bytes.indexOf('last')));
+  spoil(unconfirmed);
+  const reader = await reading(directory);
+  expect(reader.size).toBe(1);
+  spoil(closed);
+  await expect(reader.refresh()).rejects.toEqual(refused('is damaged', 'DAMAGED'));
+  writeFileSync(log, closed);
+  await reader.refresh();
+  expect(reader.size).toBe(3);
+  await expect(reading(folder())).rejects.toEqual(refused('holds no store', 'INVALID_OPTION'));
+});
+
+test('a second writer waits for the lock, and a small store leaves a small directory', async () => {
+  const directory = folder();
+  const first = await opened({ directory });
+  const waiting = opened({ directory, lockTimeout: 30_000 });
+  await expect(opened({ directory, lockTimeout: 60 })).rejects.toEqual(refused('lockTimeout', 'LOCKED'));
+  await first.set('a', '1');
+  await first.close();
+  expect((await waiting).get('a')).toBe('1');
+  await (await waiting).close();
+  expect(filesOf(directory).reduce((sum, file) => sum + statSync(file).size, 0)).toBeLessThan(100_000);
+});

@@ -1,0 +1,98 @@
+/** Keeps a store with `readOnly` up to date with the directory that another process writes. */
+import { StateMachine } from '../store/state-machine.ts';
+import { LogFollower } from '../wal/follow.ts';
+import { StoreError } from './errors.ts';
+import { Fit } from './fit.ts';
+import { holdsData, IDENTITY, openingRefusal } from './journal.ts';
+import { decodeAll } from './snapshot-file.ts';
+
+/** Code of the warning when a refresh in the background fails, because no caller receives its error. */
+const REFRESH_WARNING = 'KVORUM_REFRESH';
+/** Pause after such a failure, because each new attempt reads the whole directory. */
+const PAUSE_MS = 10_000;
+
+export class Follower {
+  /** Called after the state machine has changed. */
+  onChanged: () => void = () => {};
+  readonly #directory: string;
+  readonly #machine: StateMachine;
+  readonly #log: LogFollower;
+  /** The end of the last reading that was asked for. Never rejects. */
+  #last: Promise<void> = Promise.resolve();
+  /** The reading that has not begun yet. All callers until then share it. */
+  #next: Promise<void> | null = null;
+  #pausedUntil = 0;
+  #warned = false;
+
+  constructor(directory: string, machine: StateMachine) {
+    this.#directory = directory;
+    this.#machine = machine;
+    this.#log = new LogFollower(directory, IDENTITY);
+  }
+
+  /** Resolves when the state machine has everything that was in the directory at the call. */
+  refresh(): Promise<void> {
+    if (this.#next !== null) return this.#next;
+    this.#next = this.#last.then(() => {
+      this.#next = null;
+      return this.#read();
+    });
+    this.#last = this.#next.catch(() => undefined);
+    return this.#next;
+  }
+
+  refreshInBackground(): void {
+    if (performance.now() < this.#pausedUntil) return;
+    this.#pausedUntil = Infinity;
+    this.refresh().then(
+      () => {
+        this.#pausedUntil = 0;
+        this.#warned = false;
+      },
+      (error: unknown) => {
+        this.#pausedUntil = performance.now() + PAUSE_MS;
+        if (!this.#warned)
+          process.emitWarning(`kvorum: the store shows old data: ${String(error)}`, {
+            code: REFRESH_WARNING,
+          });
+        this.#warned = true;
+      },
+    );
+  }
+
+  async close(): Promise<void> {
+    await this.#last;
+    await this.#log.close();
+  }
+
+  async #read(): Promise<void> {
+    let target = this.#machine;
+    let fit = new Fit(this.#directory, target.bytes);
+    try {
+      await this.#log.read({
+        // The program reads the old state until the new one is complete.
+        restart: () => {
+          target = new StateMachine(target.databases.timed);
+          fit = new Fit(this.#directory, 0);
+        },
+        snapshot: (bytes, blocks) => decodeAll(target.beginRestore(), blocks, bytes, fit),
+        batch: (entries) => {
+          for (const { index, payload } of entries) target.applyBatch(index, payload);
+          if (target === this.#machine) this.onChanged();
+          fit.demand(1, target.bytes);
+        },
+      });
+    } catch (error) {
+      if (!(await holdsData(this.#directory)))
+        throw new StoreError(
+          'INVALID_OPTION',
+          `option directory: ${this.#directory} holds no store that can be read; open it once without readOnly`,
+          error,
+        );
+      throw openingRefusal(this.#directory, error);
+    }
+    if (target === this.#machine) return;
+    this.#machine.takeOver(target);
+    this.onChanged();
+  }
+}

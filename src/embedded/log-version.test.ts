@@ -1,0 +1,75 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { StateMachine } from '../store/state-machine.ts';
+import { dataCommands } from '../store/table.ts';
+import type { Store } from './index.ts';
+import { readJournal } from './journal.ts';
+import { NEW_OPTIONS } from './log-version.ts';
+import { folder, opened } from './testing/stores.ts';
+
+const NEW = ['SET', 'a', '2', 'IFEQ', '1'] as const;
+const SCRIPT = "return redis.call('SET', 'a', '2', 'IFEQ', '1')";
+
+test.each<[string, number, (store: Store) => unknown]>([
+  ['a new option', 6, (store) => store.execute(NEW)],
+  ['a batch', 6, (store) => store.batch().execute(['JSON.SET', 'j', '$', '[]']).execute(NEW).write()],
+  [
+    'a script',
+    6,
+    (store) => store.execute(['EVALSHA', store.execute(['SCRIPT', 'LOAD', SCRIPT]) as string, 0]),
+  ],
+  [
+    'a command in the arguments of a script',
+    6,
+    (store) => store.execute(['EVAL', 'redis.call(unpack(ARGV))', 0, 'MSETEX', 1, 'a', 2]),
+  ],
+  [
+    'a function and a snapshot',
+    6,
+    (store) => {
+      store.execute([
+        'FUNCTION',
+        'LOAD',
+        `#!lua name=l\nredis.register_function('f', function() ${SCRIPT} end)`,
+      ]);
+      store.execute(['FCALL', 'f', 0]);
+      return store.snapshot();
+    },
+  ],
+  [
+    'a file',
+    6,
+    (store) => {
+      const file = join(folder(), 'commands');
+      writeFileSync(file, `${NEW.join(' ')}\n`);
+      return store.load(file);
+    },
+  ],
+  [
+    'new reads and an old script',
+    3,
+    (store) => {
+      store.execute(['DIGEST', 'a']);
+      expect(store.execute(['EVAL_RO', "return redis.call('BITCOUNT', 'a', 0)", 0])).toBe(3);
+      store.execute(['EVAL', "redis.call('SET', 'a', '2', 'XX')", 0]);
+    },
+  ],
+])('after %s the log has version %i, and replays alike', async (_name, version, work) => {
+  const directory = folder();
+  const store = await opened({ directory });
+  await Promise.all([store.set('a', '1'), work(store)]);
+  expect(store.get('a')).toBe('2');
+  expect(() => store.execute(['COPY', 'a', 'b', 'DB', 1])).toThrow('out of range');
+  await store.close();
+  const machine = new StateMachine();
+  await readJournal(machine, directory);
+  expect([machine.format, machine.peek('a')]).toEqual([version, '2']);
+});
+
+test('scripts are searched for every command that has new options', () => {
+  const names = [...dataCommands]
+    .filter(([, { newOption }]) => newOption !== undefined)
+    .map(([name]) => name);
+  expect(names.filter((name) => !NEW_OPTIONS.has(name))).toEqual([]);
+});

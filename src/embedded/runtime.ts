@@ -1,0 +1,17 @@
+/**
+ * The oldest Node that kvorum runs on; undici needs it. Older ones must get as far as this file. Imports are
+ * resolved before any code runs, so the library does not import newer parts of `node:zlib` by name.
+ */
+export const NODE_MIN = '22.19';
+
+/** Returns a message if this version of Node is too old, otherwise null. */
+export function tooOld(version: string): string | null {
+  return rank(version) < rank(NODE_MIN)
+    ? `this is Node ${version}, kvorum needs Node ${NODE_MIN} or newer`
+    : null;
+}
+
+function rank(version: string): number {
+  const [major = 0, minor = 0] = version.split('.').map(Number);
+  return major * 1000 + minor;
+}

@@ -1,0 +1,295 @@
+/** The calls over keys. A store itself is the view without a prefix, with text for values. */
+import { isString, textOf } from '../../store/types/value.ts';
+import { callOf, checked, checkFunction, invalidArgument, wholeMs } from '../arguments.ts';
+import { Batch } from '../atomic/batch.ts';
+import { deleteOperation, keyedCall } from '../atomic/operation.ts';
+import { Transaction } from '../atomic/transaction.ts';
+import type { Core } from '../core.ts';
+import { type Visited } from '../scan.ts';
+import { showAs } from '../shown.ts';
+import { type Bytes, stringOf, toBuffer, toStored, toText } from '../text.ts';
+import type { Argument, ExecuteOptions, Value } from '../value-reply.ts';
+import { BYTES, type Codec, codecOf, type Encoding, TEXT } from './encoding.ts';
+import { type AsBuffers, Keyed } from './keyed.ts';
+import { RANGE_OPTIONS, type RangeOptions } from './range.ts';
+import type { Scope } from './scope.ts';
+import { type Change, storedTarget, type Target, type WatchOptions } from './watch.ts';
+
+/** Options for setting a key. */
+export interface SetOptions {
+  /** Time to live in milliseconds; 0: the entry never expires. Default: the store's `defaultTtl`. */
+  ttl?: number | undefined;
+  /** Set the key only if it does not exist. Default: false. */
+  nx?: boolean | undefined;
+  /** Set the key only if it exists. Default: false. */
+  xx?: boolean | undefined;
+}
+export const SET_OPTIONS = ['ttl', 'nx', 'xx'] as const;
+
+/** Options of `view()`. */
+export interface ViewOptions<E> {
+  /**
+   * Stands before every key. End it with a separator: `user` would include the keys of `users`. Default:
+   * none.
+   */
+  prefix?: Bytes | undefined;
+  /**
+   * `text`, `bytes`, `json`, `v8` or an `Encoding`. `v8` is Node's serializer, which keeps dates, maps,
+   * sets, bigints and buffers. Default: that of the parent.
+   */
+  encoding: E;
+}
+
+type Scan = RangeOptions & Partial<AsBuffers>;
+
+/**
+ * The keys of a store that begin with a prefix, with values in an encoding. Created by `store.view()`. Calls
+ * take and return keys without the prefix, take values as `In` and return them as `V`; otherwise they are
+ * those of `Store`. A value that does not fit the encoding is refused with `INVALID_ARGUMENT`. A view needs
+ * no closing.
+ */
+export class View<V, In = V> extends Keyed<V, In> {
+  readonly #core: Core;
+
+  static {
+    showAs(this.prototype, ({ scope }) => ({ prefix: toText(scope.prefix), encoding: scope.codec.name }));
+  }
+
+  /** @internal Use `store.view()`. */
+  constructor(core: Core, scope: Scope<V, In>) {
+    super(scope, core);
+    this.#core = core;
+  }
+
+  /** Returns a view inside this one, with text for values. */
+  view(options: ViewOptions<'text'>): View<string, Bytes>;
+  /** The same with buffers for values. */
+  view(options: ViewOptions<'bytes'>): View<Buffer, Bytes>;
+  /** The same with values of the type `W`. */
+  view<W = unknown>(options: ViewOptions<'json' | 'v8' | Encoding<W>>): View<W>;
+  /** The same with the encoding of this view. */
+  view(options: Partial<ViewOptions<undefined>>): View<V, In>;
+  view(options: Partial<ViewOptions<string | Encoding<unknown> | undefined>>): unknown {
+    const { prefix = '', encoding } = checked('view', options, ['prefix', 'encoding']);
+    const codec = encoding === undefined ? this.scope.codec : codecOf(encoding);
+    return new View(this.#core, {
+      ...this.scope,
+      prefix: this.scope.prefix + toStored(prefix, 'prefix'),
+      codec,
+    });
+  }
+
+  /** Returns the value, newly decoded; `undefined` if the key does not exist. */
+  get(key: Bytes): V | undefined {
+    const stored = this.#key(key);
+    const entry = this.#core.use(stored);
+    return entry && this.scope.codec.decode(stringOf(entry.value), stored);
+  }
+
+  /** Whether the key exists, with a value of any type. */
+  has(key: Bytes): boolean {
+    return this.#core.find(this.#key(key)) !== undefined;
+  }
+
+  /** Returns the milliseconds left to live; null for ever, `undefined` if the key does not exist. */
+  ttl(key: Bytes): number | null | undefined {
+    const entry = this.#core.find(this.#key(key));
+    if (entry === undefined) return undefined;
+    return entry.expiresAt === 0 ? null : Math.max(0, entry.expiresAt - this.#core.parts.now());
+  }
+
+  /** Returns the keys as buffers. */
+  keys(options: RangeOptions & AsBuffers): IterableIterator<Buffer>;
+  /** Returns the keys. */
+  keys(options?: RangeOptions): IterableIterator<string>;
+  keys(options: Scan = {}): IterableIterator<unknown> {
+    const { name } = this.#decoders(checked('keys', options, RANGE_OPTIONS));
+    return this.#scan(options, false, ({ key }) => name(key));
+  }
+
+  /** Returns the values of strings as buffers. */
+  values(options: RangeOptions & AsBuffers): IterableIterator<Buffer>;
+  /** Returns the values of strings. */
+  values(options?: RangeOptions): IterableIterator<V>;
+  values(options: Scan = {}): IterableIterator<unknown> {
+    const { codec } = this.#decoders(checked('values', options, RANGE_OPTIONS));
+    return this.#scan(options, true, (found) => valueOf(found, codec));
+  }
+
+  /** Returns keys and values of strings as buffers. */
+  entries(options: RangeOptions & AsBuffers): IterableIterator<[key: Buffer, value: Buffer]>;
+  /** Returns keys and values of strings. */
+  entries(options?: RangeOptions): IterableIterator<[key: string, value: V]>;
+  entries(options: Scan = {}): IterableIterator<unknown> {
+    const { name, codec } = this.#decoders(checked('entries', options, RANGE_OPTIONS));
+    return this.#scan(options, true, (found) => [name(found.key), valueOf(found, codec)]);
+  }
+
+  /** Returns the same as `entries()`. */
+  [Symbol.iterator](): IterableIterator<[key: string, value: V]> {
+    return this.entries();
+  }
+
+  /** Sets the key and replaces any old value. */
+  async set(key: Bytes, value: In, options: SetOptions = {}): Promise<void> {
+    await this.setIf(key, value, options);
+  }
+
+  /** Sets the key like `set`; resolves to whether `nx` and `xx` allowed that. */
+  setIf(key: Bytes, value: In, options: SetOptions): Promise<boolean> {
+    return this.#core.write(() => {
+      const stored = this.#key(key);
+      const { ttl, nx, xx } = checked('set', options, SET_OPTIONS);
+      if (!this.#core.allows(stored, nx, xx)) return false;
+      this.#core.writer.put(stored, this.scope.codec.encode(value), ttl);
+      return true;
+    });
+  }
+
+  /**
+   * Sets the key if it holds the same bytes as the encoded `expected`, or if `expected` is `undefined` and
+   * the key does not exist. Resolves to whether the key was set.
+   */
+  compareAndSet(
+    key: Bytes,
+    expected: In | undefined,
+    value: In,
+    options: Pick<SetOptions, 'ttl'> = {},
+  ): Promise<boolean> {
+    return this.#core.write(() => {
+      const { ttl } = checked('compareAndSet', options, ['ttl']);
+      const { codec } = this.scope;
+      const stored = this.#key(key);
+      const found = this.#core.find(stored)?.value;
+      const isExpected =
+        expected === undefined
+          ? found === undefined
+          : found !== undefined && isString(found) && textOf(found) === codec.encode(expected);
+      if (isExpected) this.#core.writer.put(stored, codec.encode(value), ttl);
+      return isExpected;
+    });
+  }
+
+  /**
+   * Resolves to the value of the key. A missing key is set to the result of `load`, which runs once for all
+   * callers.
+   */
+  async getOrSet(
+    key: Bytes,
+    load: () => In | Promise<In>,
+    options: Pick<SetOptions, 'ttl'> = {},
+  ): Promise<V> {
+    const { ttl } = checked('getOrSet', options, ['ttl']);
+    if (ttl !== undefined) wholeMs(ttl);
+    checkFunction('getOrSet', load);
+    const { codec } = this.scope;
+    const stored = this.#key(key);
+    const value = await this.#core.getOrSet(stored, async () => codec.encode(await load()), ttl);
+    return codec.decode(value, stored);
+  }
+
+  /** Deletes the key; resolves to whether the key existed. */
+  delete(key: Bytes): Promise<boolean> {
+    return this.#core.write(() => this.#core.writer.remove(this.#key(key)));
+  }
+
+  /** Deletes all keys of the view at once, or those with a further prefix. */
+  async clear(options: { prefix?: Bytes } = {}): Promise<void> {
+    const core = this.#core;
+    if ('prefix' in checked('clear', options, ['prefix']) && options.prefix === undefined)
+      throw invalidArgument('prefix', undefined, 'text or bytes; clear() without options deletes all keys');
+    const { prefix: own = '' } = options;
+    const prefix = this.scope.prefix + toStored(own, 'prefix');
+    const { loading } = core.parts;
+    for (const key of loading.keys()) if (key.startsWith(prefix)) loading.delete(key);
+    if (prefix === '') await core.write(() => core.execute(callOf(['FLUSHALL']), false));
+    else
+      await core.writer.apply(Array.from(core.visit(prefix, {}, false), ({ key }) => deleteOperation(key)));
+  }
+
+  /** Sets the time to live to `ttl` milliseconds from now; resolves to whether the key existed. */
+  expire(key: Bytes, ttl: number): Promise<boolean> {
+    return this.#core.write(() => this.#core.writer.expire(this.#key(key), ttl));
+  }
+
+  /** Removes the expiry time; resolves to whether the entry had one. */
+  persist(key: Bytes): Promise<boolean> {
+    return this.#core.write(() => this.#core.run(['PERSIST', this.#key(key)]) === 1);
+  }
+
+  /** Creates a batch: writes that are applied together or not at all. */
+  batch(): Batch<In> {
+    return new Batch(
+      { operations: [], apply: (operations) => this.#core.writer.apply(operations) },
+      this.scope,
+    );
+  }
+
+  /** Runs a transaction; resolves to the result of `run` when the writes are durable. */
+  async transaction<T>(run: (transaction: Transaction<V, In>) => T | Promise<T>): Promise<T> {
+    checkFunction('transaction', run);
+    const { transactions } = this.#core;
+    return transactions.run(null, (attempt) => run(new Transaction(transactions, attempt, this.scope)));
+  }
+
+  /**
+   * Runs a command with the prefix before its keys. Other arguments and the reply are not converted. Scripts,
+   * `SORT` and commands without keys are refused with `INVALID_ARGUMENT`.
+   */
+  execute(args: readonly [string, ...Argument[]], options: ExecuteOptions = {}): Value {
+    const { buffers = false } = checked('execute', options, ['buffers']);
+    return this.#core.execute(keyedCall(this.scope.prefix, args), buffers);
+  }
+
+  /** Returns changes with buffers for keys and values. */
+  watch(
+    target: string | Target<Bytes>,
+    options: WatchOptions & AsBuffers,
+  ): AsyncIterableIterator<Change<Buffer, Buffer>>;
+  /** Returns the changes of a key, or of all keys with a prefix, from now on. */
+  watch(target: string | Target, options?: WatchOptions): AsyncIterableIterator<Change<V>>;
+  watch(
+    target: string | Target<Bytes>,
+    options: WatchOptions & Partial<AsBuffers> = {},
+  ): AsyncIterableIterator<Change<unknown, unknown>> {
+    const { name, codec } = this.#decoders(checked('watch', options, ['signal', 'buffer', 'buffers']));
+    const { writer, parts } = this.#core;
+    writer.check();
+    parts.notifier.listening = true;
+    return parts.notifier.watchers.add(
+      storedTarget(this.scope.prefix, target, options.buffers === true),
+      options,
+      { name, codec },
+    );
+  }
+
+  #key(key: Bytes): string {
+    return this.scope.prefix + toStored(key);
+  }
+
+  #decoders({ buffers }: Partial<AsBuffers>): {
+    name: (key: string) => unknown;
+    codec: Codec<unknown, never>;
+  } {
+    const { prefix, codec } = this.scope;
+    const decode = buffers ? toBuffer : toText;
+    return {
+      name: prefix === '' ? decode : (key) => decode(key.slice(prefix.length)),
+      codec: buffers ? BYTES : codec,
+    };
+  }
+
+  /** `strings`: leaves out entries of other types. */
+  *#scan(
+    options: RangeOptions,
+    strings: boolean,
+    take: (found: Visited) => unknown,
+  ): IterableIterator<unknown> {
+    for (const found of this.#core.visit(this.scope.prefix, options, strings))
+      if (!strings || isString(found.value)) yield take(found);
+  }
+}
+
+function valueOf({ key, value, plain }: Visited, codec: Codec<unknown, never>): unknown {
+  return plain && codec === TEXT && typeof value === 'string' ? value : codec.decode(stringOf(value), key);
+}

@@ -1,0 +1,197 @@
+/**
+ * Live changes of a key or a prefix. Changes for a slow watcher are buffered up to a limit. Beyond the limit,
+ * the watcher receives the buffered changes and ends with `OVERFLOW`, because a sequence with gaps is
+ * useless.
+ */
+import { checked, invalidArgument } from '../arguments.ts';
+import { StoreError } from '../errors.ts';
+import { type Bytes, toStored } from '../text.ts';
+import type { Codec } from './encoding.ts';
+
+/**
+ * A change of the store.
+ * - `set`: the key was written. `value` is its text; null if the value is not a string.
+ * - `delete`: the key was deleted, expired or was evicted.
+ * - `clear`: `clear`, `FLUSHALL` or `restore` has removed or replaced all keys.
+ */
+export type Change<V = string, K = string> =
+  | { readonly type: 'set'; readonly key: K; readonly value: V | null }
+  | { readonly type: 'delete'; readonly key: K }
+  | { readonly type: 'clear' };
+
+/** Options of a watcher. */
+export interface WatchOptions {
+  /** Ends the iteration without an error. */
+  signal?: AbortSignal | undefined;
+  /**
+   * Maximum number of buffered changes, from 1 on. One more change ends the iteration with `OVERFLOW`, after
+   * the buffered ones. Default: 1024.
+   */
+  buffer?: number | undefined;
+}
+
+/** The keys to watch: one key, or all keys with a prefix. */
+export type Target<K = string> = { readonly key: K } | { readonly prefix: K };
+
+/** Convert keys and values from the form in which the store holds them. */
+export interface Decoders<V = unknown, K = unknown> {
+  readonly name: (key: string) => K;
+  readonly codec: Codec<V, never>;
+}
+
+type Decoded = Change<unknown, unknown>;
+
+const BUFFER_DEFAULT = 1024;
+
+export function decoded<V, K>(change: Change, { name, codec }: Decoders<V, K>): Change<V, K> {
+  if (change.type === 'clear') return change;
+  const key = name(change.key);
+  if (change.type === 'delete') return { type: 'delete', key };
+  return { type: 'set', key, value: change.value === null ? null : codec.decode(change.value, change.key) };
+}
+
+/**
+ * Returns the target behind the prefix of a view, as the store holds it. `bytes`: whether it may be bytes.
+ */
+export function storedTarget(base: string, target: string | Target<Bytes>, bytes: boolean): Target {
+  const given: { key?: Bytes; prefix?: Bytes } = typeof target === 'string' ? { key: target } : target;
+  const name = given?.key ?? given?.prefix;
+  if (name === undefined || (typeof name !== 'string' && !bytes))
+    throw invalidArgument(
+      'watch',
+      target,
+      'a key, { key } or { prefix }, as text; bytes need { buffers: true }',
+    );
+  const { key, prefix } = checked('watch', given, ['key', 'prefix']);
+  if (key !== undefined && prefix !== undefined)
+    throw invalidArgument('watch', target, 'only one of key and prefix');
+  return key === undefined ? { prefix: base + toStored(name) } : { key: base + toStored(name) };
+}
+
+/**
+ * Targets and changes are byte strings here. A change costs one lookup for each length of watched prefixes.
+ */
+export class Watchers {
+  /** Called when a watcher has come or gone. */
+  onSize: ((size: number) => void) | null = null;
+  readonly #all = new Set<Watcher>();
+  /** By the length of the prefix, then by the prefix. Whole keys have the length `Infinity`. */
+  readonly #tables = new Map<number, Map<string, Set<Watcher>>>();
+
+  get size(): number {
+    return this.#all.size;
+  }
+
+  /**
+   * Returns an iterator over all changes from now on. Changes before the first call of `next` are included.
+   */
+  add(
+    target: Target,
+    { signal, buffer = BUFFER_DEFAULT }: WatchOptions,
+    decoders: Decoders,
+  ): AsyncIterableIterator<Decoded> {
+    if (!Number.isInteger(buffer) || buffer < 1)
+      throw invalidArgument('buffer', buffer, 'a whole number from 1 on');
+    if (signal && typeof signal.addEventListener !== 'function')
+      throw invalidArgument('signal', signal, 'an AbortSignal');
+    const [name, length] = 'key' in target ? [target.key, Infinity] : [target.prefix, target.prefix.length];
+    const table = this.#tables.get(length) ?? new Map<string, Set<Watcher>>();
+    const group = table.get(name) ?? new Set();
+    const abort = (): void => watcher.end(null);
+    const watcher = new Watcher(decoders, buffer, () => {
+      this.#all.delete(watcher);
+      this.onSize?.(this.size);
+      group.delete(watcher);
+      if (group.size === 0) table.delete(name);
+      if (table.size === 0) this.#tables.delete(length);
+      signal?.removeEventListener('abort', abort);
+    });
+    this.#all.add(watcher);
+    this.onSize?.(this.size);
+    this.#tables.set(length, table.set(name, group.add(watcher)));
+    if (signal?.aborted === true) abort();
+    else signal?.addEventListener('abort', abort);
+    return watcher;
+  }
+
+  tell(change: Change): void {
+    if (change.type === 'clear') for (const watcher of this.#all) watcher.tell(change);
+    else
+      for (const [length, table] of this.#tables)
+        for (const watcher of table.get(change.key.slice(0, length)) ?? []) watcher.tell(change);
+  }
+
+  /** Ends all watchers, because no more changes follow. */
+  close(): void {
+    for (const watcher of this.#all) watcher.end(null);
+  }
+}
+
+class Watcher implements AsyncIterableIterator<Decoded> {
+  readonly #decoders: Decoders;
+  readonly #buffer: number;
+  readonly #left: () => void;
+  readonly #kept: Change[] = [];
+  /** Callers of `next` that wait for a change. */
+  readonly #asking: ((next: IteratorResult<Change>) => void)[] = [];
+  /** The error that ended the watcher; null if it ended without one; undefined while it is active. */
+  #end: StoreError | null | undefined;
+
+  constructor(decoders: Decoders, buffer: number, left: () => void) {
+    this.#decoders = decoders;
+    this.#buffer = buffer;
+    this.#left = left;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  tell(change: Change): void {
+    if (this.#end !== undefined) return;
+    const asking = this.#asking.shift();
+    if (asking !== undefined) asking({ done: false, value: change });
+    else if (this.#kept.length < this.#buffer) this.#kept.push(change);
+    else
+      this.end(
+        new StoreError(
+          'OVERFLOW',
+          `${this.#buffer} changes were not taken in time; begin anew, or with a larger buffer`,
+        ),
+      );
+  }
+
+  async next(): Promise<IteratorResult<Decoded>> {
+    const next = await this.#next();
+    try {
+      return next.done === true ? next : { done: false, value: decoded(next.value, this.#decoders) };
+    } catch (error) {
+      // A loop does not end its iterator after an error of the iterator itself.
+      await this.return();
+      throw error;
+    }
+  }
+
+  #next(): Promise<IteratorResult<Change>> {
+    const change = this.#kept.shift();
+    if (change !== undefined) return Promise.resolve({ done: false, value: change });
+    if (this.#end === undefined) return new Promise((resolve) => this.#asking.push(resolve));
+    const why = this.#end;
+    this.#end = null;
+    return why === null ? Promise.resolve({ done: true, value: undefined }) : Promise.reject(why);
+  }
+
+  return(): Promise<IteratorResult<Change>> {
+    this.#kept.length = 0;
+    this.end(null);
+    this.#end = null;
+    return Promise.resolve({ done: true, value: undefined });
+  }
+
+  end(why: StoreError | null): void {
+    if (this.#end !== undefined) return;
+    this.#end = why;
+    this.#left();
+    for (const resolve of this.#asking.splice(0)) resolve({ done: true, value: undefined });
+  }
+}

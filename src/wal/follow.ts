@@ -1,0 +1,275 @@
+/**
+ * Follows a log that another process writes, without a lock and without changing a byte. Only for logs whose
+ * entries are never replaced: those of the library.
+ *
+ * Each reading first opens all files that it needs, so compaction can't take them away. It continues after
+ * the last batch that it has seen, and ends before the first incomplete one. Where the log does not continue
+ * from there, the reader restarts from the newest snapshot. A file that changes while it is read can look
+ * damaged, so only damage that stays is reported.
+ */
+import { join } from 'node:path';
+import type { Entry } from '../raft/types.ts';
+import { corrupt, CorruptError, ioError, isMissing, WalError } from './errors.ts';
+import { readHardState } from './hard-state.ts';
+import { checkOwner, type Owner, type Ownership, readIdentity } from './identity.ts';
+import { nodeStorage } from './node-storage.ts';
+import { decodeRecord, recordBytes, RecordKind } from './record.ts';
+import { scanBehind } from './replay.ts';
+import { DATA_START, isZero, readHead, readRing, type SegmentHead, sequenceOf } from './segment.ts';
+import { readBlocks, readFooter, verifySnapshot } from './snapshot-file.ts';
+import { isSnapshotName } from './snapshots.ts';
+import { alignToSector, readExactly, SECTOR_BYTES, type Storage, type StorageFile } from './storage.ts';
+
+/** Readings that must find damage before it is reported. */
+const DAMAGED_READINGS_MAX = 3;
+/** Readings that may lose a file between listing and opening it. They cost little. */
+const READINGS_MAX = 100;
+
+export interface Following {
+  /** Everything received so far is void. */
+  restart(): void;
+  /** Receives the newest snapshot after a restart, if there is one. */
+  snapshot(bytes: number, blocks: AsyncIterable<Buffer>): Promise<void>;
+  /** Receives the next entries, which were written together. */
+  batch(entries: readonly Entry[]): void;
+}
+
+interface Segment {
+  readonly name: string;
+  readonly file: StorageFile;
+  readonly head: SegmentHead;
+}
+
+/** The place after the last batch that was read. */
+interface Cursor {
+  segment: Segment;
+  offset: number;
+  batch: number;
+  /** The CRC of the last record, and its offset; 0 before the first batch of the segment. */
+  chain: number;
+  chainAt: number;
+  /** The last entry that the reader has. After a snapshot it may be ahead of the place. */
+  index: number;
+}
+
+export class LogFollower {
+  readonly #directory: string;
+  readonly #owner: Owner;
+  readonly #storage: Storage;
+  /** Between readings only the file of the cursor, whose end must stay readable after a compaction. */
+  readonly #open = new Set<StorageFile>();
+  #cursor: Cursor | null = null;
+  #incarnation = '';
+
+  constructor(directory: string, owner: Owner, storage: Storage = nodeStorage) {
+    this.#directory = directory;
+    this.#owner = owner;
+    this.#storage = storage;
+  }
+
+  /** Passes on at least everything that was written before the call. One call at a time. */
+  async read(reader: Following): Promise<void> {
+    for (let readings = 1, damaged = 0; ; readings++) {
+      try {
+        return await this.#read(reader);
+      } catch (error) {
+        const mayPass = error instanceof CorruptError ? ++damaged < DAMAGED_READINGS_MAX : isMissing(error);
+        if (mayPass && readings < READINGS_MAX) continue;
+        this.#cursor = null;
+        throw error instanceof Error && 'errno' in error ? ioError('read', this.#directory, error) : error;
+      } finally {
+        await this.#closeUnused();
+      }
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#cursor = null;
+    await this.#closeUnused();
+  }
+
+  async #read(reader: Following): Promise<void> {
+    const owners = await readIdentity(this.#storage, this.#directory);
+    checkOwner(this.#directory, owners.identity, this.#owner);
+    if (owners.identity.incarnation !== this.#incarnation) this.#cursor = null;
+    this.#incarnation = owners.identity.incarnation;
+    if (this.#cursor !== null && (await this.#continue(this.#cursor, owners, reader))) return;
+    this.#cursor = null;
+    await this.#restart(owners, reader);
+  }
+
+  /** Returns false if the log does not continue at the cursor. */
+  async #continue(cursor: Cursor, owners: Ownership, reader: Following): Promise<boolean> {
+    const segments = await this.#segments(owners, cursor.segment.head.sequence);
+    const [first] = segments;
+    if (first === undefined) return false;
+    if (first.name === cursor.segment.name) {
+      cursor.segment = first;
+      segments.shift();
+    }
+    // A writer whose disk was full overwrites its last batch.
+    const { segment, chain, chainAt } = cursor;
+    if (chainAt !== 0 && (await readExactly(segment.file, chainAt, chainAt + 4)).readUInt32LE() !== chain)
+      return false;
+    return this.#advance(cursor, segments, reader);
+  }
+
+  async #restart(owners: Ownership, reader: Following): Promise<void> {
+    const directory = this.#directory;
+    if ((await readHardState(this.#storage, directory)).newest?.state.recovering === true)
+      throw new WalError('WAL_CORRUPT', `${directory}: the end of the log was lost, and entries with it`);
+    // Segments first: a snapshot is complete before the log that it covers is removed.
+    const segments = await this.#segments(owners, 0);
+    const [first, ...later] = segments.slice(
+      Math.max(
+        0,
+        segments.findLastIndex(({ head }) => head.begins),
+      ),
+    );
+    if (first === undefined) throw corrupt(directory, 0, 'there is no segment of the log', 'all entries');
+    reader.restart();
+    const index = await this.#snapshot(reader);
+    const { after } = first.head;
+    if (index < after.index)
+      throw corrupt(
+        directory,
+        0,
+        'no sound snapshot reaches the log',
+        `entries ${index + 1} to ${after.index}`,
+      );
+    this.#cursor = { ...startOf(first), index };
+    if (!(await this.#advance(this.#cursor, later, reader)))
+      throw this.#damage(this.#cursor, 'the next segment does not follow');
+  }
+
+  /** Passes on the newest sound snapshot; returns its index, or 0. */
+  async #snapshot(reader: Following): Promise<number> {
+    const names = (await this.#storage.list(this.#directory)).filter(isSnapshotName);
+    for (const name of names.sort().reverse()) {
+      const path = join(this.#directory, name);
+      const file = await this.#openFile(name);
+      try {
+        await verifySnapshot(file, path);
+      } catch (error) {
+        if (error instanceof CorruptError) continue;
+        throw error;
+      }
+      const { meta, blocksEnd } = await readFooter(file, path);
+      await reader.snapshot(blocksEnd, readBlocks(file, path, blocksEnd));
+      return meta.index;
+    }
+    return 0;
+  }
+
+  /** Reads the cursor's segment and the later ones. Returns false at one that does not follow. */
+  async #advance(cursor: Cursor, later: readonly Segment[], reader: Following): Promise<boolean> {
+    let sealed = await this.#batches(cursor, reader);
+    for (const segment of later) {
+      const { begins, sequence, chain } = segment.head;
+      if (begins || sequence !== cursor.segment.head.sequence + 1 || chain !== cursor.chain) return false;
+      Object.assign(cursor, startOf(segment));
+      sealed = await this.#batches(cursor, reader);
+    }
+    if (sealed && (await this.#segmentNames(cursor.segment.head.sequence + 1)).length === 0)
+      throw this.#damage(cursor, 'the segment after this one is missing');
+    return true;
+  }
+
+  /** Reads the complete batches after the cursor. Returns whether the segment has a successor. */
+  async #batches(cursor: Cursor, reader: Following): Promise<boolean> {
+    const { file, head } = cursor.segment;
+    // Read before the batches, so every batch that the ring names is complete.
+    const { newest } = readRing(await readExactly(file, 0, DATA_START), head.sequence);
+    const size = await file.size();
+    const base = cursor.offset;
+    if (base < size && !isZero(await readExactly(file, base, Math.min(size, base + SECTOR_BYTES)))) {
+      const bytes = await readExactly(file, base, size);
+      for (
+        let entries = nextBatch(bytes, base, cursor);
+        entries !== null;
+        entries = nextBatch(bytes, base, cursor)
+      )
+        reader.batch(entries);
+      if (!isZero(bytes.subarray(cursor.offset - base))) await this.#checkEnd(cursor, size);
+    }
+    if ((newest?.batch ?? 0) > cursor.batch)
+      throw this.#damage(cursor, `batch ${cursor.batch + 1} is damaged`);
+    return newest?.sealed === true;
+  }
+
+  /** Throws if the batch at the cursor is still incomplete after a later batch has called it durable. */
+  async #checkEnd(cursor: Cursor, size: number): Promise<void> {
+    const {
+      segment: { file, head },
+      offset,
+      batch,
+    } = cursor;
+    if (!scanBehind(await readExactly(file, 0, size), offset, head.sequence, batch + 1).proves) return;
+    if (nextBatch(await readExactly(file, offset, size), offset, { ...cursor }) === null)
+      throw this.#damage(cursor, `batch ${batch + 1} is damaged`);
+  }
+
+  #damage({ segment, offset, index }: Cursor, what: string): CorruptError {
+    return corrupt(join(this.#directory, segment.name), offset, what, `entries from ${index + 1} on`);
+  }
+
+  async #segmentNames(from: number): Promise<string[]> {
+    return (await this.#storage.list(this.#directory))
+      .filter((name) => (sequenceOf(name) ?? -1) >= from)
+      .sort();
+  }
+
+  /** Opens the segments from a sequence number on. */
+  async #segments(owners: Ownership, from: number): Promise<Segment[]> {
+    const segments: Segment[] = [];
+    for (const name of await this.#segmentNames(from)) {
+      const file = await this.#openFile(name);
+      const found = await readHead(file, name, owners);
+      if (found.head === null) throw corrupt(join(this.#directory, name), 0, found.why, 'its entries');
+      segments.push({ name, file, head: found.head });
+    }
+    return segments;
+  }
+
+  async #openFile(name: string): Promise<StorageFile> {
+    const file = await this.#storage.open(join(this.#directory, name), 'read');
+    this.#open.add(file);
+    return file;
+  }
+
+  async #closeUnused(): Promise<void> {
+    for (const file of this.#open) {
+      if (file === this.#cursor?.segment.file) continue;
+      this.#open.delete(file);
+      await file.close();
+    }
+  }
+}
+
+function startOf(segment: Segment): Omit<Cursor, 'index'> {
+  return { segment, offset: DATA_START, batch: segment.head.batch, chain: segment.head.chain, chainAt: 0 };
+}
+
+/**
+ * Moves the cursor past the next batch and returns its new entries; null if there is no complete batch.
+ * `bytes`: the segment from `base` on.
+ */
+function nextBatch(bytes: Buffer, base: number, cursor: Cursor): Entry[] | null {
+  const entries: Entry[] = [];
+  for (let { offset, chain } = cursor; ; ) {
+    const record = decodeRecord(bytes, offset - base, cursor.segment.head.sequence, base);
+    if (record?.chain !== chain) return null;
+    const following = offset + recordBytes(record.payload.length);
+    chain = record.crc;
+    if (record.kind === RecordKind.entry && record.index > cursor.index) entries.push(record);
+    if (record.kind === RecordKind.end) {
+      cursor.offset = alignToSector(following);
+      cursor.batch++;
+      cursor.chain = chain;
+      cursor.chainAt = offset;
+      cursor.index = Math.max(cursor.index, record.index);
+      return entries;
+    }
+    offset = following;
+  }
+}
