@@ -20,7 +20,7 @@ import { DEFAULT_CLIENT_ADDRESS } from './transfer/addresses.ts';
 import type { Credentials } from './transfer/node-link.ts';
 import { note } from './visible.ts';
 
-const ADDRESS = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/]*):\d+$/;
+const ADDRESS = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/]*):\d+$|^\d+$|^redis:\/\//;
 const REPL_OPTIONS_WITH_VALUES: ReadonlySet<string> = new Set([
   '--file',
   '--user',
@@ -40,6 +40,10 @@ export async function run(argv: readonly string[], prepare?: PrepareProcess): Pr
   const kvorum = program(prepare);
   if (checks) exitAsUnknown(kvorum);
   try {
+    if (/^--?file(?:=|$)/.test(argv[2] ?? ''))
+      throw new CommandError(
+        `--file is an option of repl; did you mean: kvorum repl ${argv.slice(2).join(' ')}`,
+      );
     await kvorum.parseAsync(withReplOptionsFirst(argv));
   } catch (error) {
     if (!(error instanceof ConfigError) && !(error instanceof CommandError)) throw error;
@@ -165,7 +169,10 @@ function replCommand(): Command {
     )
     .argument('[host:port]', 'a server, any node of a cluster (default: 127.0.0.1:6380)')
     .argument('[command...]', 'one command and its arguments')
-    .option('--file <file>', 'use the data of this file instead of a server; -file works, too')
+    .option(
+      '--file <file>',
+      'use the data of this file, or of a directory of the library, instead of a server; -file works, too',
+    )
     .option('--user <name>', 'user that the password belongs to', 'default')
     .option(
       '--password-file <file>',

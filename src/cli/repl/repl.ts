@@ -1,5 +1,6 @@
 /** `kvorum repl`: runs commands that are typed, piped or given at once, on a server or over a file. */
 import { readFileSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 
@@ -21,7 +22,7 @@ import { bytesOf } from './words.ts';
 const DEFAULT_ADDRESS: Address = { host: '127.0.0.1', port: 6380 };
 
 export interface ReplOptions {
-  /** A server, or a file. */
+  /** A server, or a file or directory. */
   readonly address: Address | string;
   readonly user: string;
   readonly passwordFile: string | null;
@@ -41,13 +42,26 @@ export function replTarget(
 ): Pick<ReplOptions, 'address' | 'words'> {
   if (file !== null) return { address: file, words: first === undefined ? [] : [first, ...others] };
   if (first === undefined) return { address: DEFAULT_ADDRESS, words: [] };
-  const address = addressOf(first, DEFAULT_ADDRESS.host);
+  const address = addressOf(withoutScheme(first), DEFAULT_ADDRESS.host);
   if (address !== null) return { address, words: others };
-  if (others.length === 0 && !commandTable.has(first.toLowerCase()))
+  // The URL is not repeated, because it may hold a password.
+  if (first.includes('://'))
+    throw new CommandError(
+      'of URLs only redis://host:port is taken; give host:port, with --user, KVORUM_PASSWORD and --tls as needed, and SELECT for a database',
+    );
+  // Another unknown word may be the command of a newer server.
+  const isAddress = /^\d|^localhost$|[:/]/.test(first) || commandTable.has(others[0]?.toLowerCase() ?? '');
+  if ((others.length === 0 || isAddress) && !commandTable.has(first.toLowerCase()))
     throw new CommandError(
       `"${first}" is neither host:port nor a command; for example: kvorum repl 127.0.0.1:6380`,
     );
   return { address: DEFAULT_ADDRESS, words: [first, ...others] };
+}
+
+/** Turns a port alone, and a plain URL of Redis, into `host:port`. */
+function withoutScheme(text: string): string {
+  if (/^\d+$/.test(text)) return `:${text}`;
+  return /^redis:\/\/([^@/]+)(?:\/0?)?$/.exec(text)?.[1] ?? text;
 }
 
 export async function repl(options: ReplOptions): Promise<void> {
@@ -56,6 +70,11 @@ export async function repl(options: ReplOptions): Promise<void> {
 
 async function targetOf({ address, user, passwordFile }: ReplOptions): Promise<Target> {
   if (typeof address === 'string') {
+    const found = await stat(address).catch(() => null);
+    if (found?.isDirectory() ?? address.endsWith('/')) {
+      const { DirectoryTarget } = await import('./directory-target.ts');
+      return DirectoryTarget.open(address);
+    }
     const { FileTarget } = await import('./file-target.ts');
     return FileTarget.open(address);
   }

@@ -1,0 +1,82 @@
+/**
+ * A session over the directory of a store of the library. Every write is durable before its reply. While a
+ * program has the directory open, the session only reads.
+ */
+import { readdir } from 'node:fs/promises';
+import { StoreError } from '../../embedded/errors.ts';
+import { holdsData } from '../../embedded/journal.ts';
+import { open, type Store } from '../../embedded/store.ts';
+import type { Described } from '../../server/commands/hints.ts';
+import { CommandError } from '../command-error.ts';
+import type { Reply } from './reply.ts';
+import { plain } from './show.ts';
+import { asCommandError, GOODBYE, StoreCommands, word } from './store-commands.ts';
+import type { Listener, Outcome, Target } from './target.ts';
+import { bytesOf } from './words.ts';
+
+export class DirectoryTarget implements Target {
+  readonly prompt = '> ';
+  readonly show: (reply: Reply) => string = plain;
+  readonly spaced: boolean = true;
+  readonly extraWords: readonly Described[] = [
+    word('SNAPSHOT', 'Writes a snapshot and shortens the log'),
+    word('EXIT', 'Ends the session'),
+  ];
+  readonly #store: Store;
+  readonly #commands: StoreCommands;
+  readonly #notice: string | null;
+
+  private constructor(store: Store, notice: string | null) {
+    this.#store = store;
+    this.#commands = new StoreCommands(store, () => {});
+    this.#notice = notice;
+  }
+
+  static async open(directory: string): Promise<DirectoryTarget> {
+    if (!(await holdsData(directory)) && (await readdir(directory).catch(() => [])).length > 0)
+      throw new CommandError(
+        `${directory} holds other files and no store; expected a file, the directory of a store, or an empty directory`,
+      );
+    try {
+      // Without `timestamps`, a snapshot would drop the times of a program that keeps them.
+      return new DirectoryTarget(await open({ directory, persistence: 'wal', timestamps: true }), null);
+    } catch (error) {
+      if (!(error instanceof StoreError) || error.code !== 'LOCKED') refuse(error);
+      const store = await open({ directory, readOnly: true, refreshInterval: 0 }).catch(refuse);
+      return new DirectoryTarget(store, `${directory} is open in another process; this session only reads`);
+    }
+  }
+
+  async start({ onNotice }: Pick<Listener, 'onNotice'>): Promise<void> {
+    if (this.#notice !== null) onNotice(bytesOf(this.#notice));
+  }
+
+  async run(words: readonly string[]): Promise<Outcome> {
+    const alone = words.length === 1 ? words[0]?.toLowerCase() : null;
+    if (alone === 'exit' || alone === 'quit') return { kind: 'ended', text: await this.end() };
+    if (alone === 'snapshot') {
+      const { path } = await this.#store.snapshot().catch(refuse);
+      return { kind: 'said', text: bytesOf(`Saved snapshot to ${path}`) };
+    }
+    await this.#store.refresh().catch(refuse);
+    const reply = this.#commands.reply(words);
+    await this.#store.flush().catch(refuse);
+    return { kind: 'reply', reply };
+  }
+
+  interrupt(): void {}
+
+  async end(): Promise<string> {
+    await this.#store.close().catch(refuse);
+    return GOODBYE;
+  }
+
+  close(): void {
+    // Each write has reported its own failure.
+    this.#store.close().catch(() => undefined);
+  }
+}
+
+function refuse(error: unknown): never {
+  throw asCommandError(error);
+}
