@@ -1,28 +1,31 @@
 /**
  * Tries the package as it would be published. Packs it, checks it with publint and arethetypeswrong, and
- * installs it in a directory of its own. There a program is type-checked against its declarations and run,
- * and a node is started. Prints one line per step; ends with the output of the first step that fails.
+ * installs it outside of the checkout, from the package and from a git URL. A program is type-checked against
+ * its declarations. The program and a node run on this Node and on the oldest one; the program also on Bun
+ * and Deno. The oldest Node installs; with `--newest`, this one does. Prints one line per step; ends with the
+ * output of the first step that fails.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
   copyFileSync,
   cpSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
-  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { NODE_MIN } from '../src/embedded/runtime.ts';
 
 const ROOT = join(import.meta.dirname, '..');
 const TOOLS = join(ROOT, 'node_modules/.bin');
-const PROGRAM = 'program.ts';
+const QUIETLY = ['--no-audit', '--no-fund', '--prefer-offline'];
 const START_MS_MAX = 30_000;
 
 /** Files that a package may hold. */
@@ -40,8 +43,37 @@ const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as
 const directory = mkdtempSync(join(tmpdir(), 'kvorum-package-'));
 const started = performance.now();
 
-function run(command: string, args: readonly string[], cwd: string = directory): string {
-  return execFileSync(command, args, { cwd, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] });
+const [PACKED, CLONED, RUNTIMES] = [project('packed'), project('cloned'), project('runtimes')];
+const OLDEST = join(RUNTIMES, 'node_modules/oldest/bin/node');
+const INSTALLER = process.argv.includes('--newest') ? process.execPath : OLDEST;
+
+function project(name: string): string {
+  const path = join(directory, name);
+  mkdirSync(path);
+  writeFileSync(join(path, 'package.json'), '{ "private": true, "type": "module" }\n');
+  return path;
+}
+
+/** Returns an environment in which `node` is the given program, and no runtime reports to its makers. */
+function environment(node: string): NodeJS.ProcessEnv {
+  const others = (process.env['PATH'] ?? '').split(delimiter).filter((path) => path !== TOOLS);
+  const PATH = [dirname(node), ...others].join(delimiter);
+  return {
+    ...process.env,
+    PATH,
+    DENO_NO_UPDATE_CHECK: '1',
+    DENO_DIR: join(directory, 'deno'),
+    DO_NOT_TRACK: '1',
+  };
+}
+
+function run(command: string, args: readonly string[], cwd = PACKED, node = process.execPath): string {
+  return execFileSync(command, args, {
+    cwd,
+    env: environment(node),
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
 }
 
 async function step(what: string, work: () => string | Promise<string>): Promise<void> {
@@ -53,7 +85,7 @@ async function step(what: string, work: () => string | Promise<string>): Promise
 /** Packs the built files, without building again. */
 function pack(): string {
   run('npm', ['pack', '--ignore-scripts', '--pack-destination', directory], ROOT);
-  const [tarball = ''] = readdirSync(directory);
+  const tarball = readdirSync(directory).find((name) => name.endsWith('.tgz')) ?? '';
   return join(directory, tarball);
 }
 
@@ -67,39 +99,79 @@ function lookThrough(tarball: string): string {
   return `${files.length} files`;
 }
 
-/** Tries an installation from git: npm takes the sources, runs only `prepare`, and packs the result. */
-function packFromGit(): string {
-  const clone = join(directory, 'clone');
-  for (const name of ['package.json', 'tsconfig.json', 'tsconfig.build.json', 'src'])
-    cpSync(join(ROOT, name), join(clone, name), { recursive: true });
-  symlinkSync(join(ROOT, 'node_modules'), join(clone, 'node_modules'));
-  run('npm', ['run', 'prepare'], clone);
-  const packed = run('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], clone);
-  for (const file of ['dist/cli/main.js', 'dist/embedded/index.js'])
-    if (!packed.includes(`"${file}"`)) throw new Error(`${file} is missing in the package`);
+/** Installs the binaries behind the packages `node`, `bun` and `deno`, which need no install scripts. */
+function installRuntimes(): string {
+  const { platform, arch } = process;
+  const packages = [
+    `oldest@npm:node-${platform}-${arch}@${NODE_MIN}.0`,
+    `too-old@npm:node-${platform}-${arch}@18.20.8`,
+    `bun@npm:@oven/bun-${platform}-${arch === 'arm64' ? 'aarch64' : arch}@1.5.0`,
+    `deno@npm:@deno/${platform}-${arch}${platform === 'linux' ? '-glibc' : ''}@2.9.6`,
+  ];
+  run('npm', ['install', ...QUIETLY, '--ignore-scripts', '--no-bin-links', ...packages], RUNTIMES);
   return '';
 }
 
+/** npm takes the sources, installs their tools, runs only `prepare`, and packs the result. */
+function installFromGit(): string {
+  const repository = join(directory, 'repository');
+  for (const name of [
+    '.gitignore',
+    'package.json',
+    'package-lock.json',
+    'tsconfig.json',
+    'tsconfig.build.json',
+    'src',
+  ])
+    cpSync(join(ROOT, name), join(repository, name), { recursive: true });
+  const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost'];
+  for (const args of [['init'], ['add', '.'], ['commit', '--no-gpg-sign', '-m', 'Sources']])
+    run('git', [...author, ...args], repository);
+  run('npm', ['install', ...QUIETLY, `git+file://${repository}`], CLONED, INSTALLER);
+  return '';
+}
+
+/** Fails if a dependency asks for a newer Node. */
 function install(tarball: string): string {
-  writeFileSync(join(directory, 'package.json'), '{ "private": true, "type": "module" }\n');
   const types = `@types/node@${manifest.devDependencies['@types/node']}`;
-  const quietly = ['--no-audit', '--no-fund', '--ignore-scripts', '--prefer-offline'];
-  run('npm', ['install', ...quietly, tarball, types]);
+  run(
+    'npm',
+    ['install', ...QUIETLY, '--ignore-scripts', '--engine-strict', tarball, types],
+    PACKED,
+    INSTALLER,
+  );
+  return run(INSTALLER, ['--version']).trim();
+}
+
+function compileProgram(): string {
+  copyFileSync(join(ROOT, 'test/package/program.ts'), join(PACKED, 'program.ts'));
+  // Without `skipLibCheck`, the package's own declarations are checked, too.
+  const compilerOptions = { module: 'nodenext', target: 'es2023', strict: true, skipLibCheck: false };
+  writeFileSync(join(PACKED, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['program.ts'] }));
+  run(join(TOOLS, 'tsc'), ['-p', PACKED]);
+  copyFileSync(join(PACKED, 'program.js'), join(CLONED, 'program.js'));
   return '';
 }
 
-function runProgram(): string {
-  copyFileSync(join(ROOT, 'test/package', PROGRAM), join(directory, PROGRAM));
-  const compilerOptions = {
-    module: 'nodenext',
-    strict: true,
-    noEmit: true,
-    // Checks the package's own declarations, too.
-    skipLibCheck: false,
-  };
-  writeFileSync(join(directory, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: [PROGRAM] }));
-  run(join(TOOLS, 'tsc'), ['-p', directory]);
-  return run(process.execPath, [PROGRAM]);
+function runProgram(runtime: string, args: readonly string[], cwd = PACKED): string {
+  rmSync(join(cwd, 'library'), { recursive: true, force: true });
+  return says(run(runtime, [...args, 'program.js'], cwd), 'done');
+}
+
+function says(output: string, expected: string): string {
+  if (!output.includes(expected)) throw new Error(`expected "${expected}", got: ${output}`);
+  return '';
+}
+
+/** Opens a store on a Node that is too old, and in a bundle for browsers. */
+function refuseOthers(): string {
+  writeFileSync(
+    join(PACKED, 'try.js'),
+    "import('kvorum').then(({ open }) => open()).catch(({ message }) => console.log(message));",
+  );
+  says(run(join(RUNTIMES, 'node_modules/too-old/bin/node'), ['try.js']), `needs Node ${NODE_MIN}`);
+  run(join(TOOLS, 'rolldown'), ['try.js', '--platform', 'browser', '--dir', 'bundle']);
+  return says(run(process.execPath, ['bundle/try.js']), 'this bundle is for browsers');
 }
 
 function askVersion(): string {
@@ -110,18 +182,27 @@ function askVersion(): string {
 }
 
 /** Starts a node of the package and runs a script on it: that is what the dependencies are needed for. */
-async function serve(): Promise<string> {
+async function serve(runtime: string, cwd: string): Promise<string> {
   const [port, httpPort] = [await freePort(), await freePort()];
-  const kvorum = join(directory, 'node_modules/.bin/kvorum');
+  const kvorum = join(cwd, 'node_modules/.bin/kvorum');
   const ports = ['--port', String(port), '--http-port', String(httpPort)];
   const args = ['serve', ...ports, '--data-dir', 'node'];
-  const node = spawn(kvorum, args, { cwd: directory, stdio: ['ignore', 'ignore', 'inherit'] });
+  const node = spawn(kvorum, args, {
+    cwd,
+    env: environment(runtime),
+    stdio: ['ignore', 'ignore', 'inherit'],
+  });
   try {
     await ready(httpPort, node);
     const page = await (await fetch(`http://127.0.0.1:${httpPort}/console/app.js`)).text();
     if (!page.includes('v1/console/')) throw new Error(`the console is not served: ${page}`);
     const script = "return redis.call('SET', KEYS[1], ARGV[1])";
-    const answer = run(kvorum, ['repl', `127.0.0.1:${port}`, 'EVAL', script, '1', 'key', 'value']).trim();
+    const answer = run(
+      kvorum,
+      ['repl', `127.0.0.1:${port}`, 'EVAL', script, '1', 'key', 'value'],
+      cwd,
+      runtime,
+    ).trim();
     if (answer !== 'OK') throw new Error(`the script answered ${answer}, not OK`);
     return '';
   } finally {
@@ -155,11 +236,24 @@ try {
   await step('publint', () => run(join(TOOLS, 'publint'), ['--strict', tarball]) && '');
   const types = ['--profile', 'esm-only', '--no-definitely-typed'];
   await step('are the types wrong', () => run(join(TOOLS, 'attw'), [tarball, ...types]) && '');
-  await step('can be made from git', packFromGit);
-  await step('installs', () => install(tarball));
-  await step('a program type-checks and runs', runProgram);
+  await step('other runtimes', installRuntimes);
+  await step('installs from the package', () => install(tarball));
+  await step('installs from a git URL', installFromGit);
+  await step('a program type-checks', compileProgram);
   await step('npx kvorum --version', askVersion);
-  await step('a node serves', serve);
+  for (const node of [OLDEST, process.execPath])
+    for (const [from, cwd] of Object.entries({ package: PACKED, git: CLONED })) {
+      const where = `Node ${run(node, ['--version']).trim()}, from ${from}`;
+      await step(`${where}: the program runs`, () => runProgram(node, [], cwd));
+      await step(`${where}: a node serves`, () => serve(node, cwd));
+    }
+  await step('an older Node and a browser learn what they lack', refuseOthers);
+  await step('Bun: the program runs', () =>
+    runProgram(join(RUNTIMES, 'node_modules/bun/bin/bun'), ['--no-install']),
+  );
+  await step('Deno: the program runs', () =>
+    runProgram(join(RUNTIMES, 'node_modules/deno/deno'), ['run', '-A', '--cached-only']),
+  );
 } catch (error) {
   const { stdout = '', stderr = '' } = error as { stdout?: string; stderr?: string };
   console.error(`${stdout}${stderr}${String(error)}`);

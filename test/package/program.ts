@@ -4,8 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { type Change, CommandError, open, Store, StoreError, type StoreOptions } from 'kvorum';
+import { KeyvKvorum } from 'kvorum/keyv';
 
-const options: StoreOptions = { directory: './library', sync: 'never' };
+const options: StoreOptions = { directory: './library', snapshotCompression: 'zstd' };
 const changes: Change[] = [];
 {
   await using store: Store = await open(options);
@@ -13,6 +14,7 @@ const changes: Change[] = [];
   store.on('change', (change: Change) => void changes.push(change));
   await store.set('user:1', 'Alice', { ttl: 60_000 });
   await store.batch().put('user:2', 'Bob').delete('user:3').write();
+  await store.snapshot();
   await store.sortedSet('scores').add('Alice', 1.5);
   assert.throws(
     () => store.execute(['LPUSH', 'user:1', 'x']),
@@ -30,3 +32,21 @@ assert.deepEqual(
   changes.map((change) => change.type),
   ['set', 'set', 'set'],
 );
+
+// What depends on the runtime: locks, asynchronous context, serializers, WebAssembly, the heap.
+await assert.rejects(open('./library'), { code: 'LOCKED' });
+await using reader = await open({ directory: './library', readOnly: true });
+const dates = store.view<Date>({ prefix: 'date:', encoding: 'v8' });
+await dates.transaction((tx) => tx.transaction((inner) => inner.list('all').push(new Date(5))));
+assert.equal(dates.list('all').at(0)?.getTime(), 5);
+await assert.rejects(
+  store.transaction((tx) => store.set('own', tx.get('own') ?? '')),
+  /its own function/,
+);
+store.execute(['EVAL', "return redis.call('SET', KEYS[1], 'Zoë')", 1, 'name']);
+await new KeyvKvorum(store).set('a', '1');
+await reader.refresh();
+assert.equal(reader.get('name'), 'Zoë');
+await using cache = await open();
+for (let at = 0; at < 20_000; at++) await cache.set(`key:${at}`, `${at}`.padEnd(10_000));
+console.log('done');
