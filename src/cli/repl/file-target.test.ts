@@ -13,6 +13,7 @@ test('an empty file is one that nothing was written to yet', async () => {
   writeFileSync(join(folder, 'data.json'), '');
   const target = await FileTarget.open(join(folder, 'data.json'));
   await target.run(['SET', 'a', '1']);
+  expect(await target.run(['SWAPDB', '0', '0'])).toMatchObject({ reply: { text: 'OK' } });
   await target.end();
   target.close();
   expect(JSON.parse(readFileSync(join(folder, 'data.json'), 'utf8'))).toMatchObject({ data: { a: '1' } });

@@ -4,6 +4,8 @@ import type { Store } from '../../embedded/store.ts';
 import { type Value, ValueReply } from '../../embedded/value-reply.ts';
 import type { Described } from '../../server/commands/hints.ts';
 import { resolve } from '../../server/commands/table.ts';
+import { withOneDatabase } from '../../store/commands/databases.ts';
+import { StateMachine } from '../../store/state-machine.ts';
 import { CommandError } from '../command-error.ts';
 import type { Reply } from './reply.ts';
 import { bytesOf } from './words.ts';
@@ -64,6 +66,13 @@ export class StoreCommands {
       if (command.kind === 'pure') {
         const reply = new ValueReply(name, true);
         command.answer(words, Date.now(), reply);
+        return replyOf(reply.result());
+      }
+      const answering = withOneDatabase.get(command.name);
+      if (answering !== undefined) {
+        // With one database, the reply does not depend on any key.
+        const reply = new ValueReply(name, true);
+        new StateMachine().read(answering, words, reply, 0);
         return replyOf(reply.result());
       }
       if (command.kind !== 'data')
