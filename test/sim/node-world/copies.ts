@@ -19,8 +19,9 @@ type Evaluate = (exports: object, require: (name: string) => unknown, math: Math
 
 /**
  * Modules that all copies share. For speed: the core and the log, which remember nothing outside their
- * objects, and the interpreter of scripts, which is compiled once. The heap is that of the simulator, and its
- * observers are never released. Failures are the simulator's own class.
+ * objects, and the interpreter of scripts, which is compiled once. A copy cannot load the packages for JSON.
+ * The heap is that of the simulator, and its observers are never released. Failures are the simulator's own
+ * class.
  */
 const COMMON =
   /\/src\/(raft|wal|memory)\/|\/src\/server\/version\.ts$|\/src\/store\/(scripts\/interpreter|json\/packages)\.ts$|\/test\/sim\/failure\.ts$/;

@@ -4,7 +4,8 @@ import { NodeCoverage, type NodeScenario } from './coverage.ts';
 import { type NodeRunResult, runNodes } from './run.ts';
 import { NodeWorld } from './world.ts';
 
-const SEEDS = Array.from({ length: 40 }, (_, at) => at + 1);
+/** In seed 56 the transfer of a snapshot fails. */
+const SEEDS = [...Array.from({ length: 40 }, (_, at) => at + 1), 56];
 const STEPS = 6000;
 /** Too rare for so few seeds; these scenarios have their own tests. */
 const RARE: readonly NodeScenario[] = [
