@@ -181,7 +181,7 @@ describe('a file', () => {
     expect((await repl(['--file', file, 'LRANGE', 'list', '0', '-1'], '', { cwd })).out).toBe('b\n');
     const { code, error } = await repl(['--file', file, 'SET', 'a', '1'], '', { cwd });
     expect(code).toBe(1);
-    expect(error).toContain('is the manifest of an append-only file, which is only read');
+    expect(error).toContain('or the manifest of an append-only file, which is only read');
     expect(readFileSync(join(cwd, file), 'utf8')).toBe(before);
   });
 

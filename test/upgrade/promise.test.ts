@@ -24,7 +24,10 @@ test('a program prints the same on both releases, and each reads the directories
   const [old, now] = [join(before.directory, 'program.ts'), join(import.meta.dirname, 'program.ts')];
   copyFileSync(now, old);
   // The second file declares methods of buffers for the sources of that release.
-  const project = { extends: join(ROOT, 'tsconfig.json'), include: ['program.ts', 'src/server/resp/latin1.ts'] };
+  const project = {
+    extends: join(ROOT, 'tsconfig.json'),
+    include: ['program.ts', 'src/server/resp/latin1.ts'],
+  };
   writeFileSync(join(before.directory, 'tsconfig.json'), JSON.stringify(project));
   await run(join(ROOT, 'node_modules/.bin/tsc'), ['-p', before.directory]);
   const output = (...args: string[]) => run(process.execPath, ['--conditions=kvorum-source', ...args]);

@@ -1,11 +1,10 @@
 /** Runs the commands of a session in a store of the library. */
 import { CommandError as Refusal, StoreError } from '../../embedded/errors.ts';
+import { answerWithOneDatabase } from '../../embedded/one-database.ts';
 import type { Store } from '../../embedded/store.ts';
 import { type Value, ValueReply } from '../../embedded/value-reply.ts';
 import type { Described } from '../../server/commands/hints.ts';
 import { resolve } from '../../server/commands/table.ts';
-import { withOneDatabase } from '../../store/commands/databases.ts';
-import { StateMachine } from '../../store/state-machine.ts';
 import { CommandError } from '../command-error.ts';
 import type { Reply } from './reply.ts';
 import { bytesOf } from './words.ts';
@@ -68,13 +67,8 @@ export class StoreCommands {
         command.answer(words, Date.now(), reply);
         return replyOf(reply.result());
       }
-      const answering = withOneDatabase.get(command.name);
-      if (answering !== undefined) {
-        // With one database, the reply does not depend on any key.
-        const reply = new ValueReply(name, true);
-        new StateMachine().read(answering, words, reply, 0);
-        return replyOf(reply.result());
-      }
+      const answer = answerWithOneDatabase(command.name, words);
+      if (answer !== undefined) return replyOf(answer);
       if (command.kind !== 'data')
         return {
           type: 'error',
