@@ -183,7 +183,8 @@ function askVersion(): string {
 
 /** Starts a node of the package and runs a script on it: that is what the dependencies are needed for. */
 async function serve(runtime: string, cwd: string): Promise<string> {
-  const [port, httpPort] = [await freePort(), await freePort()];
+  // Both are held at once, or the system may give the same port twice.
+  const [port, httpPort] = await Promise.all([freePort(), freePort()]);
   const kvorum = join(cwd, 'node_modules/.bin/kvorum');
   const ports = ['--port', String(port), '--http-port', String(httpPort)];
   const args = ['serve', ...ports, '--data-dir', 'node'];
@@ -224,6 +225,7 @@ async function ready(httpPort: number, node: ChildProcess): Promise<void> {
 async function freePort(): Promise<number> {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
+  await new Promise(setImmediate);
   const address = server.address();
   server.close();
   if (address === null || typeof address === 'string') throw new Error('no free port');
