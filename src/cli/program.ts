@@ -304,7 +304,7 @@ function clusterCommand(): Command {
 function importCommand(): Command {
   return new Command('import')
     .description(
-      'Import a data file into a cluster or a data directory. The whole file is checked before anything is written. Existing keys of the same names are replaced.',
+      'Import a data file into a cluster or a data directory. The whole file is checked before anything is written. Existing keys of the same names are replaced. But the commands of an append-only or command file are run, so importing it twice doubles counters and lists.',
     )
     .argument('<file>', 'the file; for append-only files from Redis 7 on, their directory or manifest')
     .addOption(formatOption('recognised by the name and the beginning of the file').choices(IMPORT_FORMATS))
@@ -314,8 +314,9 @@ function importCommand(): Command {
     .addOption(passwordOption())
     .option(
       '--db <number|all>',
-      'put only this database, or all, into database 0 (default: each key keeps its database)',
+      'take only this database of the file, or merge all (default: each key keeps its database)',
     )
+    .option('--to-db <number>', 'put the keys into this database of the target (default with --db: 0)')
     .option('--encoding <name>', 'of a text file, such as windows-1252 (default: UTF-8 or UTF-16)')
     .option(
       '--key <name>',
@@ -368,6 +369,7 @@ export interface ImportFlags extends CredentialFlags, TextOptions {
   readonly into?: string;
   readonly db?: string;
   readonly lossy?: true;
+  readonly toDb?: string;
   readonly tornEnd?: true;
 }
 

@@ -10,6 +10,8 @@ import { rdbEncoder } from '../formats/rdb/encoder.ts';
 import { withFooter } from '../formats/rdb/parts.ts';
 import { portable } from '../formats/rdb/values.ts';
 import { ownObjection } from '../formats/replay/checks.ts';
+import { HeldDeadlines } from '../formats/replay/deadlines.ts';
+import { MergedNames } from '../formats/replay/merged-names.ts';
 import { encodeCommand } from '../formats/resp.ts';
 import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../store/entry-format.ts';
 import { StateMachine } from '../store/state-machine.ts';
@@ -68,7 +70,7 @@ async function check(path: string, options: Options = {}): Promise<Whole> {
 
 async function load(path: string, options: Options = {}, target = new Target()): Promise<Target & Whole> {
   const whole = await check(path, options);
-  for await (const { commands } of batchesOf(whole, undefined, NOW))
+  for await (const { commands } of batchesOf(whole, undefined, new HeldDeadlines(NOW)))
     for (const { args, database } of commands) target.run(args, database);
   return Object.assign(target, whole);
 }
@@ -225,6 +227,15 @@ describe('commands', () => {
     ['SELECT 1,SET a 1,FLUSHDB,SET b 2', 'all', { b: '2' }],
     ['SET a 1,SELECT 1,SET b 1,FLUSHDB', 'all', '(line 4): FLUSHDB, which empties only database 1'],
     ['SELECT 1,COPY a b DB 0', 0, 'needs the keys of database 1'],
+    ['SET u 1,SELECT 1,SET u x,DEL u', 'all', 'would lose "u"'],
+    ['SET u 1,SELECT 1,DEL u,RPUSH u x,LPOP u', 'all', 'would lose "u"'],
+    ['SET u 1,SELECT 1,SET u x,RENAME u v', 'all', 'would lose "u"'],
+    ['SET u 1,COPY u u DB 1,DEL u', 'all', 'would lose "u"'],
+    ['INCR n,SELECT 1,INCR n', 'all', '(line 3): INCR "n", which would blend'],
+    ['INCR n,SWAPDB 0 1,INCR n', 'all', 'would blend'],
+    ['SET n 1,SELECT 1,SET n 2 NX', 'all', 'would blend'],
+    ['INCR n,SELECT 1,SET n 5,INCR n,SELECT 2,DEL n,INCR n', 'all', { n: '1' }],
+    ['SET u 1,SELECT 1,SET u x,DEL u,SELECT 0,DEL u', 'all', {}],
     ['SWAPDB 0 2', 0, 'needs the keys of database 2'],
   ])('%s with --db %s', async (lines, database, wanted) => {
     if (typeof wanted === 'string') return expect(check(typed(lines), { database })).rejects.toThrow(wanted);
@@ -232,6 +243,27 @@ describe('commands', () => {
     target.run('SET other 1', 1);
     await load(typed(lines), { database }, target);
     expect([target.strings(), target.strings(1)]).toEqual([wanted, { other: '1' }]);
+  });
+
+  test('names beyond the limit may only be replaced', () => {
+    const names = new MergedNames(1);
+    const follow = (name: string, key: string, database: number) =>
+      names.follow(name, [name, key], database, database);
+    expect([
+      follow('INCR', 'a', 0),
+      follow('INCR', 'b', 0),
+      follow('DEL', 'c', 1),
+      follow('INCR', 'c', 1),
+      ...names.lost,
+    ]).toEqual([null, null, null, null]);
+    expect(follow('INCR', 'b', 1)).toContain('names take more than');
+  });
+
+  test('one database goes into another', async () => {
+    expect((await load(typed('SELECT 2,SET a 2'), { toDatabase: 5 })).strings(5)).toEqual({ a: '2' });
+    const two = typed('SET a 0,SELECT 2,SET a 2');
+    expect((await load(two, { database: 0, toDatabase: 5 })).strings(5)).toEqual({ a: '0' });
+    await expect(check(two, { toDatabase: 5 })).rejects.toThrow('a second database');
   });
 
   test('functions come with any database', async () => {
@@ -243,6 +275,9 @@ describe('commands', () => {
 
   test.each([
     ['TS.ADD t 1 1', 'is no command'],
+    ['SET x 1 EX soon', 'not an integer'],
+    ['ZADD z NXX 1 m', 'syntax error'],
+    ['HSET h f v g', 'wrong number'],
     ['SET x', 'wrong number'],
     ['SET x two words', 'needs straight quotes'],
     ['XADD s MAXLEN ~ 5 IDMP p i 1-1 f v', 'idempotent producer'],
@@ -309,6 +344,12 @@ describe('text', () => {
     ],
     ['a.json', '{"id": 7, "n": 1.0}', { key: 'id' }, { 7: '{"id":7,"n":1.0}' }],
     ['a.json', '{"id": 7, "n": 1.0}', { key: 'id', value: 'n' }, { 7: '1.0' }],
+    [
+      'a.tsv',
+      'a\t5" disk\nb\t"x" y\nc\t"""q""\r\n"',
+      { header: false },
+      { a: '5" disk', b: '"x" y', c: '"q"\r\n' },
+    ],
     ['a.csv', 'sep=:\nkey:value\na:"1\r\n2"', {}, { a: '1\r\n2' }],
     ['a.csv', 'a;"1,5"\nb;007', { header: false }, { a: '1,5', b: '007' }],
     ['a.csv', 'a;1,5;x', { header: false, delimiter: ';', key: '3', value: '2' }, { x: '1,5' }],
@@ -332,6 +373,7 @@ describe('text', () => {
     ['a.csv', 'key,value\na,"1\nb,2\n', '(line 2): a quote of this row is never closed'],
     ['a.csv', 'key,value\na,5" disk\nb,2\n', '(line 2): a quote in a cell'],
     ['a.csv', 'key,value\n\ufeffkey,value', 'header a second time'],
+    ['a.tsv', 'key\tvalue\na\t"x\nb\t5" disk\n', '(line 2): text behind a closing quote'],
     ['a.csv', 'PK\x03\x04', 'workbook'],
     ['a.csv', '', 'it is empty'],
     ['a.json', '{"key": "a", "value": 1}', 'one record or two keys'],

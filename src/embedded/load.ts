@@ -7,7 +7,7 @@
  * unchanged.
  */
 import { divided, requestBytes } from '../formats/commands.ts';
-import type { ImportFormat, ReadCommand, Reading } from '../formats/format.ts';
+import { type ImportFormat, quoted, type ReadCommand, type Reading } from '../formats/format.ts';
 import { readFormat } from '../formats/formats.ts';
 import { DamagedFile, UnreadableFile } from '../formats/input.ts';
 import {
@@ -19,6 +19,7 @@ import {
 } from '../formats/replay/checks.ts';
 import { type Choice, DatabaseChoice } from '../formats/replay/databases.ts';
 import { HeldDeadlines, RELEASING } from '../formats/replay/deadlines.ts';
+import { Trial } from '../formats/replay/trial.ts';
 import { StoreError } from './errors.ts';
 import { inputOf, located, type Part, type Source, sourceOf, totalOf } from './load-source.ts';
 import { toBuffer } from './text.ts';
@@ -36,18 +37,22 @@ const NAMED_MAX = 10;
 /** What the target of a load takes. */
 export interface Abilities {
   readonly objection: Objection;
+  /** Whether the target is no kvorum, and so may know other options. */
+  readonly foreign?: boolean;
   /** Resolves to the reason why the target lacks this database; null if it has it. */
   lacks(database: number): Promise<string | null>;
 }
 
 export const STORE_ABILITIES: Abilities = {
   objection: ownObjection,
-  lacks: async () => 'a store of the library has only database 0',
+  lacks: async (database) => (database === 0 ? null : 'a store of the library has only database 0'),
 };
 
 /** What to accept from a file that can't be loaded completely. */
 export interface Taking {
   readonly database: Choice;
+  /** The database of the target that gets all keys. */
+  readonly toDatabase?: number | null;
   /** Whether to leave out items that kvorum can't represent. */
   readonly lossy: boolean;
   /** Whether to leave out an incomplete command at the end of a log, which a crash can cause. */
@@ -81,6 +86,8 @@ export interface Whole extends Source {
   readonly leftOut: LeftOut;
   /** Number of commands for other databases. */
   readonly skipped: number;
+  /** Whether any command for a database is taken. */
+  readonly hasData: boolean;
   /** Incomplete bytes at the end that are left out. */
   readonly torn: number;
 }
@@ -102,7 +109,9 @@ export async function loadFile(file: string, format: ImportFormat | null, store:
   let commands = 0;
   // A program can't name an encoding, so typed commands keep their bytes.
   const source = await sourceOf(file, format, { encoding: 'binary' });
-  for await (const batch of batchesOf(await wholeOf(source))) {
+  const whole = await wholeOf(source);
+  const held = new HeldDeadlines(Date.now());
+  const run = async (batch: Batch): Promise<void> => {
     for (const { args } of batch.commands) {
       const [name = '', ...others] = args;
       try {
@@ -116,8 +125,30 @@ export async function loadFile(file: string, format: ImportFormat | null, store:
     }
     await store.durable();
     await new Promise(setImmediate);
+  };
+  try {
+    for await (const batch of batchesOf(whole, undefined, held)) await run(batch);
+  } catch (error) {
+    const left = await putBack(whole, held, run);
+    throw left !== '' && error instanceof StoreError
+      ? new StoreError(error.code, error.message + left, error)
+      : error;
   }
   return commands;
+}
+
+/** Moves deadlines back after a load has failed. If that fails too, resolves to words for the message. */
+export async function putBack(
+  { parts: [part] }: Whole,
+  held: HeldDeadlines,
+  run: (batch: Batch) => Promise<void>,
+): Promise<string> {
+  try {
+    if (part !== undefined) for await (const batch of inBatches(part, held.abandon())) await run(batch);
+    return '';
+  } catch {
+    return '; expiry times that were moved 1,100 years ahead for the import could not be put back: delete the imported keys, and import again';
+  }
 }
 
 /** Performs the first reading. Rejects with a `StoreError` if the file is damaged or can't be loaded. */
@@ -158,19 +189,45 @@ export async function wholeOf(
     }
   }
   const { databases, leftOut, appendOnly, empty } = pass;
-  await checkDatabases(source.file, databases.counts, abilities);
-  return { ...source, taking, abilities, leftOut, appendOnly, empty, skipped: databases.skipped, torn: 0 };
+  for (const key of databases.lost) {
+    const what = `${quoted(key)}, which one database has and another may delete`;
+    if (!taking.lossy)
+      throw new StoreError(
+        'INVALID_ARGUMENT',
+        `${source.file}: --db all would lose ${what}; a server takes the file without --db, and --lossy goes on without the key`,
+      );
+    noteLeftOut(leftOut, what);
+  }
+  const { counts, skipped } = databases;
+  await checkDatabases(source.file, counts, taking, abilities);
+  return {
+    ...source,
+    taking,
+    abilities,
+    leftOut,
+    appendOnly,
+    empty,
+    skipped,
+    hasData: counts.size > 0,
+    torn: 0,
+  };
 }
 
 async function checkDatabases(
   file: string,
   counts: ReadonlyMap<number, number>,
+  { database, toDatabase = null }: Taking,
   abilities: Abilities,
 ): Promise<void> {
   const numbers = [...counts.keys()].toSorted((a, b) => a - b);
-  const highest = numbers.at(-1) ?? 0;
-  const reason = highest === 0 ? null : await abilities.lacks(highest);
+  let reason: string | null = null;
+  for (const number of numbers.toReversed()) reason ??= await abilities.lacks(number);
   if (reason === null) return;
+  if ((toDatabase ?? database) !== null || numbers.at(-1) === 0)
+    throw new StoreError(
+      'INVALID_ARGUMENT',
+      `${file} would go into database ${toDatabase ?? 0}, and ${reason}; --to-db <number> names another`,
+    );
   const list = numbers.map((number) => `${number} (${counts.get(number)} commands)`).join(', ');
   throw new StoreError(
     'INVALID_ARGUMENT',
@@ -187,9 +244,11 @@ class Pass {
   readonly #source: Source;
   readonly #lossy: boolean;
   readonly #objection: Objection;
+  readonly #trial: Trial | null;
 
-  constructor(source: Source, { database, lossy }: Taking, { objection }: Abilities) {
-    this.databases = new DatabaseChoice(database);
+  constructor(source: Source, { database, toDatabase, lossy }: Taking, { objection, foreign }: Abilities) {
+    this.databases = new DatabaseChoice(database, toDatabase);
+    this.#trial = source.format === 'resp' && foreign !== true ? new Trial() : null;
     this.appendOnly = source.isManifest;
     this.#source = source;
     this.#lossy = lossy;
@@ -209,6 +268,7 @@ class Pass {
           );
         noteLeftOut(this.leftOut, what);
       },
+      onExtra: (what) => noteLeftOut(this.leftOut, what),
       onEmpty: () => void this.empty++,
       onAppendOnly: () => void (this.appendOnly = true),
     };
@@ -228,8 +288,9 @@ class Pass {
     if (typeof placed === 'string') return leaveOut(`${described(read.args)}, which ${placed}`, offset);
     const plain = withoutProducer(placed.args);
     if (plain !== null) leaveOut(`the idempotent producer of ${described(plain)}`, offset);
+    const trial = this.appendOnly ? null : this.#trial;
     for (const args of divided(plain ?? placed.args)) {
-      const objection = this.#objection(args) ?? strayWord(args);
+      const objection = this.#objection(args) ?? strayWord(args) ?? trial?.objection(args) ?? null;
       if (objection === null) yield { args, database: placed.database, offset };
       else leaveOut(`${described(args)}, which ${objection}`, offset);
     }
@@ -243,16 +304,18 @@ class Pass {
 export async function* batchesOf(
   whole: Whole,
   advance: Advance = () => {},
-  now: number = Date.now(),
+  held: HeldDeadlines = new HeldDeadlines(Date.now()),
 ): AsyncGenerator<Batch> {
   const { parts, abilities } = whole;
   const pass = new Pass(whole, whole.taking, abilities);
   const holds = whole.appendOnly && RELEASING.every((args) => abilities.objection(args) === null);
-  const held = new HeldDeadlines(now);
   for (const part of parts) {
     try {
       const commands = pass.commandsOf(part, false, advance);
-      yield* inBatches(part, holds ? holding(commands, held) : commands);
+      for await (const batch of inBatches(part, holds ? holding(commands, held) : commands)) {
+        yield batch;
+        held.settle();
+      }
     } catch (error) {
       throw await located(error, part, '; the file has changed since it was checked');
     }

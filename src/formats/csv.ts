@@ -14,19 +14,30 @@ const DELIMITERS = [',', ';', '\t', '|'];
 const FIRST_ROW_BYTES: number = 1024 * 1024;
 /** Keeps a quote that is never closed from taking the whole file into memory. */
 const ROW_BYTES_MAX: number = 64 * 1024 * 1024;
-const PARSING = { encoding: null, record_delimiter: ['\r\n', '\n', '\r'], relax_column_count: true };
+const PARSING = {
+  encoding: 'latin1' as const,
+  record_delimiter: ['\r\n', '\n', '\r'],
+  relax_column_count: true,
+};
 
 const QUOTING = 'put the whole cell in quotes, and double the quotes in it';
+const BEHIND_QUOTE = `text behind a closing quote; ${QUOTING}`;
 const REASONS: Readonly<Record<string, string>> = {
   CSV_QUOTE_NOT_CLOSED: 'a quote of this row is never closed',
   CSV_MAX_RECORD_SIZE: `a row of more than ${ROW_BYTES_MAX} bytes, or a quote that is never closed`,
   INVALID_OPENING_QUOTE: `a quote in a cell that does not begin with one; ${QUOTING}`,
-  CSV_INVALID_CLOSING_QUOTE: `text behind a closing quote; ${QUOTING}`,
+  CSV_INVALID_CLOSING_QUOTE: BEHIND_QUOTE,
 };
 
 interface Row {
   readonly cells: readonly string[];
   readonly offset: number;
+}
+
+/** A row as the parser gives it. */
+interface Parsed {
+  readonly record: readonly string[];
+  readonly raw: string | undefined;
 }
 
 interface Columns {
@@ -72,8 +83,12 @@ async function delimiterOf(input: Input, { delimiter, header, key = 'key' }: Tex
   const { parse } = await import('csv-parse/sync');
   const splitting = DELIMITERS.flatMap((each) => {
     try {
-      const first = { to: 1, relax_quotes: header !== false, skip_records_with_empty_values: true };
-      const [cells = []] = parse(start, { ...PARSING, ...first, encoding: 'latin1', delimiter: each });
+      const first = {
+        to: 1,
+        relax_quotes: header !== false || each === '\t',
+        skip_records_with_empty_values: true,
+      };
+      const [cells = []] = parse(start, { ...PARSING, ...first, delimiter: each });
       return cells.length > 1 ? [{ each, cells }] : [];
     } catch {
       return [];
@@ -94,13 +109,18 @@ async function* rowsOf(input: Input, delimiter: string): AsyncGenerator<Row> {
   const { parse } = await import('csv-parse');
   const base = input.offset;
   let offset = base;
-  const parsed: { readonly cells: readonly Buffer[]; readonly offset: number }[] = [];
+  const parsed: (Parsed & { readonly offset: number })[] = [];
+  // Most programs that write tabs quote nothing.
+  const relaxed = delimiter === '\t';
   const parser = parse({
     ...PARSING,
-    delimiter,
+    delimiter: Buffer.from(delimiter),
+    relax_quotes: relaxed,
+    raw: relaxed,
     max_record_size: ROW_BYTES_MAX,
-    on_record(cells, { bytes }) {
-      parsed.push({ cells: cells.map((cell) => Buffer.from(cell)), offset });
+    on_record(found: unknown, { bytes }) {
+      const { record, raw } = (relaxed ? found : { record: found }) as Parsed;
+      parsed.push({ record, raw, offset });
       offset = base + bytes;
       return null;
     },
@@ -109,14 +129,23 @@ async function* rowsOf(input: Input, delimiter: string): AsyncGenerator<Row> {
   parser.on('error', () => {});
   function* taken(error: unknown): Generator<Row> {
     for (const row of parsed.splice(0)) {
-      if (!row.cells.every((cell) => isUtf8(cell))) input.refuse(NOT_UTF8, row.offset);
-      yield { cells: row.cells.map((cell) => cell.toString('latin1')), offset: row.offset };
+      const { record: cells, raw } = row;
+      if (!cells.every((cell) => isUtf8(Buffer.from(cell, 'latin1')))) input.refuse(NOT_UTF8, row.offset);
+      if (raw !== undefined && cells.some((cell) => isGarbled(cell, raw)))
+        input.refuse(BEHIND_QUOTE, row.offset);
+      yield { cells, offset: row.offset };
     }
     if (error instanceof Error) input.refuse(REASONS[(error as CsvError).code] ?? error.message, offset);
   }
   for await (const chunk of input.rest())
     yield* taken(await new Promise((done) => parser.write(chunk, done)));
   yield* taken(await new Promise((done) => parser.end(done)));
+}
+
+/** Whether a cell with text behind its closing quote has lost quotes, or swallowed other cells. */
+function isGarbled(cell: string, row: string): boolean {
+  if (!cell.startsWith('"') || row.includes(`"${cell.replaceAll('"', '""')}"`)) return false;
+  return /[\t\r\n]/.test(cell) || !row.includes(cell);
 }
 
 function columnsOf(

@@ -39,7 +39,7 @@ export function writable(format: ImportFormat): Format | null {
   return FORMATS.find((each) => each === format) ?? null;
 }
 
-export function hasDatabases(format: Format): boolean {
+export function hasDatabases(format: ImportFormat): boolean {
   return format === 'rdb' || format === 'resp';
 }
 
@@ -71,6 +71,8 @@ export interface Reading extends TextOptions {
   readonly check: boolean;
   /** Called for content that can't be taken over. Throws, or lets the reader go on without it. */
   readonly leaveOut: (what: string, offset: number) => void;
+  /** Called for content beside the data, which is skipped. */
+  readonly onExtra?: (what: string) => void;
   /** Called for a key without elements, which is skipped. */
   readonly onEmpty?: () => void;
   /** Called when the file turns out to be the append-only file of a server. */

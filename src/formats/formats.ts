@@ -17,7 +17,7 @@ export async function* readFormat(
 ): AsyncGenerator<ReadCommand> {
   switch (format) {
     case 'json':
-      return yield* readJson(input);
+      return yield* readJson(input, reading);
     case 'object':
       return yield* readObject(input);
     case 'jsonl':

@@ -19,7 +19,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { plainOf } from './entries.ts';
-import { type Encoder, quoted, type ReadCommand, Unrepresentable } from './format.ts';
+import { type Encoder, quoted, type ReadCommand, type Reading, Unrepresentable } from './format.ts';
 import type { Cursor, Input } from './input.ts';
 import { expectEnd, itemsOf, next, nextInFile, readName, readValue } from './json-tokens.ts';
 
@@ -52,7 +52,7 @@ export async function* readObject(input: Input): AsyncGenerator<ReadCommand> {
   await expectEnd(input);
 }
 
-export async function* readJson(input: Input): AsyncGenerator<ReadCommand> {
+export async function* readJson(input: Input, { onExtra }: Reading): AsyncGenerator<ReadCommand> {
   await nextInFile(input);
   const seen = new Set<string>();
   for await (const offset of itemsOf(input, '}')) {
@@ -62,6 +62,7 @@ export async function* readJson(input: Input): AsyncGenerator<ReadCommand> {
     if (name === 'data') yield* readMembers(input, readScalar);
     else {
       const value = await input.read(readScalar);
+      if (name !== 'version' && name !== 'timestamp') onExtra?.(`the member ${quoted(name)} beside "data"`);
       if (name === 'version' && value !== VERSION)
         input.refuse(
           `{version, data} has only version ${VERSION}, not ${quoted(value)}; ${AS_OBJECT}`,

@@ -129,3 +129,17 @@ withRedis('all shards of a Redis Cluster are exported', async () => {
   expect(await kvorum('export', path('shards.rdb'), '--from', at(one.port))).toContain('20 entries');
   expect(await kvorum('import', path('shards.rdb'), '--to', at(one.port))).toContain('of 2 shards');
 });
+
+withRedis('a user without database 0 imports and exports, at an address without a host', async () => {
+  await cli(leader, 'FLUSHALL');
+  await cli(leader, 'ACL SETUSER tenant on >p +@all -@admin ~* db=1,2');
+  const asTenant = [`:${leader}`, '--user', 'tenant', '--password', 'p'];
+  writeFileSync(path('one.txt'), 'INCR n\n'.repeat(501));
+  expect(await kvorum('import', path('one.txt'), '--to', ...asTenant)).toMatch(
+    /--to-db.*nothing was imported/,
+  );
+  await kvorum('import', path('one.txt'), '--to-db', '2', '--to', ...asTenant);
+  expect(await kvorum('export', '-', '--format', 'resp', '--from', ...asTenant)).toMatch(
+    /SELECT\s+\$1\s+2\s.*\s501\s.*only the databases 1, 2/s,
+  );
+});

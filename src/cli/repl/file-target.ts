@@ -8,6 +8,7 @@
  */
 import { stat } from 'node:fs/promises';
 import { StoreError } from '../../embedded/errors.ts';
+import { listOf, wholeOf } from '../../embedded/load.ts';
 import { type Source, sourceOf } from '../../embedded/load-source.ts';
 import { open, type Store } from '../../embedded/store.ts';
 import { type Format, formatNamed, Unrepresentable, writable } from '../../formats/format.ts';
@@ -34,6 +35,8 @@ export class FileTarget implements Target {
   readonly #commands: StoreCommands;
   readonly #intervalMs: number;
   #timer: NodeJS.Timeout | null = null;
+  /** Names the content of the file that saving would lose; null if there is none. */
+  #loss: string | null = null;
   /** Whether the data have changes that the file lacks. */
   #changed = false;
   /** Snapshots are written one after the other: an older state must not replace a newer one. */
@@ -64,13 +67,23 @@ export class FileTarget implements Target {
       const store = await open();
       if (source === null) return new FileTarget(file, formatNamed(file) ?? 'json', store, intervalMs);
       await store.load(file, source.format);
-      return new FileTarget(file, source.isManifest ? null : writable(source.format), store, intervalMs);
+      const target = new FileTarget(
+        file,
+        source.isManifest ? null : writable(source.format),
+        store,
+        intervalMs,
+      );
+      const extra = source.format === 'json' ? listOf((await wholeOf(source)).leftOut) : '';
+      if (extra !== '')
+        target.#loss = `${file} is only read, because saving would lose ${extra}; remove that to change the file`;
+      return target;
     } catch (error) {
       throw asCommandError(error);
     }
   }
 
   async start({ onNotice }: Pick<Listener, 'onNotice'>): Promise<void> {
+    if (this.#loss !== null) onNotice(bytesOf(this.#loss));
     this.#timer = setInterval(() => void this.#saveUnasked(onNotice), this.#intervalMs).unref();
   }
 
@@ -145,6 +158,7 @@ export class FileTarget implements Target {
   }
 
   async #write(): Promise<void> {
+    if (this.#loss !== null) throw new CommandError(this.#loss);
     if (this.#format === null)
       throw new CommandError(
         `${this.#file} is a table, plain JSON or the manifest of an append-only file, which is only read; kvorum import takes it over`,

@@ -11,7 +11,7 @@ import {
 } from '../../formats/replay/checks.ts';
 import { CommandError } from '../command-error.ts';
 import type { ClusterLink } from './cluster-link.ts';
-import { itemsOf, type Reply, ReplyError } from './node-link.ts';
+import { forbidsDatabase, itemsOf, type Reply, ReplyError } from './node-link.ts';
 
 /** Position of the subcommands in an entry of COMMAND. */
 const SUBCOMMANDS = 9;
@@ -35,6 +35,7 @@ export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
       : Infinity;
   const bytesMax = Number((isKvorum ? itemsOf(limit)[1] : undefined) ?? Infinity);
   return {
+    foreign: !isKvorum,
     objection(args) {
       const unknown = arities.size === 0 ? ownObjection(args) : objectionBy(arities, args);
       if (unknown !== null) return unknown;
@@ -44,13 +45,10 @@ export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
       return `needs a cluster of a newer version than ${version} (${FINALIZE})`;
     },
     async lacks(database) {
-      if (version < VERSION_WITH_DATABASES)
+      if (database > 0 && version < VERSION_WITH_DATABASES)
         return `a cluster of version ${version} has only database 0 (${FINALIZE})`;
-      const [reply] = await link.ask([
-        ['SELECT', String(database)],
-        ['SELECT', '0'],
-      ]);
-      if (!(reply instanceof ReplyError)) return null;
+      const [reply] = await link.ask([['SELECT', String(database)]]);
+      if (!(reply instanceof ReplyError) || (database === 0 && !forbidsDatabase(reply))) return null;
       const remedy = reply.text.endsWith('out of range')
         ? ` (start it with --databases ${database + 1})`
         : '';

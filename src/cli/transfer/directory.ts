@@ -1,6 +1,5 @@
 /**
- * The data directory of an embedded store that no program has open. Runs the same commands, without a
- * network.
+ * The data directory of an embedded store. Runs the same commands, without a network.
  */
 import { rename, rm, stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
@@ -46,13 +45,17 @@ export class Directory implements Target {
     });
   }
 
-  /** Opens an existing store for reading. Works on a read-only mount. */
+  /** Opens an existing store for reading. Works on a read-only mount, and beside a program that writes. */
   static async existing(directory: string): Promise<Directory> {
     const found = await stat(directory).catch(() => null);
     if (found?.isDirectory() !== true)
       throw new CommandError(`${directory}: neither a directory nor <host>:<port>`);
     if (!(await holdsData(directory))) throw new CommandError(`${directory}: there is no store in it`);
-    return new Directory(await mended(openCopy(directory)));
+    const reading = openCopy(directory).catch((error: unknown) => {
+      if (!(error instanceof StoreError) || error.code !== 'LOCKED') throw error;
+      return open({ directory, readOnly: true, refreshInterval: 0 });
+    });
+    return new Directory(await mended(reading));
   }
 
   /** Runs all commands in one log entry, because nothing is awaited in between. */
@@ -91,7 +94,10 @@ async function mended<T>(work: Promise<T>): Promise<T> {
   } catch (error) {
     if (!(error instanceof StoreError)) throw error;
     const ofServer = error.cause instanceof WalError && error.cause.code === 'WAL_FOREIGN';
-    throw new CommandError(ofServer ? OF_A_SERVER : error.message, { cause: error });
+    // The library's remedies are options that the command line lacks.
+    const message =
+      error.code === 'LOCKED' ? error.message.replace(/, wait for it with .*/, '') : error.message;
+    throw new CommandError(ofServer ? OF_A_SERVER : message, { cause: error });
   }
 }
 

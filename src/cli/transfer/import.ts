@@ -11,6 +11,7 @@ import {
   type Batch,
   batchesOf,
   listOf,
+  putBack,
   STORE_ABILITIES,
   type Taking,
   type Whole,
@@ -18,8 +19,10 @@ import {
 } from '../../embedded/load.ts';
 import { placeIn, sourceOf, totalOf } from '../../embedded/load-source.ts';
 import type { Command } from '../../formats/commands.ts';
-import type { ImportFormat, ReadCommand, TextOptions } from '../../formats/format.ts';
+import { hasDatabases, type ImportFormat, type ReadCommand, type TextOptions } from '../../formats/format.ts';
 import { described } from '../../formats/replay/checks.ts';
+import { runsAnywhere } from '../../formats/replay/databases.ts';
+import { HeldDeadlines } from '../../formats/replay/deadlines.ts';
 import { CommandError } from '../command-error.ts';
 import { note, say } from '../visible.ts';
 import { type Reply, ReplyError } from './node-link.ts';
@@ -40,13 +43,20 @@ export async function importFile(
   inspect: () => Promise<Abilities> = async () => STORE_ABILITIES,
 ): Promise<void> {
   const whole = await check(file, options, inspect);
+  if (!whole.hasData && whole.skipped > 0) {
+    const hint = `${file} has nothing in database ${options.database}: --db chooses from the file, and --to-db ${options.database} imports into that database`;
+    if (!hasDatabases(whole.format)) throw new CommandError(`${hint}; nothing was imported`);
+    note(hint);
+  }
   const target = await connect();
+  const steps = new Steps(target);
+  const held = new HeldDeadlines(Date.now());
   let run = 0;
   try {
     const progress = new Progress('importing', totalOf(whole));
     try {
-      for await (const batch of batchesOf(whole, (bytes) => progress.advance(bytes, 0))) {
-        await runBatch(target, batch, run);
+      for await (const batch of batchesOf(whole, (bytes) => progress.advance(bytes, 0), held)) {
+        await runBatch(steps, batch, run);
         run += batch.commands.length;
         progress.advance(0, batch.commands.length);
       }
@@ -54,11 +64,15 @@ export async function importFile(
       progress.end();
     }
   } catch (thrown) {
+    const left = await putBack(whole, held, (batch) => runBatch(steps, batch, run));
     const error = inAWord(thrown);
     if (!(error instanceof CommandError)) throw error;
-    throw new CommandError(`${error.message}; ${run} commands were run before it, and are not undone`, {
-      cause: error,
-    });
+    throw new CommandError(
+      `${error.message}; ${run} commands were run before it, and are not undone${left}`,
+      {
+        cause: error,
+      },
+    );
   } finally {
     await target.close();
   }
@@ -95,33 +109,47 @@ async function check(
 }
 
 /**
- * Runs each command in its database. A step ends in database 0, so it can be sent again on a new connection.
+ * Runs each command in its database. A step selects for itself, so it can be sent again on a new connection.
  */
-async function runSelecting(
-  target: Target,
-  commands: readonly ReadCommand[],
-): Promise<readonly Reply[] | null> {
-  const step: Command[] = [];
-  let selected = 0;
-  const places = commands.map(({ args, database }) => {
-    if (database !== selected) step.push(['SELECT', String(database)]);
-    selected = database;
-    return step.push(args) - 1;
-  });
-  if (selected !== 0) step.push(['SELECT', '0']);
-  const replies = await target.run(step);
-  if (replies === null) return null;
-  // A refused SELECT counts as the refusal of the command behind it.
-  return places.map((at) => {
-    const selecting = step[at - 1]?.[0] === 'SELECT' ? replies[at - 1] : null;
-    return selecting instanceof ReplyError && selecting.code !== 'EXECABORT'
-      ? selecting
-      : (replies[at] ?? null);
-  });
+class Steps {
+  readonly #target: Target;
+  /** Whether a connection may have left database 0. */
+  #hasSelected = false;
+  /** After a step without an answer, a session would take the next step for its repetition. */
+  #unanswered = false;
+
+  constructor(target: Target) {
+    this.#target = target;
+  }
+
+  async run(commands: readonly ReadCommand[]): Promise<readonly Reply[] | null> {
+    if (this.#unanswered) throw new CommandError('the target has not answered the last step');
+    const step: Command[] = [];
+    let selected = this.#hasSelected ? null : 0;
+    const places = commands.map(({ args, database }) => {
+      if (database !== selected && !runsAnywhere(args)) {
+        step.push(['SELECT', String(database)]);
+        selected = database;
+        this.#hasSelected = true;
+      }
+      return step.push(args) - 1;
+    });
+    this.#unanswered = true;
+    const replies = await this.#target.run(step);
+    this.#unanswered = false;
+    if (replies === null) return null;
+    // A refused SELECT counts as the refusal of the command behind it.
+    return places.map((at) => {
+      const selecting = step[at - 1]?.[0] === 'SELECT' ? replies[at - 1] : null;
+      return selecting instanceof ReplyError && selecting.code !== 'EXECABORT'
+        ? selecting
+        : (replies[at] ?? null);
+    });
+  }
 }
 
-async function runBatch(target: Target, { part, commands }: Batch, before: number): Promise<void> {
-  const replies = await runSelecting(target, commands);
+async function runBatch(steps: Steps, { part, commands }: Batch, before: number): Promise<void> {
+  const replies = await steps.run(commands);
   if (replies === null) return;
   // The command whose error spoilt the step. A step that is refused as a whole has none.
   const spoilt = replies.findIndex((reply) => reply instanceof ReplyError && reply.code !== 'EXECABORT');

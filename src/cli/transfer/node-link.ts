@@ -33,6 +33,11 @@ export function itemsOf(reply: Reply | undefined): readonly Reply[] {
   return Array.isArray(reply) ? (reply as readonly Reply[]) : [];
 }
 
+/** Whether SELECT was refused for its database. A user without the command itself still has database 0. */
+export function forbidsDatabase(reply: Reply | undefined): boolean {
+  return reply instanceof ReplyError && /^NOPERM .*access.* database/.test(reply.text);
+}
+
 /** A node that is silent for this time is given up. */
 const SILENCE_MS_MAX = 30_000;
 const DEPTH_MAX = 8;

@@ -8,7 +8,7 @@ import { readParts, readVersion } from '../../formats/rdb/parts.ts';
 import { CommandError } from '../command-error.ts';
 import { note } from '../visible.ts';
 import type { ClusterLink } from './cluster-link.ts';
-import { itemsOf, type NodeLink, ReplyError } from './node-link.ts';
+import { forbidsDatabase, itemsOf, type NodeLink, ReplyError } from './node-link.ts';
 import { librariesOf, type Read, scan, sizeOf } from './scan.ts';
 
 /** Databases that are tried where INFO does not list them: as many as a kvorum can have. */
@@ -44,7 +44,7 @@ export async function serverOrigin(link: ClusterLink, opened: NodeLink[]): Promi
   const isKvorum = itemsOf(itemsOf(known)[0]).length > 0;
   if (!isKvorum && link.shards.length > 0) return shardedOrigin(link, opened);
   // INFO of a follower may be behind.
-  const databases = (isKvorum ? null : await listedDatabases(ask)) ?? (await selectableDatabases(ask));
+  const databases = await selectableDatabases(ask, isKvorum ? null : await listedDatabases(ask));
   const places = await placesOf((requests) => link.read(requests), databases);
   if (!isKvorum) return scanned(ask, places, 'the server was scanned');
   const node = await link.direct();
@@ -93,9 +93,7 @@ async function shardedOrigin(link: ClusterLink, opened: NodeLink[]): Promise<Ori
     const node = await link.direct(address);
     opened.push(node);
     const read: Read = (requests) => node.ask(requests);
-    places.push(
-      ...(await placesOf(read, (await listedDatabases(read)) ?? (await selectableDatabases(read)))),
-    );
+    places.push(...(await placesOf(read, await selectableDatabases(read, await listedDatabases(read)))));
   }
   const origin = scanned(ask, places, `${opened.length} shards were scanned`);
   return {
@@ -129,17 +127,17 @@ function sizesOf(places: readonly Place[]): Map<number, number> {
   return sizes;
 }
 
-/** Leaves out empty databases. Each step ends in database 0, where a new connection begins. */
+/** Leaves out empty databases. Each step selects its database, because the connection may be new. */
 async function placesOf(step: Read, databases: readonly number[]): Promise<Place[]> {
   const places: Place[] = [];
   for (const database of databases) {
     const selecting: Read = async (requests) => {
-      const [selected, ...replies] = await step([['SELECT', String(database)], ...requests, ['SELECT', '0']]);
+      const [selected, ...replies] = await step([['SELECT', String(database)], ...requests]);
       if (selected instanceof ReplyError && selected.code !== 'EXECABORT')
         throw new CommandError(`SELECT ${database} was refused: ${selected.text}`);
-      return replies.slice(0, -1);
+      return replies;
     };
-    const read = database === 0 ? step : selecting;
+    const read = database === 0 && databases.length === 1 ? step : selecting;
     const size = await sizeOf(read);
     if (size > 0) places.push({ database, read, size });
   }
@@ -154,18 +152,19 @@ async function listedDatabases(ask: Read): Promise<number[] | null> {
     : null;
 }
 
-async function selectableDatabases(ask: Read): Promise<number[]> {
-  const databases = [0];
+async function selectableDatabases(ask: Read, listed: readonly number[] | null): Promise<number[]> {
+  const databases: number[] = [];
   let forbidden = false;
-  for (let database = 1; database < TRIED_DATABASES_MAX; database++) {
-    const [reply] = await ask([
-      ['SELECT', String(database)],
-      ['SELECT', '0'],
-    ]);
-    if (!(reply instanceof ReplyError)) databases.push(database);
+  for (const database of listed ?? Array(TRIED_DATABASES_MAX).keys()) {
+    const [reply] = await ask([['SELECT', String(database)]]);
+    if (!(reply instanceof ReplyError) || (database === 0 && !forbidsDatabase(reply)))
+      databases.push(database);
     else if (reply.code === 'NOPERM') forbidden = true;
-    else break;
+    else if (listed === null) break;
+    else throw new CommandError(`SELECT ${database} was refused: ${reply.text}`);
   }
+  if (forbidden && databases.length === 0)
+    throw new CommandError('this user may select no database that has keys; give another --user');
   if (forbidden)
     note(`this user may select only the databases ${databases.join(', ')}; any others are left out`);
   return databases;

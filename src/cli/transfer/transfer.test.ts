@@ -13,6 +13,7 @@ import { MANIFEST, readSaid, SNAPSHOT } from '../../../test/formats/snapshot.ts'
 import { open } from '../../embedded/store.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
 import { program, run } from '../program.ts';
+import { FileTarget } from '../repl/file-target.ts';
 import { exportFile } from './export.ts';
 import { importFile } from './import.ts';
 import { type Reply, ReplyError } from './node-link.ts';
@@ -319,7 +320,7 @@ test('an export changes nothing in the directory, and does without the right to 
   }
 });
 
-test('a store that somebody has open is not exported, whoever may write there', async () => {
+test('a store that somebody has open is exported, whoever may write there', async () => {
   const opened = await open(store);
   await opened.set('a', '1');
   const lock = vi.spyOn(nodeStorage, 'lock');
@@ -327,7 +328,7 @@ test('a store that somebody has open is not exported, whoever may write there', 
   for (const code of [null, 'EROFS']) {
     if (code !== null) lock.mockRejectedValue(denied(code));
     expect(await kvorum('export', join(folder, 'x.json'), '--from', store)).toContain(
-      'store is open already',
+      '1 entries were written',
     );
   }
   await opened.close();
@@ -368,4 +369,34 @@ test('what the system refuses is a sentence', async () => {
   );
   expect(await kvorum('export', join(folder, 'no', 'x.rdb'), '--from', store)).toContain('ENOENT');
   expect(process.exitCode).toBe(1);
+});
+
+test('a member beside the data is named, and its file is not written over', async () => {
+  const path = file('a.json', '{"version":1,"data":{"a":"b"},"other":"x"}');
+  expect(await kvorum('import', path, '--into', store)).toContain('left out: the member "other"');
+  expect(await contents()).toEqual({ a: 'b' });
+  await expect((await FileTarget.open(path)).run(['SNAPSHOT'])).rejects.toThrow(
+    'would lose the member "other"',
+  );
+});
+
+test('--db is told from --to-db', async () => {
+  const args = ['import', file('a.csv', 'key,value\na,1'), '--into', store];
+  expect(await kvorum(...args, '--db', '1')).toContain('--to-db 1 imports into');
+  expect(process.exitCode).toBe(1);
+  expect(await kvorum(...args, '--to-db', '1')).toContain('has only database 0');
+});
+
+test('a failed import puts deadlines back, or says that it could not', async () => {
+  const soon = Date.now() + 1_800_000;
+  // DEL is read, but its batch never runs.
+  const log = file('a.aof', `#TS:1\nSET a 1 PXAT ${soon}\n${'LPUSH a 1\n'.repeat(499)}DEL a\n`);
+  expect(await kvorum('import', log, '--into', store)).toMatch(/WRONGTYPE.*not undone$/);
+  await using imported = await open(store);
+  await using loaded = await open();
+  await expect(loaded.load(log)).rejects.toThrow('command 2 was refused');
+  for (const each of [imported, loaded]) expect(each.execute(['PEXPIRETIME', 'a'])).toBe(soon);
+  const target = { run: () => Promise.reject(denied('ENOSPC')), close: async () => {} };
+  const options = { format: null, database: null, lossy: false, tornEnd: false };
+  await expect(importFile(log, options, async () => target)).rejects.toThrow('1,100 years ahead');
 });

@@ -1,11 +1,11 @@
 /** `kvorum import` and `kvorum export`: turns their flags into options, and starts the work. */
 import { FORMATS, type Format, formatNamed, type TextOptions } from '../../formats/format.ts';
 import { FileError } from '../../formats/input.ts';
-import { type Address, ConnectionLost } from '../address.ts';
+import { addressOf, ConnectionLost } from '../address.ts';
 import { CommandError } from '../command-error.ts';
 import type { ExportFlags, ImportFlags } from '../program.ts';
 import { abilitiesOf } from './abilities.ts';
-import { DEFAULT_CLIENT_ADDRESS } from './addresses.ts';
+import { DEFAULT_CLIENT_ADDRESS, DEFAULT_HOST } from './addresses.ts';
 import { ClusterLink } from './cluster-link.ts';
 import { Directory } from './directory.ts';
 import { exportFile } from './export.ts';
@@ -13,15 +13,24 @@ import { importFile } from './import.ts';
 import type { Credentials, NodeLink } from './node-link.ts';
 import { quietOrigin, serverOrigin } from './origin.ts';
 
+const DATABASE = /^\d{1,9}$/;
+
 export async function importInto(file: string, flags: ImportFlags, credentials: Credentials): Promise<void> {
-  const { into } = flags;
+  const { into, toDb } = flags;
   if (into !== undefined && flags.to !== undefined)
     throw new CommandError('--into is a directory and --to a cluster: give one of them');
-  const to = addressOf('--to', flags.to ?? DEFAULT_CLIENT_ADDRESS);
+  const to = addressOf(flags.to ?? DEFAULT_CLIENT_ADDRESS, DEFAULT_HOST);
+  if (to === null)
+    throw new CommandError(
+      `--to: "${flags.to}" is no address; use <host>:<port>, for example 127.0.0.1:6380`,
+    );
+  if (toDb !== undefined && !DATABASE.test(toDb))
+    throw new CommandError(`--to-db: "${toDb}" is no database; use a number`);
   const options = {
     format: flags.format ?? null,
     text: textOf(flags),
     database: databaseOf(flags.db),
+    toDatabase: toDb === undefined ? null : Number(toDb),
     lossy: flags.lossy ?? false,
     tornEnd: flags.tornEnd ?? false,
   };
@@ -67,9 +76,9 @@ export async function exportFrom(file: string, flags: ExportFlags, credentials: 
   const database = databaseOf(flags.db);
   if (database === 'all')
     throw new CommandError('--db: give a number; without it rdb and resp hold all databases');
-  const source = ADDRESS.test(from)
-    ? await ClusterLink.to(addressOf('--from', from), credentials)
-    : await Directory.existing(from);
+  const address = addressOf(from, DEFAULT_HOST);
+  const source =
+    address !== null ? await ClusterLink.to(address, credentials) : await Directory.existing(from);
   const opened: NodeLink[] = [];
   try {
     const origin =
@@ -86,21 +95,10 @@ export async function exportFrom(file: string, flags: ExportFlags, credentials: 
   }
 }
 
-const ADDRESS = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/;
-
-function addressOf(flag: string, text: string): Address {
-  const [, inBrackets, plain, digits] = ADDRESS.exec(text) ?? [];
-  const host = inBrackets ?? plain;
-  const port = Number(digits);
-  if (host === undefined || port < 1 || port > 65_535)
-    throw new CommandError(`${flag}: "${text}" is no address; use <host>:<port>, for example 127.0.0.1:6380`);
-  return { host, port };
-}
-
 function databaseOf(text: string | undefined): number | 'all' | null {
   if (text === undefined) return null;
   if (text === 'all') return text;
-  if (/^\d{1,9}$/.test(text)) return Number(text);
+  if (DATABASE.test(text)) return Number(text);
   throw new CommandError(`--db: "${text}" is no database; use a number, or all`);
 }
 

@@ -4,11 +4,18 @@
  */
 import type { Command } from '../commands.ts';
 import type { ReadCommand } from '../format.ts';
+import { MergedNames } from './merged-names.ts';
 
-/** Null: each key keeps its database. Otherwise the database that becomes database 0, or all of them. */
+/** Null: each key keeps its database. Otherwise the one database to take, or all of them as one. */
 export type Choice = number | 'all' | null;
 
 const OF_THE_SERVER: ReadonlySet<string> = new Set(['FUNCTION', 'SCRIPT']);
+
+/** Whether a command does the same in any selected database. */
+export function runsAnywhere([typed = '']: Command): boolean {
+  const name = typed.toUpperCase();
+  return OF_THE_SERVER.has(name) || name === 'SWAPDB' || name === 'FLUSHALL';
+}
 
 /** Returns the position of the number in COPY's option DB; 0 if there is none. */
 function copyOption(args: Command): number {
@@ -35,38 +42,62 @@ export class DatabaseChoice {
   /** Number of commands for databases that were not chosen. */
   skipped = 0;
   readonly #choice: Choice;
+  readonly #into: number | null;
+  /** The first database that the file uses. */
+  #first: number | null = null;
+  #names = new MergedNames();
   /** When all are merged: the databases of the file that may have keys. */
   readonly #filled = new Set<number>();
 
-  constructor(choice: Choice) {
+  /** `into`: the database of the target for what is chosen, or for a file that has only one. */
+  constructor(choice: Choice, into: number | null = null) {
     this.#choice = choice;
+    this.#into = into ?? (choice === null ? null : 0);
+  }
+
+  /** Keys that merging may have deleted although a database has them. */
+  get lost(): ReadonlySet<string> {
+    return this.#names.lost;
   }
 
   /** Returns the command for the target, null if none is needed, or the reason why there can be none. */
   place(command: ReadCommand): ReadCommand | string | null {
     const name = (command.args[0] ?? '').toUpperCase();
     const choice = this.#choice;
+    const into = this.#into;
     if (OF_THE_SERVER.has(name)) return { ...command, database: 0 };
     if (name === 'FLUSHALL') {
       this.#filled.clear();
-      return { ...command, args: choice === null ? command.args : ['FLUSHDB'], database: 0 };
+      this.#names = new MergedNames();
+      if (into === null) return { ...command, database: 0 };
+      this.#count(into);
+      return { ...command, args: ['FLUSHDB'], database: into };
     }
     const [from, to] = databasesOf(name, command);
     if (Number.isNaN(from + to)) return 'names no database';
-    if (choice === null) {
-      this.counts.set(from, (this.counts.get(from) ?? 0) + 1);
-      if (to !== from) this.counts.set(to, (this.counts.get(to) ?? 0) + 1);
+    if (into === null) {
+      this.#count(from);
+      if (to !== from) this.#count(to);
       return name === 'SWAPDB' ? { ...command, database: 0 } : command;
     }
+    this.#first ??= from;
+    if (choice === null && (from !== this.#first || to !== from))
+      return 'uses a second database (give --db <number> or --db all beside --to-db)';
     const args =
       choice === 'all'
         ? this.#merged(name, command.args, from, to)
         : this.#alone(name, command.args, from, to);
-    return args === null || typeof args === 'string' ? args : { ...command, args, database: 0 };
+    if (args === null || typeof args === 'string') return args;
+    this.#count(into);
+    return { ...command, args, database: into };
+  }
+
+  #count(database: number): void {
+    this.counts.set(database, (this.counts.get(database) ?? 0) + 1);
   }
 
   #alone(name: string, args: Command, from: number, to: number): Command | string | null {
-    const choice = this.#choice;
+    const choice = this.#choice ?? this.#first;
     if (from === choice && to === choice) return withinOne(name, args);
     if (to === choice || (from === choice && name === 'SWAPDB'))
       return `needs the keys of database ${to === choice ? from : to} (a server takes the file without --db)`;
@@ -79,11 +110,16 @@ export class DatabaseChoice {
   #merged(name: string, args: Command, from: number, to: number): Command | string | null {
     const filled = this.#filled;
     if (name !== 'FLUSHDB') {
+      const clash = this.#names.follow(name, args, from, to);
+      if (clash !== null) return `${clash} (a server takes the file without --db)`;
       filled.add(from).add(to);
       return withinOne(name, args);
     }
     const hadKeys = filled.delete(from);
-    if (filled.size === 0) return args;
+    if (filled.size === 0) {
+      this.#names = new MergedNames();
+      return args;
+    }
     return hadKeys
       ? `empties only database ${from} of those that --db all merges (a server takes the file without --db)`
       : null;

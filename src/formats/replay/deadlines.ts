@@ -42,6 +42,9 @@ type Keys = Map<string, Set<string> | null>;
 export class HeldDeadlines {
   readonly #until: number;
   readonly #databases = new Map<number, Keys>();
+  /** Keys that DEL or SWAPDB took out of a database, in the last two batches: these may not have run. */
+  #taken: [database: number, keys: Keys][] = [];
+  #takenBefore: [database: number, keys: Keys][] = [];
 
   /** `now`: ms since 1970. */
   constructor(now: number) {
@@ -80,6 +83,19 @@ export class HeldDeadlines {
     }
   }
 
+  /** Called when a batch has run. */
+  settle(): void {
+    this.#takenBefore = this.#taken;
+    this.#taken = [];
+  }
+
+  /** Yields the commands that end a replay which has stopped half-way. */
+  *abandon(): Generator<ReadCommand> {
+    for (const [database, keys] of [...this.#takenBefore, ...this.#taken].reverse())
+      for (const [key, fields] of keys) this.#note(database, key, fields ?? []);
+    yield* this.release(0);
+  }
+
   #keysOf(database: number): Keys {
     const keys: Keys = this.#databases.get(database) ?? new Map();
     this.#databases.set(database, keys);
@@ -105,9 +121,15 @@ export class HeldDeadlines {
     const [from, to] = databasesOf(name, command);
     const [, key = '', other = ''] = command.args;
     const keys = this.#keysOf(from);
-    if (name === 'DEL' || name === 'UNLINK') for (const each of command.args.slice(1)) keys.delete(each);
-    else if (name === 'SWAPDB') this.#databases.set(from, this.#keysOf(to)).set(to, keys);
-    else if (/^(?:RENAME|RENAMENX|COPY|MOVE)$/.test(name) && keys.has(key))
+    if (name === 'DEL' || name === 'UNLINK') {
+      for (const each of command.args.slice(1)) {
+        const fields = keys.get(each) ?? null;
+        if (keys.delete(each)) this.#taken.push([from, new Map([[each, fields]])]);
+      }
+    } else if (name === 'SWAPDB') {
+      this.#taken.push([from, keys], [to, this.#keysOf(to)]);
+      this.#databases.set(from, this.#keysOf(to)).set(to, keys);
+    } else if (/^(?:RENAME|RENAMENX|COPY|MOVE)$/.test(name) && keys.has(key))
       this.#note(to, name === 'MOVE' ? key : other, keys.get(key) ?? []);
   }
 
