@@ -470,6 +470,14 @@ describe('a cluster of three', () => {
   });
   afterAll(() => cluster.stop());
 
+  test('the selected database stays through a redirect', async () => {
+    const url = `redis://127.0.0.1:${(await cluster.follower()).port}`;
+    await repl([url], 'SELECT 3\nSET where three\n');
+    await repl([url], 'MULTI\nSELECT 4\nSELECT 99\nEXEC\nSET where four\n');
+    expect((await repl([`${url}/3`], 'GET where\nSELECT 4\nGET where\n')).out).toBe('three\nOK\nfour\n');
+    expect((await repl([`${url}/99`, 'FLUSHDB'])).error).toContain('out of range');
+  });
+
   test('redirects are followed, from whichever node', async () => {
     for (const [at, { port }] of cluster.nodes.entries()) {
       const { code, out, error } = await repl([`127.0.0.1:${port}`], `SET r ${at}\nGET r\n`);

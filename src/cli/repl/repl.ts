@@ -19,11 +19,13 @@ import type { AskSecret, Target } from './target.ts';
 import { Terminal } from './terminal.ts';
 import { bytesOf } from './words.ts';
 
+const PLAIN_URL = /^redis:\/\/([^@/]+)(?:\/(\d+)?)?$/;
 const DEFAULT_ADDRESS: Address = { host: '127.0.0.1', port: 6380 };
 
 export interface ReplOptions {
   /** A server, or a file or directory. */
   readonly address: Address | string;
+  readonly database?: string | undefined;
   readonly user: string;
   readonly passwordFile: string | null;
   readonly json: boolean;
@@ -39,15 +41,15 @@ export function replTarget(
   file: string | null,
   first: string | undefined,
   others: readonly string[],
-): Pick<ReplOptions, 'address' | 'words'> {
+): Pick<ReplOptions, 'address' | 'database' | 'words'> {
   if (file !== null) return { address: file, words: first === undefined ? [] : [first, ...others] };
   if (first === undefined) return { address: DEFAULT_ADDRESS, words: [] };
   const address = addressOf(withoutScheme(first), DEFAULT_ADDRESS.host);
-  if (address !== null) return { address, words: others };
+  if (address !== null) return { address, database: PLAIN_URL.exec(first)?.[2], words: others };
   // The URL is not repeated, because it may hold a password.
   if (first.includes('://'))
     throw new CommandError(
-      'of URLs only redis://host:port is taken; give host:port, with --user, KVORUM_PASSWORD and --tls as needed, and SELECT for a database',
+      'of URLs only redis://host:port/database is taken; give host:port, with --user, KVORUM_PASSWORD and --tls as needed',
     );
   // Another unknown word may be the command of a newer server.
   const isAddress = /^\d|^localhost$|[:/]/.test(first) || commandTable.has(others[0]?.toLowerCase() ?? '');
@@ -61,14 +63,14 @@ export function replTarget(
 /** Turns a port alone, and a plain URL of Redis, into `host:port`. */
 function withoutScheme(text: string): string {
   if (/^\d+$/.test(text)) return `:${text}`;
-  return /^redis:\/\/([^@/]+)(?:\/0?)?$/.exec(text)?.[1] ?? text;
+  return PLAIN_URL.exec(text)?.[1] ?? text;
 }
 
 export async function repl(options: ReplOptions): Promise<void> {
   await converse(await targetOf(options), options);
 }
 
-async function targetOf({ address, user, passwordFile }: ReplOptions): Promise<Target> {
+async function targetOf({ address, database, user, passwordFile }: ReplOptions): Promise<Target> {
   if (typeof address === 'string') {
     const found = await stat(address).catch(() => null);
     if (found?.isDirectory() ?? address.endsWith('/')) {
@@ -79,7 +81,7 @@ async function targetOf({ address, user, passwordFile }: ReplOptions): Promise<T
     return FileTarget.open(address);
   }
   const password = passwordOf(passwordFile);
-  return new ServerTarget(address, bytesOf(user), password === null ? null : bytesOf(password));
+  return new ServerTarget(address, bytesOf(user), password === null ? null : bytesOf(password), database);
 }
 
 async function converse(

@@ -36,13 +36,19 @@ export class ServerTarget implements Target {
   /** Addresses to connect to, best first. */
   #addresses: readonly Address[];
   #inTransaction = false;
+  /** The database that the person has chosen, and the one that the connection is in. */
+  #database: string;
+  #selected = '0';
+  /** For each command of the transaction, the database if it is a SELECT. */
+  #queued: (string | undefined)[] = [];
   /** The node to continue with when the transaction under way is over. */
   #afterwards: Address | null = null;
   #listener: Listener = { onPush() {}, onNotice() {}, onRedirect() {} };
   #ask: AskSecret = () => Promise.resolve(null);
 
   /** `password` is that of `user`. Without one, the person is asked when the server wants it. */
-  constructor(address: Address, user: string, password: string | null) {
+  constructor(address: Address, user: string, password: string | null, database = '0') {
+    this.#database = database;
     this.#addresses = [address];
     this.#user = user;
     this.#credentials = password === null ? null : { user, password };
@@ -51,7 +57,8 @@ export class ServerTarget implements Target {
   get prompt(): string {
     const [address] = this.#addresses;
     if (!this.#reached || address === undefined) return 'not connected> ';
-    return `${nameOf(address)}${this.#inTransaction ? '(TX)' : ''}> `;
+    const database = this.#database === '0' ? '' : `[${this.#database}]`;
+    return `${nameOf(address)}${database}${this.#inTransaction ? '(TX)' : ''}> `;
   }
 
   async start(listener: Listener, ask: AskSecret): Promise<void> {
@@ -66,6 +73,7 @@ export class ServerTarget implements Target {
     let reply = await this.#exchange(words);
     if (startsWith(reply, 'NOAUTH ') && (await this.#authenticate())) reply = await this.#exchange(words);
     if (reply.type !== 'error') this.#note(name, words);
+    this.#noteDatabase(name, words, reply);
     if (name === 'exec' || name === 'discard' || name === 'reset') this.#endTransaction();
     const connection = this.#connection;
     if (connection === null || !listens(name, reply)) return { kind: 'reply', reply };
@@ -98,7 +106,7 @@ export class ServerTarget implements Target {
         );
       let reply: Reply;
       try {
-        reply = await connection.send(words);
+        reply = (await this.#select(connection, words)) ?? (await connection.send(words));
       } catch (error) {
         if (!(error instanceof ConnectionLost)) throw error;
         const doubt = error.unsent ? '' : '; whether the command was run is not known';
@@ -118,6 +126,27 @@ export class ServerTarget implements Target {
     }
   }
 
+  /**
+   * Brings a new connection to the chosen database. Returns the error that keeps the command from running.
+   */
+  async #select(connection: Connection, [name = '']: readonly string[]): Promise<Reply | null> {
+    if (this.#selected === this.#database || /^(auth|hello|select|reset)$/i.test(name)) return null;
+    const reply = await connection.send(['SELECT', this.#database]);
+    if (reply.type === 'error') return reply;
+    this.#selected = this.#database;
+    return null;
+  }
+
+  #noteDatabase(name: string, words: readonly string[], reply: Reply): void {
+    if (reply.type === 'error') return;
+    let database = name === 'reset' ? '0' : name === 'select' ? words[1] : undefined;
+    if (name === 'multi') this.#queued = [];
+    else if (name === 'exec' && reply.type === 'array')
+      database = this.#queued.findLast((each, at) => each !== undefined && reply.items[at]?.type !== 'error');
+    else if (this.#inTransaction && name !== 'reset') return void this.#queued.push(database);
+    if (database !== undefined) [this.#database, this.#selected] = [database, database];
+  }
+
   /** Notes what a successful command changes about the connection. */
   #note(name: string, words: readonly string[]): void {
     if (name === 'multi') this.#inTransaction = true;
@@ -134,6 +163,7 @@ export class ServerTarget implements Target {
   async #connected(): Promise<Connection> {
     if (this.#connection !== null && !this.#connection.closed) return this.#connection;
     this.#inTransaction = false;
+    this.#selected = '0';
     const reasons: string[] = [];
     for (const address of this.#addresses) {
       try {
