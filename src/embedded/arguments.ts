@@ -31,6 +31,12 @@ export function checked<T extends object>(call: string, options: T, names: reado
   return options;
 }
 
+/** Refuses options or a list that other libraries take. Not what `map` and `forEach` pass on. */
+export function checkNoMore(call: string, more: unknown, remedy: string): void {
+  if (isRecord(more) || Array.isArray(more))
+    throw new StoreError('INVALID_ARGUMENT', `${call}: one argument too many, ${shown(more)}; ${remedy}`);
+}
+
 export function checkFunction(name: string, value: unknown): void {
   if (typeof value !== 'function') throw invalidArgument(name, value, 'a function');
 }

@@ -99,7 +99,7 @@ export class Core implements Runner {
     const { loading } = this.parts;
     const running = loading.get(key);
     if (running !== undefined) return running;
-    /** Returns false if the key was deleted meanwhile, so that the loaded value may be stale. */
+    /** Returns false if the key was written meanwhile, so that the loaded value may be stale. */
     const end = (): boolean => loading.get(key) === loaded && loading.delete(key);
     const loaded: Promise<string> = load().then(
       (value) =>

@@ -12,6 +12,7 @@ const NEW = ['SET', 'a', '2', 'IFEQ', '1'] as const;
 const SCRIPT = "return redis.call('SET', 'a', '2', 'IFEQ', '1')";
 
 test.each<[string, number, (store: Store) => unknown]>([
+  ["Valkey's name in a script", 6, (store) => store.execute(['EVAL', "server.call('SET', 'a', '2')", 0])],
   ['a new option', 6, (store) => store.execute(NEW)],
   ['a batch', 6, (store) => store.batch().execute(['JSON.SET', 'j', '$', '[]']).execute(NEW).write()],
   [

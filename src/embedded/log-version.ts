@@ -45,7 +45,9 @@ export function needsNewVersion(
 ): boolean {
   if (machine.format >= FORMAT_WITH_DATABASES) return false;
   if (command.runsScripts !== true) return tooNew({ command, args }, FORMAT_OF_ALL) !== null;
-  const quoted = sourceOf(machine, command, args[1] ?? '')?.match(QUOTED_WORD) ?? [];
+  const source = sourceOf(machine, command, args[1] ?? '') ?? '';
+  if (/\bserver\.p?call\b/.test(source)) return true;
+  const quoted = source.match(QUOTED_WORD) ?? [];
   const words = new Set(
     [...quoted, ...args].filter(({ length }) => length <= NAME_MAX).map((word) => word.toLowerCase()),
   );

@@ -24,7 +24,7 @@ import { memoryThere } from '../memory/process-memory.ts';
 import { isPlain, notePlain, TimedEntry } from '../store/keyspace/entry.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { bytesOf } from '../store/types/value.ts';
-import { callOf, checked, toArguments } from './arguments.ts';
+import { callOf, checked, checkNoMore, toArguments } from './arguments.ts';
 import type { Batch } from './atomic/batch.ts';
 import type { Transaction } from './atomic/transaction.ts';
 import { ChangeNotifier } from './change-notifier.ts';
@@ -148,7 +148,8 @@ export async function openCopy(directory: string): Promise<Store> {
  * U+FFFD when they are read as text.
  *
  * Reads are synchronous. Writes apply at once and return a promise that settles when the write is as durable
- * as `sync` asks. A refused write changes nothing. The codes are `KEY_TOO_LARGE`, `VALUE_TOO_LARGE`,
+ * as `sync` asks. A refused write changes nothing, but may have evicted entries in vain. The codes are
+ * `KEY_TOO_LARGE`, `VALUE_TOO_LARGE`,
  * `STORE_FULL`, `MEMORY`, `BUSY` (256 MiB wait for the disk), `INVALID_ARGUMENT` and `COMMAND` (the key holds
  * another type). After `DISK` it is unknown whether the write is durable. Methods that return a promise
  * reject it and never throw. Unknown options are refused with `INVALID_ARGUMENT`.
@@ -255,6 +256,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    * holds another type.
    */
   get(key: Bytes): string | undefined {
+    if (arguments.length > 1) checkNoMore('get', arguments[1], 'a view has an encoding');
     const slot = this.#recent.slot(key);
     if (slot !== undefined) {
       const recent = this.#recent.text(slot);
@@ -463,6 +465,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
 
   /** Creates a batch: writes that are applied together or not at all. */
   batch(): Batch {
+    checkNoMore('batch', arguments[0], 'write batch().put(key, value).write()');
     return this.#all.batch();
   }
 
@@ -590,6 +593,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
    */
   async load(file: string, format: ImportFormat | null = null): Promise<{ commands: number }> {
     this.#writer.check();
+    checkNoMore('load', arguments[2], 'kvorum import has options');
     const commands = await loadFile(file, format, this.#executor);
     await this.flush();
     return { commands };

@@ -168,7 +168,7 @@ export class Writer {
    * entries, if known.
    */
   put(key: string, value: string, ttl: number | undefined, plain = false, slot?: number): void {
-    const { settings, machine, journal, notifier, recent, now, counts } = this.#parts;
+    const { settings, machine, journal, notifier, recent, now, counts, loading } = this.#parts;
     const { maxKeySize, maxValueSize, defaultTtl } = settings;
     if (key.length > maxKeySize) throw tooLarge('KEY_TOO_LARGE', 'key', key.length, maxKeySize);
     if (value.length > maxValueSize) throw tooLarge('VALUE_TOO_LARGE', 'value', value.length, maxValueSize);
@@ -177,6 +177,7 @@ export class Writer {
     this.#begin();
     if (!this.#rehearsed) this.#makeRoomToPut(key, held);
     counts.sets++;
+    if (loading.size > 0) loading.delete(key);
     // The expiry time counts from the time of the log entry or later, even if the clock was set back.
     const expiresAt = lives === 0 ? 0 : deadlineIn(lives, Math.max(now(), machine.time));
     const { size } = machine;
@@ -221,7 +222,6 @@ export class Writer {
   /** Deletes a key; returns whether the key existed. */
   remove(key: string): boolean {
     this.#parts.counts.deletes++;
-    this.#parts.loading.delete(key);
     return this.#run(DEL, ['DEL', key]) === 1;
   }
 
@@ -254,8 +254,16 @@ export class Writer {
     if (needsNewVersion(machine, command, args)) this.#nextEntry(machine.time, FORMAT_WITH_DATABASES);
     machine.execute(command, args, reply);
     journal?.batch.addCommand(args);
+    if (this.#parts.loading.size > 0) this.#outdateLoads(command, args);
     if (machine.bytes > settings.maxBytes && !notifier.held) trimBytes(this.#parts, keysOf(command, args));
     notifier.wrote();
+  }
+
+  /** A write during the load of `getOrSet` wins, even if it finds nothing to delete. */
+  #outdateLoads(command: DataCommand, args: readonly string[]): void {
+    const { loading } = this.#parts;
+    if (command.name.startsWith('flush')) loading.clear();
+    for (const key of keysOf(command, args)) loading.delete(key);
   }
 
   #makeRoomToRun(command: DataCommand, args: readonly string[]): void {

@@ -124,3 +124,15 @@ test('hundreds of transactions on one key all succeed, each in two runs at most'
   );
   expect(run.mock.calls.length).toBeLessThan(600);
 });
+
+test('a function that fails on half of another write runs again', async () => {
+  const store = await opened();
+  await store.batch().put('current', 'a').put('a', 'old').write();
+  const read = store.transaction(async (tx) => {
+    const name = tx.get('current')!;
+    await Promise.resolve();
+    return tx.get(name)!.toUpperCase();
+  });
+  await store.batch().put('current', 'b').put('b', 'new').delete('a').write();
+  expect(await read).toBe('NEW');
+});

@@ -52,6 +52,10 @@ export class Transactions {
         const at = this.#parts.now();
         conflict = attempt.conflict(at);
         if (conflict === undefined) return this.#commit(attempt, callers, at).then(() => result);
+      } catch (error) {
+        // The function may have failed because it saw a part of another write.
+        conflict = attempt.over ? undefined : attempt.conflict(this.#parts.now());
+        if (conflict === undefined || attempt.spoiled.length > 0) throw error;
       } finally {
         attempt.over = true;
         this.#leave();

@@ -50,6 +50,14 @@ abstract class Collection<V, In, F = unknown> {
     return this.#place.values.element(value);
   }
 
+  /** Encodes a value that the store finds by its bytes. */
+  protected member(value: In): string {
+    const { name, varies } = this.#place.values;
+    if (varies)
+      throw invalidArgument('encoding', name, 'one that gives equal values the same bytes, such as json');
+    return this.encode(value);
+  }
+
   protected decode(reply: Value): V {
     return this.#place.values.decode(text(reply), this.#place.key);
   }
@@ -132,7 +140,7 @@ export class List<V = string, In = Bytes> extends Collection<V, In> implements I
 
   /** Removes all values equal to `value`; resolves to their number. */
   remove(value: In): Promise<number> {
-    return this.write(() => count(this.run('LREM', ['0', this.encode(value)])));
+    return this.write(() => count(this.run('LREM', ['0', this.member(value)])));
   }
 
   /** Iterates over all values. */
@@ -222,7 +230,7 @@ export class MemberSet<V = string, In = Bytes> extends Collection<V, In> impleme
 
   /** Whether the set contains the member. */
   has(member: In): boolean {
-    return yes(this.run('SISMEMBER', [this.encode(member)]));
+    return yes(this.run('SISMEMBER', [this.member(member)]));
   }
 
   /** Adds members; resolves to the number of new members. */
@@ -231,7 +239,7 @@ export class MemberSet<V = string, In = Bytes> extends Collection<V, In> impleme
       count(
         this.run(
           'SADD',
-          members.map((each) => this.encode(each)),
+          members.map((each) => this.member(each)),
         ),
       ),
     );
@@ -243,7 +251,7 @@ export class MemberSet<V = string, In = Bytes> extends Collection<V, In> impleme
       count(
         this.run(
           'SREM',
-          members.map((each) => this.encode(each)),
+          members.map((each) => this.member(each)),
         ),
       ),
     );
@@ -280,22 +288,22 @@ export class SortedSet<V = string, In = Bytes> extends Collection<V, In> impleme
 
   /** Sets the score of a member; resolves to whether the member is new. */
   add(member: In, score: number): Promise<boolean> {
-    return this.write(() => yes(this.run('ZADD', [scoreText(score), this.encode(member)])));
+    return this.write(() => yes(this.run('ZADD', [scoreText(score), this.member(member)])));
   }
 
   /** Adds to the score of a member. A missing member counts as 0. Resolves to the sum. */
   increment(member: In, by: number): Promise<number> {
-    return this.write(() => count(this.run('ZINCRBY', [scoreText(by), this.encode(member)])));
+    return this.write(() => count(this.run('ZINCRBY', [scoreText(by), this.member(member)])));
   }
 
   /** Removes a member; resolves to whether the member existed. */
   delete(member: In): Promise<boolean> {
-    return this.write(() => yes(this.run('ZREM', [this.encode(member)])));
+    return this.write(() => yes(this.run('ZREM', [this.member(member)])));
   }
 
   /** Returns the score of a member; `undefined` if the member does not exist. */
   score(member: In): number | undefined {
-    return number(this.run('ZSCORE', [this.encode(member)]));
+    return number(this.run('ZSCORE', [this.member(member)]));
   }
 
   /**
@@ -304,7 +312,7 @@ export class SortedSet<V = string, In = Bytes> extends Collection<V, In> impleme
    */
   rank(member: In, options: { reverse?: boolean | undefined } = {}): number | undefined {
     const { reverse = false } = checked('rank', options, ['reverse']);
-    return number(this.run(reverse ? 'ZREVRANK' : 'ZRANK', [this.encode(member)]));
+    return number(this.run(reverse ? 'ZREVRANK' : 'ZRANK', [this.member(member)]));
   }
 
   /**

@@ -1,4 +1,5 @@
 /** Conversions between the values of a program and the byte strings of the store. */
+import { isDeepStrictEqual } from 'node:util';
 import { deserialize, serialize } from 'node:v8';
 import { invalidArgument, toArgument } from '../arguments.ts';
 import { StoreError } from '../errors.ts';
@@ -16,6 +17,8 @@ export interface Encoding<V> {
 /** Takes values of the type `In`, and returns them as `V`. */
 export interface Codec<V, In> {
   readonly name: string;
+  /** Equal values may have different bytes. */
+  readonly varies?: true;
   encode(value: In): string;
   /** Encodes an element of a collection. Without an encoding, elements may be numbers, as in commands. */
   element(value: In): string;
@@ -35,7 +38,7 @@ const NAMED: readonly Codec<unknown, unknown>[] = [
   TEXT,
   BYTES,
   converting('json', toJson, (stored) => JSON.parse(toText(stored))),
-  converting('v8', serialize, (stored) => deserialize(toBuffer(stored))),
+  { ...converting('v8', serialize, (stored) => deserialize(toBuffer(stored))), varies: true },
 ];
 
 export function codecOf(encoding: string | Encoding<unknown>): Codec<unknown, unknown> {
@@ -58,12 +61,23 @@ export function codecOf(encoding: string | Encoding<unknown>): Codec<unknown, un
   );
 }
 
+/** Whether the stored bytes stand for the value. */
+export function isEqual<In>(codec: Codec<unknown, In>, stored: string, key: string, value: In): boolean {
+  const bytes = codec.encode(value);
+  return (
+    bytes === stored ||
+    (codec.varies === true && isDeepStrictEqual(codec.decode(bytes, key), codec.decode(stored, key)))
+  );
+}
+
 /** Refuses values that `JSON.stringify` would silently turn into `{}` or `null`. */
 function toJson(value: unknown): string {
   const text = JSON.stringify(value) as string | undefined;
   if (text === undefined) throw new TypeError(`JSON has no ${typeof value}`);
   if (!text.includes('{}') && !text.includes('null')) return text;
   return JSON.stringify(value, (_name, part: unknown) => {
+    if (Object.prototype.toString.call(part) === '[object Response]')
+      throw new TypeError('a response must be read first');
     if (part instanceof Promise) throw new TypeError('a promise must be awaited first');
     if (part instanceof Map || part instanceof Set || (typeof part === 'number' && !Number.isFinite(part)))
       throw new TypeError(`JSON has no ${shown(part)}; the encoding v8 keeps it`);

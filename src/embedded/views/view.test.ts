@@ -111,3 +111,37 @@ test('getOrSet loads once, keeps no failure, and loses to a write meanwhile', as
   expect(await Promise.all(loads)).toEqual(['newer', 'loaded', 'loaded']);
   expect([...store.entries({ gte: 'b' })]).toEqual([['b', 'newer']]);
 });
+
+test.each(['SET a new PXAT 1', 'DEL a', 'FLUSHALL', 'evicted'])(
+  'a write during a load wins, though it leaves no value: %s',
+  async (line) => {
+    const store = await opened({ maxEntries: 1, eviction: 'lru' });
+    await store.getOrSet('a', async () => {
+      await Promise.resolve();
+      if (line === 'evicted') await Promise.all([store.set('a', 'new'), store.set('b', 'evicts a')]);
+      else store.execute(line.split(' ') as [string]);
+      return 'old';
+    });
+    expect(store.get('a')).toBeUndefined();
+  },
+);
+
+test('values of v8 are compared as values, and are no members of sets', async () => {
+  const view = (await opened()).view({ encoding: 'v8' });
+  await view.set('u', { tags: ['a'] });
+  expect(await view.compareAndSet('u', view.get('u'), { tags: ['b'] })).toBe(true);
+  expect(await view.compareAndSet('u', { tags: ['a'] }, 1)).toBe(false);
+  await expect(view.memberSet('s').add([1])).rejects.toEqual(refused('such as json'));
+});
+
+test('what other libraries take is refused, not ignored', async () => {
+  const store = await opened();
+  const loose = store as unknown as Record<'batch' | 'get' | 'view', (...args: unknown[]) => unknown>;
+  expect(() => loose.batch([{ type: 'put', key: 'a', value: '1' }])).toThrow('batch().put');
+  expect(() => loose.get('a', { valueEncoding: 'json' })).toThrow('too many');
+  expect(() => loose.view({ prefix: undefined })).toThrow('has all keys');
+  expect(['a'].map(store.get.bind(store))).toEqual([undefined]);
+  await expect(store.view({ encoding: 'json' }).set('a', new Response('x'))).rejects.toEqual(
+    refused('read first'),
+  );
+});

@@ -1,6 +1,6 @@
 /** The calls over keys. A store itself is the view without a prefix, with text for values. */
 import { isString, textOf } from '../../store/types/value.ts';
-import { callOf, checked, checkFunction, invalidArgument, wholeMs } from '../arguments.ts';
+import { callOf, checked, checkFunction, checkNoMore, invalidArgument, wholeMs } from '../arguments.ts';
 import { Batch } from '../atomic/batch.ts';
 import { deleteOperation, keyedCall } from '../atomic/operation.ts';
 import { Transaction } from '../atomic/transaction.ts';
@@ -9,7 +9,7 @@ import { type Visited } from '../scan.ts';
 import { showAs } from '../shown.ts';
 import { type Bytes, stringOf, toBuffer, toStored, toText } from '../text.ts';
 import type { Argument, ExecuteOptions, Value } from '../value-reply.ts';
-import { BYTES, type Codec, codecOf, type Encoding, TEXT } from './encoding.ts';
+import { BYTES, type Codec, codecOf, type Encoding, isEqual, TEXT } from './encoding.ts';
 import { type AsBuffers, Keyed } from './keyed.ts';
 import { RANGE_OPTIONS, type RangeOptions } from './range.ts';
 import type { Scope } from './scope.ts';
@@ -32,7 +32,7 @@ export interface ViewOptions<E> {
    * Stands before every key. End it with a separator: `user` would include the keys of `users`. Default:
    * none.
    */
-  prefix?: Bytes | undefined;
+  prefix?: Bytes;
   /**
    * `text`, `bytes`, `json`, `v8` or an `Encoding`. `v8` is Node's serializer, which keeps dates, maps,
    * sets, bigints and buffers. Default: that of the parent.
@@ -71,6 +71,8 @@ export class View<V, In = V> extends Keyed<V, In> {
   view(options: Partial<ViewOptions<undefined>>): View<V, In>;
   view(options: Partial<ViewOptions<string | Encoding<unknown> | undefined>>): unknown {
     const { prefix = '', encoding } = checked('view', options, ['prefix', 'encoding']);
+    if ('prefix' in options && options.prefix === undefined)
+      throw invalidArgument('prefix', undefined, 'text or bytes; a view without a prefix has all keys');
     const codec = encoding === undefined ? this.scope.codec : codecOf(encoding);
     return new View(this.#core, {
       ...this.scope,
@@ -81,6 +83,7 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** Returns the value, newly decoded; `undefined` if the key does not exist. */
   get(key: Bytes): V | undefined {
+    checkNoMore('get', arguments[1], 'a view has an encoding');
     const stored = this.#key(key);
     const entry = this.#core.use(stored);
     return entry && this.scope.codec.decode(stringOf(entry.value), stored);
@@ -147,7 +150,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   }
 
   /**
-   * Sets the key if it holds the same bytes as the encoded `expected`, or if `expected` is `undefined` and
+   * Sets the key if it holds `expected`, or if `expected` is `undefined` and
    * the key does not exist. Resolves to whether the key was set.
    */
   compareAndSet(
@@ -164,7 +167,7 @@ export class View<V, In = V> extends Keyed<V, In> {
       const isExpected =
         expected === undefined
           ? found === undefined
-          : found !== undefined && isString(found) && textOf(found) === codec.encode(expected);
+          : found !== undefined && isString(found) && isEqual(codec, textOf(found), stored, expected);
       if (isExpected) this.#core.writer.put(stored, codec.encode(value), ttl);
       return isExpected;
     });
@@ -219,6 +222,7 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** Creates a batch: writes that are applied together or not at all. */
   batch(): Batch<In> {
+    checkNoMore('batch', arguments[0], 'write batch().put(key, value).write()');
     return new Batch(
       { operations: [], apply: (operations) => this.#core.writer.apply(operations) },
       this.scope,
