@@ -387,7 +387,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'record-checksum',
     fault: 'a record is taken for sound whatever its checksum says',
     file: 'wal/record.ts',
-    find: 'if (crc32(buffer.subarray(at + 4, end), crcStart(sequence, base + at)) !== crc) return null;',
+    find: 'if (zlib.crc32(buffer.subarray(at + 4, end), crcStart(sequence, base + at)) !== crc) return null;',
     replace: '',
     world: 'node',
   },

@@ -125,7 +125,8 @@ describe.skipIf(!found && !required)(
           name,
         ).toEqual({
           name,
-          arity: numberOf(theirArity),
+          // WITHSCORE came with Redis 7.2.
+          arity: /^z(rev)?rank$/.test(name) ? -3 : numberOf(theirArity),
           flags: words(theirFlags),
           keys: { first: numberOf(first), last: numberOf(last), step: numberOf(step) },
           categories: words(theirCategories).sort(),

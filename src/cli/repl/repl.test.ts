@@ -4,7 +4,7 @@ import { replTarget } from './repl.ts';
 test.each(['21602', ':21602', 'redis://127.0.0.1:21602', 'redis://127.0.0.1:21602/0'])(
   '%s is an address',
   (first) => {
-    expect(replTarget(null, first, ['PING'])).toEqual({
+    expect(replTarget(null, first, ['PING'])).toMatchObject({
       address: { host: '127.0.0.1', port: 21602 },
       words: ['PING'],
     });
@@ -17,7 +17,7 @@ test.each([
   'db.example',
   '::1:6380',
   'rediss://a:1',
-  'redis://a:1/2',
+  'redis://a:1/x',
   'redis://:secret@a:1',
 ])('%s is not sent as a command', (first) => {
   expect(() => replTarget(null, first, ['PING'])).toThrow(/^(?!.*secret).*host:port/);

@@ -62,7 +62,8 @@ describe('SLOWLOG', () => {
 test('CONFIG SET of what can not be set is refused here: it reaches neither the log nor SLOWLOG', async () => {
   const engine = port.engine as FakeEngine;
   one.request('CONFIG SET slowlog-log-slower-than 0', 'CONFIG SET requirepass s3cret');
-  await one.expect('+OK', "-ERR Unknown option or number of arguments for CONFIG SET - 'requirepass'");
+  await one.expect('+OK');
+  expect(await one.through('\r\n')).toMatch(/^-ERR CONFIG SET failed .*'requirepass'(?!.*s3cret)/);
   one.request('CONFIG SET masterauth s3cret maxmemory 1gb', 'CONFIG SET maxmemory s3cret', 'PING');
   await one.through('+PONG\r\n');
   const asked = engine.taken.flatMap(({ request }) => (request.kind === 'command' ? [request.args] : []));

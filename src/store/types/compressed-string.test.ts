@@ -7,6 +7,7 @@ import { dataCommands } from '../table.ts';
 import { eventsOf, Harness, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 import { isString, plainOf } from './value.ts';
 import { type Algorithm, CompressedString } from './compressed-string.ts';
+import { FORMAT_MAX } from '../entry-format.ts';
 
 const ALGORITHMS: readonly Algorithm[] = ['gzip', 'zstd'];
 
@@ -18,7 +19,7 @@ function packed(text: string, algorithm: Algorithm): CompressedString {
 
 /** A HyperLogLog of some elements, as its key holds it. */
 function sketchOf(elements: number): string {
-  const harness = new Harness();
+  const harness = new Harness(FORMAT_MAX);
   for (let at = 0; at < elements; at++) harness.run('PFADD', 'sketch', `element ${at}`);
   return String(harness.run('GET', 'sketch'));
 }
@@ -37,8 +38,8 @@ const VALUES: Readonly<Record<string, string>> = {
 
 /** Two stores with the same values, which the second one has compressed. */
 class Pair {
-  readonly plain: Harness = new Harness();
-  readonly packed: Harness = new Harness();
+  readonly plain: Harness = new Harness(FORMAT_MAX);
+  readonly packed: Harness = new Harness(FORMAT_MAX);
   readonly #events: readonly [string[], string[]];
 
   constructor(algorithm: Algorithm) {
@@ -154,7 +155,7 @@ describe.each(ALGORITHMS)('compressed with %s', (algorithm) => {
   });
 
   test('what is appended to a very long one is behind it', () => {
-    const harness = new Harness();
+    const harness = new Harness(FORMAT_MAX);
     const text = 'lorem ipsum '.repeat(100_000);
     harness.put('long', packed(text, algorithm));
     expect(harness.run('APPEND', 'long', 'tail')).toBe(text.length + 4);
@@ -223,7 +224,7 @@ describe.each(ALGORITHMS)('compressed with %s', (algorithm) => {
   });
 
   test('what expires is gone, here and after a restart', () => {
-    const harness = new Harness();
+    const harness = new Harness(FORMAT_MAX);
     harness.put('text', packed('text '.repeat(100), algorithm), harness.now + 10);
     expect(harness.run('PTTL', 'text')).toBe(10);
     const copy = restored(snapshotOf(harness.store));
