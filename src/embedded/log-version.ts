@@ -24,7 +24,11 @@ export const NEW_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map(
     geosearch: ['bypolygon'],
     geosearchstore: ['bypolygon'],
     hscan: ['novalues'],
-    hsetex: ['nx', 'xx'],
+    ...Object.fromEntries(
+      ['hexpire', 'hpexpire', 'hexpireat', 'hpexpireat'].map((name) => [name, ['nx', 'xx', 'gt', 'lt']]),
+    ),
+    hgetex: ['hgetex'],
+    hsetex: ['hsetex'],
     restore: ['restore'],
     set: ['ifeq', 'ifne', 'ifdeq', 'ifdne'],
     xadd: REFERENCES,

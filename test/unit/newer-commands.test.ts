@@ -147,6 +147,7 @@ describe('before version 6', () => {
     'ZRANK z m WITHSCORE',
     'ZSCAN z 0 NOSCORES',
     'HSCAN h 0 NOVALUES',
+    'HEXPIRE h 5 FIELDS 1 f XX',
     'HSETEX h EX 5 XX FIELDS 1 f v',
     'XADD s MAXLEN ~ 5 LIMIT 1 ACKED * f v',
     'XTRIM s MINID 5 DELREF',

@@ -3,6 +3,7 @@ import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { EventClass } from '../keyspace/listener.ts';
 import { call, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
+import { FORMAT_MAX } from '../entry-format.ts';
 
 const SECOND = 1000;
 
@@ -498,4 +499,16 @@ test('whatever happens to fields and deadlines, a hash is a map in which some en
     }),
     { numRuns: 100 },
   );
+});
+
+test('options may stand behind the fields, and fields may be named like options', () => {
+  const harness = new Harness(FORMAT_MAX);
+  const lines = [
+    'HSETEX q FIELDS 1 ex 1 EX 99',
+    'HTTL q FIELDS 1 ex',
+    'HEXPIRE q 5 FIELDS 1 ex GT',
+    'HGETEX q FIELDS 1 ex PERSIST',
+    'HTTL q FIELDS 1 ex',
+  ];
+  expect(lines.map((line) => harness.run(...line.split(' ')))).toEqual([1, [99], [0], ['1'], [-1]]);
 });

@@ -303,6 +303,32 @@ function hexpire(name: string, unit: TimeUnit, summary: string): ExpiryRow {
   return { name, arity: -6, flags, keyUse: 'RW update', usage, summary, since: '7.4.0', run };
 }
 
+const HAS_OPTIONS = /^h(p?expire(at)?|[gs]etex)$/i;
+const OPTION = /^(f?[nx]x|[gl]t|[ep]x(at)?|keepttl|persist)$/i;
+
+/**
+ * Returns the arguments with all options before FIELDS. Since 8.4 Redis takes them behind the fields, too.
+ */
+export function withFieldsLast(args: readonly string[]): readonly string[] {
+  const [name = ''] = args;
+  if (!HAS_OPTIONS.test(name)) return args;
+  const start = args.findIndex((arg, at) => at > 1 && /^fields$/i.test(arg));
+  const count = Number(parseInteger(args[start + 1] ?? ''));
+  const end = start + 2 + count * (name.toLowerCase() === 'hsetex' ? 2 : 1);
+  if (start === -1 || !(count > 0) || !OPTION.test(args[end] ?? '')) return args;
+  return [...args.slice(0, start), ...args.slice(end), ...args.slice(start, end)];
+}
+
+function inAnyOrder(row: ExpiryRow): ExpiryRow {
+  return {
+    ...row,
+    newOption: (args) =>
+      withFieldsLast(args) === args ? (row.newOption?.(args) ?? null) : 'with options behind FIELDS',
+    run: (context, args, reply) =>
+      row.run(context, hasNewOptions(context) ? withFieldsLast(args) : args, reply),
+  };
+}
+
 function httl(name: string, unit: TimeUnit, summary: string): ExpiryRow {
   const flags = ['readonly', 'fast'] as const;
   const usage = `<key> ${FIELDS}`;
@@ -372,5 +398,8 @@ const rows: readonly ExpiryRow[] = [
 
 export const hashExpiryCommands: readonly DataCommand[] = commandsOf(
   'hash',
-  rows.map((row) => ({ complexity: 'O(log N) per field', ...row })),
+  rows.map((row) => ({
+    complexity: 'O(log N) per field',
+    ...(HAS_OPTIONS.test(row.name) ? inAnyOrder(row) : row),
+  })),
 );
