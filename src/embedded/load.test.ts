@@ -391,3 +391,24 @@ describe('text', () => {
     await expect(check(file(text, name), options)).rejects.toThrow(reason);
   });
 });
+
+test('an append-only file may hold forms that only servers write', async () => {
+  const lines = [
+    'SELECT 0',
+    'MSETEX 1 m exat EXAT 1700000000',
+    'PERSIST m',
+    'HSETEX h FIELDS 1 f v PXAT 1700000000000',
+    'HPERSIST h FIELDS 1 f',
+    'XADD s LIMIT 100 MAXLEN = 5 1-0 f v',
+    'XADD s MAXLEN = 5 2-0 limit 7',
+    'XTRIM s MAXLEN = 1 LIMIT 100 DELREF',
+  ];
+  const target = await load(file(Buffer.concat(lines.map((line) => encodeCommand(line.split(' '))))));
+  expect(['GET m', 'HGET h f', 'XRANGE s - +'].flatMap((line) => target.run(line))).toEqual([
+    'exat',
+    'v',
+    '2-0',
+    'limit',
+    '7',
+  ]);
+});

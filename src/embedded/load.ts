@@ -20,6 +20,7 @@ import {
 import { type Choice, DatabaseChoice } from '../formats/replay/databases.ts';
 import { HeldDeadlines, RELEASING } from '../formats/replay/deadlines.ts';
 import { Trial } from '../formats/replay/trial.ts';
+import { inUsualForm } from '../formats/replay/usual-forms.ts';
 import { StoreError } from './errors.ts';
 import { inputOf, located, type Part, type Source, sourceOf, totalOf } from './load-source.ts';
 import { toBuffer } from './text.ts';
@@ -289,7 +290,7 @@ class Pass {
     const plain = withoutProducer(placed.args);
     if (plain !== null) leaveOut(`the idempotent producer of ${described(plain)}`, offset);
     const trial = this.appendOnly ? null : this.#trial;
-    for (const args of divided(plain ?? placed.args)) {
+    for (const args of divided(inUsualForm(plain ?? placed.args))) {
       const objection = this.#objection(args) ?? strayWord(args) ?? trial?.objection(args) ?? null;
       if (objection === null) yield { args, database: placed.database, offset };
       else leaveOut(`${described(args)}, which ${objection}`, offset);

@@ -1,0 +1,33 @@
+/** Servers log some commands in forms that clients may not send, or only to the newest of them. */
+import { withFieldsLast } from '../../store/commands/hash-expiry.ts';
+import type { Command } from '../commands.ts';
+
+/** Returns a command with the same effect that every target takes, with its deadline in milliseconds. */
+export function inUsualForm(args: Command): Command {
+  switch (args[0]?.toUpperCase()) {
+    case 'XADD':
+    case 'XTRIM':
+      return withoutLimit(args);
+    case 'MSETEX': {
+      const at = args.findIndex((arg, index) => index >= 2 + 2 * Number(args[1]) && /^exat$/i.test(arg));
+      return at === -1 ? args : args.toSpliced(at, 2, 'PXAT', `${args[at + 1]}000`);
+    }
+    default:
+      return withFieldsLast(args);
+  }
+}
+
+/** An approximate trim is logged as the exact one that it came to, and keeps its LIMIT. */
+function withoutLimit(args: Command): Command {
+  let [isExact, limit] = [false, -1];
+  // The options end at the id.
+  for (let at = 2; /^[a-z]/i.test(args[at] ?? ''); at++) {
+    const word = args[at]?.toUpperCase();
+    if (word === 'LIMIT') limit = at++;
+    else if (word === 'MAXLEN' || word === 'MINID') {
+      isExact = args[at + 1] === '=';
+      at += 2;
+    }
+  }
+  return isExact && limit !== -1 ? args.toSpliced(limit, 2) : args;
+}
