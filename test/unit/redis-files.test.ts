@@ -104,6 +104,21 @@ test.each([
   for (const format of ['rdb', 'resp'] as const) await exported(original, format);
 });
 
+test('the records of the search module are skipped only if they are empty', async () => {
+  const [dictionaries, indexes] = ['f781b1c76dca97b4d001', 'f7817edfe29dd7b1d018'];
+  const file = (records: string): string =>
+    written(
+      Buffer.concat([
+        Buffer.from('REDIS0012'),
+        Buffer.from(`${records}00016b0176ff`, 'hex'),
+        Buffer.alloc(8),
+      ]),
+    );
+  await using opened = await loaded(file(`${dictionaries}020100${indexes}0201020000`));
+  expect(opened.store.size).toBe(1);
+  await expect(opened.store.load(file(`${indexes}0201020105016900`))).rejects.toThrow('search indexes');
+});
+
 test('what is loaded is what redis-server said of its keys, and so is what becomes of it', async () => {
   await using original = await loaded(SNAPSHOT);
   expectSaid(original, readSaid());

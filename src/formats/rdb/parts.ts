@@ -47,6 +47,15 @@ export const PART = {
 
 const CHECKSUM_VERSION = 5;
 const MODULE_WITHOUT_FIELDS = 6;
+const MODULE_TYPE_BYTES = 9;
+/** Records that the search module writes into every file, even if it has nothing to save. */
+const SEARCH_DATA: ReadonlyMap<string, string> = new Map([
+  ['ft_index0', 'search indexes'],
+  ['scdtype00', 'search dictionaries'],
+]);
+/** In hex: the field that says when the record is loaded, perhaps a count of 0, and the end. */
+const NO_SEARCH_DATA = /^020[12](?:0200)?00/;
+const NO_SEARCH_DATA_BYTES_MAX = 5;
 const WAY_ROUND = 'load the file into its server, and use kvorum export --lossy --from <host>:<port>';
 
 /** A value, or one of the pieces of a large collection. */
@@ -205,7 +214,7 @@ function readPart(cursor: Cursor, state: State): Content | ValueStart | 'end' | 
       return { kind: 'foreign', what: `the library ${quoted(name)}, of a release candidate of Redis 7.0` };
     }
     case PART.module:
-      return { kind: 'foreign', what: `data of the module ${readModule(cursor)} that belong to no key` };
+      return readModuleData(cursor);
     case PART.end:
       return 'end';
     case PART.expiresMs:
@@ -255,4 +264,14 @@ function unknown(cursor: Cursor, type: number, { version, writer }: State): neve
   if (writer !== null)
     cursor.refuse(`written by ${writer}, whose kind ${type} this release does not know; ${WAY_ROUND}`, start);
   return cursor.wrong('a key, or what is known to stand between keys', start);
+}
+
+function readModuleData(cursor: Cursor): { readonly kind: 'foreign'; readonly what: string } | null {
+  const from = cursor.taken + MODULE_TYPE_BYTES;
+  const name = readModule(cursor);
+  const what = SEARCH_DATA.get(name);
+  if (what === undefined)
+    return { kind: 'foreign', what: `data of the module ${name} that belong to no key` };
+  const fields = cursor.since(from).toString('hex', 0, NO_SEARCH_DATA_BYTES_MAX);
+  return NO_SEARCH_DATA.test(fields) ? null : { kind: 'foreign', what };
 }
