@@ -132,13 +132,21 @@ export function makeHeapRoom(parts: Parts, more: number, spared: ReadonlySet<str
   for (;;) {
     const { bytes } = machine;
     if (bytes + more <= heap.limit(bytes, bytes + more)) return;
-    if (evictNext(parts, spared) === undefined)
-      throw new StoreError(
-        'MEMORY',
-        `the heap of the program has no room for ${more} bytes more beside the ${machine.bytes} of the store; delete entries, ` +
-          'choose an eviction, or start Node with a larger --max-old-space-size',
-      );
+    if (evictNext(parts, spared) === undefined) throw heapFull(machine.bytes, more);
   }
+}
+
+/** Throws unless the heap can hold `more` bytes for a moment. Evicts nothing. */
+export function checkHeapReserve({ machine: { bytes }, heap }: Parts, more: number): void {
+  if (bytes + more > heap.limit(bytes, bytes + more) + heap.reserve) throw heapFull(bytes, more);
+}
+
+function heapFull(held: number, more: number): StoreError {
+  return new StoreError(
+    'MEMORY',
+    `the heap of the program has no room for ${more} bytes more beside the ${held} of the store; delete entries, ` +
+      'choose an eviction, or start Node with a larger --max-old-space-size',
+  );
 }
 
 /** Evicts the next entry of the order and returns its key; `undefined` when none may be evicted. */

@@ -189,6 +189,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     follower: Follower | null = null,
   ) {
     super();
+    heap.copied = () => machine.databases.copiedBytes;
     const order = evictionOrder(settings.eviction, machine);
     const recent = new RecentEntries(order !== null);
     const notifier = new ChangeNotifier(this, machine, order, recent);

@@ -273,7 +273,8 @@ export class Writer {
     // expired.
     expireDue(parts);
     if (command.flags.includes('denyoom')) {
-      makeHeapRoom(parts, lengthOf(args) + (command.expansion?.(args) ?? 0));
+      const more = command.expansion?.(args, parts.machine.stored(args[1] ?? '')?.value) ?? 0;
+      makeHeapRoom(parts, lengthOf(args) + more, more > 0 ? new Set(keysOf(command, args)) : undefined);
       if (maxBytes !== Infinity) makeByteRoom(parts, keysOf(command, args), lengthOf(args));
       if (maxEntries !== Infinity) makeRoomFor(parts, command, args);
     } else if (command.takesLittle === true) makeHeapRoom(parts, lengthOf(args));
@@ -356,6 +357,7 @@ export class Writer {
       (key) => machine.stored(key),
       () => time,
       settings.defaultTtl,
+      (more) => makeHeapRoom(parts, bytes + more, keys),
     );
     for (const operation of operations) draft.run(operation);
     if (operations.some(takesMemory)) makeHeapRoom(parts, bytes, keys);

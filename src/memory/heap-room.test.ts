@@ -30,3 +30,14 @@ test.each([
   for (let looks = 0; looks < 3; looks++) room.look(0);
   expect([room.limit(0) > 0, heap.forced]).toEqual([hasRoom, 1]);
 });
+
+test.each([
+  [0, 105],
+  [40, 65],
+  [1000, 50],
+])('after copies of %i MiB, data that take less than they count may grow to %i MiB', (copied, limit) => {
+  Object.assign(heap, { count: 1, aliveBytes: 25 * MIB, used: 25 * MIB });
+  const room = new HeapRoom();
+  room.copied = () => copied * MIB;
+  expect(room.limit(60 * MIB) / MIB).toBeCloseTo(limit);
+});

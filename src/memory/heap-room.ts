@@ -11,6 +11,9 @@
  * operating system does. Beyond what a process needs for other things, they count as if they were in the
  * heap.
  *
+ * Copies of a value share their memory until they are loaded from a snapshot. So they take room as if they
+ * shared nothing. Nobody knows which copies still exist, but data whose own count fits need no such room.
+ *
  * Limits are bytes by the data's own count (`StateMachine.bytes`), so that a caller only compares two
  * numbers.
  */
@@ -60,8 +63,12 @@ const SHORT_PAUSE_BYTES: number = 16 * MIB;
  * last time.
  */
 const GROWN_SHARE = 1 / 50;
+/** Heap that is alive without any data, at least. */
+const EMPTY_BYTES = { node: 20 * MIB, program: 8 * MIB } as const;
 
 export class HeapRoom {
+  /** Returns the most bytes of the data that may share their memory. */
+  copied: () => number = () => 0;
   /** Bytes that may be alive in this process. */
   readonly bytes: number;
   readonly #heap: number;
@@ -157,7 +164,10 @@ export class HeapRoom {
     const left = Math.min(this.#heap * USED_MAX - used, this.#heap * PAGES_MAX - pages);
     const free = this.#outsideFree ?? this.#smallest * OUTSIDE_SHARE;
     const alive = aliveBytes + Math.max(0, this.#outside - free);
-    const limit = this.#countedThen + this.#smallest - alive;
+    const measured = this.#countedThen + this.#smallest - alive;
+    const byCount =
+      this.#smallest + (this.#outsideFree === null ? -EMPTY_BYTES.node : this.#outside - EMPTY_BYTES.program);
+    const limit = Math.max(measured - this.copied(), Math.min(measured, byCount));
     this.#limit = left > 0 ? limit : Math.min(limit, counted + left);
     this.#lookAt = Math.min(this.#limit, counted + Math.max(0, left) * LOOK_SHARE);
   }

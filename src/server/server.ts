@@ -204,6 +204,7 @@ class Server {
     }
     const { wal, recovered } = await this.#openLog(beginning);
     const store = new StateMachine();
+    this.#heap.copied = () => store.databases.copiedBytes;
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
     const configuration = configurationOf(recovered);
     if (configuration !== null && this.#config.place === undefined) this.#checkMembers(configuration);

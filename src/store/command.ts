@@ -7,6 +7,7 @@ import { Refusal } from './errors.ts';
 import { type KeyReference, keyReferences, type KeySpec } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { ReplyWriter } from './reply.ts';
+import type { Value } from './types/value.ts';
 
 /** No command or subcommand has a longer name, so a longer name is unknown. */
 export const NAME_MAX = 64;
@@ -102,8 +103,11 @@ export interface DataCommand extends CommandSpec {
   readonly takesLittle?: true;
   /** May write far more than its arguments hold. The amount is known only after the run. */
   readonly writesUnseen?: true;
-  /** Bytes of memory that the arguments take as values, beyond their length. */
-  readonly expansion?: (args: readonly string[]) => number;
+  /**
+   * Bytes of memory that the command adds beyond the length of its arguments. Copies count only with `held`,
+   * the value of the first key.
+   */
+  readonly expansion?: (args: readonly string[], held?: Value) => number;
   /** The reply differs from node to node (number of subscribers, last use of a key), so it is never kept. */
   readonly replyVaries?: true;
   /** First cluster version in which all members know the command, see `entry-format.ts`. Missing: any. */

@@ -122,3 +122,11 @@ test('with an eviction entries go', () => {
     console.log(store.size > 5000, store.stats().evicted > 0, store.has('key:34999'), store.has('key:0'));`;
   expect(outputOf("{ eviction: 'lru' }", body)).toBe('true true true false');
 });
+
+test('JSON that the heap has no room for is refused in batches and transactions', () => {
+  const body = `
+    const set = ['JSON.SET', 'a', '$', '[' + '[1],'.repeat(1_000_000) + '1]'];
+    for (const write of [() => store.batch().execute(set).write(), () => store.transaction((t) => t.execute(set))])
+      try { await write(); } catch ({ code }) { console.log(code); }`;
+  expect(outputOf('{}', body)).toBe('MEMORY\nMEMORY');
+});

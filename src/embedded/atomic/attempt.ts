@@ -1,6 +1,7 @@
 /** One run of the function of a transaction: the versions that it has read, and the writes that it wants. */
 import { StoreError } from '../errors.ts';
 import type { Parts } from '../parts.ts';
+import { checkHeapReserve } from '../room.ts';
 import type { Strings, Value } from '../value-reply.ts';
 import { Draft, type Image } from './draft.ts';
 import { isPut, type Operation } from './operation.ts';
@@ -23,7 +24,13 @@ export class Attempt {
     this.parent = parent;
     this.#parts = parts;
     this.#generation = parts.machine.generation;
-    this.#draft = new Draft((key) => this.#read(key), parts.now, parts.settings.defaultTtl);
+    this.#draft = new Draft(
+      (key) => this.#read(key),
+      parts.now,
+      parts.settings.defaultTtl,
+      // The commit makes the values again while the draft holds them.
+      (bytes) => checkHeapReserve(parts, 2 * bytes),
+    );
   }
 
   find(key: string): Image | undefined {

@@ -31,9 +31,20 @@ export class Draft {
   readonly #below: (key: string) => Image | undefined;
   readonly #now: () => number;
   readonly #defaultTtl: number;
+  readonly #needs: (bytes: number) => void;
+  #expansion = 0;
 
-  /** `below` finds the keys that the draft has not written. */
-  constructor(below: (key: string) => Image | undefined, now: () => number, defaultTtl: number) {
+  /**
+   * `below` finds the keys that the draft has not written. `needs` throws if the heap has no room for the
+   * bytes that the commands add beyond their arguments.
+   */
+  constructor(
+    below: (key: string) => Image | undefined,
+    now: () => number,
+    defaultTtl: number,
+    needs: (bytes: number) => void,
+  ) {
+    this.#needs = needs;
     this.#below = below;
     this.#now = now;
     this.#defaultTtl = defaultTtl;
@@ -56,6 +67,8 @@ export class Draft {
   #call(call: Call, strings: Strings): Value {
     const { command, args } = call;
     const keys = keysOf(command, args);
+    const expansion = command.expansion?.(args, this.find(args[1] ?? '')?.value) ?? 0;
+    if (expansion > 0) this.#needs(this.#expansion + expansion);
     scratch ??= new StoreContext(new Databases(), new ExactlyOnceTable(), new Meta());
     const { keyspace } = scratch;
     scratch.format = FORMAT_MAX;
@@ -71,6 +84,7 @@ export class Draft {
       keyspace.settle();
       const result = reply.result();
       if (!command.write) return result;
+      this.#expansion += expansion;
       for (const key of keys) {
         const entry = keyspace.peek(key);
         this.written.set(key, entry && { value: entry.value, expiresAt: entry.expiresAt });

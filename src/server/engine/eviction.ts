@@ -15,7 +15,12 @@
 import type { HeapRoom } from '../../memory/heap-room.ts';
 import { MAX_STRING_BYTES } from '../../store/base/bytes.ts';
 import type { Call } from '../../store/command.ts';
+import { mayCopy } from '../../store/commands/json-call.ts';
+import { FOR_USER } from '../../store/commands/on-behalf.ts';
 import { settingRefused } from '../../store/commands/settings.ts';
+import { overheadOf } from '../../store/json/parse.ts';
+import { CONTAINER_BYTES } from '../../store/json/value.ts';
+import { isJsonDump } from '../../store/rdb/json.ts';
 import { evictionPolicy, excessBytes, mayEvict } from '../../store/replicated/memory.ts';
 import { Random } from '../../store/base/random.ts';
 import { settings, type EvictionPolicy } from '../../store/replicated/settings.ts';
@@ -29,6 +34,7 @@ import { databaseAfter } from '../../store/commands/databases.ts';
 const KEYS_MAX = 1000;
 /** Samples in a row without a new key after which the search ends. */
 const VAIN_LOOKS_MAX = 16;
+const NAMES_JSON = /['"]json\./i;
 
 /** How much data a heap has room for. */
 export type Room = Pick<HeapRoom, 'limit' | 'reserve'>;
@@ -38,6 +44,8 @@ export type Room = Pick<HeapRoom, 'limit' | 'reserve'>;
  * runs before the heap is checked again. Most write far less.
  */
 const UNSEEN_BYTES: number = 4 * 2 ** 20;
+/** A JSON command that may copy values counts as this many such commands: see `UNFORESEEN_BYTES_MAX`. */
+const COPYING_WEIGHT = 3;
 
 export interface EvictionOptions {
   readonly store: StateMachine;
@@ -90,30 +98,57 @@ export class Eviction {
   }
 
   /**
-   * Whether the effect of the request must be known before more is proposed. `unseen`: how many requests of
+   * Whether the effect of the request must be known before more is proposed. `unseen`: how many commands of
    * its batch may write far more than they bring.
    */
   mustSee(request: Request, unseen: number): boolean {
+    if (this.#options.heap === null) return false;
+    return unseen >= this.unseenMax || this.#lengthened(request) > UNSEEN_BYTES;
+  }
+
+  /** How many commands that may write far more than they bring the heap has room for. */
+  get unseenMax(): number {
     const { heap } = this.#options;
-    if (heap === null) return false;
-    const left = heap.reserve - this.#beyondHeap(0);
-    return unseen >= Math.max(1, left / UNSEEN_BYTES) || this.#lengthened(request) > UNSEEN_BYTES;
+    return heap === null ? Infinity : Math.max(1, (heap.reserve - this.#beyondHeap(0)) / UNSEEN_BYTES);
   }
 
   /** Bytes that the request is known to write beyond its own: zeros before an offset, or parsed values. */
   #lengthened(request: Request): number {
-    if (request.kind === 'command') return this.#added(request, request.database);
+    if (request.kind === 'command') {
+      const { command, args, database } = request;
+      if (isWritingScript(request)) return this.#parsedByScript(request, UNSEEN_BYTES);
+      // The reserve holds the copies of one JSON command, so its path is not followed twice.
+      return command.group === 'json' ? (command.expansion?.(args) ?? 0) : this.#added(request, database);
+    }
     if (request.kind !== 'transaction') return 0;
     let [added, database] = [0, request.database ?? 0];
     for (const call of request.calls) {
       database = databaseAfter(call, database);
-      added += this.#added(call, database);
+      added += this.#added(call, database) + this.#parsedByScript(call);
     }
     return added;
   }
 
+  /** Assumes that a script which names a JSON command stores its arguments as documents. */
+  #parsedByScript(call: Call, ignoredBytes = 0): number {
+    if (!isWritingScript(call)) return 0;
+    let length = 0;
+    for (const arg of call.args) length += arg.length;
+    if (length * CONTAINER_BYTES <= ignoredBytes) return 0;
+    const [name = '', script = '', ...rest] = call.args.slice(call.command.name === FOR_USER.writing ? 2 : 0);
+    const bytes = rest.reduce((sum, arg) => sum + overheadOf(arg), 0);
+    if (bytes <= ignoredBytes) return 0;
+    const { meta } = this.#options.store;
+    const texts =
+      name.toLowerCase() === 'fcall'
+        ? [...meta.entries('libraries').values()]
+        : [meta.get('scripts', script.toLowerCase()) ?? script];
+    return texts.some((text) => NAMES_JSON.test(text)) ? bytes : 0;
+  }
+
   #added({ command: { name, expansion }, args }: Call, database = 0): number {
-    if (expansion !== undefined) return expansion(args);
+    if (expansion !== undefined)
+      return expansion(args, this.#options.store.stored(args[1] ?? '', database)?.value);
     if (name !== 'setrange' && name !== 'setbit') return 0;
     const end = Number(args[2]) / (name === 'setbit' ? 8 : 1);
     // The command itself refuses an invalid offset.
@@ -136,7 +171,9 @@ export class Eviction {
     // Eviction may be too slow for everything that comes.
     const exhausted = heap !== null && beyondHeap > heap.reserve;
     if (exhausted)
-      return grows || calls.some(({ command }) => command.takesLittle === true) ? outOfMemory() : null;
+      return grows || calls.some((call) => call.command.takesLittle === true || isWritingScript(call))
+        ? outOfMemory()
+        : null;
     return grows && !mayEvict(store, meta) ? outOfMemory() : null;
   }
 
@@ -183,10 +220,29 @@ export class Eviction {
   }
 }
 
-/** Whether the request may write far more than it brings. */
-export function writesUnseen(request: Request): boolean {
-  if (request.kind === 'command') return request.command.writesUnseen === true;
-  return request.kind === 'transaction' && request.calls.some(({ command }) => command.writesUnseen === true);
+/** Returns how many commands of the request may write far more than they bring. */
+export function unseenWrites(request: Request): number {
+  if (request.kind === 'command') return weightOf(request);
+  return request.kind === 'transaction' ? request.calls.reduce((sum, call) => sum + weightOf(call), 0) : 0;
+}
+
+function weightOf(call: Call): number {
+  if (!writesUnseen(call)) return 0;
+  return call.command.group === 'json' && mayCopy(call.command.name, call.args) ? COPYING_WEIGHT : 1;
+}
+
+function isWritingScript({ command, args }: Call): boolean {
+  if (command.name === FOR_USER.writing) return /^(?:eval|fcall)/i.test(args[2] ?? '');
+  return command.runsScripts === true && command.write;
+}
+
+function writesUnseen(call: Call): boolean {
+  const { command, args } = call;
+  return (
+    command.writesUnseen === true ||
+    isWritingScript(call) ||
+    (command.name === 'restore' && isJsonDump(args[3] ?? ''))
+  );
 }
 
 function nameOf({ database, key }: KeyUse): string {

@@ -819,6 +819,15 @@ describe('when the heap has no more room', () => {
     expect(run(command(`SET c ${'x'.repeat(20_000)}`))).toEqual(['-OOM']);
   });
 
+  test('a batch is cut if those before it have taken its room', () => {
+    const fills = (at: number): Request => {
+      const args = ['EVAL', "redis.call('SETRANGE', KEYS[1], 4000000, 'x')", '1', `key:${at}`];
+      return { kind: 'command', client, command: dataCommandOf(args)!, args, once: null };
+    };
+    room = { bytes: 12_500_000, reserve: 0 };
+    expect(run(...Array.from({ length: 6 }, (_, at) => fills(at))).slice(4)).toEqual(['-OOM', '-OOM']);
+  });
+
   test('what scripts write is seen before the next ones run', () => {
     const fills = (at: number): Request => {
       const args = ['EVAL', "redis.call('SET', KEYS[1], string.rep('x', 1000000))", '1', `key:${at}`];

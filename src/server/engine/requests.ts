@@ -67,7 +67,7 @@ import {
   unknownOption,
 } from './request.ts';
 import { busy, diskFull } from '../errors.ts';
-import { Eviction, type Room, writesUnseen } from './eviction.ts';
+import { Eviction, type Room, unseenWrites } from './eviction.ts';
 import { Upkeep } from './upkeep.ts';
 
 /** Bytes of requests accepted and not answered. Beyond this, new requests are refused with -BUSY. */
@@ -105,7 +105,7 @@ class Batch {
    * known.
    */
   closed = false;
-  /** How many requests may write far more than they bring. */
+  /** How many commands may write far more than they bring. */
   unseen = 0;
   /** Set when the core has refused the batch. The requests are refused when the turn of the batch comes. */
   refused: Rejection | null = null;
@@ -238,7 +238,7 @@ export class Requests {
     batch.requests.push(taken);
     batch.bytes += bytes;
     if (lane === 'log') {
-      if (writesUnseen(taken)) batch.unseen += 1;
+      batch.unseen += unseenWrites(taken);
       batch.closed = changesUsers(taken) || (batch.unseen > 0 && this.#eviction.mustSee(taken, batch.unseen));
     }
     this.#pendingBytes += bytes;
@@ -417,10 +417,33 @@ export class Requests {
       if (this.#proposer.isLeading() && this.#gathersOn()) return;
       const batch = this.#nextBatch();
       if (batch === undefined) return;
+      if (batch.unseen > 0) this.#cutToRoom(batch);
       const id = this.#nextId++;
       this.#proposing.set(id, batch);
       this.#proposer.propose(id, this.#encode(batch));
     }
+  }
+
+  /** Leaves requests for the next entry if earlier batches have taken the room that this one counted on. */
+  #cutToRoom(batch: Batch): void {
+    let room = this.#eviction.unseenMax;
+    for (const { unseen } of this.#proposed) room -= unseen;
+    if (batch.unseen < room) return;
+    const last = batch.requests.findIndex(
+      (request) => !isTry(request) && (room -= unseenWrites(request)) <= 0,
+    );
+    const rest = new Batch();
+    rest.closed = batch.closed;
+    batch.closed = true;
+    if (last === -1) return;
+    for (const request of batch.requests.splice(last + 1)) {
+      rest.requests.push(request);
+      rest.bytes += sizeOf(request);
+      rest.unseen += unseenWrites(request);
+    }
+    batch.bytes -= rest.bytes;
+    batch.unseen -= rest.unseen;
+    if (rest.requests.length > 0) this.#gatheringWrites.unshift(rest);
   }
 
   /** Returns as many tries of waiting clients as fit, then the first gathered batch if there is room. */
@@ -504,7 +527,7 @@ export class Requests {
       const request = requests[at];
       if (request === undefined || !isWrite(request)) continue;
       let allowed = permitted(request);
-      if (batch.unseen > 0 && allowed === request && writesUnseen(request)) {
+      if (batch.unseen > 0 && allowed === request && unseenWrites(request) > 0) {
         const refusal = this.#eviction.refusal(request, 0);
         if (refusal !== null) allowed = refusedWith(refusal, request);
       }

@@ -3,14 +3,16 @@ import { clampInteger, parseInteger } from '../base/integer.ts';
 import type { DataCommand } from '../command.ts';
 import { type Context, entryAs, readAs } from '../context.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
-import { refuse, wrongArity } from '../errors.ts';
-import { DOCUMENT_BYTES_MAX, Work } from '../json/limits.ts';
+import { refusalOf, refuse, wrongArity } from '../errors.ts';
+import { DOCUMENT_BYTES_MAX, UNFORESEEN_BYTES_MAX, Work } from '../json/limits.ts';
 import { type JsonNumber, SIGNED_MAX } from '../json/numbers.ts';
 import { overheadOf, parseJson } from '../json/parse.ts';
 import { parsePath, type Path } from '../json/path.ts';
-import { isArray, isNumber, isObject, type Container, type Json } from '../json/value.ts';
+import { select } from '../json/select.ts';
+import { isArray, isNumber, isObject, type Container, type Json, SCALAR_BYTES } from '../json/value.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { JsonDocument } from '../types/json.ts';
+import type { Value } from '../types/value.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 
 export const NO_DOCUMENT = "ERR could not perform this operation on a key that doesn't exist";
@@ -70,8 +72,16 @@ export class JsonCall {
     return parsePath(this.args[at] ?? '.', this.work);
   }
 
-  json(at: number): Json {
-    return parseJson(this.args[at] ?? '', this.work);
+  json(at: number, floats = false): Json {
+    return parseJson(this.args[at] ?? '', this.work, floats);
+  }
+
+  /** Returns a value that is not stored, so that no room was made for it. */
+  operand(at: number): Json {
+    const text = this.args[at] ?? '';
+    this.work.scans(text.length);
+    this.work.holds(overheadOf(text));
+    return this.json(at);
   }
 
   integer(at: number, missing = 0): number {
@@ -131,15 +141,25 @@ export interface JsonRow extends Omit<DataRow, 'run' | 'since' | 'complexity'> {
   readonly run: JsonRun;
 }
 
-/** The room that `writesUnseen` keeps free is enough for the values of shorter requests. */
-const ESTIMATED_FROM_BYTES = 32_768;
+/** Found in every path that can have several matches. */
+const SEVERAL = /[*?,:]|\.\./;
 
-function expansion(args: readonly string[]): number {
-  if (args.reduce((sum, { length }) => sum + length, 0) < ESTIMATED_FROM_BYTES) return 0;
-  return Math.min(
-    DOCUMENT_BYTES_MAX,
-    args.reduce((sum, text) => sum + overheadOf(text), 0),
-  );
+/** Whether a command that adds values may put them at several matches. */
+export function mayCopy(name: string, args: readonly string[]): boolean {
+  return args.some((arg, at) => (name === 'json.mset' ? at % 3 : at) === 2 && SEVERAL.test(arg));
+}
+
+function expansion(args: readonly string[], held?: Value): number {
+  const parsed = args.slice(2).reduce((sum, text) => sum + SCALAR_BYTES + overheadOf(text), 0);
+  const [, , path = ''] = args;
+  let copies = 0;
+  if (held instanceof JsonDocument && SEVERAL.test(path)) {
+    const work = new Work();
+    const each = args.slice(3).reduce((sum, { length }) => sum + length, parsed);
+    // A path that is refused adds nothing.
+    refusalOf(() => (copies = each * select(held.root, parsePath(path, work).segments, work).length));
+  }
+  return Math.min(DOCUMENT_BYTES_MAX, parsed) + Math.min(UNFORESEEN_BYTES_MAX, copies);
 }
 
 export const GROWS: Pick<JsonRow, 'flags' | 'writesUnseen' | 'expansion'> = {
@@ -158,7 +178,9 @@ export function jsonCommandsOf(rows: readonly JsonRow[]): readonly DataCommand[]
       ...row,
       run(context, args, reply) {
         if (args.length > arityMax) refuse(wrongArity(row.name));
-        run(new JsonCall(context, args, event ?? row.name), reply);
+        const call = new JsonCall(context, args, event ?? row.name);
+        run(call, reply);
+        context.databases.copiedBytes += call.work.copied;
       },
     })),
   );

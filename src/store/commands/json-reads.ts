@@ -35,8 +35,14 @@ import {
   wrongKind,
 } from './json-call.ts';
 
+/** Memory of a match of which only the value is kept. */
+const KEPT_BYTES = 16;
+
 function valuesAt({ work }: JsonCall, { root }: JsonDocument, { segments }: Path): Json[] {
-  return select(root, segments, work).map(({ value }) => value);
+  const { held } = work;
+  const values = select(root, segments, work).map(({ value }) => value);
+  work.held = held + KEPT_BYTES * values.length;
+  return values;
 }
 
 function firstOf<V>([first]: readonly V[], path: Path): V {
@@ -127,7 +133,7 @@ function namesOf(object: Container, { work }: JsonCall): string[] {
 }
 
 const runIndex: JsonRun = (call, reply) => {
-  const [wanted, start, stop] = [call.json(3), call.integer(4), call.integer(5)];
+  const [wanted, start, stop] = [call.operand(3), call.integer(4), call.integer(5)];
   const result = inspect(call, call.read() ?? noPath(call.path()), ARRAY, (array) => {
     const { size } = array;
     const end = stop === 0 ? size : clamped(stop, size);

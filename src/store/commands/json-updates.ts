@@ -62,7 +62,7 @@ function update<V extends Json, R>(
 
 function calculating(operation: Operation): JsonRun {
   return (call, reply) => {
-    const operand = call.json(3);
+    const operand = call.operand(3);
     const { all, result } = update(call, call.path(), NUMBER, null, (value) => {
       const number = isNumber(operand) ? operation(value, operand) : refuse('ERR bad input number');
       return [number, number];

@@ -78,7 +78,8 @@ function parseMode(args: readonly string[]): Mode {
 function putting(modeOf: (args: readonly string[]) => Mode): JsonRun {
   return (call, reply) => {
     const mode = modeOf(call.args);
-    const root = put(call.readForWrite()?.root, call.path(), call.json(3), mode, call.work);
+    const floats = call.args.some((arg, at) => at > 3 && arg.toLowerCase() === 'fpha');
+    const root = put(call.readForWrite()?.root, call.path(), call.json(3, floats), mode, call.work);
     if (root === undefined) return reply.bulk(null);
     call.save(root);
     reply.ok();
@@ -140,7 +141,7 @@ export const jsonWriteCommands: readonly DataCommand[] = jsonCommandsOf([
     arity: -4,
     usage: '<key> <path> <value> [NX|XX] [FPHA <type>]',
     summary: 'Sets a JSON document, or values in it',
-    differs: '`FPHA` has no effect: floats keep 64 bits.',
+    differs: '`FPHA` makes floats of 64 bits, whatever the type.',
     run: putting(parseMode),
   },
   {

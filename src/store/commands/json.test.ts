@@ -7,6 +7,7 @@ import { Work } from '../json/limits.ts';
 import { parseJson } from '../json/parse.ts';
 import { printJson } from '../json/print.ts';
 import { crc64 } from '../rdb/crc64.ts';
+import { jsonExpansion } from '../rdb/json.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 import { JsonDocument } from '../types/json.ts';
@@ -223,6 +224,20 @@ test('limits refuse a command and leave the document', () => {
     JSON.STRLEN d [0] => 50001`);
 });
 
+test('the memory that a command takes without notice is limited', () => {
+  const held = '-ERR the JSON command needs more than';
+  const large = `[${'[],'.repeat(110_000)}0]`;
+  play(`
+    JSON.SET d $ [${'0,'.repeat(999)}0]
+    JSON.GET d $[${'*,'.repeat(300)}*] => ${held}
+    JSON.DEL d $[${'*,'.repeat(150)}*] => ${held}
+    JSON.ARRINDEX d $ ${large} => ${held}
+    JSON.NUMINCRBY d $ ${large} => ${held}
+    JSON.SET d $[*] '"${'a'.repeat(9000)}"' => -ERR the copies
+    EVAL "for i = 1, 3 do redis.call('json.set', i, '$', ARGV[1]) end" 0 [${'[],'.repeat(25_000)}0] => -ERR a script may add
+    EXISTS 1 2 3 => 2`);
+});
+
 test('a script pays for the values that a path visits', () => {
   const run = runner();
   run('JSON.SET', 'd', '$', `[${'0,'.repeat(10_000)}0]`);
@@ -334,6 +349,7 @@ describe('dumps', () => {
     [`02 ${text(SAMPLE)} 0201 050169 05016b`, SAMPLE],
     [`03 ${text(SAMPLE)}`, SAMPLE],
     ['03 05c07b', '123'],
+    [`04 ${string('d855 48 cdcccc3d c3f54840')}`, '[0.1,3.14]'],
     [`04 ${string('a2 6161 84 f93c00 21 f6 f5 6162 6178')}`, SAMPLE],
     [
       `04 ${string('84 d848 42ff02 d854 4400c10100 da00010000 42c03f 1903e8')}`,
@@ -345,6 +361,13 @@ describe('dumps', () => {
     for (let end = 0; end < hex.length; end += 2)
       expect(run('RESTORE', 'd', '0', dump(hex.slice(0, end)))).toBe('-ERR Bad data format');
     expect([run('RESTORE', 'd', '0', dump(hex)), run('JSON.GET', 'd')]).toEqual(['OK', json]);
+    expect(jsonExpansion(dump(hex)) + 40).toBeGreaterThanOrEqual(Number(run('JSON.DEBUG', 'MEMORY', 'd')));
+  });
+
+  test('a long string is estimated by its length', () => {
+    const run = runner();
+    run('JSON.SET', 'd', '$', `["${'x'.repeat(10_000)}"]`);
+    expect(jsonExpansion(run('DUMP', 'd'))).toBeCloseTo(10_000, -3);
   });
 
   test('version 3 is written, and older entries know no documents', () => {

@@ -7,7 +7,7 @@ import { SHARD_COUNT } from '../keyspace/entry-table.ts';
 import { isExpired, type Keyspace } from '../keyspace/keyspace.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { allKeys, allUnderKeys, newKeyspace, oneShard, payForKeyspaces, someKeys } from '../scripts/costs.ts';
-import { forkOf, typeOf } from '../types/value.ts';
+import { bytesOf, forkOf, typeOf } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
 import { ALL_KEYS, NO_KEYS, TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
@@ -200,6 +200,7 @@ const runCopy: Run = ({ keyspace, databases, now }, args, reply) => {
   const entry = keyspace.getForWrite(from, now);
   const taken = entry !== undefined && target.getForWrite(to, now) !== undefined;
   if (entry === undefined || (!replace && taken)) return reply.integer(0);
+  databases.copiedBytes += bytesOf(to, entry.value);
   target.set(to, forkOf(entry.value), entry.expiresAt);
   if (taken) tellNew(target, to);
   target.notify('g', 'copy_to', to);
@@ -375,6 +376,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
     keySpecs: [keysAt(1, 'RO access'), keysAt(2, 'OW update')],
     scriptSteps: allUnderKeys,
     writesUnseen: true,
+    expansion: (_, held = '') => (typeof held === 'string' ? held.length : held.bytes),
     usage: '<source> <destination> [DB <destination-db>] [REPLACE]',
     summary: 'Copies the value and the expiry time of a key to another key',
     since: '6.2.0',

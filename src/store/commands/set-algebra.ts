@@ -83,6 +83,7 @@ function runStore(event: string, combine: (sets: Sets) => MemberSet): Run {
     const there = keyspace.getForWrite(key, context.now) !== undefined;
     if (result.size > 0) {
       keyspace.set(key, result, 0);
+      context.databases.copiedBytes += result.bytes;
       context.notify('s', event, key);
     } else if (there) {
       keyspace.delete(key);

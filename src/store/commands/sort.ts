@@ -274,6 +274,7 @@ function store(
     const list = new List();
     for (const result of results) list.push('tail', result ?? '');
     keyspace.set(target, list, 0);
+    context.databases.copiedBytes += list.bytes;
     context.notify('l', 'sortstore', target);
   } else if (keyspace.getForWrite(target, now) !== undefined) {
     keyspace.delete(target);

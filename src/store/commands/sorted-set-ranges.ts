@@ -225,7 +225,9 @@ export function storeMembers(
     return 0;
   }
   payForElements(context, members.length);
-  keyspace.set(key, SortedSet.of(members), 0);
+  const set = SortedSet.of(members);
+  keyspace.set(key, set, 0);
+  context.databases.copiedBytes += set.bytes;
   context.notify('z', event, key);
   return members.length;
 }

@@ -3,7 +3,7 @@
  * bytes (RFC 8746). Decoders for JavaScript don't tell 1.0 from 1.
  */
 import { isUtf8 } from 'node:buffer';
-import { ByteReader } from '../base/bytes.ts';
+import { ByteReader, FormatError } from '../base/bytes.ts';
 import { refuse } from '../errors.ts';
 import { DEPTH_MAX, TOO_DEEP, type Work } from './limits.ts';
 import { type JsonNumber, numberOf } from './numbers.ts';
@@ -31,7 +31,7 @@ const ARRAYS: Readonly<Record<number, Packing>> = {
   78: [4, (bytes) => BigInt(bytes.readInt32LE())],
   79: [8, (bytes) => bytes.readBigInt64LE()],
   84: [2, (bytes) => shortFloat(bytes.readUInt16LE(), 10)],
-  85: [4, (bytes) => bytes.readFloatLE()],
+  85: [4, (bytes) => shortestSingle(bytes.readFloatLE())],
   86: [8, (bytes) => bytes.readDoubleLE()],
   65536: [2, (bytes) => shortFloat(bytes.readUInt16LE(), 7)],
 };
@@ -41,6 +41,26 @@ export function parseCbor(bytes: Buffer, work: Work): Json {
   const reader = new ByteReader(bytes);
   const value = readValue(reader, work, 1);
   return reader.remaining === 0 ? value : reader.fail('bytes behind a JSON document');
+}
+
+/** Returns about the memory of the value besides its characters, up to the first malformed item. */
+export function cborOverhead(bytes: Buffer): number {
+  const reader = new ByteReader(bytes);
+  let [sum, width] = [0, 1];
+  try {
+    while (reader.remaining > 0) {
+      const major = (reader.peek() ?? 0) >> 5;
+      const argument = Number(readHead(reader, major));
+      sum += major < MAJOR.array || major > MAJOR.tag ? SCALAR_BYTES : CONTAINER_BYTES;
+      if (major === MAJOR.bytes || major === MAJOR.text) reader.view(argument, 'a string');
+      if (major === MAJOR.bytes) sum += SCALAR_BYTES * Math.ceil(argument / width);
+      else if (major === MAJOR.tag) width = ARRAYS[argument]?.[0] ?? 1;
+      else if (major === MAJOR.map) sum += (NAME_BYTES - SCALAR_BYTES) * Math.min(argument, reader.remaining);
+    }
+  } catch (error) {
+    if (!(error instanceof FormatError)) throw error;
+  }
+  return sum;
 }
 
 function readValue(reader: ByteReader, work: Work, depth: number): Json {
@@ -107,4 +127,13 @@ function shortFloat(bits: number, fractionBits: number): number {
   if (exponent === top) return NaN;
   const digits = (bits % 2 ** fractionBits) / 2 ** fractionBits + Math.min(1, exponent);
   return (bits > 0x7fff ? -digits : digits) * 2 ** (Math.max(1, exponent) - (top >> 1));
+}
+
+/** Returns the number with the fewest digits that is the same float of 32 bits. */
+function shortestSingle(single: number): number {
+  for (let digits = 6; digits <= 9; digits++) {
+    const short = Number(single.toPrecision(digits));
+    if (Object.is(Math.fround(short), single)) return short;
+  }
+  return single;
 }

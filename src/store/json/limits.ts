@@ -10,6 +10,13 @@ export const DEPTH_MAX = 128;
 export const DOCUMENT_BYTES_MAX: number = 256 * 2 ** 20;
 /** Memory of the values in one reply, plus their escapes and indentation. */
 export const REPLY_BYTES_MAX: number = DOCUMENT_BYTES_MAX;
+/** Memory for matches, operands and changed containers while a command runs. A full node has this much. */
+const HELD_BYTES_MAX: number = 16 * 2 ** 20;
+/**
+ * Memory that the leader can't tell from a request: the copies of values that one command puts at several
+ * matches, or the JSON that one script adds. Fits into the reserve of a small node.
+ */
+export const UNFORESEEN_BYTES_MAX: number = 8 * 2 ** 20;
 /** Work of one command. A step is about a look at one value. */
 export const STEPS_MAX = 5_000_000;
 /** Bytes that one step compares or copies. */
@@ -21,10 +28,16 @@ const SCRIPT_STEPS = { step: 40, byte: 4 } as const;
 export const TOO_DEEP: string = `ERR recursion limit exceeded: a JSON document may be ${DEPTH_MAX} levels deep`;
 export const TOO_LARGE: string = `ERR the JSON would take more than ${DOCUMENT_BYTES_MAX} bytes of memory; split it over several keys and commands`;
 const TOO_MUCH_WORK = `ERR the JSON command takes more than ${STEPS_MAX} steps; use a path that visits fewer values, or a simpler pattern`;
+const HOLDS_TOO_MUCH = `ERR the JSON command needs more than ${HELD_BYTES_MAX} bytes while it runs; use a smaller operand, or a path that matches fewer values, such as a slice`;
+const TOO_MANY_COPIES = `ERR the copies of the JSON value would take more than ${UNFORESEEN_BYTES_MAX} bytes; use a path that matches fewer values`;
 const TOO_LONG = `ERR the JSON reply would take more than ${REPLY_BYTES_MAX} bytes; ask for fewer values`;
 
 /** Counts what one command does, and refuses the command at a limit. */
 export class Work {
+  /** Bytes counted by `holds`. Set it back when they have become garbage. */
+  held = 0;
+  /** Bytes counted by `copies`. */
+  copied = 0;
   readonly #script: { extraSteps: number };
   #steps = STEPS_MAX;
   #input = DOCUMENT_BYTES_MAX;
@@ -44,6 +57,15 @@ export class Work {
   /** Counts comparing or copying bytes. */
   bytes(count: number): void {
     this.steps(1 + Math.floor(count / BYTES_PER_STEP));
+  }
+
+  holds(bytes: number): void {
+    if ((this.held += bytes) > HELD_BYTES_MAX) refuse(HOLDS_TOO_MUCH);
+  }
+
+  copies(bytes: number): void {
+    this.bytes(bytes);
+    if ((this.copied += bytes) > UNFORESEEN_BYTES_MAX) refuse(TOO_MANY_COPIES);
   }
 
   /** Charges a script for reading a text, whose length the request limits. */

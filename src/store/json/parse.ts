@@ -16,9 +16,9 @@ const SLICED_FROM = 13;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 
-/** Refuses malformed text. */
-export function parseJson(text: string, work: Work): Json {
-  return new Parser(text, work).whole();
+/** Refuses malformed text. `floats`: arrays that have only numbers get floats. */
+export function parseJson(text: string, work: Work, floats = false): Json {
+  return new Parser(text, work, floats).whole();
 }
 
 /** Returns about the memory that the text's value takes besides its characters, without making the value. */
@@ -41,9 +41,11 @@ class Parser {
   readonly #text: string;
   readonly #bytes: Buffer;
   readonly #work: Work;
+  readonly #floats: boolean;
   #at = 0;
 
-  constructor(text: string, work: Work) {
+  constructor(text: string, work: Work, floats: boolean) {
+    this.#floats = floats;
     this.#text = text;
     this.#bytes = Buffer.from(text, 'latin1');
     this.#work = work;
@@ -90,7 +92,9 @@ class Parser {
     if (this.#takes(end)) return builder.finish();
     do builder.add(named ? this.#name() : '', this.#value(depth));
     while (this.#takes(','));
-    return this.#takes(end) ? builder.finish() : this.#fail(`expected \`,\` or \`${end}\``);
+    if (!this.#takes(end)) this.#fail(`expected \`,\` or \`${end}\``);
+    if (this.#floats && !named) builder.makeFloats();
+    return builder.finish();
   }
 
   #name(): string {

@@ -2,19 +2,28 @@
 import { refuse } from '../errors.ts';
 import { DEPTH_MAX, DOCUMENT_BYTES_MAX, TOO_DEEP, TOO_LARGE, type Work } from './limits.ts';
 import type { Match } from './select.ts';
-import { Container, depthOf, EMPTY_OBJECT, isObject, type Json, lookUp, memoryOf } from './value.ts';
+import { SHORT_MAX } from './sequence.ts';
+import {
+  Container,
+  CONTAINER_BYTES,
+  depthOf,
+  EMPTY_OBJECT,
+  isObject,
+  type Json,
+  lookUp,
+  memoryOf,
+} from './value.ts';
 
 /** Steps of copying a container for one changed value. */
 const CHANGE_STEPS = 32;
+/** Memory for the new value and the result of a match, and for a value's place in a copied container. */
+const CHANGE_BYTES = 64;
+const SLOT_BYTES = 8;
+/** In place of a position: the container itself. */
+const ITSELF = -1;
 
 /** Returns the new value; undefined removes the value. `index`: of the match among all. */
 export type Change = (value: Json, index: number) => Json | undefined;
-
-/** A value that is matched, or that has matches below it. */
-interface Place {
-  readonly matches: number[];
-  below: Map<number, Place> | null;
-}
 
 /**
  * `each`: changes every match, inner ones first. `outermost`: leaves out repeated matches and inner ones.
@@ -27,48 +36,61 @@ export function rewrite(
   work: Work,
   change: Change,
 ): Json {
-  const top: Place = { matches: [], below: null };
-  const placeOf = ({ parent, position }: Match): Place => {
-    if (parent === null) return top;
-    const below = (placeOf(parent).below ??= new Map<number, Place>());
-    let place = below.get(position);
-    work.steps(place === undefined ? CHANGE_STEPS : 1);
-    if (place === undefined) below.set(position, (place = { matches: [], below: null }));
-    return place;
-  };
-  for (const [index, match] of matches.entries())
-    if (placeOf(match).matches.push(index) > 1) work.steps(CHANGE_STEPS);
+  work.holds(CHANGE_BYTES * matches.length);
+  /** For each match, its way out of the container that is being changed. */
+  const positions = matches.map(() => ITSELF);
+  const positionOf = (index = -1): number => positions[index] ?? ITSELF;
 
-  const changed = (old: Json, place: Place): Json | undefined => {
-    const [first] = place.matches;
+  /** `indexes`: of the matches at or below `old`, ascending. */
+  const changed = (old: Json, level: number, indexes: number[]): Json | undefined => {
+    for (const index of indexes) positions[index] = positionAt(level, matches[index], work);
+    const own = indexes.filter((index) => positionOf(index) === ITSELF);
+    work.steps(CHANGE_STEPS * Math.max(1, own.length));
+    const [first] = own;
     if (which === 'outermost' && first !== undefined) return change(old, first);
-    let value: Json | undefined =
-      old instanceof Container && place.below !== null ? changedBelow(old, place.below) : old;
-    for (const index of place.matches) if (value !== undefined) value = change(value, index);
+    let value: Json | undefined = old instanceof Container ? changedBelow(old, level, indexes) : old;
+    for (const index of own) if (value !== undefined) value = change(value, index);
     return value;
   };
-  const changedBelow = (old: Container, places: ReadonlyMap<number, Place>): Container => {
+  const changedBelow = (old: Container, level: number, indexes: number[]): Container => {
+    work.holds(CONTAINER_BYTES + SLOT_BYTES * Math.min(old.size, 2 * SHORT_MAX));
+    // The last position first, so that a removal moves no other match.
+    indexes.sort((a, b) => positionOf(b) - positionOf(a));
     let container = old;
-    // The last position first, so that a removal moves no other place.
-    for (const [position, place] of [...places].toSorted(([a], [b]) => b - a)) {
-      const value = changed(old.at(position), place);
+    for (let from = 0, to = 0; positionOf(indexes[from]) !== ITSELF; from = to) {
+      const position = positionOf(indexes[from]);
+      while (positionOf(indexes[to]) === position) to++;
+      const value = changed(old.at(position), level + 1, indexes.slice(from, to));
       container = value === undefined ? container.without(position) : container.with(position, value);
     }
     return container;
   };
-  const result = changed(root, top) ?? null;
+  const result = changed(root, 0, [...matches.keys()]) ?? null;
   return memoryOf(result) <= DOCUMENT_BYTES_MAX ? result : refuse(TOO_LARGE);
+}
+
+/** Returns the number of containers around the match. */
+function levelOf(match: Match | undefined): number {
+  let level = 0;
+  for (let above = match?.parent ?? null; above !== null; above = above.parent) level++;
+  return level;
+}
+
+/** Returns the position that leads to the match in the container of this level. */
+function positionAt(level: number, match: Match | undefined, work: Work): number {
+  const own = levelOf(match);
+  work.steps(1 + (own >> 3));
+  if (own === level) return ITSELF;
+  let step = match;
+  for (let at = own; at > level + 1; at--) step = step?.parent ?? undefined;
+  return step?.position ?? ITSELF;
 }
 
 /** Call before putting the value, or its content, at the matches. Checks the depth, and counts the copies. */
 export function checkRoom(value: Json, matches: readonly Match[], work: Work): void {
-  work.bytes(memoryOf(value) * Math.max(0, matches.length - 1));
+  work.copies(memoryOf(value) * Math.max(0, matches.length - 1));
   const own = depthOf(value);
-  for (const match of matches) {
-    let depth = own;
-    for (let above = match.parent; above !== null; above = above.parent) depth++;
-    if (depth > DEPTH_MAX) refuse(TOO_DEEP);
-  }
+  for (const match of matches) if (own + levelOf(match) > DEPTH_MAX) refuse(TOO_DEEP);
 }
 
 /** Applies a merge patch (RFC 7396). */

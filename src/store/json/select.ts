@@ -4,8 +4,8 @@ import type { Operand, Query, Segment, Selector, Test } from './path.ts';
 import { Patterns } from './patterns.ts';
 import { Container, isEqual, isNumber, type Json, lookUp } from './value.ts';
 
-/** A match also takes memory until the command ends. */
 const MATCH_STEPS = 4;
+const MATCH_BYTES = 64;
 
 /** A value and its place. */
 export interface Match {
@@ -50,6 +50,7 @@ class Search {
   #descend(parent: Match, found: Match[]): void {
     if (!(parent.value instanceof Container)) return;
     this.#work.steps(MATCH_STEPS + parent.value.size);
+    this.#work.holds(MATCH_BYTES);
     found.push(parent);
     parent.value.forEach((value, position) => {
       if (value instanceof Container) this.#descend({ value, parent, position }, found);
@@ -63,6 +64,7 @@ class Search {
     const elements = container.names === null ? container.size : 0;
     const add = (value: Json, position: number): void => {
       this.#work.steps(MATCH_STEPS);
+      this.#work.holds(MATCH_BYTES);
       found.push({ value, parent, position });
     };
     switch (selector.kind) {
@@ -113,7 +115,10 @@ class Search {
   }
 
   #query({ kind, segments }: Query, current: Json): Match[] {
-    return this.from(kind === '$' ? this.#root : current, segments);
+    const { held } = this.#work;
+    const matches = this.from(kind === '$' ? this.#root : current, segments);
+    this.#work.held = held;
+    return matches;
   }
 
   /** Undefined unless there is exactly one value. */

@@ -118,6 +118,15 @@ export class Builder {
     for (const each of values) this.#values.push(each);
   }
 
+  /** Turns the values into floats if all are numbers. */
+  makeFloats(): void {
+    const values = this.#values;
+    const length = lengthOf(values);
+    for (let at = 0; at < length; at++) if (!isNumber(values.at(at) ?? null)) return;
+    if (!(values instanceof Tree)) this.#values = values.map(Number);
+    else for (let at = 0; at < length; at++) values.replaceAt(at, Number(values.at(at)));
+  }
+
   finish(): Container {
     const names = this.#names;
     const values = this.#values;

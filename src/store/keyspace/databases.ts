@@ -18,6 +18,11 @@ export interface DatabaseKey {
 export class Databases implements Common {
   writeNumber = 0;
   bytes = 0;
+  /**
+   * Bytes of all copies that were made since the data were loaded, and may share memory with their originals.
+   * Differs between nodes: no command may read it.
+   */
+  copiedBytes = 0;
   readonly usage: UsageClock = new UsageClock();
   listener: StoreListener | null = null;
   readonly timed: boolean;

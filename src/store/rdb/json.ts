@@ -8,23 +8,16 @@
  * ```
  */
 import { isUtf8 } from 'node:buffer';
-import { ByteReader, type ByteWriter, FormatError, MAX_STRING_BYTES } from '../base/bytes.ts';
+import { type ByteReader, type ByteWriter, FormatError, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { Refusal, refusalOf, refuse } from '../errors.ts';
-import { parseCbor } from '../json/cbor.ts';
+import { cborOverhead, parseCbor } from '../json/cbor.ts';
 import { DEPTH_MAX, DOCUMENT_BYTES_MAX, TOO_DEEP, Work } from '../json/limits.ts';
-import { parseJson } from '../json/parse.ts';
+import { overheadOf, parseJson } from '../json/parse.ts';
 import { printJson } from '../json/print.ts';
-import { Builder, CONTAINER_BYTES, type Json, memoryOf, NAME_BYTES, SCALAR_BYTES } from '../json/value.ts';
+import { Builder, CONTAINER_BYTES, type Json, memoryOf, NAME_BYTES } from '../json/value.ts';
 import { JsonDocument } from '../types/json.ts';
 import { KIND } from './kinds.ts';
-import {
-  COMPRESSED,
-  type DumpReader,
-  readSigned,
-  readString,
-  readUnsigned,
-  writeText,
-} from './primitives.ts';
+import { DumpReader, readSigned, readString, readUnsigned, writeText } from './primitives.ts';
 
 const FIELD = { end: 0, integer: 2, double: 4, string: 5 } as const;
 const NODE = {
@@ -42,6 +35,8 @@ const NODE = {
  * character.
  */
 const HEAD = `${String.fromCharCode(KIND.module)}\x81${Buffer.from('ReJSON-RLA', 'base64url').toString('latin1')}`;
+/** A dump that expands to more counts as the largest document. */
+const MEASURED_BYTES_MAX: number = 32 * 2 ** 20;
 const VERSION_WRITTEN = 3;
 /** A control character becomes `\u0000`. */
 const ESCAPE_BYTES_MAX = 6;
@@ -50,21 +45,40 @@ export function isJsonDump(dump: string | ByteReader): boolean {
   return dump.startsWith(HEAD);
 }
 
-/** Estimates, rather too high, the memory of the document in a dump; 0 for other values. */
+/** Estimates the memory of the document in a dump; 0 for other values. */
 export function jsonExpansion(dump: string): number {
   if (!isJsonDump(dump)) return 0;
-  // Behind the version and the kind of the first field: a mark and two lengths, if the string is compressed.
-  const reader = new ByteReader(Buffer.from(dump.slice(HEAD.length + 2, HEAD.length + 32), 'latin1'));
-  let length = dump.length;
+  const version = dump.charCodeAt(HEAD.length);
+  const reader = new MeasuringReader(Buffer.from(dump.slice(HEAD.length + 1), 'latin1'));
+  let bytes = 0;
   try {
-    if (reader.byte('a string') === COMPRESSED) {
-      readUnsigned(reader, 'a length');
-      length = Number(readUnsigned(reader, 'a length'));
+    if (version === 0) while (reader.peek() !== FIELD.end) bytes += measureField(reader);
+    else {
+      const content = readString(field(reader, FIELD.string), 'a field');
+      bytes =
+        content.length + (version === 4 ? cborOverhead(content) : overheadOf(content.toString('latin1')));
     }
   } catch (error) {
     if (!(error instanceof FormatError)) throw error;
   }
-  return Math.min(DOCUMENT_BYTES_MAX, SCALAR_BYTES * length);
+  return reader.expanded > MEASURED_BYTES_MAX ? DOCUMENT_BYTES_MAX : Math.min(DOCUMENT_BYTES_MAX, bytes);
+}
+
+class MeasuringReader extends DumpReader {
+  expanded = 0;
+
+  override expectBytes(count: number | bigint): void {
+    if ((this.expanded += Number(count)) > MEASURED_BYTES_MAX) this.fail('too many bytes to measure');
+  }
+}
+
+/** Version 0 has two fields for most values. */
+function measureField(reader: DumpReader): number {
+  const kind = readUnsigned(reader, 'the kind of a field');
+  if (kind === FIELD.string) return readString(reader, 'a field').length;
+  if (kind === FIELD.double) reader.double('a field');
+  else readUnsigned(reader, 'a field');
+  return NAME_BYTES;
 }
 
 function textOf({ root }: JsonDocument): string {

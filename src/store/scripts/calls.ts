@@ -7,6 +7,7 @@ import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
 import type { Context, Wait } from '../context.ts';
 import { FORMAT_WITH_USERS, hasNewOptions } from '../entry-format.ts';
+import { UNFORESEEN_BYTES_MAX } from '../json/limits.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
@@ -36,6 +37,7 @@ const UNKNOWN = 'Unknown Redis command called from script';
 const WRONG_ARITY = 'Wrong number of args calling Redis command from script';
 const NOT_ALLOWED = 'This Redis command is not allowed from script';
 const READ_ONLY = 'Write commands are not allowed from read-only scripts.';
+const TOO_MUCH_JSON = `-ERR a script may add ${UNFORESEEN_BYTES_MAX} bytes of memory as JSON; send the command outside of a script`;
 const DENIALS = {
   command: "The user executing the script can't run this command or subcommand",
   database: "The user executing the script can't access the database",
@@ -43,6 +45,8 @@ const DENIALS = {
   channel: "The user executing the script can't publish to the channel mentioned in the command",
 } as const;
 const REFUSED_STEPS = 1000;
+/** Estimating JSON costs a step per byte, but leaves a script enough steps to report a refusal. */
+const PARSED_STEPS_MAX = 60_000_000;
 /** Bytes that a command may add to the keyspace for one step. */
 const BYTES_PER_STEP = 4;
 const RANGE_32 = 0x1_0000_0000;
@@ -151,6 +155,8 @@ export class ScriptCalls implements ScriptHost {
   readonly #rights: Rights | null;
   #wrote = false;
   #callSteps = 0;
+  /** Bytes by which the script has made JSON documents grow. */
+  #jsonBytes = 0;
 
   constructor(finder: CommandFinder, context: Context, { readOnly, full }: ScriptLimits) {
     this.#finder = finder;
@@ -186,6 +192,9 @@ export class ScriptCalls implements ScriptHost {
     if (command.write && this.#readOnly) return READ_ONLY;
     if (this.#full && !this.#wrote && command.flags.includes('denyoom')) return `-${OUT_OF_MEMORY}`;
     this.#callSteps = stepsOf(command, args, keyspace);
+    const parsed = hasNewOptions(this.#context) ? (command.expansion?.(args) ?? 0) : 0;
+    this.#callSteps += Math.min(parsed, PARSED_STEPS_MAX);
+    if (parsed > 0 && this.#jsonBytes + parsed > UNFORESEEN_BYTES_MAX) return TOO_MUCH_JSON;
     const before = databases.bytes;
     if (command.write) this.#wrote = true;
     this.#context.extraSteps = 0;
@@ -193,6 +202,7 @@ export class ScriptCalls implements ScriptHost {
     if (this.countsAll) this.#callSteps += this.#context.extraSteps;
     if (command.write) {
       keyspace.settle();
+      if (parsed > 0) this.#jsonBytes = Math.max(0, this.#jsonBytes + databases.bytes - before);
       this.#callSteps += Math.max(0, databases.bytes - before) / BYTES_PER_STEP;
     }
     return null;
