@@ -32,6 +32,8 @@ import type { Push, Space } from '../pubsub/subscriptions.ts';
 import type { Tracker } from '../pubsub/tracking.ts';
 import { RequestParser } from '../resp/parser.ts';
 import { OUTPUT_BYTES_MAX, RespWriter } from '../resp/writer.ts';
+import { Output } from '../sockets/output.ts';
+import { readFrom } from '../sockets/raw-socket.ts';
 import { BackPressure, NOTHING, UNPARSED_BYTES_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
 import type { Holder } from './client-memory.ts';
 import { dispatch, staysPostponed } from './dispatch.ts';
@@ -109,6 +111,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   closed = false;
 
   readonly #socket: Socket;
+  readonly #output: Output;
   readonly #parser: RequestParser;
   /** Messages to be sent when the replies of this turn are written. */
   #pushes: Push[] = [];
@@ -116,10 +119,13 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   #sentBytes = 0;
   /** The last byte was handed to the socket. */
   #finished = false;
+  /** The socket is not read. */
+  #paused = false;
 
   constructor(port: ConnectionOwner, socket: Socket, id: number) {
     this.port = port;
     this.#socket = socket;
+    this.#output = new Output(socket);
     this.writer = new RespWriter(OUTPUT_BYTES_MAX, port.engine.activity.errored, () =>
       port.memory.count(this),
     );
@@ -134,7 +140,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.readsHere = port.settings.followerReads;
     this.backPressure = new BackPressure(this.writer);
     this.identity = new Identity(this);
-    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
+    readFrom(socket, (length, bytes) => this.#onData(bytes, length));
     socket.on('end', () => this.#onEnd());
     socket.on('drain', () => this.#onDrain());
     socket.on('close', () => {
@@ -448,18 +454,24 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
 
   // --- Input -----------------------------------------------------------------------------------------------
 
-  #onData(chunk: Buffer): void {
+  #onData(bytes: Buffer, length: number): void {
     if (this.closing) return;
-    this.port.statistics.inputBytes += chunk.length;
+    this.port.statistics.inputBytes += length;
     this.activeAt = this.port.monotonic();
-    this.pipeline.openBytes += chunk.length;
-    this.#parser.push(chunk);
+    this.pipeline.openBytes += length;
+    this.#parser.push(bytes, length);
     if (this.backPressure.stalled) {
-      if (this.#parser.buffered > UNPARSED_BYTES_MAX) this.#socket.pause();
+      this.#parser.release();
+      if (this.#parser.buffered <= UNPARSED_BYTES_MAX) return;
+      this.#paused = true;
+      this.#socket.pause();
       return;
     }
     this.#advance();
-    this.port.touch(this);
+    this.#parser.release();
+    // The answer to open requests brings a turn.
+    if (this.pipeline.open > 0 && this.writer.length === 0) this.port.memory.count(this);
+    else this.port.touch(this);
   }
 
   #onEnd(): void {
@@ -497,7 +509,9 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
       this.closing = true;
     }
     pipeline.submit();
-    if (this.#socket.isPaused() && !backPressure.stalled) this.#socket.resume();
+    if (!this.#paused || backPressure.stalled) return;
+    this.#paused = false;
+    this.#socket.resume();
   }
 
   /** Whether the next request may be dispatched. A postponed request is the next one. */
@@ -541,12 +555,14 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     if (writer.length === 0 || (backPressure.draining && !all)) return;
     // The socket reports that it is empty again only after it was given more than its high-water mark.
     const piece = this.port.memory.crowded ? this.#socket.writableHighWaterMark : UNSENT_BYTES_SOFT;
-    const bytes = writer.take(all ? Infinity : piece);
-    this.port.statistics.outputBytes += bytes.length;
-    this.#sentBytes += bytes.length;
-    this.#socket.write(bytes);
+    const before = writer.length;
+    if (writer.short && this.#output.direct) writer.moveTo(this.#output);
+    else this.#socket.write(writer.take(all ? Infinity : piece));
+    const bytes = before - writer.length;
+    this.port.statistics.outputBytes += bytes;
+    this.#sentBytes += bytes;
     if (this.#socket.writableLength > piece) backPressure.draining = true;
-    else if (bytes.length >= piece) {
+    else if (bytes >= piece) {
       // The client fetches as fast as this node writes: other connections get a turn in between.
       backPressure.draining = true;
       setImmediate(() => this.#onDrain());

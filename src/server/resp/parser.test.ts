@@ -24,8 +24,12 @@ function parse(
   parser.restricted = options.restricted ?? false;
   const requests: string[][] = [];
   for (const chunk of chunks) {
-    parser.push(Buffer.from(chunk, 'latin1'));
+    // The buffer is shared: bytes of other connections lie behind the chunk, and then replace it.
+    const shared = Buffer.from(`${chunk}-1\r\n`, 'latin1');
+    parser.push(shared, chunk.length);
     for (let request = parser.next(); request !== null; request = parser.next()) requests.push(request);
+    parser.release();
+    shared.fill('?');
   }
   return { requests, error: parser.error };
 }

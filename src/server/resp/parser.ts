@@ -54,6 +54,10 @@ export class RequestParser {
   readonly #requestBytesMax: number;
   #buffer: Buffer = EMPTY;
   #at = 0;
+  /** Bytes from here on may be those of another connection. */
+  #end = 0;
+  /** The buffer is the chunk of the caller. */
+  #borrowed = false;
   /** Position at which the search for the end of an inline request continues, relative to `at`. */
   #searched = 0;
   #arguments: string[] = [];
@@ -80,16 +84,34 @@ export class RequestParser {
   /** Bytes of requests that have not arrived completely, or are not parsed yet. */
   get buffered(): number {
     const finished = this.#missing === 0 ? 0 : this.#requestBytes - Math.max(0, this.#bulkLength);
-    return this.#buffer.length - this.#at + this.#longAt + finished;
+    return this.#end - this.#at + this.#longAt + finished;
   }
 
-  /** Takes the next bytes of the connection. The chunk belongs to the parser from now on. */
-  push(chunk: Buffer): void {
-    const rest = this.#long === null ? chunk : this.#fillLong(this.#long, chunk);
-    if (rest.length === 0) return;
-    this.#buffer =
-      this.#at === this.#buffer.length ? rest : Buffer.concat([this.#buffer.subarray(this.#at), rest]);
+  /** Takes the next `length` bytes of the connection. They must not change before {@link release}. */
+  push(chunk: Buffer, length: number = chunk.length): void {
+    const start = this.#long === null ? 0 : this.#fillLong(this.#long, chunk, 0, length);
+    if (start === length) return;
+    if (this.#at < this.#end) return this.#own(Buffer.concat([this.#rest, chunk.subarray(start, length)]));
+    this.#buffer = chunk;
+    this.#at = start;
+    this.#end = length;
+    this.#borrowed = true;
+  }
+
+  /** Copies the unparsed bytes of the last chunk, so that the caller can use the chunk again. */
+  release(): void {
+    if (this.#borrowed) this.#own(this.#at === this.#end ? EMPTY : Buffer.from(this.#rest));
+  }
+
+  get #rest(): Buffer {
+    return this.#buffer.subarray(this.#at, this.#end);
+  }
+
+  #own(buffer: Buffer): void {
+    this.#buffer = buffer;
     this.#at = 0;
+    this.#end = buffer.length;
+    this.#borrowed = false;
   }
 
   /**
@@ -99,7 +121,7 @@ export class RequestParser {
   next(): string[] | null {
     while (this.#error === null) {
       if (this.#missing === 0) {
-        if (this.#at === this.#buffer.length) break;
+        if (this.#at === this.#end) break;
         if (this.#buffer[this.#at] !== STAR) {
           const request = this.#inline();
           if (request === null) break;
@@ -117,10 +139,7 @@ export class RequestParser {
       }
     }
     // A finished chunk is released at once: an idle connection must not keep 64 KiB alive.
-    if (this.#at === this.#buffer.length) {
-      this.#buffer = EMPTY;
-      this.#at = 0;
-    }
+    if (this.#at === this.#end) this.#own(EMPTY);
     return null;
   }
 
@@ -146,7 +165,7 @@ export class RequestParser {
       this.#arguments.push(this.#long.latin1Slice(0, length));
       this.#long = null;
       this.#longAt = 0;
-    } else if (end + 2 <= this.#buffer.length) {
+    } else if (end + 2 <= this.#end) {
       this.#arguments.push(this.#buffer.latin1Slice(this.#at, end));
       this.#at = end + 2;
     } else {
@@ -160,7 +179,7 @@ export class RequestParser {
 
   /** Reads `$<length>`. */
   #startArgument(): boolean {
-    if (this.#at === this.#buffer.length) return false;
+    if (this.#at === this.#end) return false;
     const type = this.#buffer[this.#at] ?? 0;
     if (type !== DOLLAR) return this.#fail(`expected '$', got '${String.fromCharCode(type)}'`);
     const length = this.#length();
@@ -184,9 +203,9 @@ export class RequestParser {
    */
   #length(): number {
     const buffer = this.#buffer;
-    const end = buffer.length;
+    const end = this.#end;
     let at = this.#at + 1;
-    const negative = buffer[at] === MINUS;
+    const negative = at < end && buffer[at] === MINUS;
     if (negative) at += 1;
     const start = at;
     let value = 0;
@@ -208,8 +227,9 @@ export class RequestParser {
 
   /** Returns an inline request; empty for a blank line, null when it is incomplete or wrong. */
   #inline(): string[] | null {
-    const line = this.#buffer.indexOf(LF, this.#at + this.#searched);
-    const end = line < 0 ? this.#buffer.length : line;
+    const found = this.#buffer.indexOf(LF, this.#at + this.#searched);
+    const line = found < this.#end ? found : -1;
+    const end = line < 0 ? this.#end : line;
     if (end - this.#at > INLINE_BYTES_MAX) {
       this.#fail('too big inline request');
       return null;
@@ -227,17 +247,15 @@ export class RequestParser {
   }
 
   #startLong(): void {
-    const rest = this.#buffer.subarray(this.#at);
-    this.#buffer = EMPTY;
-    this.#at = 0;
     this.#long = Buffer.allocUnsafeSlow(Math.min(this.#bulkLength + 2, 2 * LONG_BULK_BYTES));
-    this.#fillLong(this.#long, rest);
+    this.#fillLong(this.#long, this.#buffer, this.#at, this.#end);
+    this.#own(EMPTY);
   }
 
-  /** Moves the bytes of the long argument into its buffer. Returns the rest of the chunk. */
-  #fillLong(long: Buffer, chunk: Buffer): Buffer {
+  /** Moves the bytes of the long argument into its buffer. Returns where the rest of the chunk begins. */
+  #fillLong(long: Buffer, chunk: Buffer, start: number, end: number): number {
     const wanted = this.#bulkLength + 2;
-    const taken = Math.min(wanted - this.#longAt, chunk.length);
+    const taken = Math.min(wanted - this.#longAt, end - start);
     const needed = this.#longAt + taken;
     let target = long;
     if (needed > long.length) {
@@ -245,15 +263,14 @@ export class RequestParser {
       long.copy(target, 0, 0, this.#longAt);
       this.#long = target;
     }
-    chunk.copy(target, this.#longAt, 0, taken);
+    chunk.copy(target, this.#longAt, start, start + taken);
     this.#longAt = needed;
-    return chunk.subarray(taken);
+    return start + taken;
   }
 
   #fail(what: string): false {
     this.#error = `ERR Protocol error: ${what}`;
-    this.#buffer = EMPTY;
-    this.#at = 0;
+    this.#own(EMPTY);
     this.#long = null;
     this.#longAt = 0;
     this.#arguments = [];

@@ -10,8 +10,9 @@
  *          0                                                start        at     length
  * ```
  *
- * A taken range is never written again: the next replies go behind it, and a full slab is left to the garbage
- * collector. So no copy is made, and no buffer has to come back from the socket.
+ * Usually the socket accepts all bytes at once (`moveTo`), and the slab is used again from its start. Bytes
+ * that have to wait are taken without a copy (`take`): the next replies go behind them, and a full slab is
+ * left to the garbage collector.
  *
  * A long value is not copied before the client fetches it: until then the writer keeps the same string as the
  * store.
@@ -27,6 +28,8 @@ const SLAB_BYTES_MAX = 64 * 1024;
 const LONG_BYTES: number = 64 * 1024;
 /** Type byte, sign, 20 digits and CRLF twice: more than any header or number needs. */
 const HEADER_BYTES = 32;
+/** Up to this length a loop copies a text faster than a call into Node. */
+const BY_HAND_BYTES = 12;
 
 const CR = 13;
 const LF = 10;
@@ -36,6 +39,11 @@ const OK = '+OK\r\n';
 
 /** Bytes a connection may gather in one turn by default; see {@link RespWriter.overflowed}. */
 export const OUTPUT_BYTES_MAX: number = 1024 * 1024 * 1024;
+
+/** Receives bytes, and keeps no reference to them. */
+export interface Sink {
+  put(bytes: Buffer, start: number, length: number): void;
+}
 
 /** Writes replies in the protocol of one connection. */
 export class RespWriter implements ReplyWriter {
@@ -102,6 +110,20 @@ export class RespWriter implements ReplyWriter {
 
   get unread(): boolean {
     return this.#overflowed;
+  }
+
+  /** Whether the gathered bytes lie in one slab of the usual size. */
+  get short(): boolean {
+    return this.#fullBytes === 0 && this.#slab.length <= SLAB_BYTES_MAX;
+  }
+
+  /**
+   * Hands over all gathered bytes. Only while {@link short}, and when no bytes of `take` are in use any more.
+   */
+  moveTo(sink: Sink): void {
+    sink.put(this.#slab, this.#start, this.#at - this.#start);
+    this.#start = 0;
+    this.#at = 0;
   }
 
   /**
@@ -283,7 +305,12 @@ export class RespWriter implements ReplyWriter {
   }
 
   #text(text: string): void {
-    this.#at += this.#slab.latin1Write(text, this.#at);
+    const slab = this.#slab;
+    const at = this.#at;
+    const { length } = text;
+    if (length > BY_HAND_BYTES) slab.latin1Write(text, at);
+    else for (let index = 0; index < length; index++) slab[at + index] = text.charCodeAt(index);
+    this.#at = at + length;
   }
 
   /** Puts a long value behind the gathered bytes, without a copy. Returns false when the limit forbids it. */
