@@ -90,7 +90,7 @@ async function loadBackup(name: string, file: Pieces): Promise<Loaded & Header> 
   const fit = new FitCheck(0);
   const header = await decodeFile(name, 'backup', file, (block) => {
     decoder.push(block);
-    demandRoom(fit, name, decoder.bytes);
+    demandRoom(fit, name, decoder);
   });
   decoder.finish();
   return { ...header, store };
@@ -128,7 +128,7 @@ async function loadArchive(archive: Archive, until: number | null): Promise<Load
     const { header, batches } = await readEntries(archive.pathOf(log), await archive.read(log));
     demandSame(log, header);
     replay(store, log.first, batches, until ?? Infinity);
-    demandRoom(fit, archive.path, store.bytes);
+    demandRoom(fit, archive.path, store);
     if (store.appliedIndex < log.last || log.time > (until ?? Infinity)) break;
   }
   return { store, clusterId, time: until ?? chain.time };
@@ -154,8 +154,12 @@ export function passEntry(store: StateMachine): void {
   store.endEntry();
 }
 
-function demandRoom(fit: FitCheck, name: string, bytes: number): void {
-  if (fit.neededHeap(1, bytes) === null) return;
+function demandRoom(
+  fit: FitCheck,
+  name: string,
+  { bytes, packedBytes }: Pick<StateMachine, 'bytes' | 'packedBytes'>,
+): void {
+  if (fit.neededHeap(1, bytes, packedBytes) === null) return;
   throw new BackupError(
     `${name}: the memory of this process is full after ${bytes} bytes of data; give as much --memory as the nodes had`,
   );

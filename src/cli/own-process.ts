@@ -9,7 +9,7 @@
 import { flushCompileCache } from 'node:module';
 import { getHeapStatistics } from 'node:v8';
 import { nodeFlag } from '../memory/node-flags.ts';
-import { heapFlags, memoryFor, memoryOfMachine } from '../memory/process-memory.ts';
+import { ALLOCATOR_VARIABLES, heapFlags, memoryFor, memoryOfMachine } from '../memory/process-memory.ts';
 import { ConfigError } from '../server/config.ts';
 import { signalsHandled } from './process-one.ts';
 
@@ -50,7 +50,10 @@ export async function withNodeFlags(memory: number | null): Promise<string | nul
   flushCompileCache();
   await signalsHandled();
   try {
-    return process.execve(execPath, [execPath, ...execArgv, ...flags, ...argv.slice(1)]);
+    return process.execve(execPath, [execPath, ...execArgv, ...flags, ...argv.slice(1)], {
+      ...ALLOCATOR_VARIABLES,
+      ...process.env,
+    });
   } catch (error) {
     return `the process can't be replaced (${String(error)}): ${remedy}`;
   }

@@ -72,7 +72,7 @@ export class Follower {
       await this.#log.read({
         // The program reads the old state until the new one is complete.
         restart: () => {
-          target = new StateMachine(target.databases.timed);
+          target = new StateMachine(target.databases.layout);
           fit = new Fit(this.#directory, 0);
         },
         snapshot: (bytes, blocks) => decodeAll(target.beginRestore(), blocks, bytes, fit),

@@ -132,7 +132,7 @@ export class Snapshots {
       const index = machine.appliedIndex + 1;
       // The snapshot is durable before the state machine takes over the new entries, so a damaged file
       // changes neither.
-      const copy = new StateMachine(settings.timestamps);
+      const copy = new StateMachine({ kind: 'heap', timed: settings.timestamps });
       await readInto(copy, file, index);
       await journal?.replace(index, slices(copy.startSnapshot(), settings.snapshotCompression));
       machine.takeOver(copy);

@@ -115,7 +115,7 @@ export async function open(directory?: string | StoreOptions): Promise<Store> {
     throw new StoreError('INVALID_OPTION', 'open takes one argument; write open({ directory, …options })');
   const settings = settingsOf(typeof given === 'string' ? { directory: given } : given);
   const heap = heapOfProgram();
-  const machine = new StateMachine(settings.timestamps);
+  const machine = new StateMachine({ kind: 'heap', timed: settings.timestamps });
   if (settings.readOnly && settings.directory !== null) {
     const follower = new Follower(settings.directory, machine);
     await follower.refresh();
@@ -138,7 +138,7 @@ function heapOfProgram(): HeapRoom {
  */
 export async function openCopy(directory: string): Promise<Store> {
   const settings = settingsOf({});
-  const machine = new StateMachine(settings.timestamps);
+  const machine = new StateMachine({ kind: 'heap', timed: settings.timestamps });
   await readJournal(machine, directory);
   return new Store(settings, machine, null, heapOfProgram());
 }

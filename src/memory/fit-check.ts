@@ -25,17 +25,17 @@ export class FitCheck {
   /**
    * Call after each part that was read. Returns `null` while there is room, otherwise roughly how many bytes
    * of heap all of the data need. `share`: part of the data that was read, from 0 to 1. `counted`: their size
-   * so far, by their own count.
+   * so far, by their own count. `packed`: the part of it outside of the heap, which takes room all the same.
    */
-  neededHeap(share: number, counted: number): number | null {
+  neededHeap(share: number, counted: number, packed = 0): number | null {
     this.#countedThen = Math.min(this.#countedThen, counted);
     const grown = counted - this.#countedThen;
     if (grown < this.#heap * GROWN_SHARE) return null;
-    if (lastCollected().aliveBytes + grown < this.#heap * FULL) return null;
+    if (lastCollected().aliveBytes + Math.min(counted, grown + packed) < this.#heap * FULL) return null;
     // V8's last figure may be old, or include garbage by now. Only a collection shows what is alive.
     collect();
     this.#countedThen = counted;
-    const { aliveBytes } = lastCollected();
+    const aliveBytes = lastCollected().aliveBytes + packed;
     return aliveBytes < this.#heap * FULL ? null : aliveBytes / Math.max(share, 0.01) / ALIVE_MAX;
   }
 }

@@ -5,6 +5,7 @@ const MIB = 2 ** 20;
 const heap = vi.hoisted(() => ({ count: 0, aliveBytes: 0, used: 0, forced: 0, kept: 0 }));
 vi.mock('./heap.ts', () => ({
   watchCollections() {},
+  collectSoon() {},
   heapBytes: () => 100 * 2 ** 20,
   outsideBytes: () => 0,
   heapUse: () => ({ used: heap.used, pages: heap.used, young: 0 }),

@@ -11,13 +11,24 @@
  * operating system does. Beyond what a process needs for other things, they count as if they were in the
  * heap.
  *
+ * Packed keys lie outside, too. They take room by their count, which is more than their cells: a command may
+ * unpack them, and members of older releases hold them in their heaps.
+ *
  * Copies of a value share their memory until they are loaded from a snapshot. So they take room as if they
  * shared nothing. Nobody knows which copies still exist, but data whose own count fits need no such room.
  *
  * Limits are bytes by the data's own count (`StateMachine.bytes`), so that a caller only compares two
  * numbers.
  */
-import { collect, heapBytes, heapUse, lastCollected, outsideBytes, watchCollections } from './heap.ts';
+import {
+  collect,
+  collectSoon,
+  heapBytes,
+  heapUse,
+  lastCollected,
+  outsideBytes,
+  watchCollections,
+} from './heap.ts';
 
 const MIB: number = 2 ** 20;
 /**
@@ -34,6 +45,8 @@ const USED_MAX = 0.9;
  * a half.
  */
 const PAGES_MAX = 0.95;
+/** Pages that stay free in a small heap, so that the same data can be read from the disk again. */
+const FREE_PAGES_BYTES_MIN: number = 8 * MIB;
 /**
  * The heap is measured again when the data have grown by this share of the room: they may take more than they
  * count.
@@ -50,11 +63,6 @@ const OUTSIDE_SHARE = 1 / 2;
  */
 const CLIENTS_SHARE = 1 / 4;
 
-/**
- * Allocating this much memory outside of the heap makes V8 start an incremental collection. The memory is
- * never touched.
- */
-const OUTSIDE_BYTES: number = 80 * MIB;
 const COLLECT_EVERY_MS = 5000;
 /** With less data even a node may pause for a whole collection. */
 const SHORT_PAUSE_BYTES: number = 16 * MIB;
@@ -65,10 +73,13 @@ const SHORT_PAUSE_BYTES: number = 16 * MIB;
 const GROWN_SHARE = 1 / 50;
 /** Heap that is alive without any data, at least. */
 const EMPTY_BYTES = { node: 20 * MIB, program: 8 * MIB } as const;
+const NOTHING_PACKED = { counted: 0, allocated: 0, used: 0 };
 
 export class HeapRoom {
   /** Returns the most bytes of the data that may share their memory. */
   copied: () => number = () => 0;
+  /** Returns the bytes of packed keys: by the data's count, of their buffers, and of their cells. */
+  packed: () => Readonly<Record<'counted' | 'allocated' | 'used', number>> = () => NOTHING_PACKED;
   /** Bytes that may be alive in this process. */
   readonly bytes: number;
   readonly #heap: number;
@@ -77,6 +88,7 @@ export class HeapRoom {
   /** The collection that the limit is based on, and the count of the data then. */
   #collection = -1;
   #countedThen = 0;
+  #packedThen = 0;
   /** The highest count since a node has last paused to collect. */
   #countedMost = 0;
   /**
@@ -154,16 +166,21 @@ export class HeapRoom {
 
   #measure(counted: number): void {
     const { count, aliveBytes } = lastCollected();
+    const packed = this.packed();
     if (this.#collection !== count) {
       this.#collection = count;
-      this.#outside += Math.max(0, counted - this.#countedThen);
+      this.#outside += Math.max(0, counted - packed.counted - (this.#countedThen - this.#packedThen));
       this.#countedThen = counted;
+      this.#packedThen = packed.counted;
     }
-    this.#outside = Math.min(this.#outside, outsideBytes());
+    this.#outside = Math.min(this.#outside, outsideBytes() - packed.allocated);
     const { used, pages } = heapUse();
-    const left = Math.min(this.#heap * USED_MAX - used, this.#heap * PAGES_MAX - pages);
+    const left = Math.min(
+      this.#heap * USED_MAX - Math.max(used, packed.used === 0 ? 0 : aliveBytes + packed.used),
+      Math.min(this.#heap * PAGES_MAX, this.#heap - FREE_PAGES_BYTES_MIN) - pages,
+    );
     const free = this.#outsideFree ?? this.#smallest * OUTSIDE_SHARE;
-    const alive = aliveBytes + Math.max(0, this.#outside - free);
+    const alive = aliveBytes + this.#packedThen + Math.max(0, this.#outside - free);
     const measured = this.#countedThen + this.#smallest - alive;
     const byCount =
       this.#smallest + (this.#outsideFree === null ? -EMPTY_BYTES.node : this.#outside - EMPTY_BYTES.program);
@@ -177,10 +194,6 @@ export class HeapRoom {
     const now = performance.now();
     if (now - this.#askedAt < COLLECT_EVERY_MS) return;
     this.#askedAt = now;
-    try {
-      void new ArrayBuffer(OUTSIDE_BYTES);
-    } catch {
-      // The operating system gives the process no more: V8 collects when it has to.
-    }
+    collectSoon();
   }
 }

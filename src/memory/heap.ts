@@ -11,6 +11,8 @@ const MIB: number = 2 ** 20;
  * for data.
  */
 const SEMI_SPACE_MIB = Number.parseInt(process.versions.node, 10) < 24 ? 16 : 64;
+/** Allocating this much outside of the heap starts a collection. The memory is never touched. */
+const PRESSURE_BYTES: number = 80 * MIB;
 const YOUNG_SPACES: ReadonlySet<string> = new Set(['new_space', 'new_large_object_space']);
 
 /** Result of the full collections of this process or worker. */
@@ -68,14 +70,24 @@ export function watchCollections(): void {
   observer.observe({ entryTypes: ['gc'] });
 }
 
-/** Collects all garbage now. The program is held up meanwhile. */
-export function collect(): void {
+/** Makes V8 begin a collection in steps. */
+export function collectSoon(): void {
+  try {
+    void new ArrayBuffer(PRESSURE_BYTES);
+  } catch {
+    // The operating system gives the process no more: V8 collects when it has to.
+  }
+}
+
+/** Collects all garbage now. The program is held up meanwhile. `shrink`: free pages are given back, too. */
+export function collect(pages: 'keep' | 'shrink' = 'keep'): void {
   const exposed = nodeFlag('--expose-gc') !== undefined;
   // V8 reads the flag when a context is made. The program itself gets no `gc`.
   if (!exposed) setFlagsFromString('--expose-gc');
-  const gc = runInNewContext('gc') as () => void;
+  const gc = runInNewContext('gc') as (options?: object) => void;
   if (!exposed) setFlagsFromString('--no-expose-gc');
-  gc();
+  if (pages === 'keep') gc();
+  else gc({ type: 'major', execution: 'sync', flavor: 'last-resort' });
   collected = { count: collected.count + 1, aliveBytes: heapUse().used };
 }
 

@@ -9,9 +9,9 @@ const GIB = 2 ** 30;
 test.each([
   [128 * MIB, 84, 4],
   [256 * MIB, 168, 8],
-  [GIB, 672, 32],
-  [4 * GIB, 2880, 64],
-  [64 * GIB, 48_960, 64],
+  [GIB, 720, 16],
+  [4 * GIB, 3024, 16],
+  [64 * GIB, 49_104, 16],
 ])('%i bytes: three quarters for the heap, new objects included', (memory, oldSpace, semiSpace) => {
   expect(heapFlags(memory)).toEqual([
     `--max-old-space-size=${oldSpace}`,

@@ -7,15 +7,24 @@ const SHARE_OF_MACHINE = 1 / 2;
 /** The heap's share. The rest is for Node itself, and for traffic to disks, clients and nodes. */
 const HEAP_SHARE = 3 / 4;
 /**
- * New objects live in three spaces of this size at most: V8's own default, which small heaps have no room
- * for.
+ * New objects live in three spaces of this size at most. Larger ones only take memory, because few
+ * objects outlive their request.
  */
-const SEMI_SPACE_MIB_MAX = 64;
+const SEMI_SPACE_MIB_MAX = 16;
 const SEMI_SPACES = 3;
 const SEMI_SPACE_SHARE = 1 / 16;
 /** A node needs some 30 MiB before it has any data. */
 const OLD_SPACE_MIB_MIN = 64;
 const MEMORY_STEP: number = 32 * MIB;
+
+/**
+ * Variables for glibc, which otherwise raises its threshold with each large buffer that is freed, and keeps
+ * the pages of deleted keys for itself.
+ */
+export const ALLOCATOR_VARIABLES: Readonly<Record<string, string>> = {
+  MALLOC_MMAP_THRESHOLD_: `${2 * MIB}`,
+  MALLOC_TRIM_THRESHOLD_: `${8 * MIB}`,
+};
 
 /** Default memory of a process in bytes: all that its container has, or half of the machine's. */
 export function memoryOfMachine(): number {

@@ -10,6 +10,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
 import type { Logger } from 'pino';
 import { HeapRoom } from '../memory/heap-room.ts';
+import { heapBytes } from '../memory/heap.ts';
+import { collectWhenIdle } from '../memory/idle-collector.ts';
 import { encodeConfiguration, membersOf } from '../raft/configuration.ts';
 import {
   asGroupId,
@@ -95,6 +97,9 @@ const FORWARD_QUESTION = 'forward';
 /** Number of seeds for the random generator of the Raft core: 32 bits. */
 const SEEDS = 0x1_0000_0000;
 
+/** Small collections that stay on the heap after their use: about a 16th of it, at 1 KB each. */
+const UNPACKED_MAX = Math.min(2 ** 17, Math.floor(heapBytes() / 2 ** 14));
+
 /** A running node. */
 export interface RunningServer {
   /** Where Redis clients connect. */
@@ -141,6 +146,7 @@ class Server {
   readonly #filesMax = openFilesMax();
   readonly #backups = new Backups();
   readonly #heap = new HeapRoom();
+  #idleCollector: NodeJS.Timeout | undefined;
   readonly #clientMemory = new ClientMemory(this.#heap.forClients);
   #stage: Stage = { name: 'starting' };
   #httpAddress: HostPort;
@@ -203,7 +209,9 @@ class Server {
       await notes.saved();
     }
     const { wal, recovered } = await this.#openLog(beginning);
-    const store = new StateMachine();
+    const store = new StateMachine({ kind: 'packed', unpackedMax: UNPACKED_MAX });
+    this.#idleCollector = collectWhenIdle(store);
+    this.#heap.packed = () => store.databases.packed;
     this.#heap.copied = () => store.databases.copiedBytes;
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
     const configuration = configurationOf(recovered);
@@ -273,6 +281,7 @@ class Server {
   async stop(): Promise<void> {
     const steps: readonly (() => unknown)[] = [
       () => this.#endDeadChecks?.(),
+      () => clearInterval(this.#idleCollector),
       async () => (await this.#driver?.handOver()) === true && sleep(REDIRECT_MS),
       () => this.#port?.close(),
       () => this.#forwarder?.stop(),

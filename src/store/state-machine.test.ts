@@ -328,7 +328,8 @@ describe('the digest', () => {
 
   test('does not depend on the order inside the store', () => {
     const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
-    const [one, other] = [new Databases(), new Databases()];
+    const [one, other] = [new Databases(), new Databases({ kind: 'heap', timed: false })];
+    one.writeNumber = other.writeNumber = 7;
     for (const key of keys) one.at(0).restore(key, `value of ${key}`, 0, 7);
     for (const key of keys.toReversed()) other.at(0).restore(key, `value of ${key}`, 0, 7);
     expect(digestOf(other, new ExactlyOnceTable(), new Meta())).toBe(

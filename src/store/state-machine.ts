@@ -41,9 +41,9 @@ import { SnapshotEncoder, type SnapshotPosition } from './encoding/snapshot.ts';
 import { type RestoredState, SnapshotDecoder } from './encoding/snapshot-decoder.ts';
 import type { CompressedString } from './types/compressed-string.ts';
 import { PLAIN } from './keyspace/usage.ts';
-import { bytesOf, type Value } from './types/value.ts';
+import type { Value } from './types/value.ts';
 import { databaseAfter, withOneDatabase } from './commands/databases.ts';
-import { type DatabaseKey, Databases } from './keyspace/databases.ts';
+import { type DatabaseKey, Databases, type Layout } from './keyspace/databases.ts';
 
 /**
  * Maximum number of expired parts of collections that one operation removes: some ms of work. The remaining
@@ -109,9 +109,8 @@ export class StateMachine {
   /** Every node runs the current commands, reads included, because their replies are kept. */
   #everywhere = false;
 
-  /** `timed`: whether entries store when they were created and last changed, at some 50 bytes each. */
-  constructor(timed = false) {
-    this.#databases = new Databases(timed);
+  constructor(layout?: Layout) {
+    this.#databases = new Databases(layout);
     this.#writes = new StoreContext(this.#databases, this.#once, this.#meta);
     this.#reads = new StoreContext(this.#databases, this.#once, this.#meta);
   }
@@ -157,6 +156,11 @@ export class StateMachine {
   /** Approximate memory of all keys and values in bytes. The same on every node. */
   get bytes(): number {
     return this.#databases.bytes;
+  }
+
+  /** The part of `bytes` that is outside of the heap. Differs between nodes. */
+  get packedBytes(): number {
+    return this.#databases.packed.counted;
   }
 
   /** Lookups of keys by reading commands on this node, since the node last took over a snapshot. */
@@ -436,7 +440,7 @@ export class StateMachine {
    * for strings without a deadline.
    */
   isExpired(entry: Readonly<Entry>, clock: () => number): boolean {
-    if (entry.expiresAt === 0 && typeof entry.value === 'string') return false;
+    if (entry.expiresAt === 0 && entry.expiring === null) return false;
     return isExpired(entry, Math.max(clock(), this.#time));
   }
 
@@ -505,8 +509,8 @@ export class StateMachine {
   deadlineOf(key: string, database = 0): number {
     const entry = this.#databases.at(database).find(key, this.#time);
     if (entry === undefined) return Infinity;
-    const { value, expiresAt } = entry;
-    const next = typeof value === 'string' ? Infinity : (value.expiring?.next(this.#time) ?? Infinity);
+    const { expiring, expiresAt } = entry;
+    const next = expiring?.next(this.#time) ?? Infinity;
     return Math.min(next, expiresAt === 0 ? Infinity : expiresAt);
   }
 
@@ -535,7 +539,7 @@ export class StateMachine {
       found.push({
         database: keyspace.database,
         key: entry.key,
-        bytes: bytesOf(entry.key, entry.value),
+        bytes: entry.bytes,
         idleSeconds: usage.idleSeconds(entry.usage),
         frequency: usage.frequency(entry.usage),
         expiresAt: entry.expiresAt,
@@ -569,7 +573,7 @@ export class StateMachine {
         appliedIndex: index ?? appliedIndex,
         format,
       });
-    }, this.#databases.timed);
+    }, this.#databases.layout);
   }
 
   /**
@@ -578,7 +582,7 @@ export class StateMachine {
    */
   emptyForRestore(): void {
     this.#isEmptied = true;
-    this.#replaceDatabases(new Databases(this.#databases.timed));
+    this.#replaceDatabases(new Databases(this.#databases.layout));
   }
 
   /** Whether the keys of a snapshot are still missing: see {@link emptyForRestore}. */
@@ -633,6 +637,7 @@ export class StateMachine {
   }
 
   #runWrite(command: DataCommand, args: readonly string[], reply: ReplyWriter, database: number): void {
+    this.#databases.unpacked?.trim();
     this.#writes.keyspace = this.#databases.at(database);
     this.#databases.writeNumber++;
     // A read in between may have set a later time.
@@ -655,6 +660,7 @@ export class StateMachine {
     now: number,
     database: number,
   ): void {
+    this.#databases.unpacked?.trim();
     this.#reads.keyspace = this.#databases.at(database);
     this.#reads.scripts = this.#everywhere ? this.#writes.scripts : this.#scriptReads;
     // Reads on followers use the node's clock, which can be set back.

@@ -69,7 +69,11 @@ export class Draft {
     const keys = keysOf(command, args);
     const expansion = command.expansion?.(args, this.find(args[1] ?? '')?.value) ?? 0;
     if (expansion > 0) this.#needs(this.#expansion + expansion);
-    scratch ??= new StoreContext(new Databases(), new ExactlyOnceTable(), new Meta());
+    scratch ??= new StoreContext(
+      new Databases({ kind: 'heap', timed: false }),
+      new ExactlyOnceTable(),
+      new Meta(),
+    );
     const { keyspace } = scratch;
     scratch.format = FORMAT_MAX;
     scratch.now = this.#now();

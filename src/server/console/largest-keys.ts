@@ -5,7 +5,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
-import { bytesOf, typeOf } from '../../store/types/value.ts';
 import type { LargeKey, LargestKeys } from './views.ts';
 
 export const LARGEST_KEYS_MAX = 50;
@@ -28,12 +27,11 @@ export async function largestKeys(
     const until = performance.now() + SLICE_MS;
     for (; next < SHARD_COUNT && performance.now() < until; next += 1) {
       for (const entry of store.entriesOf(next, database)) {
-        const { key, value } = entry;
-        const size = bytesOf(key, value);
+        const { key, type, bytes: size } = entry;
         if (size <= (keys[LARGEST_KEYS_MAX - 1]?.size ?? 0)) continue;
         if (store.isExpired(entry, () => now) || !permitted(key)) continue;
         const cut = key.length > NAME_BYTES_MAX;
-        keys.push({ key: key.slice(0, NAME_BYTES_MAX), cut, type: typeOf(value), size });
+        keys.push({ key: key.slice(0, NAME_BYTES_MAX), cut, type, size });
         keys.sort((one, other) => other.size - one.size).splice(LARGEST_KEYS_MAX);
       }
     }

@@ -734,7 +734,7 @@ export class Driver implements Engine {
   #checkFit(index: Index): void {
     const { heap, store } = this.#options;
     if (heap === undefined) return;
-    refuseTooMuch(this.#fitCheck, 'the log', index / this.#node.log.lastIndex, store.bytes);
+    refuseTooMuch(this.#fitCheck, 'the log', index / this.#node.log.lastIndex, store);
   }
 
   get snapshots(): SnapshotStatus {

@@ -333,7 +333,7 @@ export async function restoreStore(
       decoder.push(block);
       bytes += block.length;
       await nextTurn(clock);
-      refuseTooMuch(fitCheck, 'the snapshot', bytes / snapshot.bytes, decoder.bytes);
+      refuseTooMuch(fitCheck, 'the snapshot', bytes / snapshot.bytes, decoder);
     }
   } finally {
     await reader.close();

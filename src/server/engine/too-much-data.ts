@@ -9,12 +9,17 @@ export class TooMuchDataError extends Error {
 }
 
 /** Throws a {@link TooMuchDataError} if the heap is full. See {@link FitCheck.neededHeap}. */
-export function refuseTooMuch(fitCheck: FitCheck, data: string, share: number, counted: number): void {
-  const heap = fitCheck.neededHeap(share, counted);
+export function refuseTooMuch(
+  fitCheck: FitCheck,
+  data: string,
+  share: number,
+  read: { readonly bytes: number; readonly packedBytes: number },
+): void {
+  const heap = fitCheck.neededHeap(share, read.bytes, read.packedBytes);
   if (heap === null) return;
-  const read = Math.floor(share * 100);
+  const percent = Math.floor(share * 100);
   throw new TooMuchDataError(
-    `${data} on this node's disk does not fit in its memory, which is full after ${read} % of it. ` +
+    `${data} on this node's disk does not fit in its memory, which is full after ${percent} % of it. ` +
       `Start the node with --memory ${memoryFor(heap) / MIB}mb or more`,
   );
 }

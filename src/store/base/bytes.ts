@@ -96,6 +96,15 @@ export class ByteWriter {
     this.#length += bytes.length;
   }
 
+  /** Writes `length` of the bytes, from the offset `from` on. */
+  range(bytes: Buffer, from: number, length: number): void {
+    if (this.#length + length > this.#bytes.length) this.#grow(length);
+    if (length < 2 * NATIVE_WRITE_MIN) {
+      for (let at = 0; at < length; at++) this.#bytes[this.#length + at] = bytes[from + at] ?? 0;
+    } else bytes.copy(this.#bytes, this.#length, from, from + length);
+    this.#length += length;
+  }
+
   #grow(needed: number): void {
     const grown = Buffer.allocUnsafeSlow(Math.max(this.#bytes.length * 2, this.#length + needed));
     this.#bytes.copy(grown, 0, 0, this.#length);

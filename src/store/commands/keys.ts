@@ -67,7 +67,7 @@ function collectKeys(
   for (const entry of context.keyspace.table.entriesOf(shard)) {
     const { key } = entry;
     if (isExpired(entry, context.now)) continue;
-    if (type !== null && scannedType(context, typeOf(entry.value)) !== type) continue;
+    if (type !== null && scannedType(context, entry.type) !== type) continue;
     if (names === null || names.matches(key)) matches.push(key);
   }
   if (matches.length > 1) matches.sort();

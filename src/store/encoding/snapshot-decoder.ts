@@ -6,7 +6,7 @@ import type { Collection } from '../types/collection.ts';
 import { FORMAT_OF_ALL, FORMAT_WITH_USERS } from '../entry-format.ts';
 import { invariant } from '../base/invariant.ts';
 import { readDatabase } from './batch.ts';
-import { Databases, DATABASES_MAX } from '../keyspace/databases.ts';
+import { Databases, DATABASES_MAX, type Layout } from '../keyspace/databases.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
 import { Meta } from '../replicated/meta.ts';
 import { ExactlyOnceTable } from '../replicated/exactly-once.ts';
@@ -54,16 +54,21 @@ export class SnapshotDecoder {
   #removalRecords = 0;
   #state: 'open' | 'ended' | 'failed' = 'open';
 
-  /** `complete`: called by `finish` with the result. `timed`: whether entries have times. */
-  constructor(complete: (state: RestoredState, position: SnapshotPosition) => void, timed: boolean) {
+  /** `complete`: called by `finish` with the result. */
+  constructor(complete: (state: RestoredState, position: SnapshotPosition) => void, layout: Layout) {
     this.#complete = complete;
-    this.#databases = new Databases(timed);
+    this.#databases = new Databases(layout);
     this.#keyspace = this.#databases.at(0);
   }
 
   /** Approximate memory of all keys and values so far. */
   get bytes(): number {
     return this.#databases.bytes;
+  }
+
+  /** The part of `bytes` that is outside of the heap. */
+  get packedBytes(): number {
+    return this.#databases.packed.counted;
   }
 
   /**
@@ -108,8 +113,25 @@ export class SnapshotDecoder {
       throw new FormatError('a wrong checksum of the snapshot frame', offset);
     this.#bodies.push(body);
     if (this.#position === null) this.#position = this.#readHeader();
-    while (this.#readRecord());
+    while (this.#readRecord()) this.#readWholeRecords();
     return true;
+  }
+
+  /** Reads on with one reader while records lie in one piece, as nearly all do. */
+  #readWholeRecords(): void {
+    const { offset, length } = this.#bodies;
+    if (length === 0) return;
+    const reader = new ByteReader(this.#bodies.peek(length), offset);
+    let end = offset;
+    while (reader.remaining > VARINT_BYTES_MAX) {
+      const bytes = reader.varint('the length of a record');
+      if (bytes === 0 || bytes > reader.remaining) break;
+      const start = reader.offset;
+      end = start + bytes;
+      if (reader.peek() === RECORD_TYPE.string) this.#restore(reader, reader.remaining - bytes);
+      else this.#restore(new ByteReader(reader.view(bytes, 'a record'), start));
+    }
+    this.#bodies.take(end - offset);
   }
 
   #readHeader(): SnapshotPosition {
@@ -151,7 +173,8 @@ export class SnapshotDecoder {
     return true;
   }
 
-  #restore(reader: ByteReader): void {
+  /** `behind`: bytes of the reader that follow the record. */
+  #restore(reader: ByteReader, behind = 0): void {
     const type = reader.byte('the type of a record');
     if (type !== RECORD_TYPE.part) this.#finishCollection(reader);
     switch (type) {
@@ -193,7 +216,8 @@ export class SnapshotDecoder {
       default:
         reader.fail(`the unknown record type ${type} before`);
     }
-    if (reader.remaining > 0) reader.fail(`${reader.remaining} bytes too many in a record`);
+    if (reader.remaining < behind) reader.fail('a record that is too short before');
+    if (reader.remaining > behind) reader.fail(`${reader.remaining - behind} bytes too many in a record`);
   }
 
   #restoreString(reader: ByteReader): void {

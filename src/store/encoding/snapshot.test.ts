@@ -156,9 +156,12 @@ test('what a snapshot keeps of changed keys is let go when it has passed them', 
   const change = () => {
     for (let at = 0; at < 300; at++) harness.run('SET', `key:${at}`, 'changed');
   };
+  const old = Array.from({ length: 300 }, (_, at) => harness.store.stored(`key:${at}`)).filter(
+    Boolean,
+  ).length;
   change();
   change();
-  expect(snapshot.images, 'one image per key, however often it changes').toBe(300);
+  expect(snapshot.images, 'one image per old key, however often it changes').toBe(old);
   let held = snapshot.images;
   const seen = new Set<number>();
   while (snapshot.next(1024) !== null) {

@@ -31,9 +31,11 @@
  */
 import * as zlib from 'node:zlib';
 import { ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
-import type { Collection } from '../types/collection.ts';
+import { fnv1a } from '../base/fnv.ts';
+import type { Entry } from '../keyspace/entry.ts';
+import { PackedEntry } from '../keyspace/packed-entry.ts';
 import { FORMAT_WITH_USERS } from '../entry-format.ts';
-import { KeyspaceView, type Image } from '../keyspace/view.ts';
+import { type Image, imageOf, KeyspaceView } from '../keyspace/view.ts';
 import { invariant } from '../base/invariant.ts';
 import { SHARD_COUNT } from '../keyspace/entry-table.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
@@ -68,10 +70,10 @@ export const FRAME_HEADER_BYTES = 8;
 export const FRAME_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Smallest frame: room for its own header and the snapshot's. */
 export const FRAME_BYTES_MIN = 64;
-/** Bytes of a record besides its key and value: a type and five numbers. */
-const RECORD_OVERHEAD_BYTES = 1 + 5 * VARINT_BYTES_MAX;
 /** Approximate size of a part of a collection, small enough for one slice. */
 const PART_BYTES = 16 * 1024;
+/** Longer strings are not copied before their turn. */
+const SHORT_BYTES_MAX = 4096;
 /** Bytes still to be written. A part of a collection stays a buffer: it can be too long for a string. */
 type Piece = string | Buffer;
 /** Size of the end: a zero and the count. */
@@ -89,15 +91,12 @@ export interface SnapshotPosition {
 export class SnapshotEncoder {
   readonly #keys: KeyspaceView;
   readonly #writer = new ByteWriter(FRAME_BYTES_MIN);
-  /** The rest of the header, or of a record too long for one frame. */
-  #rest: Piece[];
-  /** The collection that is being written, and where to continue. */
-  #parts: { readonly collection: Collection; readonly cursor: number } | null = null;
+  readonly #pieces: Generator<Piece, void>;
+  /** What the last frame had no room for. */
+  #rest: Piece = '';
+  /** The short records of a shard, and a part of a collection. */
+  readonly #records = new ByteWriter(FRAME_BYTES_MIN);
   readonly #part = new ByteWriter(FRAME_BYTES_MIN);
-  /** The record of times that follows the current key. */
-  #times: string[] = [];
-  /** Records of named writes, which come before the keys. */
-  #onceRecords: Iterator<OnceRecord> | null;
   #database = 0;
   #count = 0;
   #state: 'open' | 'ended' = 'open';
@@ -105,7 +104,6 @@ export class SnapshotEncoder {
   constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, position: SnapshotPosition) {
     const { time, appliedIndex, format } = position;
     this.#keys = new KeyspaceView(databases);
-    this.#onceRecords = once.records();
     const header = new ByteWriter(FRAME_BYTES_MIN);
     header.characters(MAGIC);
     const older = databases.timed ? FORMAT_VERSION_WITH_TIMES : FORMAT_VERSION_WITHOUT_TIMES;
@@ -117,7 +115,7 @@ export class SnapshotEncoder {
     const removals = databases.all.flatMap((keyspace) => this.#versionPieces(keyspace));
     this.#count += meta.size;
     const texts = meta.records().flatMap((body) => recordOf('text', body));
-    this.#rest = [header.view().toString('latin1'), ...count, ...removals, ...texts];
+    this.#pieces = this.#allPieces([header.view(), ...count, ...removals, ...texts], once.records());
   }
 
   /** What the versions of a database's keys depend on besides the keys. */
@@ -172,138 +170,153 @@ export class SnapshotEncoder {
   #end(): void {
     this.#state = 'ended';
     this.#keys.close();
-    this.#rest = [];
-    this.#parts = null;
-    this.#onceRecords = null;
+    this.#rest = '';
+    this.#pieces.return();
   }
 
   /** Adds to the frame until the frame is full or the snapshot complete. */
   #fill(maxBytes: number): void {
-    for (;;) {
-      const room = maxBytes - this.#writer.length;
-      if (this.#rest.length > 0) {
-        if (room === 0) return;
-        this.#writeRest(room);
-        continue;
-      }
-      const named = this.#onceRecords?.next();
-      if (named !== undefined && named.done !== true) {
-        this.#rest = oncePieces(named.value);
-        this.#count++;
-        continue;
-      }
-      this.#onceRecords = null;
-      if (this.#parts !== null) {
-        this.#nextPart(this.#parts);
-        continue;
-      }
-      if (this.#times.length > 0) {
-        this.#rest = this.#times;
-        this.#times = [];
-        continue;
-      }
-      const record = this.#keys.peek();
-      if (record === undefined) {
+    for (let room: number; (room = maxBytes - this.#writer.length) > 0; ) {
+      const piece = this.#rest.length > 0 ? this.#rest : this.#pieces.next().value;
+      if (piece === undefined) {
         if (room < END_BYTES) return;
         this.#writer.byte(0);
         this.#writer.varint(this.#count);
-        this.#end();
-        return;
+        return this.#end();
       }
-      const { database, key, image } = record;
-      if (database !== this.#database) {
-        this.#rest = this.#select(database);
-        continue;
-      }
-      if (typeof image.value !== 'string') {
-        this.#take(key, image);
-        this.#rest = collectionPieces(key, image, image.value);
-        this.#parts = { collection: image.value, cursor: 0 };
-        continue;
-      }
-      const bytes = key.length + image.value.length + RECORD_OVERHEAD_BYTES;
-      if (bytes > room && bytes <= maxBytes - FRAME_HEADER_BYTES) return;
-      this.#take(key, image);
-      if (bytes <= room) writeRecord(this.#writer, key, image, image.value);
-      else this.#rest = recordPieces(key, image, image.value);
+      if (typeof piece === 'string') this.#writer.characters(piece.slice(0, room));
+      else this.#writer.bytes(piece.subarray(0, room));
+      this.#rest = typeof piece === 'string' ? piece.slice(room) : piece.subarray(room);
     }
   }
 
-  /** Called just before the key's record is written. */
-  #take(key: string, { times }: Image): void {
-    this.#keys.take();
-    this.#count++;
-    if (times !== null) this.#times = timesPieces(key, times);
+  *#allPieces(first: readonly Piece[], named: Iterator<OnceRecord>): Generator<Piece, void> {
+    yield* first;
+    for (let next = named.next(); next.done !== true; next = named.next()) {
+      this.#count++;
+      yield* recordOf(next.value.type, next.value.body);
+    }
+    for (let shard = this.#keys.takeShard(); shard !== undefined; shard = this.#keys.takeShard()) {
+      const later = this.#writeShort(shard.entries);
+      const records = this.#records.view();
+      yield* this.#select(shard.database);
+      let from = 0;
+      for (const { offset, key, image } of later) {
+        if (offset > from) yield records.subarray(from, offset);
+        from = offset;
+        yield* this.#keyPieces(key, image);
+      }
+      yield records.subarray(from);
+    }
   }
 
-  #nextPart({ collection, cursor }: { readonly collection: Collection; readonly cursor: number }): void {
-    this.#part.truncate(0);
-    const next = collection.encode(cursor, this.#part, PART_BYTES);
-    this.#rest = [recordHead('part', this.#part.length), this.#part.view()];
-    this.#parts = next === null ? null : { collection, cursor: next };
+  /** Writes the short records at once. Returns the other keys, each with its place among these. */
+  #writeShort(entries: readonly Entry[]): { offset: number; key: string; image: Image }[] {
+    const records = this.#records;
+    const later = [];
+    records.truncate(0);
+    this.#count += entries.length;
+    for (const entry of inOrder(entries)) {
+      if (entry instanceof PackedEntry) {
+        writePacked(records, entry);
+        continue;
+      }
+      const { key, value } = entry;
+      const image = imageOf(entry);
+      if (typeof value === 'string' && image.times === null && entry.bytes <= SHORT_BYTES_MAX) {
+        writeKeyHead(records, RECORD_TYPE.string, image, key.length, value.length);
+        records.characters(key);
+        records.string(value);
+      } else later.push({ offset: records.length, key, image });
+    }
+    return later;
   }
 
-  #writeRest(room: number): void {
-    const [piece = '', ...others] = this.#rest;
-    if (typeof piece === 'string') this.#writer.characters(piece.slice(0, room));
-    else this.#writer.bytes(piece.subarray(0, room));
-    if (piece.length <= room) this.#rest = others;
-    else this.#rest = [typeof piece === 'string' ? piece.slice(room) : piece.subarray(room), ...others];
+  /** The records of a key, in pieces that can be cut anywhere without copying the value. */
+  *#keyPieces(key: string, image: Image): Generator<Piece, void> {
+    const { value, times } = image;
+    const part = this.#part;
+    const text = typeof value === 'string' ? value : nameOf(value);
+    const type = typeof value === 'string' ? RECORD_TYPE.string : RECORD_TYPE.collection;
+    part.truncate(0);
+    writeKeyHead(part, type, image, key.length, text.length);
+    const headBytes = part.length;
+    part.varint(text.length);
+    const numbers = part.view().toString('latin1');
+    yield* [numbers.slice(0, headBytes), key, numbers.slice(headBytes), text];
+    for (let cursor: number | null = 0; typeof value !== 'string' && cursor !== null; ) {
+      part.truncate(0);
+      cursor = value.encode(cursor, part, PART_BYTES);
+      yield* [recordHead('part', part.length), part.view()];
+    }
+    if (times !== null) yield* timesPieces(key, times);
   }
+}
+
+/**
+ * Sorts the keys of a shard, because the same state must make the same snapshot. By their hashes, which needs
+ * no look at a packed key.
+ */
+function inOrder(entries: readonly Entry[]): readonly Entry[] {
+  const count = entries.length;
+  if (count === 1) return entries;
+  const ranks = new Float64Array(count);
+  entries.forEach((entry, at) => {
+    const hash = entry instanceof PackedEntry ? entry.hash : fnv1a(entry.key);
+    ranks[at] = Math.floor((hash >>> 0) / SHARD_COUNT) * 2 ** 32 + at;
+  });
+  ranks.sort();
+  const sorted: Entry[] = [];
+  for (let at = 0, first = 0; at < count; at++) {
+    const rank = ranks[at] ?? 0;
+    sorted.push(entries[rank >>> 0] as Entry);
+    if (at + 1 < count && (ranks[at + 1] ?? 0) - rank < count) continue;
+    if (first < at)
+      for (const twin of sorted.splice(first).sort((one, other) => (one.key < other.key ? -1 : 1)))
+        sorted.push(twin);
+    first = at + 1;
+  }
+  return sorted;
 }
 
 function varintBytes(value: number): number {
   let bytes = 1;
-  for (let rest = value; rest > 0x7f; rest = Math.floor(rest / 128)) bytes++;
+  for (let limit = 128; value >= limit; limit *= 128) bytes++;
   return bytes;
 }
 
-/** Writes the parts of a record before the key's characters, and between those and the value's. */
-function writeRecordHead(
+/** Writes a record up to the key's characters. `textBytes`: of the value, or of the name of its type. */
+function writeKeyHead(
   writer: ByteWriter,
-  key: string,
-  { expiresAt, version }: Image,
-  value: string,
+  type: number,
+  { expiresAt, version }: Pick<Entry, 'expiresAt' | 'version'>,
+  keyBytes: number,
+  textBytes: number,
 ): void {
-  const bytes =
-    1 +
-    varintBytes(version) +
-    varintBytes(expiresAt) +
-    varintBytes(key.length) +
-    key.length +
-    varintBytes(value.length) +
-    value.length;
-  writer.varint(bytes);
-  writer.byte(RECORD_TYPE.string);
+  const numbers =
+    varintBytes(version) + varintBytes(expiresAt) + varintBytes(keyBytes) + varintBytes(textBytes);
+  writer.varint(1 + numbers + keyBytes + textBytes);
+  writer.byte(type);
   writer.varint(version);
   writer.varint(expiresAt);
-  writer.varint(key.length);
+  writer.varint(keyBytes);
 }
 
-function writeRecord(writer: ByteWriter, key: string, image: Image, value: string): void {
-  writeRecordHead(writer, key, image, value);
-  writer.characters(key);
-  writer.string(value);
-}
-
-/** The same record as strings, which can be cut anywhere without copying the value. */
-function recordPieces(key: string, image: Image, value: string): string[] {
-  const writer = new ByteWriter(FRAME_BYTES_MIN);
-  writeRecordHead(writer, key, image, value);
-  const head = writer.view().toString('latin1');
-  writer.truncate(0);
-  writer.varint(value.length);
-  return [head, key, writer.view().toString('latin1'), value].filter((piece) => piece.length > 0);
-}
-
-/** The first record of a collection. */
-function collectionPieces(key: string, { expiresAt, version }: Image, collection: Collection): string[] {
-  const writer = new ByteWriter(FRAME_BYTES_MIN);
-  writer.varint(version);
-  writer.varint(expiresAt);
-  writer.string(key);
-  writer.string(nameOf(collection));
-  return recordOf('collection', writer.view().toString('latin1'));
+function writePacked(writer: ByteWriter, entry: PackedEntry): void {
+  const { table, address, type } = entry;
+  const valueBytes = table.valueLengthAt(address);
+  if (type === 'string') {
+    writeKeyHead(writer, RECORD_TYPE.string, entry, table.keyLengthAt(address), valueBytes);
+    table.copyKey(address, writer);
+    writer.varint(valueBytes);
+  } else {
+    writeKeyHead(writer, RECORD_TYPE.collection, entry, table.keyLengthAt(address), type.length);
+    table.copyKey(address, writer);
+    writer.string(type);
+    writer.varint(1 + valueBytes);
+    writer.byte(RECORD_TYPE.part);
+  }
+  table.copyValue(address, writer);
 }
 
 function timesPieces(key: string, { createdAt, updatedAt }: NonNullable<Image['times']>): string[] {
@@ -331,10 +344,6 @@ function numberPieces(type: keyof typeof RECORD_TYPE, number: number): string[] 
   const writer = new ByteWriter(VARINT_BYTES_MAX);
   writer.varint(number);
   return recordOf(type, writer.view().toString('latin1'));
-}
-
-function oncePieces({ type, body }: OnceRecord): string[] {
-  return recordOf(type, body);
 }
 
 function recordOf(type: keyof typeof RECORD_TYPE, body: string): string[] {

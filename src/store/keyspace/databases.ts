@@ -4,15 +4,37 @@
  */
 import { invariant } from '../base/invariant.ts';
 import { type Common, Keyspace } from './keyspace.ts';
+import { Unpacked } from './key-table.ts';
 import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
 
-/** An empty keyspace takes 80 KB. */
+/** An empty keyspace takes 130 KB. */
 export const DATABASES_MAX = 1024;
 
 export interface DatabaseKey {
   readonly database: number;
   readonly key: string;
+}
+
+/** How a store keeps its keys. No part of the state. */
+export type Layout =
+  /**
+   * For the library, which returns strings without a copy. `timed`: with the times of creation and change.
+   */
+  | { readonly kind: 'heap'; readonly timed: boolean }
+  /** See `key-table.ts`. `unpackedMax`: how many small collections stay on the heap after their use. */
+  | { readonly kind: 'packed'; readonly unpackedMax: number };
+
+export const PACKED: Layout = { kind: 'packed', unpackedMax: 0 };
+
+/** The keys outside of the heap, in bytes. */
+export interface PackedSize {
+  /** Their part of `Databases.bytes`. */
+  readonly counted: number;
+  /** Their buffers. */
+  readonly allocated: number;
+  /** Their cells, and those of old values that snapshots still need. */
+  readonly used: number;
 }
 
 export class Databases implements Common {
@@ -25,14 +47,28 @@ export class Databases implements Common {
   copiedBytes = 0;
   readonly usage: UsageClock = new UsageClock();
   listener: StoreListener | null = null;
+  readonly layout: Layout;
   readonly timed: boolean;
+  readonly unpacked: Unpacked | null;
   /** How many databases commands may name. Replicated: the leader writes its setting into the log. */
   count = 1;
   readonly #byNumber: (Keyspace | undefined)[] = [];
   #all: readonly Keyspace[] = [];
 
-  constructor(timed = false) {
-    this.timed = timed;
+  constructor(layout: Layout = PACKED) {
+    this.layout = layout;
+    this.timed = layout.kind === 'heap' && layout.timed;
+    this.unpacked = layout.kind === 'packed' ? new Unpacked(layout.unpackedMax) : null;
+  }
+
+  get packed(): PackedSize {
+    const size = { counted: 0, allocated: 0, used: 0 };
+    for (const { table, packedBytes } of this.#all) {
+      size.counted += table.packed?.counted ?? 0;
+      size.allocated += table.packed?.allocated ?? 0;
+      size.used += packedBytes;
+    }
+    return size;
   }
 
   /** The keyspaces that were made, by ascending number. */

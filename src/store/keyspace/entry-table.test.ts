@@ -1,39 +1,17 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { Entry } from './entry.ts';
+import { HeapEntry } from './entry.ts';
 import { EntryTable, SHARD_COUNT, shardOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
+import { collidingKeys } from '../testing/colliding-keys.ts';
 
-/** `2 ** doublings` keys with the same hash. Both parts of a pair leave FNV-1a in the same state. */
-function collidingKeys(doublings: number): string[] {
-  let keys = [''];
-  for (let part = 0; part < doublings; part++) {
-    const [prefix = ''] = keys;
-    const [one, other] = collision(prefix);
-    keys = keys.flatMap((key) => [key + one, key + other]);
-  }
-  return keys;
-}
-
-/** Two parts that give the same hash after the prefix. */
-function collision(prefix: string): [string, string] {
-  const parts = new Map<number, string>();
-  for (let number = 0; ; number++) {
-    const part = number.toString(36).padStart(6, '0');
-    const hash = fnv1a(prefix + part);
-    const other = parts.get(hash);
-    if (other !== undefined) return [other, part];
-    parts.set(hash, part);
-  }
-}
-
-function chainOf(entry: Entry): number {
+function chainOf(entry: HeapEntry): number {
   let length = 0;
-  for (let each: Entry | undefined = entry; each !== undefined; each = each.next) length++;
+  for (let each: HeapEntry | undefined = entry; each !== undefined; each = each.next) length++;
   return length;
 }
 
-function allOf(table: EntryTable): Entry[] {
+function allOf(table: EntryTable): HeapEntry[] {
   return Array.from({ length: SHARD_COUNT }, (_, shard) => table.entriesOf(shard)).flat();
 }
 
@@ -54,13 +32,13 @@ test('holds what a Map holds, also keys that were made to collide and long ones'
   fc.assert(
     fc.property(fc.array(fc.tuple(anyKey, fc.boolean()), { maxLength: 600, size: 'max' }), (steps) => {
       const table = new EntryTable();
-      const model = new Map<string, Entry>();
+      const model = new Map<string, HeapEntry>();
       for (const [key, adds] of steps) {
         const hash = fnv1a(key);
         const entry = table.get(key, hash);
         expect(entry).toBe(model.get(key));
         if (adds && entry === undefined) {
-          const added = new Entry(key, '', 0);
+          const added = new HeapEntry(key, '', 0);
           table.add(added, hash);
           model.set(key, added);
         } else if (!adds && entry !== undefined) {
@@ -82,7 +60,7 @@ test('holds what a Map holds, also keys that were made to collide and long ones'
 test('a shard that grew and shrank holds the same entries, each in its own shard', () => {
   const table = new EntryTable();
   const keys = Array.from({ length: 50_000 }, (_, at) => `key:${at}`);
-  for (const key of keys) table.add(new Entry(key, key, 0), fnv1a(key));
+  for (const key of keys) table.add(new HeapEntry(key, key, 0), fnv1a(key));
   for (const [at, key] of keys.entries()) {
     const entry = table.get(key, fnv1a(key));
     expect(entry?.value).toBe(key);
@@ -103,7 +81,7 @@ test('keys that were made to collide make no long chain', () => {
   const table = new EntryTable();
   const [first = ''] = COLLIDING;
   expect(new Set(COLLIDING.map(fnv1a))).toEqual(new Set([fnv1a(first)]));
-  for (const key of COLLIDING) table.add(new Entry(key, '', 0), fnv1a(key));
+  for (const key of COLLIDING) table.add(new HeapEntry(key, '', 0), fnv1a(key));
   const entries = table.entriesOf(shardOf(fnv1a(first)));
   expect(entries).toHaveLength(COLLIDING.length);
   expect(Math.max(...entries.map(chainOf))).toBe(16);
@@ -129,7 +107,7 @@ test('any entry of a shard may come by chance, and only those', () => {
     for (const entry of table.entriesOf(shard))
       if (!keys.includes(entry.key)) table.delete(entry, fnv1a(entry.key));
     for (const key of keys)
-      if (table.get(key, fnv1a(key)) === undefined) table.add(new Entry(key, '', 0), fnv1a(key));
+      if (table.get(key, fnv1a(key)) === undefined) table.add(new HeapEntry(key, '', 0), fnv1a(key));
     const found = new Map<string, number>();
     for (let draw = 0; draw < 200 * count; draw++) {
       const key = table.anyOf(shard, random)?.key ?? 'none';
@@ -155,7 +133,7 @@ test('chains that come together when a shard shrinks become no long one', () => 
     else if (others.length < 2000) others.push(key);
   }
   const table = new EntryTable();
-  for (const key of [...others, ...together]) table.add(new Entry(key, '', 0), fnv1a(key));
+  for (const key of [...others, ...together]) table.add(new HeapEntry(key, '', 0), fnv1a(key));
   for (const entry of table.entriesOf(7))
     if (!together.includes(entry.key)) table.delete(entry, fnv1a(entry.key));
   const entries = table.entriesOf(7);
@@ -165,7 +143,7 @@ test('chains that come together when a shard shrinks become no long one', () => 
   // Entries without a next one: the last of the chain, and those outside any chain.
   expect(entries.filter(({ next }) => next === undefined)).toHaveLength(1 + together.length - 16);
   // The entries outside find room in chains when the shard grows.
-  for (const key of others) table.add(new Entry(key, '', 0), fnv1a(key));
+  for (const key of others) table.add(new HeapEntry(key, '', 0), fnv1a(key));
   for (const entry of entries) expect(table.get(entry.key, fnv1a(entry.key))).toBe(entry);
   expect(table.sizeOf(7)).toBe(others.length + together.length);
   expect(table.entriesOf(7)).toHaveLength(others.length + together.length);
@@ -173,6 +151,8 @@ test('chains that come together when a shard shrinks become no long one', () => 
 
 test('removing an entry that is not there is a broken invariant', () => {
   const table = new EntryTable();
-  table.add(new Entry('a', '', 0), fnv1a('a'));
-  expect(() => table.delete(new Entry('b', '', 0), fnv1a('b'))).toThrow('"b" is removed and was not there');
+  table.add(new HeapEntry('a', '', 0), fnv1a('a'));
+  expect(() => table.delete(new HeapEntry('b', '', 0), fnv1a('b'))).toThrow(
+    '"b" is removed and was not there',
+  );
 });

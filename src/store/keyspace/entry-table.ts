@@ -1,5 +1,6 @@
 /**
- * A hash table of entries in a fixed number of shards, each of which grows and shrinks by itself.
+ * A hash table of the entries on the heap, in a fixed number of shards, each of which grows and shrinks by
+ * itself.
  *
  * Shards limit the cost of one step: a single table of 5M keys would take 0.6 s to rehash in one go. SCAN and
  * snapshots move from shard to shard, because a key never changes its shard. The hash depends on the key
@@ -12,7 +13,7 @@
  *   into one bucket, while the hash of a `Map` is secret.
  * - Long keys. A shard that changes its size hashes its keys again, while a `Map` stores the hashes.
  */
-import type { Entry } from './entry.ts';
+import type { HeapEntry } from './entry.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { invariant } from '../base/invariant.ts';
 
@@ -38,7 +39,7 @@ const LISTED_MAX = 32;
 const TRIES = 1024;
 
 /** The first entry of each chain. The length is a power of two. */
-type Buckets = (Entry | undefined)[];
+type Buckets = (HeapEntry | undefined)[];
 
 /** Buckets of a shard that never had a key. Replaced before the first key is added. */
 const NO_BUCKETS: Buckets = [undefined];
@@ -53,7 +54,7 @@ export class EntryTable {
   readonly #shards: Buckets[] = Array.from({ length: SHARD_COUNT }, () => NO_BUCKETS);
   readonly #sizes = new Uint32Array(SHARD_COUNT);
   /** Entries that are not linked, by shard. */
-  readonly #others = new Map<number, Map<string, Entry>>();
+  readonly #others = new Map<number, Map<string, HeapEntry>>();
 
   /** Number of entries in the shard. */
   sizeOf(shard: number): number {
@@ -61,8 +62,8 @@ export class EntryTable {
   }
 
   /** A list of the shard's current entries, in no particular order. */
-  entriesOf(shard: number): Entry[] {
-    const entries: Entry[] = [];
+  entriesOf(shard: number): HeapEntry[] {
+    const entries: HeapEntry[] = [];
     for (const head of this.#shards[shard] ?? NO_BUCKETS)
       for (let each = head; each !== undefined; each = each.next) entries.push(each);
     for (const entry of this.#others.get(shard)?.values() ?? []) entries.push(entry);
@@ -73,7 +74,7 @@ export class EntryTable {
    * Returns a random entry of the shard, each with the same probability. Undefined if the shard is empty.
    * Rarely has to list all entries. `random` returns numbers in [0, 1).
    */
-  anyOf(shard: number, random: () => number): Entry | undefined {
+  anyOf(shard: number, random: () => number): HeapEntry | undefined {
     const buckets = this.#shards[shard] ?? NO_BUCKETS;
     const isListed = this.sizeOf(shard) <= LISTED_MAX || this.#others.has(shard);
     for (let tries = isListed ? 0 : TRIES; tries > 0; tries--) {
@@ -87,7 +88,7 @@ export class EntryTable {
     return entries[Math.floor(random() * entries.length)];
   }
 
-  get(key: string, hash: number): Entry | undefined {
+  get(key: string, hash: number): HeapEntry | undefined {
     const buckets = this.#bucketsOf(hash);
     let entry = buckets[placeOf(hash, buckets)];
     while (entry !== undefined && entry.key !== key) entry = entry.next;
@@ -96,7 +97,7 @@ export class EntryTable {
   }
 
   /** Adds an entry. The key must be new. */
-  add(entry: Entry, hash: number): void {
+  add(entry: HeapEntry, hash: number): void {
     const shard = shardOf(hash);
     const size = this.sizeOf(shard) + 1;
     this.#sizes[shard] = size;
@@ -107,7 +108,7 @@ export class EntryTable {
   }
 
   /** Removes an entry. The entry must be in the table. */
-  delete(entry: Entry, hash: number): void {
+  delete(entry: HeapEntry, hash: number): void {
     const shard = shardOf(hash);
     const buckets = this.#bucketsOf(hash);
     if (!unlink(buckets, placeOf(hash, buckets), entry)) this.#leaveOthers(shard, entry);
@@ -117,7 +118,7 @@ export class EntryTable {
       this.#resize(shard, buckets.length / 2);
   }
 
-  #put(entry: Entry, shard: number, buckets: Buckets, hash: number): void {
+  #put(entry: HeapEntry, shard: number, buckets: Buckets, hash: number): void {
     const at = placeOf(hash, buckets);
     const head = buckets[at];
     if (entry.key.length <= LINKED_KEY_BYTES_MAX && !isFull(head)) {
@@ -131,7 +132,7 @@ export class EntryTable {
     else others.set(entry.key, entry);
   }
 
-  #leaveOthers(shard: number, { key }: Entry): void {
+  #leaveOthers(shard: number, { key }: HeapEntry): void {
     const others = this.#others.get(shard);
     invariant(others?.delete(key) === true, `the key ${JSON.stringify(key)} is removed and was not there`);
     if (others.size === 0) this.#others.delete(shard);
@@ -160,15 +161,15 @@ function placeOf(hash: number, buckets: Buckets): number {
   return (hash >>> SHARD_BITS) & (buckets.length - 1);
 }
 
-function isFull(head: Entry | undefined): boolean {
+function isFull(head: HeapEntry | undefined): boolean {
   let count = 0;
   for (let each = head; each !== undefined && count < CHAIN_MAX; each = each.next) count++;
   return count === CHAIN_MAX;
 }
 
 /** Removes the entry from the chain. Returns false if it was not there. */
-function unlink(buckets: Buckets, at: number, entry: Entry): boolean {
-  let before: Entry | undefined;
+function unlink(buckets: Buckets, at: number, entry: HeapEntry): boolean {
+  let before: HeapEntry | undefined;
   let each = buckets[at];
   while (each !== undefined && each !== entry) {
     before = each;

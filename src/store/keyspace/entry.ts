@@ -1,40 +1,67 @@
 import type { Timer } from './deadlines.ts';
 import { PLAIN } from './usage.ts';
-import type { Value } from '../types/value.ts';
+import type { CollectionType, Expiring } from '../types/collection.ts';
+import { bytesOf, typeOf, type Value } from '../types/value.ts';
 
 /**
- * A key, its value and metadata. Overwriting a key changes its entry in place, without an allocation or a new
- * place in the table.
+ * A key, its value and metadata, as they are now. In a store that packs keys it is valid until the next
+ * command, and `value` costs a copy: see `key-table.ts`.
  */
-export class Entry<V extends Value = Value> {
+export interface Entry<V extends Value = Value> {
   readonly key: string;
-  value: V;
+  readonly value: V;
+  readonly type: CollectionType;
+  /** See {@link bytesOf}. */
+  readonly bytes: number;
   /** Deadline in ms since 1970, 0 for none. */
-  declare expiresAt: number;
+  readonly expiresAt: number;
+  /** Deadlines of the value's parts. */
+  readonly expiring: Expiring | null;
   /** Number of the last write that changed the key, see `Keyspace.writeNumber`. */
   version: number;
-  /** For `Deadlines` only. */
-  declare timer: Timer | null;
   /**
    * When the key was last used and how often, see `usage.ts`. No part of the state: differs between nodes.
    */
   usage: number;
-  /** For `EntryTable` only. */
-  next: Entry | undefined = undefined;
+}
 
-  constructor(key: string, value: V, version: number, usage = 0) {
+/** Overwriting a key changes its entry in place, without an allocation or a new place in the table. */
+export class HeapEntry implements Entry {
+  readonly key: string;
+  value: Value;
+  declare expiresAt: number;
+  version: number;
+  /** For `Deadlines` only. */
+  declare timer: Timer | null;
+  usage: number;
+  /** For `EntryTable` only. */
+  next: HeapEntry | undefined = undefined;
+
+  constructor(key: string, value: Value, version: number, usage = 0) {
     this.key = key;
     this.value = value;
     this.version = version;
     this.usage = usage;
   }
+
+  get type(): CollectionType {
+    return typeOf(this.value);
+  }
+
+  get bytes(): number {
+    return bytesOf(this.key, this.value);
+  }
+
+  get expiring(): Expiring | null {
+    return typeof this.value === 'string' ? null : this.value.expiring;
+  }
 }
 
 // Most entries never have a deadline, so the defaults are in the prototype. Saves 16 bytes of some 230.
-Object.assign(Entry.prototype, { expiresAt: 0, timer: null });
+Object.assign(HeapEntry.prototype, { expiresAt: 0, timer: null });
 
 /** An entry with the times of its creation and its last change, in ms since 1970; 0 for unknown. */
-export class TimedEntry extends Entry {
+export class TimedEntry extends HeapEntry {
   createdAt = 0;
   updatedAt = 0;
 }

@@ -4,10 +4,10 @@
  * A key whose deadline has passed is missing for every command. Reads leave its entry in place. The entry is
  * removed by the next write to the key, or by an expiry operation in the log.
  */
-import type { Expiring } from '../types/collection.ts';
 import { Deadlines, type Timed } from './deadlines.ts';
-import { Entry, TimedEntry } from './entry.ts';
-import { EntryTable, SHARD_COUNT, shardOf } from './entry-table.ts';
+import { type Entry, TimedEntry } from './entry.ts';
+import { KeyTable, onHeap, type Unpacked } from './key-table.ts';
+import { SHARD_COUNT, shardOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import type { EventClass, StoreListener } from './listener.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
@@ -19,13 +19,12 @@ import { bytesOf, type Value } from '../types/value.ts';
  */
 export const UNSETTLED: number = Number.MAX_SAFE_INTEGER;
 
-/** Half of the timers may be stale. */
-const TIMERS_TRIED = 4;
-
 /** Notified before every change, to keep the old state. */
 export interface View {
-  /** `entry` is undefined when the key did not exist. */
-  beforeChange(shard: number, key: string, entry: Entry | undefined): void;
+  /** Bytes of the cells that only the view needs. */
+  readonly packedBytes: number;
+  /** Not called for a new key. */
+  beforeChange(entry: Entry, hash: number): void;
   /** The table is about to be replaced. The old one will never change again. */
   beforeClear(): void;
 }
@@ -46,6 +45,8 @@ export interface Common {
   readonly listener: StoreListener | null;
   /** Whether entries are {@link TimedEntry}. */
   readonly timed: boolean;
+  /** Null if no key is packed. */
+  readonly unpacked: Unpacked | null;
 }
 
 export class Keyspace {
@@ -54,7 +55,7 @@ export class Keyspace {
   /** The write that gave the keyspace its number by SWAPDB, and so changed every key; 0 for none. */
   swappedAt = 0;
   readonly #common: Common;
-  #table = new EntryTable();
+  #table: KeyTable;
   /**
    * Per shard, the highest version of all keys removed from it, which serves as the version of missing keys.
    * Without it, a missing key could be created and deleted between WATCH and EXEC unnoticed, although a GET
@@ -62,7 +63,6 @@ export class Keyspace {
    * some watches of missing keys fail needlessly, when another key of the shard is removed.
    */
   readonly #removals: Float64Array = new Float64Array(SHARD_COUNT);
-  #deadlines = new Deadlines();
   /** For each key whose value has parts with deadlines: when the first part expires. */
   #partDeadlines = new Deadlines();
   readonly #partTimers = new Map<string, Timed>();
@@ -71,7 +71,7 @@ export class Keyspace {
   /** Open views of all keys. Rarely one, never many. */
   #views: readonly View[] = [];
   /** Entries whose collections the current command changes. `#bytes` doesn't count their values. */
-  #changing: { readonly key: string; readonly entry: Entry }[] = [];
+  #changing: Entry[] = [];
   readonly usage: UsageClock;
   readonly timed: boolean;
 
@@ -80,6 +80,7 @@ export class Keyspace {
     this.database = database;
     this.usage = common.usage;
     this.timed = common.timed;
+    this.#table = this.newTable();
   }
 
   get writeNumber(): number {
@@ -98,7 +99,7 @@ export class Keyspace {
 
   /** Number of keys with a deadline. */
   get expiring(): number {
-    return this.#deadlines.count;
+    return this.#table.expiring;
   }
 
   /** Whether a part of some value has a deadline, such as a field of a hash. */
@@ -108,18 +109,28 @@ export class Keyspace {
 
   /** When the next key or part of a value expires, in ms since 1970, or Infinity. Amortised O(1). */
   get earliestDeadline(): number {
-    return Math.min(this.#deadlines.earliest(), this.#partDeadlines.earliest());
+    return Math.min(this.#table.earliestDeadline, this.#partDeadlines.earliest());
   }
 
   /** Up to `max` keys: those expired at `now`, then those with expired parts, each kind in order of time. */
   due(now: number, max: number): string[] {
-    const keys = this.#deadlines.due(now, max);
+    const keys = this.#table.due(now, max);
     return [...keys, ...this.#partDeadlines.due(now, max - keys.length)];
   }
 
   /** Read-only. Replaced by a new table when all keys are removed. */
-  get table(): EntryTable {
+  get table(): KeyTable {
     return this.#table;
+  }
+
+  /** Returns an empty table of the kind that this store uses. */
+  newTable(): KeyTable {
+    return new KeyTable(this.timed, this.#common.unpacked);
+  }
+
+  /** Bytes of cells, with those that open views keep. */
+  get packedBytes(): number {
+    return this.#views.reduce((sum, view) => sum + view.packedBytes, this.#table.packed?.used ?? 0);
   }
 
   /** Per shard, the highest version of all removed keys; 0 for none. */
@@ -157,7 +168,7 @@ export class Keyspace {
   version(key: string, now: number): number {
     const entry = this.peek(key);
     if (entry !== undefined && !isExpired(entry, now)) {
-      const parts = expiringOf(entry);
+      const parts = entry.expiring;
       return parts !== null && parts.first <= now ? UNSETTLED : 2 * this.versionOf(entry);
     }
     return 2 * Math.max(this.#removals[shardOf(fnv1a(key))] ?? 0, entry?.version ?? 0) + 1;
@@ -191,7 +202,7 @@ export class Keyspace {
       this.#expire(key, entry, now);
       return 0;
     }
-    const parts = expiringOf(entry);
+    const parts = entry.expiring;
     if (parts === null || parts.first > now || maxParts === 0) return 0;
     this.#common.writeNumber++;
     this.change(key, entry);
@@ -209,36 +220,35 @@ export class Keyspace {
   set(key: string, value: Value, expiresAt: number, known?: Entry): Entry {
     const hash = known === undefined || this.#views.length > 0 ? fnv1a(key) : 0;
     let entry = known ?? this.#table.get(key, hash);
-    if (this.#views.length > 0) this.#tellViews(hash, key, entry);
     if (entry === undefined) {
-      entry = this.#newEntry(key, value, this.writeNumber);
-      this.#table.add(entry, hash);
+      entry = this.#table.add(key, hash, value, this.writeNumber, this.usage.first());
+      if (this.timed && entry instanceof TimedEntry) entry.createdAt = entry.updatedAt = this.usage.now;
       this.#size++;
       this.notify('n', 'new', key);
     } else {
+      if (this.#views.length > 0) this.#tellViews(entry, hash);
       if (isExpired(entry, this.usage.now)) {
         this.#tellExpired(key, entry.expiresAt, this.usage.now);
         this.notify('n', 'new', key);
         if (this.timed && entry instanceof TimedEntry) entry.createdAt = this.usage.now;
       }
-      this.#leave(key, entry);
-      entry.value = value;
+      this.#leave(entry);
+      this.#table.setValue(entry, value);
       this.#written(entry);
       entry.usage = this.usage.next(entry.usage);
     }
-    this.#enter(key, entry);
-    if (expiresAt !== 0) this.#deadlines.set(key, entry, expiresAt);
-    else if (entry.timer !== null) this.#deadlines.clear(entry);
+    this.#enter(key, entry, value);
+    this.#table.setDeadline(entry, expiresAt);
     return entry;
   }
 
   /** Replaces the value of an existing key and keeps its deadline. */
   replace(key: string, entry: Entry, value: Value): void {
     this.#beforeChange(key, entry);
-    this.#leave(key, entry);
-    entry.value = value;
+    this.#leave(entry);
+    this.#table.setValue(entry, value);
     this.#written(entry);
-    this.#enter(key, entry);
+    this.#enter(key, entry, value);
   }
 
   /**
@@ -246,11 +256,12 @@ export class Keyspace {
    * may become empty; {@link settle} then removes the key. `silently`: clients that watch, wait for or cache
    * the key are not notified, as for operations that Redis doesn't count as changes.
    */
-  change(key: string, entry: Entry, silently = false): void {
-    if (!this.#changing.some((changing) => changing.entry === entry)) {
+  change(key: string, given: Entry, silently = false): void {
+    const entry = onHeap(given);
+    if (!this.#changing.includes(entry)) {
       this.#beforeChange(key, entry);
-      this.#leave(key, entry);
-      this.#changing.push({ key, entry });
+      this.#leave(entry);
+      this.#changing.push(entry);
     } else if (entry.version === this.writeNumber) return;
     if (silently) return;
     this.#written(entry);
@@ -262,10 +273,11 @@ export class Keyspace {
     if (this.#changing.length === 0) return;
     const changed = this.#changing;
     this.#changing = [];
-    for (const { key, entry } of changed) {
-      const { value } = entry;
+    for (const entry of changed) {
+      const { key, value } = entry;
       this.#count(bytesOf(key, value));
-      this.#followParts(key, entry);
+      this.#followParts(key, value);
+      this.#table.resized(entry);
       if (typeof value === 'string' || !value.vanishes) continue;
       this.delete(key);
       this.notify('g', 'del', key);
@@ -276,8 +288,7 @@ export class Keyspace {
   setDeadline(key: string, entry: Entry, expiresAt: number): void {
     this.#beforeChange(key, entry);
     this.#written(entry);
-    if (expiresAt !== 0) this.#deadlines.set(key, entry, expiresAt);
-    else this.#deadlines.clear(entry);
+    this.#table.setDeadline(entry, expiresAt);
     this.changed(key, entry);
   }
 
@@ -286,14 +297,11 @@ export class Keyspace {
     const hash = fnv1a(key);
     const entry = this.#table.get(key, hash);
     if (entry === undefined) return false;
-    if (this.#views.length > 0) this.#tellViews(hash, key, entry);
-    this.#table.delete(entry, hash);
-    this.#leave(key, entry);
-    // A caller that still has the entry must not keep the value alive.
-    entry.value = '';
+    if (this.#views.length > 0) this.#tellViews(entry, hash);
+    this.#leave(entry);
     const at = shardOf(hash);
     this.#removals[at] = Math.max(this.#removals[at] ?? 0, entry.version);
-    this.#deadlines.clear(entry);
+    this.#table.delete(entry, hash);
     this.#leaveParts(key);
     this.#size--;
     this.changed(key, null);
@@ -306,8 +314,8 @@ export class Keyspace {
     // As if every key had just been written. Finding the highest version would mean a look at every key.
     for (let shard = 0; shard < SHARD_COUNT; shard++)
       if (this.#table.sizeOf(shard) > 0) this.#removals[shard] = this.writeNumber;
-    this.#table = new EntryTable();
-    this.#deadlines = new Deadlines();
+    this.#table.retire();
+    this.#table = this.newTable();
     this.#partDeadlines = new Deadlines();
     this.#partTimers.clear();
     this.#size = 0;
@@ -345,11 +353,7 @@ export class Keyspace {
    */
   sample(from: 'all' | 'expiring', random: () => number): Entry | undefined {
     if (from === 'all') return this.#table.anyOf(this.#occupied(Math.floor(random() * SHARD_COUNT)), random);
-    for (let tries = TIMERS_TRIED; tries > 0; tries--) {
-      const key = this.#deadlines.at(random());
-      if (key !== undefined) return this.peek(key);
-    }
-    return undefined;
+    return this.#table.anyExpiring(random);
   }
 
   /** Returns the shard `start`, or the next one that has keys. */
@@ -362,22 +366,18 @@ export class Keyspace {
   /** Restores an entry from a snapshot. Returns false if the key exists already. */
   restore(key: string, value: Value, expiresAt: number, version: number): boolean {
     const hash = fnv1a(key);
-    if (this.#table.get(key, hash) !== undefined) return false;
-    const entry = this.#newEntry(key, value, version);
-    if (entry instanceof TimedEntry) {
-      entry.createdAt = 0;
-      entry.updatedAt = 0;
-    }
-    this.#table.add(entry, hash);
+    if (this.#table.has(key, hash)) return false;
+    const entry = this.#table.add(key, hash, value, version, this.usage.first(), true);
     this.#size++;
     this.#count(bytesOf(key, value));
-    if (expiresAt !== 0) this.#deadlines.set(key, entry, expiresAt);
-    this.#followParts(key, entry);
+    if (expiresAt !== 0) this.#table.setDeadline(entry, expiresAt);
+    this.#followParts(key, value);
     return true;
   }
 
   /** Restores the times of an entry, in ms since 1970. Returns false if there is no such key. */
   restoreTimes(key: string, createdAt: number, updatedAt: number): boolean {
+    if (!this.timed) return this.#table.has(key, fnv1a(key));
     const entry = this.peek(key);
     if (entry instanceof TimedEntry) {
       entry.createdAt = createdAt;
@@ -407,15 +407,6 @@ export class Keyspace {
     this.#common.bytes += bytes;
   }
 
-  #newEntry(key: string, value: Value, version: number): Entry {
-    const usage = this.usage.first();
-    if (!this.timed) return new Entry(key, value, version, usage);
-    const entry = new TimedEntry(key, value, version, usage);
-    entry.createdAt = this.usage.now;
-    entry.updatedAt = this.usage.now;
-    return entry;
-  }
-
   /** Marks the entry as changed by the current write. */
   #written(entry: Entry): void {
     entry.version = this.writeNumber;
@@ -423,25 +414,24 @@ export class Keyspace {
   }
 
   /** Stops counting the old value, which is about to be changed, replaced or removed. */
-  #leave(key: string, entry: Entry): void {
+  #leave(entry: Entry): void {
     entry.usage &= ~PLAIN;
-    const at =
-      this.#changing.length === 0 ? -1 : this.#changing.findIndex((changing) => changing.entry === entry);
+    const at = this.#changing.length === 0 ? -1 : this.#changing.indexOf(onHeap(entry));
     // A collection under change was subtracted when its change began.
-    if (at === -1) this.#count(-bytesOf(key, entry.value));
+    if (at === -1) this.#count(-entry.bytes);
     else this.#changing.splice(at, 1);
   }
 
   /** Counts the new value and reports the change. */
-  #enter(key: string, entry: Entry): void {
-    this.#count(bytesOf(key, entry.value));
-    this.#followParts(key, entry);
+  #enter(key: string, entry: Entry, value: Value): void {
+    this.#count(bytesOf(key, value));
+    this.#followParts(key, value);
     this.changed(key, entry);
   }
 
   /** Notes when the first part of the value expires. */
-  #followParts(key: string, entry: Entry): void {
-    const first = expiringOf(entry)?.first ?? Infinity;
+  #followParts(key: string, value: Value): void {
+    const first = typeof value === 'string' ? Infinity : (value.expiring?.first ?? Infinity);
     if (first === Infinity) {
       this.#leaveParts(key);
       return;
@@ -480,23 +470,20 @@ export class Keyspace {
   }
 
   #beforeChange(key: string, entry: Entry): void {
-    if (this.#views.length > 0) this.#tellViews(fnv1a(key), key, entry);
+    if (this.#views.length > 0) this.#tellViews(entry, fnv1a(key));
   }
 
-  #tellViews(hash: number, key: string, entry: Entry | undefined): void {
-    for (const view of this.#views) view.beforeChange(shardOf(hash), key, entry);
+  #tellViews(entry: Entry, hash: number): void {
+    for (const view of this.#views) view.beforeChange(entry, hash);
   }
 }
 
 /**
  * Whether the key has expired at `now`, by its own deadline or because all parts of its value have expired.
  */
-export function isExpired(entry: Pick<Entry, 'value' | 'expiresAt'>, now: number): boolean {
-  if (entry.expiresAt !== 0 && entry.expiresAt <= now) return true;
-  const { value } = entry;
-  return typeof value !== 'string' && value.expiring !== null && value.expiring.last <= now;
-}
-
-function expiringOf({ value }: Entry): Expiring | null {
-  return typeof value === 'string' ? null : value.expiring;
+export function isExpired(
+  { expiresAt, expiring }: Pick<Entry, 'expiresAt' | 'expiring'>,
+  now: number,
+): boolean {
+  return (expiresAt !== 0 && expiresAt <= now) || (expiring !== null && expiring.last <= now);
 }

@@ -1,24 +1,21 @@
 /**
  * All keys as they were at one moment, read one after the other while writes go on.
  *
- * Databases and shards are read in order, and the keys of a shard in the order of their bytes. The order
- * inside the table is no part of the state, and the same state must make the same snapshot. Before a key
- * changes in a shard that was not read yet, its old value is kept (a pointer to a string, a fork of a
- * collection). Reading the shard takes such an image instead of the present value, and drops it. So memory is
- * needed only for keys that change ahead of the reader, and no write has to wait.
+ * Databases and shards are read in order. Before a key changes in a shard that was not read yet, its old
+ * state is kept in a second table. Reading the shard takes such images, and passes over the keys with a newer
+ * version. So memory is needed only for old keys that change ahead of the reader, and no write has to wait.
  */
 import { type Entry, TimedEntry } from './entry.ts';
-import { type EntryTable, SHARD_COUNT } from './entry-table.ts';
+import { SHARD_COUNT, shardOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
+import { invariant } from '../base/invariant.ts';
+import { isPacked, type KeyTable } from './key-table.ts';
 import type { Keyspace, View } from './keyspace.ts';
-import { bytesOf, forkOf, type Value } from '../types/value.ts';
+import { forkOf } from '../types/value.ts';
 import type { Databases } from './databases.ts';
 
 /** The state of a key at that moment. */
-export interface Image {
-  readonly value: Value;
-  readonly expiresAt: number;
-  readonly version: number;
+export interface Image extends Readonly<Pick<Entry, 'value' | 'expiresAt' | 'expiring' | 'version'>> {
   /** In ms since 1970. Null if the store keeps no times. */
   readonly times: { readonly createdAt: number; readonly updatedAt: number } | null;
 }
@@ -29,13 +26,20 @@ export interface FrozenKey {
   readonly image: Image;
 }
 
-const NO_KEYS: readonly FrozenKey[] = [];
+/** The keys of a shard, in no order. They must be read before the store is used again. */
+export interface FrozenShard {
+  readonly database: number;
+  readonly entries: readonly Entry[];
+}
+
 /** A fork of a large collection shares most of its memory with the original, and counts only so much. */
 const FORK_BYTES_MAX = 64 * 1024;
 
 export class KeyspaceView {
   /** The databases that were not read to their end, the next one last. */
   readonly #views: DatabaseView[];
+  /** The rest of the shard that is read key by key, the next one last. */
+  #keys: FrozenKey[] = [];
 
   constructor({ all }: Databases) {
     this.#views = all
@@ -53,18 +57,28 @@ export class KeyspaceView {
     return this.#views.reduce((sum, { heldBytes }) => sum + heldBytes, 0);
   }
 
-  /** Returns the next key without taking it. Undefined at the end. */
-  peek(): FrozenKey | undefined {
+  /** Takes the next shard that had keys. Undefined at the end. */
+  takeShard(): FrozenShard | undefined {
     for (; this.#views.length > 0; this.#views.pop()?.close()) {
-      const next = this.#views.at(-1)?.peek();
+      const next = this.#views.at(-1)?.takeShard();
       if (next !== undefined) return next;
     }
     return undefined;
   }
 
+  /** Returns the next key without taking it, in the same order on every node. Undefined at the end. */
+  peek(): FrozenKey | undefined {
+    const shard = this.#keys.length === 0 ? this.takeShard() : undefined;
+    if (shard !== undefined)
+      this.#keys = shard.entries
+        .map((entry) => ({ database: shard.database, key: entry.key, image: imageOf(entry) }))
+        .sort((one, other) => (one.key < other.key ? 1 : -1));
+    return this.#keys.at(-1);
+  }
+
   /** Moves on to the key after the next one. */
   take(): void {
-    this.#views.at(-1)?.take();
+    this.#keys.pop();
   }
 
   /** All remaining keys. Each is taken before it is returned. */
@@ -77,103 +91,102 @@ export class KeyspaceView {
 
   /** Drops all images and receives no further changes. */
   close(): void {
+    this.#keys = [];
     for (const view of this.#views.splice(0)) view.close();
   }
 }
 
 class DatabaseView implements View {
+  images = 0;
+  heldBytes = 0;
   /** The number at that moment: SWAPDB may give the keyspace another. */
   readonly #database: number;
+  readonly #writeNumber: number;
   readonly #keyspace: Keyspace;
-  readonly #table: EntryTable;
-  /** Images of changed keys, for each shard that was not read yet. Null: the key did not exist. */
-  readonly #images: (Map<string, Image | null> | undefined)[] = [];
-  /** The first shard whose keys have not been collected. */
+  readonly #table: KeyTable;
+  #old: KeyTable | null = null;
+  /** The first shard that was not taken, and the number of keys from there on. */
   #nextShard = 0;
-  /** Keys of the last collected shard, and how many of them were taken. */
-  #collected: readonly FrozenKey[] = NO_KEYS;
-  #taken = 0;
-  #imageCount = 0;
-  #heldBytes = 0;
+  #left: number;
 
   constructor(keyspace: Keyspace) {
     this.#keyspace = keyspace;
     this.#database = keyspace.database;
+    this.#writeNumber = keyspace.writeNumber;
     this.#table = keyspace.table;
+    this.#left = keyspace.size;
     keyspace.addView(this);
   }
 
-  get images(): number {
-    return this.#imageCount;
+  get packedBytes(): number {
+    const cleared = this.#isCleared ? this.#table.packed?.used : 0;
+    return (this.#old?.packed?.used ?? 0) + (cleared ?? 0);
   }
 
-  get heldBytes(): number {
-    return this.#heldBytes;
+  /** The table of that moment was replaced, and never changes again. */
+  get #isCleared(): boolean {
+    return this.#table !== this.#keyspace.table;
   }
 
-  peek(): FrozenKey | undefined {
-    while (this.#taken === this.#collected.length && this.#nextShard < SHARD_COUNT) {
-      this.#collected = this.#collect(this.#nextShard);
-      this.#taken = 0;
-      this.#nextShard++;
+  takeShard(): FrozenShard | undefined {
+    if (this.#nextShard > 0) this.#old?.deleteShard(this.#nextShard - 1);
+    while (this.#nextShard < SHARD_COUNT) {
+      const shard = this.#nextShard++;
+      // True of most shards of a small store.
+      if (this.#table.sizeOf(shard) + (this.#old?.sizeOf(shard) ?? 0) === 0) continue;
+      const entries = this.#old?.entriesOf(shard) ?? [];
+      this.images -= entries.length;
+      for (const image of entries) this.heldBytes -= bytesHeld(image);
+      for (const entry of this.#table.entriesOf(shard)) if (this.#isUnchanged(entry)) entries.push(entry);
+      this.#left -= entries.length;
+      if (entries.length > 0) return { database: this.#database, entries };
     }
-    return this.#collected[this.#taken];
-  }
-
-  take(): void {
-    this.#taken++;
+    invariant(this.#left === 0, `a view of all keys has missed ${this.#left}`);
+    return undefined;
   }
 
   close(): void {
     this.#keyspace.removeView(this);
+    this.#old?.retire();
   }
 
-  beforeChange(shard: number, key: string, entry: Entry | undefined): void {
-    if (shard < this.#nextShard) return;
-    const images = (this.#images[shard] ??= new Map());
-    if (images.has(key)) return;
-    const image = entry === undefined ? null : imageOf(entry);
-    images.set(key, image);
-    this.#heldBytes += bytesHeld(key, image);
-    this.#imageCount++;
+  beforeChange(entry: Entry, hash: number): void {
+    if (shardOf(hash) < this.#nextShard || this.#isCleared || !this.#isUnchanged(entry)) return;
+    this.#old ??= this.#keyspace.newTable();
+    const image = this.#old.add(entry.key, hash, forkOf(entry.value), entry.version, 0, true);
+    this.#old.setDeadline(image, entry.expiresAt);
+    if (image instanceof TimedEntry) Object.assign(image, timesOf(entry));
+    this.heldBytes += bytesHeld(image);
+    this.images++;
   }
 
-  /** The old table is never changed again, so no images are needed from now on. */
   beforeClear(): void {
-    this.#heldBytes += this.#keyspace.bytes;
-    this.#keyspace.removeView(this);
+    if (!this.#isCleared) this.heldBytes += this.#keyspace.bytes;
   }
 
-  /** Returns the keys of a shard as they were at that moment. */
-  #collect(at: number): readonly FrozenKey[] {
-    const images = this.#images[at];
-    // True of most shards of a small store.
-    if (images === undefined && this.#table.sizeOf(at) === 0) return NO_KEYS;
-    this.#images[at] = undefined;
-    this.#imageCount -= images?.size ?? 0;
-    for (const [key, image] of images ?? []) this.#heldBytes -= bytesHeld(key, image);
-    const database = this.#database;
-    const found: FrozenKey[] = [];
-    for (const entry of this.#table.entriesOf(at)) {
-      const { key } = entry;
-      const image = images?.get(key);
-      if (image !== null) found.push({ database, key, image: image ?? imageOf(entry) });
-    }
-    for (const [key, image] of images ?? [])
-      if (image !== null && this.#table.get(key, fnv1a(key)) === undefined)
-        found.push({ database, key, image });
-    return found.sort((one, other) => (one.key < other.key ? -1 : 1));
+  #isUnchanged(entry: Entry): boolean {
+    if (entry.version > this.#writeNumber) return false;
+    // Only a change in place can be silent, and leave the version as it is.
+    return this.#old === null || isText(entry) || !this.#old.has(entry.key, fnv1a(entry.key));
   }
 }
 
-function bytesHeld(key: string, image: Image | null): number {
-  const value = image?.value ?? '';
-  return Math.min(bytesOf(key, value), typeof value === 'string' ? Infinity : FORK_BYTES_MAX);
+function isText(entry: Entry): boolean {
+  return isPacked(entry) ? entry.type === 'string' : typeof entry.value === 'string';
 }
 
-function imageOf(entry: Entry): Image {
-  const { value, expiresAt, version } = entry;
-  const times =
-    entry instanceof TimedEntry ? { createdAt: entry.createdAt, updatedAt: entry.updatedAt } : null;
-  return { value: forkOf(value), expiresAt, version, times };
+function bytesHeld(image: Entry): number {
+  return isText(image) ? image.bytes : Math.min(image.bytes, FORK_BYTES_MAX);
+}
+
+function timesOf(entry: Entry): Image['times'] {
+  return entry instanceof TimedEntry ? { createdAt: entry.createdAt, updatedAt: entry.updatedAt } : null;
+}
+
+/** Returns the present state of a key, which later writes leave alone. */
+export function imageOf(entry: Entry): Image {
+  const { expiresAt, version } = entry;
+  const value = forkOf(entry.value);
+  const expiring = typeof value === 'string' ? null : value.expiring;
+  return { value, expiresAt, expiring, version, times: timesOf(entry) };
 }

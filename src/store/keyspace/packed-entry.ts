@@ -1,0 +1,122 @@
+import { ByteReader } from '../base/bytes.ts';
+import { invariant } from '../base/invariant.ts';
+import type { Collection, CollectionType, Expiring } from '../types/collection.ts';
+import { newCollection } from '../types/registry.ts';
+import type { Value } from '../types/value.ts';
+import type { Address } from './cells.ts';
+import { type Entry, HeapEntry } from './entry.ts';
+import type { EntryTable } from './entry-table.ts';
+import type { PackedTable } from './packed-table.ts';
+
+/** The types of packed values, by their numbers in a cell. */
+export const PACKED_TYPES: readonly CollectionType[] = ['string', 'hash', 'set', 'zset', 'list'];
+export const PACKED_STRING = 0;
+
+/**
+ * A packed key while a command uses it. Like an entry on the heap it shows what the key holds now, so it
+ * follows the key to another cell or to the heap.
+ */
+export class PackedEntry implements Entry {
+  declare readonly table: PackedTable;
+  declare readonly hash: number;
+  declare private readonly heap: EntryTable;
+  /** Read from the cell when they are first asked for. */
+  declare private knownKey: string | undefined;
+  declare private knownValue: Value | undefined;
+  /** The cell, and the table's count of changes when it was the right one. */
+  declare private cell: Address;
+  declare private changes: number;
+
+  constructor(table: PackedTable, heap: EntryTable, address: Address, hash: number, key?: string) {
+    // Fields that are only declared are written once. This runs with every command.
+    this.table = table;
+    this.hash = hash;
+    this.heap = heap;
+    this.knownKey = key;
+    this.knownValue = undefined;
+    this.cell = address;
+    this.changes = table.changes;
+  }
+
+  /** 0 if the key is no longer packed. */
+  get address(): Address {
+    return this.changes === this.table.changes ? this.cell : this.findAgain();
+  }
+
+  /** The entry of a key that is no longer packed; an empty one if the key is gone. */
+  get unpacked(): HeapEntry {
+    return this.heap.get(this.key, this.hash) ?? new HeapEntry(this.key, '', 0);
+  }
+
+  get key(): string {
+    return (this.knownKey ??= this.table.keyAt(this.address));
+  }
+
+  /** Of a collection this is a copy, which only a walk over the keys ever sees. */
+  get value(): Value {
+    const { address, table } = this;
+    if (address === 0) return this.unpacked.value;
+    return (this.knownValue ??=
+      table.typeAt(address) === PACKED_STRING ? table.valueAt(address) : this.decode());
+  }
+
+  get type(): CollectionType {
+    const { address } = this;
+    return address === 0 ? this.unpacked.type : (PACKED_TYPES[this.table.typeAt(address)] ?? 'string');
+  }
+
+  get bytes(): number {
+    const { address } = this;
+    return address === 0 ? this.unpacked.bytes : this.table.countedAt(address);
+  }
+
+  get expiring(): Expiring | null {
+    return this.address === 0 ? this.unpacked.expiring : null;
+  }
+
+  get expiresAt(): number {
+    const { address } = this;
+    return address === 0 ? this.unpacked.expiresAt : this.table.deadlineAt(address);
+  }
+
+  get version(): number {
+    const { address } = this;
+    return address === 0 ? this.unpacked.version : this.table.versionAt(address);
+  }
+
+  set version(version: number) {
+    const { address } = this;
+    if (address === 0) this.unpacked.version = version;
+    else this.table.setVersion(address, version);
+  }
+
+  get usage(): number {
+    const { address } = this;
+    return address === 0 ? this.unpacked.usage : this.table.usageAt(address);
+  }
+
+  set usage(usage: number) {
+    const { address } = this;
+    if (address === 0) this.unpacked.usage = usage;
+    else this.table.setUsage(address, usage);
+  }
+
+  /** Notes where the key is now, and what it holds if that is known. */
+  placed(address: Address, value: string | undefined): this {
+    this.cell = address;
+    this.knownValue = value;
+    this.changes = this.table.changes;
+    return this;
+  }
+
+  private findAgain(): Address {
+    invariant(this.knownKey !== undefined, 'the keys have changed during a walk over them');
+    return this.placed(this.table.find(this.knownKey, this.hash), undefined).cell;
+  }
+
+  private decode(): Collection {
+    const collection = newCollection(this.type) as Collection;
+    collection.decode(new ByteReader(this.table.viewAt(this.address)));
+    return collection;
+  }
+}

@@ -1,0 +1,253 @@
+/**
+ * Keys as bytes outside of V8's heap, each in one cell:
+ *
+ * ```
+ * cell := version:f64  usage:i32  timer:i32  counted:u16  type:u16  keyLength:u16  valueLength:u16  key  value
+ * ```
+ *
+ * `timer`: the place among the deadlines, or -1. `counted`: see `bytesOf`. The value of a collection is its
+ * encoding in snapshots. None of this is a format: cells never leave the process.
+ */
+import type { ByteWriter } from '../base/bytes.ts';
+import { fnv1aOfBytes } from '../base/fnv.ts';
+import { type Address, cellBytesFor, Cells } from './cells.ts';
+import { PackedDeadlines } from './packed-deadlines.ts';
+import { PackedIndex } from './packed-index.ts';
+
+const VERSION = 0;
+const USAGE = 8;
+const TIMER = 12;
+const COUNTED = 16;
+const TYPE = 18;
+const KEY_LENGTH = 20;
+const VALUE_LENGTH = 22;
+const KEY = 24;
+const NO_TIMER = -1;
+/** From this length on, a native call copies or compares faster than a loop. */
+const NATIVE_WRITE_MIN = 12;
+const NATIVE_COMPARE_MIN = 96;
+const ANY_KEY = { hasKey: () => true };
+
+export class PackedTable {
+  readonly index: PackedIndex = new PackedIndex();
+  readonly deadlines: PackedDeadlines = new PackedDeadlines((address, place) =>
+    this.#setWord(address, TIMER, place),
+  );
+  /** Counts the changes after which an address or a value may be another. */
+  changes = 0;
+  /** The sum of `bytesOf` over all keys. */
+  counted = 0;
+  readonly #cells = new Cells();
+
+  /** Bytes of all buffers. */
+  get allocated(): number {
+    return this.#cells.pageBytes + this.index.bytes + this.deadlines.bytes;
+  }
+
+  /** Bytes of the cells in use. */
+  get used(): number {
+    return this.#cells.usedBytes;
+  }
+
+  find(key: string, hash: number): Address {
+    return this.index.find(key, hash, this);
+  }
+
+  /** Adds a new key, whose version and usage must be set next. Returns 0 if there is no room for it. */
+  add(key: string, hash: number, type: number, value: string, counted: number): Address {
+    if (this.#cells.isFull || !this.index.makeRoom(hash)) return 0;
+    const address = this.#cells.allocate(KEY + key.length + value.length);
+    const page = this.#cells.pageOf(address);
+    const at = page.offsetOf(address);
+    page.numbers.setInt32(at + TIMER, NO_TIMER, true);
+    page.numbers.setUint16(at + TYPE, type, true);
+    page.numbers.setUint16(at + KEY_LENGTH, key.length, true);
+    write(page.bytes, at + KEY, key);
+    this.#writeValue(address, key.length, value, counted);
+    this.index.add(hash, address);
+    return address;
+  }
+
+  /** Replaces a string. Returns the key's address afterwards; 0 if there is no room, and nothing changed. */
+  setValue(address: Address, hash: number, value: string, counted: number): Address {
+    const page = this.#cells.pageOf(address);
+    const keyLength = this.keyLengthAt(address);
+    const bytes = KEY + keyLength + value.length;
+    let target = address;
+    if (cellBytesFor(bytes) !== page.cellBytes) {
+      if (this.#cells.isFull) return 0;
+      target = this.#cells.allocate(bytes);
+      const to = this.#cells.pageOf(target);
+      const from = page.offsetOf(address);
+      page.bytes.copy(to.bytes, to.offsetOf(target), from, from + KEY + keyLength);
+      this.#moved(hash, address, target);
+      this.#free(address);
+    }
+    this.counted -= this.countedAt(target);
+    this.#writeValue(target, keyLength, value, counted);
+    this.#changed();
+    return target;
+  }
+
+  delete(address: Address, hash: number): void {
+    this.setDeadline(address, 0);
+    this.counted -= this.countedAt(address);
+    this.index.delete(hash, address);
+    this.#free(address);
+    this.#changed();
+  }
+
+  deleteShard(shard: number): void {
+    const hashes: number[] = [];
+    this.index.visit(shard, (hash) => hashes.push(hash));
+    // Each removal may move another cell of the shard.
+    for (const hash of hashes) this.delete(this.index.find('', hash, ANY_KEY), hash);
+  }
+
+  hasKey(address: Address, key: string): boolean {
+    const page = this.#cells.pageOf(address);
+    const at = page.offsetOf(address);
+    const { numbers } = page;
+    if (numbers.getUint16(at + KEY_LENGTH, true) !== key.length) return false;
+    if (key.length >= NATIVE_COMPARE_MIN) return this.keyAt(address) === key;
+    for (let each = 0; each < key.length; each++)
+      if (numbers.getUint8(at + KEY + each) !== key.charCodeAt(each)) return false;
+    return true;
+  }
+
+  hashAt(address: Address): number {
+    const page = this.#cells.pageOf(address);
+    const from = page.offsetOf(address) + KEY;
+    return fnv1aOfBytes(page.bytes, from, from + this.keyLengthAt(address));
+  }
+
+  keyAt(address: Address): string {
+    return this.#text(address, KEY, this.keyLengthAt(address));
+  }
+
+  valueAt(address: Address): string {
+    return this.#text(address, KEY + this.keyLengthAt(address), this.valueLengthAt(address));
+  }
+
+  /** The value's bytes, until the next change of the table. */
+  viewAt(address: Address): Buffer {
+    const page = this.#cells.pageOf(address);
+    const from = page.offsetOf(address) + KEY + this.keyLengthAt(address);
+    return page.bytes.subarray(from, from + this.valueLengthAt(address));
+  }
+
+  copyKey(address: Address, writer: ByteWriter): void {
+    this.#copy(address, KEY, this.keyLengthAt(address), writer);
+  }
+
+  copyValue(address: Address, writer: ByteWriter): void {
+    this.#copy(address, KEY + this.keyLengthAt(address), this.valueLengthAt(address), writer);
+  }
+
+  keyLengthAt(address: Address): number {
+    return this.#half(address, KEY_LENGTH);
+  }
+
+  valueLengthAt(address: Address): number {
+    return this.#half(address, VALUE_LENGTH);
+  }
+
+  typeAt(address: Address): number {
+    return this.#half(address, TYPE);
+  }
+
+  countedAt(address: Address): number {
+    return this.#half(address, COUNTED);
+  }
+
+  versionAt(address: Address): number {
+    const page = this.#cells.pageOf(address);
+    return page.numbers.getFloat64(page.offsetOf(address) + VERSION, true);
+  }
+
+  setVersion(address: Address, version: number): void {
+    const page = this.#cells.pageOf(address);
+    page.numbers.setFloat64(page.offsetOf(address) + VERSION, version, true);
+  }
+
+  usageAt(address: Address): number {
+    return this.#word(address, USAGE);
+  }
+
+  setUsage(address: Address, usage: number): void {
+    this.#setWord(address, USAGE, usage);
+  }
+
+  /** In ms since 1970, 0 for none. */
+  deadlineAt(address: Address): number {
+    const place = this.#word(address, TIMER);
+    return place === NO_TIMER ? 0 : this.deadlines.deadlineAt(place);
+  }
+
+  setDeadline(address: Address, deadline: number): void {
+    const place = this.#word(address, TIMER);
+    if (place === NO_TIMER) {
+      if (deadline !== 0) this.deadlines.add(deadline, address);
+    } else if (deadline !== 0) this.deadlines.replace(place, deadline, address);
+    else {
+      this.deadlines.remove(place);
+      this.#setWord(address, TIMER, NO_TIMER);
+    }
+  }
+
+  #changed(): void {
+    // Stays a small integer. No entry is held for a whole round.
+    this.changes = (this.changes + 1) | 0;
+  }
+
+  #free(address: Address): void {
+    const from = this.#cells.free(address);
+    if (from !== 0) this.#moved(this.hashAt(address), from, address);
+  }
+
+  #moved(hash: number, from: Address, to: Address): void {
+    this.index.moved(hash, from, to);
+    const place = this.#word(to, TIMER);
+    if (place !== NO_TIMER) this.deadlines.moved(place, to);
+  }
+
+  #writeValue(address: Address, keyLength: number, value: string, counted: number): void {
+    const page = this.#cells.pageOf(address);
+    const at = page.offsetOf(address);
+    page.numbers.setUint16(at + COUNTED, counted, true);
+    page.numbers.setUint16(at + VALUE_LENGTH, value.length, true);
+    write(page.bytes, at + KEY + keyLength, value);
+    this.counted += counted;
+  }
+
+  #text(address: Address, field: number, length: number): string {
+    const page = this.#cells.pageOf(address);
+    const from = page.offsetOf(address) + field;
+    return page.bytes.latin1Slice(from, from + length);
+  }
+
+  #copy(address: Address, field: number, length: number, writer: ByteWriter): void {
+    const page = this.#cells.pageOf(address);
+    writer.range(page.bytes, page.offsetOf(address) + field, length);
+  }
+
+  #half(address: Address, field: number): number {
+    const page = this.#cells.pageOf(address);
+    return page.numbers.getUint16(page.offsetOf(address) + field, true);
+  }
+
+  #word(address: Address, field: number): number {
+    const page = this.#cells.pageOf(address);
+    return page.numbers.getInt32(page.offsetOf(address) + field, true);
+  }
+
+  #setWord(address: Address, field: number, word: number): void {
+    const page = this.#cells.pageOf(address);
+    page.numbers.setInt32(page.offsetOf(address) + field, word, true);
+  }
+}
+
+function write(bytes: Buffer, at: number, text: string): void {
+  if (text.length >= NATIVE_WRITE_MIN) bytes.latin1Write(text, at);
+  else for (let each = 0; each < text.length; each++) bytes[at + each] = text.charCodeAt(each);
+}
