@@ -10,6 +10,7 @@ import type { Entry } from '../../store/keyspace/entry.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
 import { typeOf } from '../../store/types/value.ts';
+import { TextRing } from './text-ring.ts';
 
 /** Longer values are left out of changes and of lists. */
 export const SHOWN_BYTES_MAX: number = 2 ** 20;
@@ -39,14 +40,11 @@ export class History {
   readonly #store: StateMachine;
   readonly #slots: number;
   readonly #kinds: Change['kind'][] = [];
-  readonly #keys: string[] = [];
-  readonly #values: (string | null)[] = [];
+  readonly #texts: TextRing;
   readonly #indexes: Float64Array;
   readonly #databases: Uint16Array;
   readonly #counts: Uint32Array;
   readonly #versions: Float64Array;
-  /** Kept, because a look at an old string misses the processor's cache. */
-  readonly #sizes: Uint32Array;
   /** By database: the position behind its last SWAPDB. */
   readonly #swaps: number[] = [];
   #bytesLeft: number;
@@ -62,7 +60,7 @@ export class History {
     this.#databases = new Uint16Array(this.#slots);
     this.#counts = new Uint32Array(this.#slots);
     this.#versions = new Float64Array(this.#slots);
-    this.#sizes = new Uint32Array(this.#slots);
+    this.#texts = new TextRing(this.#slots, bytes);
     this.#beginning = { index: store.appliedIndex, count: Infinity };
   }
 
@@ -71,7 +69,7 @@ export class History {
     else if (entry !== undefined) {
       const { value } = entry;
       const shown = typeof value === 'string' && value.length <= SHOWN_BYTES_MAX ? value : null;
-      this.#add(typeOf(value), entry.key, shown, database);
+      this.#add(typeOf(value), key, shown, database);
     }
   }
 
@@ -104,7 +102,7 @@ export class History {
   /** Returns the key of a change; `null` if it concerns all keys. */
   keyAt(position: number): string | null {
     const slot = position % this.#slots;
-    return this.#kinds[slot] === 'clear' ? null : (this.#keys[slot] ?? '');
+    return this.#kinds[slot] === 'clear' ? null : this.#texts.keyAt(slot);
   }
 
   at(position: number): Change {
@@ -113,8 +111,8 @@ export class History {
       index: this.#indexes[slot] ?? 0,
       count: this.#counts[slot] ?? 0,
       kind: this.#kinds[slot] ?? 'clear',
-      key: this.#keys[slot] ?? '',
-      value: this.#values[slot] ?? null,
+      key: this.#texts.keyAt(slot),
+      value: this.#texts.valueAt(slot),
       version: this.#versions[slot] ?? 0,
     };
   }
@@ -141,7 +139,7 @@ export class History {
       // The steps of one command on one key are one change.
       const isSameWrite = this.#versions[last] === version && this.#databases[last] === database;
       if (isSameWrite && this.keyAt(this.end - 1) === key && kind !== 'clear') {
-        this.#empty(last);
+        this.#bytesLeft += this.#texts.empty(last, 'newest');
         this.end--;
       } else count++;
     }
@@ -151,13 +149,11 @@ export class History {
       this.#dropOldest();
     const slot = this.end++ % this.#slots;
     this.#kinds[slot] = kind;
-    this.#keys[slot] = key;
-    this.#values[slot] = value;
+    this.#texts.put(slot, key, value);
     this.#indexes[slot] = index;
     this.#databases[slot] = database;
     this.#counts[slot] = count;
     this.#versions[slot] = version;
-    this.#sizes[slot] = size;
     this.onChange?.(this.end - 1);
   }
 
@@ -165,13 +161,7 @@ export class History {
     const slot = this.start++ % this.#slots;
     this.#beginning.index = this.#indexes[slot] ?? 0;
     this.#beginning.count = this.#counts[slot] ?? 0;
-    this.#empty(slot);
-  }
-
-  #empty(slot: number): void {
-    this.#bytesLeft += this.#sizes[slot] ?? 0;
-    this.#keys[slot] = '';
-    this.#values[slot] = null;
+    this.#bytesLeft += this.#texts.empty(slot, 'oldest');
   }
 }
 
