@@ -43,6 +43,7 @@ type Buckets = (HeapEntry | undefined)[];
 
 /** Buckets of a shard that never had a key. Replaced before the first key is added. */
 const NO_BUCKETS: Buckets = [undefined];
+const NO_SHARDS = Array.from({ length: SHARD_COUNT }, () => NO_BUCKETS);
 
 /** The shard of all keys with this hash. */
 export function shardOf(hash: number): number {
@@ -51,7 +52,7 @@ export function shardOf(hash: number): number {
 
 /** `hash` must always be {@link fnv1a} of the key. Callers have it already. */
 export class EntryTable {
-  readonly #shards: Buckets[] = Array.from({ length: SHARD_COUNT }, () => NO_BUCKETS);
+  readonly #shards: Buckets[] = NO_SHARDS.slice();
   readonly #sizes = new Uint32Array(SHARD_COUNT);
   /** Entries that are not linked, by shard. */
   readonly #others = new Map<number, Map<string, HeapEntry>>();

@@ -17,6 +17,7 @@ const PROBES_MAX = 128;
 /** Keys with the very same hash, each of which a look-up must compare. */
 const TWINS_MAX = 4;
 const NO_SLOTS = new Int32Array(2 * SLOTS_MIN);
+const NO_SHARDS = Array.from({ length: SHARD_COUNT }, () => NO_SLOTS);
 
 /** What the index asks about a cell with the right hash. */
 export interface Keys {
@@ -25,7 +26,7 @@ export interface Keys {
 
 export class PackedIndex {
   bytes = 0;
-  readonly #shards: Int32Array[] = Array.from({ length: SHARD_COUNT }, () => NO_SLOTS);
+  readonly #shards: Int32Array[] = NO_SHARDS.slice();
   readonly #sizes = new Uint32Array(SHARD_COUNT);
   /** The most slots that a key has ever been away from its own. */
   #distanceMax = 0;
