@@ -26,14 +26,14 @@ Service called \`kvorum\` or \`kvorum-…\` (\`KVORUM_PORT=tcp://…\` and other
 ## Memory
 
 All data is in memory, on every node. \`--memory\` says how much the process may take, in a container all that the container has.
-Three quarters of it are V8's heap, and data may fill about two thirds of that:
+Data may fill about half of it. A key counts as 128 bytes, its name and its value:
 
 | \`--memory\` | keys and values | keys with values of 100 bytes |
 |---|---|---|
 | \`256mb\` | 95 MiB | 0.4 million |
-| \`1gb\` | 450 MiB | 1.9 million |
-| \`4gb\` | 1.9 GiB | 8 million |
-| \`16gb\` | 8.2 GiB | 35 million |
+| \`1gb\` | 480 MiB | 2 million |
+| \`4gb\` | 2 GiB | 9 million |
+| \`16gb\` | 8.3 GiB | 36 million |
 
 - **The smallest node counts for all.** Voters tell each other their limits. Beyond the smallest limit the leader refuses writes that
   need memory with \`-OOM\`, or evicts keys where \`maxmemory-policy\` says so.
@@ -43,6 +43,10 @@ Three quarters of it are V8's heap, and data may fill about two thirds of that:
 - \`--max-old-space-size\`, on the command line of Node or in \`NODE_OPTIONS\`, takes precedence over \`--memory\`.
 - A cluster does not accept a new node without memory for its data. A node that is started with less memory than its data need ends
   with status 1 and says how much \`--memory\` they need. Its directory stays as it is.
+- Strings up to 4 KiB, and hashes, sets, sorted sets and lists of up to some 20 short elements, are packed outside of V8's heap, at
+  about 45 bytes besides name and value. Up to 131,072 of these collections stay unpacked after their use; a command on another
+  one takes some microseconds longer.
+- After a few seconds of rest a node gives the memory of deleted keys back. The [changes kept for watchers](limits.md) stay.
 - Scripts run until a last fifth of the heap is left, so that locks can be released and queues emptied.
 
 ## Secrets

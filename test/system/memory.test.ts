@@ -187,3 +187,37 @@ test('values of inline commands take no more memory than others', async () => {
   const replies = '+OK\r\n'.repeat(lines.length);
   expect(await exchange(port, lines.join(''), replies.length)).toBe(replies);
 });
+
+test('a node that is full of small hashes survives commands that unpack them all, and a restart', async () => {
+  const cluster = await Cluster.start(1, ['--memory', '160mb', '--fsync', 'never']);
+  onTestFinished(() => cluster.stop());
+  const node = await cluster.leader();
+  const size = await withClient(node, async (redis) => {
+    let error: Error | null = null;
+    for (let at = 0; error === null; ) {
+      const writes = Array.from({ length: 1000 }, () => ['hset', `h${at++}`, 'field', `value ${at}`]);
+      [error] = (await redis.pipeline(writes).exec())!.at(-1)!;
+    }
+    expect(error.message).toMatch(/^OOM /);
+    const keys = await redis.keys('*');
+    expect(await redis.exists(keys)).toBe(keys.length);
+    return keys.length;
+  });
+  await cluster.kill(node);
+  await cluster.launch(node);
+  expect(await withClient(await cluster.leader(), (redis) => redis.dbsize())).toBe(size);
+});
+
+test('a node at rest gives the memory of deleted keys back', async () => {
+  const cluster = await Cluster.start(1, ['--memory', '512mb', '--fsync', 'never']);
+  onTestFinished(() => cluster.stop());
+  await withClient(await cluster.leader(), async (redis) => {
+    const resident = async () => Number(/used_memory_rss:(\d+)/.exec(await redis.info('memory'))![1]);
+    const empty = await resident();
+    for (let at = 0; at < 50_000; )
+      await redis.mset(Array.from({ length: 100 }, () => [`key:${at++}`, VALUE.slice(0, 3000)]).flat());
+    expect(await resident()).toBeGreaterThan(empty + 120e6);
+    await redis.flushall();
+    await expect.poll(resident, { timeout: 30_000, interval: 500 }).toBeLessThan(empty + 80e6);
+  });
+});

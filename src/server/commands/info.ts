@@ -135,7 +135,8 @@ function clients(port: PortContext): Fields {
 }
 
 function memory(port: PortContext): Fields {
-  const { rss, heapTotal, heapUsed } = process.memoryUsage();
+  const { rss, heapTotal, heapUsed, external } = process.memoryUsage();
+  const [allocated, active] = [heapUsed + external, heapTotal + external];
   const { engine, statistics } = port;
   const { dataBytes, memoryLimit } = engine;
   // The count of the data may be ahead of the memory that it takes.
@@ -151,13 +152,13 @@ function memory(port: PortContext): Fields {
     ['used_memory_startup', statistics.startMemory],
     ['used_memory_dataset', dataBytes],
     ['used_memory_dataset_perc', `${((100 * dataBytes) / used).toFixed(2)}%`],
-    ['allocator_allocated', heapUsed],
-    ['allocator_active', heapTotal],
+    ['allocator_allocated', allocated],
+    ['allocator_active', active],
     ['allocator_resident', rss],
-    ['allocator_frag_ratio', (heapTotal / heapUsed).toFixed(2)],
-    ['allocator_frag_bytes', heapTotal - heapUsed],
-    ['allocator_rss_ratio', (rss / heapTotal).toFixed(2)],
-    ['allocator_rss_bytes', rss - heapTotal],
+    ['allocator_frag_ratio', (active / allocated).toFixed(2)],
+    ['allocator_frag_bytes', active - allocated],
+    ['allocator_rss_ratio', (rss / active).toFixed(2)],
+    ['allocator_rss_bytes', rss - active],
     ...bytes('total_system_memory', totalmem()),
     ['maxmemory', limit],
     ['maxmemory_human', human(limit)],

@@ -101,8 +101,8 @@ function stats({ port }: ClientConnection, _args: readonly string[], reply: Repl
     ['peak.percentage', (100 * used) / peak],
   ];
   const allocator: readonly (readonly [string, number])[] = [
-    ['allocator.allocated', heapUsed],
-    ['allocator.active', heapTotal],
+    ['allocator.allocated', used],
+    ['allocator.active', heapTotal + external],
     ['allocator.resident', rss],
   ];
   reply.map(whole.length + shares.length + allocator.length + 2);
@@ -128,7 +128,7 @@ function advice({ engine, statistics }: PortContext): string {
   const data = engine.dataBytes;
   const limit = getHeapStatistics().heap_size_limit;
   if (used > 0.9 * limit)
-    return `${used} bytes are in use, and V8 ends the process at ${limit}: raise --memory, or bound the data with CONFIG SET maxmemory.`;
+    return `${used} bytes are in use, of ${limit} that there is room for: raise --memory, or bound the data with CONFIG SET maxmemory.`;
   if (data < LITTLE_BYTES) return 'There is too little data to judge the use of memory.';
   if (used > OVERHEAD_MAX * data)
     return `${used} bytes are in use for ${data} bytes of data: CLIENT LIST shows whether clients leave replies unread (omem, tot-mem), INFO stats how many keys are tracked for client-side caching.`;

@@ -76,7 +76,7 @@ export class WebConsole {
   }
 }
 
-function stateOf({ driver, port }: Running, { samples }: History, { last }: DiskMeter): NodeReport {
+function stateOf({ driver, port, store }: Running, { samples }: History, { last }: DiskMeter): NodeReport {
   const status = driver.status();
   return {
     ...status,
@@ -91,7 +91,7 @@ function stateOf({ driver, port }: Running, { samples }: History, { last }: Disk
       clients: port.connections.size,
       dataBytes: driver.dataBytes,
       dataBytesMax: driver.memoryLimit,
-      heapBytes: heapUse().used,
+      heapBytes: heapUse().used + store.packedBytes,
       heapBytesMax: heapBytes(),
       diskFreeBytes: last?.freeBytes ?? null,
       diskBytes: last?.sizeBytes ?? null,

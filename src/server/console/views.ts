@@ -85,6 +85,7 @@ export interface Usage {
   readonly clients: number;
   readonly dataBytes: number;
   readonly dataBytesMax: number;
+  /** With the packed keys, which take the heap's room. */
   readonly heapBytes: number;
   readonly heapBytesMax: number;
   readonly diskFreeBytes: number | null;
