@@ -15,7 +15,7 @@ import { memoryThere } from '../memory/process-memory.ts';
 import { isValidId } from '../raft/configuration.ts';
 import { type MemberAddress, type NodeId, asNodeId } from '../raft/types.ts';
 import { CommonSubsequence } from '../store/base/common-subsequence.ts';
-import { DATABASES_MAX } from '../store/keyspace/databases.ts';
+import { DATABASES_MAX } from '../store/entry-format.ts';
 
 /** The settings of a node, read and checked by {@link readConfig}. */
 export interface Config {

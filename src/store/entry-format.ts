@@ -16,3 +16,6 @@ export const FORMAT_MAX: number = FORMAT_WITH_DATABASES;
 export function hasNewOptions({ format }: { readonly format: number }): boolean {
   return format >= FORMAT_WITH_DATABASES;
 }
+
+/** Databases that an entry can name. An empty one takes 130 KB. */
+export const DATABASES_MAX = 1024;

@@ -1,7 +1,7 @@
 /** Parts of the JSON schemas that validate requests, and from which the OpenAPI document is made. */
 import { KEY_BYTES_MAX } from '../../store/replicated/exactly-once.ts';
 import { PROBLEM_TYPE } from '../http/errors.ts';
-import { DATABASES_MAX } from '../../store/keyspace/databases.ts';
+import { DATABASES_MAX } from '../../store/entry-format.ts';
 
 export interface Schema {
   readonly type?: string;

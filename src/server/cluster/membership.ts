@@ -104,7 +104,15 @@ const PARAMS = { type: 'object', properties: { id: ID } } as const;
  * voter.
  */
 export const STRICT: Pick<FastifyServerOptions, 'ajv' | 'schemaErrorFormatter'> = {
-  ajv: { customOptions: { removeAdditional: false, coerceTypes: false } },
+  // Checking the schemas themselves and optimizing their code would only delay each start.
+  ajv: {
+    customOptions: {
+      removeAdditional: false,
+      coerceTypes: false,
+      validateSchema: false,
+      code: { optimize: false },
+    },
+  },
   schemaErrorFormatter: ([error], where) => {
     if (error?.keyword === 'additionalProperties')
       return new Error(`${where} has no field "${String(error.params['additionalProperty'])}"`);

@@ -13,7 +13,7 @@
  */
 import { splitWords } from '../base/split-words.ts';
 import { parseInteger } from '../base/integer.ts';
-import { DATABASES_MAX } from '../keyspace/databases.ts';
+import { DATABASES_MAX } from '../entry-format.ts';
 
 /** Kinds of invalid rules. */
 export type RuleProblem =

@@ -41,6 +41,7 @@ import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
 import type { Call, Watch } from '../command.ts';
 import { invariant } from '../base/invariant.ts';
 import {
+  DATABASES_MAX,
   FORMAT_MAX,
   FORMAT_OF_ALL,
   FORMAT_WITH_DATABASES,
@@ -53,7 +54,6 @@ import type { Once } from '../replicated/exactly-once.ts';
 import { keepsReply } from './logged.ts';
 import { CompressedString } from '../types/compressed-string.ts';
 import { selectedCommand } from '../commands/databases.ts';
-import { DATABASES_MAX } from '../keyspace/databases.ts';
 
 const FORMAT_WITHOUT_NAMES = 1;
 const HEADER_BYTES = 1 + 8 + 4;

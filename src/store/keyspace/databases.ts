@@ -3,13 +3,11 @@
  * is the same state as none, so a read may make it on one node alone.
  */
 import { invariant } from '../base/invariant.ts';
+import { DATABASES_MAX } from '../entry-format.ts';
 import { type Common, Keyspace } from './keyspace.ts';
 import { Unpacked } from './key-table.ts';
 import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
-
-/** An empty keyspace takes 130 KB. */
-export const DATABASES_MAX = 1024;
 
 export interface DatabaseKey {
   readonly database: number;
