@@ -214,8 +214,10 @@ test('a node at rest gives the memory of deleted keys back', async () => {
   await withClient(await cluster.leader(), async (redis) => {
     const resident = async () => Number(/used_memory_rss:(\d+)/.exec(await redis.info('memory'))![1]);
     const empty = await resident();
-    for (let at = 0; at < 50_000; )
-      await redis.mset(Array.from({ length: 100 }, () => [`key:${at++}`, VALUE.slice(0, 3000)]).flat());
+    for (let at = 0; at < 50_000; at += 100)
+      await redis.mset(
+        Array.from({ length: 100 }, (_, each) => [`key:${at + each}`, VALUE.slice(0, 3000)]).flat(),
+      );
     expect(await resident()).toBeGreaterThan(empty + 120e6);
     await redis.flushall();
     await expect.poll(resident, { timeout: 30_000, interval: 500 }).toBeLessThan(empty + 80e6);

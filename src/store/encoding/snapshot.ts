@@ -244,11 +244,12 @@ export class SnapshotEncoder {
     part.varint(text.length);
     const numbers = part.view().toString('latin1');
     yield* [numbers.slice(0, headBytes), key, numbers.slice(headBytes), text];
-    for (let cursor: number | null = 0; typeof value !== 'string' && cursor !== null; ) {
-      part.truncate(0);
-      cursor = value.encode(cursor, part, PART_BYTES);
-      yield* [recordHead('part', part.length), part.view()];
-    }
+    if (typeof value !== 'string')
+      for (let cursor: number | null = 0; cursor !== null; ) {
+        part.truncate(0);
+        cursor = value.encode(cursor, part, PART_BYTES);
+        yield* [recordHead('part', part.length), part.view()];
+      }
     if (times !== null) yield* timesPieces(key, times);
   }
 }
