@@ -38,6 +38,7 @@ interface Request {
 const LEFT_OUT = ['addMember', 'moveMember', 'removeMember'];
 /** Both branches of every transaction write this key. */
 const TRACE = 'the trace of a transaction';
+const DATABASES = 16;
 const MARK = 'the end of a request';
 
 /** Resolves to how often each operation had each status. */
@@ -51,7 +52,7 @@ export async function sendRandomRequests(
   try {
     const { nodes } = cluster;
     const document = (await send(nodes[0]!, 'GET /v1/openapi.json')).json as unknown as Document;
-    const changes = await watch({ prefix: '' }, { urls: nodes.map(urlOf), signal: end.signal });
+    const watchers: AsyncIterator<Change>[] = [];
     const requests = requestsOf(document);
     const counts: Record<string, number> = {};
     for (let sent = 0; goesOn(sent); sent++, await sleep(pauseMs)) {
@@ -59,11 +60,17 @@ export async function sendRandomRequests(
       const { operation, line, body, headers } = request;
       const answers: Answer[] = [];
       try {
+        const asked = Number(new URLSearchParams(line.split('?')[1]).get('db'));
+        const database = Number.isInteger(asked) && asked > 0 && asked < DATABASES ? asked : 0;
+        const changes = (watchers[database] ??= await watch(
+          { prefix: '' },
+          { database, urls: nodes.map(urlOf), signal: end.signal },
+        ));
         const times = 'idempotency-key' in headers ? 2 : 1;
         while (answers.length < times)
           answers.push(await send(nodes[(sent + answers.length) % 3]!, line, body, headers));
         for (const answer of answers) checkAnswer(document, request, answer);
-        checkWrites(request, answers, await changesSince(changes, nodes[sent % 3]!, `${sent}`));
+        checkWrites(request, answers, await changesSince(changes, nodes[sent % 3]!, database, `${sent}`));
       } catch (cause) {
         throw new Error(
           `seed ${seed}, request ${sent}: ${JSON.stringify({ line, headers, body, answers })}`,
@@ -155,11 +162,15 @@ function checkAnswer(
 async function changesSince(
   changes: AsyncIterator<Change>,
   node: NodeProcess,
+  database: number,
   mark: string,
 ): Promise<Change[]> {
   while (
-    (await send(node, `PUT /v1/kv/${encoded(MARK)}`, mark, { 'idempotency-key': `mark ${mark}` })).status >
-    500
+    (
+      await send(node, `PUT /v1/kv/${encoded(MARK)}?db=${database}`, mark, {
+        'idempotency-key': `mark ${mark}`,
+      })
+    ).status > 500
   );
   // A read round tells the followers of the commit sooner than the next heartbeat.
   await send(node, `HEAD /v1/kv/${encoded(MARK)}`);
