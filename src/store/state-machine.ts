@@ -32,6 +32,7 @@ import { invariant } from './base/invariant.ts';
 import { isExpired, UNSETTLED } from './keyspace/keyspace.ts';
 import type { StoreListener } from './keyspace/listener.ts';
 import { loggedCommand } from './encoding/logged.ts';
+import { type WaitingCall, WaitingCalls } from './replicated/waiting-calls.ts';
 import { Meta } from './replicated/meta.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, ExactlyOnceTable } from './replicated/exactly-once.ts';
 import { keepsReply } from './encoding/logged.ts';
@@ -106,6 +107,7 @@ export class StateMachine {
   readonly #scriptReads = new ScriptBudget();
   #scriptReadsUntil = 0;
   #isEmptied = false;
+  #waiting: WaitingCalls | null = null;
   /** Every node runs the current commands, reads included, because their replies are kept. */
   #everywhere = false;
 
@@ -211,6 +213,7 @@ export class StateMachine {
   endEntry(): void {
     invariant(this.#entry !== 0, 'an entry ends that never began');
     this.#appliedIndex = this.#entry;
+    this.#databases.waiting = this.#waiting = null;
     this.#entry = 0;
   }
 
@@ -229,6 +232,25 @@ export class StateMachine {
     database = 0,
   ): Wait | null {
     return this.#mayWait(this.#writes, () => this.execute(command, args, reply, database));
+  }
+
+  /**
+   * Lets a blocking command wait for its keys until the entry ends. Without keys the command is new: it runs
+   * at once, and waits if it finds nothing. `run` must call {@link executeOrWait}. Returns null if the
+   * command was answered at once.
+   */
+  waitInEntry(call: Omit<WaitingCall, 'run'>, run: (args: readonly string[]) => Wait | null): Wait | null {
+    const { command, args, database, keys } = call;
+    const wait = keys.length === 0 ? run(args) : { keys, retry: args, timeoutMs: 0 };
+    if (wait === null) return null;
+    this.#databases.waiting = this.#waiting ??= new WaitingCalls();
+    this.#waiting.add({ command, args: wait.retry, database, keys: wait.keys, run });
+    return wait;
+  }
+
+  /** Call after each operation of an entry in which commands wait. */
+  serveWaiting(): void {
+    this.#waiting?.serve(this.#databases, this.#time);
   }
 
   /**
@@ -352,10 +374,18 @@ export class StateMachine {
       else if (run.kind === 'expire') this.expire(run.keys, database);
       else if (run.kind === 'evict') this.evict(run.keys, database);
       else if (run.kind === 'put') this.put(run.key, run.value, run.expiresAt);
+      else if (run.kind === 'wait') this.#wait(run.call, run.keys, database);
       else if (run.once === null) this.#run(run, noReply, database);
       else this.executeOnce(run.once, run.keepsReply, noReply, (reply) => this.#run(run, reply, database));
+      this.serveWaiting();
     }
     this.endEntry();
+  }
+
+  #wait({ command, args }: Call, keys: readonly string[], database: number): void {
+    this.waitInEntry({ command, args, database, keys }, (each) =>
+      this.executeOrWait(command, each, noReply, database),
+    );
   }
 
   #run(run: ClientRun, reply: ReplyWriter, database: number): void {
@@ -691,7 +721,10 @@ type ClientRun = { readonly once: Once | null; readonly keepsReply: boolean } & 
   | { readonly kind: 'command'; readonly call: Call }
   | { readonly kind: 'transaction'; readonly calls: readonly Call[]; readonly watches: readonly Watch[] }
 );
-type Run = ClientRun | Exclude<Operation, { kind: 'command' | 'transaction' }>;
+type Run =
+  | ClientRun
+  | { readonly kind: 'wait'; readonly call: Call; readonly keys: readonly string[] }
+  | Exclude<Operation, { kind: 'command' | 'transaction' | 'wait' }>;
 
 function resolve(operation: Operation, format: number): Run {
   switch (operation.kind) {
@@ -709,6 +742,8 @@ function resolve(operation: Operation, format: number): Run {
         calls: calls.map((args) => callOf(args, keepsReply, format)),
       };
     }
+    case 'wait':
+      return { kind: 'wait', call: callOf(operation.args, false, format), keys: operation.keys };
     case 'select':
     case 'databases':
     case 'expire':

@@ -2,6 +2,8 @@
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { Random } from '../../src/store/base/random.ts';
+import { RedisServer, redisServerFound } from '../differential/redis-server.ts';
 import { Cluster, type NodeProcess, until } from './cluster.ts';
 import { ReplyError, RespClient, type WireReply } from './resp-client.ts';
 
@@ -185,3 +187,69 @@ describe('when the leader is lost', () => {
     await Promise.all(followers.map((node) => cluster.launch(node)));
   });
 });
+
+test.runIf(redisServerFound())(
+  'random clients are served when and in the order that Redis serves them',
+  async () => {
+    await using redis = await RedisServer.start();
+    const random = new Random();
+    random.seed(1, 0);
+    const pick = (...items: string[]) => items[Math.floor(random.next() * items.length)]!;
+    const key = () => pick('a', 'b', 'c');
+    const shown = (reply: unknown) =>
+      JSON.stringify(reply, (_, each) => (each instanceof ReplyError ? each.text : each));
+
+    async function play(
+      open: () => Promise<RespClient>,
+      waits: string[],
+      writes: string[],
+    ): Promise<string[]> {
+      const [writer, ...waiters] = await Promise.all(['', ...waits].map(open));
+      const send = (to: RespClient, ...lines: string[]) =>
+        to.send(
+          lines.map((line) => line.split(' ')),
+          PATIENCE_MS,
+        );
+      await send(writer!, 'FLUSHALL', 'SET text x', 'XGROUP CREATE s g $ MKSTREAM');
+      const [ids, answers] = [[] as number[], [] as Promise<unknown>[]];
+      for (const [at, waiter] of waiters.entries()) {
+        ids.push(Number((await send(waiter, 'CLIENT ID'))[0]));
+        answers.push(send(waiter, waits[at]!));
+        while ((await blockedClients(writer!)) <= at);
+      }
+      const written = await send(
+        writer!,
+        ...writes.flatMap((line) => [...line.split('; '), 'EXISTS a b c z']),
+      );
+      await send(writer!, ...ids.map((id) => `CLIENT UNBLOCK ${id}`));
+      const outcome = [...written, ...(await Promise.all(answers))].map(shown);
+      for (const client of [writer!, ...waiters]) client.close();
+      return outcome;
+    }
+
+    for (let round = 0; round < 60; round++) {
+      const waits = Array.from({ length: 5 }, () =>
+        pick(
+          `BLPOP ${key()} ${key()} 0`,
+          `BRPOPLPUSH ${key()} ${pick('text', key(), key())} 0`,
+          `BLMPOP 0 1 ${key()} LEFT COUNT 2`,
+          'BZPOPMIN z 0',
+          'XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS s >',
+        ),
+      );
+      const writes = Array.from({ length: 5 }, (_, at) =>
+        pick(
+          `RPUSH ${key()} x${at}`,
+          `LPUSH ${key()} x${at} y${at} z${at}`,
+          `MULTI; RPUSH ${key()} x${at}; RPUSH ${key()} y${at}; LPOP ${key()}; EXEC`,
+          `EVAL return(redis.call('RPUSH',KEYS[1],1,2)) 1 ${key()}`,
+          `RPUSH new x${at} y${at}; RENAME new ${key()}`,
+          `ZADD z ${at} x${at}`,
+          `XADD s 1-${at} f v; XPENDING s g`,
+        ),
+      );
+      const expected = await play(() => RespClient.connect({ path: redis.path }), waits, writes);
+      expect(await play(() => connect(), waits, writes), [...waits, ...writes].join(', ')).toEqual(expected);
+    }
+  },
+);

@@ -41,7 +41,7 @@ export class RespClient {
   }
 
   /** Rejects if the node does not answer within a second. */
-  static connect(address: Address): Promise<RespClient> {
+  static connect(address: Address | { readonly path: string }): Promise<RespClient> {
     return new Promise((resolve, reject) => {
       const socket = connect({ ...address, noDelay: true });
       const timer = setTimeout(() => socket.destroy(new Error('no answer')), CONNECT_MS);

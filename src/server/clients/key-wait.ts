@@ -40,6 +40,7 @@ export class KeyWait {
     pipeline.whenIdle(() => {
       const waits: Waits = {
         again: false,
+        inEntry: command.write ? [] : undefined,
         starts: () => true,
         nothingYet: (wait, seen) => wait !== null && this.#wait(command, wait, seen),
       };

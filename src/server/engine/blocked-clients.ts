@@ -10,9 +10,10 @@
  *                              └───────────────nothing──────────────────┘
  * ```
  *
- * Only this node knows its blocked clients; nothing about them is in the log. Each run is a write like any
- * other, and a run that finds nothing changes nothing. So a blocked client costs the cluster one entry when
- * it comes and one when it is served.
+ * Only this node knows its blocked clients. A leader takes those along in an entry that its writes may bring
+ * something for (`feeds.ts`), and they are served right behind the write (`entry-waits.ts`). What was not
+ * foreseen, and what waits on a follower, is served by a run in a later entry. Such a run is a write like any
+ * other, and one that finds nothing changes nothing.
  *
  * Clients are served in the order in which they came. A changed key calls no more clients than it may have
  * something for: as many as a list or a sorted set has elements, and as many readers of a stream's group as
@@ -45,6 +46,8 @@ import { typeOf, type Value } from '../../store/types/value.ts';
 import type { Clock } from '../clock.ts';
 import { type Client, type CommandRequest, type Request, tellUnknown, type Waits } from './request.ts';
 import { ERRORS, errorText } from '../errors.ts';
+import { awaitedBy, hasNews } from '../../store/replicated/waiting-calls.ts';
+import { type FeedVisitor, visitFeeds } from './feeds.ts';
 import { StandIn } from './stand-in.ts';
 import type { StoreEvents } from './store-events.ts';
 
@@ -62,13 +65,6 @@ const CALL_AGAIN_MS = 100;
 const IDLE_CHECK_MS_MAX = 1000;
 /** The longest time that a timer can be set to. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
-
-/** The type that the commands of a group wait for, by the name of the group. */
-const AWAITED: Readonly<Record<string, CollectionType>> = {
-  list: 'list',
-  'sorted-set': 'zset',
-  stream: 'stream',
-};
 
 /** Redis's errors for the readers of a group. */
 const STREAM_GONE = 'UNBLOCKED the stream key no longer exists';
@@ -127,6 +123,7 @@ export class BlockedClients {
   readonly #waiters = new Set<Waiter>();
   readonly #byDatabase = new Map<number, Lines>();
   #bytes = 0;
+  #arrivals = 0;
 
   constructor(options: { store: StateMachine; clock: Clock; events: StoreEvents }) {
     this.#store = options.store;
@@ -155,12 +152,44 @@ export class BlockedClients {
     const { database = 0 } = waiting;
     const lines = this.#byDatabase.get(database) ?? new Lines(this.#store, this.#clock, database, this.#left);
     this.#byDatabase.set(database, lines);
-    const waiter = new Waiter(lines, waiting);
+    const waiter = new Waiter(lines, waiting, this.#arrivals++);
     if (this.#bytes > 0 && this.#bytes + waiter.bytes > BLOCKED_BYTES_MAX) return null;
     this.#bytes += waiter.bytes;
     this.#waiters.add(waiter);
     lines.add(waiter, waiting);
     return waiter;
+  }
+
+  /**
+   * Returns requests of at most `bytesMax` for the clients that these may bring something for, in the order
+   * in which the clients came. The requests count as having left.
+   */
+  fedBy(requests: readonly Request[], bytesMax: number): CommandRequest[] {
+    const along = new Map<Waiter, CommandRequest>();
+    /** For each line, the clients that were not asked yet. */
+    const rests = new Map<Line, Iterator<Waiter, undefined>>();
+    let room = bytesMax;
+    const take = (line: Line, key: string, count: number): void => {
+      const rest = rests.get(line) ?? line.waiters.values();
+      rests.set(line, rest);
+      for (let left = count; left > 0; ) {
+        const waiter = rest.next().value;
+        if (waiter === undefined || (room -= waiter.bytes) < 0) return;
+        const request = waiter.goAlong(key);
+        if (request === null) continue;
+        along.set(waiter, request);
+        left--;
+      }
+    };
+    const visit: FeedVisitor = (key, database, count) => {
+      for (const lines of this.#byDatabase.values())
+        if (database === null || database === lines.database)
+          for (const line of lines.of(key)) if (line.takes !== 'nothing') take(line, key, count);
+    };
+    for (const request of requests) visitFeeds(request, visit);
+    // BLMOVE brings something for others, who join this walk.
+    for (const request of along.values()) visitFeeds(request, visit);
+    return [...along].sort(([one], [other]) => one.arrival - other.arrival).map(([, request]) => request);
   }
 
   /** Called when an entry is applied. */
@@ -211,6 +240,10 @@ class Lines {
     // This node may have applied changes that the other node had not when it ran the command.
     for (const { key, version } of seen)
       if (store.version(key, store.time, this.database) > version) this.look(key);
+  }
+
+  of(key: string): Iterable<Line> {
+    return this.#lines.get(key)?.values() ?? [];
   }
 
   lookAtAll(): void {
@@ -308,7 +341,7 @@ class Lines {
 
   #callFor(key: string, changes: number): void {
     const value = this.#store.peek(key, this.database);
-    for (const line of this.#lines.get(key)?.values() ?? []) {
+    for (const line of this.of(key)) {
       const text = line.takes === 'news' ? whyGone(value, line.group) : null;
       if (text !== null) for (const waiter of line.waiters) waiter.end({ kind: 'error', text });
       else if (value !== undefined && typeOf(value) === line.type)
@@ -354,6 +387,9 @@ class Lines {
 /** A blocked client. Makes further runs in the name of the client, and passes their reply on. */
 export class Waiter extends StandIn implements Client, Waits {
   readonly again = true;
+  inEntry: readonly string[] | undefined;
+  /** Higher for clients that came later. */
+  readonly arrival: number;
   readonly keys: readonly string[];
   readonly command: DataCommand;
   readonly retry: readonly string[];
@@ -379,8 +415,9 @@ export class Waiter extends StandIn implements Client, Waits {
   #unknown = false;
   #ending: Ending | null = null;
 
-  constructor(table: Lines, { client, command, wait, submit, anyLeader = false }: Waiting) {
+  constructor(table: Lines, { client, command, wait, submit, anyLeader = false }: Waiting, arrival: number) {
     super(client);
+    this.arrival = arrival;
     this.anyLeader = anyLeader;
     this.#table = table;
     this.#submit = submit;
@@ -407,19 +444,24 @@ export class Waiter extends StandIn implements Client, Waits {
       return true;
     }
     this.#state = 'called';
+    this.inEntry = undefined;
+    this.#submit(this.#runFor(key, forOneKey(this.retry, key)));
+    return true;
+  }
+
+  /** Returns a request that waits inside an entry which leaves now; null if a run is under way already. */
+  goAlong(key: string): CommandRequest | null {
+    if (this.#state !== 'waiting') return null;
+    this.#state = 'away';
+    this.inEntry = this.keys;
+    return this.#runFor(key, this.retry);
+  }
+
+  #runFor(key: string, args: readonly string[]): CommandRequest {
     this.#calledFor = key;
     this.#table.counted(this, key, 1);
-    const args = forOneKey(this.retry, key);
-    this.#submit({
-      kind: 'command',
-      client: this,
-      database: this.#table.database,
-      command: this.command,
-      args,
-      once: null,
-      waits: this,
-    });
-    return true;
+    const { database } = this.#table;
+    return { kind: 'command', client: this, database, command: this.command, args, once: null, waits: this };
   }
 
   /** Ends the wait, after the run if one has left. */
@@ -522,11 +564,11 @@ export function runOrWait(
 
 /** Whether the key holds another type than the command waits for. */
 function holdsAnother(value: Value | undefined, command: DataCommand): boolean {
-  return value !== undefined && typeOf(value) !== AWAITED[command.group];
+  return value !== undefined && typeOf(value) !== awaitedBy(command);
 }
 
 function emptyLine({ command, retry }: Waiter): Line {
-  const type = AWAITED[command.group];
+  const type = awaitedBy(command);
   if (type === undefined) throw new Error(`${command.name} is no command to wait with`);
   const group = groupOf(retry);
   const takes = group !== null ? 'news' : command.write ? 'elements' : 'nothing';
@@ -551,12 +593,12 @@ function idleSince(value: Value | undefined, group: string): number {
 }
 
 /** Returns how many clients of the line the value may have something for. */
-function quota({ takes, called }: Line, value: Value, changes: number): number {
+function quota({ takes, called, group }: Line, value: Value, changes: number): number {
   switch (takes) {
     case 'elements':
       return (value instanceof List || value instanceof SortedSet ? value.size : 1) - called;
     case 'news':
-      return changes;
+      return hasNews(value, group) ? changes : 0;
     case 'nothing':
       return Infinity;
   }

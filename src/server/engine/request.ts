@@ -107,6 +107,11 @@ export interface Waits {
   /** Whether the client waits already. If this further try can't be made, the client goes on waiting. */
   readonly again: boolean;
   /**
+   * Set if the client can wait inside the entry, where its reply may follow those of later requests: the keys
+   * that it waits for already, or none if the command is new.
+   */
+  readonly inEntry?: readonly string[] | undefined;
+  /**
    * Called when the request leaves. Returns false if nobody wants the request any more: it is dropped,
    * neither answered nor settled.
    */

@@ -134,7 +134,7 @@ function command(line: string, from: Client = client): Request {
   return {
     kind: 'command',
     client: from,
-    command: dataCommands.get(args[0]!.toLowerCase())!,
+    command: dataCommandOf(args) ?? dataCommands.get(args[0]!.toLowerCase())!,
     args,
     once: null,
   };
@@ -555,12 +555,16 @@ describe('expiry', () => {
 });
 
 describe('clients that wait', () => {
+  // Here every client is served in a later entry.
+  beforeEach(() => void (entryFormat = FORMAT_OF_ALL));
+
   /** Submits a command whose client waits without a limit. */
   function waits(line: string): Listener {
     const from = new Listener();
     const request = command(line, from) as Extract<Request, { kind: 'command' }>;
     const begin: Waits = {
       again: false,
+      inEntry: [],
       starts: () => true,
       nothingYet: (wait, seen) => {
         const submit = (again: Request): void => requests.submit('log', again);
@@ -588,6 +592,85 @@ describe('clients that wait', () => {
       operation.kind === 'command' ? operation.args.join(' ') : operation.kind,
     );
   }
+
+  describe('inside an entry', () => {
+    const send = (...lines: string[]) => lines.forEach((line) => requests.submit('log', command(line)));
+    beforeEach(() => {
+      entryFormat = FORMAT_MAX;
+      onTestFinished(() => {
+        const follower = new StateMachine();
+        log.forEach((payload, at) => follower.applyBatch(at + 1, payload));
+        expect(follower.digest()).toBe(store.digest());
+        expect(requests.pendingBytes).toBe(0);
+      });
+    });
+
+    test('are served right behind the push, also those that came with it', () => {
+      const old = waits('BLPOP k 0');
+      propose();
+      const [young, left] = [waits('BLPOP other k 0'), waits('BLPOP k 0')];
+      send('RPUSH k a b', 'LLEN k');
+      propose();
+      expect([old, young, left, client].map(({ replies }) => replies.join(' '))).toEqual([
+        '*2 k a',
+        '*2 k b',
+        '',
+        ':2 :0',
+      ]);
+      expect([old, young, left].map(({ settledCounts }) => settledCounts)).toEqual([[1], [1], []]);
+      expect(blocked.size).toBe(1);
+    });
+
+    test('are only a few of a thousand, and need no second entry', () => {
+      send('XGROUP CREATE s g $ MKSTREAM');
+      const [first] = Array.from({ length: 1000 }, () => waits('XREADGROUP GROUP g c BLOCK 0 STREAMS s >'));
+      propose();
+      send('XADD s 1-1 f v');
+      flush();
+      expect(proposed().length).toBeLessThan(10);
+      commit();
+      flush();
+      expect(first!.replies).toContain('1-1');
+      expect(proposals).toEqual([]);
+    });
+
+    test('hold up the next push to their key, and no other write', () => {
+      const all = [waits('BLPOP k 0'), waits('BLPOP k 0')];
+      propose();
+      for (const lines of [['RPUSH k a'], ['RPUSH other a'], ['RPUSH k b', 'LPOP k']]) {
+        send(...lines);
+        flush();
+      }
+      expect(proposals).toHaveLength(2);
+      commit();
+      propose();
+      expect([...all, client].map(({ replies }) => replies.at(-1))).toEqual(['a', 'b', 'nil']);
+    });
+
+    test('time out after the entry, unless it has something for them', () => {
+      const all = [waits('BLPOP k 1'), waits('BLPOP k 1')];
+      propose();
+      send('RPUSH k a');
+      flush();
+      for (const alarm of alarms.splice(0)) alarm();
+      commit();
+      expect(all.map(({ replies }) => replies)).toEqual([['*2', 'k', 'a'], ['nil array']]);
+    });
+
+    test('wait on if it is refused, and learn nothing certain if the leader is lost', () => {
+      const from = waits('BLPOP k 0');
+      propose();
+      for (const reason of ['diskFull', null] as const) {
+        rejection = reason;
+        send('RPUSH k a');
+        flush();
+        expect(from.replies).toEqual([]);
+      }
+      leading = false;
+      requests.leadershipLost();
+      expect(from.replies).toEqual(['-UNKNOWN']);
+    });
+  });
 
   test('try again in front of what has gathered, in one entry with it', () => {
     const [first, second] = [waits('BLPOP k 0'), waits('BLPOP k 0')];

@@ -68,6 +68,7 @@ import {
 } from './request.ts';
 import { busy, diskFull } from '../errors.ts';
 import { Eviction, type Room, unseenWrites } from './eviction.ts';
+import { EntryWaits } from './entry-waits.ts';
 import { Upkeep } from './upkeep.ts';
 
 /** Bytes of requests accepted and not answered. Beyond this, new requests are refused with -BUSY. */
@@ -99,6 +100,8 @@ class Batch {
   time = 0;
   format: number = FORMAT_OF_ALL;
   readonly upkeep: Upkeep = new Upkeep();
+  /** Null if no client waits inside the entry. */
+  waits: EntryWaits | null = null;
   /**
    * Accepts no more requests, and nothing is proposed behind this batch until it is applied. Either its last
    * request changes a user, so that later requests run by other rights, or only then is the free memory
@@ -335,7 +338,10 @@ export class Requests {
       durations.commit.add(startedAt - own.leftAt);
       this.#execute(own, entry);
       this.#answerRefused();
-      this.#cohort = Math.max(this.#cohort, own.requests.length + this.#gathered());
+      this.#cohort = Math.max(
+        this.#cohort,
+        own.requests.length - (own.waits?.unserved ?? 0) + this.#gathered(),
+      );
       if (this.#gatheringWrites.length > 0 || this.#tries.length > 0) this.#schedule();
     }
     durations.apply.add(this.#clock.monotonic() - startedAt);
@@ -418,10 +424,25 @@ export class Requests {
       const batch = this.#nextBatch();
       if (batch === undefined) return;
       if (batch.unseen > 0) this.#cutToRoom(batch);
+      if (this.#blocked.size > 0 && this.#store.format >= FORMAT_WITH_DATABASES) this.#takeAlong(batch);
       const id = this.#nextId++;
       this.#proposing.set(id, batch);
       this.#proposer.propose(id, this.#encode(batch));
     }
+  }
+
+  /**
+   * Adds the blocked clients that the batch may bring something for, behind those that are called already.
+   */
+  #takeAlong(batch: Batch): void {
+    const { requests } = batch;
+    const along = this.#blocked.fedBy(requests, BATCH_BYTES_MAX - batch.bytes);
+    if (along.length === 0) return;
+    const bytes = along.reduce((sum, request) => sum + sizeOf(request), 0);
+    batch.bytes += bytes;
+    this.#pendingBytes += bytes;
+    for (const request of [...along, ...requests.splice(requests.findLastIndex(isTry) + 1)])
+      requests.push(request);
   }
 
   /** Leaves requests for the next entry if earlier batches have taken the room that this one counted on. */
@@ -488,6 +509,9 @@ export class Requests {
       this.#wakeLater();
       return true;
     }
+    const next = this.#gatheringWrites[0]?.requests ?? [];
+    if (!this.#proposer.isDiskFull() && this.#proposed.some(({ waits }) => waits?.areFedBy(next)))
+      return true;
     const gathered = this.#gathered();
     // The batch is empty: reads wait for the time that its entry brings.
     if (gathered === 0) return false;
@@ -562,7 +586,14 @@ export class Requests {
       if (request.kind === 'command' && !request.command.write && format < FORMAT_WITH_USERS)
         // Only its number matters.
         this.#encoder.addTransaction([], [], request.once);
-      else if (request.kind === 'command') this.#encoder.addCommand(request.args, request.once);
+      else if (
+        request.kind === 'command' &&
+        request.waits?.inEntry !== undefined &&
+        format >= FORMAT_WITH_DATABASES
+      ) {
+        this.#encoder.addWait(request.args, request.waits.inEntry);
+        (batch.waits ??= new EntryWaits(this.#store, this.#activity)).proposed(request);
+      } else if (request.kind === 'command') this.#encoder.addCommand(request.args, request.once);
       else if (request.kind === 'transaction')
         this.#encoder.addTransaction(request.calls, request.watches, request.once);
     }
@@ -605,6 +636,7 @@ export class Requests {
       } else return this.#runRead(request, store.time);
       return true;
     });
+    batch.waits?.end();
     store.endEntry();
   }
 
@@ -739,6 +771,8 @@ export class Requests {
     this.#answer(batch, (request) => {
       if (request.kind === 'transaction') activity.counts(EXEC);
       if (request.kind !== 'command') return run(request);
+      if (batch.waits !== null && request.waits?.inEntry !== undefined)
+        return batch.waits.run(request, request.waits.inEntry);
       activity.starts(request.command);
       const answered = run(request);
       if (answered) activity.ran(request.args, request.client);
@@ -760,7 +794,9 @@ export class Requests {
     this.#pendingBytes -= batch.bytes;
     const counts = new Map<Client, number>();
     for (const request of batch.requests) {
-      if (!write(request)) continue;
+      const isAnswered = write(request);
+      if (batch.waits !== null) this.#store.serveWaiting();
+      if (!isAnswered) continue;
       counts.set(request.client, (counts.get(request.client) ?? 0) + 1);
     }
     for (const [client, count] of counts) client.settled(count);

@@ -15,6 +15,7 @@
  * put         (kind 5) := key  expiresAt  value    a compressed one, see `types/compressed-string.ts`; 0 for no deadline
  * select      (kind 6) := database                of the operations behind it; an entry begins in database 0
  * databases   (kind 7) := count                   how many there are from now on
+ * wait        (kind 8) := count  key*  arguments   a blocking command, see `StateMachine.waitInEntry`
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -29,7 +30,7 @@
  * | 3 | kind 4 |
  * | 4 | kind 5, which only the library writes |
  * | 5 | users of sessions; named commands that only answer; names that are free again |
- * | 6 | kinds 6 and 7; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
+ * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  *
  * Commands that only answer are `MOVE` before version 6, or `PING` in a transaction. A name is free again
  * when its write was refused as "not run".
@@ -57,7 +58,16 @@ import { selectedCommand } from '../commands/databases.ts';
 
 const FORMAT_WITHOUT_NAMES = 1;
 const HEADER_BYTES = 1 + 8 + 4;
-const KIND = { command: 1, transaction: 2, expire: 3, evict: 4, put: 5, select: 6, databases: 7 } as const;
+const KIND = {
+  command: 1,
+  transaction: 2,
+  expire: 3,
+  evict: 4,
+  put: 5,
+  select: 6,
+  databases: 7,
+  wait: 8,
+} as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40 } as const;
 const KIND_BITS = 0x0f;
 /** Bits of a head that tell which name follows. */
@@ -77,6 +87,7 @@ export type Operation =
       readonly watches: readonly Watch[];
       readonly calls: readonly (readonly string[])[];
     }
+  | { readonly kind: 'wait'; readonly keys: readonly string[]; readonly args: readonly string[] }
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
@@ -158,6 +169,12 @@ export class BatchEncoder {
     for (const call of calls) if (all || changes(call, refusals)) count++;
     this.#writer.varint(count);
     for (const call of calls) if (all || changes(call, refusals)) writeArguments(this.#writer, call.args);
+  }
+
+  addWait(args: readonly string[], keys: readonly string[]): void {
+    invariant(this.format >= FORMAT_WITH_DATABASES, 'a wait in an entry of an older format');
+    this.#addKeys(KIND.wait, keys);
+    writeArguments(this.#writer, args);
   }
 
   /** Adds keys that have expired on the leader. Each node removes those that have expired there, too. */
@@ -257,13 +274,12 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
       return { kind: 'transaction', once, keepsReply: all, watches, calls };
     }
     case KIND.expire:
-    case KIND.evict: {
+    case KIND.evict:
       if (once !== null || all) break;
-      const keys: string[] = [];
-      for (let left = reader.count('the number of keys', 1); left > 0; left--)
-        keys.push(reader.string('a key'));
-      return { kind: head === KIND.expire ? 'expire' : 'evict', keys };
-    }
+      return { kind: head === KIND.expire ? 'expire' : 'evict', keys: readKeys(reader) };
+    case KIND.wait:
+      if (head !== KIND.wait || format < FORMAT_WITH_DATABASES) break;
+      return { kind: 'wait', keys: readKeys(reader), args: readArguments(reader) };
     case KIND.select:
       if (head !== KIND.select || format < FORMAT_WITH_DATABASES) break;
       return { kind: 'select', database: readDatabase(reader) };
@@ -280,6 +296,12 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
     }
   }
   return reader.fail(`operation ${head} is unknown, before or`);
+}
+
+function readKeys(reader: ByteReader): string[] {
+  const keys: string[] = [];
+  for (let left = reader.count('the number of keys', 1); left > 0; left--) keys.push(reader.string('a key'));
+  return keys;
 }
 
 /** Whether the call can change the state. `refusals`: whether refusals count. */

@@ -45,6 +45,7 @@ export class Databases implements Common {
   copiedBytes = 0;
   readonly usage: UsageClock = new UsageClock();
   listener: StoreListener | null = null;
+  waiting: Common['waiting'] = null;
   readonly layout: Layout;
   readonly timed: boolean;
   readonly unpacked: Unpacked | null;

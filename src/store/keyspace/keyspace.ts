@@ -45,6 +45,8 @@ export interface Common {
   readonly listener: StoreListener | null;
   /** Whether entries are {@link TimedEntry}. */
   readonly timed: boolean;
+  /** Blocking commands that wait inside the open entry, if any do. */
+  readonly waiting: { changed(key: string, database: number): void } | null;
   /** Null if no key is packed. */
   readonly unpacked: Unpacked | null;
 }
@@ -344,6 +346,7 @@ export class Keyspace {
 
   /** Reports a change: see `StoreListener.changed`. */
   changed(key: string, entry?: Entry | null): void {
+    this.#common.waiting?.changed(key, this.database);
     this.#common.listener?.changed(key, entry, this.database);
   }
 

@@ -1,0 +1,81 @@
+/**
+ * Blocking commands that wait inside one log entry. Each runs right behind the write that brings what it
+ * waits for, so no other command sees the element in between. The wait ends with the entry: who waits for
+ * longer is known to the leader alone, and no part of the state.
+ */
+import type { Call, DataCommand } from '../command.ts';
+import { forOneKey, groupOf } from '../commands/one-key.ts';
+import type { Databases } from '../keyspace/databases.ts';
+import type { CollectionType } from '../types/collection.ts';
+import { Stream } from '../types/stream.ts';
+import { ZERO_ID } from '../types/stream-id.ts';
+import { typeOf, type Value } from '../types/value.ts';
+
+const AWAITED: Readonly<Record<string, CollectionType>> = {
+  list: 'list',
+  'sorted-set': 'zset',
+  stream: 'stream',
+};
+
+/** The type that a blocking command waits for. */
+export function awaitedBy(command: DataCommand): CollectionType | undefined {
+  return AWAITED[command.group];
+}
+
+/** Whether the value is a stream with entries that the group has not read. */
+export function hasNews(value: Value, group: string): boolean {
+  if (!(value instanceof Stream)) return false;
+  const lastRead = value.group(group)?.lastId;
+  return lastRead !== undefined && lastRead < (value.last()?.id ?? ZERO_ID);
+}
+
+export interface WaitingCall extends Call {
+  readonly database: number;
+  readonly keys: readonly string[];
+  /** Runs the command with the arguments for one key. Called once at most. */
+  run(args: readonly string[]): void;
+}
+
+interface Line {
+  readonly database: number;
+  readonly key: string;
+  readonly calls: Set<WaitingCall>;
+}
+
+export class WaitingCalls {
+  /** By database and key. */
+  readonly #lines: (Map<string, Line> | undefined)[] = [];
+  /** In the order in which their keys have changed. */
+  readonly #ready = new Set<Line>();
+
+  add(call: WaitingCall): void {
+    const { database } = call;
+    const lines = (this.#lines[database] ??= new Map<string, Line>());
+    for (const key of call.keys) {
+      const line = lines.get(key) ?? { database, key, calls: new Set() };
+      lines.set(key, line);
+      line.calls.add(call);
+    }
+  }
+
+  changed(key: string, database: number): void {
+    const line = this.#lines[database]?.get(key);
+    if (line !== undefined) this.#ready.add(line);
+  }
+
+  /** Runs the calls that the changed keys have something for, and those that these bring something for. */
+  serve(databases: Databases, now: number): void {
+    if (this.#ready.size === 0) return;
+    for (const line of this.#ready) {
+      for (const call of line.calls) {
+        const value = databases.at(line.database).find(line.key, now)?.value;
+        if (value === undefined) break;
+        const group = groupOf(call.args);
+        if (group === null ? typeOf(value) !== awaitedBy(call.command) : !hasNews(value, group)) continue;
+        for (const key of call.keys) this.#lines[line.database]?.get(key)?.calls.delete(call);
+        call.run(forOneKey(call.args, line.key));
+      }
+      this.#ready.delete(line);
+    }
+  }
+}
