@@ -17,6 +17,8 @@ import { readExactly, type Storage, type StorageFile } from './storage.ts';
 
 /** Bytes per piece when a file is sent. */
 const PIECE_BYTES = 256 * 1024;
+/** A snapshot is synced as it grows, because syncs of the log would wait behind one large sync at its end. */
+const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 const NAME = /^snapshot-(\d{16})-([0-9a-f]{8})\.snap$/;
 
 /** Identifies a finished file. */
@@ -172,9 +174,13 @@ export class Snapshots {
       throw ioError('create', path, error);
     });
     const encoder = new SnapshotEncoder();
+    let synced = 0;
     const put = async (buffers: readonly Uint8Array[], offset: number): Promise<void> => {
       try {
         await this.#change(() => file.write(buffers, offset));
+        if (offset - synced < UNSYNCED_BYTES_MAX) return;
+        synced = offset;
+        await this.#change(() => file.sync());
       } catch (error) {
         throw ioError('write', path, error);
       }

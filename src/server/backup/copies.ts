@@ -145,7 +145,8 @@ export class Copies {
    */
   #shareOfRoom(frozen: Frozen): number {
     const { store, heap = heapNow } = this.#options;
-    const { bytes, aliveBytes } = heap();
+    const { bytes, aliveBytes: inHeap } = heap();
+    const aliveBytes = inHeap + store.packedBytes;
     const held = frozen.heldBytes();
     if (held > 0 && aliveBytes > bytes * ALIVE_SHARE_MAX) return Infinity;
     return held / Math.max(bytes * HELD_SHARE_MIN, bytes * ALIVE_MAX - Math.max(aliveBytes, store.bytes));

@@ -15,8 +15,14 @@ import type { SnapshotStatus } from '../status.ts';
 import type { DiskSpace } from './disk-space.ts';
 import { refuseTooMuch } from './too-much-data.ts';
 
-/** Bytes of a slice. At about 250 MB/s, encoding one holds the event loop for a millisecond. */
-const SLICE_BYTES = 256 * 1024;
+/** Bytes of a slice. At about 250 MB/s, encoding the smallest holds the event loop for a quarter of a ms. */
+const SLICE_BYTES_MIN = 64 * 1024;
+const SLICE_BYTES_MAX = 512 * 1024;
+/** A snapshot grows so much faster than the log, so that it ends before many of its keys have changed. */
+const LEAD = 3;
+/** While clients write, a slice is followed by a pause, unless old values take this share of the data. */
+const PAUSE_MS = 1;
+const HELD_SHARE_MAX = 1 / 16;
 /** Share of the entries between two snapshots that stays in the log, for members that were away shortly. */
 const KEPT_TAIL_SHARE = 0.5;
 
@@ -203,13 +209,18 @@ export class Snapshotter {
 
   /** Returns null when the snapshot was aborted. Removes an unfinished file. */
   async #write(state: AppliedState, taking: Taking): Promise<SnapshotMeta | null> {
-    const writer = await this.#options.wal.createSnapshot(state);
+    const { store, wal, clock } = this.#options;
+    const writer = await wal.createSnapshot(state);
     try {
-      while (!taking.aborted) {
-        const block = taking.encoder.next(SLICE_BYTES);
+      for (let logged = this.#bytesSince; !taking.aborted; ) {
+        const hurries = taking.encoder.heldBytes > store.bytes * HELD_SHARE_MAX;
+        const due = hurries ? Infinity : LEAD * (this.#bytesSince - logged);
+        logged = this.#bytesSince;
+        const block = taking.encoder.next(Math.min(Math.max(due, SLICE_BYTES_MIN), SLICE_BYTES_MAX));
         if (block === null) return await writer.finish();
         await writer.write(block);
-        await nextTurn(this.#options.clock);
+        if (due === 0 || due > SLICE_BYTES_MAX) await nextTurn(clock);
+        else await new Promise<void>((resolve) => clock.after(PAUSE_MS, resolve));
       }
     } catch (error) {
       await writer.abort();
