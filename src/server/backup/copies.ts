@@ -144,9 +144,8 @@ export class Copies {
    * evictions.
    */
   #shareOfRoom(frozen: Frozen): number {
-    const { store, heap = heapNow } = this.#options;
-    const { bytes, aliveBytes: inHeap } = heap();
-    const aliveBytes = inHeap + store.packedBytes;
+    const { store, heap = () => heapNow(store) } = this.#options;
+    const { bytes, aliveBytes } = heap();
     const held = frozen.heldBytes();
     if (held > 0 && aliveBytes > bytes * ALIVE_SHARE_MAX) return Infinity;
     return held / Math.max(bytes * HELD_SHARE_MIN, bytes * ALIVE_MAX - Math.max(aliveBytes, store.bytes));
@@ -187,8 +186,8 @@ export class Copies {
   }
 }
 
-function heapNow(): { bytes: number; aliveBytes: number } {
-  return { bytes: heapBytes(), aliveBytes: lastCollected().aliveBytes };
+function heapNow(store: StateMachine): { bytes: number; aliveBytes: number } {
+  return { bytes: heapBytes(), aliveBytes: lastCollected().aliveBytes + store.packedBytes };
 }
 
 /** The course of one copy, by the monotonic clock. */
