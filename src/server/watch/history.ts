@@ -9,6 +9,7 @@
 import type { Entry } from '../../store/keyspace/entry.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
+import { AppendedString } from '../../store/types/appended-string.ts';
 import { typeOf } from '../../store/types/value.ts';
 import { TextRing } from './text-ring.ts';
 
@@ -67,7 +68,7 @@ export class History {
   changed(key: string, entry: Readonly<Entry> | null | undefined, database: number): void {
     if (entry === null) this.#add('delete', key, null, database);
     else if (entry !== undefined) {
-      const { value } = entry;
+      const value = entry.value instanceof AppendedString ? entry.value.linked : entry.value;
       const shown = typeof value === 'string' && value.length <= SHOWN_BYTES_MAX ? value : null;
       this.#add(typeOf(value), key, shown, database);
     }

@@ -11,13 +11,15 @@ import {
   refuse,
 } from '../errors.ts';
 import { parsePositiveDeadline, TIME_OPTIONS, type TimeUnit } from './expire-time.ts';
+import { AppendedString, PIECE_BYTES } from '../types/appended-string.ts';
+import { Bytes } from '../types/bytes.ts';
 import { editString } from './in-place.ts';
 import { addIntegers, clampInteger, type Integer, negateInteger, parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { addLongDoubles, parseLongDouble } from '../base/long-double.ts';
 import { keyReference, type KeyReference, keysAt, keysCountedAt } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
-import { append, isString, MAX_STRING_BYTES, plainOf, type StringValue, textOf } from '../types/value.ts';
+import { append, isString, MAX_STRING_BYTES, type StringValue, textOf } from '../types/value.ts';
 import { ALL_KEYS, KEY_VALUE_PAIRS, NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { FORMAT_WITH_DATABASES, hasNewOptions } from '../entry-format.ts';
@@ -300,11 +302,17 @@ const runMSetEx: Run = (context, args, reply) => {
 // --- Parts of a string -------------------------------------------------------------------------------------
 
 /**
- * Up to this length, appended text is joined to the value. The next read of a joined string, also for a
+ * Up to this length, appended text is joined to the value. The next read of the whole string, also for a
  * snapshot, puts it together in one piece. That can take long (512 MB: 0.3 s), so longer values are written
  * in place instead.
  */
 const JOINED_BYTES_MAX = 1024 * 1024;
+
+function joined(value: StringValue, suffix: string): StringValue {
+  if (value instanceof AppendedString) return value.concat(suffix);
+  const text = textOf(value);
+  return text.length < PIECE_BYTES ? append(text, suffix) : new AppendedString(text).concat(suffix);
+}
 
 const runAppend: Run = (context, args, reply) => {
   const [, key = '', suffix = ''] = args;
@@ -316,12 +324,12 @@ const runAppend: Run = (context, args, reply) => {
     return;
   }
   if (!isString(entry.value)) refuse(WRONG_TYPE);
-  const value = plainOf(entry.value);
+  const { value } = entry;
   const length = value.length + suffix.length;
   if (length > MAX_STRING_BYTES) refuse(STRING_TOO_LONG);
-  if (typeof value === 'string' && length <= JOINED_BYTES_MAX)
-    context.keyspace.replace(key, entry, append(value, suffix));
-  else editString(context, key, entry, (bytes) => bytes.write(value.length, suffix));
+  if (value instanceof Bytes || length > JOINED_BYTES_MAX)
+    editString(context, key, entry, (bytes) => bytes.write(value.length, suffix));
+  else context.keyspace.replace(key, entry, joined(value, suffix));
   context.notify('$', 'append', key);
   reply.integer(length);
 };

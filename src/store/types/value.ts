@@ -1,5 +1,6 @@
 import type { Collection, CollectionType } from './collection.ts';
 import { invariant } from '../base/invariant.ts';
+import { AppendedString } from './appended-string.ts';
 import { Bytes } from './bytes.ts';
 import { CompressedString } from './compressed-string.ts';
 
@@ -17,7 +18,7 @@ export type Value = string | Collection;
  * middle of it (see `in-place.ts`), and stays so until it is overwritten. In a store of the library a string
  * may be compressed. All have `length` and `slice`.
  */
-export type StringValue = PlainString | CompressedString;
+export type StringValue = PlainString | AppendedString | CompressedString;
 
 /** A string with access to single bytes. */
 export type PlainString = string | Bytes;
@@ -29,12 +30,17 @@ export function typeOf(value: Value): CollectionType {
 
 /** Whether string commands may use the value. Otherwise they refuse it with WRONGTYPE. */
 export function isString(value: Value): value is StringValue {
-  return typeof value === 'string' || value instanceof Bytes || value instanceof CompressedString;
+  return (
+    typeof value === 'string' ||
+    value instanceof Bytes ||
+    value instanceof AppendedString ||
+    value instanceof CompressedString
+  );
 }
 
-/** Decompresses a compressed string. Takes O(length) each time, so a command should call this once. */
+/** Joins or decompresses a string. May take O(length) each time, so a command should call this once. */
 export function plainOf(value: StringValue): PlainString {
-  return value instanceof CompressedString ? value.toString() : value;
+  return typeof value === 'string' || value instanceof Bytes ? value : value.toString();
 }
 
 /** The whole string. O(length) for in-place and compressed strings. */
@@ -58,7 +64,8 @@ export function bytesOf(key: string, value: Value): number {
 
 /** Returns the present value, which stays the same while the key goes on changing. O(1). */
 export function forkOf(value: Value): Value {
-  return typeof value === 'string' ? value : value.fork();
+  if (typeof value === 'string') return value;
+  return value instanceof AppendedString ? value.toString() : value.fork();
 }
 
 /** From this length on, a piece is worth the memory of the node with which V8 links it. */
