@@ -1,5 +1,6 @@
 /** Functions, beyond the comparison with Redis: same results everywhere, limits, what calls leave behind. */
 import { expect, test } from 'vitest';
+import { functionIndex } from '../scripts/function-index.ts';
 import { Harness, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
 const COUNTER = `#!lua name=counter
@@ -97,4 +98,29 @@ test('a dump brings all libraries back, and a collision changes nothing', () => 
     'ERR DUMP payload version or checksum are wrong',
   );
   expect(harness.follower().digest()).toBe(harness.store.digest());
+});
+
+test('the index follows each change, and equals one that is made anew', () => {
+  const code = (library: string, name: string) =>
+    `#!lua name=${library}\nredis.register_function('${name}', function() return '${library}' end)`;
+  const swapped = new Harness();
+  swapped.run('FUNCTION', 'LOAD', code('a', 'two'));
+  swapped.run('FUNCTION', 'LOAD', code('b', 'one'));
+  const harness = new Harness();
+  const index = functionIndex(harness.store.meta);
+  for (const change of [
+    ['LOAD', code('a', 'one')],
+    ['LOAD', code('b', 'two')],
+    ['RESTORE', swapped.run('FUNCTION', 'DUMP') as string, 'REPLACE'],
+    ['LOAD', 'REPLACE', code('a', 'Three')],
+    ['DELETE', 'a'],
+    ['LOAD', code('c', 'three')],
+    ['FLUSH'],
+  ]) {
+    expect(harness.run('FUNCTION', ...change)).not.toBeInstanceOf(Error);
+    expect(functionIndex(harness.store.meta)).toBe(index);
+    const fresh = functionIndex(restored(snapshotOf(harness.store)).meta);
+    expect(index).toEqual(fresh);
+    expect([...index.libraries.keys()]).toEqual([...fresh.libraries.keys()]);
+  }
 });

@@ -8,7 +8,13 @@ import type { Context } from '../context.ts';
 import type { CommandFinder } from '../scripts/calls.ts';
 import { engine, type LoadedLibrary, type Prepared } from '../scripts/engine.ts';
 import { dumpLibraries, readLibraries } from '../scripts/function-dump.ts';
-import { functionIndex, functionsOf, type Library, loadLibrary } from '../scripts/function-index.ts';
+import {
+  FunctionIndex,
+  functionIndex,
+  type Library,
+  loadLibrary,
+  setLibrary,
+} from '../scripts/function-index.ts';
 import { codeFor, readCounts, runFor } from '../scripts/run.ts';
 import { OptionReader } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
@@ -41,16 +47,15 @@ function runFcall(finder: CommandFinder, readOnly: boolean): Run {
 
 /** Adds a library. `replace`: may take the place of one with the same name. */
 function addLibrary(context: Context, text: string, replace: boolean): Library {
-  const { libraries } = functionIndex(context.meta);
+  const index = functionIndex(context.meta);
+  const { libraries } = index;
   const library = loadLibraryUnless(context, text, replace ? null : libraries);
-  const others = [...libraries.values()].filter(({ name }) => name !== library.name);
-  const taken = functionsOf(others);
-  const twice = library.functions.find(({ name }) => taken.has(name.toLowerCase()));
+  const twice = index.taken(library);
   if (twice !== undefined) refuse(`ERR Function ${twice.name} already exists`);
-  const bytes = others.reduce((sum, other) => sum + other.text.length, library.text.length);
+  const bytes = index.bytes + text.length - (libraries.get(library.name)?.text.length ?? 0);
   if (bytes > LIBRARIES_BYTES_MAX)
     refuse(`ERR all libraries together may have ${LIBRARIES_BYTES_MAX} bytes; delete one first`);
-  store(context, library);
+  setLibrary(context, library.name, library);
   return library;
 }
 
@@ -68,12 +73,8 @@ function loadLibraryUnless(
   return typeof library === 'string' ? refuse(library) : library;
 }
 
-function store(context: Context, library: Library): void {
-  context.setMeta('libraries', library.name, library.text);
-}
-
 function clear(context: Context): void {
-  for (const name of context.meta.entries('libraries').keys()) context.setMeta('libraries', name, null);
+  for (const name of context.meta.entries('libraries').keys()) setLibrary(context, name, null);
 }
 
 const runLoad: Run = (context, args, reply) => {
@@ -86,7 +87,7 @@ const runLoad: Run = (context, args, reply) => {
 const runDelete: Run = (context, args, reply) => {
   const [, , name = ''] = args;
   if (context.meta.get('libraries', name) === undefined) refuse('ERR Library not found');
-  context.setMeta('libraries', name, null);
+  setLibrary(context, name, null);
   reply.ok();
 };
 
@@ -184,19 +185,18 @@ const runRestore: Run = (context, args, reply) => {
   const error = collision(context, restored, chosen);
   if (error !== null) refuse(error);
   if (chosen === 'flush') clear(context);
-  for (const library of restored.values()) store(context, library);
+  for (const [name, library] of restored.libraries) setLibrary(context, name, library);
   reply.ok();
 };
 
 /** Loads the libraries of a payload. Refuses with the error of the first that fails. */
-function restoredLibraries(context: Context, payload: string): Map<string, Library> {
+function restoredLibraries(context: Context, payload: string): FunctionIndex {
   const texts = readLibraries(payload, context.format);
   if (typeof texts === 'string') refuse(texts);
-  const restored = new Map<string, Library>();
+  const restored = new FunctionIndex();
   for (const text of texts) {
-    const library = loadLibraryUnless(context, text, restored);
-    const taken = functionsOf(restored.values());
-    const twice = library.functions.find(({ name }) => taken.has(name.toLowerCase()));
+    const library = loadLibraryUnless(context, text, restored.libraries);
+    const twice = restored.taken(library);
     if (twice !== undefined) refuse(`ERR Function ${twice.name} already exists`);
     restored.set(library.name, library);
   }
@@ -204,18 +204,17 @@ function restoredLibraries(context: Context, payload: string): Map<string, Libra
 }
 
 /** Returns the error that keeps libraries from being restored; null if there is none. */
-function collision(context: Context, restored: ReadonlyMap<string, Library>, policy: string): string | null {
-  const { libraries } = functionIndex(context.meta);
-  const kept = policy === 'flush' ? [] : [...libraries.values()];
-  const there = kept.find(({ name }) => restored.has(name));
+function collision(context: Context, restored: FunctionIndex, policy: string): string | null {
+  const kept = policy === 'flush' ? new FunctionIndex() : functionIndex(context.meta);
+  const replaced = [...kept.libraries.values()].filter(({ name }) => restored.libraries.has(name));
+  const [there] = replaced;
   if (policy === 'append' && there !== undefined) return `ERR Library ${there.name} already exists`;
-  const others = kept.filter(({ name }) => !restored.has(name));
-  const taken = functionsOf(others);
-  for (const name of functionsOf(restored.values()).keys()) {
-    const other = taken.get(name);
-    if (other !== undefined) return `ERR Function ${other.found.name} already exists`;
+  for (const { name } of [...restored.libraries.values()].flatMap(({ functions }) => functions)) {
+    const other = kept.functions.get(name.toLowerCase());
+    if (other !== undefined && !restored.libraries.has(other.library.name))
+      return `ERR Function ${other.found.name} already exists`;
   }
-  const bytes = [...others, ...restored.values()].reduce((sum, { text }) => sum + text.length, 0);
+  const bytes = replaced.reduce((sum, { text }) => sum - text.length, kept.bytes + restored.bytes);
   if (bytes <= LIBRARIES_BYTES_MAX) return null;
   return `ERR all libraries together may have ${LIBRARIES_BYTES_MAX} bytes`;
 }
