@@ -41,22 +41,29 @@ function series(terms: readonly DoubleDouble[], square: DoubleDouble): DoubleDou
   let tail = 0;
   for (let at = TERMS - 1; at >= EXACT_TERMS; at--)
     tail = tail * square.high + (terms[at] as DoubleDouble).high;
-  let sum: DoubleDouble = { high: tail, low: 0 };
-  for (let at = EXACT_TERMS - 1; at >= 0; at--) sum = add(multiply(sum, square), terms[at] as DoubleDouble);
-  return sum;
+  // Two numbers, because V8 allocates an object that is carried from one round of a loop to the next.
+  let high = tail;
+  let low = 0;
+  for (let at = EXACT_TERMS - 1; at >= 0; at--)
+    ({ high, low } = add(multiply({ high, low }, square), terms[at] as DoubleDouble));
+  return { high, low };
 }
 
 /** The sine of `x` + `quarters` × π/2, for an `x` of a few turns at most. */
 function turnedSine(x: number, quarters: number): DoubleDouble {
   const turns = Math.round(x / HALF_PI.high);
-  // The rest is at most π/4.
-  let rest = add({ high: x, low: 0 }, negate(productOf(turns, HALF_PI.high)));
-  rest = add(rest, negate(productOf(turns, HALF_PI.low)));
-  rest = add(rest, { high: -turns * HALF_PI_REST, low: 0 });
+  const rest = turns === 0 ? { high: x + 0, low: 0 } : withoutTurns(x, turns);
   const square = multiply(rest, rest);
   const quadrant = (turns + quarters) & 3;
   const value = quadrant % 2 === 0 ? multiply(rest, series(SINE, square)) : series(COSINE, square);
   return quadrant < 2 ? value : negate(value);
+}
+
+/** `x` - `turns` × π/2, which is at most π/4. */
+function withoutTurns(x: number, turns: number): DoubleDouble {
+  let rest = add({ high: x, low: 0 }, negate(productOf(turns, HALF_PI.high)));
+  rest = add(rest, negate(productOf(turns, HALF_PI.low)));
+  return add(rest, { high: -turns * HALF_PI_REST, low: 0 });
 }
 
 export function sine(x: number): number {
@@ -88,6 +95,18 @@ function arc(x: DoubleDouble): DoubleDouble {
     angle += (high - roughly(SINE, angle) * angle) / roughly(COSINE, angle);
   const missing = add(x, negate(turnedSine(angle, 0))).high;
   return sumOf(angle, missing / roughly(COSINE, angle));
+}
+
+/** The sine of -π to π, to 15 digits. */
+export function roughSine(x: number): number {
+  const size = Math.abs(x);
+  const angle = size <= HALF_PI.high ? x : Math.sign(x) * (Math.PI - size + 2 * HALF_PI.low);
+  return angle * roughly(SINE, angle);
+}
+
+/** The cosine of -π/2 to π/2, to 15 decimal places. */
+export function roughCosine(x: number): number {
+  return roughly(COSINE, x);
 }
 
 /** Sums a series in doubles. */

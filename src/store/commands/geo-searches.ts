@@ -277,7 +277,7 @@ function runSearch(form: Form): Run {
       const unit = query.size?.unit ?? 1;
       const members = found.map(({ member: { name, score }, distance }) => ({
         name,
-        score: storesDistances ? distance / unit : score,
+        score: storesDistances ? distance.metres / unit : score,
       }));
       reply.integer(storeMembers(context, target, members, event));
     }
@@ -296,8 +296,8 @@ function find(set: SortedSet, { middle, size, order, any, count }: Query): Found
   const found = search(set, shape, any ? count : 0);
   // A count without an order asks for the nearest members.
   const sorted = order ?? (count > 0 && !any ? 'ascending' : null);
-  if (sorted === 'ascending') found.sort((a, b) => a.distance - b.distance);
-  else if (sorted === 'descending') found.sort((a, b) => b.distance - a.distance);
+  if (sorted === 'ascending') found.sort((a, b) => a.distance.compare(b.distance));
+  else if (sorted === 'descending') found.sort((a, b) => b.distance.compare(a.distance));
   return count > 0 ? found.slice(0, count) : found;
 }
 
@@ -309,7 +309,7 @@ function writeFound(found: readonly Found[], query: Query, reply: ReplyWriter): 
   for (const { member, place, distance } of found) {
     if (extras > 0) reply.array(1 + extras);
     reply.bulk(member.name);
-    if (withDistance) writeDistance(distance / unit, reply);
+    if (withDistance) writeDistance(distance.metres / unit, reply);
     if (withHash) reply.integer(Number.isSafeInteger(member.score) ? member.score : wholeOf(member.score));
     if (withPlace) writePlace(place, reply);
   }

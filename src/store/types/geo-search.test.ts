@@ -68,7 +68,8 @@ test('nobody is found twice, wherever the middle is and however far it reaches',
       (members, middle, radius) => {
         const found = search(setOf(members), { kind: 'circle', middle, radius, unit: 1000 }, 0);
         expect(new Set(names(found)).size).toBe(found.length);
-        for (const { place: where, distance } of found) expect(distanceBetween(middle, where)).toBe(distance);
+        for (const { place: where, distance } of found)
+          expect(distanceBetween(middle, where)).toBe(distance.metres);
       },
     ),
   );

@@ -12,7 +12,6 @@ import {
   type Cell,
   cellOf,
   degrees,
-  distanceBetween,
   EARTH_RADIUS,
   neighbour,
   type Place,
@@ -23,6 +22,7 @@ import {
 } from './geohash.ts';
 import { cosine } from '../base/trigonometry.ts';
 import type { Member, SortedSet } from './sorted-set.ts';
+import { Distance, lengthOf } from './geo-distances.ts';
 import { encloses, type Polygon } from './geo-polygon.ts';
 
 /** The area to search. `unit`: metres per unit. */
@@ -41,8 +41,8 @@ export type Shape =
 export interface Found {
   readonly member: Member;
   readonly place: Place;
-  /** Distance from the middle in metres. */
-  readonly distance: number;
+  /** Distance from the middle. */
+  readonly distance: Distance;
 }
 
 /**
@@ -51,6 +51,7 @@ export interface Found {
 export function search(set: SortedSet, shape: Shape, limit: number): Found[] {
   const found: Found[] = [];
   const full = (): boolean => limit > 0 && found.length >= limit;
+  const isInside = insideOf(shape);
   let last: Cell | null = null;
   for (const [at, cell] of cellsOf(shape).entries()) {
     if (cell === null) continue;
@@ -61,8 +62,8 @@ export function search(set: SortedSet, shape: Shape, limit: number): Found[] {
     const ranks = set.ranksByScore({ min, minExcluded: false, max, maxExcluded: true });
     set.visit(ranks, (member) => {
       const place = placeOf(member.score);
-      const distance = distanceWithin(shape, place);
-      if (distance !== null) found.push({ member, place, distance });
+      const distance = new Distance(shape.middle, place);
+      if (isInside(place, distance)) found.push({ member, place, distance });
       return !full();
     });
     if (at > 0) last = cell;
@@ -70,19 +71,23 @@ export function search(set: SortedSet, shape: Shape, limit: number): Found[] {
   return found;
 }
 
-/** The distance of the place from the middle. Null if the place is outside the shape. */
-function distanceWithin(shape: Shape, place: Place): number | null {
+/** Returns a test of whether a place, at this distance from the middle, is inside the shape. */
+function insideOf(shape: Shape): (place: Place, distance: Distance) => boolean {
   const { middle, unit } = shape;
-  if (shape.kind === 'polygon') return encloses(shape, place) ? distanceBetween(middle, place) : null;
+  if (shape.kind === 'polygon') return (place) => encloses(shape, place);
   if (shape.kind === 'circle') {
-    const distance = distanceBetween(middle, place);
-    return distance > shape.radius * unit ? null : distance;
+    const radius = lengthOf(shape.radius * unit);
+    // A distance of NaN is inside.
+    return (_place, distance) => !(distance.compare(radius) > 0);
   }
+  const across = lengthOf((shape.width * unit) / 2);
+  const along = lengthOf((shape.height * unit) / 2);
   // Measured along the parallel of the place, then along its meridian.
-  const across = distanceBetween(place, { longitude: middle.longitude, latitude: place.latitude });
-  if (across > (shape.width * unit) / 2) return null;
-  const along = distanceBetween(place, { longitude: place.longitude, latitude: middle.latitude });
-  return along > (shape.height * unit) / 2 ? null : distanceBetween(middle, place);
+  return (place) =>
+    !(
+      new Distance(place, { longitude: middle.longitude, latitude: place.latitude }).compare(across) > 0 ||
+      new Distance(place, { longitude: place.longitude, latitude: middle.latitude }).compare(along) > 0
+    );
 }
 
 // --- Cells -------------------------------------------------------------------------------------------------

@@ -76,9 +76,10 @@ export function neighbour({ row, column, step }: Cell, north: number, east: numb
 }
 
 export function areaOf({ row, column, step }: Cell): Area {
-  const size = 2 ** step;
+  const size = 1 << step;
   // Redis stores rows and columns in 32 bits.
-  const [nextRow, nextColumn] = [(row + 1) % 2 ** 32, (column + 1) % 2 ** 32];
+  const nextRow = (row + 1) >>> 0;
+  const nextColumn = (column + 1) >>> 0;
   return {
     west: -LONGITUDE_MAX + (column / size) * (2 * LONGITUDE_MAX),
     east: -LONGITUDE_MAX + (nextColumn / size) * (2 * LONGITUDE_MAX),
@@ -120,7 +121,7 @@ function clamp(value: number, max: number): number {
 function wordsOf(score: number): readonly [low: number, high: number] {
   if (score >= 0 && score < 2 ** 64) {
     const whole = Math.floor(score);
-    return [(whole % 2 ** 32) >>> 0, Math.floor(whole / 2 ** 32)];
+    return [whole >>> 0, Math.floor(whole / 2 ** 32)];
   }
   if (score >= 2 ** 64) return [0, 0];
   if (score < -(2 ** 63)) return [0, 0x8000_0000];

@@ -1,0 +1,55 @@
+/**
+ * Compares distances without computing them. An exact distance costs five correctly rounded functions, while
+ * its haversine, which grows with the distance, is estimated in plain doubles. Estimates decide only where
+ * they are clearly apart, so every answer is that of {@link distanceBetween}.
+ */
+import { roughCosine, roughSine } from '../base/trigonometry.ts';
+import { distanceBetween, EARTH_RADIUS, isOnMap, type Place, radians } from './geohash.ts';
+
+/** Factor by which estimates must differ. Their relative error is below 10^-13. */
+const CLEARLY = 1 + 1e-9;
+
+export class Distance {
+  /** The estimate; NaN where there is none. */
+  readonly haversine: number;
+  readonly #one: Place;
+  readonly #other: Place;
+  #metres: number | null = null;
+
+  constructor(one: Place, other: Place) {
+    this.#one = one;
+    this.#other = other;
+    this.haversine = estimate(one, other);
+  }
+
+  get metres(): number {
+    return (this.#metres ??= distanceBetween(this.#one, this.#other));
+  }
+
+  /** Returns a number with the sign of the difference in metres. */
+  compare(other: Length): number {
+    if (this.haversine > other.haversine * CLEARLY) return 1;
+    if (other.haversine > this.haversine * CLEARLY) return -1;
+    return this.metres - other.metres;
+  }
+}
+
+export type Length = Pick<Distance, 'metres' | 'haversine'>;
+
+/** `metres`: not negative. */
+export function lengthOf(metres: number): Length {
+  const sine = roughSine(Math.min(metres / (2 * EARTH_RADIUS), Math.PI / 2));
+  return { metres, haversine: sine * sine };
+}
+
+function estimate(one: Place, other: Place): number {
+  // The middle of a polygon may be at a pole, where the rough cosine has few correct digits.
+  if (!isOnMap(one) || !isOnMap(other)) return NaN;
+  const latitude = radians(one.latitude);
+  const otherLatitude = radians(other.latitude);
+  const u = roughSine((otherLatitude - latitude) / 2);
+  const v = roughSine((radians(other.longitude) - radians(one.longitude)) / 2);
+  const haversine = u * u + roughCosine(latitude) * roughCosine(otherLatitude) * v * v;
+  // Between antipodes the exact distance may be NaN.
+  return haversine * CLEARLY < 1 ? haversine : NaN;
+}
