@@ -5,15 +5,14 @@
 import { type Entry, isPlain } from '../store/keyspace/entry.ts';
 import { isExpired } from '../store/keyspace/keyspace.ts';
 import type { StateMachine } from '../store/state-machine.ts';
+import { SHARD_COUNT } from '../store/keyspace/entry-table.ts';
+import { orderByBytes } from '../store/base/sort-by-bytes.ts';
 import { Tree } from '../store/base/tree.ts';
 import { isString, type Value } from '../store/types/value.ts';
 import type { Range, RangeOptions } from './views/range.ts';
 
-/** If more than this share of the keys has changed, building a new index is cheaper. */
-const CHANGED_SHARE_MAX = 0.25;
-const CHANGED_MIN = 1024;
-/** Far below the 2^24 keys that a `Set` can hold. */
-const CHANGED_MAX = 2 ** 22;
+/** Created and deleted keys that are moved into place together. */
+const CHANGED_KEYS_MAX = 1024;
 /** Number of keys that a sorted iteration reads from the index at once. */
 const KEYS_AT_ONCE = 64;
 
@@ -27,8 +26,10 @@ export interface Visited {
 
 /**
  * An index of entries, sorted by the bytes of their keys. The first scan builds the index. From then on,
- * created and deleted keys are noted, and the next scan moves them into place. So a store without scans pays
- * nothing. A scan reads a fork of the index, which writes do not change. The index holds the entries
+ * created and deleted keys are noted, and moved into place some at a time. The index is dropped after more
+ * such changes without a scan than it had keys. So a store without scans pays nothing.
+ *
+ * A scan reads a fork of the index, which writes do not change. The index holds the entries
  * themselves, because looking them up by key, at random places in memory, would be most of the cost of a
  * scan.
  */
@@ -41,6 +42,8 @@ export class KeyIndex {
    * of the store.
    */
   #changes = 0;
+  /** The value of `#changes` beyond which the index is dropped. */
+  #keptUntil = 0;
 
   constructor(machine: StateMachine) {
     this.#machine = machine;
@@ -53,11 +56,9 @@ export class KeyIndex {
   changed(key: string): void {
     this.#changes++;
     if (this.#keys === null) return;
+    if (this.#changed.size === CHANGED_KEYS_MAX) this.#follow(this.#keys);
     this.#changed.add(key);
-    if (
-      this.#changed.size > Math.max(CHANGED_MIN, Math.min(CHANGED_MAX, CHANGED_SHARE_MAX * this.#keys.size))
-    )
-      this.forget();
+    if (this.#changes > this.#keptUntil) this.forget();
   }
 
   /** Drops the index after all keys have changed. */
@@ -93,22 +94,28 @@ export class KeyIndex {
 
   /** Returns the entries of all current keys in order. */
   #read(): Tree<Readonly<Entry>> {
-    if (this.#keys === null) {
-      this.#changed.clear();
-      this.#keys = new Tree(byKey);
-      for (const key of allKeys(this.#machine).sort(byBytes)) {
-        const entry = this.#machine.stored(key);
-        if (entry !== undefined) this.#keys.push(entry);
-      }
-    }
+    this.#keys ??= this.#build();
+    this.#follow(this.#keys);
+    this.#keptUntil = this.#changes + Math.max(CHANGED_KEYS_MAX, this.#keys.size);
+    return this.#keys.fork();
+  }
+
+  #build(): Tree<Readonly<Entry>> {
+    const entries: Readonly<Entry>[] = [];
+    for (let shard = 0; shard < SHARD_COUNT; shard++)
+      for (const entry of this.#machine.entriesOf(shard)) entries.push(entry);
+    const keys = new Tree(byKey);
+    for (const at of orderByBytes(entries.map(({ key }) => key))) keys.push(entries[at] as Entry);
+    return keys;
+  }
+
+  #follow(keys: Tree<Readonly<Entry>>): void {
     for (const key of this.#changed) {
       const entry = this.#machine.stored(key);
-      const rank = rankOf(this.#keys, key);
-      if (entry !== undefined) this.#keys.put(entry);
-      else if (this.#keys.at(rank)?.key === key) this.#keys.deleteAt(rank);
+      if (entry !== undefined) keys.put(entry);
+      else keys.delete({ key } as Entry);
     }
     this.#changed.clear();
-    return this.#keys.fork();
   }
 }
 
@@ -161,11 +168,6 @@ function rankOf(keys: Tree<Readonly<Entry>>, key: string): number {
 }
 
 function byKey(one: Readonly<Entry>, other: Readonly<Entry>): number {
-  return byBytes(one.key, other.key);
-}
-
-/** Compares byte strings by their bytes. */
-function byBytes(a: string, b: string): number {
-  if (a === b) return 0;
-  return a < b ? -1 : 1;
+  if (one.key === other.key) return 0;
+  return one.key < other.key ? -1 : 1;
 }

@@ -145,3 +145,15 @@ test('what other libraries take is refused, not ignored', async () => {
     refused('read first'),
   );
 });
+
+test.each([1200, 2500])('a sorted scan is right after %d keys of 3000 were renamed', async (count) => {
+  const store = await opened();
+  const keys = Array.from({ length: 3000 }, (_, at) => `key:${at}`);
+  for (const key of keys) await store.set(key, '');
+  expect([...store.keys({ sorted: true })]).toEqual(keys.toSorted());
+  for (const key of keys.splice(0, count)) {
+    await store.execute(['RENAME', key, `${key}:new`]);
+    keys.push(`${key}:new`);
+  }
+  expect([...store.keys({ sorted: true })]).toEqual(keys.toSorted());
+});
