@@ -124,3 +124,10 @@ test('a text of a million digits that is no number is found out in one go', () =
     expect(parseDouble(text)).toBeUndefined();
   expect(parseDouble(`0.${digits}`)).toBe(1 / 9);
 });
+
+test('digits with and without a point are rounded as JavaScript rounds them', () => {
+  fc.assert(
+    fc.property(fc.stringMatching(/^\d{1,10}\.?\d{0,10}$/), (text) => parseDouble(text) === Number(text)),
+    { numRuns: 3000 },
+  );
+});

@@ -11,6 +11,8 @@ const INFINITY = /^([+-]?)inf(?:inity)?$/i;
 /** Matches a number that has no digit but 0 before its exponent. */
 const ZERO = /^[+-]?(?:0x)?[0.]+(?:[ep].*)?$/i;
 
+/** Every integer of so many decimal digits is a double. */
+const EXACT_DIGITS_MAX = 15;
 /** Hexadecimal digits that decide the rounding. Later ones count only as zero or not zero. */
 const DIGITS_MAX = 16;
 /** Bits of a double's mantissa, and the power of two of the last bit of the smallest double. */
@@ -23,6 +25,8 @@ const EXPONENT_MAX = 1023;
  * double would hold only an infinity or 0.
  */
 export function parseDouble(text: string): number | undefined {
+  const plain = readPlain(text);
+  if (plain !== undefined) return plain;
   const value = read(text);
   if (value === 0) return ZERO.test(text) ? value : undefined;
   if (value === Infinity || value === -Infinity) return INFINITY.test(text) ? value : undefined;
@@ -62,6 +66,26 @@ export function fixedText(value: number, decimals: number): string {
     if (Number(exact.at(-2)) % 2 === 0) return exact.slice(0, -1);
   }
   return value.toFixed(decimals);
+}
+
+/**
+ * Reads a few digits with or without a point; undefined for anything else. The digits and the power of ten
+ * are exact doubles, so their quotient is correctly rounded.
+ */
+function readPlain(text: string): number | undefined {
+  const { length } = text;
+  if (length === 0 || length > EXACT_DIGITS_MAX) return undefined;
+  let digits = 0;
+  let scale = 0;
+  for (let at = 0; at < length; at++) {
+    const code = text.charCodeAt(at);
+    if (code >= 0x30 && code <= 0x39) {
+      digits = digits * 10 + (code - 0x30);
+      scale *= 10;
+    } else if (code === 0x2e && scale === 0 && at > 0) scale = 1;
+    else return undefined;
+  }
+  return scale === 0 ? digits : digits / scale;
 }
 
 function read(text: string): number | undefined {

@@ -153,3 +153,21 @@ test.each([
   for (let at = 0; at < 10_000; at++) tree.put(at);
   expect(tree.slice()).toEqual(Array.from({ length: 10_000 }, (_, at) => at));
 });
+
+test.each([
+  ['even', (value: number): number => value],
+  ['skewed', (value: number): number => 1.05 ** value],
+  ['repeated', (value: number): number => Math.floor(value / 150) || -Infinity],
+])('%s keys lead to every element of three levels and of a fork', (_what, keyOf) => {
+  const tree = new Tree<number>((a, b) => a - b, keyOf);
+  const all = Array.from({ length: 20_011 }, (_, at) => at);
+  const shuffled = all.map((at) => (at * 7919 + 5000) % all.length);
+  for (const value of shuffled) tree.put(value);
+  const fork = tree.fork();
+  tree.deleteRange(3000, 9000);
+  for (const value of shuffled) if (value % 5 !== 0) tree.delete(value);
+  expect(tree.slice()).toEqual(all.toSpliced(3000, 6000).filter((value) => value % 5 === 0));
+  for (const value of shuffled) tree.put(value);
+  for (const each of [tree, fork])
+    expect(all.filter((at) => each.get(at) !== at || each.rank(at) !== at || each.at(at) !== at)).toEqual([]);
+});

@@ -8,8 +8,12 @@
  * copied first, from the root down to the place of the change. So a snapshot keeps a value as it was while
  * the value goes on changing.
  *
- * The part of an element that decides its order must never change. In a tree with forks no part may change:
- * replace the element, or the forks see the change, too.
+ * **Keys.** A look at an element is likely to miss the cache. If the order begins with a number, the key,
+ * branches hold those numbers themselves, and a search in a leaf begins where evenly spread keys would put
+ * it.
+ *
+ * The part of an element that decides its order must not change while the tree holds it. Of an element that a
+ * fork holds, no part may change: replace the element, or the forks see the change, too.
  */
 import { invariant } from './invariant.ts';
 
@@ -17,6 +21,14 @@ import { invariant } from './invariant.ts';
 const FANOUT = 64;
 /** Two neighbours with no more than this together are merged. */
 const MERGED_MAX = 48;
+/** Neighbours of a guessed place that a search tries before it halves the rest. */
+const GUESSES_MAX = 8;
+
+/**
+ * The way to the place that was sought last, in any tree: the child on each level, then the position in the
+ * leaf. A change follows it at once, instead of searching again. So a comparison must not use a tree.
+ */
+const way = { steps: new Uint8Array(32), leafDepth: 0 };
 
 interface Leaf<E> {
   readonly mark: object;
@@ -32,6 +44,8 @@ interface Branch<E> {
   readonly counts: number[];
   /** The first element below each child, so that a search need not descend to the leaf of each. */
   readonly firsts: E[];
+  /** The keys of `firsts`. */
+  readonly keys: number[];
 }
 
 type Node<E> = Leaf<E> | Branch<E>;
@@ -41,13 +55,18 @@ export type Compare<E> = (a: E, b: E) => number;
 
 export class Tree<E> {
   readonly #compare: Compare<E>;
+  readonly #keyOf: (element: E) => number;
   #mark: object = {};
   #root: Node<E>;
   #size = 0;
 
-  /** `compare`: the order of the elements. Without an order only positions can be used. */
-  constructor(compare: Compare<E> = noOrder) {
+  /**
+   * `compare`: the order of the elements. Without an order only positions can be used. `keyOf`: a number,
+   * never NaN, that does not fall along the order.
+   */
+  constructor(compare: Compare<E> = noOrder, keyOf: (element: E) => number = noKey) {
     this.#compare = compare;
+    this.#keyOf = keyOf;
     this.#root = { mark: this.#mark, leaf: true, items: [] };
   }
 
@@ -57,7 +76,7 @@ export class Tree<E> {
 
   /** Returns another tree with the same elements. Later changes of one tree don't affect the other. */
   fork(): Tree<E> {
-    const fork = new Tree<E>(this.#compare);
+    const fork = new Tree<E>(this.#compare, this.#keyOf);
     fork.#root = this.#root;
     fork.#size = this.#size;
     // From now on the nodes bear the mark of neither tree.
@@ -70,56 +89,42 @@ export class Tree<E> {
   /** The element at `index`, from 0; undefined outside. */
   at(index: number): E | undefined {
     if (index < 0 || index >= this.#size) return undefined;
-    let node = this.#root;
-    let at = index;
-    while (!node.leaf) {
-      let child = 0;
-      while (at >= (node.counts[child] ?? 0)) at -= node.counts[child++] ?? 0;
-      node = childOf(node, child);
-    }
-    return node.items[at];
+    return this.#seekAt(index).items[stepAt(way.leafDepth)];
   }
 
   /** Inserts an element at `index`, from 0 to `size`. Elements from there on move up by one. */
   insertAt(index: number, element: E): void {
-    invariant(index >= 0 && index <= this.#size, `insertion at ${index} of ${this.#size}`);
-    this.#root = this.#own(this.#root);
-    const split = this.#insert(this.#root, index, element);
-    if (split !== null) this.#grow(split);
-    this.#size++;
+    this.#check('insertion', index, this.#size);
+    this.#seekAt(Math.max(0, index - 1));
+    if (index > 0) way.steps[way.leafDepth] = stepAt(way.leafDepth) + 1;
+    this.#insertThere(element);
   }
 
   push(element: E): void {
-    this.insertAt(this.#size, element);
+    const root = this.#root;
+    if (root.leaf && root.mark === this.#mark && this.#size < FANOUT) this.#size = root.items.push(element);
+    else this.insertAt(this.#size, element);
   }
 
   /** Replaces the element at `index`. */
   replaceAt(index: number, element: E): void {
-    invariant(index >= 0 && index < this.#size, `replacement at ${index} of ${this.#size}`);
-    let node = (this.#root = this.#own(this.#root));
-    let at = index;
-    while (!node.leaf) {
-      let child = 0;
-      while (at >= (node.counts[child] ?? 0)) at -= node.counts[child++] ?? 0;
-      if (at === 0) node.firsts[child] = element;
-      node = this.#ownChild(node, child);
-    }
-    node.items[at] = element;
+    this.#check('replacement', index, this.#size - 1);
+    this.#seekAt(index);
+    this.#replaceThere(element);
   }
 
   /** Deletes the element at `index` and returns it. */
   deleteAt(index: number): E {
-    invariant(index >= 0 && index < this.#size, `deletion at ${index} of ${this.#size}`);
-    this.#root = this.#own(this.#root);
-    const deleted = this.#delete(this.#root, index);
-    while (!this.#root.leaf && this.#root.children.length === 1) this.#root = childOf(this.#root, 0);
-    this.#size--;
+    this.#check('deletion', index, this.#size - 1);
+    const deleted = this.at(index) as E;
+    this.#deleteThere();
     return deleted;
   }
 
   /** Deletes the elements from `from` to before `to`, in O(log n) for any number of elements. */
   deleteRange(from: number, to: number): void {
-    invariant(from >= 0 && from <= to && to <= this.#size, `deletion of ${from} to ${to} of ${this.#size}`);
+    this.#check('the end of a deletion', to, this.#size);
+    this.#check('deletion', from, to);
     if (from === to) return;
     this.#root = this.#own(this.#root);
     this.#deleteRange(this.#root, from, to);
@@ -184,61 +189,134 @@ export class Tree<E> {
 
   /** The position that `probe` has or would have. */
   rank(probe: E): number {
-    return this.#find(probe, true) as number;
+    this.#seek(probe);
+    let before = stepAt(way.leafDepth);
+    for (let node = this.#root, depth = 0; !node.leaf; depth++) {
+      const child = stepAt(depth);
+      for (let at = 0; at < child; at++) before += node.counts[at] ?? 0;
+      node = childOf(node, child);
+    }
+    return before;
   }
 
   /** The element that has the same place as `probe`. */
   get(probe: E): E | undefined {
-    return this.#find(probe, false) as E | undefined;
+    return this.#seek(probe);
   }
 
   /** Inserts the element in order. Replaces and returns an element that has the same place. */
   put(element: E): E | undefined {
-    const rank = this.rank(element);
-    const there = this.at(rank);
-    if (there !== undefined && this.#compare(there, element) === 0) {
-      this.replaceAt(rank, element);
-      return there;
-    }
-    this.insertAt(rank, element);
-    return undefined;
+    const there = this.#seek(element);
+    if (there === undefined) this.#insertThere(element);
+    else this.#replaceThere(element);
+    return there;
   }
 
   /** Deletes and returns the element that has the same place as `probe`. */
   delete(probe: E): E | undefined {
-    const rank = this.rank(probe);
-    const there = this.at(rank);
-    if (there === undefined || this.#compare(there, probe) !== 0) return undefined;
-    return this.deleteAt(rank);
+    const there = this.#seek(probe);
+    if (there !== undefined) this.#deleteThere();
+    return there;
+  }
+
+  // --- Ways ------------------------------------------------------------------------------------------------
+
+  /** Builds the message only on failure: printing its numbers costs as much as an insertion. */
+  #check(what: string, index: number, max: number): void {
+    if (!(index >= 0 && index <= max)) invariant(false, `${what} at ${index} of ${this.#size}`);
+  }
+
+  /** Sets the {@link way} to a position, and returns its leaf. Counts from the nearer end. */
+  #seekAt(index: number): Leaf<E> {
+    let node = this.#root;
+    let size = this.#size;
+    let at = index;
+    let depth = 0;
+    while (!node.leaf) {
+      const { counts } = node;
+      let child = 0;
+      if (2 * at < size) while (at >= (counts[child] ?? 0)) at -= counts[child++] ?? 0;
+      else for (child = counts.length, at -= size; at < 0; ) at += counts[--child] ?? 0;
+      way.steps[depth++] = child;
+      size = counts[child] ?? 0;
+      node = childOf(node, child);
+    }
+    way.steps[depth] = at;
+    way.leafDepth = depth;
+    return node;
+  }
+
+  /** Sets the {@link way} to the place of `probe`, and returns the element that has that place. */
+  #seek(probe: E): E | undefined {
+    const compare = this.#compare;
+    const key = this.#keyOf(probe);
+    let node = this.#root;
+    let depth = 0;
+    let lowest = NaN;
+    let highest = NaN;
+    while (!node.leaf) {
+      const { keys } = node;
+      let low = 1;
+      for (let high = keys.length; low < high; ) {
+        const middle = (low + high) >>> 1;
+        const other = keys[middle] as number;
+        if (other > key || (other === key && compare(node.firsts[middle] as E, probe) > 0)) high = middle;
+        else low = middle + 1;
+      }
+      lowest = keys[low - 1] as number;
+      if (low < keys.length) highest = keys[low] as number;
+      way.steps[depth++] = low - 1;
+      node = childOf(node, low - 1);
+    }
+    way.leafDepth = depth;
+    const { items } = node;
+    const share = (key - lowest) / (highest - lowest);
+    let guesses = share >= 0 && share < 1 ? GUESSES_MAX : 0;
+    let guess = guesses > 0 ? (share * items.length) | 0 : 0;
+    let low = 0;
+    for (let high = items.length; low < high; ) {
+      const at = guesses-- > 0 ? guess : (low + high) >>> 1;
+      const order = compare(items[at] as E, probe);
+      if (order === 0) {
+        way.steps[depth] = at;
+        return items[at];
+      }
+      if (order > 0) high = at;
+      else low = at + 1;
+      guess = order > 0 ? at - 1 : at + 1;
+    }
+    way.steps[depth] = low;
+    return undefined;
+  }
+
+  #insertThere(element: E): void {
+    this.#root = this.#own(this.#root);
+    const split = this.#insert(this.#root, 0, element);
+    if (split !== null) this.#grow(split);
+    this.#size++;
+  }
+
+  #replaceThere(element: E): void {
+    let node = (this.#root = this.#own(this.#root));
+    for (let depth = 0; !node.leaf; depth++) {
+      if (isFirstBelow(depth)) this.#setFirst(node, stepAt(depth), element);
+      node = this.#ownChild(node, stepAt(depth));
+    }
+    node.items[stepAt(way.leafDepth)] = element;
+  }
+
+  #deleteThere(): void {
+    this.#root = this.#own(this.#root);
+    this.#delete(this.#root, 0);
+    while (!this.#root.leaf && this.#root.children.length === 1) this.#root = childOf(this.#root, 0);
+    this.#size--;
   }
 
   // --- Nodes -----------------------------------------------------------------------------------------------
 
-  /** The position of `probe` or the element in its place. No closure: look-ups spend their time here. */
-  #find(probe: E, rank: boolean): number | E | undefined {
-    const compare = this.#compare;
-    let node = this.#root;
-    let before = 0;
-    while (!node.leaf) {
-      let [low, high] = [1, node.children.length];
-      while (low < high) {
-        const middle = (low + high) >>> 1;
-        if (compare(node.firsts[middle] as E, probe) > 0) high = middle;
-        else low = middle + 1;
-      }
-      if (rank) for (let at = 0; at < low - 1; at++) before += node.counts[at] ?? 0;
-      node = childOf(node, low - 1);
-    }
-    const { items } = node;
-    let [low, high] = [0, items.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const order = compare(items[middle] as E, probe);
-      if (order === 0) return rank ? before + middle : items[middle];
-      if (order > 0) high = middle;
-      else low = middle + 1;
-    }
-    return rank ? before + low : undefined;
+  #setFirst(branch: Branch<E>, child: number, element: E): void {
+    branch.firsts[child] = element;
+    branch.keys[child] = this.#keyOf(element);
   }
 
   /** Returns the node if this tree may change it, otherwise a copy. */
@@ -246,14 +324,20 @@ export class Tree<E> {
     if (node.mark === this.#mark) return node;
     const mark = this.#mark;
     if (node.leaf) return { mark, leaf: true, items: node.items.slice() };
-    const { children, counts, firsts } = node;
-    return { mark, leaf: false, children: children.slice(), counts: counts.slice(), firsts: firsts.slice() };
+    const { children, counts, firsts, keys } = node;
+    return {
+      mark,
+      leaf: false,
+      children: children.slice(),
+      counts: counts.slice(),
+      firsts: firsts.slice(),
+      keys: keys.slice(),
+    };
   }
 
   #ownChild(branch: Branch<E>, at: number): Node<E> {
-    const child = this.#own(childOf(branch, at));
-    branch.children[at] = child;
-    return child;
+    const child = childOf(branch, at);
+    return child.mark === this.#mark ? child : (branch.children[at] = this.#own(child));
   }
 
   /** Makes a new root over the old one and the node that was split off it. */
@@ -265,12 +349,14 @@ export class Tree<E> {
       children,
       counts: children.map(count),
       firsts: children.map(firstOf),
+      keys: children.map(firstOf).map(this.#keyOf),
     };
   }
 
   /** Inserts the element below a node of this tree. Returns the node split off to its right, if any. */
-  #insert(node: Node<E>, index: number, element: E): Node<E> | null {
+  #insert(node: Node<E>, depth: number, element: E): Node<E> | null {
     if (node.leaf) {
+      const index = stepAt(depth);
       if (node.items.length < FANOUT) {
         if (index === node.items.length) node.items.push(element);
         else node.items.splice(index, 0, element);
@@ -283,13 +369,10 @@ export class Tree<E> {
       else items.splice(index - middle, 0, element);
       return { mark: this.#mark, leaf: true, items };
     }
-    let child = 0;
-    let at = index;
-    const last = node.children.length - 1;
-    while (child < last && at > (node.counts[child] ?? 0)) at -= node.counts[child++] ?? 0;
+    const child = stepAt(depth);
     const below = this.#ownChild(node, child);
-    const split = this.#insert(below, at, element);
-    if (at === 0) node.firsts[child] = element;
+    const split = this.#insert(below, depth + 1, element);
+    if (isFirstBelow(depth)) this.#setFirst(node, child, element);
     if (split === null) {
       node.counts[child] = (node.counts[child] ?? 0) + 1;
       return null;
@@ -298,6 +381,7 @@ export class Tree<E> {
     node.children.splice(child + 1, 0, split);
     node.counts.splice(child + 1, 0, count(split));
     node.firsts.splice(child + 1, 0, firstOf(split));
+    node.keys.splice(child + 1, 0, this.#keyOf(firstOf(split)));
     if (node.children.length <= FANOUT) return null;
     const middle = child + 1 === FANOUT ? FANOUT - 1 : FANOUT / 2;
     const children = node.children.splice(middle);
@@ -307,33 +391,28 @@ export class Tree<E> {
       children,
       counts: node.counts.splice(middle),
       firsts: node.firsts.splice(middle),
+      keys: node.keys.splice(middle),
     };
   }
 
   /** Deletes the element below a node of this tree. */
-  #delete(node: Node<E>, index: number): E {
+  #delete(node: Node<E>, depth: number): void {
+    const at = stepAt(depth);
     if (node.leaf) {
-      const deleted = node.items[index] as E;
-      if (index === node.items.length - 1) node.items.pop();
-      else if (index === 0) node.items.shift();
-      else node.items.splice(index, 1);
-      return deleted;
+      if (at === node.items.length - 1) node.items.pop();
+      else if (at === 0) node.items.shift();
+      else node.items.splice(at, 1);
+      return;
     }
-    let child = 0;
-    let at = index;
-    while (at >= (node.counts[child] ?? 0)) at -= node.counts[child++] ?? 0;
-    const below = this.#ownChild(node, child);
-    const deleted = this.#delete(below, at);
-    node.counts[child] = (node.counts[child] ?? 0) - 1;
-    if (length(below) === 0 && node.children.length > 1) {
-      node.children.splice(child, 1);
-      node.counts.splice(child, 1);
-      node.firsts.splice(child, 1);
-      return deleted;
+    if (node.counts[at] === 1) {
+      dropChildren(node, at, 1);
+      return;
     }
-    if (at === 0 && length(below) > 0) node.firsts[child] = firstOf(below);
-    if (!this.#merge(node, child)) this.#merge(node, child - 1);
-    return deleted;
+    const below = this.#ownChild(node, at);
+    this.#delete(below, depth + 1);
+    node.counts[at] = (node.counts[at] ?? 0) - 1;
+    if (isFirstBelow(depth)) this.#setFirst(node, at, firstOf(below));
+    if (!this.#merge(node, at)) this.#merge(node, at - 1);
   }
 
   /** Deletes the elements from `from` to before `to` below a node of this tree. */
@@ -356,15 +435,13 @@ export class Tree<E> {
         else {
           this.#deleteRange(this.#ownChild(node, child), low, high);
           node.counts[child] = size - (high - low);
-          if (low === 0) node.firsts[child] = firstOf(childOf(node, child));
+          if (low === 0) this.#setFirst(node, child, firstOf(childOf(node, child)));
           if (gone === 0) first = child + 1;
         }
       }
       start = end;
     }
-    node.children.splice(first, gone);
-    node.counts.splice(first, gone);
-    node.firsts.splice(first, gone);
+    dropChildren(node, first, gone);
     // The nodes on either side of the gap may be small.
     for (let child = Math.min(first + 1, node.children.length - 1); child >= Math.max(0, first - 2); child--)
       this.#merge(node, child);
@@ -372,25 +449,50 @@ export class Tree<E> {
 
   /** Merges the child with the next one if both together are small. */
   #merge(node: Branch<E>, child: number): boolean {
-    const [left, right] = [node.children[child], node.children[child + 1]];
-    if (left === undefined || right === undefined || length(left) + length(right) > MERGED_MAX) return false;
+    if (child < 0 || child + 1 >= node.children.length) return false;
+    const right = childOf(node, child + 1);
+    // The counts spare a look into both leaves.
+    const together = right.leaf
+      ? (node.counts[child] ?? 0) + (node.counts[child + 1] ?? 0)
+      : length(childOf(node, child)) + length(right);
+    if (together > MERGED_MAX) return false;
     const merged = this.#ownChild(node, child);
     if (merged.leaf && right.leaf) merged.items.push(...right.items);
     else if (!merged.leaf && !right.leaf) {
       merged.children.push(...right.children);
       merged.counts.push(...right.counts);
       merged.firsts.push(...right.firsts);
+      merged.keys.push(...right.keys);
     }
     node.counts[child] = (node.counts[child] ?? 0) + (node.counts[child + 1] ?? 0);
-    node.children.splice(child + 1, 1);
-    node.counts.splice(child + 1, 1);
-    node.firsts.splice(child + 1, 1);
+    dropChildren(node, child + 1, 1);
     return true;
   }
 }
 
 function noOrder(): never {
   throw new Error('a tree without an order was asked for a place in it');
+}
+
+function noKey(): number {
+  return 0;
+}
+
+function stepAt(depth: number): number {
+  return way.steps[depth] ?? 0;
+}
+
+/** Whether the way leads to the first element of the child that it takes at `depth`. */
+function isFirstBelow(depth: number): boolean {
+  for (let below = way.leafDepth; below > depth; below--) if (stepAt(below) !== 0) return false;
+  return true;
+}
+
+function dropChildren<E>(branch: Branch<E>, from: number, count: number): void {
+  branch.children.splice(from, count);
+  branch.counts.splice(from, count);
+  branch.firsts.splice(from, count);
+  branch.keys.splice(from, count);
 }
 
 function childOf<E>(branch: Branch<E>, at: number): Node<E> {

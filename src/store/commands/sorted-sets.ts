@@ -41,8 +41,13 @@ export const PLAIN: AddOptions = {
   increments: false,
 };
 
+const NO_OPTIONS = { options: PLAIN, end: 2 };
+const INCREMENT = { options: { ...PLAIN, increments: true }, end: 2 };
+
 /** Parses the options from the second argument on. `end`: the position behind them. */
 function parseAddOptions(args: readonly string[]): { options: AddOptions; end: number } {
+  // Options begin with a letter, and most scores with a digit or a sign.
+  if ((args[2] ?? '').charCodeAt(0) <= 0x39) return NO_OPTIONS;
   const options = { ...PLAIN };
   for (let at = 2; ; at++) {
     switch ((args[at] ?? '').toLowerCase()) {
@@ -92,7 +97,8 @@ export function addMembers(
   reply: ReplyWriter,
 ): void {
   const entry = entryAs(context, key, SortedSet);
-  let [added, updated] = [0, 0];
+  let added = 0;
+  let updated = 0;
   /** Result of INCR; `null` if an option prevented the change. */
   let result: number | null = null;
   let set = entry?.value;
@@ -105,8 +111,8 @@ export function addMembers(
     if (there?.score === outcome) continue;
     if (added + updated === 0) {
       // Not earlier: a write that changes nothing must not count as a change.
-      const changing = changeAs(context, key, SortedSet);
-      set = changing;
+      if (entry === undefined) set = changeAs(context, key, SortedSet);
+      else context.keyspace.change(key, entry);
     }
     if (there === undefined) {
       set?.add(name, outcome);
@@ -135,9 +141,7 @@ function decide(options: AddOptions, there: number | undefined, score: number): 
 /** ZADD and ZINCRBY, which is ZADD with INCR and no other option. */
 function runAdd(increments: boolean): Run {
   return (context, args, reply) => {
-    const { options, end } = increments
-      ? { options: { ...PLAIN, increments }, end: 2 }
-      : parseAddOptions(args);
+    const { options, end } = increments ? INCREMENT : parseAddOptions(args);
     const count = args.length - end;
     if (count === 0 || count % 2 !== 0) refuse(SYNTAX_ERROR);
     const error = checkAddOptions(options, count / 2);

@@ -25,8 +25,9 @@ export class IntegerSet {
   /** Returns false if the integer was there already. */
   add(integer: Integer): boolean {
     const place = this.#place(integer);
-    if (this.#integers[place] === integer) return false;
-    this.#own().splice(place, 0, integer);
+    if (place === this.size) this.#own().push(integer);
+    else if (this.#integers[place] === integer) return false;
+    else this.#own().splice(place, 0, integer);
     return true;
   }
 

@@ -43,7 +43,9 @@ export class List implements Collection {
   }
 
   push(end: End, element: string): void {
-    this.insertAt(end === 'head' ? 0 : this.#tree.size, element);
+    if (end === 'head') this.#tree.insertAt(0, element);
+    else this.#tree.push(element);
+    this.#characters += element.length;
   }
 
   /** Removes and returns the element at that end. Undefined if the list is empty. */

@@ -28,7 +28,11 @@ export function hashOf(name: string): number {
 
 function inOrder(a: Named, b: Named): number {
   if (a.hash !== b.hash) return a.hash - b.hash;
-  return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
+  return a.name === b.name ? 0 : a.name < b.name ? -1 : 1;
+}
+
+function keyOf({ hash }: Named): number {
+  return hash;
 }
 
 export class MemberTable<E extends Named> {
@@ -67,7 +71,7 @@ export class MemberTable<E extends Named> {
   /** Makes the table large. */
   grow(): void {
     if (this.#items === null) return;
-    const tree = new Tree<E>(inOrder);
+    const tree = new Tree<E>(inOrder, keyOf);
     for (const item of this.#items.toSorted(inOrder)) tree.push(item);
     this.#tree = tree;
     this.#items = null;
@@ -79,8 +83,10 @@ export class MemberTable<E extends Named> {
 
   /** As `get`, for a name whose hash is known. */
   find(name: string, hash: number): E | undefined {
-    if (this.#items !== null) return this.#items[this.#place(name, hash)];
-    return this.#large.get({ name, hash } as E);
+    if (this.#items === null) return this.#large.get({ name, hash } as E);
+    const place = this.#place(name, hash);
+    // V8 looks for the index -1 as for a property's name, which is slow.
+    return place === -1 ? undefined : this.#items[place];
   }
 
   has(name: string): boolean {
@@ -92,8 +98,12 @@ export class MemberTable<E extends Named> {
     if (this.#items === null) return this.#large.put(element);
     const items = this.#own(this.#items);
     const place = this.#place(element.name, element.hash);
+    if (place === -1) {
+      items.push(element);
+      return undefined;
+    }
     const there = items[place];
-    items[place === -1 ? items.length : place] = element;
+    items[place] = element;
     return there;
   }
 
@@ -124,7 +134,7 @@ export class MemberTable<E extends Named> {
       this.#shared = false;
       return;
     }
-    const rest = new Tree<E>(inOrder);
+    const rest = new Tree<E>(inOrder, keyOf);
     this.#large.visit(0, this.size, (element) => {
       if (!goes(element)) rest.push(element);
     });

@@ -33,7 +33,12 @@ export interface Member {
 }
 
 /** A member as the set stores it. */
-export interface Scored extends Member, Named {}
+export interface Scored extends Member, Named {
+  /** Only `move` changes it. */
+  score: number;
+  /** The set's generation when the element was made. */
+  readonly generation: number;
+}
 
 /** A range of scores, with or without its ends. */
 export interface ScoreRange {
@@ -67,17 +72,23 @@ const LARGE = 1;
 export function inOrder(a: Member, b: Member): number {
   if (a.score < b.score) return -1;
   if (a.score > b.score) return 1;
-  return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
+  return a.name === b.name ? 0 : a.name < b.name ? -1 : 1;
+}
+
+function scoreOf({ score }: Member): number {
+  return score;
 }
 
 export class SortedSet implements Collection {
   readonly type = 'zset';
   readonly expiring = null;
-  #order = new Tree<Scored>(inOrder);
+  #order = new Tree<Scored>(inOrder, scoreOf);
   /** Null while the set is small. */
   #dictionary: MemberTable<Scored> | null = null;
   /** Total length of all members. */
   #characters = 0;
+  /** Rises with each fork. Elements of this generation are not shared, and may change in place. */
+  #generation = 0;
 
   /** Makes a set of these members, in any order. Each must appear only once. */
   static of(members: readonly Member[]): SortedSet {
@@ -85,9 +96,9 @@ export class SortedSet implements Collection {
     const large =
       members.length > SMALL_MEMBERS_MAX || members.some(({ name }) => name.length > SMALL_MEMBER_BYTES_MAX);
     const elements = members.map(({ name, score }) => {
-      return { name, hash: hashOf(name), score: large ? score : withoutSign(score) };
+      return { name, hash: hashOf(name), score: large ? score : withoutSign(score), generation: 0 };
     });
-    for (const element of elements.sort(inOrder)) set.#insert(element, set.size);
+    for (const element of elements.sort(inOrder)) set.#append(element);
     // Done last, because sorting all members is faster than finding the place of each.
     if (large) set.#grow();
     return set;
@@ -115,6 +126,7 @@ export class SortedSet implements Collection {
     fork.#order = this.#order.fork();
     fork.#dictionary = this.#dictionary?.fork() ?? null;
     fork.#characters = this.#characters;
+    fork.#generation = ++this.#generation;
     return fork;
   }
 
@@ -146,13 +158,20 @@ export class SortedSet implements Collection {
     if (this.#dictionary === null && (this.size >= SMALL_MEMBERS_MAX || name.length > SMALL_MEMBER_BYTES_MAX))
       this.#grow();
     const element = this.#element(name, hashOf(name), score);
-    this.#insert(element, this.#order.rank(element));
+    this.#order.put(element);
+    this.#dictionary?.put(element);
+    this.#characters += name.length;
   }
 
-  /** Changes the score of a member. The set must have it. */
-  move({ name, hash, score: before }: Scored, score: number): void {
-    const element = this.#element(name, hash, score);
-    this.#order.delete({ name, hash, score: before });
+  /** Changes the score of a member, which must come from this set. */
+  move(member: Scored, score: number): void {
+    this.#order.delete(member);
+    if (this.#dictionary !== null && member.generation === this.#generation) {
+      member.score = score;
+      this.#order.put(member);
+      return;
+    }
+    const element = this.#element(member.name, member.hash, score);
     this.#order.put(element);
     this.#dictionary?.put(element);
   }
@@ -266,7 +285,7 @@ export class SortedSet implements Collection {
     }
     let last = this.at(this.size - 1);
     // A small set has no dictionary for finding repeated members.
-    const small = this.#dictionary === null ? new Set(this.#order.slice().map(({ name }) => name)) : null;
+    const small = this.#dictionary === null ? this.#order.slice() : null;
     while (reader.remaining > 0) {
       const score = reader.double('a score');
       if (Number.isNaN(score)) reader.fail('a score that is no number before');
@@ -274,12 +293,12 @@ export class SortedSet implements Collection {
       const element = this.#element(name, hashOf(name), score);
       if (last !== undefined && inOrder(last, element) >= 0)
         reader.fail('a member in the wrong place before');
-      const known = small === null ? this.get(name) !== undefined : small.has(name);
+      const known = small === null ? this.#dictionary?.put(element) !== undefined : includes(small, element);
       if (known) reader.fail('a member for the second time before');
-      if (small !== null && (small.size >= SMALL_MEMBERS_MAX || name.length > SMALL_MEMBER_BYTES_MAX))
+      if (small !== null && (small.length >= SMALL_MEMBERS_MAX || name.length > SMALL_MEMBER_BYTES_MAX))
         reader.fail('a small sorted set that is large before');
-      small?.add(name);
-      this.#insert(element, this.size);
+      small?.push(element);
+      this.#append(element);
       last = element;
     }
   }
@@ -287,18 +306,28 @@ export class SortedSet implements Collection {
   // --- Elements --------------------------------------------------------------------------------------------
 
   #element(name: string, hash: number, score: number): Scored {
-    return { name, hash, score: this.#dictionary === null ? withoutSign(score) : score };
+    return {
+      name,
+      hash,
+      score: this.#dictionary === null ? withoutSign(score) : score,
+      generation: this.#generation,
+    };
   }
 
-  #insert(element: Scored, rank: number): void {
-    this.#order.insertAt(rank, element);
-    this.#dictionary?.put(element);
+  /** Adds the highest member, but not to the dictionary. */
+  #append(element: Scored): void {
+    this.#order.push(element);
     this.#characters += element.name.length;
   }
 
   #grow(): void {
     this.#dictionary = MemberTable.largeOf(this.#order.slice());
   }
+}
+
+function includes(members: readonly Scored[], { name, hash }: Scored): boolean {
+  for (const member of members) if (member.hash === hash && member.name === name) return true;
+  return false;
 }
 
 /** Redis's listpack has no -0. */
