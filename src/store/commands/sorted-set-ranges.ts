@@ -8,6 +8,7 @@
 import type { DataCommand } from '../command.ts';
 import { type Context, entryAs, readAs } from '../context.ts';
 import { parseBoundDouble } from '../base/double.ts';
+import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR, refuse } from '../errors.ts';
 import { clampInteger, parseInteger } from '../base/integer.ts';
 import { keysAt } from '../key-specs.ts';
@@ -32,10 +33,10 @@ type Run = DataCommand['run'];
 export type Range =
   | { readonly by: 'rank'; readonly start: number; readonly stop: number }
   | { readonly by: 'score'; readonly range: ScoreRange }
-  | { readonly by: 'lex'; readonly range: LexRange };
+  | { readonly by: 'lex'; readonly range: LexRange; readonly byShape: boolean };
 
 /** Parses the range between two arguments. */
-export function parseRange(by: Range['by'], min: string, max: string): Range {
+export function parseRange(context: Context, by: Range['by'], min: string, max: string): Range {
   switch (by) {
     case 'rank': {
       const [start, stop] = [parseInteger(min), parseInteger(max)];
@@ -54,7 +55,7 @@ export function parseRange(by: Range['by'], min: string, max: string): Range {
     case 'lex': {
       const [low, high] = [parseLexBound(min), parseLexBound(max)];
       if (low === undefined || high === undefined) refuse('ERR min or max not valid string range item');
-      return { by, range: { min: low, max: high } };
+      return { by, range: { min: low, max: high }, byShape: context.format < FORMAT_WITH_DATABASES };
     }
   }
 }
@@ -110,7 +111,7 @@ function skipping(set: SortedSet, range: Range, backwards: boolean, offset: numb
       return backwards ? { from, to: to - offset } : { from: from + offset, to };
     }
     case 'lex':
-      return set.ranksByLex(range.range, backwards, offset);
+      return set.ranksByLex(range.range, backwards, offset, range.byShape);
   }
 }
 
@@ -133,7 +134,7 @@ interface Form {
 }
 
 /** Parses the range and its options. */
-function parseQuery(form: Form, args: readonly string[]): Query {
+function parseQuery(context: Context, form: Form, args: readonly string[]): Query {
   let { by, backwards } = form;
   let withScores = false;
   let [offset, limit] = [0, -1];
@@ -157,7 +158,7 @@ function parseQuery(form: Form, args: readonly string[]): Query {
   const [first = '', second = ''] = args.slice(form.key + 1);
   // In reverse order the higher end comes first, except for ranks, which then count from the highest score.
   const swapped = backwards && by !== 'rank';
-  const range = parseRange(by, swapped ? second : first, swapped ? first : second);
+  const range = parseRange(context, by, swapped ? second : first, swapped ? first : second);
   // Ranks have no LIMIT, but Redis accepts a LIMIT with the count -1, and ignores its offset.
   return { range, part: { backwards, offset: by === 'rank' ? 0 : offset, limit }, withScores };
 }
@@ -174,7 +175,7 @@ function visitPart(
 
 function runRange(by: Range['by'] | undefined, backwards: boolean | undefined): Run {
   return (context, args, reply) => {
-    const query = parseQuery({ key: 1, stores: false, by, backwards }, args);
+    const query = parseQuery(context, { key: 1, stores: false, by, backwards }, args);
     const set = readAs(context, args[1] ?? '', SortedSet);
     if (set === undefined) reply.array(0);
     else writeRange(set, query, reply);
@@ -199,7 +200,7 @@ function writeRange(set: SortedSet, { range, part, withScores }: Query, reply: R
 
 const runRangeStore: Run = (context, args, reply) => {
   const [, target = '', source = ''] = args;
-  const query = parseQuery({ key: 2, stores: true, by: undefined, backwards: undefined }, args);
+  const query = parseQuery(context, { key: 2, stores: true, by: undefined, backwards: undefined }, args);
   const entry = entryAs(context, source, SortedSet);
   const members: Member[] = [];
   if (entry !== undefined) {
@@ -237,7 +238,7 @@ export function storeMembers(
 function runCount(by: Range['by']): Run {
   return (context, args, reply) => {
     const [, key = '', min = '', max = ''] = args;
-    const range = parseRange(by, min, max);
+    const range = parseRange(context, by, min, max);
     const set = readAs(context, key, SortedSet);
     const { from, to } = set === undefined ? { from: 0, to: 0 } : ranksOf(set, range);
     reply.integer(to - from);
@@ -248,7 +249,7 @@ function runRemoveRange(by: Range['by']): Run {
   const event = `zremrangeby${by}`;
   return (context, args, reply) => {
     const [, key = '', min = '', max = ''] = args;
-    const range = parseRange(by, min, max);
+    const range = parseRange(context, by, min, max);
     const entry = entryAs(context, key, SortedSet);
     const ranks = entry === undefined ? { from: 0, to: 0 } : ranksOf(entry.value, range);
     const removed = ranks.to - ranks.from;

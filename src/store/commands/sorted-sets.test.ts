@@ -2,6 +2,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { keysOf } from '../command.ts';
+import { FORMAT_MAX } from '../entry-format.ts';
 import { WRONG_TYPE } from '../errors.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
@@ -403,4 +404,23 @@ test('followers and snapshots have the same sets, whatever was done to them', ()
     }),
     { numRuns: 40 },
   );
+});
+
+test('a range of names among different scores removes the same members after a snapshot', () => {
+  const harness = new Harness(FORMAT_MAX);
+  harness.run('ZADD', 'z', '-inf', 'a', 'inf', 'z');
+  for (let at = 0; at < 1000; at++) harness.run('ZADD', 'z', `${(at * 7919) % 1009}`, `m${at}`);
+  const copy = restored(snapshotOf(harness.store));
+  harness.run('ZREMRANGEBYLEX', 'z', '[m3', '[m7');
+  copy.applyBatch(harness.payloads.length, harness.payloads.at(-1)!);
+  expect(copy.digest()).toBe(harness.store.digest());
+});
+
+test('a large set and its copy keep their own scores', () => {
+  const harness = new Harness();
+  for (let at = 0; at < 200; at++) harness.run('ZADD', 'z', '0', `m${at}`);
+  harness.run('COPY', 'z', 'copy');
+  for (const score of [1, 2, 3])
+    for (const key of ['z', 'copy']) expect(harness.run('ZINCRBY', key, '1', 'm7')).toBe(score);
+  expect(harness.run('ZRANK', 'z', 'm7')).toBe(199);
 });

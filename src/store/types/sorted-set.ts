@@ -232,16 +232,30 @@ export class SortedSet implements Collection {
    *
    * With different scores the result has no meaning, but equals that of Redis. A small set walks until it has
    * left the range, like a listpack. A large one is searched as if its members were in order.
+   * `byShape`: along the nodes of the tree, whose shape differs after a snapshot. For old entries only.
    */
-  ranksByLex(range: LexRange, backwards: boolean, skipped: number): Ranks {
+  ranksByLex(range: LexRange, backwards: boolean, skipped: number, byShape = false): Ranks {
     const { size } = this;
     const [lowest, highest] = [this.at(0), this.at(size - 1)];
     if (lowest === undefined || highest === undefined || isEmpty(range)) return NOWHERE;
     if (!notBelow(highest.name, range.min) || !notAbove(lowest.name, range.max)) return NOWHERE;
     if (this.#dictionary === null) return this.#walkLex(range, backwards, skipped);
-    const from = this.#order.countBefore(({ name }) => notBelow(name, range.min));
-    const to = this.#order.countBefore(({ name }) => !notAbove(name, range.max));
+    const countBefore = (reached: (member: Scored) => boolean): number =>
+      byShape || lowest.score === highest.score ? this.#order.countBefore(reached) : this.#bisect(reached);
+    const from = countBefore(({ name }) => notBelow(name, range.min));
+    const to = countBefore(({ name }) => !notAbove(name, range.max));
     return backwards ? { from, to: to - skipped } : { from: from + skipped, to };
+  }
+
+  /** A binary search over ranks. Unordered answers of `reached` give the same result on every node. */
+  #bisect(reached: (member: Scored) => boolean): number {
+    let low = 0;
+    for (let high = this.size; low < high; ) {
+      const middle = (low + high) >>> 1;
+      if (reached(this.at(middle) as Scored)) high = middle;
+      else low = middle + 1;
+    }
+    return low;
   }
 
   #walkLex(range: LexRange, backwards: boolean, skipped: number): Ranks {
