@@ -68,6 +68,7 @@ describe('where a value comes from', () => {
       tlsAllowPlain: false,
       tlsCertUsers: false,
       maxClients: 10_000,
+      ioThreads: null,
       maxRequestBytes: 32 * 2 ** 20,
       databases: 16,
       followerReads: false,

@@ -74,6 +74,8 @@ export interface Config {
   readonly tlsAllowPlain: boolean;
   readonly tlsCertUsers: boolean;
   readonly maxClients: number;
+  /** Threads that write replies, with the main thread; `null`: see `write-threads.ts`. */
+  readonly ioThreads: number | null;
   /** The longest request that a client may send, all its arguments together. */
   readonly maxRequestBytes: number;
   readonly databases: number;
@@ -421,6 +423,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: '10000',
     read: wholeNumber(1, 1_000_000),
   },
+  ioThreads: {
+    flag: 'io-threads',
+    argument: '<count>',
+    description:
+      'Threads that write replies to clients without TLS, the main thread included. 1 starts no other thread.',
+    defaultNote: '1 on up to two cores, 2 on three, otherwise 3; fewer with less than 1gb of `--memory`',
+    read: wholeNumber(1, 16),
+  },
   maxRequestBytes: {
     flag: 'max-request-bytes',
     argument: '<size>',
@@ -545,6 +555,7 @@ export function readConfig(
     tlsAllowPlain: required('tlsAllowPlain'),
     tlsCertUsers: required('tlsCertUsers'),
     maxClients: required('maxClients'),
+    ioThreads: optional('ioThreads'),
     maxRequestBytes: required('maxRequestBytes'),
     databases: required('databases'),
     followerReads: required('followerReads'),

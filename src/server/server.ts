@@ -5,6 +5,7 @@
  * The HTTP port is open from the claim on: founders meet over it, and health checks learn what a node waits
  * for.
  */
+import { availableParallelism } from 'node:os';
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
@@ -12,6 +13,7 @@ import type { Logger } from 'pino';
 import { HeapRoom } from '../memory/heap-room.ts';
 import { heapBytes } from '../memory/heap.ts';
 import { collectWhenIdle } from '../memory/idle-collector.ts';
+import { memoryOfMachine } from '../memory/process-memory.ts';
 import { encodeConfiguration, membersOf } from '../raft/configuration.ts';
 import {
   asGroupId,
@@ -33,6 +35,7 @@ import { addOpenApi } from './api/openapi.ts';
 import { hideKey } from './api/url.ts';
 import { Backups } from './backup/backups.ts';
 import { addSnapshotRoute } from './backup/snapshot-route.ts';
+import { threadsFor, WriteThreads } from './sockets/write-threads.ts';
 import { ClientMemory } from './clients/client-memory.ts';
 import { ClientPort } from './clients/client-port.ts';
 import { systemClock } from './clock.ts';
@@ -614,6 +617,10 @@ class Server {
         `--max-clients: ${this.#config.maxClients} is too high for a process that may have ${this.#filesMax} files open, so the limit is ` +
           `${maxClients}; let the process open more files (ulimit -n, LimitNOFILE of systemd) or give a lower number`,
       );
+    const { ioThreads, memory } = this.#config;
+    // `availableParallelism` respects the CPU quota of a container.
+    const threads =
+      ioThreads === null ? threadsFor(availableParallelism(), memory ?? memoryOfMachine()) : ioThreads - 1;
     this.#port = new ClientPort({
       engine,
       host,
@@ -621,6 +628,7 @@ class Server {
       users: this.#users,
       maxClients,
       memory: this.#clientMemory,
+      threads: new WriteThreads(threads, this.#logger),
       tls: this.#tls,
       tlsPort: this.#config.tlsPort,
       maxRequestBytes,

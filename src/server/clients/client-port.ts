@@ -27,6 +27,7 @@ import { TABLE_SETTING, Tracking } from '../pubsub/tracking.ts';
 import type { User, Users } from '../access/users.ts';
 import type { ClientAddress } from '../../transport/identity.ts';
 import { portFor } from '../status.ts';
+import { WriteThreads } from '../sockets/write-threads.ts';
 import { Acceptor } from '../tls/acceptor.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
@@ -62,6 +63,8 @@ export interface ClientPortOptions {
   readonly maxClients: number;
   /** See {@link PortContext.memory}; without it there is no limit. */
   readonly memory?: ClientMemory;
+  /** Closed with the port. Without them the main thread writes all replies. */
+  readonly threads?: WriteThreads;
   /** Bytes of all arguments of one request, and of one transaction. */
   readonly maxRequestBytes: number;
   /** See {@link PortSettings.followerReads}. */
@@ -90,6 +93,7 @@ export class ClientPort implements ConnectionOwner {
   readonly users: Users;
   readonly aclLog: AclLog;
   readonly memory: ClientMemory;
+  readonly threads: WriteThreads;
   readonly statistics: PortStatistics;
   readonly connections: Map<number, Connection> = new Map();
   settings: PortSettings;
@@ -132,6 +136,7 @@ export class ClientPort implements ConnectionOwner {
     this.copies = options.copies ?? (() => null);
     this.users = users;
     this.memory = options.memory ?? new ClientMemory();
+    this.threads = options.threads ?? new WriteThreads(0, options.logger);
     this.aclLog = new AclLog(() => engine.setting(ACL_LOG_SETTING));
     this.proxy = options.proxy;
     this.forwarder = options.forwarder;
@@ -235,6 +240,7 @@ export class ClientPort implements ConnectionOwner {
     if (this.#poller !== null) clearInterval(this.#poller);
     if (this.#pauseTimer !== null) clearTimeout(this.#pauseTimer);
     if (this.#startTimer !== null) clearTimeout(this.#startTimer);
+    await this.threads.close();
   }
 
   get starting(): boolean {
@@ -387,10 +393,12 @@ export class ClientPort implements ConnectionOwner {
   readonly #turn = (): void => {
     const connections = this.#touched;
     this.#touched = [];
+    this.threads.begin(connections.length);
     for (const connection of connections) {
       connection.touched = false;
       connection.turn();
     }
+    this.threads.end();
   };
 
   #sample(): void {

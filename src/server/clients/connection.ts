@@ -17,6 +17,7 @@
  * | SELECT | `select.ts` |
  * | BLPOP and others that wait for a key | `key-wait.ts` |
  * | WAIT | `replica-wait.ts` |
+ * | how do bytes get into the socket? | `../sockets/output.ts` |
  * | which number has a write in its session? | `write-numbers.ts` |
  */
 import type { Socket } from 'node:net';
@@ -34,6 +35,7 @@ import { RequestParser } from '../resp/parser.ts';
 import { OUTPUT_BYTES_MAX, RespWriter } from '../resp/writer.ts';
 import { Output } from '../sockets/output.ts';
 import { readFrom } from '../sockets/raw-socket.ts';
+import type { WriteThreads } from '../sockets/write-threads.ts';
 import { BackPressure, NOTHING, UNPARSED_BYTES_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
 import type { Holder } from './client-memory.ts';
 import { dispatch, staysPostponed } from './dispatch.ts';
@@ -54,6 +56,7 @@ const LINGER_MS = 1_000;
 
 /** The part of a client port that its connections need. */
 export interface ConnectionOwner extends PortContext {
+  readonly threads: WriteThreads;
   /** Calls `turn` of the connection at the end of this event-loop turn. */
   touch(connection: Connection): void;
   /** Looks every few milliseconds whether the WAIT of the connection is over. */
@@ -92,6 +95,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     patterns: new Set(),
     shards: new Set(),
   };
+  subscriptionCount = 0;
   /** Whether the port calls this connection at the end of this turn. */
   touched = false;
   countedBytes = 0;
@@ -114,7 +118,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   readonly #output: Output;
   readonly #parser: RequestParser;
   /** Messages to be sent when the replies of this turn are written. */
-  #pushes: Push[] = [];
+  #pushes: Push[] | null = null;
   /** Bytes that the socket was given. */
   #sentBytes = 0;
   /** The last byte was handed to the socket. */
@@ -125,7 +129,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   constructor(port: ConnectionOwner, socket: Socket, id: number) {
     this.port = port;
     this.#socket = socket;
-    this.#output = new Output(socket);
+    this.#output = new Output(socket, port.threads, () => port.touch(this));
     this.writer = new RespWriter(OUTPUT_BYTES_MAX, port.engine.activity.errored, () =>
       port.memory.count(this),
     );
@@ -215,7 +219,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.#flush(true);
     this.#finished = true;
     this.closing = true;
-    this.#socket.destroySoon();
+    this.#output.inOrder(() => this.#socket.destroySoon());
   }
 
   // --- For commands ----------------------------------------------------------------------------------------
@@ -250,7 +254,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   }
 
   get outputBytes(): number {
-    return this.writer.length + this.#socket.writableLength;
+    return this.writer.length + this.#output.unsent;
   }
 
   get blocked(): boolean {
@@ -298,7 +302,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   }
 
   push(push: Push): void {
-    this.#pushes.push(push);
+    (this.#pushes ??= []).push(push);
     this.port.touch(this);
   }
 
@@ -336,7 +340,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.port.statistics.outputBytes += bytes.length;
     this.#sentBytes += bytes.length;
     return new Promise((resolve, reject) => {
-      this.#socket.write(bytes, (error) => (error ? reject(error) : resolve()));
+      this.#output.write(bytes, (error) => (error ? reject(error) : resolve()));
     });
   }
 
@@ -396,13 +400,12 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   }
 
   get listens(): boolean {
-    const { channels, patterns, shards } = this.subscribed;
-    return channels.size + patterns.size + shards.size > 0;
+    return this.subscriptionCount > 0;
   }
 
   /** Whether the client can do little but listen: over RESP2 messages look like replies. */
   get onlyListens(): boolean {
-    return this.protocol === 2 && this.listens;
+    return this.listens && this.protocol === 2;
   }
 
   get monitors(): boolean {
@@ -430,7 +433,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
 
   get progress(): number {
     const { outputBytes } = this;
-    return outputBytes > this.inputBytes ? this.#sentBytes - this.#socket.writableLength : this.activeAt;
+    return outputBytes > this.inputBytes ? this.#sentBytes - this.#output.unsent : this.activeAt;
   }
 
   get holds(): string {
@@ -530,9 +533,9 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   // --- Output ----------------------------------------------------------------------------------------------
 
   #writePushes(): void {
-    if (this.#pushes.length === 0) return;
+    if (this.#pushes === null) return;
     const pushes = this.#pushes;
-    this.#pushes = [];
+    this.#pushes = null;
     const { protocol } = this;
     for (const push of pushes) this.writer.raw(protocol === 3 ? push.resp3 : push.resp2);
     if (this.outputBytes <= UNSENT_MESSAGES_MAX) return;
@@ -552,16 +555,16 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
       this.#socket.destroy();
       return;
     }
-    if (writer.length === 0 || (backPressure.draining && !all)) return;
+    if (writer.length === 0 || (!all && (backPressure.draining || this.#output.awaitsThread()))) return;
     // The socket reports that it is empty again only after it was given more than its high-water mark.
     const piece = this.port.memory.crowded ? this.#socket.writableHighWaterMark : UNSENT_BYTES_SOFT;
     const before = writer.length;
     if (writer.short && this.#output.direct) writer.moveTo(this.#output);
-    else this.#socket.write(writer.take(all ? Infinity : piece));
+    else this.#output.write(writer.take(all ? Infinity : piece));
     const bytes = before - writer.length;
     this.port.statistics.outputBytes += bytes;
     this.#sentBytes += bytes;
-    if (this.#socket.writableLength > piece) backPressure.draining = true;
+    if (this.#output.unsent > piece) backPressure.draining = true;
     else if (bytes >= piece) {
       // The client fetches as fast as this node writes: other connections get a turn in between.
       backPressure.draining = true;
@@ -583,7 +586,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   #finishIfIdle(): void {
     const { held, replicaWait } = this.backPressure;
     if (!this.pipeline.idle || held !== null || replicaWait !== null || this.#finished) return;
-    if (this.writer.length > 0) return;
+    if (this.writer.length > 0 || this.#output.awaitsThread()) return;
     this.#finished = true;
     this.closing = true;
     this.#socket.resume();

@@ -48,7 +48,7 @@ const FILTERS: ReadonlyMap<string, FilterOf> = new Map(
     type(value) {
       const type = value.toLowerCase();
       if (!TYPES.has(type)) refuse(`ERR Unknown client type '${value}'`);
-      return (each) => (listens(each) ? 'pubsub' : 'normal') === type;
+      return (each) => (each.subscriptionCount > 0 ? 'pubsub' : 'normal') === type;
     },
     user(value, { users }) {
       if (users.get(value) === undefined) refuse(`ERR No such user '${value}'`);
@@ -114,14 +114,10 @@ function idOf(text: string): number {
   return id < 1 ? refuse('ERR client-id should be greater than 0') : Number(id);
 }
 
-function listens({ subscribed }: ClientConnection): boolean {
-  return subscribed.channels.size + subscribed.patterns.size + subscribed.shards.size > 0;
-}
-
 /** Redis's letters, in Redis's order. */
 export function flagsOf(connection: ClientConnection): string {
   let flags = connection.port.engine.activity.monitors.has(connection) ? 'O' : '';
-  if (listens(connection)) flags += 'P';
+  if (connection.subscriptionCount > 0) flags += 'P';
   if (connection.queuedCommands >= 0) flags += 'x';
   if (connection.blocked) flags += 'b';
   if (connection.tracker !== null) flags += 't';

@@ -137,6 +137,8 @@ export interface PortContext {
   /** The memory that clients make this node hold. */
   readonly memory: ClientMemory;
   readonly statistics: PortStatistics;
+  /** The threads that write replies: how many are ready, and how many writes they were given. */
+  readonly threads: { readonly running: number; readonly writes: number };
   readonly settings: PortSettings;
   /**
    * Holds the requests of all connections, or only those that write, from the next one on for `ms`. During

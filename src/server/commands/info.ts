@@ -111,7 +111,7 @@ function server(port: PortContext, status: NodeStatus): Fields {
     ['lru_clock', Math.floor(now / 1000) % 2 ** 24],
     ['executable', process.execPath],
     ['config_file', ''],
-    ['io_threads_active', 0],
+    ['io_threads_active', port.threads.running > 0 ? 1 : 0],
   ];
 }
 
@@ -220,7 +220,7 @@ function persistence({ engine }: PortContext, status: NodeStatus): Fields {
   ];
 }
 
-function stats({ statistics, engine, subscriptions, tracking, memory }: PortContext): Fields {
+function stats({ threads, statistics, engine, subscriptions, tracking, memory }: PortContext): Fields {
   const { hits, misses } = engine.lookups;
   return [
     ['total_connections_received', statistics.connections],
@@ -228,6 +228,7 @@ function stats({ statistics, engine, subscriptions, tracking, memory }: PortCont
     ['instantaneous_ops_per_sec', statistics.commandsPerSecond],
     ['total_net_input_bytes', statistics.inputBytes],
     ['total_net_output_bytes', statistics.outputBytes],
+    ['io_threaded_writes_processed', threads.writes],
     ['instantaneous_input_kbps', (statistics.inputBytesPerSecond / 1024).toFixed(2)],
     ['instantaneous_output_kbps', (statistics.outputBytesPerSecond / 1024).toFixed(2)],
     ['rejected_connections', statistics.rejectedConnections],

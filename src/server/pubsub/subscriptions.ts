@@ -26,6 +26,8 @@ export interface Push {
 export interface Subscriber {
   /** Names that the connection is subscribed to. Changed by {@link Subscriptions} alone. */
   readonly subscribed: Readonly<Record<Space, Set<string>>>;
+  /** The number of these names. Every request asks for it. */
+  subscriptionCount: number;
   /** Sends the message soon, never within this call. */
   push(push: Push): void;
 }
@@ -45,6 +47,7 @@ export class Subscriptions {
     const own = subscriber.subscribed[space];
     if (own.has(name)) return false;
     own.add(name);
+    subscriber.subscriptionCount += 1;
     const names = this.#spaces[space];
     const there = names.get(name);
     if (there === undefined) names.set(name, new Set([subscriber]));
@@ -55,6 +58,7 @@ export class Subscriptions {
   /** Returns false when the subscriber did not have this subscription. */
   unsubscribe(subscriber: Subscriber, space: Space, name: string): boolean {
     if (!subscriber.subscribed[space].delete(name)) return false;
+    subscriber.subscriptionCount -= 1;
     const names = this.#spaces[space];
     const there = names.get(name);
     there?.delete(subscriber);

@@ -369,7 +369,7 @@ export class Tracking {
     if (target === undefined) {
       tracker.redirectBroken = true;
       if (reader.protocol === 3) reader.push(redirectBroken(options.redirect));
-    } else if (target.protocol === 3 || (options.redirect !== 0 && listens(target)))
+    } else if (target.protocol === 3 || (options.redirect !== 0 && target.subscriptionCount > 0))
       target.push(messages.push);
   }
 }
@@ -400,8 +400,4 @@ function invalidation(keys: readonly string[] | null): Push {
 function redirectBroken(id: number): Push {
   const { resp3 } = pushOf(['tracking-redir-broken']);
   return { resp2: '', resp3: `${resp3.replace('>1', '>2')}:${id}\r\n` };
-}
-
-function listens({ subscribed: { channels, patterns, shards } }: Reader): boolean {
-  return channels.size + patterns.size + shards.size > 0;
 }

@@ -218,3 +218,8 @@ describe('any requests, cut anywhere', () => {
     );
   });
 });
+
+test('a name is never taken for another one that came before', () => {
+  const requests = Array.from({ length: 5000 }, (_, at) => [(at % 2500).toString(36)]);
+  expect(parse([requests.map(encode).join('')]).requests).toEqual(requests);
+});

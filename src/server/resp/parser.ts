@@ -9,6 +9,7 @@
  * Limits and error texts are those of Redis 7.0. After an error nothing more is read, and the connection must
  * close.
  */
+import { commandName } from './command-name.ts';
 import { BYTE_STRING_MAX } from './latin1.ts';
 import { splitWords } from '../../store/base/split-words.ts';
 
@@ -45,6 +46,14 @@ const SHORT = -2;
 const INVALID = -3;
 
 const EMPTY: Buffer = Buffer.alloc(0);
+const NO_ARGUMENTS: string[] = [];
+
+/** Returns an array to be filled. An empty one would grow to 17 places with the first argument. */
+function arrayFor(count: number): string[] {
+  if (count === 2) return ['', ''];
+  if (count === 3) return ['', '', ''];
+  return count === 4 ? ['', '', '', ''] : [''];
+}
 
 /** Splits the bytes of one connection into requests: `push` a chunk, then `next` until it is null. */
 export class RequestParser {
@@ -60,7 +69,8 @@ export class RequestParser {
   #borrowed = false;
   /** Position at which the search for the end of an inline request continues, relative to `at`. */
   #searched = 0;
-  #arguments: string[] = [];
+  #arguments: string[] = NO_ARGUMENTS;
+  #arrived = 0;
   /** Arguments of the current request that have not arrived; 0 between two requests. */
   #missing = 0;
   /** Length of the current argument once its header was read, else -1. */
@@ -134,7 +144,7 @@ export class RequestParser {
       if (!this.#argument()) break;
       if (this.#missing === 0) {
         const request = this.#arguments;
-        this.#arguments = [];
+        this.#arguments = NO_ARGUMENTS;
         return request;
       }
     }
@@ -151,6 +161,8 @@ export class RequestParser {
     if (this.restricted && count > STRANGER_ARGUMENTS_MAX)
       return this.#fail('unauthenticated multibulk length');
     this.#missing = Math.max(0, count);
+    this.#arguments = arrayFor(count);
+    this.#arrived = 0;
     this.#requestBytes = 0;
     return this.#takesBytes(Math.max(0, count - ARGUMENTS_FREE) * ARGUMENT_OVERHEAD_BYTES);
   }
@@ -162,17 +174,21 @@ export class RequestParser {
     const end = this.#at + length;
     if (this.#long !== null) {
       if (this.#longAt < length + 2) return false;
-      this.#arguments.push(this.#long.latin1Slice(0, length));
+      this.#arguments[this.#arrived] = this.#long.latin1Slice(0, length);
       this.#long = null;
       this.#longAt = 0;
     } else if (end + 2 <= this.#end) {
-      this.#arguments.push(this.#buffer.latin1Slice(this.#at, end));
+      this.#arguments[this.#arrived] =
+        this.#arrived === 0
+          ? commandName(this.#buffer, this.#at, end)
+          : this.#buffer.latin1Slice(this.#at, end);
       this.#at = end + 2;
     } else {
       if (length > LONG_BULK_BYTES) this.#startLong();
       return false;
     }
     this.#bulkLength = -1;
+    this.#arrived += 1;
     this.#missing -= 1;
     return true;
   }
@@ -273,7 +289,7 @@ export class RequestParser {
     this.#own(EMPTY);
     this.#long = null;
     this.#longAt = 0;
-    this.#arguments = [];
+    this.#arguments = NO_ARGUMENTS;
     this.#missing = 0;
     return false;
   }

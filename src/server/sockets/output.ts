@@ -1,26 +1,91 @@
 /**
- * The way of bytes into one socket: straight to the system while it takes them, otherwise through the stream.
+ * Keeps the bytes for one socket in order on their three ways: straight to the system, through a thread, or
+ * through Node's stream, which waits for a full socket.
+ *
+ * One way is in use at a time. While a thread has the descriptor, nothing else is written, and the descriptor
+ * stays open even if the socket is destroyed: the system would give its number to the next client, or to a
+ * file of the log.
  */
 import type { Socket } from 'node:net';
 import type { Sink } from '../resp/writer.ts';
 import { descriptorOf, NO_DESCRIPTOR, writeNow } from './raw-socket.ts';
+import type { Lender, WriteQueue } from './write-queue.ts';
+import type { WriteThreads } from './write-threads.ts';
 
-export class Output implements Sink {
+export class Output implements Sink, Lender {
   readonly #socket: Socket;
-  readonly #fd: number;
+  readonly #threads: WriteThreads;
+  readonly #onChange: () => void;
+  #fd: number;
+  /** The stream may hold bytes. Asking the stream itself would miss the processor's cache for each reply. */
+  #streams = false;
+  #lentTo: WriteQueue | null = null;
+  /** Steps that wait for the thread; not null while the connection wants to hear of the return. */
+  #waiting: (() => void)[] | null = null;
 
-  constructor(socket: Socket) {
+  /** `onChange`: called when a thread has left bytes to the stream, or has returned an awaited descriptor. */
+  constructor(socket: Socket, threads: WriteThreads, onChange: () => void) {
     this.#socket = socket;
-    this.#fd = descriptorOf(socket);
+    this.#threads = threads;
+    this.#onChange = onChange;
+    this.#fd = descriptorOf(socket, (close) => {
+      this.#fd = NO_DESCRIPTOR;
+      if (this.#lentTo === null) return false;
+      this.inOrder(close);
+      return true;
+    });
+  }
+
+  /** Bytes that the stream holds. */
+  get unsent(): number {
+    if (!this.#streams) return 0;
+    const bytes = this.#socket.writableLength;
+    this.#streams = bytes > 0;
+    return bytes;
   }
 
   /** Whether `put` may be called: the socket has a descriptor, and the system has taken all earlier bytes. */
   get direct(): boolean {
-    return this.#fd !== NO_DESCRIPTOR && this.#socket.writable && this.#socket.writableLength === 0;
+    return this.#fd !== NO_DESCRIPTOR && this.#lentTo === null && this.unsent === 0;
+  }
+
+  /** Whether a thread has the descriptor. If so, `onChange` is called at its return. */
+  awaitsThread(): boolean {
+    if (this.#lentTo === null) return false;
+    if (this.#waiting === null) this.#lentTo.hurry();
+    this.#waiting ??= [];
+    return true;
   }
 
   put(bytes: Buffer, start: number, length: number): void {
+    this.#lentTo = this.#threads.offer(this, this.#fd, bytes, start, length);
+    if (this.#lentTo !== null) return;
     const written = writeNow(this.#fd, bytes, start, length);
-    if (written < length) this.#socket.write(Buffer.copyBytesFrom(bytes, start + written, length - written));
+    if (written < length) this.write(Buffer.copyBytesFrom(bytes, start + written, length - written));
+  }
+
+  /** Writes through the stream, which keeps the bytes until they are sent. */
+  write(bytes: Uint8Array, done?: (error?: Error | null) => void): void {
+    this.inOrder(() => {
+      this.#streams = true;
+      this.#socket.write(bytes, done);
+    });
+  }
+
+  /** Runs a step with the socket as soon as no thread has the descriptor. */
+  inOrder(step: () => void): void {
+    if (this.awaitsThread()) this.#waiting?.push(step);
+    else step();
+  }
+
+  returned(rest: Buffer | 'none' | 'unknown'): void {
+    const waiting = this.#waiting;
+    this.#lentTo = null;
+    if (rest === 'none' && waiting === null) return;
+    this.#waiting = null;
+    if (rest === 'unknown') this.#socket.destroy();
+    else if (rest !== 'none') this.write(rest);
+    for (const step of waiting ?? []) step();
+    this.#onChange();
   }
 }

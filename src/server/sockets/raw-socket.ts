@@ -19,6 +19,7 @@ const [BUFFER, CALLBACK] = ['kBuffer', 'kBufferCb'].map((name) =>
 
 interface Handle {
   readonly fd?: unknown;
+  close?: (closed?: () => void) => void;
   readonly useUserBuffer?: (buffer: Uint8Array) => void;
 }
 
@@ -37,12 +38,20 @@ export function readFrom(socket: Socket, onBytes: (length: number, bytes: Buffer
 }
 
 /**
- * Returns the descriptor to write to, which is valid until the socket is destroyed. TLS and Windows have
- * none.
+ * Returns the descriptor to write to. TLS and Windows have none. `keepsOpen` is called when the socket is
+ * destroyed, also by Node itself. If it returns true, the descriptor stays open until the call of `close`.
  */
-export function descriptorOf(socket: Socket): number {
-  const fd = plainHandle(socket)?.fd;
-  return typeof fd === 'number' && fd >= 0 ? fd : NO_DESCRIPTOR;
+export function descriptorOf(socket: Socket, keepsOpen: (close: () => void) => boolean): number {
+  const handle = plainHandle(socket);
+  const fd = handle?.fd;
+  if (typeof fd !== 'number' || fd < 0 || typeof handle?.close !== 'function') return NO_DESCRIPTOR;
+  const close = handle.close.bind(handle);
+  handle.close = (closed) => {
+    if (!keepsOpen(close)) close(closed);
+    // The event `close` does not wait for the descriptor: a closed client must not be served meanwhile.
+    else if (closed !== undefined) process.nextTick(closed);
+  };
+  return fd;
 }
 
 /** Writes without waiting. Returns how many bytes the system took. */

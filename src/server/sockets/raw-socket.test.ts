@@ -1,0 +1,35 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { PassThrough } from 'node:stream';
+import { expect, test } from 'vitest';
+import { RawClient } from '../testing/socket.ts';
+import { descriptorOf, NO_DESCRIPTOR, readFrom, writeNow } from './raw-socket.ts';
+
+test('this Node reads into one buffer, and lets a socket be written by its descriptor', async () => {
+  await using server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const buffers = new Set<Buffer>();
+  server.on('connection', (socket) => {
+    const fd = descriptorOf(socket, () => false);
+    readFrom(socket, (length, bytes) => {
+      buffers.add(bytes);
+      writeNow(fd, bytes, 0, length);
+    });
+  });
+  for (const text of ['the first', 'second']) {
+    await using client = await RawClient.connect((server.address() as AddressInfo).port);
+    client.send(`${text}\r\n`);
+    await client.expect(text);
+  }
+  expect(buffers.size).toBe(1);
+});
+
+test('a socket without the internals of Node stays a stream', async () => {
+  const socket = new PassThrough() as unknown as Socket;
+  expect(descriptorOf(socket, () => false)).toBe(NO_DESCRIPTOR);
+  socket.write('PING');
+  const text = await new Promise((resolve) => {
+    readFrom(socket, (length, bytes) => resolve(bytes.toString('latin1', 0, length)));
+  });
+  expect(text).toBe('PING');
+});

@@ -1,0 +1,264 @@
+import { EventEmitter } from 'node:events';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { ClientMemory } from '../clients/client-memory.ts';
+import type { ClientPort, ClientPortOptions } from '../clients/client-port.ts';
+import type { Connection } from '../clients/connection.ts';
+import { FakeEngine } from '../testing/engine.ts';
+import { portOf } from '../testing/port.ts';
+import { RawClient } from '../testing/socket.ts';
+import { writeNow } from './raw-socket.ts';
+import { QueueWriter } from './write-queue.ts';
+import {
+  BATCH_CONNECTIONS_MIN,
+  startThread,
+  type Thread,
+  threadsFor,
+  WriteThreads,
+} from './write-threads.ts';
+
+const GIB = 2 ** 30;
+
+let engine: FakeEngine;
+let port: ClientPort;
+let clients: RawClient[];
+let first: RawClient;
+const warn = vi.fn<() => void>();
+
+async function until(holds: () => boolean): Promise<void> {
+  await vi.waitUntil(holds, { interval: 1, timeout: 20_000 });
+}
+
+async function connect(): Promise<RawClient> {
+  const client = await RawClient.connect(port.settings.port);
+  onTestFinished(() => void client.socket.destroy());
+  return client;
+}
+
+async function start(
+  count: number,
+  thread: typeof startThread,
+  options: Partial<ClientPortOptions> = {},
+): Promise<void> {
+  warn.mockClear();
+  engine = new FakeEngine();
+  port = portOf(engine, { threads: new WriteThreads(count, { warn }, thread), ...options });
+  onTestFinished(() => port.close());
+  await port.listen();
+  clients = [];
+  while (clients.length < BATCH_CONNECTIONS_MIN) clients.push(await connect());
+  first = clients[0]!;
+}
+
+/** Has one request of each client answered in the same turn, in the order of the clients. */
+async function batch(request: (at: number) => string, some = clients): Promise<void> {
+  engine.holding = true;
+  for (const [at, client] of some.entries()) {
+    client.request(request(at));
+    await engine.whenOpen(at + 1);
+  }
+  engine.holding = false;
+  engine.settle();
+  await nextTurn();
+}
+
+test.each([
+  [1, 64, 0],
+  [2, 64, 0],
+  [3, 64, 1],
+  [4, 64, 2],
+  [64, 64, 2],
+  [64, 0.5, 1],
+  [64, 0.25, 0],
+])('%d cores and %d GiB get %d threads', (cores, gib, threads) => {
+  expect(threadsFor(cores, gib * GIB)).toBe(threads);
+});
+
+test('a thread that can not be started is done without', async () => {
+  await start(1, () => {
+    throw new Error('EAGAIN');
+  });
+  port.threads.start();
+  await batch(() => 'GET a');
+  for (const client of clients) await client.expect('$-1');
+  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('EAGAIN'));
+});
+
+/** A thread that writes only when the test says so. */
+class HeldThread extends EventEmitter implements Thread {
+  readonly #writer: QueueWriter;
+
+  constructor(memory: SharedArrayBuffer) {
+    super();
+    this.#writer = new QueueWriter(memory);
+  }
+
+  work(write = writeNow): void {
+    if (this.#writer.writePosted(write)) this.emit('message');
+  }
+
+  unref(): void {}
+
+  terminate(): Promise<number> {
+    this.emit('exit');
+    return Promise.resolve(1);
+  }
+}
+
+const twoBytes: typeof writeNow = (fd, bytes, at) => writeNow(fd, bytes, at, 2);
+
+describe('while a thread has a reply', () => {
+  let thread: HeldThread;
+  let connection: Connection;
+
+  /** The clients are owed `:1`, `:2` and so on. */
+  async function hold(): Promise<void> {
+    await start(1, (memory) => (thread = new HeldThread(memory)));
+    onTestFinished(() => thread.work());
+    port.threads.start();
+    thread.emit('message');
+    await batch(() => 'INCR a');
+    expect(port.threads.writes).toBe(clients.length);
+    connection = port.connections.get(1)!;
+  }
+
+  async function ask(request: string): Promise<void> {
+    const { commands } = port.statistics;
+    first.request(request);
+    await until(() => port.statistics.commands > commands);
+  }
+
+  test.each([
+    ['all', writeNow],
+    ['a part', twoBytes],
+    ['nothing', () => 0],
+  ])('later replies stay behind it, when the socket takes %s', async (_, write) => {
+    await hold();
+    await ask('PING');
+    thread.work(write);
+    await first.expect(':1', '+PONG');
+  });
+
+  test('the rest of it is sent without a further request', async () => {
+    await hold();
+    thread.work(twoBytes);
+    for (const [at, client] of clients.entries()) await client.expect(`:${at + 1}`);
+  });
+
+  test('bytes of a command that sends by itself stay behind it', async () => {
+    await hold();
+    const sent = connection.send(Buffer.from('copy\r\n'));
+    thread.work(twoBytes);
+    await sent;
+    await first.expect(':1', 'copy');
+  });
+
+  test.each<[string, () => unknown, string]>([
+    ['QUIT', () => ask('QUIT'), '+OK\r\n'],
+    ['the end of the input', () => until(() => first.socket.end() && connection.inputEnded), ''],
+    ['a lost leader', () => connection.lost(), ''],
+    ['the end of the port', () => void port.close(), ''],
+  ])('%s closes the connection behind it', async (_, end, last) => {
+    await hold();
+    await end();
+    await nextTurn();
+    thread.work(twoBytes);
+    expect(await first.closed()).toBe(`:1\r\n${last}`);
+  });
+
+  test.each<[string, () => unknown]>([
+    ['the node', () => connection.destroy()],
+    ['a reset', () => first.socket.resetAndDestroy()],
+  ])('no new client gets it after %s has closed the connection', async (_, close) => {
+    await hold();
+    close();
+    await until(() => !port.connections.has(1));
+    const later = [await connect(), await connect(), await connect()];
+    await until(() => port.statistics.connections === clients.length + later.length);
+    thread.work();
+    for (const client of later) {
+      client.request('PING');
+      await client.expect('+PONG');
+    }
+    await first.closed();
+  });
+
+  test('a connection is closed although the finished write was never reported', async () => {
+    await hold();
+    thread.work();
+    connection.destroy();
+    expect(await first.closed()).toBe(':1\r\n');
+  });
+
+  test('the death of the thread costs only the connection that it was writing to', async () => {
+    await hold();
+    const write = vi.fn<typeof writeNow>(() => {
+      throw new Error('out of memory');
+    });
+    expect(() => thread.work(write.mockImplementationOnce(writeNow))).toThrow('out of memory');
+    thread.work = () => {};
+    thread.emit('exit');
+    await ask('PING');
+    await first.expect(':1', '+PONG');
+    expect(await clients[1]!.closed()).toBe('');
+    await clients[2]!.expect(':3');
+    expect(warn).toHaveBeenCalledOnce();
+  });
+});
+
+describe('real threads', () => {
+  async function round(some = clients): Promise<void> {
+    await batch((at) => `APPEND ${at} `, some);
+    for (const client of some) await client.expect(':0');
+  }
+
+  test('start under load, take only large batches, and may end', async () => {
+    const threads: Thread[] = [];
+    await start(2, (memory) => threads[threads.push(startThread(memory)) - 1]!);
+    await round();
+    expect(threads).toEqual([]);
+    while (threads.length === 0) await round();
+    await until(() => port.threads.running === 2);
+    const { writes } = port.threads;
+    await round(clients.slice(1));
+    expect(port.threads.writes).toBe(writes);
+    await threads[0]!.terminate();
+    expect(warn).toHaveBeenCalledOnce();
+    await round();
+    expect(port.threads.writes).toBe(writes + clients.length);
+  });
+
+  test('keep the order in full sockets, and what a client does not read counts as its memory', async () => {
+    let now = 0;
+    const memory = new ClientMemory(1_000_000, () => now);
+    await start(2, startThread, { memory });
+    port.threads.start();
+    await until(() => port.threads.running === 2);
+    for (const client of clients) {
+      client.request('SUBSCRIBE c');
+      await client.through(':1\r\n');
+    }
+    const publisher = await connect();
+    const messages: string[] = [];
+    async function publishUntilHeld(bytes: number): Promise<void> {
+      first.socket.pause();
+      while (port.connections.get(1)!.heldBytes < bytes) {
+        const text = `${messages.length}`.padEnd(30_000, '.');
+        messages.push(`*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$30000\r\n${text}`);
+        publisher.request(`PUBLISH c ${text}`);
+        for (const client of clients.slice(1)) await client.expect(messages.at(-1)!);
+      }
+    }
+    await publishUntilHeld(200_000);
+    first.socket.resume();
+    for (const message of messages) await first.expect(message);
+    await publishUntilHeld(3 * memory.max);
+    memory.look();
+    now += 60_000;
+    memory.look();
+    expect(memory.evicted).toBe(1);
+    expect(port.threads.writes).toBeGreaterThan(messages.length);
+    await port.threads.close();
+    expect([port.threads.running, warn.mock.calls]).toEqual([0, []]);
+  });
+});
