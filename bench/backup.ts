@@ -9,9 +9,10 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { type Connection, KEYS, valueOf } from './load.ts';
+import type { Connection } from './load.ts';
 import { freshFolder, HOST, startKvorum, stop, until } from './processes.ts';
 import { askResp, connectResp, fillResp } from './resp-load.ts';
+import { KEYS, valueOf, workloadOf } from './workloads.ts';
 
 const ALL_KEYS = Number(process.argv[3] ?? 1_000_000);
 const FILL_BATCH = 1000;
@@ -31,8 +32,10 @@ async function writeDuring(
     while (!done.signal.aborted) {
       const sent = performance.now();
       await new Promise<void>((resolve, reject) => {
-        client.send('SET', Math.floor(Math.random() * (KEYS - 1)), 1, (error) =>
-          error ? reject(error) : resolve(),
+        client.send(
+          () => Math.floor(Math.random() * KEYS),
+          1,
+          (error) => (error ? reject(error) : resolve()),
         );
       });
       latencies.push(performance.now() - sent);
@@ -63,7 +66,9 @@ for (let first = KEYS; first < ALL_KEYS; first += FILL_BATCH) {
   const reply = await askResp(HOST, port, ['MSET', ...pairs.flat()]);
   if (reply !== '+OK') throw new Error(`MSET: ${reply}`);
 }
-const clients = await Promise.all(Array.from({ length: CLIENTS }, () => connectResp(HOST, port)));
+const clients = await Promise.all(
+  Array.from({ length: CLIENTS }, (_, at) => connectResp(HOST, port, workloadOf('SET'), at)),
+);
 // Lets the compiler warm up, and the snapshots of the filling end.
 await writeDuring(clients, [], sleep(5000));
 const [during, without]: [number[], number[]] = [[], []];

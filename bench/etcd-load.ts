@@ -2,12 +2,12 @@
  * A minimal etcd client: gRPC over `node:http2`, with the three protobuf messages it needs written by hand.
  * One HTTP/2 connection per client, with as many streams as the pipeline is deep.
  *
- * A request costs the generator more than with the RESP client (about 60 µs against 5 µs). etcd's protocol
- * has no cheaper way, and with etcd the limit lies elsewhere.
+ * A request costs the generator several times what it does with the RESP client; the report shows how much.
  */
 import { type ClientHttp2Session, connect, constants } from 'node:http2';
 
-import { type Connection, KEYS, VALUE_BYTES, type Workload, keyOf, valueOf } from './load.ts';
+import type { Connection } from './load.ts';
+import { keyOf, NUMBER, valueOf, type Workload, writeDigits } from './workloads.ts';
 
 const PUT = '/etcdserverpb.KV/Put';
 /** Linearizable unless the request asks for `serializable`. */
@@ -17,6 +17,8 @@ const STATUS = '/etcdserverpb.Maintenance/Status';
 
 /** The most operations in one transaction that etcd takes by default. */
 const TXN_OPERATIONS_MAX = 128;
+/** Bytes of values in one transaction; etcd takes requests of 1.5 MiB. */
+const TXN_BYTES_MAX = 2 ** 20;
 
 // --- Protobuf ----------------------------------------------------------------------------------------------
 
@@ -34,12 +36,15 @@ function field(number: number, content: Buffer | string): Buffer {
   return Buffer.concat([varint(number * 8 + 2), varint(bytes.length), bytes]);
 }
 
-const putRequest = (number: number): Buffer =>
-  Buffer.concat([field(1, keyOf(number)), field(2, valueOf(number))]);
-const rangeRequest = (number: number): Buffer => field(1, keyOf(number));
-/** TxnRequest.success is field 2, RequestOp.request_put is field 2. */
-const txnRequest = (numbers: readonly number[]): Buffer =>
-  Buffer.concat(numbers.map((number) => field(2, field(2, putRequest(number)))));
+const putRequest = (workload: Workload, seed: number): Buffer =>
+  Buffer.concat([field(1, keyOf(workload)), field(2, valueOf(seed, workload.valueBytes))]);
+
+/** Returns a copy of a request, for the key with this number. */
+function numbered(template: Buffer, number: number): Buffer {
+  const request = Buffer.from(template);
+  writeDigits(request, template.indexOf(NUMBER), number);
+  return request;
+}
 
 /** gRPC's frame: not compressed, length, message. */
 function frame(message: Buffer): Buffer {
@@ -119,28 +124,21 @@ function callOnce(session: ClientHttp2Session, path: string, request: Buffer): P
   });
 }
 
-const REQUESTS: { -readonly [Verb in Workload['verb']]?: readonly Buffer[] } = {};
-
-function requestsOf(verb: Workload['verb']): readonly Buffer[] {
-  const encode = verb === 'SET' ? putRequest : rangeRequest;
-  REQUESTS[verb] ??= Array.from({ length: KEYS }, (_, number) => frame(encode(number)));
-  return REQUESTS[verb];
-}
-
-export async function connectEtcd(url: string): Promise<Connection> {
+/** SET and GET only. */
+export async function connectEtcd(url: string, workload: Workload, client: number): Promise<Connection> {
+  const { verb, valueBytes } = workload;
+  const template = frame(verb === 'SET' ? putRequest(workload, client) : field(1, keyOf(workload)));
   const session = open(url);
   await new Promise((resolve, reject) => session.once('connect', resolve).once('error', reject));
   return {
-    send(verb, first, count, done): void {
-      const requests = requestsOf(verb);
+    send(nextKey, count, done): void {
       const path = verb === 'SET' ? PUT : RANGE;
       let open = count;
       let failed: Error | undefined;
-      for (let number = first; number < first + count; number += 1) {
-        call(session, path, requests[number] ?? Buffer.alloc(0), (reply) => {
+      for (let sent = 0; sent < count; sent += 1) {
+        call(session, path, numbered(template, nextKey()), (reply) => {
           if (reply instanceof Error) failed = reply;
-          else if (verb === 'GET' && reply.length < VALUE_BYTES)
-            failed = new Error('etcd did not find a key');
+          else if (verb === 'GET' && reply.length < valueBytes) failed = new Error('etcd did not find a key');
           open -= 1;
           if (open === 0) done(failed);
         });
@@ -151,13 +149,16 @@ export async function connectEtcd(url: string): Promise<Connection> {
 }
 
 /** Writes every key once, in transactions, because single puts would take half a minute. */
-export async function fillEtcd(url: string): Promise<void> {
+export async function fillEtcd(url: string, workload: Workload): Promise<void> {
+  // TxnRequest.success is field 2, RequestOp.request_put is field 2.
+  const put = field(2, field(2, putRequest(workload, 0)));
+  const step = Math.min(TXN_OPERATIONS_MAX, Math.floor(TXN_BYTES_MAX / workload.valueBytes));
   const session = open(url);
   try {
-    for (let first = 0; first < KEYS; first += TXN_OPERATIONS_MAX) {
-      const count = Math.min(TXN_OPERATIONS_MAX, KEYS - first);
-      const numbers = Array.from({ length: count }, (_, at) => first + at);
-      await callOnce(session, TXN, frame(txnRequest(numbers)));
+    for (let first = 0; first < workload.keys; first += step) {
+      const length = Math.min(step, workload.keys - first);
+      const puts = Array.from({ length }, (_, at) => numbered(put, first + at));
+      await callOnce(session, TXN, frame(Buffer.concat(puts)));
     }
   } finally {
     session.destroy();

@@ -1,120 +1,104 @@
-/**
- * The load that every system gets: a closed loop of clients, each with one batch of `pipeline` commands under
- * way.
- *
- * The generator shares the machine with the servers, so it must cost little: all commands are encoded before
- * the clock starts, and a command has the same length for every key, so that a batch is a view into one long
- * buffer.
- */
+/** The load that every system gets: a closed loop of clients, each with one batch of operations under way. */
 import { invariant } from '../src/raft/types.ts';
+import type { Workload } from './workloads.ts';
 
-export const KEYS = 100_000;
-export const VALUE_BYTES = 100;
 /**
  * Silence for this time means that the system hangs. The benchmark stops rather than print a wrong number.
  */
 const SILENCE_MS_MAX = 30_000;
 
-export interface Workload {
-  readonly verb: 'SET' | 'GET';
-  readonly clients: number;
-  /** Commands that a client sends before it waits for all their replies. */
-  readonly pipeline: number;
-}
+export type Done = (error?: Error) => void;
 
-export const WORKLOADS: readonly Workload[] = (['SET', 'GET'] as const).flatMap((verb) => [
-  { verb, clients: 1, pipeline: 1 },
-  { verb, clients: 50, pipeline: 1 },
-  { verb, clients: 50, pipeline: 16 },
-]);
-
-/** One client of a system. */
+/** One client of a system, for one workload. */
 export interface Connection {
   /**
-   * Sends the commands for `count` keys from the `first` on, and calls `done` when all are answered, with the
-   * error if one of them was not answered as it should be.
+   * Sends `count` operations, each for the key that `nextKey` numbers. Calls `done` when all are answered, or
+   * with an error at a wrong reply.
    */
-  send(verb: Workload['verb'], first: number, count: number, done: (error?: Error) => void): void;
+  send(nextKey: () => number, count: number, done: Done): void;
   close(): void;
 }
 
-/** Result of one run of a workload. */
-export interface Sample {
+/** Decides which keys a run uses, and when the run ends. */
+export interface Plan {
+  /** Returns how many of the `wanted` operations a client may send; 0 ends the client. */
+  readonly grant: (wanted: number, now: number) => number;
+  readonly nextKey: () => number;
+}
+
+/** Result of a run. Latencies last from sending a batch to the last of its replies. */
+export interface Timing {
+  readonly operations: number;
   readonly opsPerSecond: number;
-  /** From sending a batch to the last of its replies. */
   readonly p50Ms: number;
   readonly p99Ms: number;
+  readonly p999Ms: number;
+  readonly maxMs: number;
 }
 
-/** The key that has this number: 16 bytes, in an order that looks random. */
-export function keyOf(number: number): string {
-  // 61,681 has no factor in common with 100,000: every key comes exactly once.
-  return `key:${String((number * 61_681) % KEYS).padStart(12, '0')}`;
+export function randomKeysWhile(keys: number, goesOn: (now: number) => boolean): Plan {
+  return {
+    grant: (wanted, now) => (goesOn(now) ? wanted : 0),
+    nextKey: () => Math.floor(Math.random() * keys),
+  };
 }
 
-/** A value of {@link VALUE_BYTES} letters that differs from key to key and does not compress to nothing. */
-export function valueOf(number: number): string {
-  let state = number + 1;
-  let text = '';
-  while (text.length < VALUE_BYTES) {
-    state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
-    text += state.toString(36);
-  }
-  return text.slice(0, VALUE_BYTES);
+export function randomKeysFor(keys: number, seconds: number): Plan {
+  let end: number | undefined;
+  return randomKeysWhile(keys, (now) => now < (end ??= now + seconds * 1000));
 }
 
-/** Runs one workload for `seconds`. Rejects if a command is answered wrongly or not at all. */
-export async function measure(
-  connect: () => Promise<Connection>,
+/** Uses every key from `first` to before `end` once. */
+export function eachKey(first: number, end: number): Plan {
+  let next = first;
+  return { grant: (wanted) => Math.min(wanted, end - next), nextKey: () => next++ };
+}
+
+/**
+ * Connects the clients of a workload for as long as `use` lasts. A run rejects at a wrong or missing reply.
+ */
+export async function withClients<Result>(
   workload: Workload,
-  seconds: number,
-): Promise<Sample> {
-  const connections = await Promise.all(Array.from({ length: workload.clients }, () => connect()));
-  const latencies = new Latencies();
-  const start = performance.now();
-  let last = start;
+  connect: (workload: Workload, client: number) => Promise<Connection>,
+  use: (run: (plan: Plan) => Promise<Timing>) => Promise<Result>,
+): Promise<Result> {
+  const connections: Connection[] = [];
   try {
-    const watch = silence(() => last);
-    await Promise.race([
-      watch.broken,
-      Promise.all(
-        connections.map((connection) =>
-          closedLoop(connection, workload, start + seconds * 1000, (sent, now) => {
-            last = now;
-            latencies.add(now - sent);
-          }),
-        ),
-      ),
-    ]).finally(watch.stop);
+    // One by one: a thousand at once overflow the queue of the listening socket.
+    while (connections.length < workload.clients)
+      connections.push(await connect(workload, connections.length));
+    return await use((plan) => run(connections, workload.pipeline, plan));
   } finally {
     for (const connection of connections) connection.close();
   }
-  const operations = latencies.count * workload.pipeline;
-  const [p50Ms, p99Ms] = latencies.percentiles(0.5, 0.99);
-  return { opsPerSecond: operations / ((last - start) / 1000), p50Ms: p50Ms ?? 0, p99Ms: p99Ms ?? 0 };
 }
 
-function closedLoop(
-  connection: Connection,
-  { verb, pipeline }: Workload,
-  end: number,
-  record: (sent: number, now: number) => void,
-): Promise<void> {
-  return new Promise((resolve, reject) => {
-    let sent = 0;
-    const next = (): void => {
-      sent = performance.now();
-      connection.send(verb, Math.floor(Math.random() * (KEYS - pipeline)), pipeline, done);
-    };
-    const done = (error?: Error): void => {
-      if (error !== undefined) return reject(error);
-      const now = performance.now();
-      record(sent, now);
-      if (now < end) next();
-      else resolve();
-    };
-    next();
-  });
+async function run(connections: readonly Connection[], pipeline: number, plan: Plan): Promise<Timing> {
+  const latencies = new Latencies();
+  const start = performance.now();
+  let [last, operations] = [start, 0];
+  const closedLoop = (connection: Connection): Promise<void> =>
+    new Promise((resolve, reject) => {
+      let sent = 0;
+      const next = (now: number): void => {
+        const count = plan.grant(pipeline, now);
+        if (count === 0) return resolve();
+        sent = now;
+        operations += count;
+        connection.send(plan.nextKey, count, done);
+      };
+      const done: Done = (error) => {
+        if (error !== undefined) return reject(error);
+        last = performance.now();
+        latencies.add(last - sent);
+        next(last);
+      };
+      next(performance.now());
+    });
+  const watch = silence(() => last);
+  await Promise.race([watch.broken, Promise.all(connections.map(closedLoop))]).finally(watch.stop);
+  const [p50Ms = 0, p99Ms = 0, p999Ms = 0, maxMs = 0] = latencies.percentiles(0.5, 0.99, 0.999, 1);
+  return { operations, opsPerSecond: operations / ((last - start) / 1000), p50Ms, p99Ms, p999Ms, maxMs };
 }
 
 function silence(last: () => number): { broken: Promise<never>; stop: () => void } {

@@ -8,16 +8,17 @@
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Redis } from 'ioredis';
-import { measure, type Workload, WORKLOADS } from './load.ts';
+import { randomKeysFor, withClients } from './load.ts';
 import { freePorts, freshFolder, HOST, removeFolder, start, stop, until } from './processes.ts';
 import { askResp, connectResp, fillResp } from './resp-load.ts';
+import { type Workload, workloadOf } from './workloads.ts';
 
 /** Length of a run. A run has one scrape, which is seven times as often as usual. */
 const SECONDS = 2;
 /** Processes of the same program differ in speed, so new ones are started after this many rounds. */
 const ROUNDS_PER_PROCESS = 3;
 const IDLE_SCRAPES = 100;
-const PIPELINED = WORKLOADS.filter(({ pipeline }) => pipeline > 1);
+const PIPELINED = [workloadOf('SET', { pipeline: 16 }), workloadOf('GET', { pipeline: 16 })];
 
 interface Node {
   readonly port: number;
@@ -88,25 +89,13 @@ async function startNode(checkout: string): Promise<Node> {
 }
 
 async function runOn(node: Node, workload: Workload, scraped: boolean): Promise<Run> {
-  let [commands, scrape] = [0, null as Promise<string> | null];
   const before = await node.cpuMs();
-  const { opsPerSecond } = await measure(
-    async () => {
-      const connection = await connectResp(HOST, node.port);
-      return {
-        close: () => connection.close(),
-        send(verb, first, count, done) {
-          if (scraped) scrape ??= node.scrape();
-          commands += count;
-          connection.send(verb, first, count, done);
-        },
-      };
-    },
+  const [{ opsPerSecond, operations }] = await withClients(
     workload,
-    SECONDS,
+    (_, client) => connectResp(HOST, node.port, workload, client),
+    (run) => Promise.all([run(randomKeysFor(workload.keys, SECONDS)), scraped ? node.scrape() : null]),
   );
-  await scrape;
-  return { perSecond: opsPerSecond, cpuNs: (((await node.cpuMs()) - before) * 1e6) / commands };
+  return { perSecond: opsPerSecond, cpuNs: (((await node.cpuMs()) - before) * 1e6) / operations };
 }
 
 async function reportScrape(node: Node): Promise<void> {

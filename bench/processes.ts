@@ -10,8 +10,8 @@ import { join } from 'node:path';
 import { slowLink } from './slow-link.ts';
 
 export const HOST = '127.0.0.1';
-const CLI = join(import.meta.dirname, '../dist/cli/main.js');
-const START_MS_MAX = 30_000;
+export const CLI: string = join(import.meta.dirname, '../dist/cli/main.js');
+const START_MS_MAX = 120_000;
 const POLL_MS = 20;
 
 const alive = new Set<ChildProcess>();
@@ -131,17 +131,34 @@ export interface Slowness {
   readonly roundTripMs: number;
 }
 
+export interface Launch extends Partial<Slowness> {
+  /** The `kvorum` command; by default the built one. */
+  readonly program?: string;
+  /** Another program for the first start. */
+  readonly first?: string | undefined;
+  /** The first node founds the cluster alone, which needs no election timeout, and the others join it. */
+  readonly joining?: boolean;
+  readonly nodeFlags?: readonly string[];
+  readonly flags?: readonly string[];
+}
+
 /**
- * Starts `count` nodes of one cluster from the built program, on fresh data below `folder`. `first`: another
- * program for the first start.
+ * Starts `count` nodes of one cluster on fresh data below `folder`.
  */
 export async function startKvorum(
   count: number,
   folder: string,
-  { syncMs, roundTripMs }: Slowness = { syncMs: 0, roundTripMs: 0 },
-  first: string = CLI,
+  {
+    syncMs = 0,
+    roundTripMs = 0,
+    program = CLI,
+    first = program,
+    joining = false,
+    nodeFlags = [],
+    flags = [],
+  }: Launch = {},
 ): Promise<KvorumNode[]> {
-  if (!existsSync(CLI)) throw new Error(`${CLI} is missing; run npm run build first`);
+  if (!existsSync(program)) throw new Error(`${program} is missing; run npm run build first`);
   const ports = await freePorts(count * 3);
   const nodes = Array.from({ length: count }, (_, at) => ({
     id: `n${at + 1}`,
@@ -164,27 +181,32 @@ export async function startKvorum(
           NODE_OPTIONS: `--import=${import.meta.dirname}/slow-sync.ts`,
           KVORUM_BENCH_SYNC_MS: String(syncMs),
         };
-  return nodes.map((node) => {
+  return nodes.map((node, at) => {
+    const joins = at === 0 ? [] : ['--join', nodes[0]?.url ?? ''];
     const home = join(folder, node.id);
     const args = [
       '--id',
       node.id,
       '--port',
       String(node.port),
-      '--peers',
-      peers,
+      ...(joining ? joins : ['--peers', peers]),
       '--data-dir',
       join(home, 'data'),
       '--http-port',
       new URL(node.url).port,
     ];
     const launch = (main: string): ChildProcess =>
-      start(process.execPath, [main, 'serve', ...args, '--log-level', 'warn'], home, environment);
+      start(
+        process.execPath,
+        [...nodeFlags, main, 'serve', ...args, ...flags, '--log-level', 'warn'],
+        home,
+        environment,
+      );
     return {
       ...node,
       process: launch(first),
       restart(): void {
-        this.process = launch(CLI);
+        this.process = launch(program);
       },
     };
   });

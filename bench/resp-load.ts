@@ -1,102 +1,70 @@
 /**
- * A Redis client that does nothing but count: replies have a known length, so a reply is checked by its first
- * byte and skipped. It never parses, so that it measures the server and not itself.
+ * A Redis client that costs little more than its system calls. A connection encodes its batch once, writes
+ * new digits into it for every send, and only counts the replies.
  */
-import { type Socket, connect } from 'node:net';
+import { once } from 'node:events';
+import { connect, type Socket } from 'node:net';
 
-import { type Connection, KEYS, VALUE_BYTES, type Workload, keyOf, valueOf } from './load.ts';
+import { type Connection, type Done, eachKey, withClients } from './load.ts';
+import { ReplyCounter } from './reply-counter.ts';
+import {
+  type Command,
+  keyOf,
+  NUMBER,
+  OPERATIONS,
+  RANDOM,
+  valueOf,
+  type Workload,
+  workloadOf,
+  writeDigits,
+} from './workloads.ts';
 
-const COMMANDS: Readonly<Record<Workload['verb'], Buffer>> = {
-  SET: encodeAll((key, value) => ['SET', key, value]),
-  GET: encodeAll((key) => ['GET', key]),
-};
-/** `+OK\r\n`, and `$100\r\n` with its hundred bytes and `\r\n`. */
-const REPLIES = {
-  SET: { bytes: 5, head: '+'.charCodeAt(0) },
-  GET: { bytes: 6 + VALUE_BYTES + 2, head: '$'.charCodeAt(0) },
-} as const;
-
-const READ_BYTES = 2 ** 16;
-
-/** All commands behind one another, each as long as the next. */
-function encodeAll(words: (key: string, value: string) => readonly string[]): Buffer {
-  const encoded: string[] = [];
-  for (let number = 0; number < KEYS; number += 1)
-    encoded.push(encode(words(keyOf(number), valueOf(number))));
-  return Buffer.from(encoded.join(''), 'latin1');
-}
+const ANSWER_MS_MAX = 30_000;
+/** Bytes of values in one batch of a filling. */
+const FILL_BYTES = 25_000;
+/** All connections share this buffer: each read is counted before the next one. */
+const READ_BUFFER = Buffer.allocUnsafe(2 ** 18);
 
 /** One command as an array of bulk strings. */
-export function encode(words: readonly string[]): string {
+export function encode(words: Command): string {
   return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`;
 }
 
-export async function connectResp(host: string, port: number): Promise<Connection> {
-  const connection = new RespConnection();
-  await connection.open(host, port);
-  return connection;
-}
+/** A socket with one exchange under way at a time. */
+class Line {
+  readonly socket: Socket;
+  readonly #replies = new ReplyCounter();
+  #done: Done | null = null;
 
-class RespConnection implements Connection {
-  #socket: Socket | null = null;
-  #reply: (typeof REPLIES)[Workload['verb']] = REPLIES.SET;
-  /** Bytes of replies that are still missing for the batch under way. */
-  #missing = 0;
-  /** Bytes of the current reply that are still to come: where the next reply begins. */
-  #skip = 0;
-  #done: ((error?: Error) => void) | null = null;
+  private constructor(host: string, port: number) {
+    const onread = { buffer: READ_BUFFER, callback: (length: number) => this.#received(length) };
+    this.socket = connect({ host, port, noDelay: true, onread })
+      .on('error', (error) => this.#finish(error))
+      .on('close', () => this.#finish(new Error('the server closed the connection')));
+  }
 
-  open(host: string, port: number): Promise<void> {
+  static async open(host: string, port: number, greeting?: Command): Promise<Line> {
+    const line = new Line(host, port);
+    await once(line.socket, 'connect');
+    if (greeting === undefined) return line;
     return new Promise((resolve, reject) => {
-      this.#socket = connect({
-        host,
-        port,
-        noDelay: true,
-        // One buffer for the life of the connection: no allocation, no collection in the middle of a
-        // measurement.
-        onread: {
-          buffer: Buffer.allocUnsafe(READ_BYTES),
-          callback: (length, bytes) => this.#received(bytes, length),
-        },
-      })
-        .once('connect', resolve)
-        .once('close', () => this.#finish(new Error('the server closed the connection')))
-        .on('error', reject);
+      line.exchange(Buffer.from(encode(greeting)), 1, (error) => {
+        if (error === undefined) resolve(line);
+        else reject(error);
+      });
     });
   }
 
-  send(verb: Workload['verb'], first: number, count: number, done: (error?: Error) => void): void {
-    const commands = COMMANDS[verb];
-    const size = commands.length / KEYS;
-    this.#reply = REPLIES[verb];
-    this.#missing = count * this.#reply.bytes;
+  exchange(request: Buffer, replies: number, done: Done): void {
+    this.#replies.missing = replies;
     this.#done = done;
-    this.#socket?.write(commands.subarray(first * size, (first + count) * size));
+    if (request.length > 0) this.socket.write(request);
   }
 
-  close(): void {
-    this.#done = null;
-    this.#socket?.destroy();
-  }
-
-  #received(bytes: Uint8Array, length: number): boolean {
-    let at = this.#skip;
-    while (at < length) {
-      // The second byte tells a missing key ("$-1") from a value ("$100").
-      if (bytes[at] !== this.#reply.head || bytes[at + 1] === MINUS) {
-        this.#finish(
-          new Error(
-            `unexpected reply: ${Buffer.from(bytes.slice(at, Math.min(length, at + 120))).toString('latin1')}`,
-          ),
-        );
-        return false;
-      }
-      at += this.#reply.bytes;
-    }
-    this.#skip = at - length;
-    this.#missing -= length;
-    if (this.#missing === 0) this.#finish();
-    else if (this.#missing < 0) this.#finish(new Error('more replies than commands'));
+  #received(length: number): boolean {
+    const problem = this.#replies.count(READ_BUFFER, length);
+    if (problem !== null) this.socket.destroy(new Error(problem));
+    else if (this.#replies.missing === 0) this.#finish();
     return true;
   }
 
@@ -107,40 +75,92 @@ class RespConnection implements Connection {
   }
 }
 
-const MINUS = '-'.charCodeAt(0);
-
-/** Writes every key once, so that each GET finds one. */
-export async function fillResp(host: string, port: number): Promise<void> {
-  const connection = await connectResp(host, port);
-  try {
-    for (let first = 0; first < KEYS; first += FILL_BATCH) {
-      await new Promise<void>((resolve, reject) => {
-        connection.send('SET', first, Math.min(FILL_BATCH, KEYS - first), (error) =>
-          error === undefined ? resolve() : reject(error),
-        );
-      });
-    }
-  } finally {
-    connection.close();
-  }
+export async function connectResp(
+  host: string,
+  port: number,
+  workload: Workload,
+  client: number,
+): Promise<Connection> {
+  const { verb, pipeline, valueBytes, atFollowers } = workload;
+  const { commands, receiver } = OPERATIONS[verb];
+  const [key, own] = [keyOf(workload), `client:${client}`];
+  const operations = Array.from({ length: pipeline }, (_, at) =>
+    commands({ key, own, value: valueOf(client * pipeline + at, valueBytes - RANDOM.length) + RANDOM }),
+  );
+  const batch = Buffer.from(operations.flat().map(encode).join(''), 'latin1');
+  const [size, replies] = [batch.length / pipeline, operations[0]?.length ?? 0];
+  const numbers = offsetsOf(NUMBER, batch.subarray(0, size));
+  const randoms = offsetsOf(RANDOM, batch.subarray(0, size));
+  const line = await Line.open(host, port, atFollowers ? ['READONLY'] : undefined);
+  const sender: Connection = {
+    send(nextKey, count, done) {
+      // The batch before was answered, so the socket no longer needs its bytes.
+      for (let start = 0; start < count * size; start += size) {
+        const number = nextKey();
+        for (const at of numbers) writeDigits(batch, start + at, number);
+        for (const at of randoms) writeDigits(batch, start + at, Math.random() * 10 ** RANDOM.length);
+      }
+      line.exchange(count === pipeline ? batch : batch.subarray(0, count * size), count * replies, done);
+    },
+    close: () => line.socket.destroy(),
+  };
+  if (receiver === undefined) return sender;
+  const { once: greeting, each } = receiver(own);
+  return withReceiver(sender, await Line.open(host, port, greeting), each === undefined ? '' : encode(each));
 }
 
-const FILL_BATCH = 500;
+/** Ends a batch only when `receiver` has a reply for each operation, too. */
+function withReceiver(sender: Connection, receiver: Line, request: string): Connection {
+  return {
+    send(nextKey, count, done) {
+      let open = 2;
+      const half: Done = (error) => {
+        open -= 1;
+        if (open === 0 || error !== undefined) done(error);
+      };
+      receiver.exchange(Buffer.from(request.repeat(count)), count, half);
+      sender.send(nextKey, count, half);
+    },
+    close() {
+      sender.close();
+      receiver.socket.destroy();
+    },
+  };
+}
 
-/** Sends one command on a connection of its own. Returns the first line of the reply. */
-export function askResp(host: string, port: number, words: readonly string[]): Promise<string> {
+function offsetsOf(mark: string, bytes: Buffer): number[] {
+  const offsets: number[] = [];
+  for (let at = bytes.indexOf(mark); at >= 0; at = bytes.indexOf(mark, at + mark.length)) offsets.push(at);
+  return offsets;
+}
+
+/** Runs the workload's operation once for every key. */
+export async function fillResp(
+  host: string,
+  port: number,
+  workload: Workload = workloadOf('SET'),
+): Promise<void> {
+  await withClients(
+    { ...workload, clients: 4, pipeline: Math.ceil(FILL_BYTES / workload.valueBytes), atFollowers: false },
+    (filling, client) => connectResp(host, port, filling, client),
+    (run) => run(eachKey(0, workload.keys)),
+  );
+}
+
+/** Sends one command on a connection of its own. Returns a bulk string, or else the reply's first line. */
+export function askResp(host: string, port: number, words: Command): Promise<string> {
   return new Promise((resolve, reject) => {
     let text = '';
     const socket = connect({ host, port }, () => socket.write(encode(words)));
     socket.setTimeout(ANSWER_MS_MAX, () => socket.destroy(new Error(`no reply within ${ANSWER_MS_MAX} ms`)));
     socket.on('data', (chunk) => {
       text += chunk.toString('latin1');
-      if (!text.includes('\r\n')) return;
-      resolve(text.slice(0, text.indexOf('\r\n')));
+      const end = text.indexOf('\r\n');
+      const bulk = text.startsWith('$') ? Number(text.slice(1, end)) : -1;
+      if (end < 0 || text.length < end + 2 + bulk) return;
+      resolve(bulk < 0 ? text.slice(0, end) : text.slice(end + 2, end + 2 + bulk));
       socket.destroy();
     });
     socket.on('error', reject).on('close', () => reject(new Error('closed without a reply')));
   });
 }
-
-const ANSWER_MS_MAX = 2000;

@@ -42,7 +42,7 @@ async function roll(waiting: readonly KvorumNode[], writers: Writers): Promise<v
   );
 }
 
-const nodes = await startKvorum(Number(options.nodes), freshFolder('rolling'), undefined, options.from);
+const nodes = await startKvorum(Number(options.nodes), freshFolder('rolling'), { first: options.from });
 for (const node of nodes) await healthOf(node, '/health');
 for (let round = 0; round < Number(options.rounds); round += 1) {
   const writers = new Writers(nodes);

@@ -5,17 +5,45 @@ import { join } from 'node:path';
 
 import { connectEtcd, fillEtcd, leadsEtcd } from './etcd-load.ts';
 import type { Connection } from './load.ts';
-import { HOST, freePorts, freshFolder, removeFolder, start, startKvorum, stop, until } from './processes.ts';
+import {
+  HOST,
+  type Launch,
+  freePorts,
+  freshFolder,
+  removeFolder,
+  start,
+  startKvorum,
+  stop,
+  until,
+} from './processes.ts';
 import { askResp, connectResp, fillResp } from './resp-load.ts';
+import type { Command, Workload } from './workloads.ts';
 
-/** A system that runs, on fresh data, with every key written once. */
+/** One process of a system. */
+export interface Server {
+  /** Port for clients. */
+  readonly port: number;
+  process: ChildProcess;
+  /** Starts the server again on the same data, after its process has ended. */
+  restart(): void;
+}
+
+/** A system that runs, on fresh data. */
 export interface Running {
-  readonly connect: () => Promise<Connection>;
+  readonly leader: Server;
+  readonly followers: readonly Server[];
+  readonly connect: (workload: Workload, client: number) => Promise<Connection>;
+  /** Runs the workload's operation once for every key. */
+  readonly fill: (workload: Workload) => Promise<void>;
+  /** Waits until no snapshot is under way: its CPU time would count for the next measurement. */
+  readonly settle: () => Promise<void>;
   readonly stop: () => Promise<void>;
 }
 
 export interface System {
   readonly name: string;
+  readonly kind: 'redis' | 'etcd' | 'kvorum';
+  readonly nodes: number;
   /** Durability of an acknowledged write, and consistency of reads. */
   readonly promise: string;
   /** The version found on this machine; `null` when the system is not there. */
@@ -23,38 +51,64 @@ export interface System {
   readonly start: () => Promise<Running>;
 }
 
-export const SYSTEMS: readonly System[] = [
+const ON_A_MAJORITY = 'three nodes on one disk, fsync on a majority before the reply, linearizable reads';
+
+export const PEERS: readonly System[] = [
   {
     name: 'redis-1',
-    promise: 'redis-server, 1 node, appendfsync always: fsync before the reply; reads of the one node',
+    kind: 'redis',
+    nodes: 1,
+    promise: 'one node, fsync before the reply',
     version: () => versionOf('redis-server', ['--version']),
     start: startRedis,
   },
   {
     name: 'etcd-3',
-    promise:
-      'etcd, 3 nodes on this disk: fsync on a majority before the reply; linearizable reads; gRPC, a stream per command, clients at the leader',
+    kind: 'etcd',
+    nodes: 3,
+    promise: ON_A_MAJORITY,
     version: () => versionOf('etcd', ['--version']),
     start: startEtcd,
   },
-  {
-    name: 'kvorum-1',
-    promise: 'kvorum, 1 node, fsync always: fsync before the reply; linearizable reads',
-    version: () => process.version,
-    start: () => startKvorumSystem(1),
-  },
-  {
-    name: 'kvorum-3',
-    promise:
-      'kvorum, 3 nodes on this disk, fsync always: fsync on a majority before the reply; linearizable reads; clients at the leader',
-    version: () => process.version,
-    start: () => startKvorumSystem(3),
-  },
 ];
+
+/** Returns one node and three nodes of a build of kvorum. */
+export function systemsOf(build: string, program: string): System[] {
+  return [1, 3].map((nodes) => ({
+    name: `${build}-${nodes}`,
+    kind: 'kvorum',
+    nodes,
+    promise: nodes === 1 ? 'one node, fsync before the reply' : ON_A_MAJORITY,
+    version: () => `Node ${process.version}`,
+    start: () => startKvorumSystem(nodes, { program }),
+  }));
+}
+
+/** Sends one command, and rejects if the reply is an error. Not for etcd. */
+export async function ask({ port }: Server, ...command: Command): Promise<string> {
+  const reply = await askResp(HOST, port, command);
+  if (reply.startsWith('-')) throw new Error(`${command.join(' ')}: ${reply}`);
+  return reply;
+}
+
+/** Returns a number of INFO. Not for etcd. */
+export async function infoOf(server: Server, section: string, field: string): Promise<number> {
+  const value = new RegExp(`^${field}:(\\d+)`, 'm').exec(await ask(server, 'INFO', section))?.[1];
+  if (value === undefined) throw new Error(`INFO ${section} has no ${field}`);
+  return Number(value);
+}
+
+/** Waits until a follower of kvorum has applied all that the leader has committed by now. */
+export async function caughtUp(follower: Server, leader: Server): Promise<void> {
+  const committed = await infoOf(leader, 'raft', 'raft_commit_index');
+  await until('a follower catches up', async () =>
+    (await infoOf(follower, 'raft', 'raft_applied_index')) >= committed ? true : null,
+  );
+}
 
 function versionOf(program: string, args: readonly string[]): string | null {
   try {
-    return execFileSync(program, args, { encoding: 'utf8' }).split('\n')[0] ?? '';
+    return /\d+\.\d+\.\d+/.exec(execFileSync(program, args, { encoding: 'utf8' }))?.[0] ?? '';
   } catch {
     return null;
   }
@@ -64,36 +118,47 @@ async function startRedis(): Promise<Running> {
   const folder = freshFolder('redis');
   const [port = 0] = await freePorts(1);
   const args = ['--bind', HOST, '--port', String(port), '--dir', folder, '--save', ''];
-  const redis = start('redis-server', [...args, '--appendonly', 'yes', '--appendfsync', 'always'], folder);
+  const redis = serverOf(port, () =>
+    start('redis-server', [...args, '--appendonly', 'yes', '--appendfsync', 'always'], folder),
+  );
   await until('redis-server answers', async () => {
     return (await askResp(HOST, port, ['PING'])) === '+PONG' ? true : null;
   });
-  return respSystem(port, [redis], folder);
+  return respSystem(redis, [], folder);
 }
 
-async function startKvorumSystem(count: number): Promise<Running> {
+export async function startKvorumSystem(count: number, launch: Launch): Promise<Running> {
   const folder = freshFolder(`kvorum-${count}`);
-  const nodes = await startKvorum(count, folder);
+  const nodes = await startKvorum(count, folder, {
+    ...launch,
+    flags: ['--fsync', 'always', ...(launch.flags ?? [])],
+  });
   const leader = await until('a kvorum node leads', async () => {
-    for (const { port } of nodes) {
-      if ((await askResp(HOST, port, ['SET', 'probe', '1'])) === '+OK') return port;
+    for (const node of nodes) {
+      if ((await askResp(HOST, node.port, ['DEL', 'probe'])) === ':0') return node;
     }
     return null;
   });
-  return respSystem(
-    leader,
-    nodes.map((node) => node.process),
-    folder,
-  );
+  const followers = nodes.filter((node) => node !== leader);
+  for (const follower of followers) await caughtUp(follower, leader);
+  return respSystem(leader, followers, folder);
 }
 
-async function respSystem(
-  port: number,
-  processes: readonly ChildProcess[],
-  folder: string,
-): Promise<Running> {
-  await fillResp(HOST, port);
-  return { connect: () => connectResp(HOST, port), stop: () => stopAll(processes, folder) };
+function respSystem(leader: Server, followers: readonly Server[], folder: string): Running {
+  return {
+    leader,
+    followers,
+    connect: (workload, client) =>
+      connectResp(HOST, portFor(workload, client, leader, followers), workload, client),
+    fill: (workload) => fillResp(HOST, leader.port, workload),
+    async settle() {
+      for (const server of [leader, ...followers].filter(({ process }) => !process.killed))
+        await until('a snapshot ends', async () =>
+          (await infoOf(server, 'persistence', 'aof_rewrite_in_progress')) === 0 ? true : null,
+        );
+    },
+    stop: () => stopAll([leader, ...followers], folder),
+  };
 }
 
 async function startEtcd(): Promise<Running> {
@@ -105,7 +170,7 @@ async function startEtcd(): Promise<Running> {
     peer: `http://${HOST}:${ports[at + 3] ?? 0}`,
   }));
   const cluster = nodes.map(({ name, peer }) => `${name}=${peer}`).join(',');
-  const processes = nodes.map(({ name, client, peer }) => {
+  const servers = nodes.map(({ name, client, peer }, at) => {
     const home = join(folder, name);
     const urls = ['--listen-client-urls', client, '--advertise-client-urls', client];
     urls.push(
@@ -125,19 +190,49 @@ async function startEtcd(): Promise<Running> {
       '--initial-cluster-state',
       'new',
     ];
-    return start('etcd', [...args, '--logger', 'zap', '--log-level', 'error'], home);
+    return serverOf(ports[at] ?? 0, () =>
+      start('etcd', [...args, '--logger', 'zap', '--log-level', 'error'], home),
+    );
   });
+  const urlOf = (port: number): string => `http://${HOST}:${port}`;
   const leader = await until('an etcd node leads', async () => {
-    for (const { client } of nodes) {
-      if (await leadsEtcd(client)) return client;
+    for (const server of servers) {
+      if (await leadsEtcd(urlOf(server.port))) return server;
     }
     return null;
   });
-  await fillEtcd(leader);
-  return { connect: () => connectEtcd(leader), stop: () => stopAll(processes, folder) };
+  const followers = servers.filter((server) => server !== leader);
+  return {
+    leader,
+    followers,
+    connect: (workload, client) =>
+      connectEtcd(urlOf(portFor(workload, client, leader, followers)), workload, client),
+    fill: (workload) => fillEtcd(urlOf(leader.port), workload),
+    settle: () => Promise.resolve(),
+    stop: () => stopAll(servers, folder),
+  };
 }
 
-async function stopAll(processes: readonly ChildProcess[], folder: string): Promise<void> {
-  await Promise.all(processes.map(stop));
+function serverOf(port: number, launch: () => ChildProcess): Server {
+  return {
+    port,
+    process: launch(),
+    restart() {
+      this.process = launch();
+    },
+  };
+}
+
+function portFor(
+  { atFollowers }: Workload,
+  client: number,
+  leader: Server,
+  followers: readonly Server[],
+): number {
+  return (atFollowers ? (followers[client % followers.length] ?? leader) : leader).port;
+}
+
+async function stopAll(servers: readonly Server[], folder: string): Promise<void> {
+  await Promise.all(servers.map((server) => stop(server.process)));
   removeFolder(folder);
 }

@@ -30,7 +30,7 @@ const START_MS_MAX = 30_000;
 
 /** Files that a package may hold. */
 const EXPECTED =
-  /^(?:package\.json|README\.md|ARCHITECTURE\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z]+\.(?:ya?ml|json|service|env)|docs\/(?:README|[a-z-]+)\.md|examples\/[a-z-]+\.ts|dist\/(?:backup|cli|client|embedded|formats|memory|raft|server|store|transport|wal)\/.*\.(?:js|d\.ts))$/;
+  /^(?:package\.json|README\.md|ARCHITECTURE\.md|SECURITY\.md|LICENSE|deploy\/[a-z]+\/[a-z]+\.(?:ya?ml|json|service|env)|docs\/(?:README|[a-z-]+)\.(?:md|svg)|examples\/[a-z-]+\.ts|dist\/(?:backup|cli|client|embedded|formats|memory|raft|server|store|transport|wal)\/.*\.(?:js|d\.ts))$/;
 
 const OF_CONSOLE = ['docs/console.png', 'dist/server/console/files.json'];
 

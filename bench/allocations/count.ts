@@ -1,0 +1,84 @@
+/**
+ * Counts the bytes that the leader and the follower of two real nodes allocate for an operation. One client
+ * sends one batch at a time, so the log entries are the same however busy the machine is.
+ */
+import { on } from 'node:events';
+import { eachKey, withClients } from '../load.ts';
+import { until } from '../processes.ts';
+import { ask, type Running, type Server, startKvorumSystem } from '../systems.ts';
+import { COLLECTION, OPERATIONS, type Verb, type Workload, workloadOf } from '../workloads.ts';
+import type { Counts } from './budgets.ts';
+
+const NODE_FLAGS = [
+  `--import=${import.meta.resolve('./probe.ts')}`,
+  // Which objects the optimizing compilers leave out depends on when they run.
+  '--max-opt=1',
+  // Buffers must be freed during a collection, where the probe sees it.
+  '--single-threaded-gc',
+];
+/** Timers allocate, too: with the slowest heartbeat most windows see none. */
+const FLAGS = ['--heartbeat', '1000'];
+/** A window is four batches, which use each key once. */
+const WINDOWS = 16;
+const PROBE_MS_MAX = 30_000;
+
+const shaped = (pipeline: number, keys: number) => (verb: Verb) =>
+  workloadOf(verb, { clients: 1, pipeline, keys });
+/** Without a pipeline the cost of a log entry or read round shows; with one, the cost of a command. */
+const WORKLOADS = [
+  ...(['SET', 'GET'] as const).map(shaped(1, 4)),
+  ...(['SET', 'GET', 'INCR', 'LPUSH', 'HSET', 'HGET', 'HSET small', 'SADD', 'ZADD', 'XADD'] as const).map(
+    shaped(100, 400),
+  ),
+  ...(['MULTI', 'EVAL'] as const).map(shaped(25, 100)),
+];
+
+export async function countAllocations(): Promise<Counts> {
+  const running = await startKvorumSystem(2, { nodeFlags: NODE_FLAGS, flags: FLAGS, joining: true });
+  for (const follower of running.followers)
+    await until('the second node votes', async () =>
+      /raft_role:follower/.exec(await ask(follower, 'INFO', 'raft')),
+    );
+  const counts: Counts = {};
+  for (const workload of WORKLOADS) {
+    const { verb, pipeline } = workload;
+    const { filledBy } = OPERATIONS[verb];
+    if (filledBy !== undefined) await running.fill({ ...workload, verb: filledBy });
+    const [leader = 0, follower = 0] = await count(running, workload);
+    counts[`${verb} P=${pipeline}, leader`] = leader;
+    // A follower has a part in a read round, but none in the single reads.
+    if (pipeline === 1 || !verb.endsWith('GET')) counts[`${verb} P=${pipeline}, follower`] = follower;
+    await ask(running.leader, 'DEL', COLLECTION);
+  }
+  await running.stop();
+  return counts;
+}
+
+/** Returns the bytes for one operation on each server. */
+function count({ connect, leader, followers }: Running, workload: Workload): Promise<number[]> {
+  const servers = [leader, ...followers];
+  return withClients(workload, connect, async (run) => {
+    const windows: number[][] = [];
+    while (windows.length < WINDOWS) {
+      await run(eachKey(0, workload.keys));
+      windows.push(await Promise.all(servers.map(allocated)));
+    }
+    // Warming up, timers and growing tables only add, so the lower quartile is steady.
+    return servers.map((_, at) => {
+      const sorted = windows.map((bytes) => bytes[at] ?? 0).sort((a, b) => a - b);
+      return Math.round((sorted[WINDOWS / 4] ?? 0) / workload.keys);
+    });
+  });
+}
+
+/** Asks the probe in a node. */
+async function allocated({ process: { pid, stdout } }: Server): Promise<number> {
+  if (pid !== undefined && stdout !== null) {
+    process.kill(pid, 'SIGUSR2');
+    for await (const [chunk] of on(stdout, 'data', { signal: AbortSignal.timeout(PROBE_MS_MAX) })) {
+      const answer = /^allocated (-?\d+)$/m.exec(String(chunk));
+      if (answer !== null) return Number(answer[1]);
+    }
+  }
+  throw new Error('a node does not run');
+}

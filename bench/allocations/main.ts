@@ -1,0 +1,23 @@
+/**
+ * `npm run check:allocations`: holds the bytes that a command allocates to budgets.json, and exits with 1 at
+ * a breach. `--write` makes today's counts the budgets.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { parseArgs } from 'node:util';
+import { table } from '../report/text.ts';
+import { breaches, type Counts } from './budgets.ts';
+import { countAllocations } from './count.ts';
+
+const FILE = new URL('budgets.json', import.meta.url);
+
+const { values: options } = parseArgs({ options: { write: { type: 'boolean', default: false } } });
+const budgets = JSON.parse(readFileSync(FILE, 'utf8')) as Counts;
+const counts = await countAllocations();
+const rows = Object.entries(counts).map(([name, count]) => [name, `${count}`, `${budgets[name] ?? '–'}`]);
+console.log(table(['operation', 'bytes', 'budget'], rows));
+const found = breaches(counts, budgets);
+if (options.write) writeFileSync(FILE, `${JSON.stringify(counts, null, 2)}\n`);
+else if (found.length > 0) {
+  console.error(`${found.join('\n')}\nIf the change is meant: npm run check:allocations -- --write`);
+  process.exitCode = 1;
+}

@@ -1,0 +1,83 @@
+/** The report that a run prints, as it goes into docs/benchmarks.md. */
+import {
+  busiestThreadOf,
+  median,
+  rateOf,
+  type Report,
+  type Result,
+  type Sample,
+  sizeResult,
+} from '../results.ts';
+import type { Usage } from '../usage.ts';
+import { titleOf } from '../workloads.ts';
+import { ratiosOf } from './ratios.ts';
+import { short, table } from './text.ts';
+
+const HEAD = [
+  'workload',
+  'system',
+  'ops/s',
+  'p50 ms',
+  'p99 ms',
+  'p99.9 ms',
+  'CPU µs',
+  'thread µs',
+  'resident MB',
+  'generator µs',
+];
+
+export function markdownOf(report: Report): string {
+  const { machine, rounds, seconds, systems, results } = report;
+  return [
+    `${machine}. Rounds: ${rounds}, of ${seconds} s for each workload. Medians, with ranges in brackets.`,
+    systems.map(({ name, version, promise }) => `- ${name} (${version}): ${promise}`).join('\n'),
+    table(
+      HEAD,
+      results.map((result, at) => [
+        result.workload === results[at - 1]?.workload ? '' : titleOf(result.workload),
+        ...cellsOf(result),
+      ]),
+    ),
+    sizesOf(report),
+    ratiosOf(report),
+  ]
+    .filter((part) => part !== '')
+    .join('\n\n');
+}
+
+function cellsOf({ system, samples }: Result): string[] {
+  const cell = (of: (sample: Sample) => number): string => short(median(samples.map(of)));
+  const ofEachServer = (field: keyof Usage): string =>
+    (samples[0]?.servers ?? [])
+      .map((_, at) => cell(({ servers }) => servers[at]?.[field] ?? Number.NaN))
+      .join(' / ');
+  const busy = cell(({ generator, opsPerSecond }) => (100 * generator.busiestThreadUs * opsPerSecond) / 1e6);
+  return [
+    system,
+    withRange(samples.map(rateOf)),
+    cell(({ p50Ms }) => p50Ms),
+    cell(({ p99Ms }) => p99Ms),
+    cell(({ p999Ms }) => p999Ms),
+    ofEachServer('cpuUs'),
+    cell(busiestThreadOf),
+    ofEachServer('residentMb'),
+    `${cell(({ generator }) => generator.cpuUs)}, ${busy} %`,
+  ];
+}
+
+function sizesOf(report: Report): string {
+  const systems = [...new Set(report.sizes.map(({ system }) => system))];
+  const rows = new Map(report.sizes.map((size) => [`${short(size.keys)} keys: ${size.figure}`, size]));
+  return table(
+    ['size', ...systems],
+    [...rows].map(([title, { keys, figure }]) => [
+      title,
+      ...systems.map((system) => withRange(sizeResult(report, system, keys, figure)?.samples)),
+    ]),
+  );
+}
+
+function withRange(values: readonly number[] = []): string {
+  const range = values.length > 1 ? ` (${short(Math.min(...values))}–${short(Math.max(...values))})` : '';
+  return short(median(values)) + range;
+}

@@ -1,0 +1,111 @@
+/** The ratios that kvorum has goals for, from the medians of one run. */
+import {
+  busiestProcessOf,
+  busiestThreadOf,
+  type Figure,
+  leaderCpuOf,
+  median,
+  rateOf,
+  type Report,
+  type Sample,
+  sizeResult,
+} from '../results.ts';
+import { titleOf, type Workload, workloadOf } from '../workloads.ts';
+import { short, table } from './text.ts';
+
+type Row = readonly [title: string, relation: '≤' | '≥', goal: number, values: readonly number[]];
+
+const [SET, GET] = [workloadOf('SET'), workloadOf('GET')];
+const PLAIN = [SET, GET];
+const PIPELINED = (['SET', 'GET', 'LPUSH', 'ZADD', 'HSET'] as const).map((verb) =>
+  workloadOf(verb, { pipeline: 16 }),
+);
+
+/** Returns a table with a column for each build of kvorum, without the rows that the run has not measured. */
+export function ratiosOf(report: Report): string {
+  const builds = ['kvorum', 'other'].filter((build) =>
+    report.systems.some(({ name }) => name.startsWith(build)),
+  );
+  const columns = builds.map((build) => [...commandRows(report, build), ...sizeRows(report, build)]);
+  const rows = (columns[0] ?? []).flatMap(([title, relation, goal, values], at) => {
+    if (!values.some(Number.isFinite)) return [];
+    const met = values.map((value) => {
+      if (!Number.isFinite(value)) return '–';
+      return (relation === '≤' ? value <= goal : value >= goal) ? 'yes' : 'no';
+    });
+    const cells = columns.map((column) => column[at]?.[3].map(short).join(' / ') ?? '');
+    return [[title, ...cells, `${relation} ${goal}`, met.join(' / ')]];
+  });
+  return table(['ratio', ...builds, 'goal', 'met'], rows);
+}
+
+function commandRows({ results }: Report, build: string): Row[] {
+  const [one, three] = [`${build}-1`, `${build}-3`];
+  const row = (
+    title: string,
+    relation: Row[1],
+    goal: number,
+    workloads: readonly Workload[],
+    of: (sample: Sample) => number,
+    [above, below]: readonly [string, string],
+  ): Row => {
+    const value = (system: string, workload: Workload): number =>
+      median(
+        results
+          .find((result) => result.system === system && titleOf(result.workload) === titleOf(workload))
+          ?.samples.map(of),
+      );
+    return [
+      `${title}: ${workloads.map(({ verb }) => verb).join(' / ')} P=${workloads[0]?.pipeline}`,
+      relation,
+      goal,
+      workloads.map((workload) => value(above, workload) / value(below, workload)),
+    ];
+  };
+  return [
+    row('CPU, one node ÷ Redis', '≤', 1.5, PLAIN, leaderCpuOf, [one, 'redis-1']),
+    row('CPU, one node ÷ Redis', '≤', 1.3, PIPELINED, leaderCpuOf, [one, 'redis-1']),
+    ...[PLAIN, PIPELINED].map((workloads) =>
+      row('CPU, leader ÷ one node', '≤', 1.3, workloads, leaderCpuOf, [three, one]),
+    ),
+    // A projected rate is the inverse of a CPU time, so the systems change places.
+    ...(
+      [
+        [SET, 8],
+        [GET, 12],
+      ] as const
+    ).flatMap(([workload, goal]) => [
+      row('ops/s, three nodes ÷ etcd', '≥', goal, [workload], rateOf, [three, 'etcd-3']),
+      row('… projection for a core per process', '≥', goal, [workload], busiestProcessOf, ['etcd-3', three]),
+    ]),
+    ...[PLAIN, PIPELINED.slice(0, 2)].flatMap((workloads) => [
+      row('ops/s, one node ÷ Redis', '≥', 1, workloads, rateOf, [one, 'redis-1']),
+      row('… projection for a core per thread', '≥', 1, workloads, busiestThreadOf, ['redis-1', one]),
+    ]),
+  ];
+}
+
+function sizeRows(report: Report, build: string): Row[] {
+  return [...new Set(report.sizes.map(({ keys }) => keys))].flatMap((keys): Row[] => {
+    const value = (figure: Figure, system = `${build}-1`): number =>
+      median(sizeResult(report, system, keys, figure)?.samples);
+    const size = `${short(keys)} keys`;
+    return [
+      [`${size}: resident memory ÷ Redis`, '≤', 2, [value('resident MB') / value('resident MB', 'redis-1')]],
+      [`${size}: restart ÷ Redis`, '≤', 1, [value('restart s') / value('restart s', 'redis-1')]],
+      [
+        `${size}: SET p99 during a snapshot ÷ without`,
+        '≤',
+        2,
+        [value('SET p99 ms during a snapshot') / value('SET p99 ms without')],
+      ],
+      [
+        `${size}: SET/s at the end ÷ at a tenth`,
+        '≥',
+        0.8,
+        [value('SET/s at the end') / value('SET/s at a tenth')],
+      ],
+      [`${size}: longest wait, ms`, '≤', 50, [value('longest wait ms')]],
+    ];
+  });
+}

@@ -1,0 +1,76 @@
+/**
+ * One round of workloads. All systems run at once and take turns at each workload, so that the figures of a
+ * ratio are measured within seconds of each other.
+ */
+import { randomKeysFor, withClients } from '../load.ts';
+import type { Report, Sample } from '../results.ts';
+import { ask, type Running, type System } from '../systems.ts';
+import { watchUsage } from '../usage.ts';
+import { COLLECTION, OPERATIONS, titleOf, type Workload, workloadOf } from '../workloads.ts';
+
+/** Length of the warm-up before each measurement, as a share of the measurement. */
+const WARM_UP_SHARE = 1 / 3;
+
+export async function runWorkloads(
+  systems: readonly System[],
+  workloads: readonly Workload[],
+  report: Report,
+): Promise<void> {
+  const started = await Promise.all(
+    systems
+      .filter((system) => workloads.some((workload) => supports(system, workload)))
+      .map(async (system) => ({ system, running: await system.start(), filledSizes: new Set<number>() })),
+  );
+  const keys = Math.max(...workloads.map((workload) => workload.keys));
+  for (const { system, running } of started)
+    if (system.kind === 'kvorum') await compile(running, keys, report.seconds);
+  for (const workload of workloads)
+    for (const { system, running, filledSizes } of started) {
+      if (!supports(system, workload)) continue;
+      const { filledBy } = OPERATIONS[workload.verb];
+      if (filledBy !== undefined && !(filledBy === 'SET' && filledSizes.has(workload.valueBytes)))
+        await running.fill({ ...workload, verb: filledBy });
+      if (filledBy === 'SET') filledSizes.add(workload.valueBytes);
+      await running.settle();
+      record(report, system.name, workload, await measure(running, workload, report.seconds));
+      if (system.kind !== 'etcd') await ask(running.leader, 'DEL', COLLECTION);
+      await running.settle();
+    }
+  await Promise.all(started.map(({ running }) => running.stop()));
+}
+
+function supports({ kind, nodes }: System, { verb, atFollowers }: Workload): boolean {
+  return (kind !== 'etcd' || verb === 'SET' || verb === 'GET') && (nodes > 1 || !atFollowers);
+}
+
+/** V8 optimizes the code that runs once for each log entry only after thousands of entries. */
+async function compile({ connect }: Running, keys: number, seconds: number): Promise<void> {
+  await withClients(workloadOf('SET', { clients: 4 }), connect, (run) =>
+    run(randomKeysFor(keys, 2 * seconds)),
+  );
+}
+
+function measure(
+  { connect, leader, followers }: Running,
+  workload: Workload,
+  seconds: number,
+): Promise<Sample> {
+  return withClients(workload, connect, async (run) => {
+    await run(randomKeysFor(workload.keys, seconds * WARM_UP_SHARE));
+    const servers = [leader, ...followers].map((server) => watchUsage(server.process.pid));
+    const generator = watchUsage(process.pid);
+    const timing = await run(randomKeysFor(workload.keys, seconds));
+    return {
+      ...timing,
+      generator: generator(timing.operations),
+      servers: servers.map((usage) => usage(timing.operations)),
+    };
+  });
+}
+
+function record({ results }: Report, system: string, workload: Workload, sample: Sample): void {
+  const known = results.find((result) => result.system === system && result.workload === workload);
+  if (known === undefined) results.push({ system, workload, samples: [sample] });
+  else known.samples.push(sample);
+  console.error(`  ${system} ${titleOf(workload)}: ${Math.round(sample.opsPerSecond)}/s`);
+}

@@ -1,0 +1,145 @@
+/**
+ * What many keys cost: memory, restarts, snapshots, catching up, stalls. Each scenario gets fresh servers.
+ */
+import { eachKey, randomKeysFor, randomKeysWhile, withClients } from '../load.ts';
+import { stop, until } from '../processes.ts';
+import { type Figure, type Report, sizeResult } from '../results.ts';
+import { ask, caughtUp, infoOf, type Running, type Server, type System } from '../systems.ts';
+import { residentMb } from '../usage.ts';
+import { workloadOf } from '../workloads.ts';
+
+/** Tries to find a time without a snapshot that the server begins by itself. */
+const CALM_TRIES_MAX = 5;
+
+type Figures = Partial<Record<Figure, number>>;
+
+export interface Scenario {
+  /** Nodes of the systems that take part. etcd never does. */
+  readonly nodes: number;
+  readonly keys: number;
+  readonly measure: (running: Running, keys: number, seconds: number) => Promise<Figures>;
+}
+
+export async function runScenario(
+  systems: readonly System[],
+  { nodes, keys, measure }: Scenario,
+  report: Report,
+): Promise<void> {
+  for (const { name, start } of systems.filter((each) => each.kind !== 'etcd' && each.nodes === nodes)) {
+    const running = await start();
+    const figures = await measure(running, keys, report.seconds);
+    await running.stop();
+    for (const [figure, value] of Object.entries(figures) as [Figure, number][]) {
+      const known = sizeResult(report, name, keys, figure);
+      if (known === undefined) report.sizes.push({ system: name, keys, figure, samples: [value] });
+      else known.samples.push(value);
+      console.error(`  ${name} ${keys} keys, ${figure}: ${value.toFixed(2)}`);
+    }
+  }
+}
+
+export async function restartAndSnapshot(running: Running, keys: number, seconds: number): Promise<Figures> {
+  const { leader } = running;
+  await running.fill(workloadOf('SET', { keys }));
+  await running.settle();
+  const resident = residentMb(leader.process.pid);
+  await stop(leader.process);
+  const restart = await secondsOf(() => {
+    leader.restart();
+    return until('the server reads again', () => ask(leader, 'GET', 'probe'));
+  });
+  await expectKeys(leader, keys);
+  return {
+    'resident MB': resident,
+    'restart s': restart,
+    'resident MB after the restart': residentMb(leader.process.pid),
+    ...(await snapshotUnderLoad(running, keys, seconds)),
+  };
+}
+
+function snapshotUnderLoad(
+  { leader, connect, settle }: Running,
+  keys: number,
+  seconds: number,
+): Promise<Figures> {
+  const snapshots = async (): Promise<number> => {
+    await settle();
+    return infoOf(leader, 'persistence', 'aof_rewrites');
+  };
+  return withClients(workloadOf('SET'), connect, async (run) => {
+    await run(randomKeysFor(keys, seconds));
+    const before = await snapshots();
+    let underWay = true;
+    const [during, snapshot] = await Promise.all([
+      run(randomKeysWhile(keys, () => underWay)),
+      secondsOf(async () => {
+        // Without a write since the last snapshot, kvorum takes no other.
+        await ask(leader, 'DEL', 'probe');
+        await ask(leader, 'BGREWRITEAOF');
+        await until('a snapshot is taken', async () => ((await snapshots()) > before ? true : null));
+      }).finally(() => (underWay = false)),
+    ]);
+    for (let tries = 0; tries < CALM_TRIES_MAX; tries += 1) {
+      const taken = await snapshots();
+      const { p99Ms } = await run(randomKeysFor(keys, seconds));
+      if ((await snapshots()) === taken)
+        return {
+          'snapshot s': snapshot,
+          'SET p99 ms during a snapshot': during.p99Ms,
+          'SET p99 ms without': p99Ms,
+        };
+    }
+    throw new Error(`no ${seconds} s of writes pass without a snapshot; lower --seconds`);
+  });
+}
+
+/** A follower is down while all keys are written. */
+export async function catchUp({ leader, followers, fill, settle }: Running, keys: number): Promise<Figures> {
+  const [follower] = followers;
+  if (follower === undefined) throw new Error('catching up needs a follower');
+  await stop(follower.process);
+  await fill(workloadOf('SET', { keys }));
+  await settle();
+  const seconds = await secondsOf(() => {
+    follower.restart();
+    return caughtUp(follower, leader);
+  });
+  await expectKeys(follower, keys);
+  return { 'catch-up s': seconds };
+}
+
+/** Writes only new keys. Each of the two rates spans a tenth of the keys. */
+export function growth({ leader, connect }: Running, keys: number): Promise<Figures> {
+  return withClients(workloadOf('SET', { pipeline: 16 }), connect, async (run) => {
+    let [written, longestMs] = [0, 0];
+    const rateUpTo = async (share: number): Promise<number> => {
+      const { operations, opsPerSecond, maxMs } = await run(eachKey(written, Math.round(keys * share)));
+      written += operations;
+      longestMs = Math.max(longestMs, maxMs);
+      return opsPerSecond;
+    };
+    await rateUpTo(0.05);
+    const early = await rateUpTo(0.15);
+    await rateUpTo(0.9);
+    const late = await rateUpTo(1);
+    await expectKeys(leader, keys);
+    return {
+      'SET/s at a tenth': early,
+      'SET/s at the end': late,
+      'longest wait ms': longestMs,
+      'resident MB at the end': residentMb(leader.process.pid),
+    };
+  });
+}
+
+async function expectKeys(server: Server, keys: number): Promise<void> {
+  const info = await ask(server, 'INFO', 'keyspace');
+  if (!info.includes(`db0:keys=${keys},`))
+    throw new Error(`${keys} keys were written, but INFO says: ${info}`);
+}
+
+async function secondsOf(work: () => Promise<unknown>): Promise<number> {
+  const start = performance.now();
+  await work();
+  return (performance.now() - start) / 1000;
+}

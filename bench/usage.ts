@@ -1,0 +1,68 @@
+/** CPU time and memory of a process, from Linux's /proc. Without /proc every figure is NaN. */
+import { readdirSync, readFileSync } from 'node:fs';
+
+/** Unit of the times in /proc/PID/stat. */
+const TICK_US = 10_000;
+
+/** CPU times are for one operation, user and system together. */
+export interface Usage {
+  readonly cpuUs: number;
+  readonly busiestThreadUs: number;
+  readonly residentMb: number;
+}
+
+/** Starts to measure a process. The returned function gives the usage since then. */
+export function watchUsage(pid: number | undefined): (operations: number) => Usage {
+  // The children of the generator are the servers.
+  const isGenerator = pid === process.pid;
+  const [threads, ticks] = [threadTimes(pid), ticksOf(pid)];
+  return (operations) => {
+    const spent = [...threadTimes(pid)].map(([id, us]) => us - (threads.get(id) ?? 0));
+    // Ticks are coarse, but include ended threads and children, such as the fork in which Redis rewrites its
+    // log. Rounding adds up to one tick each of user and system time.
+    const atLeast = isGenerator ? 0 : (ticksOf(pid) - ticks - 2) * TICK_US;
+    return {
+      cpuUs: spent.length === 0 ? Number.NaN : Math.max(sum(spent), atLeast) / operations,
+      busiestThreadUs: spent.length === 0 ? Number.NaN : Math.max(...spent) / operations,
+      residentMb: residentMb(pid),
+    };
+  };
+}
+
+export function residentMb(pid: number | undefined): number {
+  return (Number(/^VmRSS:\s*(\d+)/m.exec(read(`${pid}/status`))?.[1]) * 1024) / 1e6;
+}
+
+/** Returns the µs that each living thread has run. */
+function threadTimes(pid: number | undefined): Map<string, number> {
+  const times = new Map<string, number>();
+  for (const id of process.platform === 'linux' ? readdirSync(`/proc/${pid}/task`) : []) {
+    const ns = Number.parseInt(read(`${pid}/task/${id}/schedstat`), 10);
+    if (!Number.isNaN(ns)) times.set(id, ns / 1000);
+  }
+  return times;
+}
+
+function ticksOf(pid: number | string | undefined): number {
+  const stat = read(`${pid}/stat`);
+  // utime, stime, cutime, cstime
+  const own = stat
+    .slice(stat.lastIndexOf(')') + 2)
+    .split(' ')
+    .slice(11, 15);
+  const children = read(`${pid}/task/${pid}/children`).match(/\d+/g) ?? [];
+  return sum(own.map(Number)) + sum(children.map(ticksOf));
+}
+
+/** Returns '' for a thread or child that has just ended. */
+function read(path: string): string {
+  try {
+    return readFileSync(`/proc/${path}`, 'latin1');
+  } catch {
+    return '';
+  }
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}

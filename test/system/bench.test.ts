@@ -1,0 +1,32 @@
+/** `npm run bench` at a tiny size: the suites must run and give figures, whatever the figures are. */
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import type { Report } from '../../bench/results.ts';
+import { OPERATIONS } from '../../bench/workloads.ts';
+import { hasTool, run } from '../integration/tools.ts';
+
+const ROOT = join(import.meta.dirname, '../..');
+
+test.runIf(hasTool('redis-server'))(
+  'the benchmark runs every operation, and reports in three forms',
+  async () => {
+    const out = mkdtempSync(join(tmpdir(), 'kvorum-report-'));
+    onTestFinished(() => rmSync(out, { recursive: true }));
+    const tiny =
+      '--suite core,types,features,size --only redis-1,kvorum-1 --keys 200 --seconds 0.01 --rounds 1';
+    const printed = await run(process.execPath, [
+      join(ROOT, 'bench/main.ts'),
+      ...tiny.split(' '),
+      `--kvorum=${join(ROOT, 'src/cli/main.ts')}`,
+      `--out=${out}`,
+    ]);
+    const { results } = JSON.parse(readFileSync(join(out, 'bench.json'), 'utf8')) as Report;
+    const verbs = results.filter(({ system }) => system === 'kvorum-1').map(({ workload }) => workload.verb);
+    expect(new Set(verbs)).toEqual(new Set(Object.keys(OPERATIONS)));
+    expect(printed).toMatch(/restart ÷ Redis +\| \d/);
+    if (process.platform === 'linux') expect(printed).toMatch(/CPU, one node ÷ Redis[^|]+\| \d/);
+    expect(readFileSync(join(out, 'bench.svg'), 'utf8')).toContain('SET c=50 P=16: ops/s');
+  },
+);

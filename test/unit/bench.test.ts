@@ -1,0 +1,59 @@
+/** The parts of the benchmark whose mistakes would pass for figures. */
+import { expect, test } from 'vitest';
+import { breaches } from '../../bench/allocations/budgets.ts';
+import { ReplyCounter } from '../../bench/reply-counter.ts';
+import { ratiosOf } from '../../bench/report/ratios.ts';
+import type { Result } from '../../bench/results.ts';
+import { workloadOf } from '../../bench/workloads.ts';
+
+test('replies are complete with their last byte, wherever they are split', () => {
+  const bytes = Buffer.from('+OK\r\n:-12\r\n*0\r\n*2\r\n$0\r\n\r\n*1\r\n$10\r\n\r\n-ERR\r\n$-\r\n');
+  for (let cut = 1; cut < bytes.length; cut += 1) {
+    const counter = new ReplyCounter();
+    counter.missing = 4;
+    expect(counter.count(bytes, cut)).toBeNull();
+    expect(counter.missing).toBeGreaterThan(0);
+    expect(counter.count(bytes.subarray(cut), bytes.length - cut)).toBeNull();
+    expect(counter.missing).toBe(0);
+  }
+});
+
+test.each(['-BUSY\r\n', '$-1\r\n', '*-1\r\n', '*2\r\n+OK\r\n-OOM\r\n', '+OK\r\n+OK\r\n'])(
+  '%j is no good reply',
+  (text) => {
+    const counter = new ReplyCounter();
+    counter.missing = 1;
+    expect(counter.count(Buffer.from(text), text.length)).toContain('unexpected reply');
+  },
+);
+
+test('a ratio is of medians, and a projection goes by the busiest process', () => {
+  const usage = (cpuUs: number) => ({ cpuUs, busiestThreadUs: 1, residentMb: 1 });
+  const rest = { operations: 1, p50Ms: 1, p99Ms: 1, p999Ms: 1, maxMs: 1, generator: usage(1) };
+  const result = (system: string, rates: number[], cpu: number[]): Result => ({
+    system,
+    workload: workloadOf('SET'),
+    samples: rates.map((opsPerSecond) => ({ ...rest, opsPerSecond, servers: cpu.map(usage) })),
+  });
+  const results = [
+    result('etcd-3', [10, 1, 11], [180, 90, 90]),
+    result('kvorum-3', [900, 40, 50], [10, 20, 5]),
+  ];
+  const systems = results.map(({ system }) => ({ name: system, version: '', promise: '' }));
+  const table = ratiosOf({ machine: '', seconds: 1, rounds: 3, systems, results, sizes: [] });
+  expect(table.replaceAll(/ +/g, ' ').split('\n').slice(2)).toEqual([
+    '| ops/s, three nodes ÷ etcd: SET P=1 | 5.00 | ≥ 8 | no |',
+    '| … projection for a core per process: SET P=1 | 9.00 | ≥ 8 | yes |',
+  ]);
+});
+
+test('allocations must be near their budgets, and each must have one', () => {
+  expect(
+    breaches({ near: 104, above: 112, below: 0, added: 1 }, { near: 100, above: 100, below: 100, gone: 1 }),
+  ).toEqual([
+    'above: 112 bytes, above the budget of 100',
+    'below: 0 bytes, far below the budget of 100',
+    'added: no budget',
+    'gone: not counted',
+  ]);
+});
