@@ -8,8 +8,12 @@ const MIB: number = 2 ** 20;
 const LOOK_EVERY_MS = 2000;
 /** A process is at rest while it uses less than this share of a core. */
 const BUSY_SHARE = 1 / 10;
-/** Less garbage is not worth a collection. */
-const GARBAGE_BYTES_MIN: number = 32 * MIB;
+/**
+ * Deleted data, and growth of the process, that are worth a collection. It costs compiled code too, so the
+ * memory that any load takes is left alone.
+ */
+const DELETED_BYTES_MIN: number = 32 * MIB;
+const GROWN_BYTES_MIN: number = 192 * MIB;
 /** With more data on the heap a collection is made in steps, which gives less back but is no stall. */
 const PAUSE_BYTES_MAX: number = 8 * MIB;
 
@@ -31,7 +35,7 @@ export function collectWhenIdle(data: Data): NodeJS.Timeout {
     residentLeast = Math.min(residentLeast, resident);
     dataMost = Math.max(dataMost, data.bytes);
     if ((user + system) / 1000 > BUSY_SHARE * LOOK_EVERY_MS) return;
-    if (resident - residentLeast + dataMost - data.bytes < GARBAGE_BYTES_MIN) return;
+    if (resident - residentLeast < GROWN_BYTES_MIN && dataMost - data.bytes < DELETED_BYTES_MIN) return;
     if (data.bytes - data.packedBytes <= PAUSE_BYTES_MAX) collect('shrink');
     else collectSoon();
     residentLeast = resident;

@@ -41,7 +41,8 @@ export class RespClient {
   }
 
   /** Rejects if the node does not answer within a second. */
-  static connect(address: Address | { readonly path: string }): Promise<RespClient> {
+  /** `path`: of a Unix socket, in place of host and port. */
+  static connect(address: Address & { readonly path?: string }): Promise<RespClient> {
     return new Promise((resolve, reject) => {
       const socket = connect({ ...address, noDelay: true });
       const timer = setTimeout(() => socket.destroy(new Error('no answer')), CONNECT_MS);

@@ -122,6 +122,13 @@ describe('while a thread has a reply', () => {
     connection = port.connections.get(1)!;
   }
 
+  /** The clients that get their descriptors back make a batch again. */
+  async function release(write: typeof writeNow): Promise<void> {
+    thread.work(write);
+    await nextTurn();
+    thread.work();
+  }
+
   async function ask(request: string): Promise<void> {
     const { commands } = port.statistics;
     first.request(request);
@@ -135,7 +142,7 @@ describe('while a thread has a reply', () => {
   ])('later replies stay behind it, when the socket takes %s', async (_, write) => {
     await hold();
     await ask('PING');
-    thread.work(write);
+    await release(write);
     await first.expect(':1', '+PONG');
   });
 
@@ -162,7 +169,7 @@ describe('while a thread has a reply', () => {
     await hold();
     await end();
     await nextTurn();
-    thread.work(twoBytes);
+    await release(twoBytes);
     expect(await first.closed()).toBe(`:1\r\n${last}`);
   });
 
