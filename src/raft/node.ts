@@ -94,6 +94,9 @@ import {
   type Recovered,
 } from './types.ts';
 
+/** Share of the cache for entries that only a change of leader may need again. */
+const UNNEEDED_SHARE = 1 / 64;
+
 /** Ids of requests to the leader start at one of 2^32 numbers, 2^20 apart. All stay below 2^53. */
 const QUESTION_STARTS = 0x1_0000_0000;
 const QUESTIONS_PER_LIFE = 0x10_0000;
@@ -264,8 +267,17 @@ function settle(node: Node): void {
   applyCommitted(node);
   releaseReads(node);
   if (node.role.name === 'leader') continueTransfer(node, node.role);
-  node.log.evict(asIndex(Math.min(node.appliedIndex, node.durableIndex)), node.limits.cacheBytes);
+  evict(node);
   report(node);
+}
+
+/** Entries that no follower lacks leave the cache early, while it is cheap to collect them. */
+function evict({ log, role, limits, appliedIndex, durableIndex }: Node): void {
+  let unneeded = Math.min(appliedIndex, durableIndex);
+  log.evict(asIndex(unneeded), limits.cacheBytes);
+  if (role.name === 'leader')
+    for (const { match } of role.progress.values()) unneeded = Math.min(unneeded, match);
+  log.evict(asIndex(unneeded), limits.cacheBytes * UNNEEDED_SHARE);
 }
 
 function onTick(node: Node): void {

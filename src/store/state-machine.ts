@@ -41,6 +41,7 @@ import { ScriptBudget } from './scripts/budget.ts';
 import { SnapshotEncoder, type SnapshotPosition } from './encoding/snapshot.ts';
 import { type RestoredState, SnapshotDecoder } from './encoding/snapshot-decoder.ts';
 import type { CompressedString } from './types/compressed-string.ts';
+import { prefetch, PREFETCHED_MAX } from './keyspace/prefetch.ts';
 import { PLAIN } from './keyspace/usage.ts';
 import type { Value } from './types/value.ts';
 import { databaseAfter, withOneDatabase } from './commands/databases.ts';
@@ -197,8 +198,9 @@ export class StateMachine {
    * for the entry's operations.
    */
   beginEntry(index: number, time: number, format: number = FORMAT_OF_ALL): void {
-    invariant(this.#entry === 0, `entry ${index} begins while ${this.#entry} is open`);
-    invariant(index > this.#appliedIndex, `entry ${index} after ${this.#appliedIndex}`);
+    // The texts are made only for a failure.
+    if (this.#entry !== 0) invariant(false, `entry ${index} begins while ${this.#entry} is open`);
+    if (index <= this.#appliedIndex) invariant(false, `entry ${index} after ${this.#appliedIndex}`);
     this.#entry = index;
     this.#ordinal = 0;
     this.#time = Math.max(this.#time, time);
@@ -219,7 +221,7 @@ export class StateMachine {
 
   /** Runs a command inside the entry. */
   execute(command: DataCommand, args: readonly string[], reply: ReplyWriter, database = 0): void {
-    invariant(this.#entry !== 0, `${command.name} outside an entry`);
+    invariant(this.#entry !== 0, 'a command outside an entry');
     if (command.write) this.#runWrite(command, args, reply, database);
     else this.#runRead(command, args, reply, this.#time, database);
   }
@@ -368,7 +370,9 @@ export class StateMachine {
     const runs = operations.map((operation) => resolve(operation, format));
     this.beginEntry(index, time, format);
     let database = 0;
-    for (const run of runs) {
+    for (let at = 0; at < runs.length; at++) {
+      const run = runs[at] as Run;
+      if (at % PREFETCHED_MAX === 0) prefetch(this.#databases.at(database), runs, at, likelyKey);
       if (run.kind === 'select') database = run.database;
       else if (run.kind === 'databases') this.#databases.count = run.count;
       else if (run.kind === 'expire') this.expire(run.keys, database);
@@ -376,10 +380,14 @@ export class StateMachine {
       else if (run.kind === 'put') this.put(run.key, run.value, run.expiresAt);
       else if (run.kind === 'wait') this.#wait(run.call, run.keys, database);
       else if (run.once === null) this.#run(run, noReply, database);
-      else this.executeOnce(run.once, run.keepsReply, noReply, (reply) => this.#run(run, reply, database));
+      else this.#runOnce(run, run.once, database);
       this.serveWaiting();
     }
     this.endEntry();
+  }
+
+  #runOnce(run: ClientRun, once: Once, database: number): void {
+    this.executeOnce(once, run.keepsReply, noReply, (reply) => this.#run(run, reply, database));
   }
 
   #wait({ command, args }: Call, keys: readonly string[], database: number): void {
@@ -397,7 +405,7 @@ export class StateMachine {
 
   /** Runs a read at `now` (ms since 1970; never before the last entry's time). */
   read(command: DataCommand, args: readonly string[], reply: ReplyWriter, now: number, database = 0): void {
-    invariant(!command.write, `${command.name} writes and needs an entry`);
+    invariant(!command.write, 'a command that writes needs an entry');
     this.#runRead(command, args, reply, Math.max(now, this.#time), database);
   }
 
@@ -726,11 +734,20 @@ type Run =
   | { readonly kind: 'wait'; readonly call: Call; readonly keys: readonly string[] }
   | Exclude<Operation, { kind: 'command' | 'transaction' | 'wait' }>;
 
+function likelyKey(run: Run): string | undefined {
+  return run.kind === 'command' ? run.call.args[1] : undefined;
+}
+
 function resolve(operation: Operation, format: number): Run {
   switch (operation.kind) {
     case 'command': {
       const call = callOf(operation.args, operation.once !== null && format >= FORMAT_WITH_USERS, format);
-      return { kind: 'command', once: operation.once, keepsReply: keepsReply([call], format), call };
+      return {
+        kind: 'command',
+        once: operation.once,
+        keepsReply: operation.once !== null && keepsReply([call], format),
+        call,
+      };
     }
     case 'transaction': {
       const { once, keepsReply, watches, calls } = operation;

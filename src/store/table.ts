@@ -168,9 +168,9 @@ export function callOf(args: readonly string[]): Call {
 
 /** Returns the command or subcommand that a request names. Does not check the arity. */
 export function dataCommandOf(args: readonly string[]): DataCommand | undefined {
-  const [name = '', subcommand = ''] = args;
-  const command = asTyped.get(name);
+  const command = asTyped.get(args[0] ?? '');
   if (command !== undefined) return command;
+  const [name = '', subcommand = ''] = args;
   // A text of a megabyte is no name, and would take long to look up.
   if (name.length > NAME_MAX) return undefined;
   const found = dataCommands.get(name.toLowerCase()) ?? internalCommands.get(name);

@@ -248,7 +248,11 @@ test.runIf(redisServerFound())(
           `XADD s 1-${at} f v; XPENDING s g`,
         ),
       );
-      const expected = await play(() => RespClient.connect({ host: '', port: 0, path: redis.path }), waits, writes);
+      const expected = await play(
+        () => RespClient.connect({ host: '', port: 0, path: redis.path }),
+        waits,
+        writes,
+      );
       expect(await play(() => connect(), waits, writes), [...waits, ...writes].join(', ')).toEqual(expected);
     }
   },

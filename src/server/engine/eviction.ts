@@ -160,6 +160,7 @@ export class Eviction {
   /** Returns the error for a request of `bytes` that there is no memory for; otherwise `null`. */
   refusal(request: Request, bytes: number): string | null {
     if (request.kind !== 'command' && request.kind !== 'transaction') return null;
+    if (request.kind === 'command' && !request.command.write) return null;
     const { store, heap } = this.#options;
     const { meta } = store;
     if (request.kind === 'command' && request.command.name === 'config|set')

@@ -41,6 +41,7 @@ import {
   FORMAT_WITH_DATABASES,
   FORMAT_WITH_USERS,
 } from '../../store/entry-format.ts';
+import { prefetch, PREFETCHED_MAX } from '../../store/keyspace/prefetch.ts';
 import { LogTime } from '../../store/keyspace/log-time.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import { keepsReply } from '../../store/encoding/logged.ts';
@@ -78,8 +79,12 @@ export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
-/** How long a batch waits for the clients answered last, in ms, and for what share of them. */
-const COHORT_MS_MAX = 0.3;
+/**
+ * How long a batch waits for the clients answered last, in ms, and for what share of them. It waits longer
+ * while each turn of the event loop brings more.
+ */
+const COHORT_MS = 0.3;
+const COHORT_MS_MAX = 2;
 const COHORT_SHARE = 0.9;
 
 const USER_COMMANDS: ReadonlySet<CommandSpec> = new Set(userCommands);
@@ -161,6 +166,7 @@ export class Requests {
   /** How many requests the next batch may expect, and since when it waits for them. */
   #cohort = 0;
   #waitsSince: number | null = null;
+  #gatheredBefore = 0;
   #alarmSet = false;
   /** No entry can bring a new time, because the disk is full. */
   #timeStands = false;
@@ -250,7 +256,6 @@ export class Requests {
 
   /** Called when the disk is free again. Lets the gathered requests leave. */
   flush(): void {
-    this.#flushScheduled = false;
     this.#startReads();
     this.#proposeNext();
   }
@@ -389,8 +394,13 @@ export class Requests {
   #schedule(): void {
     if (this.#flushScheduled) return;
     this.#flushScheduled = true;
-    this.#clock.soon(() => this.flush());
+    this.#clock.soon(this.#flushNow);
   }
+
+  readonly #flushNow = (): void => {
+    this.#flushScheduled = false;
+    this.flush();
+  };
 
   #batchForWrite(bytes: number): Batch {
     const last = this.#gatheringWrites.at(-1);
@@ -517,7 +527,10 @@ export class Requests {
     if (gathered === 0) return false;
     if (gathered < this.#cohort * COHORT_SHARE) {
       this.#waitsSince ??= now;
-      if (now - this.#waitsSince < COHORT_MS_MAX) {
+      const grows = gathered !== this.#gatheredBefore;
+      // The first turn only sends the replies.
+      this.#gatheredBefore = now === this.#waitsSince ? 0 : gathered;
+      if (now - this.#waitsSince < (grows ? COHORT_MS_MAX : COHORT_MS)) {
         this.#schedule();
         return true;
       }
@@ -768,7 +781,9 @@ export class Requests {
   #run(batch: Batch, run: (request: Request) => boolean): void {
     const activity = this.#activity;
     activity.begin();
-    this.#answer(batch, (request) => {
+    this.#answer(batch, (request, at) => {
+      if (at % PREFETCHED_MAX === 0)
+        prefetch(this.#store.databases.at(request.database ?? 0), batch.requests, at, likelyKey);
       if (request.kind === 'transaction') activity.counts(EXEC);
       if (request.kind !== 'command') return run(request);
       if (batch.waits !== null && request.waits?.inEntry !== undefined)
@@ -790,17 +805,26 @@ export class Requests {
   }
 
   /** `write` returns false when the client of the request waits instead. */
-  #answer(batch: Batch, write: (request: Request) => boolean): void {
+  #answer(batch: Batch, write: (request: Request, at: number) => boolean): void {
     this.#pendingBytes -= batch.bytes;
     const counts = new Map<Client, number>();
-    for (const request of batch.requests) {
-      const isAnswered = write(request);
+    const { requests } = batch;
+    for (let at = 0, answered = 0; at < requests.length; at++) {
+      const request = requests[at] as Request;
+      if (write(request, at)) answered++;
       if (batch.waits !== null) this.#store.serveWaiting();
-      if (!isAnswered) continue;
-      counts.set(request.client, (counts.get(request.client) ?? 0) + 1);
+      // The requests of a pipeline are counted together.
+      if (answered === 0 || (at + 1 < requests.length && requests[at + 1]?.client === request.client))
+        continue;
+      counts.set(request.client, (counts.get(request.client) ?? 0) + answered);
+      answered = 0;
     }
     for (const [client, count] of counts) client.settled(count);
   }
+}
+
+function likelyKey(request: Request): string | undefined {
+  return request.kind === 'command' ? request.args[1] : undefined;
 }
 
 function changesUsers(request: Request): boolean {

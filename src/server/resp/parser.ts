@@ -9,8 +9,8 @@
  * Limits and error texts are those of Redis 7.0. After an error nothing more is read, and the connection must
  * close.
  */
-import { commandName } from './command-name.ts';
-import { BYTE_STRING_MAX } from './latin1.ts';
+import { arrayFor, commandName } from '../../store/base/arguments.ts';
+import { BYTE_STRING_MAX } from '../../store/base/latin1.ts';
 import { splitWords } from '../../store/base/split-words.ts';
 
 /** For clients that read lines by the same rules as inline requests. */
@@ -47,13 +47,6 @@ const INVALID = -3;
 
 const EMPTY: Buffer = Buffer.alloc(0);
 const NO_ARGUMENTS: string[] = [];
-
-/** Returns an array to be filled. An empty one would grow to 17 places with the first argument. */
-function arrayFor(count: number): string[] {
-  if (count === 2) return ['', ''];
-  if (count === 3) return ['', '', ''];
-  return count === 4 ? ['', '', '', ''] : [''];
-}
 
 /** Splits the bytes of one connection into requests: `push` a chunk, then `next` until it is null. */
 export class RequestParser {

@@ -2,6 +2,7 @@
  * Reading and writing the store's binary formats: bytes, varints (7 bits a byte, low bits first, below 2^53),
  * doubles (8 bytes, little-endian) and byte strings (varint length, then the bytes).
  */
+import { commandName } from './arguments.ts';
 
 /**
  * The longest string value in bytes: V8's limit for a string (2^29 - 24), 24 bytes below Redis's default
@@ -80,7 +81,7 @@ export class ByteWriter {
     if (this.#length + length > this.#bytes.length) this.#grow(length);
     if (length < NATIVE_WRITE_MIN) {
       for (let at = 0; at < length; at++) this.#bytes[this.#length + at] = text.charCodeAt(at);
-    } else this.#bytes.write(text, this.#length, 'latin1');
+    } else this.#bytes.latin1Write(text, this.#length);
     this.#length += length;
   }
 
@@ -218,12 +219,25 @@ export class ByteReader {
     return this.#bytes.toString('latin1', this.#at - count, this.#at);
   }
 
+  /** As `string`, for one of a few that come again and again. */
+  name(what: string): string {
+    const length = this.#lengthOf(what);
+    this.#at += length;
+    return commandName(this.#bytes, this.#at - length, this.#at);
+  }
+
+  #lengthOf(what: string): number {
+    const length = this.#bytes[this.#at] ?? 0x80;
+    if (length >= 0x80 || length >= this.remaining) return this.count(`the length of ${what}`, 1);
+    this.#at++;
+    return length;
+  }
+
   string(what: string): string {
-    const length = this.count(`the length of ${what}`, 1);
+    const length = this.#lengthOf(what);
     const end = this.#at + length;
     // For up to 4 characters a loop is faster than a native call (58 ns).
-    const text =
-      length <= 4 ? this.#shortString(this.#at, end) : this.#bytes.toString('latin1', this.#at, end);
+    const text = length <= 4 ? this.#shortString(this.#at, end) : this.#bytes.latin1Slice(this.#at, end);
     this.#at = end;
     return text;
   }

@@ -30,8 +30,9 @@ type Run = DataCommand['run'];
 
 /** Replies with the value or the null bulk; for another type replies WRONGTYPE and returns false. */
 function replyValue(entry: Entry | undefined, reply: ReplyWriter): boolean {
-  if (entry === undefined) reply.bulk(null);
-  else if (isString(entry.value)) reply.bulk(textOf(entry.value));
+  const value = entry?.value;
+  if (value === undefined) reply.bulk(null);
+  else if (isString(value)) reply.bulk(textOf(value));
   else {
     reply.error(WRONG_TYPE);
     return false;
@@ -64,8 +65,7 @@ function remove(context: Context, key: string): void {
 // --- GET and SET -------------------------------------------------------------------------------------------
 
 const runGet: Run = (context, args, reply) => {
-  const [, key = ''] = args;
-  replyValue(context.keyspace.get(key, context.now), reply);
+  replyValue(context.keyspace.get(args[1] ?? '', context.now), reply);
 };
 
 interface SetOptions {
@@ -134,7 +134,8 @@ function store(
 }
 
 const runSet: Run = (context, args, reply) => {
-  const [, key = '', value = ''] = args;
+  const key = args[1] ?? '';
+  const value = args[2] ?? '';
   if (args.length === 3) {
     set(context, key, value);
     reply.ok();

@@ -38,6 +38,7 @@
  * Until all members of the cluster read a version, the one before is written; 4 only for a kind 5: see
  * `StateMachine.format`.
  */
+import { arrayFor } from '../base/arguments.ts';
 import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
 import type { Call, Watch } from '../command.ts';
 import { invariant } from '../base/invariant.ts';
@@ -387,7 +388,8 @@ export function writeArguments(writer: ByteWriter, args: readonly string[]): voi
 export function readArguments(reader: ByteReader): string[] {
   const count = reader.count('the number of arguments', 1);
   if (count === 0) reader.fail('a command without a name before');
-  const args: string[] = [];
-  for (let left = count; left > 0; left--) args.push(reader.string('an argument'));
+  const args = arrayFor(count);
+  args[0] = reader.name('an argument');
+  for (let at = 1; at < count; at++) args[at] = reader.string('an argument');
   return args;
 }

@@ -44,6 +44,20 @@ export class PackedIndex {
     return 0;
   }
 
+  /** Returns the first key with this hash, without a look at its cell. */
+  first(hash: number): Address {
+    const slots = this.#slotsOf(hash);
+    for (let at = homeOf(hash, slots), left = this.#distanceMax; left >= 0; at = after(at, slots), left--)
+      if (slots[at + 1] === 0 || slots[at] === hash) return slots[at + 1] ?? 0;
+    return 0;
+  }
+
+  /** Reads the slot at which the search for a hash begins. */
+  touch(hash: number): number {
+    const slots = this.#slotsOf(hash);
+    return slots[homeOf(hash, slots)] ?? 0;
+  }
+
   /** Call before `add`. Returns false if a key with this hash is refused. */
   makeRoom(hash: number): boolean {
     let slots = this.#slotsOf(hash);

@@ -26,7 +26,7 @@ const NO_TIMER = -1;
 /** From this length on, a native call copies or compares faster than a loop. */
 const NATIVE_WRITE_MIN = 12;
 const NATIVE_COMPARE_MIN = 96;
-const ANY_KEY = { hasKey: () => true };
+const CACHE_LINE_BYTES = 64;
 
 export class PackedTable {
   readonly index: PackedIndex = new PackedIndex();
@@ -51,6 +51,23 @@ export class PackedTable {
 
   find(key: string, hash: number): Address {
     return this.index.find(key, hash, this);
+  }
+
+  /** See `prefetch.ts`. Overwrites the hashes with what was read, so that no compiler drops the reads. */
+  prefetch(hashes: Int32Array, count: number): void {
+    let read = 0;
+    for (let at = 0; at < count; at++) read ^= this.index.touch(hashes[at] ?? 0);
+    for (let at = 0; at < count; at++) hashes[at] = this.index.first(hashes[at] ?? 0);
+    for (let at = 0; at < count; at++) {
+      const address = hashes[at] ?? 0;
+      if (address === 0) continue;
+      const page = this.#cells.pageOf(address);
+      const { bytes, cellBytes } = page;
+      const from = page.offsetOf(address);
+      const reach = Math.min(cellBytes - 1, 2 * CACHE_LINE_BYTES);
+      read ^= (bytes[from] ?? 0) ^ (bytes[from + (reach >> 1)] ?? 0) ^ (bytes[from + reach] ?? 0);
+    }
+    hashes[0] = read;
   }
 
   /** Adds a new key, whose version and usage must be set next. Returns 0 if there is no room for it. */
@@ -101,7 +118,7 @@ export class PackedTable {
     const hashes: number[] = [];
     this.index.visit(shard, (hash) => hashes.push(hash));
     // Each removal may move another cell of the shard.
-    for (const hash of hashes) this.delete(this.index.find('', hash, ANY_KEY), hash);
+    for (const hash of hashes) this.delete(this.index.first(hash), hash);
   }
 
   hasKey(address: Address, key: string): boolean {

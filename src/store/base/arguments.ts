@@ -1,7 +1,4 @@
-/**
- * Makes strings of the names of commands. A name that came before gives the same string again: that saves a
- * call into Node, and the hash for the look-up in the command table.
- */
+/** Makes the arguments of a command from bytes, with few allocations. */
 import './latin1.ts';
 
 const NAME_BYTES_MAX = 24;
@@ -10,6 +7,7 @@ const PLACES = 1024;
 
 const names: string[] = Array.from({ length: PLACES }, () => '');
 
+/** A name that came before gives the same string again, which saves a call into Node and a hash. */
 export function commandName(bytes: Buffer, start: number, end: number): string {
   const length = end - start;
   if (length > NAME_BYTES_MAX) return bytes.latin1Slice(start, end);
@@ -19,4 +17,11 @@ export function commandName(bytes: Buffer, start: number, end: number): string {
   let same = known.length === length;
   for (let at = 0; same && at < length; at++) same = known.charCodeAt(at) === bytes[start + at];
   return same ? known : (names[place] = bytes.latin1Slice(start, end));
+}
+
+/** Returns an array to be filled. An empty one would grow to 17 places with the first argument. */
+export function arrayFor(count: number): string[] {
+  if (count === 2) return ['', ''];
+  if (count === 3) return ['', '', ''];
+  return count === 4 ? ['', '', '', ''] : [''];
 }
