@@ -1,4 +1,5 @@
 /** `kvorum serve`: one node, from its start to the signal that ends it. */
+import { flushCompileCache } from 'node:module';
 import type { Logger } from 'pino';
 
 import { withId } from '../server/cluster/auto-id.ts';
@@ -37,6 +38,8 @@ export async function serve(given: Config): Promise<void> {
   });
   const server = await Promise.race([starting, stopAsked]).catch((error: unknown) => fail(log, error));
   if (typeof server === 'string') return end(log, 0);
+  // Node writes the cache only at an orderly end, and the start after a crash needs it most.
+  flushCompileCache();
 
   log.info(
     `kvorum ${VERSION} is ready: clients at ${text(server.address)}, HTTP at ${text(server.httpAddress)}, data in ${config.dataDir}, fsync ${config.fsync}, console at ${server.consoleUrl}`,
