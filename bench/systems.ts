@@ -34,7 +34,7 @@ export interface Running {
   readonly followers: readonly Server[];
   readonly connect: (workload: Workload, client: number) => Promise<Connection>;
   /** Runs the workload's operation once for every key. */
-  readonly fill: (workload: Workload) => Promise<void>;
+  readonly preload: (workload: Workload) => Promise<void>;
   /** Waits until no snapshot is under way: its CPU time would count for the next measurement. */
   readonly settle: () => Promise<void>;
   readonly stop: () => Promise<void>;
@@ -150,7 +150,7 @@ function respSystem(leader: Server, followers: readonly Server[], folder: string
     followers,
     connect: (workload, client) =>
       connectResp(HOST, portFor(workload, client, leader, followers), workload, client),
-    fill: (workload) => fillResp(HOST, leader.port, workload),
+    preload: (workload) => fillResp(HOST, leader.port, workload),
     async settle() {
       for (const server of [leader, ...followers].filter(({ process }) => !process.killed))
         await until('a snapshot ends', async () =>
@@ -207,7 +207,7 @@ async function startEtcd(): Promise<Running> {
     followers,
     connect: (workload, client) =>
       connectEtcd(urlOf(portFor(workload, client, leader, followers)), workload, client),
-    fill: (workload) => fillEtcd(urlOf(leader.port), workload),
+    preload: (workload) => fillEtcd(urlOf(leader.port), workload),
     settle: () => Promise.resolve(),
     stop: () => stopAll(servers, folder),
   };

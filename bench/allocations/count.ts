@@ -43,7 +43,7 @@ export async function countAllocations(): Promise<Counts> {
   for (const workload of WORKLOADS) {
     const { verb, pipeline } = workload;
     const { filledBy } = OPERATIONS[verb];
-    if (filledBy !== undefined) await running.fill({ ...workload, verb: filledBy });
+    if (filledBy !== undefined) await running.preload({ ...workload, verb: filledBy });
     const [leader = 0, follower = 0] = await count(running, workload);
     counts[`${verb} P=${pipeline}, leader`] = leader;
     // A follower has a part in a read round, but none in the single reads.

@@ -40,7 +40,7 @@ export async function runScenario(
 
 export async function restartAndSnapshot(running: Running, keys: number, seconds: number): Promise<Figures> {
   const { leader } = running;
-  await running.fill(workloadOf('SET', { keys }));
+  await running.preload(workloadOf('SET', { keys }));
   await running.settle();
   const resident = residentMb(leader.process.pid);
   await stop(leader.process);

@@ -19,7 +19,12 @@ export const MAIN: string = resolve(import.meta.dirname, '../../src/cli/main.ts'
  * Below the range that the kernel uses for outgoing connections, so that no other process gets these ports by
  * chance. Test files that run side by side each have a part: the port of a stopped node looks free.
  */
-const PORTS = { from: 20_000 + (Number(process.env['VITEST_POOL_ID'] ?? 0) % 20) * 500, count: 500 };
+const PORTS = {
+  from:
+    Number(process.env['TEST_PORTS_FROM'] ?? 20_000) +
+    (Number(process.env['VITEST_POOL_ID'] ?? 0) % 20) * 500,
+  count: 500,
+};
 /** Ports are taken in turn, so that two clusters of one file never share one. */
 let portsTried = Math.floor(Math.random() * PORTS.count);
 const PATIENCE_MS = 90_000;

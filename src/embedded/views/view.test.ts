@@ -152,7 +152,7 @@ test.each([1200, 2500])('a sorted scan is right after %d keys of 3000 were renam
   for (const key of keys) await store.set(key, '');
   expect([...store.keys({ sorted: true })]).toEqual(keys.toSorted());
   for (const key of keys.splice(0, count)) {
-    await store.execute(['RENAME', key, `${key}:new`]);
+    store.execute(['RENAME', key, `${key}:new`]);
     keys.push(`${key}:new`);
   }
   expect([...store.keys({ sorted: true })]).toEqual(keys.toSorted());

@@ -7,9 +7,20 @@ const UNKNOWN_COUNT = 256;
 const ADDS_ARGUMENTS = new Set(['lpush', 'rpush', 'zadd', 'zincrby', 'geoadd', 'xadd']);
 const MOVES_ONE = new Set(['lmove', 'blmove', 'rpoplpush', 'brpoplpush']);
 const ADDS_UNKNOWN = new Set([
-  ...['rename', 'renamenx', 'move', 'copy', 'restore', 'sort', 'xgroup|setid'],
-  ...['zunionstore', 'zinterstore', 'zdiffstore', 'zrangestore'],
-  ...['geosearchstore', 'georadius', 'georadiusbymember'],
+  'rename',
+  'renamenx',
+  'move',
+  'copy',
+  'restore',
+  'sort',
+  'xgroup|setid',
+  'zunionstore',
+  'zinterstore',
+  'zdiffstore',
+  'zrangestore',
+  'geosearchstore',
+  'georadius',
+  'georadiusbymember',
 ]);
 
 /** `database`: null if it may be any. `count`: of the clients that may be served. */
