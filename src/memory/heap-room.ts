@@ -45,8 +45,6 @@ const USED_MAX = 0.9;
  * a half.
  */
 const PAGES_MAX = 0.95;
-/** Pages that stay free in a small heap, so that the same data can be read from the disk again. */
-const FREE_PAGES_BYTES_MIN: number = 8 * MIB;
 /**
  * The heap is measured again when the data have grown by this share of the room: they may take more than they
  * count.
@@ -177,7 +175,7 @@ export class HeapRoom {
     const { used, pages } = heapUse();
     const left = Math.min(
       this.#heap * USED_MAX - Math.max(used, packed.used === 0 ? 0 : aliveBytes + packed.used),
-      Math.min(this.#heap * PAGES_MAX, this.#heap - FREE_PAGES_BYTES_MIN) - pages,
+      this.#heap * PAGES_MAX - pages,
     );
     const free = this.#outsideFree ?? this.#smallest * OUTSIDE_SHARE;
     const alive = aliveBytes + this.#packedThen + Math.max(0, this.#outside - free);

@@ -221,7 +221,7 @@ export class StateMachine {
 
   /** Runs a command inside the entry. */
   execute(command: DataCommand, args: readonly string[], reply: ReplyWriter, database = 0): void {
-    invariant(this.#entry !== 0, 'a command outside an entry');
+    if (this.#entry === 0) invariant(false, `${command.name} outside an entry`);
     if (command.write) this.#runWrite(command, args, reply, database);
     else this.#runRead(command, args, reply, this.#time, database);
   }
@@ -405,7 +405,7 @@ export class StateMachine {
 
   /** Runs a read at `now` (ms since 1970; never before the last entry's time). */
   read(command: DataCommand, args: readonly string[], reply: ReplyWriter, now: number, database = 0): void {
-    invariant(!command.write, 'a command that writes needs an entry');
+    if (command.write) invariant(false, `${command.name} writes and needs an entry`);
     this.#runRead(command, args, reply, Math.max(now, this.#time), database);
   }
 

@@ -601,9 +601,9 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'eviction-order',
     fault: 'followers evict after the commands of an entry, the leader before them',
     file: 'store/state-machine.ts',
-    find: '    for (const run of runs) {\n',
+    find: '    let database = 0;\n',
     replace:
-      "    for (const run of runs.toSorted((a, b) => Number(a.kind === 'evict') - Number(b.kind === 'evict'))) {\n",
+      "    let database = 0; runs.sort((a, b) => Number(a.kind === 'evict') - Number(b.kind === 'evict'));\n",
     world: 'node',
   },
 

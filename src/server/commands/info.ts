@@ -44,8 +44,7 @@ const NONE = {
   ),
   stats: zero(
     `migrate_cached_sockets slave_expires_tracked_keys active_defrag_hits active_defrag_misses active_defrag_key_hits
-    active_defrag_key_misses total_active_defrag_time current_active_defrag_time io_threaded_reads_processed
-    io_threaded_writes_processed`,
+    active_defrag_key_misses total_active_defrag_time current_active_defrag_time io_threaded_reads_processed`,
   ),
 };
 

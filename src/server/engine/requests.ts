@@ -79,12 +79,8 @@ export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
-/**
- * How long a batch waits for the clients answered last, in ms, and for what share of them. It waits longer
- * while each turn of the event loop brings more.
- */
-const COHORT_MS = 0.3;
-const COHORT_MS_MAX = 2;
+/** How long a batch waits for the clients answered last, in ms, and for what share of them. */
+const COHORT_MS_MAX = 0.3;
 const COHORT_SHARE = 0.9;
 
 const USER_COMMANDS: ReadonlySet<CommandSpec> = new Set(userCommands);
@@ -166,7 +162,6 @@ export class Requests {
   /** How many requests the next batch may expect, and since when it waits for them. */
   #cohort = 0;
   #waitsSince: number | null = null;
-  #gatheredBefore = 0;
   #alarmSet = false;
   /** No entry can bring a new time, because the disk is full. */
   #timeStands = false;
@@ -527,10 +522,7 @@ export class Requests {
     if (gathered === 0) return false;
     if (gathered < this.#cohort * COHORT_SHARE) {
       this.#waitsSince ??= now;
-      const grows = gathered !== this.#gatheredBefore;
-      // The first turn only sends the replies.
-      this.#gatheredBefore = now === this.#waitsSince ? 0 : gathered;
-      if (now - this.#waitsSince < (grows ? COHORT_MS_MAX : COHORT_MS)) {
+      if (now - this.#waitsSince < COHORT_MS_MAX) {
         this.#schedule();
         return true;
       }

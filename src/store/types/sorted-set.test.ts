@@ -61,7 +61,7 @@ test('small or large it is a map that is sorted, and forks and snapshots are wha
         else if (what === 'fork') forks.push([set.fork(), listed(model)]);
         else {
           const from = Math.min(member, set.size);
-          const to = Math.min(set.size, from + (Math.abs(Math.trunc(score)) % 120));
+          const to = Math.min(set.size, from + (Math.abs(Math.trunc(score)) % 120 || 0));
           for (const [gone] of listed(model).slice(from, to)) model.delete(gone);
           set.deleteRange({ from, to });
           if (member % 5 === 0 && set.size > 0) set = decoded(encoded(set, bytesMax));
