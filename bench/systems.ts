@@ -34,7 +34,7 @@ export interface Running {
   readonly followers: readonly Server[];
   readonly connect: (workload: Workload, client: number) => Promise<Connection>;
   /** Runs the workload's operation once for every key. */
-  readonly preload: (workload: Workload) => Promise<void>;
+  readonly fillKeys: (workload: Workload) => Promise<void>;
   /** Waits until no snapshot is under way: its CPU time would count for the next measurement. */
   readonly settle: () => Promise<void>;
   readonly stop: () => Promise<void>;
@@ -139,6 +139,12 @@ export async function startKvorumSystem(count: number, launch: Launch): Promise<
     }
     return null;
   });
+  await until('all nodes vote', async () => {
+    const { members } = (await (await fetch(`${leader.url}/v1/status`)).json()) as {
+      members: { role: string }[];
+    };
+    return members.filter(({ role }) => role !== 'learner').length === count ? true : null;
+  });
   const followers = nodes.filter((node) => node !== leader);
   for (const follower of followers) await caughtUp(follower, leader);
   return respSystem(leader, followers, folder);
@@ -150,7 +156,7 @@ function respSystem(leader: Server, followers: readonly Server[], folder: string
     followers,
     connect: (workload, client) =>
       connectResp(HOST, portFor(workload, client, leader, followers), workload, client),
-    preload: (workload) => fillResp(HOST, leader.port, workload),
+    fillKeys: (workload) => fillResp(HOST, leader.port, workload),
     async settle() {
       for (const server of [leader, ...followers].filter(({ process }) => !process.killed))
         await until('a snapshot ends', async () =>
@@ -207,7 +213,7 @@ async function startEtcd(): Promise<Running> {
     followers,
     connect: (workload, client) =>
       connectEtcd(urlOf(portFor(workload, client, leader, followers)), workload, client),
-    preload: (workload) => fillEtcd(urlOf(leader.port), workload),
+    fillKeys: (workload) => fillEtcd(urlOf(leader.port), workload),
     settle: () => Promise.resolve(),
     stop: () => stopAll(servers, folder),
   };

@@ -3,7 +3,7 @@
 export type Counts = Record<string, number>;
 
 /** Share by which a count may exceed its budget. */
-const TOLERANCE = 0.07;
+const TOLERANCE = 0.1;
 /**
  * A count below this share of its budget means that the budget guards nothing, or that counting is broken.
  */

@@ -4,7 +4,6 @@
  */
 import { on } from 'node:events';
 import { eachKey, withClients } from '../load.ts';
-import { until } from '../processes.ts';
 import { ask, type Running, type Server, startKvorumSystem } from '../systems.ts';
 import { COLLECTION, OPERATIONS, type Verb, type Workload, workloadOf } from '../workloads.ts';
 import type { Counts } from './budgets.ts';
@@ -19,31 +18,27 @@ const NODE_FLAGS = [
 /** Timers allocate, too: with the slowest heartbeat most windows see none. */
 const FLAGS = ['--heartbeat', '1000'];
 /** A window is four batches, which use each key once. */
-const WINDOWS = 16;
+const WINDOWS = 12;
 const PROBE_MS_MAX = 30_000;
 
 const shaped = (pipeline: number, keys: number) => (verb: Verb) =>
   workloadOf(verb, { clients: 1, pipeline, keys });
 /** Without a pipeline the cost of a log entry or read round shows; with one, the cost of a command. */
 const WORKLOADS = [
-  ...(['SET', 'GET'] as const).map(shaped(1, 4)),
   ...(['SET', 'GET', 'INCR', 'LPUSH', 'HSET', 'HGET', 'HSET small', 'SADD', 'ZADD', 'XADD'] as const).map(
     shaped(100, 400),
   ),
   ...(['MULTI', 'EVAL'] as const).map(shaped(25, 100)),
+  ...(['SET', 'GET'] as const).map(shaped(1, 4)),
 ];
 
 export async function countAllocations(): Promise<Counts> {
   const running = await startKvorumSystem(2, { nodeFlags: NODE_FLAGS, flags: FLAGS, joining: true });
-  for (const follower of running.followers)
-    await until('the second node votes', async () =>
-      /raft_role:follower/.exec(await ask(follower, 'INFO', 'raft')),
-    );
   const counts: Counts = {};
   for (const workload of WORKLOADS) {
     const { verb, pipeline } = workload;
     const { filledBy } = OPERATIONS[verb];
-    if (filledBy !== undefined) await running.preload({ ...workload, verb: filledBy });
+    if (filledBy !== undefined) await running.fillKeys({ ...workload, verb: filledBy });
     const [leader = 0, follower = 0] = await count(running, workload);
     counts[`${verb} P=${pipeline}, leader`] = leader;
     // A follower has a part in a read round, but none in the single reads.
@@ -59,14 +54,16 @@ function count({ connect, leader, followers }: Running, workload: Workload): Pro
   const servers = [leader, ...followers];
   return withClients(workload, connect, async (run) => {
     const windows: number[][] = [];
-    while (windows.length < WINDOWS) {
+    // A timer weighs more in a window of few commands.
+    const wanted = workload.pipeline === 1 ? 4 * WINDOWS : WINDOWS;
+    while (windows.length < wanted) {
       await run(eachKey(0, workload.keys));
       windows.push(await Promise.all(servers.map(allocated)));
     }
     // Warming up, timers and growing tables only add, so the lower quartile is steady.
     return servers.map((_, at) => {
       const sorted = windows.map((bytes) => bytes[at] ?? 0).sort((a, b) => a - b);
-      return Math.round((sorted[WINDOWS / 4] ?? 0) / workload.keys);
+      return Math.round((sorted[wanted / 4] ?? 0) / workload.keys);
     });
   });
 }

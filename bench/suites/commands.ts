@@ -29,7 +29,7 @@ export async function runWorkloads(
       if (!supports(system, workload)) continue;
       const { filledBy } = OPERATIONS[workload.verb];
       if (filledBy !== undefined && !(filledBy === 'SET' && filledSizes.has(workload.valueBytes)))
-        await running.preload({ ...workload, verb: filledBy });
+        await running.fillKeys({ ...workload, verb: filledBy });
       if (filledBy === 'SET') filledSizes.add(workload.valueBytes);
       await running.settle();
       record(report, system.name, workload, await measure(running, workload, report.seconds));

@@ -40,7 +40,7 @@ export async function runScenario(
 
 export async function restartAndSnapshot(running: Running, keys: number, seconds: number): Promise<Figures> {
   const { leader } = running;
-  await running.preload(workloadOf('SET', { keys }));
+  await running.fillKeys(workloadOf('SET', { keys }));
   await running.settle();
   const resident = residentMb(leader.process.pid);
   await stop(leader.process);
@@ -75,7 +75,10 @@ function snapshotUnderLoad(
       secondsOf(async () => {
         // Without a write since the last snapshot, kvorum takes no other.
         await ask(leader, 'DEL', 'probe');
-        await ask(leader, 'BGREWRITEAOF');
+        await ask(leader, 'BGREWRITEAOF').catch((error: unknown) => {
+          // Redis may just have begun one by itself.
+          if (!String(error).includes('already in progress')) throw error;
+        });
         await until('a snapshot is taken', async () => ((await snapshots()) > before ? true : null));
       }).finally(() => (underWay = false)),
     ]);
@@ -94,11 +97,14 @@ function snapshotUnderLoad(
 }
 
 /** A follower is down while all keys are written. */
-export async function catchUp({ leader, followers, fill, settle }: Running, keys: number): Promise<Figures> {
+export async function catchUp(
+  { leader, followers, fillKeys, settle }: Running,
+  keys: number,
+): Promise<Figures> {
   const [follower] = followers;
   if (follower === undefined) throw new Error('catching up needs a follower');
   await stop(follower.process);
-  await fill(workloadOf('SET', { keys }));
+  await fillKeys(workloadOf('SET', { keys }));
   await settle();
   const seconds = await secondsOf(() => {
     follower.restart();
