@@ -43,9 +43,7 @@ Data may fill about half of it. A key counts as 128 bytes, its name and its valu
 - \`--max-old-space-size\`, on the command line of Node or in \`NODE_OPTIONS\`, takes precedence over \`--memory\`.
 - A cluster does not accept a new node without memory for its data. A node that is started with less memory than its data need ends
   with status 1 and says how much \`--memory\` they need. Its directory stays as it is.
-- Strings up to 4 KiB, and hashes, sets, sorted sets and lists of up to some 20 short elements, are packed outside of V8's heap, at
-  about 45 bytes besides name and value. Up to 131,072 of these collections stay unpacked after their use; a command on another
-  one takes some microseconds longer.
+- Keys with strings up to 4 KiB are packed outside of V8's heap, at about 45 bytes besides name and value.
 - After a few seconds of rest a node gives the memory of deleted keys back. The [changes kept for watchers](limits.md) stay.
 - Scripts run until a last fifth of the heap is left, so that locks can be released and queues emptied.
 

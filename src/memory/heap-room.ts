@@ -11,8 +11,8 @@
  * operating system does. Beyond what a process needs for other things, they count as if they were in the
  * heap.
  *
- * Packed keys lie outside, too. They take room by their count, which is more than their cells: a command may
- * unpack them, and members of older releases hold them in their heaps.
+ * Packed keys lie outside, too. They take room by their count, which is about their cells or more, because
+ * members of older releases hold them in their heaps.
  *
  * Copies of a value share their memory until they are loaded from a snapshot. So they take room as if they
  * shared nothing. Nobody knows which copies still exist, but data whose own count fits need no such room.

@@ -11,7 +11,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
 import type { Logger } from 'pino';
 import { HeapRoom } from '../memory/heap-room.ts';
-import { heapBytes } from '../memory/heap.ts';
 import { collectWhenIdle } from '../memory/idle-collector.ts';
 import { memoryOfMachine } from '../memory/process-memory.ts';
 import { encodeConfiguration, membersOf } from '../raft/configuration.ts';
@@ -99,9 +98,6 @@ const FORWARD_QUESTION = 'forward';
 
 /** Number of seeds for the random generator of the Raft core: 32 bits. */
 const SEEDS = 0x1_0000_0000;
-
-/** Small collections that stay on the heap after their use: about a 16th of it, at 1 KB each. */
-const UNPACKED_MAX = Math.min(2 ** 17, Math.floor(heapBytes() / 2 ** 14));
 
 /** A running node. */
 export interface RunningServer {
@@ -212,7 +208,7 @@ class Server {
       await notes.saved();
     }
     const { wal, recovered } = await this.#openLog(beginning);
-    const store = new StateMachine({ kind: 'packed', unpackedMax: UNPACKED_MAX });
+    const store = new StateMachine();
     this.#idleCollector = collectWhenIdle(store);
     this.#heap.packed = () => store.databases.packed;
     this.#heap.copied = () => store.databases.copiedBytes;

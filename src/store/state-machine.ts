@@ -675,7 +675,6 @@ export class StateMachine {
   }
 
   #runWrite(command: DataCommand, args: readonly string[], reply: ReplyWriter, database: number): void {
-    this.#databases.unpacked?.trim();
     this.#writes.keyspace = this.#databases.at(database);
     this.#databases.writeNumber++;
     // A read in between may have set a later time.
@@ -698,7 +697,6 @@ export class StateMachine {
     now: number,
     database: number,
   ): void {
-    this.#databases.unpacked?.trim();
     this.#reads.keyspace = this.#databases.at(database);
     this.#reads.scripts = this.#everywhere ? this.#writes.scripts : this.#scriptReads;
     // Reads on followers use the node's clock, which can be set back.

@@ -188,14 +188,14 @@ test('values of inline commands take no more memory than others', async () => {
   expect(await exchange(port, lines.join(''), replies.length)).toBe(replies);
 });
 
-test('a node that is full of small hashes survives commands that unpack them all, and a restart', async () => {
+test('a node that is full of small sorted sets survives commands over them all, and a restart', async () => {
   const cluster = await Cluster.start(1, ['--memory', '160mb', '--fsync', 'never']);
   onTestFinished(() => cluster.stop());
   const node = await cluster.leader();
   const size = await withClient(node, async (redis) => {
     let error: Error | null = null;
     for (let at = 0; error === null; ) {
-      const writes = Array.from({ length: 1000 }, () => ['hset', `h${at++}`, 'field', `value ${at}`]);
+      const writes = Array.from({ length: 1000 }, () => ['zadd', `z${at++}`, '1.5', VALUE.slice(0, 65)]);
       [error] = (await redis.pipeline(writes).exec())!.at(-1)!;
     }
     expect(error.message).toMatch(/^OOM /);

@@ -266,8 +266,6 @@ export class Driver implements Engine {
    */
   #lookAtHeap(): void {
     const { heap, store } = this.#options;
-    // Lists over HTTP unpack keys without a command that would pack them again.
-    store.databases.unpacked?.trim();
     if (heap === undefined) return;
     heap.smallest = this.#members.smallestHeap.bytes;
     heap.look(store.bytes + this.#requests.pendingBytes);

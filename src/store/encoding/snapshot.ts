@@ -304,19 +304,11 @@ function writeKeyHead(
 }
 
 function writePacked(writer: ByteWriter, entry: PackedEntry): void {
-  const { table, address, type } = entry;
+  const { table, address } = entry;
   const valueBytes = table.valueLengthAt(address);
-  if (type === 'string') {
-    writeKeyHead(writer, RECORD_TYPE.string, entry, table.keyLengthAt(address), valueBytes);
-    table.copyKey(address, writer);
-    writer.varint(valueBytes);
-  } else {
-    writeKeyHead(writer, RECORD_TYPE.collection, entry, table.keyLengthAt(address), type.length);
-    table.copyKey(address, writer);
-    writer.string(type);
-    writer.varint(1 + valueBytes);
-    writer.byte(RECORD_TYPE.part);
-  }
+  writeKeyHead(writer, RECORD_TYPE.string, entry, table.keyLengthAt(address), valueBytes);
+  table.copyKey(address, writer);
+  writer.varint(valueBytes);
   table.copyValue(address, writer);
 }
 

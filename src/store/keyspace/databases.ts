@@ -5,7 +5,6 @@
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX } from '../entry-format.ts';
 import { type Common, Keyspace } from './keyspace.ts';
-import { Unpacked } from './key-table.ts';
 import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
 
@@ -20,10 +19,10 @@ export type Layout =
    * For the library, which returns strings without a copy. `timed`: with the times of creation and change.
    */
   | { readonly kind: 'heap'; readonly timed: boolean }
-  /** See `key-table.ts`. `unpackedMax`: how many small collections stay on the heap after their use. */
-  | { readonly kind: 'packed'; readonly unpackedMax: number };
+  /** See `key-table.ts`. */
+  | { readonly kind: 'packed' };
 
-export const PACKED: Layout = { kind: 'packed', unpackedMax: 0 };
+const PACKED: Layout = { kind: 'packed' };
 
 /** The keys outside of the heap, in bytes. */
 export interface PackedSize {
@@ -48,7 +47,7 @@ export class Databases implements Common {
   waiting: Common['waiting'] = null;
   readonly layout: Layout;
   readonly timed: boolean;
-  readonly unpacked: Unpacked | null;
+  readonly packs: boolean;
   /** How many databases commands may name. Replicated: the leader writes its setting into the log. */
   count = 1;
   readonly #byNumber: (Keyspace | undefined)[] = [];
@@ -57,7 +56,7 @@ export class Databases implements Common {
   constructor(layout: Layout = PACKED) {
     this.layout = layout;
     this.timed = layout.kind === 'heap' && layout.timed;
-    this.unpacked = layout.kind === 'packed' ? new Unpacked(layout.unpackedMax) : null;
+    this.packs = layout.kind === 'packed';
   }
 
   get packed(): PackedSize {

@@ -25,7 +25,7 @@ test.each([1, 2, 3])('packed keys answer, expire and are saved as keys on the he
   const number = (max: number) => String(1 + Math.floor(random.next() * max));
   const text = () => number(1e6).padEnd(pick([0, 0, 9, 100, 100, 110, 4096, 4097]), '\xe9');
   const heap = new StateMachine({ kind: 'heap', timed: false });
-  const packed = new StateMachine({ kind: 'packed', unpackedMax: 2 * (seed - 1) });
+  const packed = new StateMachine({ kind: 'packed' });
   let saving = { encoder: packed.startSnapshot(), blocks: [] as Uint8Array[], expected: snapshotOf(heap) };
   let saved = 0;
 
@@ -94,18 +94,6 @@ test('pages go with their keys, also when every 50th key stays', () => {
   expect(harness.store.databases.packed.allocated).toBeLessThan(full.allocated / 10);
   const kept = keys.filter((_, at) => at % 50 === 0);
   expect(harness.run('MGET', ...kept)).toEqual(kept.map((key) => key.padEnd(200)));
-});
-
-test('a value that has become small is packed, and keeps its deadline and its last use', () => {
-  const harness = new Harness();
-  harness.run('RPUSH', 'list', ...range(100).map(String));
-  harness.run('EXPIRE', 'list', '100');
-  expect(harness.store.packedBytes).toBe(0);
-  harness.run('LTRIM', 'list', '0', '2');
-  harness.now += 7000;
-  harness.run('DBSIZE');
-  expect(harness.store.packedBytes).toBe(harness.store.bytes);
-  expect([harness.run('OBJECT', 'IDLETIME', 'list'), harness.run('TTL', 'list')]).toEqual([7, 93]);
 });
 
 test('keys that were made to collide stay on the heap', () => {

@@ -6,7 +6,7 @@
  */
 import { Deadlines, type Timed } from './deadlines.ts';
 import { type Entry, TimedEntry } from './entry.ts';
-import { KeyTable, onHeap, type Unpacked } from './key-table.ts';
+import { KeyTable, onHeap } from './key-table.ts';
 import { SHARD_COUNT, shardOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import type { EventClass, StoreListener } from './listener.ts';
@@ -47,8 +47,8 @@ export interface Common {
   readonly timed: boolean;
   /** Blocking commands that wait inside the open entry, if any do. */
   readonly waiting: { changed(key: string, database: number): void } | null;
-  /** Null if no key is packed. */
-  readonly unpacked: Unpacked | null;
+  /** See `key-table.ts`. */
+  readonly packs: boolean;
 }
 
 export class Keyspace {
@@ -127,7 +127,7 @@ export class Keyspace {
 
   /** Returns an empty table of the kind that this store uses. */
   newTable(): KeyTable {
-    return new KeyTable(this.timed, this.#common.unpacked);
+    return new KeyTable(this.timed, this.#common.packs);
   }
 
   /** Bytes of cells, with those that open views keep. */
@@ -279,7 +279,6 @@ export class Keyspace {
       const { key, value } = entry;
       this.#count(bytesOf(key, value));
       this.#followParts(key, value);
-      this.#table.resized(entry);
       if (typeof value === 'string' || !value.vanishes) continue;
       this.delete(key);
       this.notify('g', 'del', key);
@@ -316,7 +315,6 @@ export class Keyspace {
     // As if every key had just been written. Finding the highest version would mean a look at every key.
     for (let shard = 0; shard < SHARD_COUNT; shard++)
       if (this.#table.sizeOf(shard) > 0) this.#removals[shard] = this.writeNumber;
-    this.#table.retire();
     this.#table = this.newTable();
     this.#partDeadlines = new Deadlines();
     this.#partTimers.clear();
@@ -370,7 +368,7 @@ export class Keyspace {
   restore(key: string, value: Value, expiresAt: number, version: number): boolean {
     const hash = fnv1a(key);
     if (this.#table.has(key, hash)) return false;
-    const entry = this.#table.add(key, hash, value, version, this.usage.first(), true);
+    const entry = this.#table.add(key, hash, value, version, this.usage.first());
     this.#size++;
     this.#count(bytesOf(key, value));
     if (expiresAt !== 0) this.#table.setDeadline(entry, expiresAt);

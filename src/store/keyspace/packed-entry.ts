@@ -1,16 +1,10 @@
-import { ByteReader } from '../base/bytes.ts';
 import { invariant } from '../base/invariant.ts';
-import type { Collection, CollectionType, Expiring } from '../types/collection.ts';
-import { newCollection } from '../types/registry.ts';
+import type { CollectionType, Expiring } from '../types/collection.ts';
 import type { Value } from '../types/value.ts';
 import type { Address } from './cells.ts';
 import { type Entry, HeapEntry } from './entry.ts';
 import type { EntryTable } from './entry-table.ts';
 import type { PackedTable } from './packed-table.ts';
-
-/** The types of packed values, by their numbers in a cell. */
-export const PACKED_TYPES: readonly CollectionType[] = ['string', 'hash', 'set', 'zset', 'list'];
-export const PACKED_STRING = 0;
 
 /**
  * A packed key while a command uses it. Like an entry on the heap it shows what the key holds now, so it
@@ -52,17 +46,15 @@ export class PackedEntry implements Entry {
     return (this.knownKey ??= this.table.keyAt(this.address));
   }
 
-  /** Of a collection this is a copy, which only a walk over the keys ever sees. */
   get value(): Value {
     const { address, table } = this;
     if (address === 0) return this.unpacked.value;
-    return (this.knownValue ??=
-      table.typeAt(address) === PACKED_STRING ? table.valueAt(address) : this.decode());
+    return (this.knownValue ??= table.valueAt(address));
   }
 
   get type(): CollectionType {
     const { address } = this;
-    return address === 0 ? this.unpacked.type : (PACKED_TYPES[this.table.typeAt(address)] ?? 'string');
+    return address === 0 ? this.unpacked.type : 'string';
   }
 
   get bytes(): number {
@@ -112,11 +104,5 @@ export class PackedEntry implements Entry {
   private findAgain(): Address {
     invariant(this.knownKey !== undefined, 'the keys have changed during a walk over them');
     return this.placed(this.table.find(this.knownKey, this.hash), undefined).cell;
-  }
-
-  private decode(): Collection {
-    const collection = newCollection(this.type) as Collection;
-    collection.decode(new ByteReader(this.table.viewAt(this.address)));
-    return collection;
   }
 }

@@ -2,11 +2,10 @@
  * Keys as bytes outside of V8's heap, each in one cell:
  *
  * ```
- * cell := version:f64  usage:i32  timer:i32  counted:u16  type:u16  keyLength:u16  valueLength:u16  key  value
+ * cell := version:f64  usage:i32  timer:i32  counted:u16  keyLength:u16  valueLength:u16  key  value
  * ```
  *
- * `timer`: the place among the deadlines, or -1. `counted`: see `bytesOf`. The value of a collection is its
- * encoding in snapshots. None of this is a format: cells never leave the process.
+ * `timer`: the place among the deadlines, or -1. `counted`: see `bytesOf`. None of this is a format: cells never leave the process.
  */
 import type { ByteWriter } from '../base/bytes.ts';
 import { fnv1aOfBytes } from '../base/fnv.ts';
@@ -18,10 +17,9 @@ const VERSION = 0;
 const USAGE = 8;
 const TIMER = 12;
 const COUNTED = 16;
-const TYPE = 18;
-const KEY_LENGTH = 20;
-const VALUE_LENGTH = 22;
-const KEY = 24;
+const KEY_LENGTH = 18;
+const VALUE_LENGTH = 20;
+const KEY = 22;
 const NO_TIMER = -1;
 /** From this length on, a native call copies or compares faster than a loop. */
 const NATIVE_WRITE_MIN = 12;
@@ -71,13 +69,12 @@ export class PackedTable {
   }
 
   /** Adds a new key, whose version and usage must be set next. Returns 0 if there is no room for it. */
-  add(key: string, hash: number, type: number, value: string, counted: number): Address {
+  add(key: string, hash: number, value: string, counted: number): Address {
     if (this.#cells.isFull || !this.index.makeRoom(hash)) return 0;
     const address = this.#cells.allocate(KEY + key.length + value.length);
     const page = this.#cells.pageOf(address);
     const at = page.offsetOf(address);
     page.numbers.setInt32(at + TIMER, NO_TIMER, true);
-    page.numbers.setUint16(at + TYPE, type, true);
     page.numbers.setUint16(at + KEY_LENGTH, key.length, true);
     write(page.bytes, at + KEY, key);
     this.#writeValue(address, key.length, value, counted);
@@ -146,13 +143,6 @@ export class PackedTable {
     return this.#text(address, KEY + this.keyLengthAt(address), this.valueLengthAt(address));
   }
 
-  /** The value's bytes, until the next change of the table. */
-  viewAt(address: Address): Buffer {
-    const page = this.#cells.pageOf(address);
-    const from = page.offsetOf(address) + KEY + this.keyLengthAt(address);
-    return page.bytes.subarray(from, from + this.valueLengthAt(address));
-  }
-
   copyKey(address: Address, writer: ByteWriter): void {
     this.#copy(address, KEY, this.keyLengthAt(address), writer);
   }
@@ -167,10 +157,6 @@ export class PackedTable {
 
   valueLengthAt(address: Address): number {
     return this.#half(address, VALUE_LENGTH);
-  }
-
-  typeAt(address: Address): number {
-    return this.#half(address, TYPE);
   }
 
   countedAt(address: Address): number {

@@ -147,13 +147,12 @@ class DatabaseView implements View {
 
   close(): void {
     this.#keyspace.removeView(this);
-    this.#old?.retire();
   }
 
   beforeChange(entry: Entry, hash: number): void {
     if (shardOf(hash) < this.#nextShard || this.#isCleared || !this.#isUnchanged(entry)) return;
     this.#old ??= this.#keyspace.newTable();
-    const image = this.#old.add(entry.key, hash, forkOf(entry.value), entry.version, 0, true);
+    const image = this.#old.add(entry.key, hash, forkOf(entry.value), entry.version, 0);
     this.#old.setDeadline(image, entry.expiresAt);
     if (image instanceof TimedEntry) Object.assign(image, timesOf(entry));
     this.heldBytes += bytesHeld(image);
@@ -172,7 +171,7 @@ class DatabaseView implements View {
 }
 
 function isText(entry: Entry): boolean {
-  return isPacked(entry) ? entry.type === 'string' : typeof entry.value === 'string';
+  return isPacked(entry) || typeof entry.value === 'string';
 }
 
 function bytesHeld(image: Entry): number {
