@@ -5,7 +5,8 @@
  * cell := version:f64  usage:i32  timer:i32  counted:u16  keyLength:u16  valueLength:u16  key  value
  * ```
  *
- * `timer`: the place among the deadlines, or -1. `counted`: see `bytesOf`. None of this is a format: cells never leave the process.
+ * `timer`: the place among the deadlines, or -1. `counted`: see `bytesOf`.
+ * None of this is a format: cells never leave the process.
  */
 import type { ByteWriter } from '../base/bytes.ts';
 import { fnv1aOfBytes } from '../base/fnv.ts';

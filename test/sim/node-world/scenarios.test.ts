@@ -90,7 +90,7 @@ test('44: a snapshot that arrives damaged is noticed when it is complete, and fe
 });
 
 test('45: a file that is sent to a slow receiver is there until it has arrived', async () => {
-  const world = await calm({ chunkBytes: 40 });
+  const world = await calm({ chunkBytes: 15 });
   const away = followerOf(world);
   world.crash(away, true);
   await moreWrites(world, 200);
