@@ -129,6 +129,21 @@ test('a client that goes takes nothing with it', async () => {
   expect(await stays!.reply).toEqual(['k', 'v']);
 });
 
+test('a client that is killed just before a push takes nothing with it', async () => {
+  for (let round = 0; round < 20; round++) {
+    await waiting('BLPOP k 0');
+    const lines = ['CLIENT KILL TYPE normal', 'RPUSH k v', 'LPOP k'];
+    expect(
+      (
+        await control.send(
+          lines.map((line) => line.split(' ')),
+          PATIENCE_MS,
+        )
+      ).at(-1),
+    ).toBe('v');
+  }
+});
+
 test('two thousand clients, each served once and in order', async () => {
   const [count, wave] = [2000, 50];
   const asking: Asking[] = [];

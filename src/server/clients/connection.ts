@@ -153,7 +153,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
       this.keyWait.end(GONE);
     });
     // The socket itself closes a broken connection; there is nobody to tell.
-    socket.on('error', () => {});
+    socket.on('error', () => this.keyWait.end(GONE));
   }
 
   // --- For the engine --------------------------------------------------------------------------------------
@@ -387,6 +387,8 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   /** Closes the connection at once, even with open requests. */
   destroy(): void {
     this.#socket.destroy();
+    // The event `close` comes after the next entry has left, which would serve this client.
+    this.keyWait.end(GONE);
   }
 
   /**
@@ -446,7 +448,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.port.warn(this, message);
     this.closed = true;
     this.writer.drop();
-    this.#socket.destroy();
+    this.destroy();
   }
 
   retryRead(waited: boolean): void {
@@ -481,7 +483,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.inputEnded = true;
     // A client that has closed its side does not wait any more, except for the node to start.
     const awaitsStart = this.backPressure.postponed !== null && this.port.paused === null;
-    if (this.#waits && !awaitsStart) this.#socket.destroy();
+    if (this.#waits && !awaitsStart) this.destroy();
     else this.port.touch(this);
   }
 
@@ -540,7 +542,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     for (const push of pushes) this.writer.raw(protocol === 3 ? push.resp3 : push.resp2);
     if (this.outputBytes <= UNSENT_MESSAGES_MAX) return;
     this.port.warn(this, `more than ${UNSENT_MESSAGES_MAX} bytes of messages are unread: closed`);
-    this.#socket.destroy();
+    this.destroy();
   }
 
   /** Hands the next replies to the socket. `all`: nothing follows. */
@@ -552,7 +554,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     }
     if (writer.overflowed || this.outputBytes > OUTPUT_BYTES_MAX) {
       this.port.warn(this, `more than ${OUTPUT_BYTES_MAX} bytes of replies are unread: closed`);
-      this.#socket.destroy();
+      this.destroy();
       return;
     }
     if (writer.length === 0 || (!all && (backPressure.draining || this.#output.awaitsThread()))) return;
@@ -591,7 +593,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.closing = true;
     this.#socket.resume();
     this.#socket.end(() => {
-      if (!this.inputEnded) setTimeout(() => this.#socket.destroy(), LINGER_MS).unref();
+      if (!this.inputEnded) setTimeout(() => this.destroy(), LINGER_MS).unref();
     });
   }
 }

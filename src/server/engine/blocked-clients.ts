@@ -493,7 +493,8 @@ export class Waiter extends StandIn implements Client, Waits {
   }
 
   nothingYet(): void {
-    for (const key of this.#missed ?? []) this.#table.look(key);
+    // An earlier entry may have brought something while the client was on its way in this one.
+    for (const key of this.inEntry ?? this.#missed ?? []) this.#table.look(key);
     this.#comeBack();
   }
 

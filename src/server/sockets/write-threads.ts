@@ -113,11 +113,11 @@ export class WriteThreads {
     await Promise.all(threads.map((thread) => thread.terminate()));
   }
 
+  /** Must not collect: the lender of the last write does not know its queue yet. */
   #nextQueue(): void {
     this.end();
     this.#currentAt = (this.#currentAt + 1) % this.#queues.length;
     this.#current = this.#queues[this.#currentAt];
-    this.#current?.collect();
   }
 
   #startOne(): void {
