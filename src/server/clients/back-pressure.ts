@@ -11,7 +11,7 @@ export const OPEN_REQUESTS_MAX = 8_192;
 /** Bytes that may arrive while requests are open. Beyond this, all are answered before more are parsed. */
 export const OPEN_BYTES_MAX: number = 8 * 1024 * 1024;
 /** Bytes that may arrive while nothing is parsed. Beyond this, the socket is no longer read. */
-export const UNPARSED_BYTES_MAX: number = 192 * 1024;
+export const UNPARSED_BYTES_MAX: number = 128 * 1024;
 /** Unfetched bytes of replies. Beyond this, nothing is parsed or read until the client has fetched all. */
 export const UNSENT_BYTES_SOFT: number = 1024 * 1024;
 
