@@ -647,6 +647,19 @@ describe('clients that wait', () => {
       expect([...all, client].map(({ replies }) => replies.at(-1))).toEqual(['a', 'b', 'nil']);
     });
 
+    test('get what an earlier entry has brought unforeseen', () => {
+      const from = waits('BLPOP k 0');
+      propose();
+      for (const line of ["EVAL return(redis.call('RPUSH','k','a')) 0", 'LMOVE none k LEFT LEFT']) {
+        send(line);
+        flush();
+      }
+      expect(proposals).toHaveLength(2);
+      commit();
+      propose();
+      expect(from.replies).toEqual(['*2', 'k', 'a']);
+    });
+
     test('time out after the entry, unless it has something for them', () => {
       const all = [waits('BLPOP k 1'), waits('BLPOP k 1')];
       propose();

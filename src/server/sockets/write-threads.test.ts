@@ -105,6 +105,25 @@ class HeldThread extends EventEmitter implements Thread {
   }
 }
 
+test('a fast thread returns no descriptor while its write is still being offered', () => {
+  let thread!: HeldThread;
+  const threads = new WriteThreads(1, { warn }, (memory) => (thread = new HeldThread(memory)));
+  threads.start();
+  thread.emit('message');
+  const woken = vi.spyOn(Atomics, 'notify').mockImplementation(() => {
+    thread.work(() => 1);
+    return 1;
+  });
+  onTestFinished(() => woken.mockRestore());
+  threads.begin(100);
+  for (let left = 100; left > 0; left--) {
+    const returned = vi.fn<() => void>();
+    threads.offer({ returned }, -1, Buffer.alloc(1), 0, 1);
+    expect(returned).not.toHaveBeenCalled();
+  }
+  expect(woken).toHaveBeenCalled();
+});
+
 const twoBytes: typeof writeNow = (fd, bytes, at) => writeNow(fd, bytes, at, 2);
 
 describe('while a thread has a reply', () => {
