@@ -17,6 +17,7 @@
  * A long value is not copied before the client fetches it: until then the writer keeps the same string as the
  * store.
  */
+import { writeLatin1 } from '../../store/base/latin1.ts';
 import { doubleText } from '../../store/base/double.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 
@@ -28,8 +29,6 @@ const SLAB_BYTES_MAX = 64 * 1024;
 const LONG_BYTES: number = 64 * 1024;
 /** Type byte, sign, 20 digits and CRLF twice: more than any header or number needs. */
 const HEADER_BYTES = 32;
-/** Up to this length a loop copies a text faster than a call into Node. */
-const BY_HAND_BYTES = 12;
 
 const CR = 13;
 const LF = 10;
@@ -305,12 +304,8 @@ export class RespWriter implements ReplyWriter {
   }
 
   #text(text: string): void {
-    const slab = this.#slab;
-    const at = this.#at;
-    const { length } = text;
-    if (length > BY_HAND_BYTES) slab.latin1Write(text, at);
-    else for (let index = 0; index < length; index++) slab[at + index] = text.charCodeAt(index);
-    this.#at = at + length;
+    writeLatin1(this.#slab, this.#at, text);
+    this.#at += text.length;
   }
 
   /** Puts a long value behind the gathered bytes, without a copy. Returns false when the limit forbids it. */

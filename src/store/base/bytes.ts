@@ -3,6 +3,7 @@
  * doubles (8 bytes, little-endian) and byte strings (varint length, then the bytes).
  */
 import { commandName } from './arguments.ts';
+import { writeLatin1 } from './latin1.ts';
 
 /**
  * The longest string value in bytes: V8's limit for a string (2^29 - 24), 24 bytes below Redis's default
@@ -21,8 +22,8 @@ export class FormatError extends Error {
   }
 }
 
-/** Below this many characters a loop is faster than a native call (7 against 27 ns at 3 characters). */
-const NATIVE_WRITE_MIN = 16;
+/** Fewer bytes are copied in a loop, which saves a native call. */
+const NATIVE_COPY_MIN = 32;
 /** A varint below 2^53 has at most this many bytes. */
 export const VARINT_BYTES_MAX = 8;
 
@@ -79,9 +80,7 @@ export class ByteWriter {
   characters(text: string): void {
     const length = text.length;
     if (this.#length + length > this.#bytes.length) this.#grow(length);
-    if (length < NATIVE_WRITE_MIN) {
-      for (let at = 0; at < length; at++) this.#bytes[this.#length + at] = text.charCodeAt(at);
-    } else this.#bytes.latin1Write(text, this.#length);
+    writeLatin1(this.#bytes, this.#length, text);
     this.#length += length;
   }
 
@@ -100,7 +99,7 @@ export class ByteWriter {
   /** Writes `length` of the bytes, from the offset `from` on. */
   range(bytes: Buffer, from: number, length: number): void {
     if (this.#length + length > this.#bytes.length) this.#grow(length);
-    if (length < 2 * NATIVE_WRITE_MIN) {
+    if (length < NATIVE_COPY_MIN) {
       for (let at = 0; at < length; at++) this.#bytes[this.#length + at] = bytes[from + at] ?? 0;
     } else bytes.copy(this.#bytes, this.#length, from, from + length);
     this.#length += length;

@@ -16,3 +16,12 @@ declare global {
 
 /** The longest byte string that V8 can hold: 512 MiB less a few bytes. */
 export const BYTE_STRING_MAX: number = constants.MAX_STRING_LENGTH;
+
+/** Below this many characters a loop is faster than a native call (7 against 27 ns at 3 characters). */
+const NATIVE_WRITE_MIN = 16;
+
+/** Writes one byte per character. The buffer must have room. */
+export function writeLatin1(bytes: Buffer, at: number, text: string): void {
+  if (text.length >= NATIVE_WRITE_MIN) bytes.latin1Write(text, at);
+  else for (let each = 0; each < text.length; each++) bytes[at + each] = text.charCodeAt(each);
+}

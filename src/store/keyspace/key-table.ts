@@ -57,11 +57,6 @@ export class KeyTable {
     return new PackedEntry(packed, this.#heap, address, hash, key);
   }
 
-  has(key: string, hash: number): boolean {
-    if (this.packed !== null && this.packed.find(key, hash) !== 0) return true;
-    return this.#heapSize > 0 && this.#heap.get(key, hash) !== undefined;
-  }
-
   /** The entries of a shard in no order, for reading before the next change. */
   entriesOf(shard: number): Entry[] {
     const entries: Entry[] = this.#heap.entriesOf(shard);

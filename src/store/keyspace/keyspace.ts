@@ -367,7 +367,7 @@ export class Keyspace {
   /** Restores an entry from a snapshot. Returns false if the key exists already. */
   restore(key: string, value: Value, expiresAt: number, version: number): boolean {
     const hash = fnv1a(key);
-    if (this.#table.has(key, hash)) return false;
+    if (this.#table.get(key, hash) !== undefined) return false;
     const entry = this.#table.add(key, hash, value, version, this.usage.first());
     this.#size++;
     this.#count(bytesOf(key, value));
@@ -378,7 +378,6 @@ export class Keyspace {
 
   /** Restores the times of an entry, in ms since 1970. Returns false if there is no such key. */
   restoreTimes(key: string, createdAt: number, updatedAt: number): boolean {
-    if (!this.timed) return this.#table.has(key, fnv1a(key));
     const entry = this.peek(key);
     if (entry instanceof TimedEntry) {
       entry.createdAt = createdAt;

@@ -10,6 +10,7 @@
  */
 import type { ByteWriter } from '../base/bytes.ts';
 import { fnv1aOfBytes } from '../base/fnv.ts';
+import { writeLatin1 } from '../base/latin1.ts';
 import { type Address, cellBytesFor, Cells } from './cells.ts';
 import { PackedDeadlines } from './packed-deadlines.ts';
 import { PackedIndex } from './packed-index.ts';
@@ -22,8 +23,7 @@ const KEY_LENGTH = 18;
 const VALUE_LENGTH = 20;
 const KEY = 22;
 const NO_TIMER = -1;
-/** From this length on, a native call copies or compares faster than a loop. */
-const NATIVE_WRITE_MIN = 12;
+/** From this length on, a native call compares faster than a loop. */
 const NATIVE_COMPARE_MIN = 96;
 const CACHE_LINE_BYTES = 64;
 
@@ -77,7 +77,7 @@ export class PackedTable {
     const at = page.offsetOf(address);
     page.numbers.setInt32(at + TIMER, NO_TIMER, true);
     page.numbers.setUint16(at + KEY_LENGTH, key.length, true);
-    write(page.bytes, at + KEY, key);
+    writeLatin1(page.bytes, at + KEY, key);
     this.#writeValue(address, key.length, value, counted);
     this.index.add(hash, address);
     return address;
@@ -220,7 +220,7 @@ export class PackedTable {
     const at = page.offsetOf(address);
     page.numbers.setUint16(at + COUNTED, counted, true);
     page.numbers.setUint16(at + VALUE_LENGTH, value.length, true);
-    write(page.bytes, at + KEY + keyLength, value);
+    writeLatin1(page.bytes, at + KEY + keyLength, value);
     this.counted += counted;
   }
 
@@ -249,9 +249,4 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     page.numbers.setInt32(page.offsetOf(address) + field, word, true);
   }
-}
-
-function write(bytes: Buffer, at: number, text: string): void {
-  if (text.length >= NATIVE_WRITE_MIN) bytes.latin1Write(text, at);
-  else for (let each = 0; each < text.length; each++) bytes[at + each] = text.charCodeAt(each);
 }

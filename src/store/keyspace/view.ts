@@ -166,7 +166,7 @@ class DatabaseView implements View {
   #isUnchanged(entry: Entry): boolean {
     if (entry.version > this.#writeNumber) return false;
     // Only a change in place can be silent, and leave the version as it is.
-    return this.#old === null || isText(entry) || !this.#old.has(entry.key, fnv1a(entry.key));
+    return this.#old === null || isText(entry) || this.#old.get(entry.key, fnv1a(entry.key)) === undefined;
   }
 }
 
