@@ -182,6 +182,23 @@ test.each(
     JSON.GET d $.l[::0] => -ERR invalid JSON path
     JSON.DEL d '' => -ERR invalid JSON path
     JSON.DEL d $.. => -ERR invalid JSON path`,
+    'a comparison holds if any match satisfies it': `
+    JSON.SET u $ '[{"n":"a","r":["admin","dev"]},{"n":"b","r":["admin"]},{"n":"c","r":["dev"]},{"n":"d"}]'
+    JSON.GET u '$[?(@.r[*]=="admin")].n' => ["a","b"]
+    JSON.GET u '$[?("dev"==@.r[*])].n' => ["a","c"]
+    JSON.GET u '$[?(@.r[*]>"b")].n' => ["a","c"]
+    JSON.GET u '$[?(@.r[*]=~"^d")].n' => ["a","c"]
+    JSON.GET u '$[?("devil"=~@.r[*])].n' => ["a","c"]
+    JSON.GET u '$[?(@.r[*]==$[0].r[*])].n' => ["a","b","c"]
+    JSON.DEL u '$[?(@.r[*]!="admin")]' => 2
+    JSON.GET u $..n => ["a","b"]
+    JSON.SET d $ [[${'0,'.repeat(3000)}0]]
+    JSON.GET d $[?(@[*]<@[*])] => -ERR the JSON command takes more than`,
+    'spellings that only Redis has': `
+    JSON.SET d $ '{"o":[{"p":5},{"p":11}],"t":[1,2]}'
+    JSON.GET d $.o[?(@p>10)].p => [11]
+    JSON.GET d $.t[-0,01,-01] => [1,2,2]
+    JSON.GET d $.t[?(true)] => -ERR invalid JSON path`,
     'commands for any key, and scripts': `
     JSON.SET d $ [1]
     EXPIRE d 100 => 1

@@ -61,7 +61,7 @@ export interface Path {
 const TOKEN = new RegExp(
   [
     /(?<quoted>"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')/,
-    /(?<dots>\.\.?)(?<name>[\w`~+#%$^/:\x80-\xff-]+)/,
+    /(?<lead>\.\.?|@)(?<name>[\w`~+#%$^/:\x80-\xff-]+)/,
     /(?<number>-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?)/,
     /(?<operator>=~|[=!<>]=|&&|\|\||[(!?<>])/,
     /\.\.?[[*]|true|false|null|[$@[\])*,: \t\r\n]/,
@@ -97,6 +97,11 @@ export function parsePath(text: string, work: Work): Path {
 /** A slice would keep the text alive that it was cut from. */
 function copyOf(text: string): string {
   return Buffer.from(text, 'latin1').toString('latin1');
+}
+
+/** The RFC has neither leading zeros nor `-0`. */
+function plainInteger(text: string): string {
+  return text.replace(/^(-?)0+(?=\d)/, '$1').replace(/^-0$/, '0');
 }
 
 function newEnvironment(): P3.JSONPathEnvironment {
@@ -137,15 +142,15 @@ class PathReader {
       const token =
         TOKEN.exec(this.#text) ??
         this.#fail(`unexpected text at position ${at + 1}; write unusual names as ["name"]`);
-      const { quoted, dots, name, number, operator } = token.groups ?? {};
+      const { quoted, lead, name, number, operator } = token.groups ?? {};
       if (operator !== undefined && ++operators > OPERATORS_MAX)
         this.#fail(`use at most ${OPERATORS_MAX} operators`);
       if (operator === '=~') this.#matching.add(respelt.length);
       if (quoted !== undefined)
         respelt += this.#reference(copyOf(quoted.slice(1, -1).replaceAll(/\\([\\'"])/g, '$1')));
-      else if (name !== undefined)
-        respelt += `${dots === '..' ? dots : ''}[${this.#reference(copyOf(name))}]`;
+      else if (name !== undefined) respelt += `${lead === '.' ? '' : lead}[${this.#reference(copyOf(name))}]`;
       else if (number !== undefined && /[.eE]/.test(number)) respelt += this.#reference(Number(number));
+      else if (number !== undefined) respelt += plainInteger(number);
       else respelt += operator === '=~' ? '==' : token[0] === '.[' ? '[' : token[0];
     }
     return respelt;

@@ -15,6 +15,8 @@ export interface Match {
   readonly position: number;
 }
 
+type Values = readonly Pick<Match, 'value'>[];
+
 export function select(root: Json, segments: readonly Segment[], work: Work): Match[] {
   return new Search(root, work).from(root, segments);
 }
@@ -106,10 +108,13 @@ class Search {
       case '||':
         return this.#holds(test.left, current) || this.#holds(test.right, current);
       case 'comparison': {
+        const { held } = this.#work;
         const left = this.#operand(test.left, current);
         const right = this.#operand(test.right, current);
-        if (left === undefined || right === undefined) return test.operator === '!=';
-        return this.#compare(left, test.operator, right);
+        this.#work.held = held;
+        return test.operator === '!='
+          ? !this.#anyPair(left, '==', right)
+          : this.#anyPair(left, test.operator, right);
       }
     }
   }
@@ -121,11 +126,19 @@ class Search {
     return matches;
   }
 
-  /** Undefined unless there is exactly one value. */
-  #operand(operand: Operand, current: Json): Json | undefined {
-    if (operand.kind === 'literal') return operand.value;
-    const matches = this.#query(operand, current);
-    return matches.length === 1 ? matches[0]?.value : undefined;
+  #operand(operand: Operand, current: Json): Values {
+    if (operand.kind === 'literal') return [operand];
+    return this.from(operand.kind === '$' ? this.#root : current, operand.segments);
+  }
+
+  #anyPair(lefts: Values, operator: string, rights: Values): boolean {
+    for (const left of lefts)
+      for (const right of rights) {
+        // There can be far more pairs than matches.
+        this.#work.steps(1);
+        if (this.#compare(left.value, operator, right.value)) return true;
+      }
+    return false;
   }
 
   #compare(left: Json, operator: string, right: Json): boolean {
@@ -134,10 +147,7 @@ class Search {
     // V8 joins a string that was appended to before comparing it, so the longer one counts.
     if (texts) this.#work.bytes(Math.max(left.length, right.length));
     const order = orderOf(left, right);
-    if (operator === '==' || operator === '!=')
-      return (
-        (left instanceof Container ? isEqual(left, right, this.#work) : order === 0) === (operator === '==')
-      );
+    if (operator === '==') return left instanceof Container ? isEqual(left, right, this.#work) : order === 0;
     if (order === 0) return operator.endsWith('=');
     return operator.startsWith('<') ? order < 0 : order > 0;
   }
