@@ -275,6 +275,7 @@ describe('commands', () => {
 
   test.each([
     ['TS.ADD t 1 1', 'is no command'],
+    ['XNACK s g FAIL IDS 1 1-1', 'is no command'],
     ['SET x 1 EX soon', 'not an integer'],
     ['ZADD z NXX 1 m', 'syntax error'],
     ['HSET h f v g', 'wrong number'],

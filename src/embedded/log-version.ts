@@ -35,6 +35,9 @@ export const NEW_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map(
     xread: ['+'],
     xreadgroup: ['claim'],
     xtrim: REFERENCES,
+    ...Object.fromEntries(
+      ['zinter', 'zinterstore', 'zunion', 'zunionstore'].map((name) => [name, ['count']]),
+    ),
     zrank: ['withscore'],
     zrevrank: ['withscore'],
     zscan: ['noscores'],

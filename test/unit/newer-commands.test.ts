@@ -146,6 +146,8 @@ describe('before version 6', () => {
     'BITCOUNT k 0',
     'ZRANK z m WITHSCORE',
     'ZSCAN z 0 NOSCORES',
+    'ZINTER 1 z AGGREGATE COUNT',
+    'ZUNIONSTORE to 1 z WEIGHTS 2 AGGREGATE count',
     'HSCAN h 0 NOVALUES',
     'HEXPIRE h 5 FIELDS 1 f XX',
     'HSETEX h EX 5 XX FIELDS 1 f v',
@@ -165,6 +167,7 @@ describe('before version 6', () => {
 
   test.each([
     'SET ifeq ifeq',
+    'ZUNIONSTORE count 2 aggregate count AGGREGATE MIN',
     'HSCAN novalues 0 MATCH novalues',
     'HSETEX nx FIELDS 1 nx xx',
     'XADD acked MAXLEN 5 * acked delref',

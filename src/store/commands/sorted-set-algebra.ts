@@ -7,6 +7,7 @@
 import type { DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
 import { parseDouble } from '../base/double.ts';
+import { hasNewOptions } from '../entry-format.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR, WRONG_TYPE, refuse } from '../errors.ts';
 import { parseInteger } from '../base/integer.ts';
 import { keysAt, keysCountedAt } from '../key-specs.ts';
@@ -15,7 +16,7 @@ import { allUnderKeys } from '../scripts/costs.ts';
 import { MemberSet } from '../types/set.ts';
 import { inOrder, type Member, SortedSet } from '../types/sorted-set.ts';
 import type { Value } from '../types/value.ts';
-import { OptionReader } from './option-reader.ts';
+import { optionAmong, OptionReader } from './option-reader.ts';
 import { countedKeys, NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { storeMembers } from './sorted-set-ranges.ts';
@@ -56,6 +57,8 @@ function inputOf(value: Value | undefined): Input | undefined {
 interface Query {
   readonly inputs: readonly Input[];
   readonly aggregate: (a: number, b: number) => number;
+  /** AGGREGATE COUNT: every score is taken as 1, so the result is a sum of weights. */
+  readonly counts: boolean;
   readonly withScores: boolean;
   /** LIMIT of ZINTERCARD; 0: no limit. */
   readonly limit: number;
@@ -88,12 +91,18 @@ function parseQuery(context: Context, form: Form, args: readonly string[]): Quer
     if (input === undefined) refuse(WRONG_TYPE);
     inputs.push(input);
   }
-  return parseOptions(form, inputs, args.slice(at + 1 + inputs.length));
+  return parseOptions(form, inputs, args.slice(at + 1 + inputs.length), hasNewOptions(context));
 }
 
-function parseOptions(form: Form, inputs: readonly Input[], args: readonly string[]): Query {
+function parseOptions(
+  form: Form,
+  inputs: readonly Input[],
+  args: readonly string[],
+  newOptions: boolean,
+): Query {
   const weighs = form.operation !== 'diff' && form.result !== 'count';
   let aggregate = AGGREGATES['sum'] as Query['aggregate'];
+  let counts = false;
   let withScores = false;
   let limit = 0;
   const reader = new OptionReader(args, 0);
@@ -103,13 +112,24 @@ function parseOptions(form: Form, inputs: readonly Input[], args: readonly strin
       for (const input of inputs)
         input.weight = parseDouble(reader.value()) ?? refuse('ERR weight value is not a float');
     } else if (option === 'aggregate' && weighs && reader.left > 0) {
-      const name = reader.word();
+      const word = reader.word();
+      counts = newOptions && word === 'count';
+      const name = counts ? 'sum' : word;
       aggregate = (Object.hasOwn(AGGREGATES, name) ? AGGREGATES[name] : undefined) ?? refuse(SYNTAX_ERROR);
     } else if (option === 'withscores' && form.result === 'members') withScores = true;
     else if (option === 'limit' && form.result === 'count') limit = parseLimit(reader);
     else refuse(SYNTAX_ERROR);
   }
-  return { inputs, aggregate, withScores, limit };
+  return { inputs, aggregate, counts, withScores, limit };
+}
+
+/** Makes the `newOption` of a command that has its number of keys at `at`. A key may be named `count`. */
+function countOption(at: number): (args: readonly string[]) => string | null {
+  return (args) => {
+    const keys = parseInteger(args[at] ?? '') ?? 0;
+    const found = keys > 0 && optionAmong(['count'], at + 1 + Number(keys))(args) !== null;
+    return found ? 'AGGREGATE COUNT' : null;
+  };
 }
 
 // --- Results -----------------------------------------------------------------------------------------------
@@ -124,11 +144,11 @@ function weighted(input: Input, score: number): number {
   return Number.isNaN(product) ? 0 : product;
 }
 
-function union({ inputs, aggregate }: Query): Member[] {
+function union({ inputs, aggregate, counts }: Query): Member[] {
   const scores = new Map<string, number>();
   for (const input of bySize(inputs)) {
     input.visit((name, score) => {
-      const [there, more] = [scores.get(name), weighted(input, score)];
+      const [there, more] = [scores.get(name), weighted(input, counts ? 1 : score)];
       scores.set(name, there === undefined ? more : aggregate(there, more));
     });
   }
@@ -137,16 +157,16 @@ function union({ inputs, aggregate }: Query): Member[] {
 
 /** Calls `visit` for the members that are in all inputs, until `visit` returns false. */
 function intersect(
-  { inputs, aggregate }: Query,
+  { inputs, aggregate, counts }: Query,
   visit: (name: string, score: number) => boolean | void,
 ): void {
   const [smallest, ...others] = bySize(inputs);
   smallest?.visit((name, score) => {
-    let result = weighted(smallest, score);
+    let result = weighted(smallest, counts ? 1 : score);
     for (const other of others) {
       const theirs = other.scoreOf(name);
       if (theirs === undefined) return true;
-      result = aggregate(result, theirs * other.weight);
+      result = aggregate(result, (counts ? 1 : theirs) * other.weight);
     }
     return visit(name, result);
   });
@@ -243,15 +263,17 @@ const DIFFERENCE =
 export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sorted-set', [
   {
     ...reading('zunion', 'union'),
+    newOption: countOption(1),
     usage:
-      '<numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]',
+      '<numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]',
     summary: 'Returns the members of all given sorted sets, with combined scores',
     complexity: UNION,
   },
   {
     ...reading('zinter', 'inter'),
+    newOption: countOption(1),
     usage:
-      '<numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]',
+      '<numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]',
     summary: 'Returns the members that all given sorted sets have in common, with combined scores',
     complexity: INTERSECTION,
   },
@@ -271,15 +293,17 @@ export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sort
   },
   {
     ...storing('zunionstore', 'union', '2.0.0'),
+    newOption: countOption(2),
     usage:
-      '<destination> <numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX)]',
+      '<destination> <numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)]',
     summary: 'Stores the members of all given sorted sets, with combined scores',
     complexity: UNION,
   },
   {
     ...storing('zinterstore', 'inter', '2.0.0'),
+    newOption: countOption(2),
     usage:
-      '<destination> <numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX)]',
+      '<destination> <numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)]',
     summary: 'Stores the members that all given sorted sets have in common, with combined scores',
     complexity: INTERSECTION,
   },

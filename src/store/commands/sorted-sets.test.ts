@@ -5,11 +5,12 @@ import { keysOf } from '../command.ts';
 import { FORMAT_MAX } from '../entry-format.ts';
 import { WRONG_TYPE } from '../errors.ts';
 import { StateMachine } from '../state-machine.ts';
+import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { call, eventsOf, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
 /** Returns a harness with sorted sets, given by their keys: `a 1 b 2`. */
-function withSets(sets: Readonly<Record<string, string>>): Harness {
-  const harness = new Harness();
+function withSets(sets: Readonly<Record<string, string>>, format?: number): Harness {
+  const harness = new Harness(format);
   for (const [key, members] of Object.entries(sets)) {
     const words = members.split(' ');
     for (let at = 0; at < words.length; at += 2) harness.run('ZADD', key, words[at + 1]!, words[at]!);
@@ -284,6 +285,19 @@ describe('unions, intersections and differences', () => {
     expect(run('ZDIFF 3 set one two')).toBe('d 1');
     expect(harness.run('ZINTERCARD', '2', 'two', 'set')).toBe(2);
     expect(harness.run('ZINTERCARD', '2', 'two', 'set', 'LIMIT', '1')).toBe(1);
+  });
+
+  test('AGGREGATE COUNT adds the weights of the sets that have a member, as in Redis 8.8', () => {
+    const harness = withSets({ a: 'x 1 y 2 z inf', b: 'y 5 z 0 w 7' }, FORMAT_WITH_DATABASES);
+    harness.run('SADD', 's', 'y', 'q');
+    const run = (command: string): string => [harness.run(...command.split(' '))].flat(2).join(' ');
+    expect(run('ZUNION 3 a b s AGGREGATE COUNT WITHSCORES')).toBe('q 1 w 1 x 1 z 2 y 3');
+    expect(run('ZINTER 2 a b aggregate count WEIGHTS 2 -3 WITHSCORES')).toBe('y -1 z -1');
+    expect(run('ZINTER 2 a b AGGREGATE COUNT AGGREGATE MIN WITHSCORES')).toBe('z 0 y 2');
+    expect(run('ZUNIONSTORE u 3 a b s WEIGHTS 2 3 0.5 AGGREGATE COUNT')).toBe('5');
+    expect(run('ZRANGE u 0 -1 WITHSCORES')).toBe('q 0.5 x 2 w 3 z 5 y 5.5');
+    expect(run('ZINTERSTORE u 2 a b WEIGHTS inf -inf AGGREGATE COUNT')).toBe('2');
+    expect(run('ZRANGE u 0 -1 WITHSCORES')).toBe('y 0 z 0');
   });
 
   test('sums begin with the smallest set, as in Redis: another order would round differently', () => {
