@@ -1,5 +1,6 @@
 /** Keys, lists and transactions over HTTP, on a follower unless a test says otherwise. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { PROBLEM_TYPE } from '../../src/server/http/errors.ts';
 import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
 import { type Answer, encoded, send } from './send.ts';
 
@@ -129,6 +130,13 @@ describe('a key', () => {
   });
 });
 
+const GZIP_CHUNKS = { 'transfer-encoding': 'gzip, chunked' };
+
+test('a body may come in chunks', async () => {
+  expect(await status('PUT /v1/kv/chunks', 'v', { 'transfer-encoding': 'Chunked' })).toBe(201);
+  expect(await run('GET', 'chunks')).toBe('v');
+});
+
 test.each<[string, unknown, Record<string, string>, number, string]>([
   ['PUT /v1/kv/', 'v', {}, 400, 'missing'],
   ['PUT /v1/kv/100%', 'v', {}, 400, '%25'],
@@ -136,6 +144,9 @@ test.each<[string, unknown, Record<string, string>, number, string]>([
   ['PUT /v1/kv/bad?ttl=0', 'v', {}, 400, 'ttl'],
   ['PUT /v1/kv/bad', 'v', { 'if-match': '17' }, 400, 'quotes'],
   ['PUT /v1/kv/bad', 'v', { 'content-encoding': 'gzip' }, 415, 'gzip'],
+  ['PUT /v1/kv/bad', 'v', GZIP_CHUNKS, 415, 'gzip'],
+  ['POST /v1/transaction', { then: [['SET', 'bad', 'v']] }, GZIP_CHUNKS, 415, 'gzip'],
+  ['POST /v1/command', ['SET', 'bad', 'v'], { ...GZIP_CHUNKS, accept: PROBLEM_TYPE }, 415, 'gzip'],
   ['PUT /v1/kv/bad', 'v', { 'content-length': '5000000' }, 413, '4194304'],
   ['GET /v1/kv?cursor=null', undefined, {}, 400, 'next'],
   ['GET /v1/watch', undefined, {}, 400, 'prefix'],
@@ -163,6 +174,11 @@ describe('a list', () => {
     }
     return keys;
   }
+
+  test('answers HEAD with the headers of GET', async () => {
+    const { status: code, headers, text } = await ask('HEAD /v1/kv?prefix=none');
+    expect([code, headers['content-type'], text]).toEqual([200, 'application/json; charset=utf-8', '']);
+  });
 
   test.each([1, 20_000])(
     'neither skips nor repeats while keys come and go, with %i bytes in common',

@@ -13,7 +13,7 @@ import { History } from '../watch/history.ts';
 import { KeyOrder } from '../watch/key-order.ts';
 import { SharedItems } from '../watch/piece.ts';
 import { Streams } from '../watch/streams.ts';
-import { listRoute } from './list.ts';
+import { listRoutes } from './list.ts';
 import { RAW_TYPE, readRoutes } from './read-key.ts';
 import type { Route, Services } from './route.ts';
 import { transactionRoute } from './transaction.ts';
@@ -42,7 +42,7 @@ export class Api {
     this.#answers = answers;
     void app.register((scope, _options, done) => {
       scope.removeContentTypeParser(['text/plain']);
-      this.#add(scope, [...readRoutes, listRoute, transactionRoute, watchRoute]);
+      this.#add(scope, [...readRoutes, ...listRoutes, transactionRoute, watchRoute]);
       done();
     });
     void app.register((scope, _options, done) => {

@@ -45,7 +45,7 @@ const ITEM = having(
   ['key', 'type', 'version', 'size', 'expiresAt'],
 );
 
-export const listRoute: Route = {
+const listRoute: Route = {
   method: 'GET',
   url: '/v1/kv',
   schema: {
@@ -88,6 +88,15 @@ export const listRoute: Route = {
     return caller.reply;
   },
 };
+
+export const listRoutes: readonly Route[] = [
+  listRoute,
+  {
+    ...listRoute,
+    method: 'HEAD',
+    schema: { ...listRoute.schema, operationId: 'headKeys', summary: 'Read the headers of a list of keys' },
+  },
+];
 
 function pageOf(caller: Caller, keys: Keys): Piece {
   const { request, database } = caller;

@@ -1,10 +1,10 @@
 /**
  * Rules of HTTP for all routes: a method that a path does not have is answered with 405, some statuses come
- * with a header of their own, and JSON is UTF-8.
+ * with a header of their own, a body has no transfer coding but chunks, and JSON is UTF-8.
  */
 import type { FastifyInstance } from 'fastify';
 import { PROTOCOL_VERSION } from '../../transport/identity.ts';
-import { answerErrors, fail, PROBLEM_TYPE } from './errors.ts';
+import { answerErrors, fail, HttpError, PROBLEM_TYPE } from './errors.ts';
 import { takeJson } from './json-body.ts';
 
 /** Headers that a status must have (RFC 9110, 15.5.2 and 15.5.22), unless the route has set them itself. */
@@ -13,12 +13,27 @@ const HEADERS_OF: Readonly<Record<number, Readonly<Record<string, string>>>> = {
   426: { connection: 'upgrade', upgrade: `kvorum/${PROTOCOL_VERSION}` },
 };
 
+const PLAIN_CHUNKS = /^(?:identity|[ \t,])*chunked$/i;
+
 /** Call before the routes are added. */
 export function keepHttpRules(app: FastifyInstance): void {
   answerErrors(app);
   addHeaders(app);
   answerUnknown(app);
+  refuseTransferCodings(app);
   takeJson(app);
+}
+
+/** Node undoes `chunked` alone, and passes the body on in the codings that are named before it. */
+function refuseTransferCodings(app: FastifyInstance): void {
+  app.addHook('preParsing', (request, _reply, payload, next) => {
+    const codings = request.headers['transfer-encoding'];
+    if (codings === undefined || PLAIN_CHUNKS.test(codings)) return next(null, payload);
+    // Their bodies are not read.
+    if (request.is404 || request.method === 'GET' || request.method === 'HEAD') return next(null, payload);
+    const message = `Transfer-Encoding: ${codings} is not undone; send the body as it is, with chunked alone or a Content-Length`;
+    return next(new HttpError(415, 'invalid', message));
+  });
 }
 
 function addHeaders(app: FastifyInstance): void {
