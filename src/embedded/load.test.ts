@@ -352,6 +352,8 @@ describe('text', () => {
       { a: '5" disk', b: '"x" y', c: '"q"\r\n' },
     ],
     ['a.csv', 'sep=:\nkey:value\na:"1\r\n2"', {}, { a: '1\r\n2' }],
+    ['a.csv', 'key,value\n" "," "\n"",""\n  ,\n', {}, { ' ': ' ' }],
+    ['a.tsv', 'key\tvalue\n""\t""\n"\t"\t\n', {}, { '\t': '' }],
     ['a.csv', 'a;"1,5"\nb;007', { header: false }, { a: '1,5', b: '007' }],
     ['a.csv', 'a;1,5;x', { header: false, delimiter: ';', key: '3', value: '2' }, { x: '1,5' }],
   ])('%s %j with %j', async (name, text, options, strings) => {
@@ -371,6 +373,7 @@ describe('text', () => {
     ['a.csv', 'key,value\na,"1\n2"\nb,1,5', '(line 4): cell 3'],
     ['a.csv', 'key,value\na', 'only 1 of 2'],
     ['a.csv', 'key,value\n,1', 'key is empty'],
+    ['a.csv', 'key,value\n," "', 'key is empty'],
     ['a.csv', 'key,value\na,"1\nb,2\n', '(line 2): a quote of this row is never closed'],
     ['a.csv', 'key,value\na,5" disk\nb,2\n', '(line 2): a quote in a cell'],
     ['a.csv', 'key,value\n\ufeffkey,value', 'header a second time'],

@@ -37,7 +37,7 @@ interface Row {
 /** A row as the parser gives it. */
 interface Parsed {
   readonly record: readonly string[];
-  readonly raw: string | undefined;
+  readonly raw: string;
 }
 
 interface Columns {
@@ -53,7 +53,6 @@ export async function* readCsv(input: Input, options: TextOptions): AsyncGenerat
   let columns: Columns | null = null;
   for await (const row of rowsOf(input, await delimiterOf(input, options))) {
     const { cells, offset } = row;
-    if (cells.every(isBlank)) continue;
     const refuse = (reason: string): never => input.refuse(reason, offset);
     if (columns === null) {
       columns = columnsOf(cells, options, refuse);
@@ -66,6 +65,11 @@ export async function* readCsv(input: Input, options: TextOptions): AsyncGenerat
 
 function isBlank(cell: string): boolean {
   return /^[ \t]*$/.test(cell);
+}
+
+/** Spaces in quotes are data. `row`: as it is written. */
+function isEmpty(cell: string, row: string): boolean {
+  return cell === '' || (isBlank(cell) && !row.includes(`"${cell}"`));
 }
 
 function isNamed(cell: string, name: string): boolean {
@@ -105,6 +109,7 @@ async function delimiterOf(input: Input, { delimiter, header, key = 'key' }: Tex
   return (fitting[0] ?? splitting[0])?.each ?? ',';
 }
 
+/** Yields the rows that are not empty. */
 async function* rowsOf(input: Input, delimiter: string): AsyncGenerator<Row> {
   const { parse } = await import('csv-parse');
   const base = input.offset;
@@ -116,10 +121,10 @@ async function* rowsOf(input: Input, delimiter: string): AsyncGenerator<Row> {
     ...PARSING,
     delimiter: Buffer.from(delimiter),
     relax_quotes: relaxed,
-    raw: relaxed,
+    raw: true,
     max_record_size: ROW_BYTES_MAX,
     on_record(found: unknown, { bytes }) {
-      const { record, raw } = (relaxed ? found : { record: found }) as Parsed;
+      const { record, raw } = found as Parsed;
       parsed.push({ record, raw, offset });
       offset = base + bytes;
       return null;
@@ -131,9 +136,8 @@ async function* rowsOf(input: Input, delimiter: string): AsyncGenerator<Row> {
     for (const row of parsed.splice(0)) {
       const { record: cells, raw } = row;
       if (!cells.every((cell) => isUtf8(Buffer.from(cell, 'latin1')))) input.refuse(NOT_UTF8, row.offset);
-      if (raw !== undefined && cells.some((cell) => isGarbled(cell, raw)))
-        input.refuse(BEHIND_QUOTE, row.offset);
-      yield { cells, offset: row.offset };
+      if (relaxed && cells.some((cell) => isGarbled(cell, raw))) input.refuse(BEHIND_QUOTE, row.offset);
+      if (!cells.every((cell) => isEmpty(cell, raw))) yield { cells, offset: row.offset };
     }
     if (error instanceof Error) input.refuse(REASONS[(error as CsvError).code] ?? error.message, offset);
   }
