@@ -1,20 +1,42 @@
 /** `kvorum/keyv`: a storage adapter for Keyv 5 and 6. */
 import { EventEmitter } from 'node:events';
 import { type Bytes, open, Store, type StoreOptions, type View } from './index.ts';
+import { shown } from './shown.ts';
+
+const SHARED_WARNING = 'KVORUM_SHARED_ADAPTER';
 
 /** Keeps the entries of Keyv under keys that begin with `keyv:`. Other keys of the store are left alone. */
 export class KeyvKvorum extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for dialects on a list of its own. */
   readonly opts: { dialect: string } = { dialect: 'redis' };
-  /** Set by Keyv 5. Keyv 6 puts the namespace into the keys. */
-  namespace: string | undefined;
   readonly #source: Store | string | StoreOptions;
   #opened: Promise<Store> | null = null;
+  #namespace: string | undefined;
+  /** Listeners for errors when the namespace was last set. */
+  #listeners = 0;
 
   /** `source`: an open store, which stays yours to close, or the argument for `open` at the first use. */
   constructor(source: Store | string | StoreOptions) {
     super();
     this.#source = source;
+  }
+
+  /** Set by Keyv 5, and by a second one with a warning. Keyv 6 puts the namespace into the keys. */
+  get namespace(): string | undefined {
+    return this.#namespace;
+  }
+
+  set namespace(namespace: string | undefined) {
+    // A Keyv may change its own namespace. A new one shows by the listener that it adds just before.
+    const before = this.#listeners;
+    this.#listeners = this.listenerCount('error');
+    // No error: the test suite of Keyv shares an adapter, and Keyv would swallow an error of `clear`.
+    if (before > 0 && this.#listeners > before && namespace !== this.#namespace)
+      process.emitWarning(
+        `kvorum: one KeyvKvorum serves the namespaces ${shown(this.#namespace)} and ${shown(namespace)}, so clear() of one deletes keys of the other; give each Keyv an adapter of its own: they can share an open store`,
+        { code: SHARED_WARNING },
+      );
+    this.#namespace = namespace;
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {

@@ -63,3 +63,42 @@ describe.each([
     expect([store.get('k'), await one.has('k'), await other.has('k')]).toEqual(['0', false, true]);
   });
 });
+
+describe('one adapter', () => {
+  function warnings(): vitest.MockInstance {
+    const spy = vitest.vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+    vitest.onTestFinished(() => spy.mockRestore());
+    return spy;
+  }
+
+  test('warns of a second Keyv 5 with another namespace', async () => {
+    const warned = warnings();
+    const adapter = new KeyvKvorum(await opened());
+    for (const namespace of ['a', 'a', 'b']) await new Keyv(adapter, { namespace }).set('k', 1);
+    expect(warned.mock.calls).toEqual([
+      [expect.stringMatching(/'a' and 'b'.*an adapter of its own/), { code: 'KVORUM_SHARED_ADAPTER' }],
+    ]);
+  });
+
+  test('follows its Keyv 5 to another namespace', async () => {
+    const warned = warnings();
+    const adapter = new KeyvKvorum(await opened()).on('error', () => {});
+    const keyv = new Keyv(adapter);
+    keyv.namespace = 'a';
+    await keyv.set('k', 1);
+    keyv.store = adapter;
+    keyv.namespace = 'b';
+    await keyv.clear();
+    keyv.namespace = 'a';
+    expect(await keyv.get('k')).toBe(1);
+    expect(warned).not.toHaveBeenCalled();
+  });
+
+  test('keeps the namespaces of several Keyv 6 apart', async () => {
+    const adapter = new KeyvKvorum(await opened());
+    const [one, other] = [new Keyv6(adapter, { namespace: 'a' }), new Keyv6(adapter, { namespace: 'b' })];
+    await Promise.all([one.set('k', 1), other.set('k', 2)]);
+    await one.clear();
+    expect([await one.has('k'), await other.has('k')]).toEqual([false, true]);
+  });
+});
