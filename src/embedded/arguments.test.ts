@@ -44,6 +44,50 @@ test.each([
   expect([...store]).toEqual([['kept', '1']]);
 });
 
+test('a further key, field or member is refused, and nothing is changed', async () => {
+  const store = await opened();
+  await store.set('a', '1');
+  const view = store.view({ prefix: '' });
+  const [hash, list, ranks] = [store.hash('h'), store.list('l'), store.sortedSet('z')];
+  const call = <T>(target: T, name: keyof T, ...args: unknown[]): unknown =>
+    Reflect.apply(target[name] as () => unknown, target, args);
+  const tooMany = (name: string): unknown => refused(`${name}: one argument too many`);
+  for (const more of ['b', Buffer.from('b'), ['b']]) {
+    for (const name of ['delete', 'persist'] as const)
+      for (const keys of [store, view])
+        await expect(call(keys, name, 'a', more)).rejects.toEqual(tooMany(name));
+    for (const each of [hash, ranks])
+      await expect(call(each, 'delete', 'a', more)).rejects.toEqual(tooMany('delete'));
+    await expect(call(list, 'remove', 'a', more)).rejects.toEqual(tooMany('remove'));
+    expect(() => call(store.batch(), 'delete', 'a', more)).toThrow(tooMany('delete'));
+    expect(() => call(store, 'exists', 'a', more)).toThrow(tooMany('exists'));
+    for (const each of [store, view, hash, store.memberSet('s')])
+      expect(() => call(each, 'has', 'a', more)).toThrow(tooMany('has'));
+    for (const name of ['delete', 'has'] as const)
+      await expect(store.transaction((tx) => call(tx, name, 'a', more))).rejects.toEqual(tooMany(name));
+  }
+  await expect(call(hash, 'delete', 1, 2)).rejects.toEqual(tooMany('delete'));
+  await expect(call(hash, 'set', 'f', '1', 'g', '2')).rejects.toEqual(tooMany('set'));
+  await expect(call(ranks, 'add', 'a', 1, 'b', 2)).rejects.toEqual(tooMany('add'));
+  expect([...store.keys()]).toEqual(['a']);
+});
+
+test('a call for one key can be given to map and forEach', async () => {
+  const store = await opened();
+  await Promise.all(['a', 'b', 'c', 'd'].map((key) => store.set(key, '1')));
+  const remove = store.delete.bind(store);
+  new Set(['a']).forEach(store.has.bind(store));
+  await Promise.all([...['a', 'b'].map(remove), ...Array.from(['c'], remove)]);
+  await Reflect.apply(remove, null, ['d', { sync: true }]);
+  expect(store.size).toBe(0);
+});
+
+test('lone surrogates are held as U+FFFD', async () => {
+  const store = await opened();
+  await store.set('u\ud800', '\udc00');
+  expect([store.get('u\ud801'), ...store.keys()]).toEqual(['\ufffd', 'u\ufffd']);
+});
+
 test('an unset variable neither opens a store in memory nor clears all keys', async () => {
   for (const given of [undefined, null as never, { directory: undefined }])
     await expect(library.open(given)).rejects.toEqual(refused('in memory', 'INVALID_OPTION'));

@@ -37,6 +37,39 @@ export function checkNoMore(call: string, more: unknown, remedy: string): void {
     throw new StoreError('INVALID_ARGUMENT', `${call}: one argument too many, ${shown(more)}; ${remedy}`);
 }
 
+/**
+ * Returns the error for a key, field or member behind the `count` arguments of a call, as in Redis's
+ * `DEL a b`; null if there is none.
+ */
+function surplusOf(call: string, args: IArguments, count: number): StoreError | null {
+  const [first, more]: unknown[] = [args[0], args[count]];
+  if (more === undefined || more === null || isPassedOn(args)) return null;
+  // Options of other libraries, unless the members are objects too.
+  if (isRecord(more) && !isRecord(first)) return null;
+  return new StoreError(
+    'INVALID_ARGUMENT',
+    `${call}: one argument too many, ${shown(more)}; make a call for each`,
+  );
+}
+
+/** Whether the arguments are those that `map`, `forEach` or `Array.from` give to their function. */
+function isPassedOn([element, index, all]: IArguments): boolean {
+  if (all === undefined) return typeof index === 'number' && typeof element !== 'number';
+  return Array.isArray(all) ? typeof index === 'number' : all instanceof Set || all instanceof Map;
+}
+
+/** Throws the error of {@link surplusOf}. */
+export function checkNoSurplus(call: string, args: IArguments, count = 1): void {
+  const error = args.length > count ? surplusOf(call, args, count) : null;
+  if (error !== null) throw error;
+}
+
+/** The same for a call that returns a promise. Returns null if the call may go on. */
+export function rejectSurplus(call: string, args: IArguments, count = 1): Promise<never> | null {
+  const error = args.length > count ? surplusOf(call, args, count) : null;
+  return error && Promise.reject(error);
+}
+
 export function checkFunction(name: string, value: unknown): void {
   if (typeof value !== 'function') throw invalidArgument(name, value, 'a function');
 }

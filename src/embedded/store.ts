@@ -24,7 +24,7 @@ import { memoryThere } from '../memory/process-memory.ts';
 import { isPlain, notePlain, TimedEntry } from '../store/keyspace/entry.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { bytesOf } from '../store/types/value.ts';
-import { callOf, checked, checkNoMore, toArguments } from './arguments.ts';
+import { callOf, checked, checkNoMore, checkNoSurplus, rejectSurplus, toArguments } from './arguments.ts';
 import type { Batch } from './atomic/batch.ts';
 import type { Transaction } from './atomic/transaction.ts';
 import { ChangeNotifier } from './change-notifier.ts';
@@ -312,11 +312,13 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
 
   /** Whether the key exists, with a value of any type. */
   has(key: Bytes): boolean {
+    checkNoSurplus('has', arguments);
     return this.#core.find(toStored(key)) !== undefined;
   }
 
   /** The same as `has`. */
   exists(key: Bytes): boolean {
+    checkNoSurplus('exists', arguments);
     return this.has(key);
   }
 
@@ -443,7 +445,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
 
   /** Deletes the key; resolves to whether the key existed. */
   delete(key: Bytes): Promise<boolean> {
-    return this.#all.delete(key);
+    return rejectSurplus('delete', arguments) ?? this.#all.delete(key);
   }
 
   /** Deletes all keys at once, or those with a prefix. */
@@ -461,7 +463,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
 
   /** Removes the expiry time, so that the entry never expires; resolves to whether the entry had one. */
   persist(key: Bytes): Promise<boolean> {
-    return this.#all.persist(key);
+    return rejectSurplus('persist', arguments) ?? this.#all.persist(key);
   }
 
   /** Creates a batch: writes that are applied together or not at all. */

@@ -3,7 +3,7 @@ import { StoreError } from '../errors.ts';
 import { showAs } from '../shown.ts';
 import { type Bytes, toStored } from '../text.ts';
 import type { Argument } from '../value-reply.ts';
-import { checked } from '../arguments.ts';
+import { checked, checkNoSurplus } from '../arguments.ts';
 import { type Scope, type Scoped, scopeOf } from '../views/scope.ts';
 import { deleteOperation, keyedCall, type Operation, putOperation } from './operation.ts';
 
@@ -66,6 +66,7 @@ export class Batch<In = Bytes> {
 
   /** Deletes a key if it exists. */
   delete(key: Bytes): this {
+    checkNoSurplus('delete', arguments);
     this.#collected.operations.push(deleteOperation(this.#scope.prefix + toStored(key)));
     return this;
   }

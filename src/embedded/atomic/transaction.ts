@@ -1,5 +1,5 @@
 /** Transactions: reads and writes without other writes in between. */
-import { callOf, checked, checkFunction } from '../arguments.ts';
+import { callOf, checked, checkFunction, checkNoSurplus } from '../arguments.ts';
 import { showAs } from '../shown.ts';
 import { type Bytes, stringOf, toBuffer, toStored } from '../text.ts';
 import type { Argument, ExecuteOptions, Value } from '../value-reply.ts';
@@ -54,6 +54,7 @@ export class Transaction<V = string, In = Bytes> extends Keyed<V, In> {
 
   /** Whether the key exists, with a value of any type. */
   has(key: Bytes): boolean {
+    checkNoSurplus('has', arguments);
     return this.#attempt.find(this.#key(key)) !== undefined;
   }
 
@@ -68,6 +69,7 @@ export class Transaction<V = string, In = Bytes> extends Keyed<V, In> {
 
   /** Deletes the key if it exists. */
   delete(key: Bytes): void {
+    checkNoSurplus('delete', arguments);
     this.#all.operate(this.#attempt, deleteOperation(this.#key(key)));
   }
 

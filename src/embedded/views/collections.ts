@@ -4,7 +4,7 @@
  * and writes reject.
  */
 import { parseInteger } from '../../store/base/integer.ts';
-import { checked, invalidArgument, isRecord, toArgument } from '../arguments.ts';
+import { checked, checkNoSurplus, invalidArgument, isRecord, toArgument } from '../arguments.ts';
 import { CommandError } from '../errors.ts';
 import { showAs } from '../shown.ts';
 import { type Bytes, toText } from '../text.ts';
@@ -140,7 +140,10 @@ export class List<V = string, In = Bytes> extends Collection<V, In> implements I
 
   /** Removes all values equal to `value`; resolves to their number. */
   remove(value: In): Promise<number> {
-    return this.write(() => count(this.run('LREM', ['0', this.member(value)])));
+    return this.write(() => {
+      checkNoSurplus('remove', arguments);
+      return count(this.run('LREM', ['0', this.member(value)]));
+    });
   }
 
   /** Iterates over all values. */
@@ -166,12 +169,16 @@ export class Hash<V = string, In = Bytes, F = string>
 
   /** Whether the field exists. */
   has(field: Bytes): boolean {
+    checkNoSurplus('has', arguments);
     return yes(this.run('HEXISTS', [toArgument(field)]));
   }
 
   /** Sets a field; resolves to whether the field is new. */
   set(field: Bytes, value: In): Promise<boolean> {
-    return this.write(() => yes(this.run('HSET', [toArgument(field), this.encode(value)])));
+    return this.write(() => {
+      checkNoSurplus('set', arguments, 2);
+      return yes(this.run('HSET', [toArgument(field), this.encode(value)]));
+    });
   }
 
   /** Sets all fields of an object, a `Map` or a list of pairs; resolves to the number of new fields. */
@@ -184,7 +191,10 @@ export class Hash<V = string, In = Bytes, F = string>
 
   /** Removes a field; resolves to whether the field existed. */
   delete(field: Bytes): Promise<boolean> {
-    return this.write(() => yes(this.run('HDEL', [toArgument(field)])));
+    return this.write(() => {
+      checkNoSurplus('delete', arguments);
+      return yes(this.run('HDEL', [toArgument(field)]));
+    });
   }
 
   /**
@@ -230,6 +240,7 @@ export class MemberSet<V = string, In = Bytes> extends Collection<V, In> impleme
 
   /** Whether the set contains the member. */
   has(member: In): boolean {
+    checkNoSurplus('has', arguments);
     return yes(this.run('SISMEMBER', [this.member(member)]));
   }
 
@@ -288,7 +299,10 @@ export class SortedSet<V = string, In = Bytes> extends Collection<V, In> impleme
 
   /** Sets the score of a member; resolves to whether the member is new. */
   add(member: In, score: number): Promise<boolean> {
-    return this.write(() => yes(this.run('ZADD', [scoreText(score), this.member(member)])));
+    return this.write(() => {
+      checkNoSurplus('add', arguments, 2);
+      return yes(this.run('ZADD', [scoreText(score), this.member(member)]));
+    });
   }
 
   /** Adds to the score of a member. A missing member counts as 0. Resolves to the sum. */
@@ -298,7 +312,10 @@ export class SortedSet<V = string, In = Bytes> extends Collection<V, In> impleme
 
   /** Removes a member; resolves to whether the member existed. */
   delete(member: In): Promise<boolean> {
-    return this.write(() => yes(this.run('ZREM', [this.member(member)])));
+    return this.write(() => {
+      checkNoSurplus('delete', arguments);
+      return yes(this.run('ZREM', [this.member(member)]));
+    });
   }
 
   /** Returns the score of a member; `undefined` if the member does not exist. */

@@ -1,6 +1,15 @@
 /** The calls over keys. A store itself is the view without a prefix, with text for values. */
 import { isString, textOf } from '../../store/types/value.ts';
-import { callOf, checked, checkFunction, checkNoMore, invalidArgument, wholeMs } from '../arguments.ts';
+import {
+  callOf,
+  checked,
+  checkFunction,
+  checkNoMore,
+  checkNoSurplus,
+  invalidArgument,
+  rejectSurplus,
+  wholeMs,
+} from '../arguments.ts';
 import { Batch } from '../atomic/batch.ts';
 import { deleteOperation, keyedCall } from '../atomic/operation.ts';
 import { Transaction } from '../atomic/transaction.ts';
@@ -91,6 +100,7 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** Whether the key exists, with a value of any type. */
   has(key: Bytes): boolean {
+    checkNoSurplus('has', arguments);
     return this.#core.find(this.#key(key)) !== undefined;
   }
 
@@ -193,7 +203,9 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** Deletes the key; resolves to whether the key existed. */
   delete(key: Bytes): Promise<boolean> {
-    return this.#core.write(() => this.#core.writer.remove(this.#key(key)));
+    return (
+      rejectSurplus('delete', arguments) ?? this.#core.write(() => this.#core.writer.remove(this.#key(key)))
+    );
   }
 
   /** Deletes all keys of the view at once, or those with a further prefix. */
@@ -217,7 +229,10 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** Removes the expiry time; resolves to whether the entry had one. */
   persist(key: Bytes): Promise<boolean> {
-    return this.#core.write(() => this.#core.run(['PERSIST', this.#key(key)]) === 1);
+    return (
+      rejectSurplus('persist', arguments) ??
+      this.#core.write(() => this.#core.run(['PERSIST', this.#key(key)]) === 1)
+    );
   }
 
   /** Creates a batch: writes that are applied together or not at all. */
