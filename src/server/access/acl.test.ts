@@ -191,6 +191,27 @@ describe('a user', () => {
     expect(await client.closed()).toBe('');
   });
 
+  test('is changed and removed without a look at the connections of others', async () => {
+    for (const name of ['ann', 'bob', 'eve']) await setUser(`${name} on >pw ~* +@all`);
+    await using other = await RawClient.connect(number);
+    other.request('AUTH ann pw', 'AUTH eve pw');
+    await other.expect('+OK', '+OK');
+    await be('ann');
+    let looks = 0;
+    for (const { identity } of port.connections.values()) {
+      const { user } = identity;
+      if (user.name === 'eve') Object.defineProperty(identity, 'user', { get: () => (looks++, user) });
+    }
+    run(engine, ['ACL', 'SETUSER', 'bob', 'off']);
+    run(engine, ['ACL', 'DELUSER', 'ann', 'bob']);
+    expect(looks).toBe(0);
+    expect(await client.closed()).toBe('');
+    other.request('ACL WHOAMI');
+    await other.expect('$3\r\neve');
+    other.socket.destroy();
+    await expect.poll(() => port.byUser.of(users.get('eve')!)).toEqual([]);
+  });
+
   test('that removes itself gets the answer; one that waits is closed', async () => {
     await setUser('ann on nopass ~* +@all');
     await be('ann');

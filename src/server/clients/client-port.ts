@@ -15,6 +15,7 @@ import { ClientMemory } from './client-memory.ts';
 import { KEEPALIVE_SECONDS } from '../commands/config.ts';
 import type { UnknownOutcome } from '../config.ts';
 import { usedMemory } from '../commands/memory.ts';
+import { ByUser } from './by-user.ts';
 import { Connection, type ConnectionOwner } from './connection.ts';
 import type { Engine } from '../engine/engine.ts';
 import { clusterDown, ERRORS, errorText, redirection } from '../errors.ts';
@@ -24,7 +25,7 @@ import { NOTIFY_SETTING, Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
 import { pollReplicas } from './replica-wait.ts';
 import { TABLE_SETTING, Tracking } from '../pubsub/tracking.ts';
-import type { User, Users } from '../access/users.ts';
+import type { Users } from '../access/users.ts';
 import type { ClientAddress } from '../../transport/identity.ts';
 import { portFor } from '../status.ts';
 import { WriteThreads } from '../sockets/write-threads.ts';
@@ -96,6 +97,7 @@ export class ClientPort implements ConnectionOwner {
   readonly threads: WriteThreads;
   readonly statistics: PortStatistics;
   readonly connections: Map<number, Connection> = new Map();
+  readonly byUser: ByUser<Connection> = new ByUser();
   settings: PortSettings;
 
   readonly #options: ClientPortOptions;
@@ -334,9 +336,10 @@ export class ClientPort implements ConnectionOwner {
     };
     readSettings();
     this.users.watch({
-      deleted: (user) => this.#ofUser(user).forEach((connection) => connection.leaveUser()),
+      deleted: (user) => this.byUser.of(user).forEach((connection) => connection.leaveUser()),
       changed: (user) => {
-        for (const connection of this.#ofUser(user)) if (!connection.identity.mayListen) connection.destroy();
+        for (const connection of this.byUser.of(user))
+          if (!connection.identity.mayListen) connection.destroy();
         this.#tellIfOverruled();
       },
     });
@@ -384,10 +387,6 @@ export class ClientPort implements ConnectionOwner {
       this.#options.logger.warn(
         'the --password of this node is not a password of the user default: ACL SETUSER has set others, which apply on all nodes',
       );
-  }
-
-  #ofUser(user: User): Connection[] {
-    return [...this.connections.values()].filter(({ identity }) => identity.user === user);
   }
 
   readonly #turn = (): void => {
@@ -441,10 +440,12 @@ export class ClientPort implements ConnectionOwner {
     const connection = new Connection(this, socket, this.#nextId);
     this.#nextId += 1;
     this.connections.set(connection.id, connection);
+    this.byUser.add(connection.identity.user, connection);
     const certified = this.#options.tls?.userOf(socket) ?? null;
     if (certified !== null) connection.identity.certify(certified);
     socket.on('close', () => {
       this.connections.delete(connection.id);
+      this.byUser.delete(connection.identity.user, connection);
       this.subscriptions.forget(connection);
       this.engine.activity.monitors.delete(connection);
       if (connection.tracker !== null) this.tracking.end(connection.tracker);

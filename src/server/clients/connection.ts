@@ -39,6 +39,7 @@ import type { WriteThreads } from '../sockets/write-threads.ts';
 import { BackPressure, NOTHING, UNPARSED_BYTES_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
 import type { Holder } from './client-memory.ts';
 import { dispatch, staysPostponed } from './dispatch.ts';
+import type { ByUser } from './by-user.ts';
 import { Identity } from './identity.ts';
 import { KeyWait } from './key-wait.ts';
 import { Pipeline } from './pipeline.ts';
@@ -56,6 +57,7 @@ const LINGER_MS = 1_000;
 
 /** The part of a client port that its connections need. */
 export interface ConnectionOwner extends PortContext {
+  readonly byUser: ByUser<Connection>;
   readonly threads: WriteThreads;
   /** Calls `turn` of the connection at the end of this event-loop turn. */
   touch(connection: Connection): void;

@@ -8,7 +8,7 @@ import { describeSession } from '../commands/client.ts';
 import type { Connection } from './connection.ts';
 
 export class Identity {
-  /** The user whose rights the connection has. */
+  /** The user whose rights the connection has. Changed by `#become` alone. */
   user: User;
   /** Whether the client has authenticated, or was let in without a password. */
   authenticated = false;
@@ -55,6 +55,11 @@ export class Identity {
     });
   }
 
+  #become(user: User): void {
+    this.#connection.port.byUser.move(this.user, user, this.#connection);
+    this.user = user;
+  }
+
   /** See `ClientConnection.authenticate`. */
   authenticate(name: string, password: string, command: string): boolean {
     const { port, transaction } = this.#connection;
@@ -64,7 +69,7 @@ export class Identity {
       this.#noteRefusal({ reason: 'auth', context, object: command, user: name });
       return false;
     }
-    this.user = user;
+    this.#become(user);
     this.#doubt = null;
     this.#shown = port.engine.caughtUp ? null : { name, password };
     this.authenticated = true;
@@ -90,7 +95,7 @@ export class Identity {
         : users.authenticate(this.#shown.name, this.#shown.password);
     this.#shown = null;
     this.#doubt = null;
-    this.user = user ?? users.default;
+    this.#become(user ?? users.default);
     if (user === null) this.#letIn();
     else this.authenticated = true;
   }
