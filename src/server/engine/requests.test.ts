@@ -239,6 +239,8 @@ describe('the log lane', () => {
     commit();
     requests.submit('log', command('SET b 2', others[1]));
     requests.flush();
+    // The turn in which replies are written.
+    requests.flush();
     expect(proposals).toEqual([]);
     steady += 1;
     requests.flush();

@@ -49,6 +49,7 @@ import type { CallObserver, StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
 import { type BlockedClients, runOrWait } from './blocked-clients.ts';
 import type { Clock } from '../clock.ts';
+import { Cohort } from './cohort.ts';
 import {
   type Client,
   type CommandRequest,
@@ -79,9 +80,6 @@ export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
-/** How long a batch waits for the clients answered last, in ms, and for what share of them. */
-const COHORT_MS_MAX = 0.3;
-const COHORT_SHARE = 0.9;
 
 const USER_COMMANDS: ReadonlySet<CommandSpec> = new Set(userCommands);
 
@@ -159,9 +157,7 @@ export class Requests {
   #pendingBytes = 0;
   #lastProposedIndex = 0;
   #proposedAt = 0;
-  /** How many requests the next batch may expect, and since when it waits for them. */
-  #cohort = 0;
-  #waitsSince: number | null = null;
+  readonly #cohort = new Cohort();
   #alarmSet = false;
   /** No entry can bring a new time, because the disk is full. */
   #timeStands = false;
@@ -338,10 +334,7 @@ export class Requests {
       durations.commit.add(startedAt - own.leftAt);
       this.#execute(own, entry);
       this.#answerRefused();
-      this.#cohort = Math.max(
-        this.#cohort,
-        own.requests.length - (own.waits?.unserved ?? 0) + this.#gathered(),
-      );
+      this.#cohort.expect(own.requests.length - (own.waits?.unserved ?? 0) + this.#gathered());
       if (this.#gatheringWrites.length > 0 || this.#tries.length > 0) this.#schedule();
     }
     durations.apply.add(this.#clock.monotonic() - startedAt);
@@ -500,12 +493,7 @@ export class Requests {
     return batch;
   }
 
-  /**
-   * Whether the batch should wait for more requests. In a closed loop, the clients of the entry in flight
-   * send again when they are answered. A batch that leaves before then holds only the requests of other
-   * clients, and the two groups go on taking turns. Measured with 50 clients on three nodes: 40 requests per
-   * entry instead of 22, a quarter less CPU per request.
-   */
+  /** Whether the batch should wait for more requests: see `cohort.ts`. */
   #gathersOn(): boolean {
     if (this.#proposer.isDiskBusy()) return true;
     if (!this.#proposer.isDiskFull() && this.#proposed.some((batch) => batch.closed)) return true;
@@ -519,18 +507,9 @@ export class Requests {
       return true;
     const gathered = this.#gathered();
     // The batch is empty: reads wait for the time that its entry brings.
-    if (gathered === 0) return false;
-    if (gathered < this.#cohort * COHORT_SHARE) {
-      this.#waitsSince ??= now;
-      if (now - this.#waitsSince < COHORT_MS_MAX) {
-        this.#schedule();
-        return true;
-      }
-    }
-    // Clients that did not send again count half in the next estimate.
-    this.#cohort = (this.#cohort + gathered) / 2;
-    this.#waitsSince = null;
-    return false;
+    if (gathered === 0 || !this.#cohort.isAwaited(gathered, now)) return false;
+    this.#schedule();
+    return true;
   }
 
   /** Sets an alarm: on a slow network nothing may happen before the entry in flight is committed. */

@@ -1,0 +1,40 @@
+import { expect, test } from 'vitest';
+import { Cohort, QUIET_MS_MAX, WAIT_MS_MAX } from './cohort.ts';
+
+function expecting(requests: number): Cohort {
+  const cohort = new Cohort();
+  cohort.expect(requests);
+  return cohort;
+}
+
+test('a single client never waits', () => {
+  expect(expecting(1).isAwaited(1, 0)).toBe(false);
+});
+
+test('the time in which the replies are written is not held against their clients', () => {
+  const cohort = expecting(50);
+  expect(cohort.isAwaited(24, 0)).toBe(true);
+  expect(cohort.isAwaited(24, 3 * QUIET_MS_MAX)).toBe(true);
+  expect(cohort.isAwaited(40, 5 * QUIET_MS_MAX)).toBe(true);
+  expect(cohort.isAwaited(45, 6 * QUIET_MS_MAX)).toBe(false);
+});
+
+test('a batch leaves when nothing more arrives, and soon nobody is expected', () => {
+  const cohort = expecting(50);
+  const waits = [];
+  for (let batch = 0, now = 0; batch < 12; batch++) {
+    const since = now;
+    while (cohort.isAwaited(1, now)) now += QUIET_MS_MAX / 4;
+    waits.push(now - since);
+  }
+  expect(waits[0]).toBeGreaterThanOrEqual(QUIET_MS_MAX);
+  expect(waits[0]).toBeLessThan(2 * QUIET_MS_MAX);
+  expect(waits.at(-1)).toBe(0);
+});
+
+test('requests that trickle in hold a batch for a bounded time', () => {
+  const cohort = expecting(1000);
+  let looks = 0;
+  while (cohort.isAwaited(looks + 1, (looks * WAIT_MS_MAX) / 32)) looks++;
+  expect(looks).toBe(32);
+});
