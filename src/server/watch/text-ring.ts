@@ -1,15 +1,24 @@
 /**
  * The keys and values of the newest changes. Short ones are copied into a ring of bytes: as strings they
- * would live just long enough for the garbage collector to move each of them twice.
+ * would live just long enough for the garbage collector to move each of them twice. An emptied page is the
+ * next one to be filled, so small changes leave most of the buffer untouched, and that takes no memory.
  */
+import { invariant } from '../../store/base/invariant.ts';
 
 /** A key and a value that are longer together stay strings. */
 const SHORT_BYTES_MAX = 4096;
 const NO_VALUE = -1;
+const PAGE_BITS = 18;
+const PAGE_BYTES: number = 2 ** PAGE_BITS;
 
 /** Slots are filled in turn, and only the oldest or the newest one is emptied. */
 export class TextRing {
   readonly #bytes: Buffer;
+  /** For each page: how many slots lie in it. */
+  readonly #uses: Int32Array;
+  readonly #freePages: number[];
+  /** The page that is being filled, and the offset of its free rest. */
+  #page = 0;
   #end = 0;
   /** For each slot: its offset, the length of its key, and that of its value. */
   readonly #places: Int32Array;
@@ -17,8 +26,11 @@ export class TextRing {
 
   /** `bytes`: the most that all slots hold together. */
   constructor(slots: number, bytes: number) {
-    // Room for the gap that is left when the ring begins anew, and for one change beyond the limit.
-    this.#bytes = Buffer.allocUnsafeSlow(Math.ceil(bytes) + 2 * SHORT_BYTES_MAX);
+    // A page may end with a gap, and the oldest and the newest one may be nearly empty.
+    const pages = Math.ceil(bytes / (PAGE_BYTES - SHORT_BYTES_MAX)) + 2;
+    this.#bytes = Buffer.allocUnsafeSlow(pages * PAGE_BYTES);
+    this.#uses = new Int32Array(pages);
+    this.#freePages = Array.from({ length: pages - 1 }, (_, at) => pages - 1 - at);
     this.#places = new Int32Array(3 * slots);
   }
 
@@ -27,7 +39,8 @@ export class TextRing {
     this.#places[3 * slot + 2] = value === null ? NO_VALUE : value.length;
     const size = this.#sizeOf(slot);
     if (size > SHORT_BYTES_MAX) return void this.#long.set(slot, { key, value });
-    if (this.#end + size > this.#bytes.length) this.#end = 0;
+    if (this.#end + size >= (this.#page + 1) * PAGE_BYTES) this.#nextPage();
+    this.#uses[this.#page] = (this.#uses[this.#page] ?? 0) + 1;
     this.#places[3 * slot] = this.#end;
     this.#bytes.latin1Write(key, this.#end);
     if (value !== null) this.#bytes.latin1Write(value, this.#end + key.length);
@@ -37,8 +50,15 @@ export class TextRing {
   /** Returns the bytes that the slot held. */
   empty(slot: number, which: 'oldest' | 'newest'): number {
     const size = this.#sizeOf(slot);
-    if (size > SHORT_BYTES_MAX) this.#long.delete(slot);
-    else if (which === 'newest') this.#end -= size;
+    if (size > SHORT_BYTES_MAX) {
+      this.#long.delete(slot);
+      return size;
+    }
+    const from = this.#places[3 * slot] ?? 0;
+    const page = from >> PAGE_BITS;
+    this.#uses[page] = (this.#uses[page] ?? 0) - 1;
+    if (page !== this.#page && this.#uses[page] === 0) this.#freePages.push(page);
+    else if (which === 'newest') this.#end = from;
     return size;
   }
 
@@ -54,6 +74,14 @@ export class TextRing {
     if (length === NO_VALUE) return null;
     const from = (this.#places[3 * slot] ?? 0) + (this.#places[3 * slot + 1] ?? 0);
     return this.#long.get(slot)?.value ?? this.#bytes.latin1Slice(from, from + length);
+  }
+
+  #nextPage(): void {
+    if (this.#uses[this.#page] === 0) this.#freePages.push(this.#page);
+    const page = this.#freePages.pop();
+    invariant(page !== undefined, 'the newest changes take more than their bytes');
+    this.#page = page;
+    this.#end = page * PAGE_BYTES;
   }
 
   #sizeOf(slot: number): number {
