@@ -18,7 +18,7 @@ import { readExactly, type Storage, type StorageFile } from './storage.ts';
 /** Bytes per piece when a file is sent. */
 const PIECE_BYTES = 256 * 1024;
 /** A snapshot is synced as it grows, because syncs of the log would wait behind one large sync at its end. */
-const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
+const UNSYNCED_BYTES_MAX = 1024 * 1024;
 const NAME = /^snapshot-(\d{16})-([0-9a-f]{8})\.snap$/;
 
 /** Identifies a finished file. */

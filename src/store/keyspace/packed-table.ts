@@ -37,6 +37,8 @@ export class PackedTable {
   /** The sum of `bytesOf` over all keys. */
   counted = 0;
   readonly #cells = new Cells();
+  /** Keeps what a prefetch has read, so that no compiler drops the reads. */
+  #touched = 0;
 
   /** Bytes of all buffers. */
   get allocated(): number {
@@ -57,16 +59,21 @@ export class PackedTable {
     let read = 0;
     for (let at = 0; at < count; at++) read ^= this.index.touch(hashes[at] ?? 0);
     for (let at = 0; at < count; at++) hashes[at] = this.index.first(hashes[at] ?? 0);
-    for (let at = 0; at < count; at++) {
-      const address = hashes[at] ?? 0;
-      if (address === 0) continue;
-      const page = this.#cells.pageOf(address);
-      const { bytes, cellBytes } = page;
-      const from = page.offsetOf(address);
-      const reach = Math.min(cellBytes - 1, 2 * CACHE_LINE_BYTES);
-      read ^= (bytes[from] ?? 0) ^ (bytes[from + (reach >> 1)] ?? 0) ^ (bytes[from + reach] ?? 0);
-    }
+    for (let at = 0; at < count; at++) if (hashes[at] !== 0) read ^= this.#touch(hashes[at] ?? 0);
     hashes[0] = read;
+  }
+
+  /** Prefetches the cells of a shard. */
+  prefetchShard(shard: number): void {
+    this.index.visit(shard, (_hash, address) => void (this.#touched ^= this.#touch(address)));
+  }
+
+  #touch(address: Address): number {
+    const page = this.#cells.pageOf(address);
+    const { bytes, cellBytes } = page;
+    const from = page.offsetOf(address);
+    const reach = Math.min(cellBytes - 1, 2 * CACHE_LINE_BYTES);
+    return (bytes[from] ?? 0) ^ (bytes[from + (reach >> 1)] ?? 0) ^ (bytes[from + reach] ?? 0);
   }
 
   /** Adds a new key, whose version and usage must be set next. Returns 0 if there is no room for it. */

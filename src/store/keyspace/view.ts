@@ -137,6 +137,7 @@ class DatabaseView implements View {
       const entries = this.#old?.entriesOf(shard) ?? [];
       this.images -= entries.length;
       for (const image of entries) this.heldBytes -= bytesHeld(image);
+      this.#table.packed?.prefetchShard(shard);
       for (const entry of this.#table.entriesOf(shard)) if (this.#isUnchanged(entry)) entries.push(entry);
       this.#left -= entries.length;
       if (entries.length > 0) return { database: this.#database, entries };
