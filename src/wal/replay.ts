@@ -124,6 +124,8 @@ class Replay {
   #commit = asIndex(0);
   #batch = 0;
   #chain = 0;
+  /** The segment that was read last. */
+  #bytes: Buffer | undefined;
 
   constructor(storage: Storage, directory: string, owners: Ownership) {
     this.#storage = storage;
@@ -217,13 +219,14 @@ class Replay {
   }
 
   /**
-   * Returns the whole file. Syncs it first, because the bytes that the kernel shows may not be on disk yet.
+   * Returns the whole file, valid until the next call. Syncs it first, because the bytes that the kernel shows
+   * may not be on disk yet.
    */
   async #content(path: string): Promise<Buffer> {
     const file = await this.#storage.open(path, 'read');
     try {
       await file.sync();
-      return await readExactly(file, 0, await file.size());
+      return (this.#bytes = await readExactly(file, 0, await file.size(), this.#bytes));
     } finally {
       await file.close();
     }
@@ -371,6 +374,7 @@ export function scanBehind(
   sequence: number,
   batch: number,
 ): { zero: boolean; used: number; proves: boolean } {
+  if (isZero(bytes.subarray(from))) return { zero: true, used: from, proves: false };
   let used = from;
   let proves = false;
   for (let at = from; at < bytes.length; at += SECTOR_BYTES) {

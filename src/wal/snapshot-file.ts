@@ -127,8 +127,9 @@ export async function readFooter(
 export async function verifySnapshot(file: StorageFile, path: string): Promise<SnapshotMeta> {
   const { meta, blocksEnd, digest } = await readFooter(file, path);
   let found = 0;
-  for (let at = 0; at < blocksEnd; at += SCAN_BYTES) {
-    found = zlib.crc32(await readExactly(file, at, Math.min(blocksEnd, at + SCAN_BYTES)), found);
+  for (let at = 0, bytes: Buffer | undefined; at < blocksEnd; at += SCAN_BYTES) {
+    bytes = await readExactly(file, at, Math.min(blocksEnd, at + SCAN_BYTES), bytes);
+    found = zlib.crc32(bytes, found);
   }
   if (found !== digest) throw damaged(path, 0, 'the content does not match its checksum');
   return meta;

@@ -114,9 +114,17 @@ export async function makeZeros(storage: Storage, path: string, bytes: number): 
   }
 }
 
-/** Reads `[from, to)`. Throws if the file is shorter. */
-export async function readExactly(file: StorageFile, from: number, to: number): Promise<Buffer> {
-  const buffer = Buffer.allocUnsafeSlow(to - from);
+/**
+ * Reads `[from, to)`. Throws if the file is shorter. `spare`: a buffer that may be overwritten. V8 collects
+ * its whole heap after every few dozen megabytes of new ones.
+ */
+export async function readExactly(
+  file: StorageFile,
+  from: number,
+  to: number,
+  spare?: Buffer,
+): Promise<Buffer> {
+  const buffer = spare?.length === to - from ? spare : Buffer.allocUnsafeSlow(to - from);
   const got = await file.read(buffer, from);
   if (got < buffer.length) throw new Error(`file ends at ${from + got}, expected ${to} bytes`);
   return buffer;
