@@ -386,6 +386,7 @@ describe('text', () => {
     ['a.json', '{\n"a": [1,\n]}', '(line 2): expected ], found a trailing comma'],
     ['a.json', `{"a": ${'['.repeat(600)}`, 'more than 512 levels'],
     ['a.jsonl', '{"key": "a", "value": 1, "ttl": 5}', '"ttl" would be lost'],
+    ['a.jsonl', '{"users": []}', 'no member "key" among "users"'],
     ['a.jsonl', '["a", 1, 2]', 'no pair'],
     ['a.aof', '*2\n$3\nDEL\n$1\na\n', 'were converted'],
     ['a.txt', 'SUBSCRIBE a', 'has no place here'],

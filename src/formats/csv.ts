@@ -6,7 +6,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import type { CsvError } from 'csv-parse';
-import { quoted, type ReadCommand, type TextOptions } from './format.ts';
+import { listed, quoted, type ReadCommand, type TextOptions } from './format.ts';
 import type { Input } from './input.ts';
 import { NOT_UTF8, skipMark, utf8Of } from './text.ts';
 
@@ -159,7 +159,7 @@ function columnsOf(
 ): Columns {
   const numbered = options.header === false;
   const names = numbered ? first.map((_, at) => String(at + 1)) : first;
-  const list = names.slice(0, 10).map(quoted).join(', ');
+  const list = listed(names);
   const find = (role: 'key' | 'value', number: string): number => {
     const name = utf8Of(options[role] ?? (numbered ? number : role));
     const at = names.findIndex((each) => isNamed(each, name));

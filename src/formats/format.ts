@@ -176,6 +176,11 @@ export function formatNamed(file: string): Format | null {
   return FORMATS.find((format) => format === ending) ?? ENDINGS[ending] ?? null;
 }
 
+/** Returns the first names for a message. */
+export function listed(names: Iterable<string>): string {
+  return [...names].slice(0, 10).map(quoted).join(', ') || 'none';
+}
+
 /** Returns a key in a form that people can read. */
 export function quoted(key: string): string {
   const text = Array.from(key.slice(0, 64), (character) =>

@@ -2,7 +2,7 @@
  * JSON records, one a line or all in an array: `{"key": …, "value": …}` or `[key, value]`. Other objects need
  * the name of the member that is the key. The value is then a named member, or the whole record.
  */
-import { quoted, type ReadCommand, type TextOptions } from './format.ts';
+import { listed, quoted, type ReadCommand, type TextOptions } from './format.ts';
 import { Cursor, type Input } from './input.ts';
 import {
   expectEnd,
@@ -70,7 +70,7 @@ function readRecord(
   const member = (role: 'key' | 'value'): string =>
     members.get(names[role]) ??
     cursor.refuse(
-      `the record has no member ${quoted(names[role])}; kvorum import --${role} <name> says which one is the ${role}`,
+      `the record has no member ${quoted(names[role])} among ${listed(members.keys())}; kvorum import --${role} <name> says which one is the ${role}`,
       offset,
     );
   const key = member('key');

@@ -219,8 +219,8 @@ class Replay {
   }
 
   /**
-   * Returns the whole file, valid until the next call. Syncs it first, because the bytes that the kernel shows
-   * may not be on disk yet.
+   * Returns the whole file, valid until the next call. Syncs it first, because the bytes that the kernel
+   * shows may not be on disk yet.
    */
   async #content(path: string): Promise<Buffer> {
     const file = await this.#storage.open(path, 'read');

@@ -139,6 +139,7 @@ test('a body may come in chunks', async () => {
 
 test.each<[string, unknown, Record<string, string>, number, string]>([
   ['PUT /v1/kv/', 'v', {}, 400, 'missing'],
+  ['GET /v1/kv/?prefix=a', undefined, {}, 400, 'GET /v1/kv lists keys'],
   ['PUT /v1/kv/100%', 'v', {}, 400, '%25'],
   ['PUT /v1/kv/bad?tll=1', 'v', {}, 400, 'tll'],
   ['PUT /v1/kv/bad?ttl=0', 'v', {}, 400, 'ttl'],

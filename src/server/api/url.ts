@@ -23,7 +23,10 @@ export function keyOf({ originalUrl }: FastifyRequest): string {
 }
 
 /** Returns the query with byte strings, and with numbers and booleans where the route's schema has them. */
-export function queryOf({ originalUrl, routeOptions }: FastifyRequest): Record<string, unknown> {
+export function queryOf(request: FastifyRequest): Record<string, unknown> {
+  // Before the fields: those of a list would be called unknown.
+  if (KEY_URL.test(request.originalUrl)) keyOf(request);
+  const { originalUrl, routeOptions } = request;
   const { properties = {} } = (routeOptions.schema?.querystring ?? {}) as Schema;
   const fields = parse(/\?(.*)/.exec(originalUrl)?.[1] ?? '', '&', '=', {
     decodeURIComponent: (text) => text,
