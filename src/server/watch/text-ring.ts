@@ -9,7 +9,7 @@ import { invariant } from '../../store/base/invariant.ts';
 const SHORT_BYTES_MAX = 4096;
 const NO_VALUE = -1;
 const PAGE_BITS = 18;
-const PAGE_BYTES: number = 2 ** PAGE_BITS;
+const PAGE_BYTES: number = 1 << PAGE_BITS;
 
 /** Slots are filled in turn, and only the oldest or the newest one is emptied. */
 export class TextRing {
