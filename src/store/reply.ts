@@ -21,6 +21,8 @@ export interface ReplyWriter {
   integer(value: number | bigint): void;
   /** A bulk string, or the null bulk. */
   bulk(value: string | null): void;
+  /** A short bulk string, copied from bytes without a string in between. */
+  bulkOf?(bytes: Buffer, from: number, length: number): void;
   /**
    * A floating point number in its shortest form, `inf`, `-inf` or `nan`: `,` in RESP3, a bulk string in
    * RESP2. `text`: the digits to write instead of the shortest form.

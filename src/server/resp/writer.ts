@@ -188,6 +188,15 @@ export class RespWriter implements ReplyWriter {
     this.#crlf();
   }
 
+  bulkOf(bytes: Buffer, from: number, length: number): void {
+    if (!this.#room(length + HEADER_BYTES)) return;
+    this.#put(0x24);
+    this.#number(length);
+    this.#crlf();
+    this.#at += bytes.copy(this.#slab, this.#at, from, from + length);
+    this.#crlf();
+  }
+
   double(value: number, text: string = doubleText(value)): void {
     if (this.protocol === 3) this.#line(0x2c, text);
     else this.bulk(text);

@@ -16,6 +16,7 @@ import { Bytes } from '../types/bytes.ts';
 import { editString } from './in-place.ts';
 import { addIntegers, clampInteger, type Integer, negateInteger, parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
+import { isPacked } from '../keyspace/key-table.ts';
 import { addLongDoubles, parseLongDouble } from '../base/long-double.ts';
 import { keyReference, type KeyReference, keysAt, keysCountedAt } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -30,9 +31,9 @@ type Run = DataCommand['run'];
 
 /** Replies with the value or the null bulk; for another type replies WRONGTYPE and returns false. */
 function replyValue(entry: Entry | undefined, reply: ReplyWriter): boolean {
-  const value = entry?.value;
-  if (value === undefined) reply.bulk(null);
-  else if (isString(value)) reply.bulk(textOf(value));
+  if (entry === undefined) reply.bulk(null);
+  else if (isPacked(entry)) entry.table.replyValue(entry.address, reply);
+  else if (isString(entry.value)) reply.bulk(textOf(entry.value));
   else {
     reply.error(WRONG_TYPE);
     return false;

@@ -11,6 +11,7 @@
 import type { ByteWriter } from '../base/bytes.ts';
 import { fnv1aOfBytes } from '../base/fnv.ts';
 import { writeLatin1 } from '../base/latin1.ts';
+import type { ReplyWriter } from '../reply.ts';
 import { type Address, cellBytesFor, Cells } from './cells.ts';
 import { PackedDeadlines } from './packed-deadlines.ts';
 import { PackedIndex } from './packed-index.ts';
@@ -149,6 +150,13 @@ export class PackedTable {
 
   valueAt(address: Address): string {
     return this.#text(address, KEY + this.keyLengthAt(address), this.valueLengthAt(address));
+  }
+
+  replyValue(address: Address, reply: ReplyWriter): void {
+    if (reply.bulkOf === undefined) return reply.bulk(this.valueAt(address));
+    const page = this.#cells.pageOf(address);
+    const from = page.offsetOf(address) + KEY + this.keyLengthAt(address);
+    reply.bulkOf(page.bytes, from, this.valueLengthAt(address));
   }
 
   copyKey(address: Address, writer: ByteWriter): void {
