@@ -15,7 +15,7 @@ import {
 /** Commands whose arguments differ on purpose, or whose usage can't express them. */
 const DIFFERENT: Readonly<Record<string, string>> = {
   ...Object.fromEntries(
-    'bitcount client|list hscan set shutdown xadd xreadgroup zrank zrevrank zscan'
+    'bitcount client|list hscan set shutdown xadd xreadgroup zinter zinterstore zrank zrevrank zscan zunion zunionstore'
       .split(' ')
       .map((name) => [name, 'has options from after Redis 7.0']),
   ),
