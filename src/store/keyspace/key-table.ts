@@ -8,7 +8,7 @@
  * Where a key is kept differs between nodes. No command can tell.
  */
 import { fnv1a } from '../base/fnv.ts';
-import { bytesOf, type Value } from '../types/value.ts';
+import type { Value } from '../types/value.ts';
 import type { Address } from './cells.ts';
 import { Deadlines } from './deadlines.ts';
 import { type Entry, HeapEntry, TimedEntry } from './entry.ts';
@@ -73,7 +73,7 @@ export class KeyTable {
     const { packed } = this;
     if (packed === null || !isShort(value) || key.length > KEY_BYTES_MAX)
       return this.#addToHeap(key, hash, value, version, usage);
-    const address = packed.add(key, hash, value, bytesOf(key, value));
+    const address = packed.add(key, hash, value);
     if (address === 0) return this.#addToHeap(key, hash, value, version, usage);
     packed.setVersion(address, version);
     packed.setUsage(address, usage);
@@ -86,7 +86,7 @@ export class KeyTable {
       return;
     }
     if (isShort(value)) {
-      const address = entry.table.setValue(entry.address, entry.hash, value, bytesOf(entry.key, value));
+      const address = entry.table.setValue(entry.address, entry.hash, value);
       if (address !== 0) return void entry.placed(address, value);
     }
     this.#unpack(entry, value);

@@ -2,16 +2,17 @@
  * Keys as bytes outside of V8's heap, each in one cell:
  *
  * ```
- * cell := version:f64  usage:i32  timer:i32  counted:u16  keyLength:u16  valueLength:u16  key  value
+ * cell := version:f64  usage:i32  timer:i32  keyLength:u16  valueLength:u16  key  value
  * ```
  *
- * `timer`: the place among the deadlines, or -1. `counted`: see `bytesOf`.
+ * `timer`: the place among the deadlines, or -1.
  * None of this is a format: cells never leave the process.
  */
 import type { ByteWriter } from '../base/bytes.ts';
 import { fnv1aOfBytes } from '../base/fnv.ts';
 import { writeLatin1 } from '../base/latin1.ts';
 import type { ReplyWriter } from '../reply.ts';
+import { KEY_OVERHEAD_BYTES } from '../types/value.ts';
 import { type Address, cellBytesFor, Cells } from './cells.ts';
 import { PackedDeadlines } from './packed-deadlines.ts';
 import { PackedIndex } from './packed-index.ts';
@@ -19,10 +20,9 @@ import { PackedIndex } from './packed-index.ts';
 const VERSION = 0;
 const USAGE = 8;
 const TIMER = 12;
-const COUNTED = 16;
-const KEY_LENGTH = 18;
-const VALUE_LENGTH = 20;
-const KEY = 22;
+const KEY_LENGTH = 16;
+const VALUE_LENGTH = 18;
+const KEY = 20;
 const NO_TIMER = -1;
 /** From this length on, a native call compares faster than a loop. */
 const NATIVE_COMPARE_MIN = 96;
@@ -78,7 +78,7 @@ export class PackedTable {
   }
 
   /** Adds a new key, whose version and usage must be set next. Returns 0 if there is no room for it. */
-  add(key: string, hash: number, value: string, counted: number): Address {
+  add(key: string, hash: number, value: string): Address {
     if (this.#cells.isFull || !this.index.makeRoom(hash)) return 0;
     const address = this.#cells.allocate(KEY + key.length + value.length);
     const page = this.#cells.pageOf(address);
@@ -86,13 +86,13 @@ export class PackedTable {
     page.numbers.setInt32(at + TIMER, NO_TIMER, true);
     page.numbers.setUint16(at + KEY_LENGTH, key.length, true);
     writeLatin1(page.bytes, at + KEY, key);
-    this.#writeValue(address, key.length, value, counted);
+    this.#writeValue(address, key.length, value);
     this.index.add(hash, address);
     return address;
   }
 
   /** Replaces a string. Returns the key's address afterwards; 0 if there is no room, and nothing changed. */
-  setValue(address: Address, hash: number, value: string, counted: number): Address {
+  setValue(address: Address, hash: number, value: string): Address {
     const page = this.#cells.pageOf(address);
     const keyLength = this.keyLengthAt(address);
     const bytes = KEY + keyLength + value.length;
@@ -107,7 +107,7 @@ export class PackedTable {
       this.#free(address);
     }
     this.counted -= this.countedAt(target);
-    this.#writeValue(target, keyLength, value, counted);
+    this.#writeValue(target, keyLength, value);
     this.#changed();
     return target;
   }
@@ -175,8 +175,9 @@ export class PackedTable {
     return this.#half(address, VALUE_LENGTH);
   }
 
+  /** As `bytesOf`. */
   countedAt(address: Address): number {
-    return this.#half(address, COUNTED);
+    return KEY_OVERHEAD_BYTES + this.keyLengthAt(address) + this.valueLengthAt(address);
   }
 
   versionAt(address: Address): number {
@@ -230,13 +231,12 @@ export class PackedTable {
     if (place !== NO_TIMER) this.deadlines.moved(place, to);
   }
 
-  #writeValue(address: Address, keyLength: number, value: string, counted: number): void {
+  #writeValue(address: Address, keyLength: number, value: string): void {
     const page = this.#cells.pageOf(address);
     const at = page.offsetOf(address);
-    page.numbers.setUint16(at + COUNTED, counted, true);
     page.numbers.setUint16(at + VALUE_LENGTH, value.length, true);
     writeLatin1(page.bytes, at + KEY + keyLength, value);
-    this.counted += counted;
+    this.counted += KEY_OVERHEAD_BYTES + keyLength + value.length;
   }
 
   #text(address: Address, field: number, length: number): string {

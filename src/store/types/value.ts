@@ -55,7 +55,7 @@ export function byteAt(value: PlainString, index: number): number {
 }
 
 /** Approximate overhead of a key: its entry, its place in the table, the headers of strings. */
-const KEY_OVERHEAD_BYTES = 128;
+export const KEY_OVERHEAD_BYTES = 128;
 
 /** Approximate memory of a key and its value in bytes. The same on every node. */
 export function bytesOf(key: string, value: Value): number {
