@@ -104,6 +104,11 @@ export interface DataCommand extends CommandSpec {
   /** May write far more than its arguments hold. The amount is known only after the run. */
   readonly writesUnseen?: true;
   /**
+   * May bring what blocked clients wait for: to the first or the second key, no more elements than it has
+   * arguments; or any number to any of its keys.
+   */
+  readonly feeds?: 'first' | 'second' | 'any';
+  /**
    * Bytes of memory that the command adds beyond the length of its arguments. Copies count only with `held`,
    * the value of the first key.
    */

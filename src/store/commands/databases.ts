@@ -50,6 +50,7 @@ const rows: readonly DataCommand[] = [
     {
       ...shared,
       name: 'move',
+      feeds: 'any',
       usage: '<key> <db>',
       summary: 'Moves a key to another database, unless that has a key of this name',
       since: '1.0.0',

@@ -115,6 +115,7 @@ export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'restore',
+    feeds: 'any',
     arity: -4,
     flags: ['write', 'denyoom'],
     keyUse: 'OW update',

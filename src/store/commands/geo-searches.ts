@@ -347,6 +347,7 @@ const SEARCH =
 
 const georadius: DataRow = {
   name: 'georadius',
+  feeds: 'any',
   arity: -6,
   flags: ['write', 'denyoom', 'movablekeys'],
   keySpecs: [
@@ -394,6 +395,7 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
   },
   {
     name: 'geosearchstore',
+    feeds: 'any',
     arity: -8,
     newOption: optionAmong(['bypolygon'], 3, new Map([['frommember', 1]])),
     flags: ['write', 'denyoom'],

@@ -106,6 +106,7 @@ const runDistance: Run = (context, args, reply) => {
 export const geoCommands: readonly DataCommand[] = commandsOf('geo', [
   {
     name: 'geoadd',
+    feeds: 'first',
     arity: -5,
     flags: ['write', 'denyoom'],
     keyUse: 'RW update',

@@ -346,6 +346,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'rename',
+    feeds: 'any',
     arity: 3,
     flags: ['write'],
     keys: TWO_KEYS,
@@ -358,6 +359,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'renamenx',
+    feeds: 'any',
     arity: 3,
     flags: ['write', 'fast'],
     keys: TWO_KEYS,
@@ -370,6 +372,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'copy',
+    feeds: 'any',
     arity: -3,
     flags: ['write', 'denyoom'],
     keys: TWO_KEYS,

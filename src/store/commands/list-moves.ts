@@ -86,6 +86,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'lmove',
+    feeds: 'second',
     arity: 5,
     flags: ['write', 'denyoom'],
     usage: '<source> <destination> LEFT|RIGHT LEFT|RIGHT',
@@ -96,6 +97,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'rpoplpush',
+    feeds: 'second',
     arity: 3,
     flags: ['write', 'denyoom'],
     usage: '<source> <destination>',
@@ -106,6 +108,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'blmove',
+    feeds: 'second',
     arity: 6,
     flags: BLOCKING_FLAGS,
     usage: '<source> <destination> LEFT|RIGHT LEFT|RIGHT <timeout>',
@@ -116,6 +119,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'brpoplpush',
+    feeds: 'second',
     arity: 4,
     flags: BLOCKING_FLAGS,
     usage: '<source> <destination> <timeout>',

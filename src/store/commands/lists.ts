@@ -204,10 +204,11 @@ const push: DataRow = {
 };
 
 export const listCommands: readonly DataCommand[] = commandsOf('list', [
-  push,
+  { ...push, feeds: 'first' },
   {
     ...push,
     name: 'rpush',
+    feeds: 'first',
     usage: '<key> <element> [<element> ...]',
     summary: 'Adds elements at the tail of a list; creates a missing list',
     run: runPush('tail', false),

@@ -318,6 +318,7 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
   {
     ...shared,
     name: 'sort',
+    feeds: 'any',
     flags: ['write', 'denyoom', 'movablekeys'],
     keySpecs: [
       ...SORTED,

@@ -249,6 +249,7 @@ function storing(name: string, operation: Operation, since: string): Omit<DataRo
     keySpecs: [keysAt(1, 'OW update'), keysCountedAt(2, 'RO access')],
     scriptSteps: allUnderKeys,
     writesUnseen: true,
+    feeds: 'any',
     since,
     run: runAlgebra({ name, operation, result: 'stored' }),
   };

@@ -341,6 +341,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   },
   {
     name: 'zrangestore',
+    feeds: 'any',
     arity: -5,
     flags: ['write', 'denyoom'],
     keys: TWO_KEYS,

@@ -252,6 +252,7 @@ const ranking = {
 export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set', [
   {
     name: 'zadd',
+    feeds: 'first',
     arity: -4,
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'RW update',
@@ -263,6 +264,7 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
   },
   {
     name: 'zincrby',
+    feeds: 'first',
     arity: 4,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key> <increment> <member>',

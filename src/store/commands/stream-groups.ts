@@ -260,6 +260,7 @@ export const streamGroupSubcommands: readonly DataCommand[] = commandsOf('stream
   {
     ...shared,
     name: 'xgroup|setid',
+    feeds: 'any',
     usage: '<key> <groupname> <id>|$ [ENTRIESREAD <entries-read>]',
     arity: -5,
     flags: ['write'],

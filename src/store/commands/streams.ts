@@ -213,6 +213,7 @@ const runXsetid: Run = (context, args, reply) => {
 export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     name: 'xadd',
+    feeds: 'first',
     arity: -5,
     flags: ['write', 'denyoom', 'fast'],
     keySpecs: [
