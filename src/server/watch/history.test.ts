@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { Harness } from '../../store/testing/harness.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { History } from './history.ts';
+import { TextRing } from './text-ring.ts';
 
 test.each([30_000, 700_000])(
   'the oldest change is whole when a ring of %i bytes has gone round many times',
@@ -19,3 +20,14 @@ test.each([30_000, 700_000])(
     expect(history.end - history.start).toBeGreaterThan(6);
   },
 );
+
+test('a page is not filled again while one slot still lies in it', () => {
+  const valueAt = (slot: number) => `${slot}`.padEnd(4000, '.');
+  for (let kept = 0; kept < 70; kept++) {
+    const ring = new TextRing(280, 1_200_000);
+    for (let slot = 0; slot < 140; slot++) ring.put(slot, '', valueAt(slot));
+    for (let slot = 0; slot < kept; slot++) ring.empty(slot, 'oldest');
+    for (let slot = 140; slot < 280; slot++) ring.put(slot, '', valueAt(slot));
+    for (let slot = kept; slot < 280; slot++) expect(ring.valueAt(slot)).toBe(valueAt(slot));
+  }
+});
