@@ -15,7 +15,11 @@ export interface Clock {
   every(ms: number, callback: () => void): () => void;
   /** Calls back after everything that waits in this turn of the event loop. */
   soon(callback: () => void): void;
+  /** Stops the thread for a time that is too short for a timer. */
+  nap?(ms: number): void;
 }
+
+const NEVER_NOTIFIED = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
 
 export const systemClock: Clock = {
   monotonic: () => performance.now(),
@@ -30,4 +34,5 @@ export const systemClock: Clock = {
     return () => clearInterval(timer);
   },
   soon: (callback) => void setImmediate(callback),
+  nap: (ms) => void Atomics.wait(NEVER_NOTIFIED, 0, 0, ms),
 };

@@ -1,8 +1,8 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { Cohort, QUIET_MS_MAX, WAIT_MS_MAX } from './cohort.ts';
 
-function expecting(requests: number): Cohort {
-  const cohort = new Cohort();
+function expecting(requests: number, nap = () => {}): Cohort {
+  const cohort = new Cohort({ nap });
   cohort.expect(requests);
   return cohort;
 }
@@ -37,4 +37,14 @@ test('requests that trickle in hold a batch for a bounded time', () => {
   let looks = 0;
   while (cohort.isAwaited(looks + 1, (looks * WAIT_MS_MAX) / 32)) looks++;
   expect(looks).toBe(32);
+});
+
+test('only a look in vain naps, and not for the last few requests', () => {
+  const nap = vi.fn<() => void>();
+  const cohort = expecting(50, nap);
+  const naps = [10, 20, 20, 40, 40].map((gathered) => {
+    cohort.isAwaited(gathered, 0);
+    return nap.mock.calls.length;
+  });
+  expect(naps).toEqual([0, 0, 1, 1, 1]);
 });

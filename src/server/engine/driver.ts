@@ -182,6 +182,7 @@ export class Driver implements Engine {
       proposer: {
         time: () => this.#fitness.time(),
         isLeading: () => this.leading,
+        asksForReads: () => this.leading && !this.onlyVoter,
         entryFormat: () => this.#version.entryFormat,
         // While the disk is full, gathered requests are not kept waiting: the core turns them away.
         isDiskBusy: () => (this.#diskBusy || !this.#knowsUsers) && !this.#diskSpace.outage,
@@ -570,7 +571,9 @@ export class Driver implements Engine {
     this.#stepping = true;
     try {
       for (let next = this.#events.shift(); next !== undefined; next = this.#events.shift()) {
-        const event: Event = { ...next, now: this.#options.clock.monotonic() };
+        // Callers pass new objects, and a copy of so many shapes would be slow.
+        const event = next as Plain<Event> & { now: number };
+        event.now = this.#options.clock.monotonic();
         const pausedMs = event.now - this.#node.now;
         if (pausedMs >= this.#node.options.electionMs / 2) this.#leadership.paused(pausedMs, event.now);
         const effects = step(this.#node, event);

@@ -48,6 +48,7 @@ let steady: number;
 /** By how many ms each reading moves the monotonic clock on: more than any batch waits for others. */
 let pace: number;
 let leading: boolean;
+let hasPeers: boolean;
 /** The core's reason to refuse a proposal; `null`: it accepts. */
 let rejection: Rejection | null;
 let diskBusy: boolean;
@@ -73,6 +74,7 @@ beforeEach(() => {
   steady = 0;
   pace = 5;
   leading = true;
+  hasPeers = false;
   rejection = null;
   diskBusy = false;
   proposals = [];
@@ -85,6 +87,7 @@ beforeEach(() => {
   const proposer = {
     time: () => wall,
     isLeading: () => leading,
+    asksForReads: () => hasPeers,
     isDiskBusy: () => diskBusy,
     isDiskFull: () => false,
     propose: (id: number, payload: Uint8Array) => {
@@ -157,6 +160,26 @@ function commit(): void {
 function confirmReads(): void {
   requests.readsReady(reads.splice(0));
 }
+
+test.each(['confirmed', 'failed'])(
+  'reads that come during a %s round share the next one',
+  async (outcome) => {
+    hasPeers = true;
+    const ids = [];
+    for (const key of ['a', 'b', 'c']) {
+      requests.submit('read', command(`GET ${key}`));
+      await new Promise(setImmediate);
+      ids.push(...reads.splice(0));
+    }
+    expect(ids).toHaveLength(1);
+    if (outcome === 'confirmed') requests.readsReady(ids);
+    else requests.readsFailed(ids, 'busy');
+    expect(client.settledCounts).toEqual([1]);
+    await vi.waitUntil(() => reads.length > 0);
+    confirmReads();
+    expect(client.settledCounts).toEqual([1, 2]);
+  },
+);
 
 describe('the log lane', () => {
   test('requests of one turn share one entry and are answered in order when it is applied', () => {

@@ -122,6 +122,8 @@ export interface Proposer {
   /** The latest time that the clocks of a majority have reached, in ms since 1970. */
   time(): number;
   isLeading(): boolean;
+  /** Whether this node leads, and has to ask others for a read round. */
+  asksForReads(): boolean;
   /** Whether a write of this node's log is under way; the next batch gathers until it is done. */
   isDiskBusy(): boolean;
   /** Whether an entry that is proposed now would wait for space, maybe for hours. */
@@ -157,7 +159,8 @@ export class Requests {
   #pendingBytes = 0;
   #lastProposedIndex = 0;
   #proposedAt = 0;
-  readonly #cohort = new Cohort();
+  readonly #writers: Cohort;
+  readonly #readers: Cohort;
   #alarmSet = false;
   /** No entry can bring a new time, because the disk is full. */
   #timeStands = false;
@@ -180,6 +183,8 @@ export class Requests {
     this.#databases = options.databases ?? 1;
     this.#store = options.store;
     this.#clock = options.clock;
+    this.#writers = new Cohort(options.clock);
+    this.#readers = new Cohort(options.clock);
     this.#proposer = options.proposer;
     this.#blocked = options.blocked;
     this.#activity = options.activity;
@@ -308,13 +313,16 @@ export class Requests {
       const batch = this.#take(this.#reading, id);
       batch.confirmed = true;
       this.#activity.durations.readRound.add(now - batch.leftAt);
+      this.#readers.expect(batch.requests.length + (this.#gatheringReads?.requests.length ?? 0));
     }
     this.#answerReads();
+    if (this.#gatheringReads !== null) this.#schedule();
   }
 
   readsFailed(ids: readonly number[], reason: Rejection): void {
     for (const id of ids) this.#take(this.#reading, id).refused = reason;
     this.#answerReads();
+    if (this.#gatheringReads !== null) this.#schedule();
   }
 
   /** Called when a snapshot has replaced the content of the store. */
@@ -334,7 +342,7 @@ export class Requests {
       durations.commit.add(startedAt - own.leftAt);
       this.#execute(own, entry);
       this.#answerRefused();
-      this.#cohort.expect(own.requests.length - (own.waits?.unserved ?? 0) + this.#gathered());
+      this.#writers.expect(own.requests.length - (own.waits?.unserved ?? 0) + this.#gathered());
       if (this.#gatheringWrites.length > 0 || this.#tries.length > 0) this.#schedule();
     }
     durations.apply.add(this.#clock.monotonic() - startedAt);
@@ -407,13 +415,22 @@ export class Requests {
 
   #startReads(): void {
     const batch = this.#gatheringReads;
-    if (batch === null) return;
+    if (batch === null || this.#readsGatherOn(batch)) return;
     this.#gatheringReads = null;
     batch.leftAt = this.#clock.monotonic();
     const id = this.#nextId++;
     this.#reading.set(id, batch);
     this.#reads.push(batch);
     this.#proposer.read(id);
+  }
+
+  /** The core makes one round at a time, and a round costs as much as ten reads: see `cohort.ts`. */
+  #readsGatherOn({ requests }: Batch): boolean {
+    if (!this.#proposer.asksForReads()) return false;
+    if (this.#reading.size > 0) return true;
+    if (!this.#readers.isAwaited(requests.length, this.#clock.monotonic())) return false;
+    this.#schedule();
+    return true;
   }
 
   #proposeNext(): void {
@@ -507,7 +524,7 @@ export class Requests {
       return true;
     const gathered = this.#gathered();
     // The batch is empty: reads wait for the time that its entry brings.
-    if (gathered === 0 || !this.#cohort.isAwaited(gathered, now)) return false;
+    if (gathered === 0 || !this.#writers.isAwaited(gathered, now)) return false;
     this.#schedule();
     return true;
   }
