@@ -20,8 +20,10 @@ const SLICE_BYTES_MIN = 64 * 1024;
 const SLICE_BYTES_MAX = 512 * 1024;
 /** A snapshot grows so much faster than the log, so that it ends before many of its keys have changed. */
 const LEAD = 3;
-/** While clients write, a slice is followed by a pause, unless old values take this share of the data. */
+/** While clients write, a slice is followed by a pause. */
 const PAUSE_MS = 1;
+/** Shares of the data that old values may take before the pauses end, and before slices are the largest. */
+const HELD_SHARE_PAUSING = 1 / 32;
 const HELD_SHARE_MAX = 1 / 16;
 /** Share of the entries between two snapshots that stays in the log, for members that were away shortly. */
 const KEPT_TAIL_SHARE = 0.5;
@@ -213,13 +215,14 @@ export class Snapshotter {
     const writer = await wal.createSnapshot(state);
     try {
       for (let logged = this.#bytesSince; !taking.aborted; ) {
-        const hurries = taking.encoder.heldBytes > store.bytes * HELD_SHARE_MAX;
-        const due = hurries ? Infinity : LEAD * (this.#bytesSince - logged);
+        const { heldBytes } = taking.encoder;
+        const due = heldBytes > store.bytes * HELD_SHARE_MAX ? Infinity : LEAD * (this.#bytesSince - logged);
         logged = this.#bytesSince;
         const block = taking.encoder.next(Math.min(Math.max(due, SLICE_BYTES_MIN), SLICE_BYTES_MAX));
         if (block === null) return await writer.finish();
         await writer.write(block);
-        if (due === 0 || due > SLICE_BYTES_MAX) await nextTurn(clock);
+        if (due === 0 || due > SLICE_BYTES_MAX || heldBytes > store.bytes * HELD_SHARE_PAUSING)
+          await nextTurn(clock);
         else await new Promise<void>((resolve) => clock.after(PAUSE_MS, resolve));
       }
     } catch (error) {
