@@ -92,6 +92,9 @@ export class Activity {
   /** Quick commands since the last call of the clock. */
   readonly #run: CommandStatistics[] = [];
   #running: CommandStatistics | null = null;
+  /** The command that ran last, and is likely to be the next one. */
+  #last: object | null = null;
+  #ofLast: CommandStatistics | null = null;
 
   constructor(clock: Pick<Clock, 'monotonic' | 'wall'>) {
     this.#clock = clock;
@@ -126,6 +129,7 @@ export class Activity {
     this.#errorCount = 0;
     this.#errorsSeen = 0;
     this.#running = null;
+    this.#last = null;
   }
 
   // --- Commands --------------------------------------------------------------------------------------------
@@ -138,7 +142,9 @@ export class Activity {
 
   /** Call before each command. */
   starts(command: Pick<CommandSpec, 'name' | 'flags'>): void {
-    const running = this.#of(command);
+    if (command !== this.#last) this.#ofLast = this.#of(command);
+    this.#last = command;
+    const running = this.#ofLast as CommandStatistics;
     this.#running = running;
     if (this.#run.length > 0 && (!running.quick || this.#exact)) this.#endRun();
   }

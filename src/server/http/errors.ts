@@ -2,9 +2,11 @@
  * Errors over HTTP, as problem details (RFC 9457) with a `code`. Routes without `problems` have clients that
  * read `{"error": {code, message}}`, and answer so unless the header `Accept` asks for problem details.
  */
-import { STATUS_CODES } from 'node:http';
 import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { type ReplyError, replyErrorOf } from './json-reply.ts';
+
+// An import would evaluate all of the module's getters, which load Node's own copy of undici.
+const { STATUS_CODES } = process.getBuiltinModule('node:http');
 
 declare module 'fastify' {
   interface FastifyContextConfig {

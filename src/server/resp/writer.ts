@@ -179,20 +179,14 @@ export class RespWriter implements ReplyWriter {
     }
     const size = value.length;
     const long = size >= LONG_BYTES;
-    if (!this.#room(long ? HEADER_BYTES : size + HEADER_BYTES)) return;
-    this.#put(0x24);
-    this.#number(size);
-    this.#crlf();
+    if (!this.#header(0x24, size, long ? 0 : size)) return;
     if (!long) this.#text(value);
     else if (!this.#keep(value)) return;
     this.#crlf();
   }
 
   bulkOf(bytes: Buffer, from: number, length: number): void {
-    if (!this.#room(length + HEADER_BYTES)) return;
-    this.#put(0x24);
-    this.#number(length);
-    this.#crlf();
+    if (!this.#header(0x24, length, length)) return;
     this.#at += bytes.copy(this.#slab, this.#at, from, from + length);
     this.#crlf();
   }
@@ -258,10 +252,7 @@ export class RespWriter implements ReplyWriter {
       return;
     }
     const size = text.length + format.length + 1;
-    if (!this.#room(size + HEADER_BYTES)) return;
-    this.#put(0x3d);
-    this.#number(size);
-    this.#crlf();
+    if (!this.#header(0x3d, size, size)) return;
     this.#text(format);
     this.#put(0x3a);
     this.#text(text);
@@ -285,11 +276,13 @@ export class RespWriter implements ReplyWriter {
     this.#crlf();
   }
 
-  #header(type: number, value: number | bigint): void {
-    if (!this.#room(HEADER_BYTES)) return;
+  /** Makes room for `following` bytes and their CRLF, too. Returns false when the limit forbids it. */
+  #header(type: number, value: number | bigint, following = 0): boolean {
+    if (!this.#room(following + HEADER_BYTES)) return false;
     this.#put(type);
     this.#number(value);
     this.#crlf();
+    return true;
   }
 
   /** Writes up to three digits by hand, as nearly every length has: 3 ns instead of 25 ns for a string. */

@@ -55,13 +55,13 @@ export class PackedTable {
     return this.index.find(key, hash, this);
   }
 
-  /** See `prefetch.ts`. Overwrites the hashes with what was read, so that no compiler drops the reads. */
+  /** See `prefetch.ts`. Overwrites the hashes. */
   prefetch(hashes: Int32Array, count: number): void {
     let read = 0;
     for (let at = 0; at < count; at++) read ^= this.index.touch(hashes[at] ?? 0);
     for (let at = 0; at < count; at++) hashes[at] = this.index.first(hashes[at] ?? 0);
     for (let at = 0; at < count; at++) if (hashes[at] !== 0) read ^= this.#touch(hashes[at] ?? 0);
-    hashes[0] = read;
+    this.#touched = read;
   }
 
   /** Prefetches the cells of a shard. */
