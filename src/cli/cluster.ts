@@ -21,6 +21,8 @@ export interface Target {
   /** HTTP addresses of members; the first that can be reached is asked. */
   readonly urls: readonly string[];
   readonly secret: string | null;
+  /** For a request that takes longer than a change of the members. */
+  readonly timeoutMs?: number;
 }
 
 /**
@@ -88,7 +90,7 @@ export function describe({ configuration }: Pick<ClusterView, 'configuration'>):
  * Throws a {@link CommandError} unless the request succeeds. `urls`: addresses of the node to ask, if not the
  * target.
  */
-async function ask(
+export async function ask(
   target: Target,
   method: 'GET' | 'POST' | 'PATCH' | 'DELETE',
   path: string,
@@ -99,7 +101,8 @@ async function ask(
   let answer: NodeAnswer;
   try {
     const headers = secretHeaders(target.secret);
-    answer = await askNode(url, { method, path, body, headers, timeoutMs: ANSWER_MS_MAX });
+    const { timeoutMs = ANSWER_MS_MAX } = target;
+    answer = await askNode(url, { method, path, body, headers, timeoutMs });
   } catch (error) {
     if (!(error instanceof NoAnswer)) throw error;
     if (error.unsent && others.length > 0) return ask(target, method, path, body, others);

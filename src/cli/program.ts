@@ -15,6 +15,7 @@ import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
 import { CommandError } from './command-error.ts';
 import { DEFAULT_URLS, flagsOf, optionOf, targetOf, type TargetOptions, urlOption } from './options.ts';
+import { shardCommand } from './shard/commands.ts';
 import { addTlsOptions, TLS_FILE_FLAGS } from './tls.ts';
 import { DEFAULT_CLIENT_ADDRESS } from './transfer/addresses.ts';
 import type { Credentials } from './transfer/node-link.ts';
@@ -74,6 +75,7 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   kvorum.addCommand(statusCommand());
   kvorum.addCommand(doctorCommand());
   kvorum.addCommand(clusterCommand());
+  kvorum.addCommand(shardCommand());
   kvorum.addCommand(checkCommand());
   kvorum.addCommand(recoverCommand());
   kvorum.addCommand(backupCommand(prepare));

@@ -689,6 +689,16 @@ export function isLoopback(host: string): boolean {
 
 // --- One setting -------------------------------------------------------------------------------------------
 
+/** Reads a flag that is no setting of a node, with the errors of one. */
+export function readFlag<Value>(flag: string, text: string, read: (text: string) => Value): Value {
+  try {
+    return read(text);
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error;
+    throw new ConfigError(`${flag}: ${JSON.stringify(text)} ${error.message}`);
+  }
+}
+
 function readSetting<Value>(
   setting: Setting<Value>,
   flag: string | true | undefined,
@@ -836,7 +846,7 @@ function oneOf<Text extends string>(choices: readonly Text[]): (text: string) =>
   };
 }
 
-function wholeNumber(min: number, max: number): (text: string) => number {
+export function wholeNumber(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = /^\d{1,15}$/.test(text) ? Number(text) : -1;
     if (value < min || value > max) throw new Refusal(`is not a whole number from ${min} to ${max}`);
@@ -847,7 +857,7 @@ function wholeNumber(min: number, max: number): (text: string) => number {
 const UNITS: Readonly<Record<string, number>> = { '': 1, kb: 2 ** 10, mb: 2 ** 20, gb: 2 ** 30 };
 
 /** Bytes, with the units of Redis's configuration: 1kb is 1024. */
-function size(min: number, max: number): (text: string) => number {
+export function size(min: number, max: number): (text: string) => number {
   return (text) => {
     const match = /^(\d{1,15})(|kb|mb|gb)$/i.exec(text);
     const unit = UNITS[match?.[2]?.toLowerCase() ?? ''] ?? 1;

@@ -1,0 +1,119 @@
+/** `kvorum shard check`: the requests and clients that would break with several shards. */
+import type { CrossSlotKind, Redirected } from '../../server/shards/cross-slot.ts';
+import type { NodeCheck } from '../../server/shards/operator.ts';
+import { SHARDS_PATH } from '../../server/shards/routes.ts';
+import type { ShardsStatus } from '../../server/shards/status.ts';
+import { ask, type Target } from '../cluster.ts';
+import { columns } from '../columns.ts';
+import { HEALTH } from '../status.ts';
+import type { ShardFlags } from './commands.ts';
+import { shardsOf } from './follow.ts';
+import { counted, print } from './text.ts';
+
+/** The reports of all nodes, added up. */
+export interface Findings {
+  /** May exceed the sum of `crossSlot`: a node keeps only the last kinds. */
+  readonly total: number;
+  readonly crossSlot: readonly CrossSlotKind[];
+  /** Clients whose host has asked no node for the map of slots. */
+  readonly plainClients: readonly Redirected[];
+  readonly silent: readonly Pick<NodeCheck, 'shard' | 'id'>[];
+}
+
+export async function check(target: Target, flags: ShardFlags): Promise<void> {
+  const { nodes } = (await ask(target, 'GET', `${SHARDS_PATH}/check`)) as { nodes: NodeCheck[] };
+  const findings = findingsOf(nodes);
+  const status = await shardsOf(target);
+  const next = nextSteps(findings, status);
+  print(flags, { ...findings, next }, [...linesOf(findings), 'What to do:', ...indented(next)]);
+  if (findings.total + findings.plainClients.length + findings.silent.length > 0)
+    process.exitCode = HEALTH.warning;
+}
+
+export function findingsOf(nodes: readonly NodeCheck[]): Findings {
+  const reports = nodes.flatMap(({ report }) => report ?? []);
+  const askers = new Set(reports.flatMap((report) => report.askers));
+  const kinds = Map.groupBy(
+    reports.flatMap((report) => report.kinds),
+    ({ command, user, library, host }) => JSON.stringify([command, user, library, host]),
+  );
+  const clients = Map.groupBy(
+    reports.flatMap((report) => report.redirected).filter(({ host }) => !askers.has(host)),
+    ({ host, library }) => `${host} ${library}`,
+  );
+  return {
+    total: reports.reduce((sum, { total }) => sum + total, 0),
+    crossSlot: Array.from(kinds.values(), (same) =>
+      same.reduce((one, other) => ({
+        ...(other.lastAt > one.lastAt ? other : one),
+        count: one.count + other.count,
+      })),
+    ).sort((one, other) => other.count - one.count),
+    plainClients: Array.from(clients.values(), (same) =>
+      same.reduce((one, other) => ({ ...one, connections: one.connections + other.connections })),
+    ),
+    silent: nodes.filter(({ report }) => report === null).map(({ shard, id }) => ({ shard, id })),
+  };
+}
+
+export function linesOf({ total, crossSlot, plainClients, silent }: Findings): string[] {
+  const table = (head: readonly string[], rows: readonly string[][]): string[] =>
+    rows.length === 0 ? [] : indented(columns([head, ...rows.map((row) => row.map((cell) => cell || '-'))]));
+  const unlisted = total - crossSlot.reduce((sum, { count }) => sum + count, 0);
+  const keyText = (key: string): string => JSON.stringify(Buffer.from(key, 'latin1').toString());
+  return [
+    `Requests with keys of several slots, since each node started: ${total}`,
+    ...table(
+      ['COUNT', 'COMMAND', 'USER', 'LIBRARY', 'HOST', 'LAST', 'KEYS'],
+      crossSlot.map(({ count, command, user, library, host, lastAt, keys }) => [
+        `${count}`,
+        command,
+        user,
+        library,
+        host,
+        new Date(lastAt).toISOString().replace(/\.\d+/, ''),
+        keys.map(keyText).join(' '),
+      ]),
+    ),
+    ...indented(
+      unlisted > 0 ? [`and ${counted(unlisted, 'older request')} of kinds that were forgotten`] : [],
+    ),
+    '',
+    `Connected clients that have never asked for the map of slots: ${plainClients.reduce((sum, each) => sum + each.connections, 0)}`,
+    ...table(
+      ['CONNECTIONS', 'LIBRARY', 'HOST'],
+      plainClients.map(({ connections, library, host }) => [`${connections}`, library, host]),
+    ),
+    '',
+    ...(silent.length === 0
+      ? []
+      : [
+          `Not counted, for lack of an answer: ${silent.map(({ shard, id }) => `${id} of ${shard}`).join(', ')}`,
+          '',
+        ]),
+  ];
+}
+
+export function nextSteps(
+  { total, plainClients, silent }: Findings,
+  { shards, obstacle }: Pick<ShardsStatus, 'shards' | 'obstacle'>,
+): string[] {
+  const repairs = [
+    silent.length > 0 && 'Start or upgrade the silent nodes, and check again.',
+    total > 0 &&
+      'Give the keys of each such request one hash tag, as in {user:1}:name and {user:1}:cart, or send one request for each key. Counts fall only at a restart: watch LAST.',
+    plainClients.length > 0 &&
+      "Clients without the map may not follow redirects. Use their library's cluster mode, or start the nodes with --proxy.",
+  ].filter((text) => text !== false);
+  if (shards.length > 1) return repairs.length > 0 ? repairs : ['Nothing.'];
+  return [
+    ...repairs,
+    ...(repairs.length > 0 ? [] : ['Be sure that the nodes have seen all your work, rare jobs too.']),
+    ...(obstacle === null ? [] : ['Then refuse cross-slot requests: CONFIG SET cross-slot-requests no']),
+    'Then start new nodes as a cluster of their own, and run: kvorum shard add <name> <node-url>',
+  ];
+}
+
+function indented(lines: readonly string[]): string[] {
+  return lines.map((line) => `  ${line}`);
+}

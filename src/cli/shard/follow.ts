@@ -1,0 +1,133 @@
+/** Waits for moves of slots, and shows their progress. The cluster carries them out; this only watches. */
+import { constants } from 'node:os';
+import { clearLine, cursorTo } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { SHARDS_PATH } from '../../server/shards/routes.ts';
+import { countOfSlots, type MoveStatus, type ShardsStatus } from '../../server/shards/status.ts';
+import { ask, type Target } from '../cluster.ts';
+import { CommandError } from '../command-error.ts';
+import { note, visible } from '../visible.ts';
+import { moveLine, type Planned, troubleLines } from './text.ts';
+
+const LOOK_EVERY_MS = 200;
+const LOOK_MS_MAX = 10_000;
+/** How long no node may answer. */
+const SILENT_MS_MAX = 60_000;
+/** Between two lines of progress that go to a file or a pipe. */
+const LINE_EVERY_MS = 5000;
+const GO_ON = 'the moves go on: see kvorum shard status, or stop them with kvorum shard cancel';
+
+export type Opened = Planned & Pick<MoveStatus, 'id'>;
+
+export async function shardsOf(target: Target): Promise<ShardsStatus> {
+  return (await ask(target, 'GET', SHARDS_PATH)) as ShardsStatus;
+}
+
+/** Resolves to the moves when all have ended. `onEnd` is called once for each. A signal ends the process. */
+export async function follow(
+  target: Target,
+  opened: readonly Opened[],
+  onEnd: (move: MoveStatus) => void,
+): Promise<MoveStatus[]> {
+  const line = new ProgressLine();
+  const leave = (signal: NodeJS.Signals): void => {
+    line.clear();
+    note(`kvorum: interrupted; ${GO_ON}`);
+    process.exit(128 + constants.signals[signal]);
+  };
+  process.on('SIGINT', leave).on('SIGTERM', leave);
+  const watcher = new Watcher(target);
+  const ended = new Map<string, MoveStatus>();
+  try {
+    while (ended.size < opened.length) {
+      await sleep(LOOK_EVERY_MS);
+      const status = await watcher.look((problem) => line.show(problem));
+      const moves = opened.filter(({ id }) => !ended.has(id)).flatMap((move) => find(move, status) ?? []);
+      for (const move of moves.filter(({ endedAt }) => endedAt > 0)) {
+        ended.set(move.id, move);
+        line.clear();
+        onEnd(move);
+      }
+      const open = moves.filter(({ endedAt }) => endedAt === 0);
+      const shown = open.find(({ phase }) => phase !== 'queued') ?? open[0];
+      const text = shown === undefined ? troubleLines(status.shards)[0] : moveLine(shown);
+      if (text !== undefined && ended.size < opened.length)
+        line.show(`[${ended.size}/${opened.length}] ${text}`);
+    }
+    return opened.flatMap(({ id }) => ended.get(id) ?? []);
+  } finally {
+    line.clear();
+    process.off('SIGINT', leave).off('SIGTERM', leave);
+  }
+}
+
+/** Returns null while the new owner, which knows the move, does not answer. */
+export function find(move: Opened, { shards, moves }: ShardsStatus): MoveStatus | null {
+  const known = moves.find(({ id }) => id === move.id);
+  if (known !== undefined) return known;
+  const owner = shards.find(({ name }) => name === move.to);
+  if (owner?.state === 'unreachable') return null;
+  // A shard remembers only its last moves, and a recovery ends all. The owner of the slots tells the outcome.
+  const isDone = countOfSlots(move.slots, owner?.slots) === 0;
+  return {
+    ...move,
+    phase: isDone ? 'done' : 'failed',
+    note: `${move.to} has no record of the move`,
+    keys: 0,
+    bytes: 0,
+    share: Number(isDone),
+    retries: 0,
+    pauseMs: null,
+    createdAt: 0,
+    startedAt: 0,
+    endedAt: Date.now(),
+  };
+}
+
+/** Asks for the status. When a node fails, asks the other nodes that an earlier status has named. */
+class Watcher {
+  readonly #secret: string | null;
+  #urls: readonly string[];
+
+  constructor({ urls, secret }: Target) {
+    this.#secret = secret;
+    this.#urls = urls;
+  }
+
+  async look(onProblem: (problem: string) => void): Promise<ShardsStatus> {
+    for (const until = performance.now() + SILENT_MS_MAX; ; await sleep(LOOK_EVERY_MS)) {
+      const [url = '', ...others] = this.#urls;
+      try {
+        const status = await shardsOf({ urls: [url], secret: this.#secret, timeoutMs: LOOK_MS_MAX });
+        this.#urls = [...new Set([...this.#urls, ...status.shards.flatMap(({ urls }) => urls)])];
+        return status;
+      } catch (error) {
+        if (!(error instanceof CommandError)) throw error;
+        if (performance.now() > until) throw new CommandError(`${error.message}; ${GO_ON}`);
+        onProblem(`no status from ${url}`);
+        this.#urls = [...others, url];
+      }
+    }
+  }
+}
+
+/** One line of a terminal that is written over; elsewhere a new line now and then. */
+class ProgressLine {
+  #shownAt: number = performance.now();
+
+  show(text: string): void {
+    const { stderr } = process;
+    if (stderr.isTTY) {
+      cursorTo(stderr, 0);
+      stderr.write(visible(text).slice(0, (stderr.columns || 80) - 1));
+      clearLine(stderr, 1);
+    } else if (performance.now() - this.#shownAt >= LINE_EVERY_MS) {
+      this.#shownAt = performance.now();
+      note(text);
+    }
+  }
+
+  clear(): void {
+    if (process.stderr.isTTY) this.show('');
+  }
+}

@@ -1,0 +1,89 @@
+/** Shards and moves as text. */
+import { sizeOf } from '../../server/health/alarms.ts';
+import { countOfSlots, type MoveStatus, type ShardStatus } from '../../server/shards/status.ts';
+import { columns } from '../columns.ts';
+import { say } from '../visible.ts';
+
+const ID_CHARACTERS = 8;
+const RANGES_SHOWN = 6;
+
+/** A move as it is planned or queued. */
+export type Planned = Pick<MoveStatus, 'from' | 'to' | 'slots'> & Partial<Pick<MoveStatus, 'id' | 'bytes'>>;
+
+export function print({ json }: { readonly json?: true }, result: object, lines: readonly string[]): void {
+  say(json === true ? JSON.stringify(result, null, 2) : lines.join('\n'));
+}
+
+export function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+export function shardTable(shards: readonly ShardStatus[]): string[] {
+  const row = (shard: ShardStatus): string[] => {
+    const { name, leader, slotCount, keys, bytes, slots, urls } = shard;
+    const figures = [leader ?? '-', `${slotCount}`, `${keys}`, sizeOf(bytes), briefly(slots)];
+    const known = figures.map((cell) => (shard.state === 'unreachable' ? '-' : cell));
+    return [name, shard.state, ...known, urls.join()];
+  };
+  const head = ['SHARD', 'STATE', 'LEADER', 'SLOTS', 'KEYS', 'SIZE', 'RANGES', 'NODES'];
+  return columns([head, ...shards.map(row)]);
+}
+
+/** Returns what is wrong with a shard; null if nothing is. */
+export function troubleOf(shard: ShardStatus): { readonly message: string; readonly remedy: string } | null {
+  const { name, state, problem, urls } = shard;
+  if (state === 'ok') return null;
+  return {
+    unreachable: {
+      message: `the shard ${name} does not answer: ${problem}`,
+      remedy: `see kvorum status --url ${urls.join()}`,
+    },
+    restored: {
+      message: `the shard ${name} was restored, and serves no key`,
+      remedy: 'run kvorum shard recover with one node of each shard',
+    },
+    removed: {
+      message: `the shard ${name} takes no slots any more`,
+      remedy: `stop its nodes when kvorum shard remove ${name} has succeeded`,
+    },
+  }[state];
+}
+
+export function troubleLines(shards: readonly ShardStatus[]): string[] {
+  const troubles = shards.flatMap((shard) => troubleOf(shard) ?? []);
+  return troubles.map(({ message, remedy }) => `${message}. What to do: ${remedy}`);
+}
+
+export function planTable(moves: readonly Planned[]): string[] {
+  const rows = moves.map(({ id, from, to, slots, bytes }) => [
+    id?.slice(0, ID_CHARACTERS) ?? '-',
+    from,
+    to,
+    `${countOfSlots(slots)}`,
+    bytes === undefined ? '-' : sizeOf(bytes),
+    briefly(slots),
+  ]);
+  return columns([['MOVE', 'FROM', 'TO', 'SLOTS', 'SIZE', 'RANGES'], ...rows]);
+}
+
+export function moveLine(move: MoveStatus): string {
+  const { id, from, to, slots, phase, share, keys, bytes, pauseMs, retries, note } = move;
+  const facts = [
+    phase === 'copying' ? `${phase} ${Math.floor(100 * share)} %` : phase,
+    ...(bytes === 0 || phase === 'failed' || phase === 'cancelled'
+      ? []
+      : [counted(keys, 'key'), sizeOf(bytes)]),
+    ...(pauseMs === null ? [] : [`requests paused for ${pauseMs} ms`]),
+    ...(retries === 0 ? [] : [`attempt ${retries + 1}`]),
+    ...(note === '' ? [] : [note]),
+  ];
+  const what = `${counted(countOfSlots(slots), 'slot')} from ${from} to ${to}`;
+  return `${id.slice(0, ID_CHARACTERS)}  ${what}: ${facts.join(', ')}`;
+}
+
+/** JSON has all ranges. */
+function briefly(slots: string): string {
+  const ranges = slots.split(',');
+  const more = ranges.length - RANGES_SHOWN;
+  return more > 0 ? `${ranges.slice(0, RANGES_SHOWN).join()} and ${more} more` : slots || '-';
+}

@@ -1,0 +1,172 @@
+/** `kvorum shard …`: the routes under `/v1/shards` on the command line. */
+import { ID_PATTERN } from '../../server/cluster/founding.ts';
+import { readFlag, size, wholeNumber } from '../../server/config.ts';
+import { WEIGHTS_MS_MAX } from '../../server/shards/operator.ts';
+import { BYTES_PER_SECOND_MIN, PAUSE_MS_MAX, SHARDS_PATH } from '../../server/shards/routes.ts';
+import { countOfSlots, type MoveStatus, type ShardsStatus } from '../../server/shards/status.ts';
+import { ask, type Target } from '../cluster.ts';
+import { columns } from '../columns.ts';
+import { CommandError } from '../command-error.ts';
+import { readUrl } from '../read-url.ts';
+import { HEALTH } from '../status.ts';
+import { say } from '../visible.ts';
+import type { ShardFlags } from './commands.ts';
+import { follow, type Opened, shardsOf } from './follow.ts';
+import { counted, moveLine, planTable, print, shardTable, troubleLines } from './text.ts';
+
+/** The longest request weighs all keys, and then writes to several shards. */
+const ANSWER_MS_MAX: number = WEIGHTS_MS_MAX + 60_000;
+const BYTES_PER_SECOND_MAX: number = 100 * 2 ** 30;
+const ENDED_MOVES_SHOWN = 5;
+
+interface Recovered {
+  readonly shards: readonly { readonly name: string; readonly slots: string }[];
+  readonly lost: string;
+  readonly outdated: string;
+}
+
+export async function status(target: Target, flags: ShardFlags): Promise<void> {
+  const found = await shardsOf(target);
+  const ended = found.moves.filter(({ endedAt }) => endedAt > 0).slice(-ENDED_MOVES_SHOWN);
+  const open = found.moves.filter(({ endedAt }) => endedAt === 0);
+  const part = (head: readonly string[], lines: readonly string[]): string[] =>
+    lines.length === 0 ? [] : ['', ...head, ...lines];
+  print(flags, found, [
+    ...shardTable(found.shards),
+    ...part(['Last moves:'], ended.map(moveLine)),
+    ...part(['Moving:'], open.map(moveLine)),
+    ...part([], troubleLines(found.shards)),
+  ]);
+  if (flags.check === true && found.shards.some(({ state }) => state !== 'ok'))
+    process.exitCode = HEALTH.error;
+}
+
+export async function add(target: Target, name: string, nodeUrl: string, flags: ShardFlags): Promise<void> {
+  const body = { name: readName(name), url: readUrl('<node-url>', nodeUrl) };
+  const found = await post<ShardsStatus>(target, '', body);
+  const isEmpty = found.shards.find((shard) => shard.name === name)?.slotCount === 0;
+  const next = isEmpty ? '; give it slots with: kvorum shard rebalance' : '';
+  print(flags, found, [`${name} is a shard${next}`, ...shardTable(found.shards)]);
+}
+
+/** Repeating the command after an interruption goes on with the slots that are left. */
+export async function remove(target: Target, name: string, flags: ShardFlags): Promise<void> {
+  const body = { empty: [readName(name)], ...paceOf(flags) };
+  const { shards } = await shardsOf(target);
+  // The cluster refuses to remove the first shard, so its slots must stay.
+  const hasSlots = shards.slice(1).some((shard) => shard.name === name && shard.slotCount > 0);
+  const opened = hasSlots ? (await post<{ moves: Opened[] }>(target, '/rebalance', body)).moves : [];
+  const moves = await carryOut(target, opened, flags);
+  if (moves.some(({ phase }) => phase !== 'done')) {
+    if (flags.json === true) print(flags, { moves }, []);
+    throw new CommandError(`${name} is not removed: it still owns slots; run the command again`);
+  }
+  const found = (await ask(target, 'DELETE', `${SHARDS_PATH}/${name}`)) as ShardsStatus;
+  // A node of the removed shard keeps its list.
+  const left = found.shards.filter((shard) => shard.name !== name);
+  print(flags, { shards: left, moves }, [
+    `${name} is removed; stop its nodes when no client uses their addresses`,
+    ...shardTable(left),
+  ]);
+}
+
+export async function move(target: Target, slots: string, name: string, flags: ShardFlags): Promise<void> {
+  const body = { slots, to: readName(name), ...paceOf(flags) };
+  const { moves } = await post<{ moves: Opened[] }>(target, '/move', body);
+  await finish(target, moves, flags, `${name} owns these slots already`);
+}
+
+export async function rebalance(target: Target, flags: ShardFlags): Promise<void> {
+  const { dryRun = false, empty = [] } = flags;
+  const body = { dryRun, empty: empty.map((name) => readName(name, '--empty')), ...paceOf(flags) };
+  const { moves } = await post<{ moves: Opened[] }>(target, '/rebalance', body);
+  if (dryRun && moves.length > 0)
+    print(flags, { moves }, [...planTable(moves), 'nothing is moved; run the command without --dry-run']);
+  else await finish(target, moves, flags, 'the shards are balanced');
+}
+
+export async function cancel(target: Target, id: string | undefined, flags: ShardFlags): Promise<void> {
+  if (id === '') throw new CommandError('the id is empty; leave it out to cancel all moves');
+  const answer = await post<{ cancelled: number }>(target, '/cancel', id === undefined ? {} : { id });
+  const { cancelled } = answer;
+  const { shards } = await shardsOf(target);
+  const silent = shards.filter(({ state }) => state === 'unreachable').map(({ name }) => name);
+  if (cancelled === 0 && id !== undefined && silent.length === 0)
+    throw new CommandError(`no move that can be cancelled has the id ${id}; see kvorum shard status`);
+  print(flags, answer, [`${counted(cancelled, 'move')} cancelled`]);
+  if (silent.length > 0 && (id === undefined || cancelled === 0))
+    throw new CommandError(
+      `no answer from ${silent.join(', ')}: moves to there are not cancelled; run the command again later`,
+    );
+}
+
+export async function recover(target: Target, nodeUrls: readonly string[], flags: ShardFlags): Promise<void> {
+  const urls = nodeUrls.map((url) => readUrl('<node-url>', url));
+  const accept = flags.yesIAcceptDataLoss === true;
+  const found = await post<Recovered>(target, '/recover', { urls, accept });
+  const { shards, lost, outdated } = found;
+  const rows = shards.map(({ name, slots }) => [name, `${countOfSlots(slots)}`, slots]);
+  print(flags, { ...found, recovered: accept }, [
+    ...columns([['SHARD', 'SLOTS', 'RANGES'], ...rows]),
+    '',
+    lost === ''
+      ? 'Every slot has a shard with its keys.'
+      : `LOST: no shard has the keys of ${counted(countOfSlots(lost), 'slot')}, which begin empty: ${lost}`,
+    ...(outdated === ''
+      ? []
+      : [`OUTDATED: these slots had a later owner, whose writes are lost: ${outdated}`]),
+    'A restored shard lacks the writes after its backup. Shards that are not named here must stay stopped.',
+    ...(accept ? ['The shards are one cluster now.'] : []),
+  ]);
+  if (!accept) throw new CommandError('nothing is changed; to do it, add --yes-i-accept-data-loss');
+}
+
+async function finish(
+  target: Target,
+  opened: readonly Opened[],
+  flags: ShardFlags,
+  whyNone: string,
+): Promise<void> {
+  if (opened.length === 0) return print(flags, { moves: [] }, [`nothing to move: ${whyNone}`]);
+  if (flags.wait === false)
+    return print(flags, { moves: opened }, [...planTable(opened), 'queued; see kvorum shard status']);
+  const moves = await carryOut(target, opened, flags);
+  const done = moves.filter(({ phase }) => phase === 'done');
+  const slots = done.reduce((sum, each) => sum + countOfSlots(each.slots), 0);
+  print(flags, { moves }, [`${counted(slots, 'slot')} moved`]);
+  if (done.length < moves.length)
+    throw new CommandError(
+      `${moves.length - done.length} of ${counted(moves.length, 'move')} failed or got cancelled; those slots stay with their old owners`,
+    );
+}
+
+function carryOut(target: Target, opened: readonly Opened[], { json }: ShardFlags): Promise<MoveStatus[]> {
+  const tell = json === true ? (): void => {} : say;
+  const ended = follow(target, opened, (each) => tell(moveLine(each)));
+  // After `follow` has begun to listen for Ctrl-C.
+  if (opened.length > 0) tell(planTable(opened).join('\n'));
+  return ended;
+}
+
+async function post<Answer>(target: Target, path: string, body: object): Promise<Answer> {
+  return (await ask({ ...target, timeoutMs: ANSWER_MS_MAX }, 'POST', SHARDS_PATH + path, body)) as Answer;
+}
+
+/** A shard is named like a node. Dots alone would vanish from the path of a URL. */
+function readName(text: string, argument = '<name>'): string {
+  if (new RegExp(ID_PATTERN).test(text) && !/^\.+$/.test(text)) return text;
+  throw new CommandError(
+    `${argument}: ${JSON.stringify(text)} is no name of a shard; use 1 to 64 of A-Z a-z 0-9 _ . -`,
+  );
+}
+
+function paceOf({ maxPause, rate }: ShardFlags): object {
+  return {
+    ...(maxPause !== undefined && {
+      maxPauseMs: readFlag('--max-pause', maxPause, wholeNumber(1, PAUSE_MS_MAX)),
+    }),
+    ...(rate !== undefined && {
+      bytesPerSecond: readFlag('--rate', rate, size(BYTES_PER_SECOND_MIN, BYTES_PER_SECOND_MAX)),
+    }),
+  };
+}

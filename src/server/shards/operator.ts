@@ -1,0 +1,286 @@
+/**
+ * What an operator can ask of the shards, at any node. Each step can be repeated after an interruption. All
+ * reject with a {@link ShardError}.
+ */
+import type { ShardChange } from '../../store/commands/shards.ts';
+import { FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
+import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../../store/slots/ranges.ts';
+import { SLOTS } from '../../store/slots/slot.ts';
+import { slotsOf } from '../../store/slots/slot-map.ts';
+import type { Move, ShardRecord } from '../../store/slots/state.ts';
+import type { CrossSlotReport } from './cross-slot.ts';
+import { PAUSE_MS_DEFAULT } from './mover.ts';
+import { viewOf } from './news.ts';
+import { orNull, problemOf, readRound, ShardError } from './node.ts';
+import { type Holding, planMoves, type PlannedMove } from './plan.ts';
+import { askNodeOfShard, type Report } from './questions.ts';
+import { type Recovery, recoveryOf } from './recovery.ts';
+import type { Shards } from './shards.ts';
+
+const REPORT_MS_MAX = 3000;
+/** A walk over all keys of a shard. */
+export const WEIGHTS_MS_MAX = 120_000;
+
+/** A shard's report, or why there is none. */
+export type Standing = { readonly name: string; readonly urls: readonly string[] } & (
+  | { readonly report: Report; readonly problem: null }
+  | { readonly report: null; readonly problem: string }
+);
+
+export interface Pace {
+  readonly pauseMsMax?: number | undefined;
+  readonly bytesPerSecond?: number | undefined;
+}
+
+export interface NodeCheck {
+  readonly shard: string;
+  readonly id: string;
+  readonly report: CrossSlotReport | null;
+}
+
+export class Operator {
+  readonly #shards: Shards;
+
+  constructor(shards: Shards) {
+    this.#shards = shards;
+  }
+
+  async standings(): Promise<Standing[]> {
+    const { node, neighbours } = this.#shards;
+    await orNull(readRound(node));
+    const { own } = this.#shards;
+    const listed = own.state?.shards ?? [
+      { name: own.name, urls: viewOf(node).members.map(({ url }) => url) },
+    ];
+    return Promise.all(
+      listed.map(({ name, urls }) =>
+        neighbours.ask(name, { type: 'report' }, { ms: REPORT_MS_MAX }).then(
+          ({ result: report }) => ({ name, urls, report, problem: null }),
+          (error: unknown) => ({
+            name,
+            urls,
+            report: null,
+            problem: this.#shards.isDoubted ? 'not asked by a restored shard' : problemOf(error),
+          }),
+        ),
+      ),
+    );
+  }
+
+  async check(): Promise<NodeCheck[]> {
+    const { node, neighbours } = this.#shards;
+    const views = [viewOf(node), ...neighbours.all.flatMap(({ view }) => view ?? [])];
+    const self = node.engine.status().id;
+    const nodes = views.flatMap((view) =>
+      view.members.map(async ({ id, url }) => {
+        const [question, asking] = [{ type: 'crossSlot' } as const, { ms: REPORT_MS_MAX }];
+        const isSelf = view === views[0] && id === self;
+        const asked = isSelf
+          ? neighbours.ask(view.name, question)
+          : askNodeOfShard(node, { url, clusterId: null }, question, asking);
+        return { shard: view.name, id, report: (await orNull(asked))?.result ?? null };
+      }),
+    );
+    // Of a shard that has never answered only the URLs are known.
+    const unknown = (this.#shards.own.state?.shards ?? [])
+      .filter(({ name }) => !views.some((view) => view.name === name))
+      .flatMap(({ name, urls }) => urls.map((url) => ({ shard: name, id: url, report: null })));
+    return [...(await Promise.all(nodes)), ...unknown];
+  }
+
+  /** Makes the empty cluster at `url` a shard. */
+  async add(name: string, url: string): Promise<void> {
+    const standings = await this.standings();
+    const report = reportOf(standings, standings[0]?.name ?? '');
+    const added = await this.#reportAt(url);
+    const own = recordOf(report);
+    const known = report.state?.shards ?? [own];
+    const same = known.find((each) => each.name === name || each.clusterId === added.clusterId);
+    if (same !== undefined && (same.name !== name || same.clusterId !== added.clusterId))
+      fail(
+        same.name === name
+          ? `ERR there is a shard ${name} already; choose another name`
+          : `ERR ${url} is a node of the shard ${same.name}; start new nodes as a cluster of their own`,
+      );
+    for (const [each, which] of [
+      [report, 'this cluster'],
+      [added, `the cluster at ${url}`],
+    ] as const) {
+      if (each.clusterVersion < FORMAT_WITH_SHARDS)
+        fail(
+          `ERR ${which} has version ${each.clusterVersion}, and shards need ${FORMAT_WITH_SHARDS}: upgrade all nodes, then run kvorum cluster finalize`,
+        );
+      const record = recordOf(each);
+      for (const at of record.urls)
+        if (/\/\/(?:0\.0\.0\.0|\[::\]):/.test(at))
+          fail(
+            `ERR a node of ${which} is known as ${at}, where no other node reaches it; see kvorum cluster move`,
+          );
+    }
+    if (same === undefined && report.obstacle !== null) fail(`ERR ${report.obstacle}`);
+    if (same === undefined && report.view.map.some(({ owner }) => owner === name) && name !== own.name)
+      fail(`ERR ${name} was the name of a shard before; choose another one`);
+    const record = { ...recordOf(added), name };
+    await this.#changeAt(url, added, { type: 'join', first: own, own: record });
+    await this.#change(own.name, { type: 'add', own, added: record });
+    await this.#spread();
+  }
+
+  /** Strikes a shard without slots off the list. */
+  async remove(name: string): Promise<void> {
+    const standings = await this.standings();
+    const [first] = standings;
+    if (name === first?.name)
+      fail(
+        `ERR ${name} keeps the users and settings, and can't be removed; kvorum shard rebalance --empty ${name} takes its slots away`,
+      );
+    const { clusterId } = reportOf(standings, name);
+    await this.#change(name, { type: 'retire' });
+    await this.#change(first?.name ?? '', { type: 'relist', clusterId, urls: null });
+    await this.#spread();
+  }
+
+  /** Queues moves of the slots, wherever they are, to a shard. */
+  async move(slots: Ranges, to: string, pace: Pace): Promise<Move[]> {
+    const standings = await this.standings();
+    reportOf(standings, to);
+    const holdings = standings.flatMap(holdingOf);
+    const nowhere = without(slots, joined(holdings.flatMap((holding) => holding.slots)));
+    if (nowhere.length > 0)
+      fail(
+        `TRYAGAIN the slots ${rangesText(nowhere)} are being handed over, or their shard does not answer; see kvorum shard status`,
+      );
+    const queued = standings
+      .flatMap(({ report }) => report?.state?.arrivals ?? [])
+      .flatMap(({ move }) => shared(move.slots, slots));
+    if (queued.length > 0)
+      fail(`ERR the slots ${rangesText(joined(queued))} are part of another move; wait for it, or cancel it`);
+    const moves = holdings.map(({ name, slots: owned }) => ({ from: name, to, slots: shared(owned, slots) }));
+    return this.open(
+      moves.filter((move) => move.from !== to && move.slots.length > 0),
+      pace,
+    );
+  }
+
+  /** `emptied`: the shards that are to own nothing. */
+  async plan(emptied: readonly string[]): Promise<PlannedMove[]> {
+    const standings = await this.standings();
+    for (const name of [...emptied, ...standings.map((each) => each.name)]) reportOf(standings, name);
+    if (standings.some(({ report }) => (report?.state?.arrivals.length ?? 0) > 0))
+      fail('ERR slots are moving; wait until kvorum shard status shows no move, or run kvorum shard cancel');
+    const retired = standings.flatMap(({ name, report }) =>
+      report?.state?.isRetired === true ? [name] : [],
+    );
+    if (standings.every(({ name }) => [...emptied, ...retired].includes(name)))
+      fail('ERR one shard at least must keep slots');
+    const weights = await Promise.all(
+      standings.map(({ name }) =>
+        this.#shards.neighbours.ask(name, { type: 'weights' }, { ms: WEIGHTS_MS_MAX }),
+      ),
+    );
+    const bytes = Array.from({ length: SLOTS }, (_, slot) =>
+      weights.reduce((sum, { result }) => sum + (result[slot] ?? 0), 0),
+    );
+    return planMoves(standings.flatMap(holdingOf), bytes, [...emptied, ...retired]);
+  }
+
+  async open(
+    planned: readonly Pick<Move, 'from' | 'to' | 'slots'>[],
+    { pauseMsMax = PAUSE_MS_DEFAULT, bytesPerSecond = 0 }: Pace,
+  ): Promise<Move[]> {
+    const moves = planned.map(({ from, to, slots }) => ({
+      id: this.#shards.node.newId(),
+      from,
+      to,
+      slots,
+      pauseMsMax,
+      bytesPerSecond,
+    }));
+    for (const move of moves) await this.#change(move.to, { type: 'open', move });
+    return moves;
+  }
+
+  /** Cancels the moves that `chosen` picks and that are not handed over yet. Resolves to their number. */
+  async cancel(chosen: (move: Move) => boolean): Promise<number> {
+    let count = 0;
+    // The last one first, or each would begin when the one before it is cancelled.
+    for (const { name, report } of await this.standings())
+      for (const { move } of report?.state?.arrivals.toReversed() ?? [])
+        if (chosen(move)) count += Number(await this.#change(name, { type: 'cancel', id: move.id }));
+    return count;
+  }
+
+  /** Makes one cluster of the shards at these URLs. Without `accepted` it only tells what that would mean. */
+  async recover(urls: readonly string[], accepted: boolean): Promise<Recovery> {
+    const ask = async (): Promise<{ url: string; report: Report }[]> => {
+      const found = await Promise.all(urls.map(async (url) => ({ url, report: await this.#reportAt(url) })));
+      const isFirst = ({ report: { state, view } }: (typeof found)[number]): number =>
+        Number((state?.shards[0] ?? view).name === view.name);
+      return found.sort((one, other) => isFirst(other) - isFirst(one));
+    };
+    const before = await ask();
+    const names = before.map(({ report }) => report.view.name);
+    const twice = names.find((name, at) => names.indexOf(name) !== at);
+    if (twice !== undefined)
+      fail(`ERR two of the URLs lead to a shard ${twice}; give one node of each shard`);
+    if (!accepted) return recoveryOf(before.map(({ report }) => report));
+    // No slot may move between the look at the shards and the new map.
+    for (const { url, report } of before)
+      if (report.state !== null) await this.#changeAt(url, report, { type: 'freeze' });
+    const frozen = await ask();
+    const reports = frozen.map(({ report }) => report);
+    const recovery = recoveryOf(reports);
+    const highest = (of: (report: Report) => number): number => Math.max(...reports.map(of));
+    const all = {
+      shards: reports.map(recordOf),
+      map: recovery.map,
+      commonVersion: highest(({ view }) => view.commonVersion) + 1,
+      time: highest(({ time }) => time),
+      writeNumber: highest(({ writeNumber }) => writeNumber),
+    };
+    for (const { url, report } of frozen)
+      await this.#changeAt(url, report, { type: 'recover', recovered: { ...all, name: report.view.name } });
+    return recovery;
+  }
+
+  async #spread(): Promise<void> {
+    await orNull(readRound(this.#shards.node));
+    const late = await this.#shards.common.spread();
+    if (late.length > 0)
+      fail(
+        `CLUSTERDOWN it is done, but ${late.join(', ')} and the first shard have not reached each other; see kvorum shard status, and that all nodes have the same --cluster-secret`,
+      );
+  }
+
+  async #reportAt(url: string): Promise<Report> {
+    return (await askNodeOfShard(this.#shards.node, { url, clusterId: null }, { type: 'report' })).result;
+  }
+
+  #changeAt(url: string, { clusterId }: Report, change: ShardChange): Promise<unknown> {
+    return askNodeOfShard(this.#shards.node, { url, clusterId }, { type: 'change', change });
+  }
+
+  async #change(name: string, change: ShardChange): Promise<unknown> {
+    return (await this.#shards.neighbours.ask(name, { type: 'change', change })).result;
+  }
+}
+
+function fail(text: string): never {
+  throw new ShardError(text);
+}
+
+function recordOf({ view, clusterId }: Report): ShardRecord {
+  return { name: view.name, clusterId, urls: view.members.map(({ url }) => url) };
+}
+
+function reportOf(standings: readonly Standing[], name: string): Report {
+  const standing = standings.find((each) => each.name === name);
+  if (standing === undefined)
+    fail(`ERR there is no shard ${name}; the shards are ${standings.map((each) => each.name).join(', ')}`);
+  return standing.report ?? fail(`CLUSTERDOWN the shard ${name} does not answer: ${standing.problem}`);
+}
+
+export function holdingOf({ name, report }: Standing): Holding[] {
+  if (report === null) return [];
+  return [{ name, slots: report.state === null ? ALL_SLOTS : slotsOf(report.view.map, name) }];
+}

@@ -1,0 +1,130 @@
+/** The shards and their moves as operators see them: the answer of `GET /v1/shards`. */
+import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
+import { countOf, parseRanges, rangesText, without } from '../../store/slots/ranges.ts';
+import type { Arrival, EndedMove, Move } from '../../store/slots/state.ts';
+import { holdingOf, type Standing } from './operator.ts';
+import type { Report } from './questions.ts';
+
+export interface ShardStatus {
+  readonly name: string;
+  /** `restored`: serves no key until `kvorum shard recover`. */
+  readonly state: 'ok' | 'unreachable' | 'restored' | 'removed';
+  readonly problem: string | null;
+  readonly leader: string | null;
+  readonly urls: readonly string[];
+  readonly slots: string;
+  readonly slotCount: number;
+  readonly keys: number;
+  readonly bytes: number;
+}
+
+export interface MoveStatus extends Pick<Move, 'id' | 'from' | 'to'> {
+  readonly slots: string;
+  readonly phase: 'queued' | 'copying' | 'handing over' | 'ending' | EndedMove['outcome'];
+  /** What it waits for, or why it has failed. */
+  readonly note: string;
+  readonly keys: number;
+  readonly bytes: number;
+  /** How much of the walk over the keys of a database is done, from 0 to 1. */
+  readonly share: number;
+  readonly retries: number;
+  readonly pauseMs: number | null;
+  /** In ms since 1970; 0 for not yet. */
+  readonly createdAt: number;
+  readonly startedAt: number;
+  readonly endedAt: number;
+}
+
+export interface ShardsStatus {
+  readonly shards: readonly ShardStatus[];
+  /** The last that have ended, then those under way and queued. */
+  readonly moves: readonly MoveStatus[];
+  /** Why no shard can be added; null if one can. */
+  readonly obstacle: string | null;
+}
+
+const PHASES = {
+  queued: 'queued',
+  copying: 'copying',
+  closing: 'handing over',
+  accepted: 'ending',
+  dropped: 'ending',
+} as const;
+
+export function statusOf(standings: readonly Standing[]): ShardsStatus {
+  const reports = standings.flatMap(({ report }) => report ?? []);
+  const ended = reports.flatMap(
+    ({ state, view }) => state?.history.filter(({ move }) => move.to === view.name) ?? [],
+  );
+  const open = reports.flatMap(
+    ({ state, waitsFor }) =>
+      state?.arrivals.map((arrival, at) => ofArrival(arrival, at === 0 ? waitsFor : null)) ?? [],
+  );
+  return {
+    shards: standings.map(ofShard),
+    moves: [...ended.sort((one, other) => one.endedAt - other.endedAt).map(ofEnded), ...open],
+    obstacle: standings[0]?.report?.obstacle ?? null,
+  };
+}
+
+/** Returns how many of the slots are not among `others`. Both are texts of a status. */
+export function countOfSlots(slots: string, others = ''): number {
+  return countOf(without(parseRanges(slots) ?? [], parseRanges(others) ?? []));
+}
+
+function ofShard(standing: Standing): ShardStatus {
+  const { name, report, problem } = standing;
+  const slots = holdingOf(standing)[0]?.slots ?? [];
+  return {
+    name,
+    state: report === null ? 'unreachable' : stateOf(report),
+    problem,
+    leader: report?.view.leader ?? null,
+    urls: report?.view.members.map(({ url }) => url) ?? standing.urls,
+    slots: rangesText(slots),
+    slotCount: countOf(slots),
+    keys: report?.keys ?? 0,
+    bytes: report?.bytes ?? 0,
+  };
+}
+
+function stateOf({ state, clusterId }: Report): ShardStatus['state'] {
+  if (state === null || state.shards.length === 1) return 'ok';
+  return state.clusterId === clusterId ? (state.isRetired ? 'removed' : 'ok') : 'restored';
+}
+
+function named({ id, from, to, slots }: Move): Pick<MoveStatus, 'id' | 'from' | 'to' | 'slots'> {
+  return { id, from, to, slots: rangesText(slots) };
+}
+
+export function ofArrival(arrival: Arrival, waitsFor: string | null): MoveStatus {
+  const { move, phase, position, bytes, retries, createdAt, startedAt, ending } = arrival;
+  const keys = arrival.keys.reduce((sum, count) => sum + count, 0);
+  const share = (position.cursor?.bucket ?? SHARD_COUNT) / SHARD_COUNT;
+  const note = waitsFor === null ? (ending?.reason ?? '') : `waits for: ${waitsFor}`;
+  return {
+    ...named(move),
+    phase: PHASES[phase],
+    note,
+    keys,
+    bytes,
+    share,
+    retries,
+    pauseMs: null,
+    createdAt,
+    startedAt,
+    endedAt: 0,
+  };
+}
+
+export function ofEnded({ move, outcome, reason, pauseMs, ...figures }: EndedMove): MoveStatus {
+  const isDone = outcome === 'done';
+  return {
+    ...named(move),
+    phase: outcome,
+    note: reason,
+    share: Number(isDone),
+    pauseMs: isDone ? pauseMs : null,
+    ...figures,
+  };
+}

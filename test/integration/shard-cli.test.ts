@@ -1,0 +1,117 @@
+/** `kvorum shard` from one shard to two and back. Each test goes on where the one before has ended. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { Cluster, MAIN, type NodeProcess, until, urlOf } from './cluster.ts';
+import { RespClient } from './resp-client.ts';
+import { call, send, Sharded } from './sharded.ts';
+
+const SECRET = 'a-secret-of-the-test';
+const KEYS = 400;
+
+let sharded: Sharded;
+let first: NodeProcess;
+let second: NodeProcess;
+
+interface Run {
+  readonly child: ChildProcess;
+  out: string;
+  err: string;
+  code: number | null;
+}
+
+function start(line: string): Run {
+  const args = [MAIN, ...line.split(' '), '--url', urlOf(first)];
+  const child = spawn(process.execPath, args, { env: { ...process.env, KVORUM_CLUSTER_SECRET: SECRET } });
+  const run: Run = { child, out: '', err: '', code: null };
+  child.stdout.on('data', (chunk: Buffer) => (run.out += chunk.toString()));
+  child.stderr.on('data', (chunk: Buffer) => (run.err += chunk.toString()));
+  child.on('close', (code) => (run.code = code ?? -1));
+  return run;
+}
+
+async function ended(run: Run): Promise<Omit<Run, 'child'>> {
+  if (run.code === null) await once(run.child, 'close');
+  return { out: run.out, err: run.err, code: run.code };
+}
+
+const kvorum = (line: string): ReturnType<typeof ended> => ended(start(line));
+const text = (pattern: RegExp): unknown => expect.stringMatching(pattern);
+const slotCounts = async (): Promise<number[]> =>
+  (await sharded.status()).shards.map(({ slotCount }) => slotCount);
+
+beforeAll(async () => {
+  const starting = (): Promise<Cluster> => Cluster.start(1, ['--cluster-secret', SECRET]);
+  const [main, other] = await Promise.all([starting(), starting()]);
+  sharded = new Sharded(main);
+  sharded.shards.set('s2', other);
+  [first, second] = [await main.leader(), await other.leader()];
+  await send(first, ...Array.from({ length: KEYS }, (_, at) => ['SET', `key${at}`, 'x'.repeat(5000)]));
+});
+afterAll(() => sharded.stop());
+
+test('check names cross-slot requests and clients without the map, and the next step', async () => {
+  expect(await kvorum('shard check')).toMatchObject({ code: 0, out: text(/cross-slot-requests no/) });
+  const client = await RespClient.connect({ host: '127.0.0.1', port: first.port });
+  const mget = ['MGET', 'a', 'b'];
+  await client.send([['CLIENT', 'SETINFO', 'LIB-NAME', 'plain'], mget, mget], 10_000);
+  const { code, out } = await kvorum('shard check').finally(() => client.close());
+  expect(code).toBe(1);
+  expect(out).toMatch(/^ +2 +mget +default +plain +127\.0\.0\.1 +\S+ +"a" "b"$/im);
+  expect(out).toMatch(/^ +1 +plain +127\.0\.0\.1$/m);
+});
+
+test.each([
+  ['shard check --cluster-secret another-secret-of-a-test', 3, /secret/],
+  ['shard move 1 main --rate 1kb', 1, /--rate: "1kb" is not a usable size; use 16kb to/],
+  ['shard move 16384 main', 1, /"16384" are no slots/],
+  ['shard remove ..', 1, /"\.\." is no name of a shard/],
+  ['shard cancel abc', 1, /no move that can be cancelled has the id abc/],
+])('%s is refused', async (line, code, message) => {
+  expect(await kvorum(line)).toEqual({ code, out: '', err: text(message) });
+});
+
+test('add makes a shard once cross-slot requests are refused', async () => {
+  const add = `shard add s2 ${urlOf(second)}`;
+  expect(await kvorum(add)).toMatchObject({ code: 1, err: text(/CONFIG SET cross-slot-requests no/) });
+  await sharded.refuseCrossSlot();
+  expect(await kvorum(add)).toMatchObject({ code: 0, out: text(/^s2 +ok +n1 +0 +0 /m) });
+});
+
+test('Ctrl-C leaves a move running, and a move that is cancelled is a failure', async () => {
+  const interrupted = start('shard move 0-7999 s2 --rate 16kb');
+  await until('the first plan', () => interrupted.out.includes('0-7999'));
+  const cancelled = start('shard move 8000-8999 s2');
+  await until('the second plan', () => cancelled.out.includes('8000-8999'));
+  interrupted.child.kill('SIGINT');
+  expect(await ended(interrupted)).toMatchObject({ code: 130, err: text(/the moves go on/) });
+  expect((await kvorum('shard status')).out).toMatch(/Moving:\n\w{8} +8000 slots from main to s2: copying/);
+  expect(await kvorum('shard cancel')).toMatchObject({ code: 0, out: '2 moves cancelled\n' });
+  expect(await ended(cancelled)).toMatchObject({ code: 1, out: text(/to s2: cancelled\n0 slots moved/) });
+  await until('no move', async () => (await sharded.status()).moves.every(({ endedAt }) => endedAt > 0));
+});
+
+test('rebalance moves slots and waits for them, but not in a dry run', async () => {
+  expect(await kvorum('shard rebalance --dry-run')).toMatchObject({ code: 0, out: text(/^- +main +s2 /m) });
+  expect(await slotCounts()).toEqual([16_384, 0]);
+  const { code, out } = await kvorum('shard rebalance --json --max-pause 500');
+  expect([code, JSON.parse(out)]).toMatchObject([0, { moves: [{ from: 'main', to: 's2', phase: 'done' }] }]);
+  expect(Math.min(...(await slotCounts()))).toBeGreaterThan(7000);
+});
+
+test('recover changes nothing without its flag, and remove leaves the first shard its slots', async () => {
+  const before = await slotCounts();
+  expect(await kvorum(`shard recover ${urlOf(first)}`)).toEqual({
+    code: 1,
+    out: text(new RegExp(`LOST: no shard has the keys of ${before[1]} slots`)),
+    err: text(/--yes-i-accept-data-loss/),
+  });
+  expect(await kvorum('shard remove main')).toMatchObject({ code: 1, err: text(/can't be removed/) });
+  expect(await slotCounts()).toEqual(before);
+});
+
+test('remove brings the keys back first', async () => {
+  expect(await kvorum('shard remove s2')).toMatchObject({ code: 0, out: text(/: done, .*\ns2 is removed/) });
+  expect(await slotCounts()).toEqual([16_384]);
+  expect(await call(first, 'DBSIZE')).toBe(KEYS);
+});
