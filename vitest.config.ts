@@ -29,7 +29,7 @@ const config: ViteUserConfig = defineConfig({
           name: 'system',
           include: ['test/system/**/*.test.ts', 'test/upgrade/**/*.test.ts', 'test/http/**/*.test.ts'],
           // Ports of their own, because CI runs these tests beside the others.
-          env: { TEST_PORTS_FROM: '10000' },
+          env: { TEST_PORTS_FROM: process.env['TEST_PORTS_FROM'] ?? '10000' },
           ...IN_PAIRS,
         },
       },

@@ -2,6 +2,9 @@
 import { entriesOf, rdbVersionOf } from '../embedded/export.ts';
 import type { Encoder, Entry } from '../formats/format.ts';
 import { rdbEncoder } from '../formats/rdb/encoder.ts';
+import type { FrozenKey } from '../store/keyspace/view.ts';
+import { flagsOf } from '../store/slots/ranges.ts';
+import { keySlot } from '../store/slots/slot.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 
 /** Making a slice takes a fraction of a millisecond. */
@@ -31,12 +34,19 @@ export function freezeRdb(store: StateMachine, withKeys: boolean): Frozen {
   const view = store.freeze();
   const libraries = [...store.meta.entries('libraries').values()];
   const encoder = rdbEncoder(store.time, withKeys ? rdbVersionOf(store) : null);
-  const slices = rdbSlices(entriesOf(libraries, withKeys ? view : [], store.time), encoder);
+  const slices = rdbSlices(
+    entriesOf(libraries, withKeys ? keysIn(view, flagsOf(store.shard.slots)) : [], store.time),
+    encoder,
+  );
   return {
     next: () => slices.next().value ?? null,
     heldBytes: () => view.heldBytes,
     close: () => view.close(),
   };
+}
+
+function* keysIn(view: Iterable<FrozenKey>, owned: Uint8Array): Generator<FrozenKey, void> {
+  for (const frozen of view) if (owned[keySlot(frozen.key)] === 1) yield frozen;
 }
 
 function* rdbSlices(entries: Iterable<Entry>, encoder: Encoder): Generator<Buffer, undefined, void> {

@@ -33,7 +33,13 @@ export type ErrorName =
   | 'maxClients'
   | 'notInTransaction'
   | 'transactionTooLarge'
-  | 'execAbort';
+  | 'execAbort'
+  | 'shardDown'
+  | 'slotArrives'
+  | 'shardRestored'
+  | 'commonInTransaction'
+  | 'shardsLate'
+  | 'shardsUnflushed';
 
 export const ERRORS: Readonly<Record<ErrorName, ErrorReply>> = {
   moved: {
@@ -132,6 +138,42 @@ export const ERRORS: Readonly<Record<ErrorName, ErrorReply>> = {
     message: 'Transaction discarded because of previous errors.',
     retryable: true,
     hint: 'look at the errors between MULTI and EXEC',
+  },
+  shardDown: {
+    code: 'CLUSTERDOWN',
+    message: 'no leader of the shard {shard} is known',
+    retryable: true,
+    hint: 'retry in a moment; kvorum shard status says what is wrong',
+  },
+  slotArrives: {
+    code: 'TRYAGAIN',
+    message: 'slot {slot} is being handed over to this shard',
+    retryable: true,
+    hint: 'retry in a moment; a handover waits while one of its two shards has no leader',
+  },
+  shardRestored: {
+    code: 'CLUSTERDOWN',
+    message: 'this shard was restored, and its slots may have another owner by now; run kvorum shard recover',
+    retryable: true,
+    hint: 'see docs/shards.md',
+  },
+  commonInTransaction: {
+    code: 'ERR',
+    message: "'{command}' changes all shards; send it outside of a transaction",
+    retryable: true,
+    hint: 'a transaction runs in one shard',
+  },
+  shardsLate: {
+    code: 'UNKNOWN',
+    message: 'outcome: the change is made, but has not reached {shards} yet; it will when they are back',
+    retryable: false,
+    hint: 'until then those shards have the old users, settings and functions',
+  },
+  shardsUnflushed: {
+    code: 'UNKNOWN',
+    message: 'outcome: not all shards have answered, so some keys may be left; send it again',
+    retryable: false,
+    hint: 'kvorum shard status says which shard is down',
   },
 };
 

@@ -6,7 +6,7 @@
  * for.
  */
 import { availableParallelism } from 'node:os';
-import { randomInt } from 'node:crypto';
+import { randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
 import type { Logger } from 'pino';
@@ -60,13 +60,18 @@ import { DEAD_CHECK_MS, DeadMembers } from './cluster/dead-members.ts';
 import { addDoctorRoute } from './http/doctor-route.ts';
 import { WebConsole } from './console/console.ts';
 import { Metrics } from './metrics/metrics.ts';
+import { downShards } from './health/other-shards.ts';
 import { Notes } from './health/notes.ts';
 import { clientsMax, httpConnectionsMax, openFilesMax } from './clients/open-files.ts';
 import { turnPagesAway } from './http/browser-guard.ts';
 import { COMPARE_BYTES_MAX, COMPARE_QUESTION } from './engine/replica-check.ts';
+import type { ShardSources } from './engine/status-view.ts';
 import { restoreStore } from './engine/snapshotter.ts';
 import { findRival } from './cluster/rival.ts';
 import { sharedSettings } from './health/shared-settings.ts';
+import { addShardRoutes } from './shards/routes.ts';
+import { Sender } from './shards/send.ts';
+import { Shards } from './shards/shards.ts';
 import { catalogue } from './commands/table.ts';
 import { Users } from './access/users.ts';
 import { addGate } from './http/gate.ts';
@@ -161,6 +166,8 @@ class Server {
   #notes: Notes | null = null;
   #driver: Driver | null = null;
   #forwarder: Forwarder | null = null;
+  #sender: Sender | null = null;
+  #shards: Shards | null = null;
   #port: ClientPort | null = null;
   /** Whether another cluster is being asked if it misses this node. */
   #asksRival = false;
@@ -219,6 +226,7 @@ class Server {
       store,
       founds: notes.beginsAt === FORMAT_MAX,
       notes,
+      downShards: () => downShards(this.#shards?.neighbours.all ?? []),
     });
     this.#users.attach(driver);
     api.attach(driver, store, wal.identity.clusterId);
@@ -229,7 +237,20 @@ class Server {
       ask: (to, question, signal) => transport.ask(to, FORWARD_QUESTION, question, signal),
     });
     this.#forwarder = forwarder;
-    const address = await this.#listenToClients(driver, forwarder);
+    this.#sender = new Sender(this.#guard);
+    const shards = (this.#shards = new Shards({
+      engine: driver,
+      store,
+      forwarder,
+      users: this.#users,
+      clusterId: wal.identity.clusterId,
+      clock: systemClock,
+      logger: this.#logger,
+      newId: () => randomBytes(20).toString('hex'),
+      send: this.#sender.send,
+      onFatal: this.#onFatal,
+    }));
+    const address = await this.#listenToClients(driver, forwarder, shards);
     // Peers are admitted from here on. Nothing may come between this and `connectPeers`, which tells the
     // transport who the peers are.
     this.#driver = driver;
@@ -247,7 +268,7 @@ class Server {
     const dead = new DeadMembers(driver, this.#config, this.#logger);
     this.#endDeadChecks = systemClock.every(DEAD_CHECK_MS, () => void dead.check().catch(this.#onFatal));
     if (beginning === null) this.#announce(driver, incarnation);
-    if (this.#config.resetDefault) this.#resetDefault(forwarder);
+    if (this.#config.resetDefault) this.#resetDefault(forwarder, shards);
     return {
       address,
       httpAddress: this.#httpAddress,
@@ -269,7 +290,10 @@ class Server {
     void announce({ id, url: this.#url(), incarnation }, join, options).catch(this.#onFatal);
   }
 
-  #resetDefault(forwarder: Forwarder): void {
+  #resetDefault(own: Forwarder, shards: Shards): void {
+    const forwarder: Pick<Forwarder, 'submit'> = {
+      submit: (request) => (shards.areSeveral ? shards.router.submit(request, false) : own.submit(request)),
+    };
     const { password } = this.#config;
     const stopped = (): boolean => !this.#http.server.listening;
     const reset = { password, users: this.#users, forwarder, logger: this.#logger, stopped };
@@ -283,6 +307,8 @@ class Server {
       () => clearInterval(this.#idleCollector),
       async () => (await this.#driver?.handOver()) === true && sleep(REDIRECT_MS),
       () => this.#port?.close(),
+      () => this.#shards?.stop(),
+      () => this.#sender?.close(),
       () => this.#forwarder?.stop(),
       () => this.#driver?.stop(),
       () => this.#transport?.close(),
@@ -464,6 +490,13 @@ class Server {
       url: () => this.#url(),
     };
     addMembershipRoutes(this.#http, membership);
+    const shards = (): Shards | null => this.#serving && this.#shards;
+    addShardRoutes(this.#http, {
+      guard: this.#guard,
+      shards,
+      waiting,
+      questionBytesMax: 2 * questionBytesMax(maxRequestBytes),
+    });
     addDoctorRoute(this.#http, membership, this.#config);
     this.#console.addRoutes(this.#http, {
       ...forUsers,
@@ -491,7 +524,7 @@ class Server {
 
   #commandTarget(): CommandTarget | null {
     const [engine, forwarder] = [this.#serving, this.#forwarder];
-    return engine === null || forwarder === null ? null : { engine, forwarder };
+    return engine === null || forwarder === null ? null : { engine, forwarder, shards: this.#shards };
   }
 
   #foundingStage(): ReturnType<AskedNode['stage']> {
@@ -569,7 +602,7 @@ class Server {
     transport: Transport,
     wal: Wal,
     recovered: Recovered,
-    parts: Pick<DriverOptions, 'store' | 'founds' | 'notes'>,
+    parts: Pick<DriverOptions, 'store' | 'founds' | 'notes'> & ShardSources,
   ): Driver {
     const { id, databases, heartbeatMs, snapshotEntries, snapshotBytes, compareEveryMs, fsync } =
       this.#config;
@@ -605,7 +638,7 @@ class Server {
     );
   }
 
-  async #listenToClients(engine: Driver, forwarder: Forwarder): Promise<HostPort> {
+  async #listenToClients(engine: Driver, forwarder: Forwarder, shards: Shards): Promise<HostPort> {
     const { host, port, maxRequestBytes, followerReads, proxy, unknownOutcome, announce } = this.#config;
     const maxClients = clientsMax(this.#config.maxClients, this.#filesMax);
     if (maxClients < this.#config.maxClients)
@@ -630,6 +663,7 @@ class Server {
       maxRequestBytes,
       followerReads,
       forwarder,
+      shards,
       copies: () => this.#backups.copies,
       proxy,
       unknownOutcome,

@@ -43,6 +43,8 @@ export interface NodeStatus {
   readonly id: NodeId;
   readonly clusterId: string;
   readonly group: string;
+  /** The name of the node's shard; missing while there is only one. */
+  readonly shard?: string;
   /**
    * `joining`: the node's log does not name the members yet. `removed`: by the node's log, or by what a peer
    * says. `rival`: the node leaves its clients to another cluster.

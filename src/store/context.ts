@@ -92,6 +92,7 @@ export class StoreContext implements Context {
   setMeta(table: MetaTable, key: string, value: string | null): void {
     if (value === null) this.meta.delete(table, key);
     else this.meta.set(table, key, value);
+    this.databases.shard.metaChanged(table, key, value === null);
     this.databases.listener?.metaChanged(table, key);
   }
 

@@ -9,8 +9,10 @@ export const FORMAT_WITH_PUTS = 4;
 export const FORMAT_WITH_USERS = 5;
 /** Numbered databases, JSON documents, and the commands and options that came after Redis 7.0. */
 export const FORMAT_WITH_DATABASES = 6;
+/** Slots, their moves and the common tables of several shards. */
+export const FORMAT_WITH_SHARDS = 7;
 /** Newest format that this release reads. */
-export const FORMAT_MAX: number = FORMAT_WITH_DATABASES;
+export const FORMAT_MAX: number = FORMAT_WITH_SHARDS;
 
 /** Whether commands know their options from after Redis 7.0: see `DataCommand.newOption`. */
 export function hasNewOptions({ format }: { readonly format: number }): boolean {

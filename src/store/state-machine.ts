@@ -45,6 +45,9 @@ import { prefetch, PREFETCHED_MAX } from './keyspace/prefetch.ts';
 import { PLAIN } from './keyspace/usage.ts';
 import type { Value } from './types/value.ts';
 import { databaseAfter, withOneDatabase } from './commands/databases.ts';
+import type { ChunkReader } from './slots/chunk-reader.ts';
+import type { Shard } from './slots/shard.ts';
+import type { Departure, Position } from './slots/state.ts';
 import { type DatabaseKey, Databases, type Layout } from './keyspace/databases.ts';
 
 /**
@@ -146,6 +149,11 @@ export class StateMachine {
     return this.#databases;
   }
 
+  /** For reading. */
+  get shard(): Shard {
+    return this.#databases.shard;
+  }
+
   /** Number of keys in all databases, including expired keys that no entry has removed yet. */
   get size(): number {
     return this.#databases.size;
@@ -217,6 +225,12 @@ export class StateMachine {
     this.#appliedIndex = this.#entry;
     this.#databases.waiting = this.#waiting = null;
     this.#entry = 0;
+    const { state } = this.shard;
+    if (state !== null) {
+      state.hasForgotten ||= this.#once.hasEvicted;
+      this.#time = Math.max(this.#time, state.time);
+    }
+    this.#once.hasEvicted = false;
   }
 
   /** Runs a command inside the entry. */
@@ -301,7 +315,7 @@ export class StateMachine {
     reply: ReplyWriter,
     run: (reply: ReplyWriter) => void,
   ): boolean {
-    const verdict = this.#once.judge(once, this.#writes.format);
+    const verdict = this.#once.judge(once, this.#writes.format, this.shard.state !== null);
     switch (verdict.kind) {
       case 'refuse':
         reply.error(verdict.error);
@@ -320,6 +334,9 @@ export class StateMachine {
         const refused = this.#written === written && this.#refusals !== refusals;
         if (refused && this.#writes.format >= FORMAT_WITH_USERS) return false;
         this.#once.record(once, encoder.overflowed ? null : encoder.view().toString('latin1'));
+        if (this.shard.isMoving && once.kind === 'key') this.shard.note('name', once.key);
+        else if (this.shard.isMoving && once.kind === 'session')
+          this.shard.note('session', String(once.session));
         return false;
       }
     }
@@ -357,7 +374,8 @@ export class StateMachine {
     const keyspace = this.#databases.at(database);
     for (const key of keys) {
       this.#databases.writeNumber++;
-      if (keyspace.delete(key)) keyspace.notify('e', 'evicted', key);
+      // The key may have left and come back since it was chosen.
+      if (!this.shard.hides(key) && keyspace.delete(key)) keyspace.notify('e', 'evicted', key);
     }
   }
 
@@ -573,7 +591,7 @@ export class StateMachine {
     for (let left = count; left > 0; left--) {
       const keyspace = this.#databases.pick(from === 'all' ? 'size' : from, random());
       const entry = keyspace.sample(from, random);
-      if (entry === undefined) continue;
+      if (entry === undefined || this.shard.hides(entry.key)) continue;
       found.push({
         database: keyspace.database,
         key: entry.key,
@@ -584,6 +602,16 @@ export class StateMachine {
       });
     }
     return found;
+  }
+
+  /** Returns the next chunk of the slots that leave. Only between entries. */
+  readChunk(reader: ChunkReader, departure: Departure, position: Position): string {
+    invariant(this.#entry === 0, `a chunk is read inside entry ${this.#entry}`);
+    return reader.read(
+      { databases: this.#databases, once: this.#once, meta: this.#meta, time: this.#time },
+      departure,
+      position,
+    );
   }
 
   // --- Snapshots -------------------------------------------------------------------------------------------
@@ -616,11 +644,11 @@ export class StateMachine {
 
   /**
    * Drops all keys before a snapshot replaces them, because the heap may have no room for both. Settings,
-   * scripts and users stay until then. Meanwhile the store's contents must not be reported to anybody.
+   * scripts, users and slots stay until then. Meanwhile the store's contents must not be reported to anybody.
    */
   emptyForRestore(): void {
     this.#isEmptied = true;
-    this.#replaceDatabases(new Databases(this.#databases.layout));
+    this.#replaceDatabases(new Databases(this.#databases.layout, this.shard));
   }
 
   /** Whether the keys of a snapshot are still missing: see {@link emptyForRestore}. */

@@ -77,7 +77,7 @@ export class AskConnection {
   }
 }
 
-function failedToConnect(error: unknown): boolean {
+export function failedToConnect(error: unknown): boolean {
   if (error instanceof AggregateError) return error.errors.every(failedToConnect);
   if (error instanceof HandshakeError) return true;
   if (!(error instanceof Error)) return false;

@@ -141,7 +141,7 @@ async function staysOut(cluster: Cluster, before: ReleaseBefore): Promise<void> 
   const code = await cluster.ended(node);
   const log = cluster.logOf(node);
   node.process = null;
-  if (code === 0 || !/format 6 is none of those that this release reads/.test(log))
+  if (code === 0 || !/format 7 is none of those that this release reads/.test(log))
     throw new Error(`the release before ended with ${code} on a newer directory:\n${log.slice(-3000)}`);
 }
 

@@ -17,6 +17,7 @@ import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
 import { conditionCalls, ifCommand, readOfCondition } from '../../store/commands/conditions.ts';
 import { FOR_USER, needsUser } from '../../store/commands/on-behalf.ts';
 import { refusedCommand } from '../../store/commands/pure.ts';
+import { keyCommand, slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
 import { refusedCall, watchCommand } from '../commands/transaction.ts';
 import type { Request } from '../engine/request.ts';
@@ -30,12 +31,14 @@ export interface Asker {
   follow?(command: DataCommand): DataCommand;
 }
 
-/** Commands whose rights were checked before: they are on their way to another leader. */
+/** Commands whose rights were checked before: they are on their way to another node. */
 const DECIDED: ReadonlySet<string> = new Set([
   refusedCommand.name,
   selectedCommand.name,
   FOR_USER.writing,
   FOR_USER.reading,
+  slotsCommand.name,
+  keyCommand.name,
 ]);
 
 /**

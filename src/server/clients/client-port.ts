@@ -27,6 +27,9 @@ import { pollReplicas } from './replica-wait.ts';
 import { TABLE_SETTING, Tracking } from '../pubsub/tracking.ts';
 import type { Users } from '../access/users.ts';
 import type { ClientAddress } from '../../transport/identity.ts';
+import type { Message } from '../shards/questions.ts';
+import type { ShardClients, Shards } from '../shards/shards.ts';
+import { leaveMovedSlots, shardRedirection } from './slots.ts';
 import { portFor } from '../status.ts';
 import { WriteThreads } from '../sockets/write-threads.ts';
 import { Acceptor } from '../tls/acceptor.ts';
@@ -72,6 +75,7 @@ export interface ClientPortOptions {
   readonly followerReads: boolean;
   /** See {@link PortContext.forwarder}. */
   readonly forwarder: PortContext['forwarder'];
+  readonly shards?: Shards;
   /** See {@link PortContext.copies}. */
   readonly copies?: PortContext['copies'];
   /** See {@link PortContext.proxy}. */
@@ -83,10 +87,11 @@ export interface ClientPortOptions {
   readonly onShutDown?: () => void;
 }
 
-export class ClientPort implements ConnectionOwner {
+export class ClientPort implements ConnectionOwner, ShardClients {
   readonly engine: Engine;
   readonly proxy: PortContext['proxy'];
   readonly forwarder: PortContext['forwarder'];
+  readonly shards: Shards | null;
   readonly copies: PortContext['copies'];
   readonly subscriptions: Subscriptions = new Subscriptions();
   readonly tracking: Tracking;
@@ -142,6 +147,8 @@ export class ClientPort implements ConnectionOwner {
     this.aclLog = new AclLog(() => engine.setting(ACL_LOG_SETTING));
     this.proxy = options.proxy;
     this.forwarder = options.forwarder;
+    this.shards = options.shards ?? null;
+    if (this.shards !== null) this.shards.clients = this;
     this.tracking = new Tracking(engine.events, this.connections);
     this.#listenToStore();
     this.#nodeId = engine.status().id;
@@ -313,14 +320,34 @@ export class ClientPort implements ConnectionOwner {
   }
 
   redirection(slot: number, connection: Connection): string {
+    const elsewhere = shardRedirection(connection, slot);
+    if (elsewhere !== null) return elsewhere;
     const leader = this.engine.leaderAddress();
     const fitting =
       connection.secure && leader !== null ? { ...leader, port: portFor(connection, leader) } : leader;
     return redirection(slot, fitting, this.#nodeId) ?? this.clusterDown();
   }
 
-  clusterDown(): string {
-    return clusterDown(this.engine.status().state);
+  clusterDown(slot?: number): string {
+    return this.shards?.downText(slot) ?? clusterDown(this.engine.status().state);
+  }
+
+  slotsChanged(): void {
+    for (const connection of this.connections.values()) {
+      leaveMovedSlots(connection);
+      if (connection.heldUntil !== 0) this.touch(connection);
+    }
+  }
+
+  deliver(messages: readonly Message[] | null): void {
+    if (messages === null) this.#endListening();
+    else for (const message of messages) this.subscriptions.message(...message);
+  }
+
+  redirected(): Connection[] {
+    const usesKeys = ({ lastCommand }: Connection): boolean =>
+      ['data', 'transaction'].includes(this.commands.get(lastCommand)?.kind ?? '');
+    return this.proxy ? [] : [...this.connections.values()].filter(usesKeys);
   }
 
   warn(connection: Connection, what: string): void {

@@ -14,6 +14,7 @@
  * | in which order do requests leave, and replies come? | `pipeline.ts` |
  * | who is the client, and what may it do? | `identity.ts` |
  * | MULTI, EXEC, WATCH | `multi.ts`, `transaction.ts`, `mixed-transaction.ts` |
+ * | which shard has the keys? | `slots.ts` |
  * | SELECT | `select.ts` |
  * | BLPOP and others that wait for a key | `key-wait.ts` |
  * | WAIT | `replica-wait.ts` |
@@ -67,10 +68,10 @@ export interface ConnectionOwner extends PortContext {
   readonly starting: boolean;
   /** Which requests a pause holds back. */
   readonly paused: 'all' | 'writes' | null;
-  /** Returns the error that tells a client where to send a request for `slot`. For nodes that do not lead. */
+  /** Returns the error that tells a client where to send a request for `slot`. */
   redirection(slot: number, connection: Connection): string;
-  /** Returns the error for a cluster without a known leader. */
-  clusterDown(): string;
+  /** Returns the error for a cluster, or the shard of the slot, without a known leader. */
+  clusterDown(slot?: number): string;
   /** Logs something that no client should do. */
   warn(connection: Connection, what: string): void;
 }
@@ -101,6 +102,8 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   /** Whether the port calls this connection at the end of this turn. */
   touched = false;
   countedBytes = 0;
+  /** Until when the next request waits for its slot to arrive; 0 if none does. */
+  heldUntil = 0;
 
   readonly writer: RespWriter;
   readonly backPressure: BackPressure;
@@ -432,7 +435,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
 
   get sharedBytes(): number {
     // Replies that the leader has sent are held for this client alone.
-    return this.pipeline.lane === 'forward' ? 0 : this.writer.sharedBytes;
+    return this.pipeline.lane === 'forward' || this.pipeline.lane === 'route' ? 0 : this.writer.sharedBytes;
   }
 
   get progress(): number {

@@ -5,12 +5,14 @@
 import { type DataCommand, keysOf } from '../../store/command.ts';
 import { mayWait } from '../../store/commands/one-key.ts';
 import type { Command, LocalCommand, PureCommand } from '../commands/context.ts';
-import { keySlot } from '../commands/slot.ts';
+import { keySlot } from '../../store/slots/slot.ts';
 import { resolve, takesNumber, writeNamed } from '../commands/table.ts';
 import { ERRORS, errorText, loading } from '../errors.ts';
 import type { Connection } from './connection.ts';
 import { worksEarly } from './early.ts';
 import { abort, fail, queue, queueForNode, runTransactionCommand } from './multi.ts';
+import { awaitsSlot, channelRefusal, crossesSlots } from './slots.ts';
+import { CROSS_SLOT, hasOneKey } from '../../store/slots/keys.ts';
 import { select } from './select.ts';
 
 /** Commands that a RESP2 client may send while it listens. */
@@ -35,6 +37,10 @@ export function dispatch(connection: Connection, args: readonly string[]): void 
     if (connection.inputEnded) connection.quit();
     return;
   }
+  if (awaitsSlot(connection, command, args)) {
+    connection.backPressure.postponed = args;
+    return;
+  }
   switch (command.kind) {
     case 'data':
       return data(connection, command, args);
@@ -56,7 +62,9 @@ export function staysPostponed(connection: Connection, args: readonly string[]):
   const command = resolve(args);
   return (
     typeof command !== 'string' &&
-    (awaitsStart(connection, command, args) || isPaused(connection, command, args))
+    (awaitsStart(connection, command, args) ||
+      isPaused(connection, command, args) ||
+      awaitsSlot(connection, command, args))
   );
 }
 
@@ -155,6 +163,8 @@ function data(connection: Connection, named: DataCommand, args: readonly string[
     if (command.flags.includes('no_multi')) return rejectQueued(connection, command);
     if (write) transaction.noteWrite();
   }
+  if (!hasOneKey(command) && crossesSlots(connection, command, args))
+    return reject(connection, command, CROSS_SLOT);
   if (!pipeline.takes(command, args, write))
     return reject(connection, command, port.redirection(keySlot(keysOf(command, args)[0] ?? ''), connection));
   connection.show(command, args);
@@ -188,6 +198,8 @@ function pure(connection: Connection, command: PureCommand, args: readonly strin
 function local(connection: Connection, command: LocalCommand, args: readonly string[]): void {
   const queued = connection.transaction.open && command.name !== 'quit' && command.name !== 'reset';
   if (queued && command.alone === true) return rejectQueued(connection, command);
+  const elsewhere = command.name === 'ssubscribe' ? channelRefusal(connection, args.slice(1)) : null;
+  if (elsewhere !== null) return reject(connection, command, elsewhere);
   connection.show(command, args);
   if (queued) return queueForNode(connection, command, args);
   const run = (): void => connection.runLocal(command, args);

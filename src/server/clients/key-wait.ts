@@ -9,6 +9,7 @@ import type { Ending, Waiter } from '../engine/blocked-clients.ts';
 import type { Request, Waits } from '../engine/request.ts';
 import { busy } from '../errors.ts';
 import { NOTHING } from './back-pressure.ts';
+import { wayToWait } from './slots.ts';
 import type { Connection } from './connection.ts';
 
 export class KeyWait {
@@ -76,6 +77,7 @@ export class KeyWait {
       submit,
       seen,
       anyLeader,
+      elsewhere: (key) => wayToWait(client, key),
     });
     if (this.waiter === null) {
       client.reply.error(busy(engine.blocked.bytes));

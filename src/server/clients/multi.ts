@@ -3,11 +3,12 @@ import type { DataCommand } from '../../store/command.ts';
 import { queuedUnwatch } from '../../store/commands/pure.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { LocalCommand, TransactionCommand } from '../commands/context.ts';
-import { keySlot } from '../commands/slot.ts';
+import { keySlot } from '../../store/slots/slot.ts';
 import { keysRead, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { NOTHING } from './back-pressure.ts';
 import type { Connection } from './connection.ts';
+import { slotRefusal } from './slots.ts';
 import { MixedTransaction } from './mixed-transaction.ts';
 import type { NodeCall } from './transaction.ts';
 
@@ -81,10 +82,13 @@ function tooLarge({ port }: Connection): string {
 
 function watch(connection: Connection, keys: readonly string[]): void {
   const { port, transaction, pipeline, backPressure } = connection;
+  const request: Request = { kind: 'watch', client: connection, database: connection.database, keys };
+  const refusal = slotRefusal(connection, 'watch', request);
+  if (refusal !== null) return pipeline.answerError(refusal);
   if (!port.engine.leading && !pipeline.passesOn(false))
     return pipeline.answerError(port.redirection(keySlot(keys[0] ?? ''), connection));
   if (!transaction.canWatch(keys)) return pipeline.answerError(tooLarge(connection));
-  pipeline.add({ kind: 'watch', client: connection, database: connection.database, keys }, false);
+  pipeline.add(request, false);
   // The next request may be the EXEC that needs the answer.
   backPressure.held = NOTHING;
 }
@@ -97,6 +101,8 @@ function exec(connection: Connection): void {
   const once = writes ? writeNumbers.next(identity.user.name) : null;
   const request: Request = { kind: 'transaction', client: connection, database, calls, watches, once };
   if (failed) return pipeline.answerError(errorText(ERRORS.execAbort));
+  const refusal = slotRefusal(connection, 'exec', request);
+  if (refusal !== null) return pipeline.answerError(refusal);
   const [key] = port.engine.leading || pipeline.passesOn(writes) ? [] : keysRead(request);
   if (key !== undefined) pipeline.answerError(port.redirection(keySlot(key), connection));
   else if (nodeCalls.length > 0 || nextDatabase !== database)

@@ -7,7 +7,8 @@
  * - A connection has requests open in one lane at a time. Reads of a chunk that also writes go through the
  *   log lane with the writes. A chunk that begins to write waits for the reads before it.
  *
- * On a node that does not lead but forwards, requests have a third lane, to the leader.
+ * On a node that does not lead but forwards, requests have a third lane, to the leader. With several shards
+ * a fourth one leads to the router.
  *
  * Reads are taken back and run later if their client has much to fetch when their turn comes, or has kept the
  * node busy for a while.
@@ -16,7 +17,9 @@ import { type DataCommand, keysOf } from '../../store/command.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { isWrite, keysRead, type Lane, type Request } from '../engine/request.ts';
 import { LEADER_WAIT_MS } from '../forwarding/follower.ts';
-import { keySlot } from '../commands/slot.ts';
+import { keySlot } from '../../store/slots/slot.ts';
+import { concernsAll } from '../shards/spreads.ts';
+import { isElsewhere } from './slots.ts';
 import { NOTHING, OPEN_BYTES_MAX, OPEN_REQUESTS_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
 import type { Connection } from './connection.ts';
 
@@ -30,7 +33,7 @@ const LEADER_CHECK_MS = 50;
 export class Pipeline {
   /** Requests submitted and not yet answered, and the lane that they are in. */
   open = 0;
-  lane: Lane | 'forward' = 'read';
+  lane: Lane | 'forward' | 'route' = 'read';
   /** Bytes that arrived since the last moment when nothing was open. */
   openBytes = 0;
   /** Which replies are not sent. `this`: the reply to the current request, which is the only open one. */
@@ -149,7 +152,7 @@ export class Pipeline {
       length <= READS_APART && this.#portion === Infinity ? length : partOf(this.#gathered, this.#portion);
     const requests = end === length ? this.#gathered : this.#gathered.slice(0, end);
     const writes = this.#gatheredWrites && (end === length || requests.some(isWrite));
-    const wanted = this.#wantedLane(writes);
+    const wanted = this.#wantedLane(requests, writes);
     if (this.open === 0) this.lane = wanted;
     else if (wanted !== this.lane && (wanted !== 'read' || this.lane !== 'log')) return;
     this.#apart = end < length;
@@ -163,9 +166,10 @@ export class Pipeline {
     const { lane } = this;
     const { port, tracker } = this.#connection;
     for (const request of requests) {
-      if (lane === 'forward') {
+      if (lane === 'forward' || lane === 'route') {
         tracker?.passedOn(request);
-        port.forwarder.submit(request);
+        if (lane === 'route') port.shards?.router.submit(request, port.proxy);
+        else port.forwarder.submit(request);
         continue;
       }
       if (isWrite(request)) {
@@ -176,8 +180,9 @@ export class Pipeline {
     }
   }
 
-  #wantedLane(writes: boolean): Lane | 'forward' {
+  #wantedLane(requests: readonly Request[], writes: boolean): Pipeline['lane'] {
     const { port, readsHere } = this.#connection;
+    if (port.shards?.areSeveral === true && (port.proxy || requests.some(concernsAll))) return 'route';
     if (!port.engine.leading && (writes || (port.proxy && !readsHere))) return 'forward';
     return writes ? 'log' : 'read';
   }
@@ -188,7 +193,9 @@ export class Pipeline {
    * answer there.
    */
   takes(command: DataCommand, args: readonly string[], write: boolean = command.write): boolean {
-    return this.#connection.port.engine.leading || this.passesOn(write) || keysOf(command, args).length === 0;
+    const { port } = this.#connection;
+    if (isElsewhere(port, command, args)) return false;
+    return port.engine.leading || this.passesOn(write) || keysOf(command, args).length === 0;
   }
 
   /** Whether a request over keys is answered here or by the leader, although this node does not lead. */
@@ -206,7 +213,7 @@ export class Pipeline {
       const requests = this.#returned;
       this.#returned = [];
       this.#pastWrites = false;
-      this.lane = 'forward';
+      this.lane = this.#connection.port.shards?.areSeveral === true ? 'route' : 'forward';
       this.#handOn(requests);
       return;
     }
@@ -277,17 +284,16 @@ export class Pipeline {
       return;
     }
     const { port } = this.#connection;
-    const forwarded = this.lane === 'forward';
+    const forwarded = this.lane === 'forward' || this.lane === 'route';
     const [key] = keysRead(request);
     // Without a key there is no redirect, and a node that forwards sends none.
     const goesOn = port.proxy || this.#returned.length > 0 || (key === undefined && request.kind !== 'text');
     if (goesOn && !forwarded) this.#returned.push(request);
     else if (request.kind === 'text') request.write(this.reply);
+    else if (key === undefined) this.reply.error(port.clusterDown());
     else
       this.reply.error(
-        forwarded || key === undefined
-          ? port.clusterDown()
-          : port.redirection(keySlot(key), this.#connection),
+        forwarded ? port.clusterDown(keySlot(key)) : port.redirection(keySlot(key), this.#connection),
       );
   }
 

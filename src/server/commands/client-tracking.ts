@@ -62,6 +62,10 @@ function track(connection: ClientConnection, args: readonly string[], reply: Rep
   const { tracker } = connection;
   switch ((args[2] ?? '').toLowerCase()) {
     case 'on': {
+      if (connection.port.proxy && connection.port.shards?.areSeveral === true)
+        refuse(
+          'ERR a proxy does not learn of changes in other shards; track keys with a cluster client, at nodes without --proxy',
+        );
       const refusal = refusalOf(tracker, wanted);
       if (refusal !== null) refuse(refusal);
       const { redirect, broadcast, optIn, optOut, noLoop, prefixes } = wanted;

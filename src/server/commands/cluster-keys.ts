@@ -1,4 +1,4 @@
-/** Commands that find or count keys by slot. They look at every key: one shard needs no index by slot. */
+/** Commands that find or count keys by slot. They look at every key: there is no index by slot. */
 import type { DataCommand } from '../../store/command.ts';
 import type { Context } from '../../store/context.ts';
 import { NOT_AN_INTEGER, refuse, SYNTAX_ERROR, wrongSubcommand } from '../../store/errors.ts';
@@ -7,7 +7,7 @@ import { NO_KEYS } from '../../store/commands/positions.ts';
 import { commandsOf } from '../../store/commands/rows.ts';
 import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
 import { isExpired } from '../../store/keyspace/keyspace.ts';
-import { keySlot, SLOTS } from './slot.ts';
+import { keySlot, SLOTS } from '../../store/slots/slot.ts';
 import { scanKeys } from '../../store/commands/keys.ts';
 import { OptionReader } from '../../store/commands/option-reader.ts';
 import { parseScanOptions } from '../../store/commands/scan-options.ts';
@@ -96,7 +96,7 @@ export function slotCommandOf(args: readonly string[]): DataCommand | undefined 
   );
 }
 
-function parseSlot(text: string): number {
+export function parseSlot(text: string): number {
   const slot = parseInteger(text) ?? -1;
   return slot < 0 || slot >= SLOTS ? refuse('ERR Invalid or out of range slot') : Number(slot);
 }
@@ -143,7 +143,11 @@ function parseStatistics(args: readonly string[]): { order: number; from: number
   return { order: order ?? -1, from: 0, to: limit ?? SLOTS_SHOWN_BY_DEFAULT };
 }
 
-function slotStatistics({ keyspace, now }: Context, args: readonly string[], reply: ReplyWriter): void {
+function slotStatistics(
+  { keyspace, databases, now }: Context,
+  args: readonly string[],
+  reply: ReplyWriter,
+): void {
   const { order, from, to } = parseStatistics(args);
   const slots = Array.from({ length: SLOTS }, (_, slot) => ({ slot, keys: 0 }));
   for (let shard = 0; shard < SHARD_COUNT; shard++)
@@ -151,8 +155,12 @@ function slotStatistics({ keyspace, now }: Context, args: readonly string[], rep
       const slot = slots[keySlot(entry.key)];
       if (slot !== undefined && !isExpired(entry, now)) slot.keys++;
     }
-  reply.array(to - from);
-  for (const { slot, keys } of slots.sort((a, b) => order * (a.keys - b.keys)).slice(from, to)) {
+  const owned = (order === 0 ? slots.slice(from, to) : slots).filter(({ slot }) =>
+    databases.shard.owns(slot),
+  );
+  const shown = order === 0 ? owned : owned.sort((a, b) => order * (a.keys - b.keys)).slice(from, to);
+  reply.array(shown.length);
+  for (const { slot, keys } of shown) {
     reply.array(2);
     reply.integer(slot);
     reply.map(1);
@@ -162,7 +170,8 @@ function slotStatistics({ keyspace, now }: Context, args: readonly string[], rep
 }
 
 /** Returns at most `max` keys of a slot, the first in order. */
-function keysIn({ keyspace, now }: Context, slot: number, max: number): string[] {
+function keysIn({ keyspace, databases, now }: Context, slot: number, max: number): string[] {
+  if (!databases.shard.owns(slot)) return [];
   const keys: string[] = [];
   for (let shard = 0; shard < SHARD_COUNT; shard++)
     for (const entry of keyspace.table.entriesOf(shard))

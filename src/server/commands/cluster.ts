@@ -1,19 +1,18 @@
 /**
- * CLUSTER: reports one shard that holds all slots, with the leader as its master, in the form that cluster
- * clients expect. The answers come without a leader, too, or clients could not even begin: the node asked
- * then stands in for the master, and answers later commands with CLUSTERDOWN. Only a node that can name no
- * other member sends clients on at once.
+ * CLUSTER: reports the shards in the form that cluster clients expect. The answers come without a leader,
+ * too, or clients could not even begin: the node asked then stands in for the master, and answers later
+ * commands with CLUSTERDOWN. Only a node that can name no other member sends clients on at once.
  */
 import { NOTHING } from '../../store/commands/rows.ts';
 import { refuse } from '../../store/errors.ts';
-import { createHash } from 'node:crypto';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { portOf } from '../config.ts';
-import { type MemberStatus, type NodeStatus, portFor } from '../status.ts';
-import { clusterDown } from '../errors.ts';
-import type { LocalCommand, PortContext, ClientConnection } from './context.ts';
-import { keySlot, SLOTS } from './slot.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
+import { keySlot, SLOTS } from '../../store/slots/slot.ts';
 import { clusterKeyCommands } from './cluster-keys.ts';
+import { countOf, rangesText } from '../../store/slots/ranges.ts';
+import { type Group, groupsOf, mapOf, nodeName, type Reachable } from './cluster-map.ts';
+import { clusterMoveCommands } from './cluster-moves.ts';
 import { container } from './container.ts';
 import { notApplicableClusterSubcommands } from './not-applicable.ts';
 
@@ -43,7 +42,7 @@ export const clusterCommands: readonly LocalCommand[] = [
         early: true,
         arity: 2,
         summary: 'Returns which nodes serve which slots.',
-        differs: 'One shard has all slots; the leader is its master.',
+        differs: 'The leader of a shard is its master.',
         run: slots,
       },
       {
@@ -52,7 +51,7 @@ export const clusterCommands: readonly LocalCommand[] = [
         early: true,
         arity: 2,
         summary: 'Lists the shards with their slots and nodes.',
-        differs: 'One shard has all slots; the leader is its master.',
+        differs: 'The leader of a shard is its master.',
         since: '7.0.0',
         run: shards,
       },
@@ -62,8 +61,8 @@ export const clusterCommands: readonly LocalCommand[] = [
         early: true,
         arity: 2,
         summary: 'Lists the nodes, one per line.',
-        differs: 'One shard has all slots; the leader is its master.',
-        run: (connection, _args, reply) => reply.verbatim('txt', nodes(connection)),
+        differs: 'The leader of a shard is its master.',
+        run: nodes,
       },
       {
         ...shared,
@@ -71,7 +70,7 @@ export const clusterCommands: readonly LocalCommand[] = [
         early: true,
         arity: 2,
         summary: 'Returns the state of the cluster as this node sees it.',
-        run: (connection, _args, reply) => reply.verbatim('txt', info(connection.port)),
+        run: (connection, _args, reply) => reply.verbatim('txt', info(connection)),
       },
       {
         ...shared,
@@ -80,7 +79,7 @@ export const clusterCommands: readonly LocalCommand[] = [
         arity: 2,
         summary: 'Returns the ID of this node.',
         complexity: 'O(1)',
-        run: (connection, _args, reply) => reply.bulk(nodeName(connection.port.engine.status().id)),
+        run: ({ port }, _args, reply) => reply.bulk(nodeName(port.engine.status().id, port.shards?.own.name)),
       },
       {
         ...shared,
@@ -129,12 +128,8 @@ export const clusterCommands: readonly LocalCommand[] = [
         summary: 'Returns 0: nodes do not report failures of others, they elect a leader.',
         differs: 'Always 0.',
         run(connection, args, reply) {
-          const id = args[2] ?? '';
-          const known = reachable(connection, connection.port.engine.status()).some(
-            ({ name }) => name === id,
-          );
-          if (known) reply.integer(0);
-          else reply.error(`ERR Unknown node ${id}`);
+          groupOfNode(connection, args[2] ?? '');
+          reply.integer(0);
         },
       },
       {
@@ -157,58 +152,12 @@ export const clusterCommands: readonly LocalCommand[] = [
         complexity: 'O(1)',
         run: (_session, _args, reply) => reply.ok(),
       },
+      ...clusterMoveCommands,
       ...notApplicableClusterSubcommands,
     ],
     clusterKeyCommands,
   ),
 ];
-
-/** Returns a node id in the form of Redis's: 40 hexadecimal digits. */
-export function nodeName(id: string): string {
-  return createHash('sha1').update(id).digest('hex');
-}
-
-/** A node as clients can reach it. */
-interface Reachable {
-  readonly name: string;
-  readonly host: string;
-  readonly port: number;
-  readonly head: boolean;
-  readonly member: MemberStatus;
-}
-
-/** Returns the nodes whose client address is known, first the one that stands for the leader. */
-function reachable(connection: ClientConnection, status: NodeStatus): Reachable[] {
-  const { engine } = connection.port;
-  const leader = engine.leaderAddress()?.id ?? null;
-  const head = status.members.find(({ id, self }) => (leader === null ? self : id === leader));
-  return status.members
-    .flatMap((member): Reachable[] =>
-      member.client === null
-        ? []
-        : [
-            {
-              ...addressOf(connection, member, member.client),
-              port: portFor(connection, member.client),
-              name: nodeName(member.id),
-              head: member === head,
-              member,
-            },
-          ],
-    )
-    .sort((a, b) => Number(b.head) - Number(a.head));
-}
-
-/** Returns a node's client address. If this node listens on every address, the one the client came by. */
-function addressOf(
-  { localAddress }: ClientConnection,
-  { self }: MemberStatus,
-  client: NonNullable<MemberStatus['client']>,
-): NonNullable<MemberStatus['client']> {
-  if (!self || (client.host !== '0.0.0.0' && client.host !== '::')) return client;
-  const host = localAddress.slice(0, localAddress.lastIndexOf(':'));
-  return { host: host.replace(/^::ffff:/, ''), port: client.port };
-}
 
 /**
  * Leaves out nodes that are down, as Redis does: some clients wait until each node named here answers. A node
@@ -216,106 +165,97 @@ function addressOf(
  * it leaves out, and then have nobody else to ask.
  */
 function slots(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
-  const { engine } = connection.port;
-  const status = engine.status();
-  const cutOff = engine.leaderAddress() === null;
-  const known = reachable(connection, status);
-  if (cutOff && knowsNobody(status, known)) refuse(clusterDown(status.state));
-  const nodes = known.filter(({ head, member }) => cutOff || head || member.connected);
-  reply.array(1);
-  reply.array(2 + nodes.length);
-  reply.integer(0);
-  reply.integer(SLOTS - 1);
-  for (const { name, host, port } of nodes) {
-    reply.array(4);
-    reply.bulk(host);
-    reply.integer(port);
-    reply.bulk(name);
-    reply.map(0);
+  const ranges = mapOf(connection).flatMap((group) => {
+    const nodes = group.nodes.filter(({ head, connected }) => !group.hasLeader || head || connected);
+    return nodes.length === 0 ? [] : group.slots.map(([first, last]) => ({ first, last, nodes }));
+  });
+  reply.array(ranges.length);
+  for (const { first, last, nodes } of ranges.sort((one, other) => one.first - other.first)) {
+    reply.array(2 + nodes.length);
+    reply.integer(first);
+    reply.integer(last);
+    for (const { name, host, port } of nodes) {
+      reply.array(4);
+      reply.bulk(host);
+      reply.integer(port);
+      reply.bulk(name);
+      reply.map(0);
+    }
   }
-}
-
-/** Whether the node knows only itself, though not alone. After an error clients ask the next node. */
-function knowsNobody({ members }: NodeStatus, known: readonly Reachable[]): boolean {
-  return members.length !== 1 && known.every(({ member }) => member.self);
 }
 
 function shards(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
-  const { engine } = connection.port;
-  const status = engine.status();
-  const nodes = reachable(connection, status);
-  if (engine.leaderAddress() === null && knowsNobody(status, nodes)) refuse(clusterDown(status.state));
-  reply.array(1);
-  reply.map(2);
-  reply.bulk('slots');
-  reply.array(2);
-  reply.integer(0);
-  reply.integer(SLOTS - 1);
-  reply.bulk('nodes');
-  reply.array(nodes.length);
-  for (const { name, host, port, head, member } of nodes) {
-    reply.map(connection.secure ? 8 : 7);
-    writeText(reply, 'id', name);
-    writeNumber(reply, 'port', port);
-    // Some clients with TLS read the one field, some the other.
-    if (connection.secure) writeNumber(reply, 'tls-port', port);
-    writeText(reply, 'ip', host);
-    writeText(reply, 'endpoint', host);
-    writeText(reply, 'role', head ? 'master' : 'replica');
-    writeNumber(reply, 'replication-offset', member.self ? status.appliedIndex : (member.match ?? 0));
-    writeText(reply, 'health', member.connected ? 'online' : 'fail');
+  const groups = mapOf(connection);
+  reply.array(groups.length);
+  for (const group of groups) {
+    reply.map(2);
+    reply.bulk('slots');
+    reply.array(2 * group.slots.length);
+    for (const slot of group.slots.flat()) reply.integer(slot);
+    reply.bulk('nodes');
+    reply.array(group.nodes.length);
+    for (const { name, host, port, head, offset, connected } of group.nodes) {
+      reply.map(connection.secure ? 8 : 7);
+      writeText(reply, 'id', name);
+      writeNumber(reply, 'port', port);
+      // Some clients with TLS read the one field, some the other.
+      if (connection.secure) writeNumber(reply, 'tls-port', port);
+      writeText(reply, 'ip', host);
+      writeText(reply, 'endpoint', host);
+      writeText(reply, 'role', head ? 'master' : 'replica');
+      writeNumber(reply, 'replication-offset', offset);
+      writeText(reply, 'health', connected ? 'online' : 'fail');
+    }
   }
+}
+
+function nodes(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
+  connection.port.shards?.crossSlot.askedForMap(connection);
+  reply.verbatim(
+    'txt',
+    groupsOf(connection)
+      .flatMap((group) => group.nodes.map((node) => `${lineOf(group, node)}\n`))
+      .join(''),
+  );
 }
 
 /**
- * Returns a line for each node:
- * `<id> <host:port@peer port> <flags> <master> <ping> <pong> <epoch> <link> <slots>`.
- * There are no pings; the epoch is the term.
+ * Returns `<id> <host:port@peer port> <flags> <master> <ping> <pong> <epoch> <link> <slots>`. There are no
+ * pings; the epoch is the term.
  */
-function nodes(connection: ClientConnection): string {
-  const status = connection.port.engine.status();
-  const all = reachable(connection, status);
-  const head = all.find((node) => node.head);
-  return all
-    .map((node) => {
-      const { member } = node;
-      const peerPort = portOf(member.url);
-      const role = node.head ? 'master' : 'slave';
-      return [
-        node.name,
-        `${node.host}:${node.port}@${peerPort}`,
-        member.self ? `myself,${role}` : member.connected ? role : `${role},fail?`,
-        node.head ? '-' : (head?.name ?? '-'),
-        0,
-        0,
-        status.term,
-        member.connected ? 'connected' : 'disconnected',
-        ...(node.head ? [`0-${SLOTS - 1}`] : []),
-      ].join(' ');
-    })
-    .map((line) => `${line}\n`)
-    .join('');
+function lineOf(group: Group, node: Reachable): string {
+  const role = node.head ? 'master' : 'slave';
+  return [
+    node.name,
+    `${node.host}:${node.port}@${portOf(node.url)}`,
+    node.self ? `myself,${role}` : node.connected ? role : `${role},fail?`,
+    node.head ? '-' : (group.nodes.find(({ head }) => head)?.name ?? '-'),
+    0,
+    0,
+    group.term,
+    node.connected ? 'connected' : 'disconnected',
+    ...(node.head && group.slots.length > 0 ? [rangesText(group.slots, ' ')] : []),
+  ].join(' ');
 }
 
-/** Writes the lines of the nodes that follow the one with the id. Only the leader has followers. */
-function replicas(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
-  const id = args[2] ?? '';
-  const all = reachable(connection, connection.port.engine.status());
-  const node = all.find(({ name }) => name === id);
-  if (node === undefined) reply.error(`ERR Unknown node ${id}`);
-  else if (!node.head) reply.error('ERR The specified node is not a master');
-  else {
-    const lines = nodes(connection).split('\n');
-    const found = lines.filter((line) => line !== '' && !line.startsWith(id));
-    reply.array(found.length);
-    for (const line of found) reply.bulk(line);
-  }
+function groupOfNode(connection: ClientConnection, id: string): Group {
+  return (
+    groupsOf(connection).find((group) => group.nodes.some(({ name }) => name === id)) ??
+    refuse(`ERR Unknown node ${id}`)
+  );
+}
+
+/** Writes the lines of the nodes that follow the one with the id. Only a leader has followers. */
+function replicas(connection: ClientConnection, [, , id = '']: readonly string[], reply: ReplyWriter): void {
+  const group = groupOfNode(connection, id);
+  const followers = group.nodes.filter(({ head }) => !head);
+  if (followers.some(({ name }) => name === id)) refuse('ERR The specified node is not a master');
+  reply.array(followers.length);
+  for (const node of followers) reply.bulk(lineOf(group, node));
 }
 
 function links(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
-  const others = reachable(connection, connection.port.engine.status()).filter(
-    ({ member }) => !member.self && member.connected,
-  );
+  const others = groupsOf(connection)[0].nodes.filter(({ self, connected }) => !self && connected);
   reply.array(others.length);
   for (const { name } of others) {
     reply.map(6);
@@ -328,19 +268,22 @@ function links(connection: ClientConnection, _args: readonly string[], reply: Re
   }
 }
 
-function info({ engine }: PortContext): string {
-  const status = engine.status();
-  const up = engine.leaderAddress() !== null;
+function info(connection: ClientConnection): string {
+  const groups = groupsOf(connection);
+  const { shards } = connection.port;
+  const isUp = ({ name, hasLeader }: Group): boolean =>
+    hasLeader && shards?.isDoubted !== true && typeof shards?.neighbours.get(name)?.problem !== 'string';
+  const served = countOf(groups.filter(isUp).flatMap((group) => group.slots));
   const fields: [string, string | number][] = [
-    ['cluster_state', up ? 'ok' : 'fail'],
+    ['cluster_state', served === SLOTS ? 'ok' : 'fail'],
     ['cluster_slots_assigned', SLOTS],
-    ['cluster_slots_ok', up ? SLOTS : 0],
+    ['cluster_slots_ok', served],
     ['cluster_slots_pfail', 0],
-    ['cluster_slots_fail', up ? 0 : SLOTS],
-    ['cluster_known_nodes', status.members.length],
-    ['cluster_size', 1],
-    ['cluster_current_epoch', status.term],
-    ['cluster_my_epoch', status.term],
+    ['cluster_slots_fail', SLOTS - served],
+    ['cluster_known_nodes', groups.reduce((sum, { size }) => sum + size, 0)],
+    ['cluster_size', groups.filter((group) => group.slots.length > 0).length],
+    ['cluster_current_epoch', Math.max(...groups.map(({ term }) => term))],
+    ['cluster_my_epoch', groups[0].term],
     ['cluster_stats_messages_sent', 0],
     ['cluster_stats_messages_received', 0],
     ['total_cluster_links_buffer_limit_exceeded', 0],

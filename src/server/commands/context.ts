@@ -13,6 +13,7 @@ import type { Engine } from '../engine/engine.ts';
 import type { Request } from '../engine/request.ts';
 import type { Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import type { Tracker, Tracking } from '../pubsub/tracking.ts';
+import type { Shards } from '../shards/shards.ts';
 import type { Users } from '../access/users.ts';
 
 /** The Redis release whose replies the commands have, as clients are told: see `docs/newer-commands.md`. */
@@ -123,6 +124,7 @@ export interface PortContext {
   readonly forwarder: { submit(request: Request): void };
   /** Whether a node that does not lead forwards its requests; otherwise clients are redirected. */
   readonly proxy: boolean;
+  readonly shards: Shards | null;
   /** Returns the source of snapshots for SYNC; `null` if there is none. */
   readonly copies: () => Copies | null;
   readonly commands: CommandTable;

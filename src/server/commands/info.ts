@@ -2,10 +2,11 @@
 import { machine, release, totalmem, type } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { ONE_NODE } from '../../store/commands/rows.ts';
+import { countOf } from '../../store/slots/ranges.ts';
 import type { NodeStatus } from '../status.ts';
 import { type LocalCommand, type PortContext, REDIS_VERSION } from './context.ts';
 import { VERSION } from '../version.ts';
-import { nodeName } from './cluster.ts';
+import { nodeName } from './cluster-map.ts';
 import { localCommands } from './container.ts';
 import { clientBytes, usedMemory } from './memory.ts';
 
@@ -25,7 +26,7 @@ const SECTIONS: ReadonlyMap<string, Section> = new Map([
   ['Commandstats', commandStatistics],
   ['Errorstats', errorStatistics],
   ['Latencystats', latencyStatistics],
-  ['Cluster', () => [['cluster_enabled', 1]]],
+  ['Cluster', cluster],
   ['Raft', raft],
   ['Alarms', alarms],
   ['Keyspace', keyspace],
@@ -219,7 +220,15 @@ function persistence({ engine }: PortContext, status: NodeStatus): Fields {
   ];
 }
 
-function stats({ threads, statistics, engine, subscriptions, tracking, memory }: PortContext): Fields {
+function stats({
+  threads,
+  statistics,
+  engine,
+  subscriptions,
+  tracking,
+  memory,
+  shards,
+}: PortContext): Fields {
   const { hits, misses } = engine.lookups;
   return [
     ['total_connections_received', statistics.connections],
@@ -250,6 +259,7 @@ function stats({ threads, statistics, engine, subscriptions, tracking, memory }:
     ...NONE.stats,
     ['unexpected_error_replies', 0],
     ['total_error_replies', engine.activity.errorCount],
+    ['cross_slot_requests', shards?.crossSlot.total ?? 0],
   ];
 }
 
@@ -345,6 +355,17 @@ function latencyStatistics({ engine }: PortContext): Fields {
     );
     return [[`latency_percentiles_usec_${name}`, shares.join(',')] as const];
   });
+}
+
+function cluster({ shards }: PortContext): Fields {
+  if (shards?.areSeveral !== true) return [['cluster_enabled', 1]];
+  const { name, slots, state } = shards.own;
+  return [
+    ['cluster_enabled', 1],
+    ['cluster_shards', state?.shards.length ?? 1],
+    ['shard_name', name],
+    ['shard_slots', countOf(slots)],
+  ];
 }
 
 function raft(_port: PortContext, status: NodeStatus): Fields {

@@ -15,7 +15,7 @@ interface NotApplicable {
 }
 
 const REPLICATION = 'kvorum replicates only between its own nodes, through its log';
-const SLOTS = 'one shard has all slots, and slots never move';
+const SLOTS = 'slots move whole, with kvorum shard move or CLUSTER MIGRATION';
 
 const COMMANDS: readonly NotApplicable[] = [
   {
@@ -98,7 +98,7 @@ const CLUSTER: Readonly<Record<string, readonly string[]>> = {
     'flushslots',
     'setslot',
   ],
-  [SLOTS]: ['migration', 'migrateslots', 'cancelslotmigrations', 'getslotmigrations', 'syncslots'],
+  [SLOTS]: ['syncslots'],
   'keys are not kept by slot; find them with CLUSTER GETKEYSINSLOT and remove them with DEL': ['flushslot'],
   "nodes join with 'kvorum serve --join' or 'kvorum cluster add'": ['meet'],
   "members are removed with 'kvorum cluster remove'": ['forget'],

@@ -29,6 +29,9 @@
  * For XREADGROUP with CLAIM, time alone can bring entries. A timer of the line checks the applied state, and
  * calls clients only when a pending entry has been idle for long enough.
  *
+ * When a slot leaves, its clients are redirected. Those of a proxy go on waiting, and are called one by one:
+ * see `shards/remote-keys.ts`.
+ *
  * When this node stops leading, it ends the waits that only a leader can serve. A client whose requests are
  * forwarded goes on waiting. Runs that had left have an unknown outcome.
  */
@@ -43,6 +46,7 @@ import { List } from '../../store/types/list.ts';
 import { SortedSet } from '../../store/types/sorted-set.ts';
 import { Stream } from '../../store/types/stream.ts';
 import { typeOf, type Value } from '../../store/types/value.ts';
+import { keySlot } from '../../store/slots/slot.ts';
 import type { Clock } from '../clock.ts';
 import { type Client, type CommandRequest, type Request, tellUnknown, type Waits } from './request.ts';
 import { ERRORS, errorText } from '../errors.ts';
@@ -93,12 +97,16 @@ export interface Waiting {
   readonly database?: number;
   readonly wait: Wait;
   /** Submits further runs. `null`: they run here and at once, on the applied state. */
-  readonly submit: ((request: Request) => void) | null;
+  readonly submit: Submit | null;
   /** The versions of the keys when the command was run, maybe on another node. */
   readonly seen: readonly Watch[];
   /** Whether the client can go on waiting here under any leader. */
   readonly anyLeader?: boolean;
+  /** For a key of another shard: returns the error that ends the wait, or what submits further runs. */
+  readonly elsewhere?: (key: string) => string | Submit;
 }
+
+type Submit = (request: Request) => void;
 
 /** Clients that wait for one type under one key, in the order in which they came. */
 interface Line {
@@ -192,6 +200,16 @@ export class BlockedClients {
     return [...along].sort(([one], [other]) => one.arrival - other.arrival).map(([, request]) => request);
   }
 
+  /** Whether a client waits for the key. */
+  has(key: string, database: number): boolean {
+    return this.#byDatabase.get(database)?.has(key) === true;
+  }
+
+  /** Lets the clients of the key try again soon. */
+  look(key: string, database: number): void {
+    this.#byDatabase.get(database)?.look(key);
+  }
+
   /** Called when an entry is applied. */
   applied(): void {
     for (const lines of this.#byDatabase.values()) lines.applied();
@@ -239,11 +257,15 @@ class Lines {
     this.#setTimer(waiter, wait.timeoutMs);
     // This node may have applied changes that the other node had not when it ran the command.
     for (const { key, version } of seen)
-      if (store.version(key, store.time, this.database) > version) this.look(key);
+      if (store.version(key, store.time, this.database) > version || this.#isElsewhere(key)) this.look(key);
   }
 
   of(key: string): Iterable<Line> {
     return this.#lines.get(key)?.values() ?? [];
+  }
+
+  has(key: string): boolean {
+    return this.#lines.has(key);
   }
 
   lookAtAll(): void {
@@ -339,7 +361,24 @@ class Lines {
     });
   }
 
+  #isElsewhere(key: string): boolean {
+    const { shard } = this.#store;
+    return shard.state !== null && !shard.owns(keySlot(key));
+  }
+
+  /** Nobody here knows what the key holds. The success of a client is the change that calls the next one. */
+  #callElsewhere(key: string): void {
+    for (const line of this.of(key))
+      for (const waiter of line.waiters) {
+        const way = waiter.wayElsewhere?.(key) ?? LEADER_LOST.text;
+        if (typeof way === 'string') waiter.end({ kind: 'error', text: way });
+        else waiter.call(key, way);
+        if (typeof way !== 'string' && line.takes !== 'nothing') break;
+      }
+  }
+
   #callFor(key: string, changes: number): void {
+    if (this.#isElsewhere(key)) return this.#callElsewhere(key);
     const value = this.#store.peek(key, this.database);
     for (const line of this.of(key)) {
       const text = line.takes === 'news' ? whyGone(value, line.group) : null;
@@ -399,6 +438,7 @@ export class Waiter extends StandIn implements Client, Waits {
   readonly claimMs: number;
   readonly bytes: number;
   readonly anyLeader: boolean;
+  readonly wayElsewhere: Waiting['elsewhere'];
   /** Cancels the timeout. */
   cancelTimer: (() => void) | null = null;
   readonly #table: Lines;
@@ -415,10 +455,15 @@ export class Waiter extends StandIn implements Client, Waits {
   #unknown = false;
   #ending: Ending | null = null;
 
-  constructor(table: Lines, { client, command, wait, submit, anyLeader = false }: Waiting, arrival: number) {
+  constructor(
+    table: Lines,
+    { client, command, wait, submit, anyLeader = false, elsewhere }: Waiting,
+    arrival: number,
+  ) {
     super(client);
     this.arrival = arrival;
     this.anyLeader = anyLeader;
+    this.wayElsewhere = elsewhere;
     this.#table = table;
     this.#submit = submit;
     this.command = command;
@@ -434,18 +479,18 @@ export class Waiter extends StandIn implements Client, Waits {
   }
 
   /** Runs the command again, as the key may have something. Returns false if a run is under way already. */
-  call(key: string): boolean {
+  call(key: string, submit: Submit | null = this.#submit): boolean {
     if (this.#state !== 'waiting') {
       (this.#missed ??= new Set()).add(key);
       return false;
     }
-    if (this.#submit === null) {
+    if (submit === null) {
       if (this.#table.readHere(this, key)) this.#done();
       return true;
     }
     this.#state = 'called';
     this.inEntry = undefined;
-    this.#submit(this.#runFor(key, forOneKey(this.retry, key)));
+    submit(this.#runFor(key, forOneKey(this.retry, key)));
     return true;
   }
 

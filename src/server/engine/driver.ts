@@ -178,6 +178,7 @@ export class Driver implements Engine {
       activity: this.activity,
       heap: options.heap,
       databases: options.databases,
+      clusterId: options.clusterId,
       smallest: () => this.#members.smallestHeap.nodes,
       proposer: {
         time: () => this.#fitness.time(),

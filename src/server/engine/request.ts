@@ -7,7 +7,7 @@ import type { Once } from '../../store/replicated/exactly-once.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { noDatabasesAt, outcomeUnknown } from '../errors.ts';
 import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
-import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_WITH_DATABASES, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
 
 /** Memory that a request takes besides the bytes of its arguments. */
 const REQUEST_OVERHEAD_BYTES = 96;
@@ -42,6 +42,10 @@ export interface Client {
    * writes what its peer should do instead. `settled` counts the request like an answered one.
    */
   refused(request: Request): void;
+  /** Called in place of `refused` for a request whose slot belongs to another shard. */
+  elsewhere?(): void;
+  /** Shared by requests that must not overtake each other: behind one for another shard, none is run. */
+  readonly order?: { isCut: boolean };
   /**
    * Called in place of replies: the leader has run none of these requests, because the replies before them
    * were long. They are sent again when the peer has fetched its replies. `settled` counts them like answered
@@ -63,7 +67,7 @@ export function permitted(request: Request): Request {
 }
 
 /** Tells a client that nobody knows whether its write was run. */
-export function tellUnknown(client: Client): void {
+export function tellUnknown(client: Pick<Client, 'reply' | 'unknown'>): void {
   if (client.unknown === undefined) client.reply.error(outcomeUnknown());
   else client.unknown();
 }
@@ -173,7 +177,7 @@ export function unreadable(request: Request, version: number): string | null {
 
 /** Returns the error for an option that needs a newer version of the cluster, in a read as in a write. */
 export function unknownOption(request: Request, version: number): string | null {
-  if (version >= FORMAT_WITH_DATABASES) return null;
+  if (version >= FORMAT_WITH_SHARDS) return null;
   if (request.kind === 'command') return optionTooNew(request, version);
   if (request.kind !== 'transaction') return null;
   return request.calls.reduce<string | null>((error, call) => error ?? optionTooNew(call, version), null);

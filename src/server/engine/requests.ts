@@ -23,7 +23,8 @@
  *
  * The rights of a user are checked when a request runs, for a write when it is proposed (`permission.ts`).
  * Nothing is proposed behind a change of users before the change is applied. A new leader proposes nothing
- * before it has applied everything that was in the log before.
+ * before it has applied everything that was in the log before. The same goes for the slots of a shard: see
+ * `gate.ts`.
  *
  * Keys expire by the time in the log alone, on all nodes alike (`store.time`). A read may find a key whose
  * deadline has passed on this node's clock but not in the log. The read then waits until an entry with the
@@ -71,6 +72,8 @@ import {
 import { busy, diskFull } from '../errors.ts';
 import { Eviction, type Room, unseenWrites } from './eviction.ts';
 import { EntryWaits } from './entry-waits.ts';
+import { ELSEWHERE, judge } from './gate.ts';
+import { changesShard } from '../../store/commands/shards.ts';
 import { Upkeep } from './upkeep.ts';
 
 /** Bytes of requests accepted and not answered. Beyond this, new requests are refused with -BUSY. */
@@ -103,10 +106,12 @@ class Batch {
   waits: EntryWaits | null = null;
   /**
    * Accepts no more requests, and nothing is proposed behind this batch until it is applied. Either its last
-   * request changes a user, so that later requests run by other rights, or only then is the free memory
+   * request changes a user or the shard, so that later requests run by other rules, or only then is the free memory
    * known.
    */
   closed = false;
+  /** Requests that are not run in this shard. True: for their own slot, not for one before them. */
+  away: Map<Request, boolean> | null = null;
   /** How many commands may write far more than they bring. */
   unseen = 0;
   /** Set when the core has refused the batch. The requests are refused when the turn of the batch comes. */
@@ -166,6 +171,7 @@ export class Requests {
   #timeStands = false;
   readonly #eviction: Eviction;
   readonly #databases: number;
+  readonly #clusterId: string;
 
   constructor(options: {
     store: StateMachine;
@@ -179,7 +185,10 @@ export class Requests {
     smallest?: () => readonly string[];
     /** How many databases there are to be while this node leads. */
     databases?: number | undefined;
+    /** The id of this Raft group. */
+    clusterId?: string;
   }) {
+    this.#clusterId = options.clusterId ?? '';
     this.#databases = options.databases ?? 1;
     this.#store = options.store;
     this.#clock = options.clock;
@@ -244,7 +253,7 @@ export class Requests {
     batch.bytes += bytes;
     if (lane === 'log') {
       batch.unseen += unseenWrites(taken);
-      batch.closed = changesUsers(taken) || (batch.unseen > 0 && this.#eviction.mustSee(taken, batch.unseen));
+      batch.closed = changesRules(taken) || (batch.unseen > 0 && this.#eviction.mustSee(taken, batch.unseen));
     }
     this.#pendingBytes += bytes;
     this.#schedule();
@@ -359,7 +368,8 @@ export class Requests {
       if (batch.refused !== null) this.#refuse(batch, batch.refused);
       else {
         this.#answer(batch, (request) => {
-          if (isWrite(request)) tellUnknown(request.client);
+          if (batch.away?.has(request) === true) answerNotRun(request);
+          else if (isWrite(request)) tellUnknown(request.client);
           else answerNotRun(request);
           return true;
         });
@@ -550,21 +560,39 @@ export class Requests {
     const { requests } = batch;
     for (let at = 0; at < requests.length; at++) {
       const request = requests[at];
-      if (request === undefined || !isWrite(request)) continue;
+      if (request === undefined || !isWrite(request) || batch.away?.has(request) === true) continue;
       let allowed = permitted(request);
       if (batch.unseen > 0 && allowed === request && unseenWrites(request) > 0) {
         const refusal = this.#eviction.refusal(request, 0);
         if (refusal !== null) allowed = refusedWith(refusal, request);
       }
-      if (allowed === request) continue;
-      requests[at] = allowed;
-      const difference = sizeOf(allowed) - sizeOf(request);
-      batch.bytes += difference;
-      this.#pendingBytes += difference;
+      if (allowed !== request) this.#replace(batch, at, allowed);
+    }
+  }
+
+  #replace(batch: Batch, at: number, request: Request): void {
+    const difference = sizeOf(request) - sizeOf(batch.requests[at] as Request);
+    batch.requests[at] = request;
+    batch.bytes += difference;
+    this.#pendingBytes += difference;
+  }
+
+  /** Sorts out the requests that this shard must not run. */
+  #passGate(batch: Batch): void {
+    const store = this.#store;
+    if (!store.shard.isStrict(store.meta)) return;
+    for (const [at, request] of batch.requests.entries()) {
+      const { order } = request.client;
+      const verdict = judge(store, this.#clusterId, request);
+      if (verdict === ELSEWHERE || order?.isCut === true) {
+        (batch.away ??= new Map()).set(request, verdict === ELSEWHERE);
+        if (order !== undefined) order.isCut = true;
+      } else if (verdict !== null) this.#replace(batch, at, refusedWith(verdict, request));
     }
   }
 
   #encode(batch: Batch): Uint8Array {
+    this.#passGate(batch);
     this.#lookAgain(batch);
     const time = this.now();
     batch.time = time;
@@ -582,7 +610,7 @@ export class Requests {
       upkeep.evict(this.#eviction.choose(batch.requests.length));
     upkeep.encode(this.#encoder);
     for (const request of batch.requests) {
-      if (!isWrite(request)) continue;
+      if (!isWrite(request) || batch.away?.has(request) === true) continue;
       this.#encoder.select(request.database ?? 0);
       if (request.kind === 'command' && !request.command.write && format < FORMAT_WITH_USERS)
         // Only its number matters.
@@ -685,6 +713,7 @@ export class Requests {
       this.#reads.shift();
       if (batch.refused !== null) this.#refuse(batch, batch.refused);
       else {
+        this.#passGate(batch);
         this.#run(batch, (request) => this.#runRead(request, due ? this.#timeFor(request, now) : now));
       }
     }
@@ -772,6 +801,7 @@ export class Requests {
     this.#answer(batch, (request, at) => {
       if (at % PREFETCHED_MAX === 0)
         prefetch(this.#store.databases.at(request.database ?? 0), batch.requests, at, likelyKey);
+      if (batch.away?.has(request) === true) return turnAway(request, batch.away.get(request) === true);
       if (request.kind === 'transaction') activity.counts(EXEC);
       if (request.kind !== 'command') return run(request);
       if (batch.waits !== null && request.waits?.inEntry !== undefined)
@@ -811,12 +841,17 @@ export class Requests {
   }
 }
 
+function turnAway(request: Request, isElsewhere: boolean): true {
+  if (isElsewhere && request.client.elsewhere !== undefined) request.client.elsewhere();
+  else answerNotRun(request);
+  return true;
+}
+
 function likelyKey(request: Request): string | undefined {
   return request.kind === 'command' ? request.args[1] : undefined;
 }
 
-function changesUsers(request: Request): boolean {
-  return (
-    request.kind === 'command' && request.command.anywhere === true && USER_COMMANDS.has(request.command)
-  );
+function changesRules(request: Request): boolean {
+  if (request.kind !== 'command') return false;
+  return request.command.anywhere === true ? USER_COMMANDS.has(request.command) : changesShard(request);
 }

@@ -11,11 +11,13 @@ import { alarmsOf } from '../health/alarms.ts';
 import type { Fitness } from '../health/fitness.ts';
 import type { LeadershipLog } from '../health/leadership-log.ts';
 import type { Members } from '../health/members.ts';
+import type { DownShard } from '../health/other-shards.ts';
 import { differenceBetween } from '../health/shared-settings.ts';
 import type { ClusterVersion } from '../health/upgrade.ts';
 import type { Alarm, MemberStatus, NodeStatus } from '../status.ts';
 import type { DiskSpace } from './disk-space.ts';
 import type { DriverOptions, Peers } from './driver.ts';
+import { isDoubted } from './gate.ts';
 import type { ReplicaCheck } from './replica-check.ts';
 import type { Requests } from './requests.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -33,9 +35,14 @@ export interface ClusterView
   readonly changing: boolean;
 }
 
+/** What the status needs to know of other shards. */
+export interface ShardSources {
+  readonly downShards?: () => readonly DownShard[];
+}
+
 /** The parts of a node that the status is made from. */
 export interface StatusSources {
-  readonly options: DriverOptions;
+  readonly options: DriverOptions & ShardSources;
   readonly node: Node;
   readonly peers: Pick<Peers, 'connected' | 'problem' | 'cause'>;
   readonly members: Members;
@@ -52,6 +59,8 @@ export class StatusView {
   readonly #alarmLog: AlarmLog;
   /** The members that answer, and since when each has. */
   readonly #answering = new Map<NodeId, number>();
+  /** The other shards that serve no requests, and since when each has not. */
+  #downSince = new Map<string, number>();
 
   constructor(sources: StatusSources) {
     this.#sources = sources;
@@ -86,6 +95,7 @@ export class StatusView {
   logAlarms(): void {
     const status = this.#statusWithoutAlarms();
     this.#noteAnswering(status.members);
+    this.#noteDownShards();
     this.#alarmLog.update(this.#alarms(status));
   }
 
@@ -94,6 +104,12 @@ export class StatusView {
     const before = new Map(this.#answering);
     this.#answering.clear();
     for (const { id, connected } of members) if (connected) this.#answering.set(id, before.get(id) ?? now);
+  }
+
+  #noteDownShards(): void {
+    const { clock, downShards } = this.#sources.options;
+    const since = (name: string): number => this.#downSince.get(name) ?? clock.monotonic();
+    this.#downSince = new Map(downShards?.().map(({ name }) => [name, since(name)]));
   }
 
   #alarms(status: Omit<NodeStatus, 'alarms'>): Alarm[] {
@@ -113,6 +129,11 @@ export class StatusView {
       causeOf: (member) => peers.cause(member),
       agreedUrl: (member) => this.#agreedUrl(member),
       answeringMs: (member) => clock.monotonic() - (this.#answering.get(member) ?? clock.monotonic()),
+      isRestoredShard: isDoubted(store.shard, options.clusterId),
+      downShards: (options.downShards?.() ?? []).map((shard) => ({
+        ...shard,
+        downMs: clock.monotonic() - (this.#downSince.get(shard.name) ?? clock.monotonic()),
+      })),
       memory: {
         usedBytes: store.bytes,
         limitBytes: Number.isFinite(memoryLimit) ? memoryLimit : 0,
@@ -143,10 +164,12 @@ export class StatusView {
     const { id, group, clusterId, store, fsync } = options;
     const { role, term, leader, log, commitIndex, appliedIndex, recovering } = node;
     const members = membersOf(log.configuration);
+    const databases = databasesOf(store);
     return {
       id,
       clusterId,
       group,
+      ...(store.shard.hasOthers && { shard: store.shard.name }),
       state: this.#state(),
       role: role.name,
       term,
@@ -157,9 +180,9 @@ export class StatusView {
       appliedIndex,
       snapshotIndex: log.snapshot?.index ?? 0,
       members: members.map((member) => this.#memberStatus(member)),
-      keys: store.size,
-      keysWithExpiry: store.expiring,
-      databases: databasesOf(store),
+      keys: databases.reduce((sum, { keys }) => sum + keys, 0),
+      keysWithExpiry: databases.reduce((sum, { keysWithExpiry }) => sum + keysWithExpiry, 0),
+      databases,
       fsync,
       recovering,
       fetching: node.fetching !== null || node.restoring !== null,
@@ -222,7 +245,7 @@ export class StatusView {
 }
 
 export function databasesOf(store: StateMachine): NonNullable<NodeStatus['databases']> {
-  return store.databases.all.flatMap(({ database, size, expiring }) =>
-    size === 0 ? [] : [{ database, keys: size, keysWithExpiry: expiring }],
+  return store.databases.all.flatMap(({ database, visible, expiring }) =>
+    visible === 0 ? [] : [{ database, keys: visible, keysWithExpiry: Math.min(visible, expiring) }],
   );
 }

@@ -22,11 +22,13 @@ export class StoreEvents implements StoreNews {
     caughtUp: [],
     changed: [],
     cleared: [],
+    crossedSlots: [],
     event: [],
     message: [],
     metaChanged: [],
     refused: [],
     restored: [],
+    shardChanged: [],
     swapped: [],
   };
 
@@ -80,6 +82,14 @@ export class StoreEvents implements StoreNews {
 
   refused(user: string, reason: DenialReason, object: string): void {
     for (const watcher of this.#watchers.refused) watcher.refused(user, reason, object);
+  }
+
+  shardChanged(): void {
+    for (const watcher of this.#watchers.shardChanged) watcher.shardChanged();
+  }
+
+  crossedSlots(first: string, other: string): void {
+    for (const watcher of this.#watchers.crossedSlots) watcher.crossedSlots(first, other);
   }
 
   restored(): void {

@@ -14,6 +14,7 @@
  * outcome  := 0 reply | 1 reply, kept from the first time | 2 not run | 3 run, reply too long
  *           | 4 watches, +OK | 5 still blocked
  *           | 6 blocked: its keys as watches, timeout in ms:f64, arguments of the next try | 7 unknown
+ *           | 8 not run, as its slot belongs to another shard
  * ```
  */
 import { ByteReader, ByteWriter, FormatError } from '../../store/base/bytes.ts';
@@ -50,6 +51,7 @@ const OUTCOME = {
   waitsAgain: 5,
   waits: 6,
   unknown: 7,
+  elsewhere: 8,
 } as const;
 const BUFFER_BYTES = 16 * 1024;
 
@@ -88,6 +90,8 @@ export type Outcome =
   | { readonly kind: 'reply'; readonly reply: Uint8Array; readonly repeated: boolean }
   /** Certainly not run: the node asked does not lead. */
   | { readonly kind: 'refused' }
+  /** Certainly not run: the slot belongs to another shard. */
+  | { readonly kind: 'elsewhere' }
   /** Run, but the reply is too long to be forwarded. */
   | { readonly kind: 'tooLong' }
   /** Maybe run: the answer is missing, or the node asked does not know either. */
@@ -194,6 +198,7 @@ export function encodeOutcomes(outcomes: readonly Outcome[]): Uint8Array {
         writer.bytes(outcome.reply);
         break;
       case 'refused':
+      case 'elsewhere':
       case 'tooLong':
       case 'unknown':
         writer.byte(OUTCOME[outcome.kind]);
@@ -223,6 +228,8 @@ export function decodeOutcomes(bytes: Uint8Array): Outcome[] {
         return { kind: 'reply', reply: reader.bytes('a reply'), repeated: tag === OUTCOME.repeated };
       case OUTCOME.refused:
         return { kind: 'refused' };
+      case OUTCOME.elsewhere:
+        return { kind: 'elsewhere' };
       case OUTCOME.tooLong:
         return { kind: 'tooLong' };
       case OUTCOME.unknown:

@@ -16,6 +16,8 @@
  * run, are sent again, but never behind a later request of the same client that did run. Those are refused,
  * and the client has to send them again.
  *
+ * A request for another shard is refused at once, and so is all that its client has sent behind it.
+ *
  * A long answer ends early: the reads behind it go back to their clients, which send them again as their
  * peers fetch the replies.
  *
@@ -78,10 +80,9 @@ interface Asked {
 
 export interface ForwarderOptions {
   readonly self: NodeId;
-  readonly engine: Pick<
-    Engine,
-    'leading' | 'successor' | 'leaderAddress' | 'submit' | 'logFormat' | 'appliedIndex'
-  >;
+  readonly engine: Pick<Engine, 'leading' | 'successor' | 'submit' | 'logFormat' | 'appliedIndex'> & {
+    leaderAddress(): { readonly id: NodeId } | null;
+  };
   readonly clock: Clock;
   /** Rejects with an error whose `reached` is false when the node has certainly not begun to run anything. */
   readonly ask: (to: NodeId, question: Uint8Array, signal: AbortSignal) => Promise<Uint8Array>;
@@ -209,17 +210,30 @@ export class Forwarder {
     this.#asked = null;
     this.#giveUp = null;
     const isLong = bytesOf(outcomes) > LONG_ANSWER_BYTES;
-    const again = this.#settle(question, outcomes, isLong);
+    const moved = new Set(
+      travelling.filter((_, at) => outcomes[at]?.kind === 'elsewhere').map(({ client }) => client),
+    );
+    const again = this.#settle(question, outcomes, isLong, moved);
     this.#waiting.unshift(...again);
-    if (again.length > 0 && !isLong) this.#checkLater();
+    if (moved.size > 0) {
+      const behind = this.#waiting.filter(({ request }) => moved.has(request.client));
+      this.#waiting = this.#waiting.filter(({ request }) => !moved.has(request.client));
+      this.#refuse(behind);
+    }
+    if (again.length > 0 && !isLong && moved.size === 0) this.#checkLater();
     else this.#schedule();
   }
 
   /**
    * Answers the requests that have an outcome. Returns the requests to send again. `isLong`: their clients
-   * take these back where they can.
+   * take these back where they can. `moved`: clients with a request for another shard.
    */
-  #settle(question: readonly Waiting[], outcomes: readonly Outcome[], isLong: boolean): Waiting[] {
+  #settle(
+    question: readonly Waiting[],
+    outcomes: readonly Outcome[],
+    isLong: boolean,
+    moved: ReadonlySet<Client>,
+  ): Waiting[] {
     const results = withTexts(question, outcomes);
     const lastRun = new Map<Client, number>();
     results.forEach((outcome, at) => {
@@ -235,7 +249,7 @@ export class Forwarder {
       const { client } = request;
       const outcome = results[at] ?? null;
       const behindAll = outcome?.kind === 'refused' && at > (lastRun.get(client) ?? -1);
-      if (behindAll && waiting.until > now) held.add(client);
+      if (behindAll && waiting.until > now && !moved.has(client)) held.add(client);
       if (held.has(client)) {
         again.push(waiting);
         return;
@@ -415,6 +429,7 @@ function answer(request: Request, outcome: Outcome | null): boolean {
       if (request.kind === 'command') request.waits?.nothingYet(outcome.wait, outcome.seen);
       return false;
     case 'refused':
+    case 'elsewhere':
     case undefined:
       client.refused(request);
   }

@@ -32,17 +32,26 @@ export function questionBytesMax(maxRequestBytes: number): number {
 
 /**
  * Runs the requests of one question, in order. Rejects before any of them runs when the bytes are no
- * requests.
+ * requests. `deletedAt`: when a user was last deleted, in the asker's count: see {@link Sender}.
  */
 export async function runForwarded(
   engine: Pick<Engine, 'leading' | 'submit' | 'activity' | 'now'>,
   question: Uint8Array,
   users: KnownUsers,
+  deletedAt: () => number = () => users.deletedAt,
 ): Promise<Uint8Array> {
   const arrived = decodeRequests(question);
   const { promise, resolve: done } = Promise.withResolvers<void>();
   const { activity } = engine;
-  const answer: Answer = { bytes: 0, last: null, open: arrived.length, activity, done };
+  const answer: Answer = {
+    bytes: 0,
+    last: null,
+    open: arrived.length,
+    order: { isCut: false },
+    activity,
+    deletedAt,
+    done,
+  };
   const clients = arrived.map(({ sender }) => new ForwardedClient(answer, users, sender));
   const requests = clients.flatMap((client, at) => {
     const each = arrived[at];
@@ -53,7 +62,7 @@ export async function runForwarded(
   const lane = lastWrite === -1 ? 'read' : 'log';
   for (const client of clients.slice(lastWrite + 1)) client.behindWrites = true;
   // The asking node may still know a deleted user. It asks again when it has applied the deletion.
-  const isBehind = arrived.some(({ sender }) => sender !== null && sender.appliedIndex < users.deletedAt);
+  const isBehind = arrived.some(({ sender }) => sender !== null && sender.appliedIndex < deletedAt());
   for (const request of requests) {
     if (engine.leading && !isBehind) {
       show(engine, request);
@@ -79,7 +88,7 @@ function show(engine: Pick<Engine, 'activity' | 'now'>, request: Request): void 
   }
 }
 
-type KnownUsers = Pick<Users, 'get' | 'current' | 'deletedAt' | 'open' | 'aclLog'>;
+export type KnownUsers = Pick<Users, 'get' | 'current' | 'deletedAt' | 'open' | 'aclLog'>;
 
 /** State that the requests of one question share. */
 interface Answer {
@@ -89,6 +98,9 @@ interface Answer {
   /** Requests not answered. */
   open: number;
   readonly activity: Pick<Activity, 'passedOn'>;
+  /** Any two requests may be of one client. */
+  readonly order: { isCut: boolean };
+  readonly deletedAt: () => number;
   readonly done: () => void;
 }
 
@@ -104,6 +116,7 @@ class ForwardedClient implements Client, Asker {
   #watches: readonly Watch[] | null = null;
   #repeated = false;
   #refused = false;
+  #elsewhere = false;
   #unknown = false;
   #waits: Extract<Outcome, { kind: 'waits' }> | null = null;
 
@@ -126,7 +139,7 @@ class ForwardedClient implements Client, Asker {
     const sender = this.#sender;
     if (sender === null) return request;
     // A leader that was just elected may learn of the user only now.
-    if (this.#user === undefined && sender.appliedIndex >= this.#users.deletedAt)
+    if (this.#user === undefined && sender.appliedIndex >= this.#answer.deletedAt())
       this.#user = this.#users.get(sender.user);
     const isKnown = !sender.doubtful || this.#users.open;
     return permittedTo(isKnown ? this.#users.current(this.#user) : undefined, request, this);
@@ -153,6 +166,7 @@ class ForwardedClient implements Client, Asker {
     const encoder = this.#encoder;
     if (this.#waits !== null) return this.#waits;
     if (this.#unknown) return { kind: 'unknown' };
+    if (this.#elsewhere) return { kind: 'elsewhere' };
     if (this.#refused || encoder === null) return { kind: 'refused' };
     if (this.#watches !== null) return { kind: 'watches', watches: this.#watches };
     if (encoder.overflowed) return { kind: 'tooLong' };
@@ -174,6 +188,14 @@ class ForwardedClient implements Client, Asker {
 
   refused(): void {
     this.#refused = true;
+  }
+
+  elsewhere(): void {
+    this.#elsewhere = true;
+  }
+
+  get order(): Answer['order'] {
+    return this.#answer.order;
   }
 
   unknown(): void {

@@ -40,6 +40,8 @@ function facts(over: Partial<AlarmFacts> = {}, status: Partial<AlarmFacts['statu
     causeOf: () => null,
     agreedUrl: () => null,
     answeringMs: () => 3_600_000,
+    isRestoredShard: false,
+    downShards: [],
     memory: { usedBytes: 1000, limitBytes: 0, isSet: false, smallest: [], evicts: false },
     ...over,
   };
@@ -226,6 +228,15 @@ test('a wrong clock and a disk that is slower than the others are said', () => {
   expect(said(facts({ slowSyncs: { ownMs: 250, othersMs: 4 } }))).toEqual([
     'disk-slow warning: a sync of the log takes 250 ms here and 4 ms on the other members',
   ]);
+});
+
+test('a restored shard, and other shards that are down for longer than an election', () => {
+  const down = (name: string, downMs: number) => ({ name, problem: 'it has no leader', downMs });
+  expect(said(facts({ downShards: [down('s2', 3000)] }))).toEqual([]);
+  expect(said(facts({ downShards: [down('s2', 3000), down('s3', 9000)] }))).toEqual([
+    'shard-unreachable error: the shard s3 is unreachable for 9 s: it has no leader',
+  ]);
+  expect(remedies(facts({ isRestoredShard: true }))).toContain('kvorum shard recover');
 });
 
 test('each alarm is explained in the documents', () => {

@@ -6,6 +6,7 @@
 import type { NodeId } from '../../raft/types.ts';
 import type { Cause } from '../../transport/identity.ts';
 import type { Alarm, MemberStatus, NodeStatus } from '../status.ts';
+import type { DownShard } from './other-shards.ts';
 import { describeUpgrade } from './upgrade.ts';
 import { VERSION } from '../version.ts';
 
@@ -40,6 +41,10 @@ export interface AlarmFacts {
   readonly agreedUrl: (member: NodeId) => string | null;
   /** Returns for how long a member has been answering, in ms. */
   readonly answeringMs: (member: NodeId) => number;
+  /** Whether this is one of several shards, and its state comes from a backup or a recovery. */
+  readonly isRestoredShard: boolean;
+  /** The other shards that serve no requests, and for how long they have not. */
+  readonly downShards: readonly (DownShard & { readonly downMs: number })[];
   readonly memory: {
     /** Bytes of keys and values. */
     readonly usedBytes: number;
@@ -56,6 +61,8 @@ export interface AlarmFacts {
 
 /** Election timeouts without an answer or a leader that mean trouble. An election or a restart takes less. */
 const PATIENCE_ELECTIONS = 2;
+/** Another shard gets this many times as long: the news of its election has to get here, too. */
+const SHARD_PATIENCE = 2;
 /** A member that acknowledges nothing for this long is behind. A large entry on a slow disk takes less. */
 const BEHIND_MS = 10_000;
 /** Share of the limit from which on memory is nearly full. */
@@ -176,6 +183,29 @@ const RULES: readonly Rule[] = [
     remedyOf: () =>
       'find the member that differs from the others with kvorum status --digest, transfer leadership if it leads, and replace it: kvorum serve ' +
       '--id <new id> --join <url> --replace <its id>, with an empty --data-dir',
+  },
+  {
+    name: 'shard-restored',
+    level: 'error',
+    message: ({ isRestoredShard }) =>
+      isRestoredShard
+        ? 'this shard was restored or recovered, and may have given slots away since: it serves no key'
+        : null,
+    remedy: 'when all shards run, give kvorum shard recover the URL of one node of each (docs/shards.md)',
+  },
+  {
+    name: 'shard-unreachable',
+    level: 'error',
+    message: ({ downShards, ...facts }) =>
+      downShards
+        .filter(({ downMs }) => downMs >= SHARD_PATIENCE * patienceMs(facts))
+        .map(
+          ({ name, problem, downMs }) =>
+            `the shard ${name} is unreachable for ${seconds(downMs)}: ${problem}`,
+        )
+        .join('; ') || null,
+    remedy:
+      'start the nodes of that shard, or repair the network; kvorum shard status names them. After a restore, run kvorum shard recover',
   },
   {
     name: 'memory-nearly-full',

@@ -7,6 +7,7 @@ import type { Refusal } from '../access/acl-log.ts';
 import { TOO_MANY_LOGINS } from '../access/login-queue.ts';
 import { denialText } from '../access/permission.ts';
 import { credentialsOf, type User, type Users } from '../access/users.ts';
+import type { Shards } from '../shards/shards.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { Client } from '../engine/request.ts';
 import { noDatabasesAt, clusterDown } from '../errors.ts';
@@ -37,6 +38,7 @@ export interface CommandTarget {
     | 'versionRises'
     | 'databases'
   >;
+  readonly shards?: Shards | null;
   readonly forwarder: Pick<Forwarder, 'submit'>;
 }
 

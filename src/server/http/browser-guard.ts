@@ -5,12 +5,13 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
+import { SHARDS_PATH } from '../shards/routes.ts';
 import type { FastifyInstance } from 'fastify';
 import { JOIN_PATH } from '../cluster/joining.ts';
 import { CLUSTER_PATH } from '../cluster/membership.ts';
 
 /** Routes on which operators change the membership. */
-const OPERATORS: readonly string[] = [CLUSTER_PATH, JOIN_PATH];
+const OPERATORS: readonly string[] = [CLUSTER_PATH, JOIN_PATH, SHARDS_PATH];
 
 /** Whether the request comes from a page with a domain name, not from localhost or an IP address. */
 export function fromNamedPage(method: string, headers: IncomingHttpHeaders): boolean {

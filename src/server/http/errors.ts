@@ -21,6 +21,7 @@ export const PROBLEM_TYPE = 'application/problem+json';
 const STATUS: Readonly<Record<string, number>> = {
   BUSY: 503,
   CLUSTERDOWN: 503,
+  TRYAGAIN: 503,
   OOM: 507,
   UNKNOWN: 504,
   TOOLONG: 502,

@@ -22,7 +22,7 @@ declare module 'fastify' {
 /** Routes that give strangers their status code and one word. */
 const PROBES: ReadonlySet<string> = new Set(['/livez', '/readyz', '/health']);
 /** Routes that every user may read: they show the state of the cluster, never the data. */
-const STATUS_ROUTES: ReadonlySet<string> = new Set(['/v1/status', '/v1/cluster', '/metrics']);
+const STATUS_ROUTES: ReadonlySet<string> = new Set(['/v1/status', '/v1/cluster', '/v1/shards', '/metrics']);
 
 const FOR_USERS =
   'the credentials are missing or wrong; give the cluster secret (--cluster-secret). For status and metrics a client certificate is enough, or the password of a user in the header Authorization';

@@ -16,6 +16,8 @@ import { refusalOf } from '../access/acl-log.ts';
 import { type Asker, permittedTo } from '../access/permission.ts';
 import type { Command } from '../commands/context.ts';
 import { type Client, isWrite, type Request, unknownToLeader } from '../engine/request.ts';
+import { slotsOf } from '../engine/gate.ts';
+import { CROSS_SLOT } from '../../store/slots/keys.ts';
 import { clusterDown } from '../errors.ts';
 import { addressOf, type Caller, clientOf } from './admission.ts';
 import { HttpError } from './errors.ts';
@@ -101,10 +103,19 @@ class Submission implements Client, Asker {
   }
 
   async run(): Promise<Json> {
-    const { engine } = this.#caller;
+    const { engine, shards } = this.#caller;
     for (let left = VERSION_WAIT_MS; left > 0 && this.#awaitsVersion; left -= VERSION_CHECK_MS)
       await sleep(VERSION_CHECK_MS);
-    if (engine.leading) engine.submit(isWrite(this.#request) ? 'log' : 'read', this.#request);
+    if (
+      shards?.crosses(
+        this.#request.kind === 'command' ? this.#request.command.name : 'exec',
+        this,
+        slotsOf(this.#request),
+      ) === true
+    )
+      throw HttpError.of(CROSS_SLOT);
+    if (engine.leading && shards?.areSeveral !== true)
+      engine.submit(isWrite(this.#request) ? 'log' : 'read', this.#request);
     else this.#forward();
     await this.#answered.promise;
     return resultOf(this.reply);
@@ -127,7 +138,9 @@ class Submission implements Client, Asker {
 
   #forward(): void {
     this.#forwarded = true;
-    this.#caller.forwarder.submit(this.#request);
+    const { shards, forwarder } = this.#caller;
+    if (shards?.areSeveral === true) shards.router.submit(this.#request, true);
+    else forwarder.submit(this.#request);
   }
 
   settled(): void {
@@ -143,7 +156,9 @@ class Submission implements Client, Asker {
 
   refused(): void {
     if (this.#forwarded) {
-      this.reply.error(clusterDown(this.#caller.engine.status().state));
+      const { engine, shards } = this.#caller;
+      const { slot } = slotsOf(this.#request);
+      this.reply.error(shards?.downText(slot < 0 ? undefined : slot) ?? clusterDown(engine.status().state));
       return;
     }
     this.#passedOn += 1;

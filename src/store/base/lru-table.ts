@@ -13,6 +13,8 @@ export class LruTable<Key, Value> {
   /** Least recently used first. */
   readonly #entries = new Map<Key, { readonly value: Value; bytes: number }>();
   #bytes = 0;
+  /** Set when an entry is removed to make room. */
+  hasEvicted = false;
 
   constructor(entriesMax: number, bytesMax: number) {
     this.#entriesMax = entriesMax;
@@ -58,6 +60,7 @@ export class LruTable<Key, Value> {
       const full = this.#entries.size > this.#entriesMax || this.#bytes > this.#bytesMax;
       if (!full || this.#entries.size === 1) return;
       this.delete(oldest);
+      this.hasEvicted = true;
     }
   }
 

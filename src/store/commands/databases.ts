@@ -39,6 +39,7 @@ const runSwap: DataCommand['run'] = ({ databases, format }, args, reply) => {
     return Number.isNaN(database) || isTooLong ? refuse(`ERR invalid ${which} DB index`) : database;
   });
   if (Math.min(first, second) < 0 || Math.max(first, second) >= databases.count) refuse(NO_DATABASE);
+  if (databases.shard.hasOthers) refuse('ERR SWAPDB is not allowed in a cluster of several shards');
   databases.swap(first, second);
   reply.ok();
 };

@@ -66,7 +66,7 @@ function collectKeys(
   const matches: string[] = [];
   for (const entry of context.keyspace.table.entriesOf(shard)) {
     const { key } = entry;
-    if (isExpired(entry, context.now)) continue;
+    if (isExpired(entry, context.now) || context.databases.shard.hides(key)) continue;
     if (type !== null && scannedType(context, entry.type) !== type) continue;
     if (names === null || names.matches(key)) matches.push(key);
   }
@@ -138,7 +138,7 @@ const runRandomKey: Run = (context, _args, reply) => {
   reply.bulk(found[Math.floor(context.random() * found.length)] ?? null);
 };
 
-const runDbSize: Run = (context, _args, reply) => reply.integer(context.keyspace.size);
+const runDbSize: Run = (context, _args, reply) => reply.integer(context.keyspace.visible);
 
 function runFlush(what: 'keyspace' | 'databases'): Run {
   return (context, args, reply) => {

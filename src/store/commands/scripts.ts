@@ -7,6 +7,7 @@ import type { DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
 import { NOT_AN_INTEGER, refuse } from '../errors.ts';
 import { keysCountedAt, type KeySpec } from '../key-specs.ts';
+import { rememberScript } from '../replicated/scripts.ts';
 import type { ReplyWriter } from '../reply.ts';
 import type { CommandFinder } from '../scripts/calls.ts';
 import { type CompiledScript, engine, type Prepared } from '../scripts/engine.ts';
@@ -18,22 +19,9 @@ import { NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 
-/** Maximum size of all scripts together. The oldest scripts are removed for a new one. */
-const SCRIPTS_BYTES_MAX: number = 64 * 1024 * 1024;
 const SHA1_CHARACTERS = 40;
 const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
 export const NOT_BUSY = 'NOTBUSY No scripts in execution right now.';
-
-/** Keeps a script for EVALSHA. */
-function remember(context: Context, sha: string, body: string): void {
-  const { meta } = context;
-  if (meta.get('scripts', sha) !== undefined) return;
-  context.setMeta('scripts', sha, body);
-  for (const oldest of meta.entries('scripts').keys()) {
-    if (meta.bytes('scripts') <= SCRIPTS_BYTES_MAX || oldest === sha) return;
-    context.setMeta('scripts', oldest, null);
-  }
-}
 
 const compile = (code: string): Prepared<CompiledScript> => engine.script(code);
 
@@ -62,7 +50,7 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
     const body = context.meta.get('scripts', sha) ?? (bySha ? undefined : script);
     if (body === undefined) refuse(NO_SCRIPT);
     const { image, flags } = compiledScript(context, body);
-    if (!readOnly) remember(context, sha, body);
+    if (!readOnly) rememberScript(context, sha, body);
     runFor(
       { finder, context, reply, name: sha, keys, args: rest, flags, readOnly },
       (invocation, recording) => engine.runScript(image, invocation, recording),
@@ -74,7 +62,7 @@ const runLoad: Run = (context, args, reply) => {
   const [, , body = ''] = args;
   const sha = sha1(body);
   if (context.meta.get('scripts', sha) === undefined) compiledScript(context, body);
-  remember(context, sha, body);
+  rememberScript(context, sha, body);
   reply.bulk(sha);
 };
 

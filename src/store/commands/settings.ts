@@ -4,21 +4,28 @@ import { refusalOf, refuse, SYNTAX_ERROR } from '../errors.ts';
 import { fixedSettings, settings } from '../replicated/settings.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_WITH_SHARDS, hasNewOptions } from '../entry-format.ts';
+import { CROSS_SLOT_SETTING } from '../slots/shard.ts';
 import { aliases, constantSettings, inertSettings, whyFixed } from '../replicated/tuning.ts';
 
 const IMMUTABLE = "can't set immutable config";
 
 /** Sets all parameters, or none. */
 const runSet: DataCommand['run'] = (context, args, reply) => {
-  const values = valuesOf(args, hasNewOptions(context));
+  const values = valuesOf(args, context.format);
+  if (values.get(CROSS_SLOT_SETTING) === 'yes' && context.databases.shard.hasOthers)
+    refuse(settingRefused(CROSS_SLOT_SETTING, 'the cluster has several shards'));
   for (const [name, value] of values) context.setMeta('settings', name, value);
   reply.ok();
 };
 
 /** Returns why CONFIG SET refuses these arguments, on any node and at any time; `null` if it accepts them. */
 export function settingsProblem(args: readonly string[]): string | null {
-  return refusalOf(() => valuesOf(args, true));
+  return refusalOf(() => valuesOf(args, FORMAT_MAX));
+}
+
+export function setsCrossSlot(args: readonly string[]): boolean {
+  return args.some((arg, at) => at > 0 && at % 2 === 0 && arg.toLowerCase() === CROSS_SLOT_SETTING);
 }
 
 /** Whether entries before format 6 know the parameter. */
@@ -34,11 +41,9 @@ function unknown(written: string): string {
   return `ERR Unknown option or number of arguments for CONFIG SET - '${written}'`;
 }
 
-/**
- * Returns the settings to change. All names are checked before any value, as in Redis. `tuning`: whether
- * `tuning.ts` applies.
- */
-function valuesOf(args: readonly string[], tuning: boolean): ReadonlyMap<string, string> {
+/** Returns the settings to change. All names are checked before any value, as in Redis. */
+function valuesOf(args: readonly string[], format: number): ReadonlyMap<string, string> {
+  const tuning = hasNewOptions({ format });
   if (args.length % 2 !== 0) refuse(SYNTAX_ERROR);
   const immutable = (name: string, written: string): string => {
     const reason = whyFixed(name);
@@ -50,6 +55,7 @@ function valuesOf(args: readonly string[], tuning: boolean): ReadonlyMap<string,
     const [written = '', text = ''] = args.slice(at, at + 2);
     const given = written.toLowerCase();
     if (!tuning && !isOld(given)) refuse(unknown(written));
+    if (given === CROSS_SLOT_SETTING && format < FORMAT_WITH_SHARDS) refuse(unknown(written));
     const name = aliases.get(given) ?? given;
     if (!settings.has(name) && !inertSettings.has(name) && fixedValueOf(name) === undefined)
       refuse(immutable(name, written));

@@ -31,6 +31,7 @@
  * | 4 | kind 5, which only the library writes |
  * | 5 | users of sessions; named commands that only answer; names that are free again |
  * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
+ * | 7 | the calls of `commands/shards.ts`; the setting `cross-slot-requests` |
  *
  * Commands that only answer are `MOVE` before version 6, or `PING` in a transaction. A name is free again
  * when its write was refused as "not run".

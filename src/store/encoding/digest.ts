@@ -67,7 +67,7 @@ export class Digest {
       this.#addNumber(first + SHARD_COUNT, swappedAt);
     }
     this.#addNumber(-1, databases.count - 1);
-    this.#addMeta(meta.records());
+    this.#addMeta([...meta.records(), ...databases.shard.records()]);
   }
 
   #addNumber(place: number, number: number): void {

@@ -7,7 +7,9 @@ import { type Call, type DataCommand, isKnownAt } from '../command.ts';
 import { conditionCalls } from '../commands/conditions.ts';
 import { FOR_USER } from '../commands/on-behalf.ts';
 import { keylessCalls, refusedCommand } from '../commands/pure.ts';
-import { FORMAT_WITH_USERS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { shardCalls } from '../commands/shards.ts';
+import { setsCrossSlot } from '../commands/settings.ts';
+import { FORMAT_WITH_USERS, FORMAT_WITH_DATABASES, FORMAT_WITH_SHARDS } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
@@ -24,7 +26,8 @@ export function loggedCommand(args: readonly string[], reads: boolean): DataComm
   const command =
     dataCommandOf(args) ??
     keylessCalls.get((args[0] ?? '').toLowerCase()) ??
-    conditionCalls.get(args[0] ?? '');
+    conditionCalls.get(args[0] ?? '') ??
+    shardCalls.get(args[0] ?? '');
   if (command === undefined || !hasArity(command, args)) return undefined;
   return reads || command.write || command === refusedCommand || command === selectedCommand
     ? command
@@ -41,6 +44,9 @@ export function tooNew(call: Call, version: number): string | null {
 
 /** As {@link tooNew}, for options alone. */
 export function optionTooNew({ command, args }: Call, version: number): string | null {
+  if (version >= FORMAT_WITH_SHARDS) return null;
+  if (command.name === 'config|set' && setsCrossSlot(args))
+    return needs(`${command.name} of this parameter`, FORMAT_WITH_SHARDS, version);
   if (version >= FORMAT_WITH_DATABASES) return null;
   const option = command.newOption?.(args) ?? null;
   return option === null ? null : needs(`${command.name} with ${option}`, FORMAT_WITH_DATABASES, version);

@@ -187,6 +187,12 @@ export class SnapshotDecoder {
       case RECORD_TYPE.key:
         this.#once.restoreKey(reader);
         break;
+      case RECORD_TYPE.takenKey:
+        this.#once.restoreKey(reader, 'takenKey');
+        break;
+      case RECORD_TYPE.shard:
+        this.#databases.shard.restore(reader);
+        break;
       case RECORD_TYPE.removals:
         this.#removalRecords++;
         while (reader.remaining > 0) this.#restoreRemoval(reader);

@@ -17,15 +17,17 @@
  *   select    (type 9) := database                               of the records behind it; at first 0
  *   swap      (type 10) := number                                `swappedAt` of `keyspace.ts`, if not 0
  *   databases (type 11) := count                                 if not 1
+ *   shard     (type 12) := as `slots/shard.ts` writes it         only in a cluster that has had several
+ *   taken key (type 13) := as type 3                             one that came with slots
  * ```
  *
  * The bodies of all frames form one stream. A record may continue in the next frame; the header and the end
  * never do. Numbers without a size are varints. Keys, values and replies are strings. The count at the end is
- * the number of the records of types 1 to 6.
+ * the number of the records of types 1 to 6 and 13.
  *
  * Version 1 had only type 1, version 2 types 1 to 4. Version 4 adds type 8 to version 3. Version 5 is written
  * when the log has entries of format 5: sessions then belong to a user, if there is one, and end with that
- * user. Version 6 goes with entries of format 6, and adds types 9 to 11.
+ * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13.
  *
  * A snapshot shows one moment, although the store changes while the snapshot is written: see `view.ts`.
  */
@@ -45,7 +47,7 @@ import { nameOf } from '../types/registry.ts';
 import type { Databases } from '../keyspace/databases.ts';
 
 export const MAGIC = 'KVSS';
-export const FORMAT_VERSION = 6;
+export const FORMAT_VERSION = 7;
 /** Versions that older releases read: with the times of keys, and without. */
 const FORMAT_VERSION_WITH_TIMES = 4;
 const FORMAT_VERSION_WITHOUT_TIMES = 3;
@@ -63,6 +65,8 @@ export const RECORD_TYPE = {
   select: 9,
   swap: 10,
   databases: 11,
+  shard: 12,
+  takenKey: 13,
 } as const;
 
 export const FRAME_HEADER_BYTES = 8;
@@ -115,7 +119,11 @@ export class SnapshotEncoder {
     const removals = databases.all.flatMap((keyspace) => this.#versionPieces(keyspace));
     this.#count += meta.size;
     const texts = meta.records().flatMap((body) => recordOf('text', body));
-    this.#pieces = this.#allPieces([header.view(), ...count, ...removals, ...texts], once.records());
+    const shard = databases.shard.records().flatMap((body) => recordOf('shard', body));
+    this.#pieces = this.#allPieces(
+      [header.view(), ...count, ...removals, ...texts, ...shard],
+      once.records(),
+    );
   }
 
   /** What the versions of a database's keys depend on besides the keys. */

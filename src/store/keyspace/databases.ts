@@ -4,6 +4,7 @@
  */
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX } from '../entry-format.ts';
+import { Shard } from '../slots/shard.ts';
 import { type Common, Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
@@ -45,6 +46,7 @@ export class Databases implements Common {
   readonly usage: UsageClock = new UsageClock();
   listener: StoreListener | null = null;
   waiting: Common['waiting'] = null;
+  readonly shard: Shard;
   readonly layout: Layout;
   readonly timed: boolean;
   readonly packs: boolean;
@@ -53,7 +55,8 @@ export class Databases implements Common {
   readonly #byNumber: (Keyspace | undefined)[] = [];
   #all: readonly Keyspace[] = [];
 
-  constructor(layout: Layout = PACKED) {
+  constructor(layout: Layout = PACKED, shard: Shard = new Shard()) {
+    this.shard = shard;
     this.layout = layout;
     this.timed = layout.kind === 'heap' && layout.timed;
     this.packs = layout.kind === 'packed';

@@ -11,6 +11,7 @@ import { SHARD_COUNT, shardOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import type { EventClass, StoreListener } from './listener.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
+import type { Shard } from '../slots/shard.ts';
 import { bytesOf, type Value } from '../types/value.ts';
 
 /**
@@ -25,6 +26,8 @@ export interface View {
   readonly packedBytes: number;
   /** Not called for a new key. */
   beforeChange(entry: Entry, hash: number): void;
+  /** A new key gets a version from another shard, which may be older than the view. */
+  beforeAdopt(key: string, hash: number): void;
   /** The table is about to be replaced. The old one will never change again. */
   beforeClear(): void;
 }
@@ -47,6 +50,7 @@ export interface Common {
   readonly timed: boolean;
   /** Blocking commands that wait inside the open entry, if any do. */
   readonly waiting: { changed(key: string, database: number): void } | null;
+  readonly shard: Shard;
   /** See `key-table.ts`. */
   readonly packs: boolean;
 }
@@ -97,6 +101,11 @@ export class Keyspace {
   /** Number of keys. As in Redis, includes expired keys that are not removed yet. */
   get size(): number {
     return this.#size;
+  }
+
+  /** As `size`, without hidden keys: see `slots/shard.ts`. */
+  get visible(): number {
+    return Math.max(0, this.#size - this.#common.shard.hiddenIn(this.database));
   }
 
   /** Number of keys with a deadline. */
@@ -265,7 +274,10 @@ export class Keyspace {
       this.#leave(entry);
       this.#changing.push(entry);
     } else if (entry.version === this.writeNumber) return;
-    if (silently) return;
+    if (silently) {
+      if (this.#common.shard.isMoving) this.#common.shard.keyChanged(key, this.database, false);
+      return;
+    }
     this.#written(entry);
     this.changed(key, entry);
   }
@@ -321,6 +333,7 @@ export class Keyspace {
     this.#size = 0;
     this.#count(-this.#bytes);
     this.#changing = [];
+    this.#common.shard.cleared(this.database);
     this.#common.listener?.cleared(this.database);
   }
 
@@ -339,11 +352,13 @@ export class Keyspace {
 
   /** Reports a keyspace event. */
   notify(type: EventClass, event: string, key: string): void {
-    this.#common.listener?.event(type, event, key, this.database);
+    if (!this.#common.shard.hides(key)) this.#common.listener?.event(type, event, key, this.database);
   }
 
   /** Reports a change: see `StoreListener.changed`. */
   changed(key: string, entry?: Entry | null): void {
+    const { shard } = this.#common;
+    if (shard.isMoving && shard.keyChanged(key, this.database, entry === null)) return;
     this.#common.waiting?.changed(key, this.database);
     this.#common.listener?.changed(key, entry, this.database);
   }
@@ -364,11 +379,29 @@ export class Keyspace {
     return start;
   }
 
+  /** Puts a key of another shard in place, with the version that it has there. */
+  adopt(key: string, value: Value, expiresAt: number, version: number, usage: number): void {
+    this.delete(key);
+    for (const view of this.#views) view.beforeAdopt(key, fnv1a(key));
+    this.restore(key, value, expiresAt, version, usage);
+  }
+
+  /** Gives all missing keys a new version: another shard may have removed any of them. */
+  raiseRemovals(): void {
+    this.#removals.fill(this.writeNumber);
+  }
+
   /** Restores an entry from a snapshot. Returns false if the key exists already. */
-  restore(key: string, value: Value, expiresAt: number, version: number): boolean {
+  restore(
+    key: string,
+    value: Value,
+    expiresAt: number,
+    version: number,
+    usage: number = this.usage.first(),
+  ): boolean {
     const hash = fnv1a(key);
     if (this.#table.get(key, hash) !== undefined) return false;
-    const entry = this.#table.add(key, hash, value, version, this.usage.first());
+    const entry = this.#table.add(key, hash, value, version, usage);
     this.#size++;
     this.#count(bytesOf(key, value));
     if (expiresAt !== 0) this.#table.setDeadline(entry, expiresAt);

@@ -34,6 +34,10 @@ export interface StoreListener {
   metaChanged(table: string, key: string | null): void;
   /** A script tried to use something without the rights for it. */
   refused(user: string, reason: DenialReason, object: string): void;
+  /** The slots, the moves or the list of shards have changed. */
+  shardChanged?(): void;
+  /** A script has used these keys of two slots, which only a cluster of one shard allows. */
+  crossedSlots?(first: string, other: string): void;
   /** A snapshot has replaced the whole state. */
   restored(): void;
 }

@@ -105,6 +105,8 @@ class DatabaseView implements View {
   readonly #keyspace: Keyspace;
   readonly #table: KeyTable;
   #old: KeyTable | null = null;
+  /** By shard: keys that are new although their versions may be old. */
+  readonly #adopted = new Map<number, Set<string>>();
   /** The first shard that was not taken, and the number of keys from there on. */
   #nextShard = 0;
   #left: number;
@@ -139,6 +141,7 @@ class DatabaseView implements View {
       for (const image of entries) this.heldBytes -= bytesHeld(image);
       this.#table.packed?.prefetchShard(shard);
       for (const entry of this.#table.entriesOf(shard)) if (this.#isUnchanged(entry)) entries.push(entry);
+      this.#adopted.delete(shard);
       this.#left -= entries.length;
       if (entries.length > 0) return { database: this.#database, entries };
     }
@@ -160,12 +163,20 @@ class DatabaseView implements View {
     this.images++;
   }
 
+  beforeAdopt(key: string, hash: number): void {
+    const shard = shardOf(hash);
+    if (shard < this.#nextShard || this.#isCleared) return;
+    this.#adopted.set(shard, (this.#adopted.get(shard) ?? new Set<string>()).add(key));
+  }
+
   beforeClear(): void {
     if (!this.#isCleared) this.heldBytes += this.#keyspace.bytes;
   }
 
   #isUnchanged(entry: Entry): boolean {
     if (entry.version > this.#writeNumber) return false;
+    if (this.#adopted.size > 0 && this.#adopted.get(shardOf(fnv1a(entry.key)))?.has(entry.key) === true)
+      return false;
     // Only a change in place can be silent, and leave the version as it is.
     return this.#old === null || isText(entry) || this.#old.get(entry.key, fnv1a(entry.key)) === undefined;
   }

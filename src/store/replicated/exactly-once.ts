@@ -10,13 +10,15 @@
  * - **a key**: any text that the client chooses for this one write. The table remembers the key as long as
  *   there is room, together with a fingerprint of the write, which tells a repetition from a mistake.
  *
+ * Both tables go along with slots that move. Each shard sees only some numbers of a session, so there a
+ * session notes which of its last numbers have not run, and accepts them in any order.
+ *
  * Both tables are part of the state: the same on every node, in snapshots and in the digest. All their
  * changes are in the log, including the order of use, which decides which entries are removed from a full
  * table.
  */
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import { FORMAT_WITH_USERS } from '../entry-format.ts';
-import { invariant } from '../base/invariant.ts';
 import { LruTable } from '../base/lru-table.ts';
 
 /** Limit of sessions. One more removes the least recently used session. */
@@ -29,6 +31,8 @@ export const KEPT_REPLY_BYTES_MAX = 4096;
 export const ONCE_TABLE_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Limit of idempotency keys. One more removes the least recently used key. */
 export const KEYS_MAX = 10_000;
+/** Limit of the idempotency keys that came from other shards. They push out none of this shard's own. */
+const TAKEN_KEYS_MAX = 65_536;
 /** Longest idempotency key in bytes. */
 export const KEY_BYTES_MAX = 255;
 
@@ -36,6 +40,8 @@ export const KEY_BYTES_MAX = 255;
 const REPLY_OVERHEAD_BYTES = 32;
 /** Replaces a reply that is not kept. An encoded reply is never empty. */
 const NOT_KEPT = '';
+/** Stands for a number that has not run in this shard. No encoded reply begins so. */
+const NOT_RUN = '\xff';
 
 /** The name of a write that must not be run twice. */
 export type Once =
@@ -87,13 +93,23 @@ const RUN: Verdict = { kind: 'run' };
 export class ExactlyOnceTable {
   readonly #sessions = new LruTable<number, Session>(SESSIONS_MAX, ONCE_TABLE_BYTES_MAX);
   readonly #keys = new LruTable<string, Keyed>(KEYS_MAX, ONCE_TABLE_BYTES_MAX);
+  readonly #taken = new LruTable<string, Keyed>(TAKEN_KEYS_MAX, ONCE_TABLE_BYTES_MAX);
 
   get sessions(): number {
     return this.#sessions.size;
   }
 
   get keys(): number {
-    return this.#keys.size;
+    return this.#keys.size + this.#taken.size;
+  }
+
+  /** Whether a session was removed to make room. No part of the state: reset with every entry. */
+  get hasEvicted(): boolean {
+    return this.#sessions.hasEvicted;
+  }
+
+  set hasEvicted(has: boolean) {
+    this.#sessions.hasEvicted = has;
   }
 
   // --- Sessions themselves ---------------------------------------------------------------------------------
@@ -122,11 +138,11 @@ export class ExactlyOnceTable {
 
   // --- Writes ----------------------------------------------------------------------------------------------
 
-  /** Looks up a write, which counts as a use. `format`: of the entry. */
-  judge(once: Once, format: number): Verdict {
+  /** Looks up a write, which counts as a use. `format`: of the entry. `gaps`: numbers may be missing. */
+  judge(once: Once, format: number, gaps = false): Verdict {
     if (once.kind === 'key') return this.#judgeKey(once.key, once.fingerprint);
     const user = format < FORMAT_WITH_USERS ? null : (once.user ?? null);
-    return this.#judgeSession(once.session, once.sequence, user);
+    return this.#judgeSession(once.session, once.sequence, user, gaps);
   }
 
   /** Call this after a write ran. `reply`: its encoded reply, or null if that can't be kept. */
@@ -140,17 +156,7 @@ export class ExactlyOnceTable {
     const session = this.#sessions.peek(once.session);
     // The write deleted the user who owned the session.
     if (session === undefined) return;
-    invariant(once.sequence === session.last + 1, `sequence ${once.sequence} run after ${session.last}`);
-    if (session.shared) {
-      session.replies = session.replies.slice();
-      session.shared = false;
-    }
-    session.last = once.sequence;
-    session.replies.push(kept);
-    let bytes = kept.length + REPLY_OVERHEAD_BYTES;
-    if (session.replies.length > SESSION_REPLIES_MAX)
-      bytes -= (session.replies.shift()?.length ?? 0) + REPLY_OVERHEAD_BYTES;
-    this.#sessions.grow(once.session, bytes);
+    this.#sessions.grow(once.session, keepReply(session, once.sequence, kept));
   }
 
   /** `user`: null for any user. */
@@ -160,24 +166,69 @@ export class ExactlyOnceTable {
     return user === null || session.owner === null || session.owner === user ? session : null;
   }
 
-  #judgeSession(id: number, sequence: number, user: string | null): Verdict {
+  #judgeSession(id: number, sequence: number, user: string | null, gaps: boolean): Verdict {
     const session = this.#sessionOf(id, user);
     if (session === null) return refusal(unknownSession(id));
     this.#sessions.use(id);
     session.owner ??= user;
     const { last, replies } = session;
     if (sequence === last + 1) return RUN;
-    if (sequence > last) return refusal(sequenceGap(id, sequence, last + 1));
+    if (sequence > last) return gaps ? RUN : refusal(sequenceGap(id, sequence, last + 1));
     const reply = replies[sequence - last + replies.length - 1];
-    if (reply === undefined) return refusal(sequenceTooOld(id, sequence));
+    if (reply === NOT_RUN) return RUN;
+    if (reply === undefined) return refusal((gaps ? sequenceUnknown : sequenceTooOld)(id, sequence));
     return reply === NOT_KEPT ? refusal(replyNotKept()) : { kind: 'repeat', reply };
   }
 
   #judgeKey(key: string, fingerprint: string): Verdict {
-    const known = this.#keys.use(key);
+    const known = this.#keys.use(key) ?? this.#taken.use(key);
     if (known === undefined) return RUN;
     if (known.fingerprint !== fingerprint) return refusal(KEY_REUSED);
     return known.reply === NOT_KEPT ? refusal(replyNotKept()) : { kind: 'repeat', reply: known.reply };
+  }
+
+  // --- Moves of slots ---------------------------------------------------------------------------------------
+
+  sessionIds(): number[] {
+    return Array.from(this.#sessions, ([id]) => id);
+  }
+
+  keyNames(): string[] {
+    return [...this.#taken, ...this.#keys].map(([key]) => key);
+  }
+
+  recordOfSession(id: number): string | undefined {
+    const session = this.#sessions.peek(id);
+    return session && sessionBody(new ByteWriter(RECORD_BUFFER_BYTES), id, session);
+  }
+
+  recordOfKey(key: string): string | undefined {
+    const keyed = this.#keys.peek(key) ?? this.#taken.peek(key);
+    return keyed && keyBody(new ByteWriter(RECORD_BUFFER_BYTES), key, keyed);
+  }
+
+  /** Adds the writes that another shard has run in a session, and returns its id. `opens`: a missing one. */
+  mergeSession(reader: ByteReader, opens: boolean): number {
+    const { id, last, replies, owner } = readSession(reader);
+    if (opens && this.#sessions.peek(id) === undefined) this.open(id, owner);
+    const session = this.#sessions.use(id);
+    if (session === undefined) return id;
+    let bytes = 0;
+    replies.forEach((reply, at) => (bytes += keepReply(session, last - replies.length + at + 1, reply)));
+    this.#sessions.grow(id, bytes);
+    return id;
+  }
+
+  keepSessions(ids: ReadonlySet<number>): void {
+    for (const [id] of this.#sessions) if (!ids.has(id)) this.#sessions.delete(id);
+  }
+
+  /** Adds an idempotency key of another shard, and returns it. */
+  takeKey(reader: ByteReader): string {
+    const [key, keyed, bytes] = readKey(reader);
+    if (this.#keys.peek(key) === undefined && this.#taken.use(key) === undefined)
+      this.#taken.add(key, keyed, bytes);
+    return key;
   }
 
   // --- Snapshots -------------------------------------------------------------------------------------------
@@ -191,40 +242,67 @@ export class ExactlyOnceTable {
       session.shared = true;
       return { ...session, id };
     });
-    return encodeRecords(sessions, [...this.#keys]);
+    return encodeRecords(sessions, { key: [...this.#keys], takenKey: [...this.#taken] });
   }
 
   /** Restores a session as the most recently used one. Throws a `FormatError` if the bytes are malformed. */
   restoreSession(reader: ByteReader): void {
-    const id = reader.varint('a session');
-    const last = reader.varint('a sequence');
-    const replies: string[] = [];
-    let bytes = 0;
-    for (let left = reader.count('the number of replies', 1); left > 0; left--) {
-      const reply = reader.string('a reply');
-      replies.push(reply);
-      bytes += reply.length + REPLY_OVERHEAD_BYTES;
-    }
-    if (replies.length > Math.min(last, SESSION_REPLIES_MAX))
-      reader.fail(`${replies.length} replies of ${last} writes before`);
+    const { id, owner, last, replies } = readSession(reader);
     if (this.#sessions.peek(id) !== undefined) reader.fail('the same session a second time before');
-    const owner = reader.remaining > 0 ? reader.string('a user') : null;
+    const bytes = replies.reduce((sum, reply) => sum + reply.length + REPLY_OVERHEAD_BYTES, 0);
     this.#sessions.add(id, { owner, last, replies, shared: false }, bytes);
   }
 
   /** Restores a key as the most recently used one. Throws a `FormatError` if the bytes are malformed. */
-  restoreKey(reader: ByteReader): void {
-    const key = reader.string('an idempotency key');
-    const fingerprint = reader.string('a fingerprint');
-    const reply = reader.string('a reply');
-    if (this.#keys.peek(key) !== undefined) reader.fail('the same idempotency key a second time before');
-    this.#keys.add(key, { fingerprint, reply }, key.length + fingerprint.length + reply.length);
+  restoreKey(reader: ByteReader, type: 'key' | 'takenKey' = 'key'): void {
+    const table = type === 'key' ? this.#keys : this.#taken;
+    const [key, keyed, bytes] = readKey(reader);
+    if (table.peek(key) !== undefined) reader.fail('the same idempotency key a second time before');
+    table.add(key, keyed, bytes);
   }
+}
+
+/** Keeps the reply of a number, unless one is kept or the number is too old. Returns the bytes that adds. */
+function keepReply(session: Session, sequence: number, reply: string): number {
+  if (session.shared) {
+    session.replies = session.replies.slice();
+    session.shared = false;
+  }
+  const { replies } = session;
+  let bytes = 0;
+  for (let added = Math.min(sequence - session.last, SESSION_REPLIES_MAX); added > 0; added--) {
+    bytes += NOT_RUN.length + REPLY_OVERHEAD_BYTES;
+    if (replies.push(NOT_RUN) > SESSION_REPLIES_MAX)
+      bytes -= (replies.shift()?.length ?? 0) + REPLY_OVERHEAD_BYTES;
+  }
+  session.last = Math.max(session.last, sequence);
+  const at = sequence - session.last + replies.length - 1;
+  if (replies[at] !== NOT_RUN) return bytes;
+  replies[at] = reply;
+  return bytes + reply.length - NOT_RUN.length;
+}
+
+function readSession(reader: ByteReader): Omit<Session, 'shared'> & { readonly id: number } {
+  const id = reader.varint('a session');
+  const last = reader.varint('a sequence');
+  const replies: string[] = [];
+  for (let left = reader.count('the number of replies', 1); left > 0; left--)
+    replies.push(reader.string('a reply'));
+  if (replies.length > Math.min(last, SESSION_REPLIES_MAX))
+    reader.fail(`${replies.length} replies of ${last} writes before`);
+  return { id, last, replies, owner: reader.remaining > 0 ? reader.string('a user') : null };
+}
+
+function readKey(reader: ByteReader): [key: string, keyed: Keyed, bytes: number] {
+  const key = reader.string('an idempotency key');
+  const fingerprint = reader.string('a fingerprint');
+  const reply = reader.string('a reply');
+  return [key, { fingerprint, reply }, key.length + fingerprint.length + reply.length];
 }
 
 /** The body of a snapshot record, as a byte string. */
 export interface OnceRecord {
-  readonly type: 'session' | 'key';
+  readonly type: 'session' | 'key' | 'takenKey';
   readonly body: string;
 }
 
@@ -232,25 +310,28 @@ const RECORD_BUFFER_BYTES = 1024;
 
 function* encodeRecords(
   sessions: readonly (Readonly<Session> & { readonly id: number })[],
-  keys: readonly (readonly [key: string, keyed: Keyed])[],
+  keys: Readonly<Record<'key' | 'takenKey', readonly (readonly [key: string, keyed: Keyed])[]>>,
 ): Generator<OnceRecord, void, void> {
   const writer = new ByteWriter(RECORD_BUFFER_BYTES);
-  for (const { id, last, replies, owner } of sessions) {
-    writer.truncate(0);
-    writer.varint(id);
-    writer.varint(last);
-    writer.varint(replies.length);
-    for (const reply of replies) writer.string(reply);
-    if (owner !== null) writer.string(owner);
-    yield { type: 'session', body: writer.view().toString('latin1') };
-  }
-  for (const [key, { fingerprint, reply }] of keys) {
-    writer.truncate(0);
-    writer.string(key);
-    writer.string(fingerprint);
-    writer.string(reply);
-    yield { type: 'key', body: writer.view().toString('latin1') };
-  }
+  for (const session of sessions) yield { type: 'session', body: sessionBody(writer, session.id, session) };
+  for (const type of ['key', 'takenKey'] as const)
+    for (const [key, keyed] of keys[type]) yield { type, body: keyBody(writer, key, keyed) };
+}
+
+function sessionBody(writer: ByteWriter, id: number, { last, replies, owner }: Readonly<Session>): string {
+  writer.truncate(0);
+  writer.varint(id);
+  writer.varint(last);
+  writer.varint(replies.length);
+  for (const reply of replies) writer.string(reply);
+  if (owner !== null) writer.string(owner);
+  return writer.view().toString('latin1');
+}
+
+function keyBody(writer: ByteWriter, key: string, { fingerprint, reply }: Keyed): string {
+  writer.truncate(0);
+  for (const text of [key, fingerprint, reply]) writer.string(text);
+  return writer.view().toString('latin1');
 }
 
 // --- Errors: each code says what the client can do ---------------------------------------------------------
@@ -265,6 +346,10 @@ function sequenceGap(id: number, sequence: number, next: number): string {
 
 function sequenceTooOld(id: number, sequence: number): string {
   return `SEQOLD sequence ${sequence} of session ${id} was run once, and is not run again; only the replies of the last ${SESSION_REPLIES_MAX} are kept`;
+}
+
+function sequenceUnknown(id: number, sequence: number): string {
+  return `UNKNOWN outcome: sequence ${sequence} of session ${id} may have run before, and is not run now; with several shards only the last ${SESSION_REPLIES_MAX} numbers are known`;
 }
 
 function replyNotKept(): string {

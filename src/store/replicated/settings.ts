@@ -90,6 +90,12 @@ const SETTINGS: readonly Setting[] = [
     parse: whole(0, INT64_MAX),
   },
   {
+    name: 'cross-slot-requests',
+    initial: 'yes',
+    summary: 'Whether a request may use keys of several slots; must be no before a second shard is added',
+    parse: oneOf(['yes', 'no']),
+  },
+  {
     name: 'latency-monitor-threshold',
     initial: '0',
     summary: 'Shortest event that LATENCY records, in milliseconds; 0 records none',

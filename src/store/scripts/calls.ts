@@ -11,6 +11,7 @@ import { UNFORESEEN_BYTES_MAX } from '../json/limits.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
+import { SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
 import { stepsOf } from './costs.ts';
 import type { ScriptHost } from './host.ts';
 import { RedisRandom } from './random.ts';
@@ -22,6 +23,8 @@ import type { ReplyWriter } from '../reply.ts';
 export interface ScriptLimits {
   readonly readOnly: boolean;
   readonly full: boolean;
+  /** The keys that the request has named. */
+  readonly keys: readonly string[];
 }
 
 /** Finds commands for scripts. */
@@ -37,6 +40,8 @@ const UNKNOWN = 'Unknown Redis command called from script';
 const WRONG_ARITY = 'Wrong number of args calling Redis command from script';
 const NOT_ALLOWED = 'This Redis command is not allowed from script';
 const READ_ONLY = 'Write commands are not allowed from read-only scripts.';
+const OTHER_SLOT = 'Script attempted to access keys that do not hash to the same slot';
+const OTHER_SHARD = 'Script attempted to access a non local key in a cluster node';
 const TOO_MUCH_JSON = `-ERR a script may add ${UNFORESEEN_BYTES_MAX} bytes of memory as JSON; send the command outside of a script`;
 const DENIALS = {
   command: "The user executing the script can't run this command or subcommand",
@@ -153,12 +158,14 @@ export class ScriptCalls implements ScriptHost {
   readonly #full: boolean;
   /** Rights of the user who runs the script. Null: all rights. */
   readonly #rights: Rights | null;
+  readonly #slots = new SlotFinder();
   #wrote = false;
   #callSteps = 0;
   /** Bytes by which the script has made JSON documents grow. */
   #jsonBytes = 0;
 
-  constructor(finder: CommandFinder, context: Context, { readOnly, full }: ScriptLimits) {
+  constructor(finder: CommandFinder, context: Context, { readOnly, full, keys }: ScriptLimits) {
+    for (const key of keys) this.#slots.add(key);
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_WITH_USERS;
     this.hasServer = hasNewOptions(context);
@@ -186,7 +193,7 @@ export class ScriptCalls implements ScriptHost {
     if (command === undefined) return this.#missing(args);
     if (!hasArity(command, args)) return WRONG_ARITY;
     if (!allowed(command)) return NOT_ALLOWED;
-    const denial = this.#denial(command, args);
+    const denial = this.#denial(command, args) ?? this.#slotRefusal(command, args);
     if (denial !== null) return denial;
     const { keyspace, databases } = this.#context;
     if (command.write && this.#readOnly) return READ_ONLY;
@@ -244,6 +251,21 @@ export class ScriptCalls implements ScriptHost {
     }
     const option = this.#rights.deniedOptionOfSort(command, args, this.#context.database);
     return option === null ? null : `-${sortDenialText(option)}`;
+  }
+
+  /** A script keeps to the slot of its keys. Without keys, its first call with a key decides. */
+  #slotRefusal(command: DataCommand, args: readonly string[]): string | null {
+    const { databases, meta } = this.#context;
+    const { slot: before } = this.#slots;
+    // Only where that is allowed, and it is reported once.
+    if (before === SEVERAL_SLOTS && !databases.shard.isStrict(meta)) return null;
+    const { slot, first, other } = this.#slots.addCall(command, args);
+    if (slot === SEVERAL_SLOTS) databases.listener?.crossedSlots?.(first, other);
+    const refused =
+      slot === SEVERAL_SLOTS ? databases.shard.isStrict(meta) : slot >= 0 && !databases.shard.owns(slot);
+    if (!refused) return null;
+    this.#slots.slot = before;
+    return slot === SEVERAL_SLOTS ? OTHER_SLOT : OTHER_SHARD;
   }
 
   #isElsewhere(name: string): boolean {

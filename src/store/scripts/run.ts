@@ -75,7 +75,7 @@ export function runFor(
     reply.error(refusal);
     return;
   }
-  const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full });
+  const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, keys });
   const steps = run({ name, keys, args, host }, recording);
   context.scripts.spend(steps, steps > SCRIPT_STEPS_MAX);
   // The script's first command that needs memory was refused. It may succeed when there is more room.

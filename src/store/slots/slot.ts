@@ -1,7 +1,4 @@
-/**
- * Redis Cluster's hash slots. One shard holds all slots, so they decide nothing here. Cluster clients still
- * route by slot, and remember a MOVED by its slot.
- */
+/** Redis Cluster's hash slots: the slot of a key decides which shard has the key. */
 export const SLOTS = 16384;
 
 /** CRC-16/XMODEM (polynomial 0x1021), by which Redis Cluster is defined. */
@@ -17,13 +14,18 @@ function table(): Uint16Array {
 
 /** Returns the slot of a key. Only text between its first `{` and the next `}` counts, if there is any. */
 export function keySlot(key: string): number {
-  const open = key.indexOf('{');
-  const close = open < 0 ? -1 : key.indexOf('}', open + 1);
-  const tagged = close > open + 1;
-  const end = tagged ? close : key.length;
+  const close = tagEnd(key);
+  const end = close === -1 ? key.length : close;
   let crc = 0;
-  for (let at = tagged ? open + 1 : 0; at < end; at += 1) {
+  for (let at = close === -1 ? 0 : key.indexOf('{') + 1; at < end; at += 1) {
     crc = ((crc << 8) & 0xffff) ^ (TABLE[((crc >> 8) ^ key.charCodeAt(at)) & 0xff] ?? 0);
   }
   return crc % SLOTS;
+}
+
+/** Returns the position of the `}` that ends the key's hash tag; -1 for a key without a tag. */
+export function tagEnd(key: string): number {
+  const open = key.indexOf('{');
+  const close = open < 0 ? -1 : key.indexOf('}', open + 1);
+  return close > open + 1 ? close : -1;
 }

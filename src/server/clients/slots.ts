@@ -1,0 +1,112 @@
+/**
+ * What the slots of its keys mean for a request of a connection: it is counted or refused for crossing slots,
+ * redirected to another shard, or held until its slot has arrived. This only saves work: `engine/gate.ts`
+ * decides.
+ */
+import type { CommandSpec, DataCommand } from '../../store/command.ts';
+import { CROSS_SLOT, SlotFinder } from '../../store/slots/keys.ts';
+import { keySlot } from '../../store/slots/slot.ts';
+import { asNodeId } from '../../raft/types.ts';
+import type { Command, PortContext } from '../commands/context.ts';
+import { slotsOf } from '../engine/gate.ts';
+import type { Request } from '../engine/request.ts';
+import { moved } from '../errors.ts';
+import { portFor } from '../status.ts';
+import type { Connection } from './connection.ts';
+
+/** How long a request waits for the end of a handover. */
+const HOLD_MS_MAX = 1000;
+
+const finder = new SlotFinder();
+
+/** Whether the client is redirected for keys of this slot. */
+function isForeign({ shards, proxy }: PortContext, slot: number): boolean {
+  return shards?.areSeveral === true && !proxy && slot >= 0 && !shards.own.owns(slot);
+}
+
+/** Whether the client is redirected to another shard. */
+export function isElsewhere(port: PortContext, command: DataCommand, args: readonly string[]): boolean {
+  return port.shards?.areSeveral === true && isForeign(port, finder.reset().addCall(command, args).slot);
+}
+
+/** Whether the command is refused because its keys are in several slots. */
+export function crossesSlots(connection: Connection, command: DataCommand, args: readonly string[]): boolean {
+  const { shards } = connection.port;
+  // EXEC counts for all commands of its transaction.
+  if (shards === null || (connection.transaction.open && !shards.isStrict)) return false;
+  return shards.crosses(command.name, connection, finder.reset().addCall(command, args));
+}
+
+/** Returns the error for a WATCH or an EXEC that this shard does not take. */
+export function slotRefusal(
+  connection: Connection,
+  name: CommandSpec['name'],
+  request: Request,
+): string | null {
+  const { port } = connection;
+  const slots = slotsOf(request);
+  if (port.shards?.crosses(name, connection, slots) === true) return CROSS_SLOT;
+  return isForeign(port, slots.slot) ? port.redirection(slots.slot, connection) : null;
+}
+
+/** The same for SSUBSCRIBE. A proxy hears the messages of all shards. */
+export function channelRefusal(connection: Connection, channels: readonly string[]): string | null {
+  if (connection.port.proxy) return null;
+  return slotRefusal(connection, 'ssubscribe', { kind: 'watch', client: connection, keys: channels });
+}
+
+/** Whether the request waits: the old owner sends clients here a moment before the slot arrives. */
+export function awaitsSlot(connection: Connection, command: Command, args: readonly string[]): boolean {
+  const { port } = connection;
+  const { shards } = port;
+  if (shards?.areSeveral !== true || port.proxy) return false;
+  finder.reset();
+  if (command.kind === 'data') finder.addCall(command, args);
+  else if (command.name === 'watch' || command.name === 'ssubscribe') finder.add(args[1] ?? '');
+  const arrives = finder.slot >= 0 && port.engine.leading && shards.isArriving(finder.slot);
+  if (arrives && connection.heldUntil === 0) {
+    connection.heldUntil = port.monotonic() + HOLD_MS_MAX;
+    setTimeout(() => port.touch(connection), HOLD_MS_MAX + 10).unref();
+  }
+  if (arrives && port.monotonic() < connection.heldUntil) return true;
+  // The rest of a pipeline has waited as long.
+  if (!arrives || (connection.inputBytes === 0 && connection.backPressure.postponed === null))
+    connection.heldUntil = 0;
+  return false;
+}
+
+/** Returns the error that sends a client to the shard of the slot; null for this shard's leader. */
+export function shardRedirection(connection: Connection, slot: number): string | null {
+  const { shards, engine } = connection.port;
+  if (shards?.areSeveral !== true || shards.own.owns(slot)) return null;
+  if (!engine.leading && shards.isArriving(slot)) return null;
+  const leader = shards.neighbours.leaderOf(shards.neighbours.ownerOf(slot));
+  if (leader === undefined || leader.client === null) return shards.downText(slot);
+  return moved(slot, {
+    id: asNodeId(leader.id),
+    host: leader.client.host,
+    port: portFor(connection, leader.client),
+  });
+}
+
+/** See `Waiting.elsewhere`. */
+export function wayToWait(connection: Connection, key: string): string | ((request: Request) => void) {
+  const { port, database } = connection;
+  const { shards } = port;
+  if (shards === null || !port.proxy || shards.isDoubted) return port.redirection(keySlot(key), connection);
+  shards.remoteKeys.follow(key, database);
+  return (request) => shards.router.submit(request, true);
+}
+
+/** Ends what a connection follows in slots that this node no longer hears of. */
+export function leaveMovedSlots(connection: Connection): void {
+  const { port, subscribed, tracker } = connection;
+  // A proxy would not learn of changes in other shards.
+  if (tracker !== null && port.proxy && port.shards?.areSeveral === true) connection.destroy();
+  for (const channel of subscribed.shards) {
+    if (!isForeign(port, keySlot(channel))) continue;
+    port.subscriptions.unsubscribe(connection, 'shards', channel);
+    const body = `3\r\n$12\r\nsunsubscribe\r\n$${channel.length}\r\n${channel}\r\n:${subscribed.shards.size}\r\n`;
+    connection.push({ resp2: `*${body}`, resp3: `>${body}` });
+  }
+}

@@ -1,0 +1,236 @@
+/** Moves of slots as Redis 8.4 and Valkey 9 ask for them. Both ways do what `kvorum shard move` does. */
+import { OptionReader } from '../../store/commands/option-reader.ts';
+import { refuse, SYNTAX_ERROR, wrongArity } from '../../store/errors.ts';
+import type { ReplyWriter } from '../../store/reply.ts';
+import { countOf, joined, type Range, type Ranges, shared, without } from '../../store/slots/ranges.ts';
+import { problemOf, type ShardError } from '../shards/node.ts';
+import { Operator } from '../shards/operator.ts';
+import type { Shards } from '../shards/shards.ts';
+import { type MoveStatus, statusOf } from '../shards/status.ts';
+import { parseSlot } from './cluster-keys.ts';
+import { type Group, groupsOf } from './cluster-map.ts';
+import type { SubcommandSpec } from './container.ts';
+import type { ClientConnection } from './context.ts';
+
+type Write = (reply: ReplyWriter) => void;
+type Fields = Readonly<Record<string, string | number>>;
+
+const about = {
+  flags: ['admin', 'stale', 'no_async_loading'],
+  alone: true,
+  complexity: 'O(n) in the moves',
+} as const;
+const ofValkey = { ...about, ofValkey: true, since: '9.0.0' } as const;
+
+export const clusterMoveCommands: readonly SubcommandSpec[] = [
+  {
+    ...about,
+    name: 'migration',
+    usage:
+      '(IMPORT <start-slot> <end-slot> [<start-slot> <end-slot> ...]|STATUS (ID <id>|ALL)|CANCEL (ID <id>|ALL))',
+    arity: -4,
+    summary: 'Moves slots to this shard, reports on moves, or cancels them.',
+    differs:
+      'Any node of the shard takes it. A cancelled move has ended for both shards. See [Shards](shards.md).',
+    since: '8.4.0',
+    run: migration,
+  },
+  {
+    ...ofValkey,
+    name: 'migrateslots',
+    usage: 'SLOTSRANGE <start-slot> <end-slot> [<start-slot> <end-slot> ...] NODE <node-id> [SLOTSRANGE ...]',
+    arity: -7,
+    summary: 'Moves slots of this shard to the shards of other nodes.',
+    differs: 'Any node of the shard takes it.',
+    run: migrateSlots,
+  },
+  {
+    ...ofValkey,
+    name: 'getslotmigrations',
+    arity: 2,
+    summary: 'Lists the moves from and to this shard.',
+    run: (connection) =>
+      answer(connection, async (operator) =>
+        listOf((await movesOf(connection, operator)).map((move) => asValkey(connection, move))),
+      ),
+  },
+  {
+    ...ofValkey,
+    name: 'cancelslotmigrations',
+    arity: 2,
+    summary: 'Cancels the moves from this shard.',
+    run: (connection) =>
+      answer(connection, async (operator, { own }) => {
+        const count = await operator.cancel(({ from }) => from === own.name);
+        return (reply) => (count === 0 ? reply.error('ERR No migrations ongoing') : reply.ok());
+      }),
+  },
+];
+
+function answer(
+  connection: ClientConnection,
+  work: (operator: Operator, shards: Shards) => Promise<Write>,
+): void {
+  const shards = connection.port.shards ?? refuse('ERR this node has no shards');
+  const failed = (error: unknown): Write => (
+    problemOf(error), (reply) => reply.error((error as ShardError).message)
+  );
+  connection.later(work(new Operator(shards), shards).catch(failed));
+}
+
+function rangesOf(words: readonly string[]): Ranges {
+  const ranges: Range[] = [];
+  for (let at = 0; at < words.length; at += 2) {
+    const [first, last] = [parseSlot(words[at] ?? ''), parseSlot(words[at + 1] ?? '')];
+    if (first > last) refuse(`ERR start slot number ${first} is greater than end slot number ${last}`);
+    ranges.push([first, last]);
+  }
+  if (countOf(joined(ranges)) !== countOf(ranges)) refuse('ERR Slot ranges overlap');
+  return joined(ranges);
+}
+
+function migration(connection: ClientConnection, args: readonly string[]): void {
+  const reader = new OptionReader(args, 2);
+  const action = reader.word();
+  if (action === 'import')
+    return reader.left % 2 === 0
+      ? importSlots(connection, rangesOf(args.slice(3)))
+      : refuse(wrongArity('cluster|migration'));
+  const which = reader.word();
+  if ((action !== 'status' && action !== 'cancel') || (which !== 'id' && which !== 'all'))
+    refuse('ERR unknown argument');
+  if (reader.left !== Number(which === 'id')) refuse(wrongArity('cluster|migration'));
+  const isMeant = ({ id }: { readonly id: string }): boolean => which === 'all' || id === args[4];
+  answer(connection, async (operator, { own }) => {
+    if (action === 'status')
+      return listOf(
+        (await movesOf(connection, operator)).filter(isMeant).map((move) => asRedis(connection, move)),
+      );
+    const count = await operator.cancel(
+      (move) => isMeant(move) && (move.from === own.name || move.to === own.name),
+    );
+    return (reply) => reply.integer(count);
+  });
+}
+
+function importSlots(connection: ClientConnection, slots: Ranges): void {
+  const [own, ...others] = groupsOf(connection);
+  if (shared(slots, own.slots).length > 0) refuse('ERR this node is already the owner of the slot range');
+  if (others.filter((group) => shared(slots, group.slots).length > 0).length > 1)
+    refuse('ERR slots belong to different source nodes');
+  answer(connection, async (operator) => {
+    const [move] = await operator.move(slots, own.name, {});
+    return (reply) => reply.bulk(move?.id ?? null);
+  });
+}
+
+function migrateSlots(connection: ClientConnection, args: readonly string[]): void {
+  const groups = groupsOf(connection);
+  const [own] = groups;
+  const wanted: { readonly slots: Ranges; readonly to: Group }[] = [];
+  for (let at = 2; at < args.length; ) {
+    const node = args.findIndex((word, index) => index > at && word.toLowerCase() === 'node');
+    const id = args[node + 1];
+    if (
+      args[at]?.toLowerCase() !== 'slotsrange' ||
+      node <= at + 1 ||
+      (node - at) % 2 === 0 ||
+      id === undefined
+    )
+      refuse(SYNTAX_ERROR);
+    const slots = rangesOf(args.slice(at + 1, node));
+    const to =
+      groups.find(({ nodes }) => nodes.some(({ name }) => name === id)) ??
+      refuse(`ERR Unknown node name: ${id}`);
+    if (without(slots, own.slots).length > 0) refuse('ERR Slots are not served by this node.');
+    if (to === own) refuse('ERR Slots are already served by the target node.');
+    if (wanted.some((each) => shared(each.slots, slots).length > 0)) refuse('ERR Slot ranges overlap');
+    wanted.push({ slots, to });
+    at = node + 2;
+  }
+  answer(connection, async (operator) => {
+    for (const { slots, to } of wanted) await operator.move(slots, to.name, {});
+    return (reply) => reply.ok();
+  });
+}
+
+async function movesOf({ port }: ClientConnection, operator: Operator): Promise<MoveStatus[]> {
+  const name = port.shards?.own.name;
+  return statusOf(await operator.standings())
+    .moves.filter(({ from, to }) => from === name || to === name)
+    .reverse();
+}
+
+/** `isImport`, and the ids of the two leaders. */
+function partiesOf(connection: ClientConnection, { from, to }: MoveStatus): [boolean, string, string] {
+  const groups = groupsOf(connection);
+  const headOf = (shard: string): string => groups.find(({ name }) => name === shard)?.nodes[0]?.name ?? '';
+  return [to === groups[0].name, headOf(from), headOf(to)];
+}
+
+/** Both write a single slot as a range. */
+function slotsText({ slots }: MoveStatus): string {
+  return slots
+    .split(',')
+    .map((range) => (range.includes('-') ? range : `${range}-${range}`))
+    .join(' ');
+}
+
+const STATES: Readonly<Record<MoveStatus['phase'], readonly [redis: string, valkey: string]>> = {
+  queued: ['none', 'connecting'],
+  copying: ['accumulate-buffer', 'snapshotting'],
+  'handing over': ['takeover', 'failover-granted'],
+  ending: ['takeover', 'cleaning-up'],
+  done: ['completed', 'success'],
+  cancelled: ['canceled', 'cancelled'],
+  failed: ['failed', 'failed'],
+};
+
+function asRedis(connection: ClientConnection, move: MoveStatus): Fields {
+  const [isImport, source, dest] = partiesOf(connection, move);
+  return {
+    id: move.id,
+    slots: slotsText(move),
+    source,
+    dest,
+    operation: isImport ? 'import' : 'migrate',
+    state: STATES[move.phase][0],
+    last_error: move.note,
+    retries: move.retries,
+    create_time: move.createdAt,
+    start_time: move.startedAt || -1,
+    end_time: move.endedAt || -1,
+    write_pause_ms: Math.round(move.pauseMs ?? 0),
+  };
+}
+
+function asValkey(connection: ClientConnection, move: MoveStatus): Fields {
+  const [isImport, source, target] = partiesOf(connection, move);
+  const updated = Math.floor(Math.max(move.createdAt, move.startedAt, move.endedAt) / 1000);
+  return {
+    name: move.id,
+    operation: isImport ? 'IMPORT' : 'EXPORT',
+    slot_ranges: slotsText(move),
+    target_node: target,
+    source_node: source,
+    create_time: Math.floor(move.createdAt / 1000),
+    last_update_time: updated,
+    last_ack_time: updated,
+    state: STATES[move.phase][1],
+    message: move.note,
+  };
+}
+
+function listOf(moves: readonly Fields[]): Write {
+  return (reply) => {
+    reply.array(moves.length);
+    for (const fields of moves) {
+      reply.map(Object.keys(fields).length);
+      for (const [name, value] of Object.entries(fields)) {
+        reply.bulk(name);
+        if (typeof value === 'string') reply.bulk(value);
+        else reply.integer(value);
+      }
+    }
+  };
+}

@@ -1,0 +1,66 @@
+/**
+ * Decides whether this shard may run a request. The leader asks just before it proposes the request, or runs
+ * the read. The answer is exact: nothing is proposed behind an entry that gives up slots before that entry is
+ * applied.
+ */
+import type { Call } from '../../store/command.ts';
+import { CROSS_SLOT, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
+import type { Shard } from '../../store/slots/shard.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import { ERRORS, errorText } from '../errors.ts';
+import type { Request } from './request.ts';
+
+/** The request belongs to another shard. */
+export const ELSEWHERE: unique symbol = Symbol('elsewhere');
+
+const finder = new SlotFinder();
+
+/** The result is valid until the next call. */
+export function slotsOf(request: Request): SlotFinder {
+  finder.reset();
+  if (request.kind === 'command') finder.addCall(request.command, request.args);
+  else if (request.kind === 'watch') for (const key of request.keys) finder.add(key);
+  else if (request.kind === 'transaction') {
+    for (const { command, args } of request.calls) finder.addCall(command, args);
+    for (const { key } of request.watches) finder.add(key);
+  }
+  return finder;
+}
+
+/** Whether the call changes users, settings or functions, which the first shard keeps for all. */
+export function changesCommon({ command }: Call): boolean {
+  return command.anywhere === true && command.flags.includes('write');
+}
+
+/** Whether the state comes from a backup or a recovery, and may own slots that it has given away since. */
+export function isDoubted({ hasOthers, state }: Shard, clusterId: string): boolean {
+  return hasOthers && state?.clusterId !== clusterId;
+}
+
+/** Only for a strict shard. Returns null if the request may run, or else an error or {@link ELSEWHERE}. */
+export function judge(
+  { shard }: StateMachine,
+  clusterId: string,
+  request: Request,
+): string | typeof ELSEWHERE | null {
+  if (request.kind === 'text') return null;
+  const { slot } = slotsOf(request);
+  if (slot === SEVERAL_SLOTS) return CROSS_SLOT;
+  if (isDoubted(shard, clusterId) && (slot !== NO_SLOT || callsOf(request).some(isScript)))
+    return errorText(ERRORS.shardRestored);
+  if (slot !== NO_SLOT && !shard.owns(slot)) return ELSEWHERE;
+  if (shard.isFirst || (slot !== NO_SLOT && request.kind === 'command')) return null;
+  const common = callsOf(request).find(changesCommon);
+  return common === undefined
+    ? null
+    : errorText(ERRORS.commonInTransaction, { command: common.command.name });
+}
+
+function callsOf(request: Request): readonly Call[] {
+  if (request.kind === 'command') return [request];
+  return request.kind === 'transaction' ? request.calls : [];
+}
+
+function isScript({ command }: Call): boolean {
+  return command.runsScripts === true;
+}

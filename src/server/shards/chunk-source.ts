@@ -1,0 +1,62 @@
+/** The old owner's side of a move: answers the questions of `mover.ts`. */
+import { backlogOf, CHUNK_BYTES, ChunkReader } from '../../store/slots/chunk-reader.ts';
+import { departureOf, type Objection } from '../../store/slots/departures.ts';
+import type { Departure } from '../../store/slots/state.ts';
+import { change, orNull, type ShardNode } from './node.ts';
+import { type Answer, type ChunkAnswer, NO_BYTES, type Question } from './questions.ts';
+
+export class ChunkSource {
+  readonly #node: ShardNode;
+  readonly #reader: ChunkReader;
+  #isForgetting = false;
+
+  constructor(node: ShardNode) {
+    this.#node = node;
+    this.#reader = new ChunkReader(node.newId(), node.chunkBytes);
+    node.engine.events.watch({
+      shardChanged: () => node.store.shard.state?.departure ?? this.#reader.close(),
+    });
+  }
+
+  async answer(question: Question<'chunk'>): Promise<Answer<'chunk'>> {
+    const node = this.#node;
+    const { store, engine } = node;
+    const { of, move, position, releaseBytes } = question;
+    const without = (result: ChunkAnswer): Answer<'chunk'> => ({ result, bytes: NO_BYTES });
+    if (this.#departure(question) === null) {
+      const objection = (await change(node, { type: 'offer', of, move })) as Objection;
+      if (objection !== null) return without(objection);
+    }
+    const backlog = backlogOf(store.databases, position.change, Math.max(releaseBytes ?? 0, CHUNK_BYTES));
+    if (releaseBytes !== null && backlog.bytes <= releaseBytes && this.#departure(question)?.epoch === 0)
+      await change(node, { type: 'release', of, change: position.change, bytesMax: releaseBytes });
+    const departure = this.#departure(question);
+    if (departure === null || store.isEmptied)
+      return without({ outcome: 'wait', reason: `a node of ${move.from} to catch up` });
+    if (departure.spoiled !== null) return without({ outcome: 'again', reason: departure.spoiled });
+    const isReleased = departure.epoch !== 0;
+    const isBusy = engine.pendingBytes > 0;
+    const bytes = Buffer.from(store.readChunk(this.#reader, departure, position), 'latin1');
+    if (!isReleased) this.#forgetCopied(question);
+    const commonVersion = store.shard.state?.commonVersion ?? 0;
+    return {
+      result: { outcome: 'chunk', isReleased, backlog, now: engine.now(), commonVersion, isBusy },
+      bytes,
+    };
+  }
+
+  #departure({ of }: Question<'chunk'>): Departure | null {
+    const { state } = this.#node.store.shard;
+    return state && departureOf(state, of);
+  }
+
+  /** The position is in the new owner's log, so the changes before it are never asked for again. */
+  #forgetCopied({ of, position }: Question<'chunk'>): void {
+    const oldest = this.#node.store.shard.changes.after(0).next().value;
+    if (this.#isForgetting || oldest === undefined || oldest.number > position.change) return;
+    this.#isForgetting = true;
+    orNull(change(this.#node, { type: 'copied', of, change: position.change }))
+      .finally(() => (this.#isForgetting = false))
+      .catch(this.#node.onFatal);
+  }
+}

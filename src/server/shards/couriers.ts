@@ -1,0 +1,109 @@
+/** Takes requests to the leader of any shard, and again to another one when their slot has moved. */
+import { asNodeId } from '../../raft/types.ts';
+import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
+import { noReply, type ReplyWriter } from '../../store/reply.ts';
+import { isWrite, type Request } from '../engine/request.ts';
+import { Forwarder, LEADER_WAIT_MS } from '../forwarding/follower.ts';
+import { FORWARDED_REPLY_BYTES_MAX } from '../forwarding/leader.ts';
+import type { Neighbour, Neighbours } from './neighbours.ts';
+import type { ShardNode } from './node.ts';
+import { askNodeOfShard } from './questions.ts';
+import { Relay, type Relayed } from './relay.ts';
+
+/** Pauses before a request is sent again, unless the map changes earlier. They double up to the second. */
+const RETRY_MS_MIN = 2;
+const RETRY_MS_MAX = 100;
+
+export class Couriers {
+  readonly #node: ShardNode;
+  readonly #neighbours: Neighbours;
+  readonly #forwarders = new WeakMap<Neighbour, Forwarder>();
+  #stopped = false;
+
+  constructor(node: ShardNode, neighbours: Neighbours) {
+    this.#node = node;
+    this.#neighbours = neighbours;
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    for (const neighbour of this.#neighbours.all) this.#forwarders.get(neighbour)?.stop();
+  }
+
+  /**
+   * Runs requests of one client at the shard that `shardOf` names for the first of them. Tries again until one
+   * is answered; if all are left, no shard has taken them in time. `buffer`: see {@link Relay}.
+   */
+  async run(
+    requests: readonly Request[],
+    shardOf: () => string,
+    buffer: ReplyWriter | null = null,
+  ): Promise<Relayed> {
+    const { clock } = this.#node;
+    const until = clock.monotonic() + LEADER_WAIT_MS;
+    for (
+      let [ms, tried] = [RETRY_MS_MIN, requests];
+      ;
+      [ms, tried] = [Math.min(2 * ms, RETRY_MS_MAX), tried.slice(0, 1)]
+    ) {
+      const shard = shardOf();
+      const submit = this.#wayTo(shard, tried);
+      const client = requests[0]?.client;
+      if (submit !== null && client !== undefined) {
+        const { answered, left } = await new Relay(client, buffer).run(tried, submit);
+        if (left < tried.length) return { answered, left: left + requests.length - tried.length };
+      }
+      if (this.#stopped || clock.monotonic() >= until) return { answered: 0, left: requests.length };
+      if (shardOf() === shard) await this.#neighbours.changed.next(ms);
+    }
+  }
+
+  /** Runs one request. Resolves to its reply; null if it was not run. */
+  async fetch(request: Request, shardOf: () => string): Promise<ReplyEncoder | null> {
+    const buffer = new ReplyEncoder(noReply, FORWARDED_REPLY_BYTES_MAX);
+    return (await this.run([request], shardOf, buffer)).left === 0 ? buffer : null;
+  }
+
+  #wayTo(name: string, requests: readonly Request[]): ((request: Request) => void) | null {
+    const { engine, store, forwarder } = this.#node;
+    const neighbour = this.#neighbours.get(name);
+    if (this.#stopped || (neighbour === undefined && name !== store.shard.name)) return null;
+    if (neighbour === undefined && engine.leading && engine.successor === null) {
+      const lane = requests.some(isWrite) ? 'log' : 'read';
+      return (request) => engine.submit(lane, request);
+    }
+    const way = neighbour === undefined ? forwarder : this.#forwarderOf(neighbour);
+    return (request) => way.submit(request);
+  }
+
+  /** For this forwarder the id of a node is its URL, and the index of the log is the common version. */
+  #forwarderOf(neighbour: Neighbour): Forwarder {
+    const known = this.#forwarders.get(neighbour);
+    if (known !== undefined) return known;
+    const node = this.#node;
+    const { name, clusterId } = neighbour.record;
+    const forwarder = new Forwarder({
+      self: asNodeId('this node'),
+      clock: node.clock,
+      engine: {
+        leading: false,
+        successor: null,
+        submit() {},
+        leaderAddress: () => {
+          const url = this.#neighbours.leaderOf(name)?.url;
+          return url === undefined ? null : { id: asNodeId(url) };
+        },
+        get logFormat() {
+          return node.engine.logFormat;
+        },
+        get appliedIndex() {
+          return node.store.shard.state?.commonVersion ?? 0;
+        },
+      },
+      ask: async (url, bytes, signal) =>
+        (await askNodeOfShard(node, { url, clusterId }, { type: 'forward' }, { bytes, signal })).bytes,
+    });
+    this.#forwarders.set(neighbour, forwarder);
+    return forwarder;
+  }
+}

@@ -1,0 +1,69 @@
+/** Which slots to move so that all shards hold about the same. */
+import { countOf, joined, type Range, type Ranges } from '../../store/slots/ranges.ts';
+import { SLOTS } from '../../store/slots/slot.ts';
+
+/** Until a move has ended its keys take memory in both shards. */
+export const MOVE_BYTES_MAX: number = 2 ** 30;
+/** Shards that differ from the mean by less than this share are left alone. */
+const TOLERANCE = 0.02;
+/** A slot weighs at least so much besides its bytes, so that a cluster with few keys is divided by slots. */
+const SLOT_BYTES = 1024;
+
+export interface Holding {
+  readonly name: string;
+  readonly slots: Ranges;
+}
+
+export interface PlannedMove {
+  readonly from: string;
+  readonly to: string;
+  readonly slots: Ranges;
+  readonly bytes: number;
+}
+
+/** `bytes`: of each slot. `emptied`: the shards that are to own nothing. */
+export function planMoves(
+  shards: readonly Holding[],
+  bytes: readonly number[],
+  emptied: readonly string[],
+): PlannedMove[] {
+  const weightOf = (slot: number): number => (bytes[slot] ?? 0) + SLOT_BYTES;
+  const loads = shards.map(({ name, slots }) => {
+    const all = slots.flatMap(([first, last]) =>
+      Array.from({ length: last - first + 1 }, (_, at) => first + at),
+    );
+    return {
+      name,
+      slots: all,
+      stays: !emptied.includes(name),
+      weight: all.reduce((sum, slot) => sum + weightOf(slot), 0),
+    };
+  });
+  const staying = loads.filter(({ stays }) => stays);
+  const mean = loads.reduce((sum, { weight }) => sum + weight, 0) / staying.length;
+  const isEven = loads.every(({ stays, weight }) =>
+    stays ? Math.abs(weight - mean) <= TOLERANCE * mean : weight === 0,
+  );
+  if (isEven || staying.length === 0 || countOf(shards.flatMap(({ slots }) => slots)) !== SLOTS) return [];
+  const moves: { from: string; to: string; slots: Range[]; bytes: number }[] = [];
+  const lightest = (): (typeof loads)[number] =>
+    staying.reduce((one, other) => (other.weight < one.weight ? other : one));
+  for (const giver of loads.filter(({ stays, weight }) => !stays || weight > mean)) {
+    let taker = lightest();
+    for (const slot of giver.slots.toReversed()) {
+      const weight = weightOf(slot);
+      // Filling one shard after the other keeps their slots together.
+      if (taker.weight + weight / 2 > mean) taker = lightest();
+      if (giver.stays && (giver.weight - weight / 2 < mean || taker.weight + weight >= giver.weight))
+        continue;
+      giver.weight -= weight;
+      taker.weight += weight;
+      let move = moves.findLast(({ from, to }) => from === giver.name && to === taker.name);
+      if (move === undefined || move.bytes >= MOVE_BYTES_MAX)
+        moves.push((move = { from: giver.name, to: taker.name, slots: [], bytes: 0 }));
+      move.slots.push([slot, slot]);
+      move.bytes += bytes[slot] ?? 0;
+    }
+  }
+  return moves.map((move) => ({ ...move, slots: joined(move.slots) }));
+}

@@ -1,0 +1,45 @@
+/** Who owns which slot when an operator puts a cluster together from shards that were restored or are left. */
+import { ALL_SLOTS, joined, type Ranges, shared, without } from '../../store/slots/ranges.ts';
+import { type Claim, merged, type SlotMap, slotsOf } from '../../store/slots/slot-map.ts';
+import type { Report } from './questions.ts';
+
+export interface Recovery {
+  readonly map: SlotMap;
+  /** No shard has the keys of these slots. They begin empty. */
+  readonly lost: Ranges;
+  /** A later owner had these slots, so their keys are older than that owner's were. */
+  readonly outdated: Ranges;
+}
+
+export function recoveryOf(reports: readonly Pick<Report, 'view' | 'state'>[]): Recovery {
+  const held = merged(reports.flatMap(claimsOf));
+  const newest = merged(reports.flatMap(({ view }) => view.map));
+  const lost = without(ALL_SLOTS, joined(held.flatMap(({ slots }) => slots)));
+  const outdated = held.flatMap((claim) =>
+    newest.flatMap(({ epoch, slots }) => (epoch > claim.epoch ? shared(slots, claim.slots) : [])),
+  );
+  const names = reports.map(({ view }) => view.name);
+  // Above all that a shard which is missing can have reached, should it come back.
+  const epoch = (newest[0]?.epoch ?? 0) + 1_000_000;
+  const emptyAgain = [
+    ...newest.filter(({ owner }) => names.includes(owner)),
+    { owner: names[0] ?? '', epoch: -1, slots: ALL_SLOTS },
+  ];
+  const claims = [
+    ...held,
+    ...merged(emptyAgain).map((claim) => ({ ...claim, slots: shared(claim.slots, lost) })),
+  ];
+  return {
+    map: merged(names.map((owner) => ({ owner, epoch, slots: slotsOf(claims, owner) }))),
+    lost,
+    outdated: joined(outdated),
+  };
+}
+
+/** The slots whose keys a shard has. Those that it has released count less than those of their new owner. */
+function claimsOf({ view, state }: Pick<Report, 'view' | 'state'>): Claim[] {
+  const owned = view.map.filter(({ owner }) => owner === view.name);
+  const departure = state?.departure ?? null;
+  if (departure === null || departure.epoch === 0) return owned;
+  return [...owned, { owner: view.name, epoch: departure.epoch - 0.5, slots: departure.move.slots }];
+}

@@ -1,0 +1,171 @@
+/**
+ * Shards over HTTP. Any node of any shard answers. All routes but the first need the cluster secret.
+ *
+ * ```
+ * GET    /v1/shards                                                   shards and moves
+ * GET    /v1/shards/check                                             cross-slot requests, by node
+ * POST   /v1/shards             {name, url}                           add the empty cluster at this URL
+ * DELETE /v1/shards/:name                                             remove a shard without slots
+ * POST   /v1/shards/move        {slots, to, maxPauseMs?, bytesPerSecond?}
+ * POST   /v1/shards/rebalance   {dryRun?, empty?, maxPauseMs?, bytesPerSecond?}
+ * POST   /v1/shards/cancel      {id?}
+ * POST   /v1/shards/recover     {urls, accept?}
+ * POST   /raft/v1/shards                                              between nodes: see `questions.ts`
+ * ```
+ */
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { SHARDS_MAX } from '../../store/slots/membership.ts';
+import { parseRanges, type Ranges, rangesText } from '../../store/slots/ranges.ts';
+import { slotsOf } from '../../store/slots/slot-map.ts';
+import { type Guard, REFUSAL, REFUSALS } from '../../transport/identity.ts';
+import { ID_PATTERN } from '../cluster/founding.ts';
+import { bodyOf, URL_SCHEMA } from '../cluster/membership.ts';
+import { problemOf, ShardError } from './node.ts';
+import { Operator, type Pace } from './operator.ts';
+import { SHARDS_QUESTION_PATH } from './questions.ts';
+import type { Shards } from './shards.ts';
+import { statusOf } from './status.ts';
+
+export const SHARDS_PATH = '/v1/shards';
+const BYTES_TYPE = 'application/octet-stream';
+/** A slower move would rest for minutes after each chunk. */
+export const BYTES_PER_SECOND_MIN = 16_384;
+export const PAUSE_MS_MAX = 600_000;
+
+const NAME = { type: 'string', pattern: ID_PATTERN } as const;
+const PACE = {
+  maxPauseMs: { type: 'integer', minimum: 1, maximum: PAUSE_MS_MAX },
+  bytesPerSecond: { type: 'integer', minimum: BYTES_PER_SECOND_MIN },
+} as const;
+
+/** The fields of all bodies. */
+interface Body {
+  readonly name: string;
+  readonly url: string;
+  readonly slots: string;
+  readonly to: string;
+  readonly urls: readonly string[];
+  readonly maxPauseMs?: number;
+  readonly bytesPerSecond?: number;
+  readonly dryRun?: boolean;
+  readonly empty?: readonly string[];
+  readonly id?: string;
+  readonly accept?: boolean;
+}
+
+export interface ShardRouteOptions {
+  readonly guard: Guard;
+  /** `null` while this node is not part of a cluster yet. */
+  readonly shards: () => Shards | null;
+  readonly waiting: () => string;
+  readonly questionBytesMax: number;
+}
+
+export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions): void {
+  const refuse = (reply: FastifyReply, status: number, code: string, message: string): FastifyReply =>
+    reply.code(status).send({ error: { code, message } });
+  const admit = async (request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply | undefined> => {
+    const isOpen = request.routeOptions.url === SHARDS_PATH && request.method !== 'POST';
+    if (!isOpen && !options.guard.admits(request.headers))
+      return refuse(
+        reply.headers({ 'www-authenticate': 'Bearer', [REFUSAL]: 'secret' }),
+        401,
+        'secret',
+        REFUSALS.secret.text,
+      );
+    return options.shards() === null
+      ? refuse(reply.header(REFUSAL, 'starting'), 503, 'starting', options.waiting())
+      : undefined;
+  };
+  const add = (
+    method: 'GET' | 'POST' | 'DELETE',
+    path: string,
+    body: object | null,
+    work: (operator: Operator, body: Body, request: FastifyRequest) => Promise<unknown>,
+  ): void =>
+    void app.route({
+      method,
+      url: SHARDS_PATH + path,
+      onRequest: admit,
+      ...(body === null ? {} : { schema: { body } }),
+      handler: (request, reply) =>
+        work(new Operator(options.shards() as Shards), request.body as Body, request).catch(
+          (error: unknown) => {
+            const message = problemOf(error);
+            const isFinal = (error as ShardError).message.startsWith('ERR');
+            return refuse(reply, isFinal ? 409 : 503, isFinal ? 'refused' : 'unavailable', message);
+          },
+        ),
+    });
+  const status = async (operator: Operator): Promise<unknown> => statusOf(await operator.standings());
+  const paceOf = ({ maxPauseMs, bytesPerSecond }: Body): Pace => ({ pauseMsMax: maxPauseMs, bytesPerSecond });
+  const shown = (move: { readonly slots: Ranges }): object => ({
+    ...move,
+    slots: rangesText(move.slots),
+  });
+
+  add('GET', '', null, status);
+  add('GET', '/check', null, async (operator) => ({ nodes: await operator.check() }));
+  add(
+    'POST',
+    '',
+    bodyOf({ name: NAME, url: URL_SCHEMA }, ['name', 'url']),
+    async (operator, { name, url }) => {
+      await operator.add(name, url);
+      return status(operator);
+    },
+  );
+  add('DELETE', '/:name', null, async (operator, _body, { params }) => {
+    await operator.remove((params as Body).name);
+    return status(operator);
+  });
+  add(
+    'POST',
+    '/move',
+    bodyOf({ slots: { type: 'string' }, to: NAME, ...PACE }, ['slots', 'to']),
+    async (operator, body) => {
+      const slots = parseRanges(body.slots);
+      if (slots === undefined)
+        throw new ShardError(
+          `ERR ${JSON.stringify(body.slots)} are no slots; give numbers from 0 to 16383, such as 0-999,4000`,
+        );
+      return { moves: (await operator.move(slots, body.to, paceOf(body))).map(shown) };
+    },
+  );
+  add(
+    'POST',
+    '/rebalance',
+    bodyOf({ dryRun: { type: 'boolean' }, empty: { type: 'array', items: NAME }, ...PACE }),
+    async (operator, body) => {
+      const planned = await operator.plan(body.empty ?? []);
+      const opened = body.dryRun === true ? [] : await operator.open(planned, paceOf(body));
+      return { moves: planned.map((move, at) => shown({ ...move, ...opened[at] })) };
+    },
+  );
+  add('POST', '/cancel', bodyOf({ id: { type: 'string', minLength: 1 } }), async (operator, { id = '' }) => ({
+    cancelled: await operator.cancel((move) => move.id.startsWith(id)),
+  }));
+  const urls = { type: 'array', items: URL_SCHEMA, minItems: 1, maxItems: SHARDS_MAX };
+  add('POST', '/recover', bodyOf({ urls, accept: { type: 'boolean' } }, ['urls']), async (operator, body) => {
+    const { map, lost, outdated } = await operator.recover(body.urls, body.accept === true);
+    const shards = map.map(({ owner }) => ({ name: owner, slots: rangesText(slotsOf(map, owner)) }));
+    return { shards, lost: rangesText(lost), outdated: rangesText(outdated) };
+  });
+
+  void app.register((scope, _options, done) => {
+    const bodyLimit = options.questionBytesMax;
+    scope.removeAllContentTypeParsers();
+    scope.addContentTypeParser(BYTES_TYPE, { parseAs: 'buffer', bodyLimit }, (_request, body, parsed) =>
+      parsed(null, body),
+    );
+    scope.post(
+      SHARDS_QUESTION_PATH,
+      { logLevel: 'warn', bodyLimit, onRequest: admit },
+      async (request, reply) =>
+        reply
+          .type(BYTES_TYPE)
+          .send(await options.shards()?.answer(request.body as Buffer, app.answerAboutKeys)),
+    );
+    done();
+  });
+}

@@ -1,0 +1,40 @@
+/** Takes a question to a node of another shard, over HTTP. */
+import { Agent, request } from 'undici';
+import { AskError, failedToConnect } from '../../transport/ask.ts';
+import { connector } from '../../transport/dial.ts';
+import { type Guard, REFUSAL } from '../../transport/identity.ts';
+import { CONNECT_MS_MAX } from '../../transport/incoming.ts';
+import { errorOf } from '../cluster/node-request.ts';
+import { SHARDS_QUESTION_PATH } from './questions.ts';
+
+export class Sender {
+  readonly #guard: Guard;
+  readonly #agent = new Agent({ connect: connector(CONNECT_MS_MAX) });
+
+  constructor(guard: Guard) {
+    this.#guard = guard;
+  }
+
+  /** See `ShardNode.send`. */
+  readonly send = async (url: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> => {
+    try {
+      const headers = { ...this.#guard.headers(), 'content-type': 'application/octet-stream' };
+      const options = { dispatcher: this.#agent, method: 'POST', headers, body, signal } as const;
+      const answer = await request(new URL(SHARDS_QUESTION_PATH, url), options);
+      const { statusCode: status } = answer;
+      if (status === 200) return new Uint8Array(await answer.body.arrayBuffer());
+      const { message } = errorOf({ status, body: await answer.body.json().catch(() => null) });
+      if (status === 404)
+        throw new AskError('no node of a release with shards answers there; give its HTTP port', false);
+      throw new AskError(message, answer.headers[REFUSAL] === undefined && status !== 413);
+    } catch (error) {
+      if (error instanceof AskError) throw error;
+      const { code = '', message } = error as NodeJS.ErrnoException;
+      throw new AskError(code.startsWith('E') ? code : message, !failedToConnect(error), { cause: error });
+    }
+  };
+
+  close(): Promise<void> {
+    return this.#agent.destroy();
+  }
+}

@@ -1,0 +1,188 @@
+/**
+ * The calls by which nodes change and read the state of a shard. Clients and scripts can't name them.
+ *
+ * ```
+ * kvorum.shard change [chunk]      a {@link ShardChange} as JSON; the reply is JSON, too
+ * kvorum.copy change chunk         the same, refused when the memory is full
+ * kvorum.slots                     the slots that the shard owns
+ * kvorum.key key                   a key as the items of a chunk; none if it is missing
+ * ```
+ */
+import type { Call, DataCommand } from '../command.ts';
+import type { Context } from '../context.ts';
+import { FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { refuse } from '../errors.ts';
+import { keysAt } from '../key-specs.ts';
+import { begin, cancel, open, take, told } from '../slots/arrivals.ts';
+import { headOf } from '../slots/chunk-reader.ts';
+import { type Attempt, departureOf, end, offer, type Outcome, release, sweep } from '../slots/departures.ts';
+import { itemsOf } from '../slots/items.ts';
+import {
+  add,
+  type Common,
+  join,
+  recover,
+  type Recovered,
+  relist,
+  retire,
+  takeCommon,
+} from '../slots/membership.ts';
+import { type Arrival, type Move, type ShardRecord } from '../slots/state.ts';
+import { forkOf } from '../types/value.ts';
+import { NO_KEYS, ONE_KEY } from './positions.ts';
+
+/** Part of entries of format 7. */
+export type ShardChange =
+  | { readonly type: 'add'; readonly own: ShardRecord; readonly added: ShardRecord }
+  | { readonly type: 'join'; readonly first: ShardRecord; readonly own: ShardRecord }
+  | { readonly type: 'relist'; readonly clusterId: string; readonly urls: readonly string[] | null }
+  | { readonly type: 'common'; readonly common: Common }
+  | { readonly type: 'recover'; readonly recovered: Recovered }
+  | { readonly type: 'session'; readonly id: number; readonly owner: string }
+  | { readonly type: 'retire' | 'freeze' | 'begin' | 'take' | 'sweep' }
+  | { readonly type: 'open'; readonly move: Move }
+  | { readonly type: 'cancel'; readonly id: string | null }
+  | { readonly type: 'close'; readonly attempt: number }
+  | { readonly type: 'drop'; readonly attempt: number; readonly ending: NonNullable<Arrival['ending']> }
+  | { readonly type: 'told'; readonly attempt: number; readonly pauseMs: number }
+  | { readonly type: 'offer'; readonly of: Attempt; readonly move: Move }
+  | { readonly type: 'copied'; readonly of: Attempt; readonly change: number }
+  | { readonly type: 'release'; readonly of: Attempt; readonly change: number; readonly bytesMax: number }
+  | { readonly type: 'end'; readonly of: Attempt; readonly outcome: Outcome };
+
+/** Changes that are many, and that leave the slots, the users and the list of shards alone. */
+const ROUTINE = /^\{"type":"(?:take|sweep|copied|session)"/;
+
+function apply(context: Context, change: ShardChange, chunk: string): unknown {
+  const { databases } = context;
+  const { shard } = databases;
+  if (change.type === 'add') return add(context, change.own, change.added);
+  if (change.type === 'join') return join(context, change.first, change.own);
+  if (change.type === 'recover') return recover(context, change.recovered);
+  const state = shard.state ?? refuse('ERR this cluster is no shard of a larger one');
+  if (change.type === 'freeze') return void (state.clusterId = '');
+  if (state.clusterId === '') refuse('TRYAGAIN the shard is being recovered');
+  switch (change.type) {
+    case 'relist':
+      return relist(context, state, change.clusterId, change.urls);
+    case 'common':
+      return takeCommon(context, state, change.common);
+    case 'retire':
+      return retire(context, state);
+    case 'session':
+      // Ids come from the count of writes, and another shard may become the first one.
+      databases.writeNumber = Math.max(databases.writeNumber, change.id);
+      if (context.once.facts(change.id, null) === null) context.once.open(change.id, change.owner);
+      return shard.note('session', String(change.id));
+    case 'open':
+      return open(context, state, change.move);
+    case 'begin':
+      return begin(context, state);
+    case 'take':
+      return take(context, state, chunk);
+    case 'close':
+      if (shard.receiving?.attempt === change.attempt) shard.receiving.phase = 'closing';
+      return;
+    case 'drop':
+      return shard.receiving?.attempt === change.attempt ? shard.drop(change.ending) : undefined;
+    case 'cancel':
+      return cancel(context, state, change.id);
+    case 'told':
+      return told(context, state, change.attempt, change.pauseMs);
+    case 'offer':
+      return offer(context, state, change.of, change.move);
+    case 'copied':
+      return departureOf(state, change.of) === null ? undefined : shard.changes.forgetUpTo(change.change);
+    case 'release':
+      return release(context, state, change.of, change.change, change.bytesMax);
+    case 'end':
+      return end(context, state, change.of, change.outcome);
+    case 'sweep':
+      return sweep(databases, state);
+  }
+}
+
+const runChange: DataCommand['run'] = (context, [, text = '', chunk = ''], reply) => {
+  const { shard, listener, count } = context.databases;
+  const before = JSON.stringify(shard.slots);
+  const result = apply(context, JSON.parse(text) as ShardChange, chunk);
+  shard.update();
+  // To listeners the keys that come or go with their slots look like a database that was exchanged.
+  const hasMoved = JSON.stringify(shard.slots) !== before;
+  if (hasMoved) for (let database = 0; database < count; database++) listener?.swapped?.(database);
+  if (hasMoved || !ROUTINE.test(text)) listener?.shardChanged?.();
+  reply.bulk(JSON.stringify(result ?? null));
+};
+
+const shared = {
+  kind: 'data',
+  clusterVersion: FORMAT_WITH_SHARDS,
+  // MONITOR leaves out what has the flag `admin`.
+  flags: ['admin', 'skip_slowlog'],
+  keys: NO_KEYS,
+  keySpecs: [],
+  categories: [],
+  summary: '',
+  since: '7.0.0',
+  group: 'cluster',
+  complexity: '',
+} as const;
+
+const changeCommand: DataCommand = {
+  ...shared,
+  name: 'kvorum.shard',
+  arity: -2,
+  write: true,
+  run: runChange,
+};
+const copyCommand: DataCommand = {
+  ...changeCommand,
+  name: 'kvorum.copy',
+  flags: [...shared.flags, 'denyoom'],
+};
+
+export const slotsCommand: DataCommand = {
+  ...shared,
+  name: 'kvorum.slots',
+  arity: 1,
+  write: false,
+  run: ({ databases }, _args, reply) => reply.bulk(JSON.stringify(databases.shard.slots)),
+};
+
+export const keyCommand: DataCommand = {
+  ...shared,
+  name: 'kvorum.key',
+  arity: 2,
+  write: false,
+  keys: ONE_KEY,
+  keySpecs: [keysAt(1, 'RO access')],
+  run({ databases, keyspace, now }, [, key = ''], reply) {
+    const entry = keyspace.get(key, now);
+    const items =
+      entry === undefined
+        ? []
+        : [...itemsOf(headOf(databases, keyspace.database, entry), forkOf(entry.value))];
+    reply.array(items.length);
+    for (const item of items) reply.bulk(item);
+  },
+};
+
+export const shardCalls: ReadonlyMap<string, DataCommand> = new Map(
+  [changeCommand, copyCommand, slotsCommand, keyCommand].map((command) => [command.name, command]),
+);
+
+/** `needsRoom`: whether a full memory refuses the chunk. */
+export function callOfChange(change: ShardChange, chunk = '', needsRoom = false): Call {
+  const command = needsRoom ? copyCommand : changeCommand;
+  // An argument has a byte for each character.
+  const text = JSON.stringify(change).replace(
+    /[\u0100-\uffff]/g,
+    (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+  return { command, args: [command.name, text, chunk] };
+}
+
+/** Whether requests behind the call must be judged by the state that it leaves. */
+export function changesShard({ command, args }: Call): boolean {
+  return command === changeCommand && !ROUTINE.test(args[1] ?? '');
+}

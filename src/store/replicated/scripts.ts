@@ -1,0 +1,15 @@
+/** The scripts that EVALSHA finds. */
+import type { Context } from '../context.ts';
+
+/** Maximum size of all scripts together. The oldest scripts are removed for a new one. */
+const SCRIPTS_BYTES_MAX: number = 64 * 1024 * 1024;
+
+export function rememberScript(context: Context, sha: string, body: string): void {
+  const { meta } = context;
+  if (meta.get('scripts', sha) !== undefined) return;
+  context.setMeta('scripts', sha, body);
+  for (const oldest of meta.entries('scripts').keys()) {
+    if (meta.bytes('scripts') <= SCRIPTS_BYTES_MAX || oldest === sha) return;
+    context.setMeta('scripts', oldest, null);
+  }
+}

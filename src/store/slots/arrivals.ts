@@ -1,0 +1,173 @@
+/**
+ * What the entries of a move do at the new owner. Until the release the old owner's log decides on a move, and
+ * from then on this one: `accepted` and `dropped` are final.
+ *
+ * ```
+ *  queued ─begin─▶ copying ─close─▶ closing ─the last chunk─▶ accepted ─┬─told─▶ history
+ *                     └────────────────┴───────────drop──────▶ dropped ─┘   or queued again
+ * ```
+ */
+import { ByteReader } from '../base/bytes.ts';
+import type { Context } from '../context.ts';
+import { refuse } from '../errors.ts';
+import { rememberScript } from '../replicated/scripts.ts';
+import type { Value } from '../types/value.ts';
+import { decodeChunk, type Handover } from './chunk.ts';
+import { type Head, Incoming, ITEM, readHead } from './items.ts';
+import { rangesText, shared } from './ranges.ts';
+import { merged } from './slot-map.ts';
+import { addTo, type Arrival, type EndedMove, FIRST_POSITION, type Move, type ShardState } from './state.ts';
+
+export const QUEUED_MOVES_MAX = 1024;
+const RETRIES_MAX = 5;
+const HISTORY_MAX = 64;
+
+export function open({ databases: { shard }, now }: Context, state: ShardState, move: Move): void {
+  if ([...state.arrivals, ...state.history].some((each) => each.move.id === move.id)) return;
+  if (state.isRetired) refuse(`ERR the shard ${state.name} is being removed, and takes no slots`);
+  if (!state.shards.some(({ name }) => name === move.from))
+    refuse(`TRYAGAIN the shard ${state.name} has not heard of ${move.from} yet`);
+  if (state.arrivals.length >= QUEUED_MOVES_MAX)
+    refuse(`ERR ${QUEUED_MOVES_MAX} moves to ${state.name} wait already; ask again when some have ended`);
+  const owned = shared(move.slots, shard.slots);
+  if (owned.length > 0) refuse(`ERR the shard ${state.name} owns the slots ${rangesText(owned)} already`);
+  const coming = state.arrivals.flatMap((arrival) => shared(move.slots, arrival.move.slots));
+  if (coming.length > 0)
+    refuse(`ERR the slots ${rangesText(coming)} are on their way to ${state.name} already`);
+  state.arrivals.push(queued(move, now, 0));
+}
+
+function queued(move: Move, createdAt: number, retries: number): Arrival {
+  const progress = { position: FIRST_POSITION, keys: [], bytes: 0 };
+  return { move, createdAt, phase: 'queued', attempt: 0, retries, startedAt: 0, ...progress, ending: null };
+}
+
+/** Whether the next move can begin: no old key of its slots may be left. */
+export function mayBegin({ arrivals: [arrival], sweep, departure }: ShardState): boolean {
+  if (arrival?.phase !== 'queued' || sweep !== null) return false;
+  return departure === null || shared(departure.move.slots, arrival.move.slots).length === 0;
+}
+
+export function begin({ databases: { shard }, now }: Context, state: ShardState): void {
+  const [arrival] = state.arrivals;
+  if (arrival === undefined || !mayBegin(state)) return;
+  if (shared(arrival.move.slots, shard.slots).length > 0) {
+    state.arrivals.shift();
+    return remember(state, ended(arrival, 'failed', 'some of the slots have come back meanwhile', 0, now));
+  }
+  arrival.phase = 'copying';
+  arrival.attempt = ++state.attempts;
+  arrival.startedAt = now;
+}
+
+/** Cancels the moves that have not been accepted; all, or the one with this id. Returns their number. */
+export function cancel({ databases: { shard }, now }: Context, state: ShardState, id: string | null): number {
+  let count = 0;
+  for (const arrival of state.arrivals.slice()) {
+    const isOver = arrival.phase === 'accepted' || (arrival.ending?.outcome ?? 'again') !== 'again';
+    if (isOver || (id !== null && arrival.move.id !== id)) continue;
+    count++;
+    const ending = { outcome: 'cancelled', reason: '' } as const;
+    if (arrival.phase === 'dropped') arrival.ending = ending;
+    else if (arrival.phase !== 'queued') shard.drop(ending);
+    else {
+      state.arrivals.splice(state.arrivals.indexOf(arrival), 1);
+      remember(state, ended(arrival, 'cancelled', '', 0, now));
+    }
+  }
+  return count;
+}
+
+/** The old owner has the outcome in its log. */
+export function told({ now }: Context, state: ShardState, attempt: number, pauseMs: number): void {
+  const [arrival] = state.arrivals;
+  if (arrival?.attempt !== attempt || (arrival.phase !== 'accepted' && arrival.phase !== 'dropped')) return;
+  const { move, createdAt, retries, ending } = arrival;
+  state.arrivals.shift();
+  if (ending === null) remember(state, ended(arrival, 'done', '', pauseMs, now));
+  else if (ending.outcome === 'again' && retries < RETRIES_MAX)
+    state.arrivals.unshift(queued(move, createdAt, retries + 1));
+  else
+    remember(
+      state,
+      ended(arrival, ending.outcome === 'cancelled' ? 'cancelled' : 'failed', ending.reason, 0, now),
+    );
+}
+
+function ended(
+  arrival: Arrival,
+  outcome: EndedMove['outcome'],
+  reason: string,
+  pauseMs: number,
+  endedAt: number,
+): EndedMove {
+  const { move, retries, bytes, createdAt, startedAt } = arrival;
+  const keys = arrival.keys.reduce((sum, count) => sum + count, 0);
+  return { move, outcome, reason, retries, keys, bytes, pauseMs, createdAt, startedAt, endedAt };
+}
+
+export function remember(state: ShardState, move: EndedMove): void {
+  state.history = [...state.history.filter((each) => each.move.id !== move.move.id), move].slice(
+    -HISTORY_MAX,
+  );
+}
+
+/** Applies the chunk if it is the next one. Returns whether the slots are owned now. */
+export function take(context: Context, state: ShardState, chunk: string): boolean {
+  const { databases } = context;
+  const arrival = databases.shard.receiving;
+  const { header, items } = decodeChunk(chunk);
+  if (arrival?.attempt !== header.attempt || header.next.chunks !== arrival.position.chunks + 1) return false;
+  // Versions go on rising, so a WATCH or an ETag of the old owner compares rightly here.
+  databases.writeNumber = Math.max(databases.writeNumber, header.writeNumber + 1);
+  while (items.remaining > 0) takeItem(context, state, arrival, items.bytes('an item'));
+  if (header.next.inside === null) databases.shard.incoming = new Incoming();
+  arrival.position = header.next;
+  arrival.bytes += chunk.length;
+  if (header.handover === null) return false;
+  accept(context, state, arrival, header.handover);
+  return true;
+}
+
+function takeItem(context: Context, state: ShardState, arrival: Arrival, item: Uint8Array): void {
+  const { databases, once } = context;
+  const reader = new ByteReader(item);
+  const put = ({ head, value }: { readonly head: Head; readonly value: Value }): void => {
+    const usage = databases.usage.of(head.idleSeconds, head.frequency);
+    databases.at(head.database).adopt(head.key, value, head.expiresAt, head.version, usage);
+    addTo(arrival.keys, head.database, 1);
+  };
+  if (reader.peek() === ITEM.begin || reader.peek() === ITEM.part)
+    return databases.shard.incoming.add(reader.characters(reader.remaining, 'a part'));
+  switch (reader.byte('an item')) {
+    case ITEM.string:
+      return put({ head: readHead(reader), value: reader.string('a value') });
+    case ITEM.end:
+      return put(databases.shard.incoming.end());
+    case ITEM.removed:
+      return void databases.at(reader.varint('a database')).delete(reader.string('a key'));
+    case ITEM.session:
+      // A session that is missing may have written here before it was forgotten.
+      return databases.shard.note(
+        'session',
+        String(once.mergeSession(reader, !state.hasForgotten && !once.hasEvicted)),
+      );
+    case ITEM.name:
+      return databases.shard.note('name', once.takeKey(reader));
+    case ITEM.script:
+      return rememberScript(context, reader.string('a SHA-1'), reader.string('a script'));
+    default:
+      reader.fail('an unknown item before');
+  }
+}
+
+function accept({ databases, once }: Context, state: ShardState, arrival: Arrival, handover: Handover): void {
+  arrival.phase = 'accepted';
+  state.map = merged([...state.map, { owner: state.name, epoch: handover.epoch, slots: arrival.move.slots }]);
+  state.time = Math.max(state.time, handover.time);
+  for (const database of handover.databases) databases.at(database).raiseRemovals();
+  if (handover.sessions === null) return;
+  // The old owner can't tell which writes of the other sessions it has run.
+  once.keepSessions(new Set(handover.sessions));
+  state.hasForgotten = true;
+}

@@ -1,0 +1,57 @@
+/**
+ * The names of what has changed in slots that are being copied. Part of the replicated state, so a move goes
+ * on where it was after any restart or election.
+ *
+ * Each change gets the next number, and a name keeps only its last one. Whoever has read the values of all
+ * names up to a number needs only the names behind it.
+ */
+
+/** A key of a database, a session, an idempotency key, or a script. */
+export type Subject = number | 'session' | 'name' | 'script';
+
+/** Beyond this the move is given up: the slots change faster than they are copied. */
+export const CHANGES_BYTES_MAX: number = 64 * 1024 * 1024;
+const NAME_OVERHEAD_BYTES = 96;
+
+export interface Change {
+  readonly number: number;
+  readonly subject: Subject;
+  readonly name: string;
+}
+
+export class Changes {
+  /** The number of the last change. */
+  last = 0;
+  bytes = 0;
+  /** By subject and name, the oldest first. */
+  readonly #numbers = new Map<string, number>();
+
+  note(subject: Subject, name: string, number: number = this.last + 1): void {
+    const text = `${subject} ${name}`;
+    if (!this.#numbers.delete(text)) this.bytes += text.length + NAME_OVERHEAD_BYTES;
+    this.#numbers.set(text, number);
+    this.last = Math.max(this.last, number);
+  }
+
+  forgetUpTo(last: number): void {
+    for (const [text, number] of this.#numbers) {
+      if (number > last) return;
+      this.#numbers.delete(text);
+      this.bytes -= text.length + NAME_OVERHEAD_BYTES;
+    }
+  }
+
+  /** The changes behind a number, the oldest first. Nothing may be noted meanwhile. */
+  *after(last: number): Generator<Change, void> {
+    for (const [text, number] of this.#numbers) {
+      if (number <= last) continue;
+      const end = text.indexOf(' ');
+      const subject = text.slice(0, end);
+      yield {
+        number,
+        subject: subject < 'a' ? Number(subject) : (subject as Subject),
+        name: text.slice(end + 1),
+      };
+    }
+  }
+}

@@ -1,0 +1,216 @@
+/**
+ * Reads the chunks of a move from the old owner's state, between two entries, and changes nothing.
+ *
+ * A walk over all keys brings what was there when the slots were offered. The noted changes bring the rest.
+ * Values are read as they are now: whatever changes later has a later number, and comes again. So any node
+ * that has applied the offer can answer for any position, and an answer may be lost or come twice.
+ */
+import { ByteWriter } from '../base/bytes.ts';
+import type { Databases } from '../keyspace/databases.ts';
+import type { Entry } from '../keyspace/entry.ts';
+import { SHARD_COUNT } from '../keyspace/entry-table.ts';
+import type { ExactlyOnceTable } from '../replicated/exactly-once.ts';
+import type { Meta } from '../replicated/meta.ts';
+import { forkOf } from '../types/value.ts';
+import type { Change } from './changes.ts';
+import { encodeChunk, type Handover } from './chunk.ts';
+import { type Head, ITEM, itemsOf, PART_BYTES, writeHead } from './items.ts';
+import { flagsOf } from './ranges.ts';
+import { keySlot } from './slot.ts';
+import type { Cursor, Departure, Position } from './state.ts';
+
+/** A chunk ends at this size, or after a look at so many keys: some ms to read, and as many to apply. */
+export const CHUNK_BYTES: number = 256 * 1024;
+const LOOKS_MAX = 16_384;
+/** A key counts so much more for the size of a chunk. */
+const KEY_COST_BYTES = 100;
+/** From so many changes on, three of four chunks hold changes although the walk has not ended. */
+const CHANGES_AHEAD = 2000;
+
+export interface Source {
+  readonly databases: Databases;
+  readonly once: ExactlyOnceTable;
+  readonly meta: Meta;
+  readonly time: number;
+}
+
+/** What is left to copy behind a change. */
+export interface Backlog {
+  readonly bytes: number;
+  readonly largest: { readonly key: string; readonly bytes: number };
+}
+
+/** Stops counting beyond `bytesMax`. */
+export function backlogOf(databases: Databases, change: number, bytesMax: number): Backlog {
+  let [bytes, largest] = [0, { key: '', bytes: 0 }];
+  for (const { subject, name } of databases.shard.changes.after(change)) {
+    const size = (typeof subject === 'number' ? databases.at(subject).peek(name)?.bytes : 0) ?? 0;
+    if (size > largest.bytes) largest = { key: name, bytes: size };
+    if ((bytes += size + KEY_COST_BYTES) > bytesMax) break;
+  }
+  return { bytes, largest };
+}
+
+export function headOf(databases: Databases, database: number, entry: Entry): Head {
+  const { key, expiresAt, usage } = entry;
+  const version = databases.at(database).versionOf(entry);
+  const [idleSeconds, frequency] = [databases.usage.idleSeconds(usage), databases.usage.frequency(usage)];
+  return { database, key, version, expiresAt, idleSeconds, frequency };
+}
+
+type Progress = Pick<Position, 'cursor' | 'change'>;
+
+export class ChunkReader {
+  readonly #nonce: string;
+  readonly #chunkBytes: number;
+  readonly #writer = new ByteWriter(1024);
+  readonly #item = new ByteWriter(1024);
+  #cost = 0;
+  #reads = 0;
+  /** The rest of a value that a chunk had no room for, and the progress behind that value. */
+  #rest: { readonly items: Iterator<string>; readonly behind: Progress } | null = null;
+  #restName = '';
+
+  /** `nonce`: differs from that of every other reader. */
+  constructor(nonce: string, chunkBytes: number = CHUNK_BYTES) {
+    this.#nonce = nonce;
+    this.#chunkBytes = chunkBytes;
+  }
+
+  /** Lets go of the value that was being read. */
+  close(): void {
+    this.#rest = null;
+  }
+
+  read(source: Source, { move, attempt, epoch }: Departure, position: Position): string {
+    const { databases } = source;
+    const { changes } = databases.shard;
+    this.#writer.truncate(0);
+    this.#cost = 0;
+    // Another reader, or this one in an answer that was lost: the value begins again.
+    if (position.inside !== this.#restName) this.#rest = null;
+    let progress: Progress = this.#goOn() ?? position;
+    const { cursor } = progress;
+    const isBehind = changes.last - progress.change >= CHANGES_AHEAD && position.chunks % 4 !== 0;
+    if (cursor !== null && !isBehind) progress = this.#walk(databases, flagsOf(move.slots), cursor, progress);
+    if (progress.cursor === null || isBehind) progress = this.#follow(source, progress);
+    this.#restName = `${this.#nonce} ${++this.#reads}`;
+    const isLast = epoch !== 0 && progress.cursor === null && progress.change === changes.last;
+    const next: Position = {
+      chunks: position.chunks + 1,
+      cursor: progress.cursor,
+      change: progress.change,
+      inside: this.#rest === null ? null : this.#restName,
+    };
+    const handover = isLast ? handoverOf(source, epoch) : null;
+    return encodeChunk({ attempt, next, writeNumber: databases.writeNumber, handover }, this.#writer.view());
+  }
+
+  get #isFull(): boolean {
+    return this.#rest !== null || this.#writer.length + this.#cost >= this.#chunkBytes;
+  }
+
+  #walk(databases: Databases, moving: Uint8Array, from: Cursor, before: Progress): Progress {
+    let progress = before;
+    let looks = 0;
+    for (const { database, table, size } of databases.all) {
+      if (database < from.database || size === 0) continue;
+      for (let bucket = database === from.database ? from.bucket : 0; bucket < SHARD_COUNT; bucket++) {
+        if (table.sizeOf(bucket) === 0) continue;
+        if (this.#isFull || looks >= LOOKS_MAX) return progress;
+        looks += table.sizeOf(bucket);
+        const after = database === from.database && bucket === from.bucket ? from.after : null;
+        const entries = table
+          .entriesOf(bucket)
+          .filter(({ key }) => moving[keySlot(key)] === 1 && (after === null || key > after))
+          .sort((one, other) => (one.key < other.key ? -1 : 1));
+        for (const entry of entries) {
+          const behind = { cursor: { database, bucket, after: entry.key }, change: before.change };
+          if (this.#isFull || !this.#addKey(databases, database, entry, behind)) return progress;
+          progress = behind;
+        }
+        progress = { cursor: { database, bucket: bucket + 1, after: null }, change: before.change };
+      }
+    }
+    return this.#rest === null ? { cursor: null, change: before.change } : progress;
+  }
+
+  #follow(source: Source, before: Progress): Progress {
+    let progress = before;
+    for (const change of source.databases.shard.changes.after(before.change)) {
+      const behind = { cursor: before.cursor, change: change.number };
+      if (this.#isFull || !this.#addChange(source, change, behind)) break;
+      progress = behind;
+    }
+    return progress;
+  }
+
+  /** Returns false if the chunk had no room for all of the value. */
+  #addChange({ databases, once, meta }: Source, { subject, name }: Change, behind: Progress): boolean {
+    const item = this.#item;
+    item.truncate(0);
+    if (typeof subject === 'number') {
+      const entry = databases.at(subject).peek(name);
+      if (entry !== undefined) return this.#addKey(databases, subject, entry, behind);
+      item.byte(ITEM.removed);
+      item.varint(subject);
+      item.string(name);
+    } else if (subject === 'script') {
+      const text = meta.get('scripts', name);
+      if (text === undefined) return true;
+      item.byte(ITEM.script);
+      item.string(name);
+      item.string(text);
+    } else {
+      const record = subject === 'session' ? once.recordOfSession(Number(name)) : once.recordOfKey(name);
+      if (record === undefined) return true;
+      item.byte(ITEM[subject]);
+      item.characters(record);
+    }
+    this.#addItem();
+    return true;
+  }
+
+  #addKey(databases: Databases, database: number, entry: Entry, behind: Progress): boolean {
+    const [head, { value }] = [headOf(databases, database, entry), entry];
+    if (typeof value !== 'string' || value.length > PART_BYTES) {
+      this.#cost += KEY_COST_BYTES;
+      this.#rest = { items: itemsOf(head, forkOf(value)), behind };
+      return this.#goOn() !== null;
+    }
+    this.#item.truncate(0);
+    this.#item.byte(ITEM.string);
+    writeHead(this.#item, head);
+    this.#item.string(value);
+    this.#addItem();
+    return true;
+  }
+
+  #addItem(): void {
+    this.#cost += KEY_COST_BYTES;
+    this.#writer.varint(this.#item.length);
+    this.#writer.bytes(this.#item.view());
+  }
+
+  /** Adds parts of the value that has begun. Returns the progress behind the value when it has ended. */
+  #goOn(): Progress | null {
+    if (this.#rest === null) return null;
+    const { items, behind } = this.#rest;
+    for (let item = items.next(); item.done !== true; item = items.next()) {
+      this.#writer.string(item.value);
+      if (this.#writer.length >= this.#chunkBytes) return null;
+    }
+    this.#writer.string(String.fromCharCode(ITEM.end));
+    this.#rest = null;
+    return behind;
+  }
+}
+
+function handoverOf({ databases, once, time }: Source, epoch: number): Handover {
+  return {
+    epoch,
+    time,
+    databases: databases.all.flatMap(({ database, removals }) => (removals.some(Boolean) ? [database] : [])),
+    sessions: databases.shard.state?.hasForgotten === true ? once.sessionIds() : null,
+  };
+}

@@ -1,0 +1,54 @@
+/** The slot of a request: with several shards, all of its keys must be in one. */
+import { type Call, type CommandSpec, keysOf } from '../command.ts';
+import { ifCommand, versionsCommand } from '../commands/conditions.ts';
+import { keySlot, tagEnd } from './slot.ts';
+
+export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
+
+export const NO_SLOT = -1;
+export const SEVERAL_SLOTS = -2;
+
+/** Whether the first argument is the only key, as with most commands. */
+export function hasOneKey({ keys, keySpecs, findKeys }: CommandSpec): boolean {
+  return keys.last === 1 && keySpecs.length === 1 && findKeys === undefined;
+}
+
+/** Finds out whether keys are in one slot. */
+export class SlotFinder {
+  slot: number = NO_SLOT;
+  /** The first key, and the first one in another slot. */
+  first = '';
+  other = '';
+
+  reset(): this {
+    this.slot = NO_SLOT;
+    return this;
+  }
+
+  /** `slot`: that of the key. */
+  add(key: string, slot: number = keySlot(key)): void {
+    if (this.slot === slot || this.slot === SEVERAL_SLOTS) return;
+    if (this.slot === NO_SLOT) this.first = key;
+    else this.other = key;
+    this.slot = this.slot === NO_SLOT ? slot : SEVERAL_SLOTS;
+  }
+
+  addCall(command: Call['command'], args: Call['args']): this {
+    if (hasOneKey(command) || command === ifCommand) this.add(args[1] ?? '');
+    else for (const key of command === versionsCommand ? args.slice(1) : keysOf(command, args)) this.add(key);
+    if (command.name === 'sort' || command.name === 'sort_ro') this.#addPatterns(args);
+    return this;
+  }
+
+  /** The keys behind BY and GET are in one slot only if a hash tag stands before the asterisk. */
+  #addPatterns(args: readonly string[]): void {
+    for (let at = 2; at + 1 < args.length; at++) {
+      const word = (args[at] ?? '').toLowerCase();
+      if (word !== 'by' && word !== 'get' && word !== 'store') continue;
+      const pattern = args[++at] ?? '';
+      const before = pattern.slice(0, Math.max(0, pattern.indexOf('*')));
+      if (word !== 'store' && pattern.includes('*'))
+        this.add(pattern, tagEnd(before) === -1 ? SEVERAL_SLOTS : keySlot(before));
+    }
+  }
+}

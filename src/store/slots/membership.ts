@@ -1,0 +1,130 @@
+/** What the entries do that add, remove and recover shards, and that bring the common tables. */
+import type { Context } from '../context.ts';
+import { refuse } from '../errors.ts';
+import type { MetaTable } from '../replicated/meta.ts';
+import { Changes } from './changes.ts';
+import { Incoming } from './items.ts';
+import { ALL_SLOTS, rangesText } from './ranges.ts';
+import { CROSS_SLOT_SETTING } from './shard.ts';
+import type { SlotMap } from './slot-map.ts';
+import { newState, type ShardRecord, type ShardState } from './state.ts';
+
+/** Every node keeps a question open at each other shard. */
+export const SHARDS_MAX = 64;
+
+/** The common tables of the first shard at a version, as the differences from those of the version `from`. */
+export interface Common extends Pick<ShardState, 'commonVersion' | 'usersDeletedAt' | 'shards'> {
+  readonly from: number;
+  readonly texts: readonly (readonly [table: MetaTable, key: string, text: string | null])[];
+}
+
+/** Returns why no shard can be added; null if one can. */
+export function obstacleToShards({ databases, meta }: Pick<Context, 'databases' | 'meta'>): string | null {
+  if (!databases.shard.isStrict(meta))
+    return `requests may still use keys of several slots; see kvorum shard check, then CONFIG SET ${CROSS_SLOT_SETTING} no`;
+  const count = databases.shard.state?.shards.length ?? 1;
+  return count < SHARDS_MAX ? null : `a cluster can have ${SHARDS_MAX} shards`;
+}
+
+/** First shard only. `own`: its record. */
+export function add(context: Context, own: ShardRecord, added: ShardRecord): void {
+  const { shard } = context.databases;
+  const known = shard.state?.shards ?? [own];
+  const same = known.find(({ name, clusterId }) => name === added.name || clusterId === added.clusterId);
+  if (same?.name === added.name && same.clusterId === added.clusterId) return;
+  if (same !== undefined)
+    refuse(`ERR the cluster has a shard ${same.name} already; choose another name, and new nodes`);
+  const obstacle = shard.isFirst ? obstacleToShards(context) : 'only the first shard adds others';
+  if (obstacle !== null) refuse(`ERR ${obstacle}`);
+  const state = (shard.state ??= newState(
+    own.name,
+    own.clusterId,
+    [],
+    [{ owner: own.name, epoch: 0, slots: ALL_SLOTS }],
+  ));
+  // A shard alone may have been restored into another group.
+  if (!shard.hasOthers) [state.clusterId, state.shards] = [own.clusterId, [own]];
+  state.shards = [...state.shards, added];
+  state.commonVersion++;
+}
+
+/** Makes an empty cluster a shard without slots. */
+export function join({ databases }: Context, first: ShardRecord, own: ShardRecord): void {
+  const { state } = databases.shard;
+  if (state?.name === own.name && state.shards[0]?.clusterId === first.clusterId && !state.isRetired) return;
+  if (state !== null)
+    refuse(`ERR these nodes are or were the shard ${state.name}; start them with new data directories`);
+  if (databases.size > 0)
+    refuse(
+      `ERR these nodes hold ${databases.size} keys; a new shard must be empty. Export the keys, and import them later`,
+    );
+  databases.shard.state = newState(
+    own.name,
+    own.clusterId,
+    [first, own],
+    [{ owner: first.name, epoch: 0, slots: ALL_SLOTS }],
+  );
+}
+
+export function retire({ databases: { shard } }: Context, state: ShardState): void {
+  if (shard.slots.length > 0)
+    refuse(`ERR the shard ${state.name} still owns the slots ${rangesText(shard.slots)}`);
+  if (state.arrivals.length > 0 || state.departure !== null)
+    refuse(`TRYAGAIN a move to or from ${state.name} has not ended; see kvorum shard status`);
+  state.isRetired = true;
+}
+
+/** First shard only: replaces the addresses of a shard, or removes the shard for null. */
+export function relist(
+  { databases }: Context,
+  state: ShardState,
+  clusterId: string,
+  urls: readonly string[] | null,
+): void {
+  if (!databases.shard.isFirst) refuse('ERR only the first shard keeps the list of shards');
+  state.shards = state.shards.flatMap((each) =>
+    each.clusterId !== clusterId ? [each] : urls === null ? [] : [{ ...each, urls }],
+  );
+  state.commonVersion++;
+}
+
+export function takeCommon(context: Context, state: ShardState, common: Common): void {
+  if (context.databases.shard.isFirst || common.from !== state.commonVersion) return;
+  for (const [table, key, text] of common.texts) context.setMeta(table, key, text);
+  const deleted = common.texts.flatMap(([table, key, text]) =>
+    table === 'users' && text === null ? [key] : [],
+  );
+  if (deleted.length > 0) context.once.closeAllOf(new Set(deleted));
+  state.commonVersion = common.commonVersion;
+  state.usersDeletedAt = common.usersDeletedAt;
+  // A shard that was removed keeps the list, so that its nodes still redirect their clients.
+  if (common.shards.some(({ clusterId }) => clusterId === state.clusterId)) state.shards = common.shards;
+}
+
+/** The cluster as an operator has put it together again. */
+export interface Recovered extends Pick<ShardState, 'name' | 'shards' | 'commonVersion' | 'time'> {
+  readonly map: SlotMap;
+  readonly writeNumber: number;
+}
+
+/** Ends all moves, and takes the operator's word for the owners of the slots. */
+export function recover({ databases }: Context, recovered: Recovered): void {
+  const { name, shards, map, commonVersion, time } = recovered;
+  const { shard } = databases;
+  const own = shards.find((each) => each.name === name) ?? refuse(`ERR ${name} is not among the shards`);
+  const before = shard.state ?? newState(name, '', [], []);
+  shard.state = {
+    ...newState(name, own.clusterId, shards, map),
+    // Versions and attempts go on rising: questions from before may still be under way.
+    commonVersion: own === shards[0] ? commonVersion : 0,
+    attempts: before.attempts,
+    ended: before.ended,
+    hasForgotten: before.hasForgotten,
+    history: before.history,
+    time,
+  };
+  shard.changes = new Changes();
+  shard.incoming = new Incoming();
+  databases.writeNumber = Math.max(databases.writeNumber, recovered.writeNumber);
+  shard.sweepAgain([]);
+}

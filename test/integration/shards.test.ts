@@ -1,0 +1,263 @@
+import { Redis } from 'ioredis';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import type { NodeCheck } from '../../src/server/shards/operator.ts';
+import { keySlot } from '../../src/store/slots/slot.ts';
+import { Cluster, type NodeProcess, urlOf } from './cluster.ts';
+import { call, send, Sharded } from './sharded.ts';
+
+const slotOf = (key: string) => String(keySlot(key));
+const lines = (...texts: string[]) => texts.map((text) => text.split(' '));
+const fields = ([flat = []]: string[][]) =>
+  Object.fromEntries(flat.flatMap((name, at) => (at % 2 === 0 ? [[name, flat[at + 1]]] : [])));
+
+describe('nodes that redirect', () => {
+  let sharded: Sharded;
+  let main: NodeProcess;
+  let second: NodeProcess;
+  const movedTo = (key: string, node: NodeProcess) => `-MOVED ${slotOf(key)} 127.0.0.1:${node.port}`;
+  beforeAll(async () => {
+    const clusters = await Promise.all([Cluster.start(1), Cluster.start(1)]);
+    sharded = new Sharded(clusters[0]);
+    sharded.shards.set('s2', clusters[1]);
+    [main, second] = sharded.nodes as [NodeProcess, NodeProcess];
+  });
+  afterAll(() => sharded?.stop());
+
+  test('one shard runs cross-slot requests and counts them; a second one comes only when they are refused', async () => {
+    expect(
+      await send(main, ...lines('MSET a 1 b 2', 'MULTI', 'GET a', 'GET b', 'EXEC', 'MSET {t}a 1 {t}b 2')),
+    ).toEqual(['OK', 'OK', 'QUEUED', 'QUEUED', ['1', '2'], 'OK']);
+    await call(main, 'EVAL', "redis.call('get', 'a') redis.call('get', 'b')", '0');
+    const { nodes } = await sharded.ask<{ nodes: NodeCheck[] }>('GET', '/check');
+    expect(nodes[0]?.report?.kinds.map(({ command, keys }) => [command, ...keys])).toEqual(
+      lines('mset a b', 'exec a b', 'script a b'),
+    );
+    await expect(sharded.add('s2', sharded.shards.get('s2')!)).rejects.toThrow(
+      'CONFIG SET cross-slot-requests no',
+    );
+    await sharded.refuseCrossSlot();
+    const crossed = "-CROSSSLOT Keys in request don't hash to the same slot";
+    expect(await send(main, ...lines('MGET a b', 'MULTI', 'GET a', 'GET b', 'EXEC', 'WATCH a b'))).toEqual([
+      crossed,
+      'OK',
+      'QUEUED',
+      'QUEUED',
+      crossed,
+      crossed,
+    ]);
+    await sharded.add('s2', sharded.shards.get('s2')!);
+    expect(await call(main, 'CONFIG', 'SET', 'cross-slot-requests', 'yes')).toMatch('several shards');
+    expect(await call(second, 'GET', 'a')).toBe(movedTo('a', main));
+  });
+
+  test('what belongs to keys moves with them', async () => {
+    const long = 'x'.repeat(700_000);
+    const members = Array.from({ length: 30_000 }, (_, at) => `member-${at}`);
+    const script = "return redis.call('get', KEYS[1])";
+    const [session, sha] = await send(main, ['KVORUM.SESSION', 'OPEN'], ['SCRIPT', 'LOAD', script]);
+    const resume = ['KVORUM.SESSION', 'RESUME', `${session as number}`, '1'];
+    await send(
+      main,
+      ['SET', '{m}long', long],
+      ['SADD', '{m}set', ...members],
+      ...lines(
+        'SET {m}ttl 1 PXAT 4102444800000',
+        'XADD {m}s 1-1 a b',
+        'XGROUP CREATE {m}s g 0',
+        'XREADGROUP GROUP g c STREAMS {m}s >',
+        'SELECT 3',
+        'SET {m}ttl three',
+      ),
+    );
+    expect(await send(main, resume, ['INCR', '{m}n'])).toEqual(['OK', 1]);
+    const etag = async (node: NodeProcess) =>
+      (await fetch(`${urlOf(node)}/v1/keys/%7Bm%7Dttl`)).headers.get('etag');
+    const version = await etag(main);
+
+    const [move] = await sharded.move(slotOf('m'), 's2');
+    expect(move).toMatchObject({ phase: 'done', keys: 6 });
+    expect(await call(main, 'GET', '{m}ttl')).toBe(movedTo('m', second));
+    expect(
+      await send(
+        second,
+        ...lines(
+          'PEXPIRETIME {m}ttl',
+          'SCARD {m}set',
+          'STRLEN {m}long',
+          'XPENDING {m}s g',
+          `EVALSHA ${sha as string} 1 {m}ttl`,
+          'DBSIZE',
+          'SELECT 3',
+          'GET {m}ttl',
+        ),
+      ),
+    ).toEqual([4102444800000, 30_000, 700_000, [1, '1-1', '1-1', [['c', '1']]], '1', 5, 'OK', 'three']);
+    expect(await send(second, resume, ['INCR', '{m}n'], ['GET', '{m}n'])).toEqual(['OK', 1, '1']);
+    expect(await etag(second)).toBe(version);
+    expect(await send(main, ['KEYS', '{m}*'], ['DBSIZE'])).toEqual([[], 4]);
+  });
+
+  test('every node has the map, in each form', async () => {
+    const slot = keySlot('m');
+    for (const node of [main, second]) {
+      const ranges = (await call<[number, number, [string, number]][]>(node, 'CLUSTER', 'SLOTS')).map(
+        ([first, last, [, port]]) => [first, last, port],
+      );
+      expect(ranges).toEqual([
+        [0, slot - 1, main.port],
+        [slot, slot, second.port],
+        [slot + 1, 16383, main.port],
+      ]);
+      const ids = (await call<string>(node, 'CLUSTER', 'NODES'))
+        .trim()
+        .split('\n')
+        .map((line) => line.split(' ')[0]);
+      expect(new Set(ids).size).toBe(2);
+      expect(ids[0]).toBe(await call(node, 'CLUSTER', 'MYID'));
+      expect(await call(node, 'CLUSTER', 'SHARDS')).toHaveLength(2);
+      expect(await call(node, 'CLUSTER', 'INFO')).toMatch(/cluster_state:ok.*cluster_size:2/s);
+    }
+  });
+
+  test('users, settings and functions are the same everywhere when the change is answered', async () => {
+    const library = "#!lua name=l\nredis.register_function('f', function() return 7 end)";
+    await send(
+      second,
+      ['FUNCTION', 'LOAD', library],
+      ...lines('ACL SETUSER u on >pw +@all ~*', 'CONFIG SET slowlog-max-len 77'),
+    );
+    for (const node of [main, second])
+      expect(await send(node, ...lines('AUTH u pw', 'FCALL f 0', 'CONFIG GET slowlog-max-len'))).toEqual([
+        'OK',
+        7,
+        ['slowlog-max-len', '77'],
+      ]);
+    await call(main, 'ACL', 'DELUSER', 'u');
+    expect(await call(second, 'AUTH', 'u', 'pw')).toMatch('-WRONGPASS');
+  });
+
+  test('messages reach all shards; those who wait or listen in a slot are sent after it', async () => {
+    const listener = new Redis(second.port, { autoResubscribe: false });
+    const heard: string[] = [];
+    listener.on('message', (_channel, message) => heard.push(message));
+    await listener.subscribe('news');
+    expect(await call(second, 'SSUBSCRIBE', 'w')).toBe(movedTo('w', main));
+    await send(main, ['PUBLISH', 'news', '1']);
+    await send(second, ['PUBLISH', 'news', '2']);
+    await expect.poll(() => heard).toEqual(['1', '2']);
+    listener.disconnect();
+
+    const waiting = call(main, 'BLPOP', '{w}q', '0');
+    await expect.poll(() => call(main, 'INFO', 'clients')).toMatch('blocked_clients:1');
+    await sharded.move(slotOf('w'), 's2');
+    expect(await waiting).toBe(movedTo('w', second));
+  });
+
+  test('the commands of Redis and of Valkey move slots, and cancel', async () => {
+    const id = await call<string>(second, 'CLUSTER', 'MIGRATION', 'IMPORT', '10', '20');
+    const status = async () => fields(await call(main, 'CLUSTER', 'MIGRATION', 'STATUS', 'ID', id));
+    await expect.poll(status).toMatchObject({ slots: '10-20', operation: 'migrate', state: 'completed' });
+    const mainId = await call<string>(main, 'CLUSTER', 'MYID');
+    expect(await call(second, 'CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', '10', '21', 'NODE', mainId)).toMatch(
+      'not served',
+    );
+    expect(await call(second, 'CLUSTER', 'MIGRATESLOTS', 'SLOTSRANGE', '10', '20', 'NODE', mainId)).toBe(
+      'OK',
+    );
+    await expect
+      .poll(async () => fields(await call(second, 'CLUSTER', 'GETSLOTMIGRATIONS')))
+      .toMatchObject({ operation: 'EXPORT', state: 'success' });
+
+    const slow = await sharded.ask<{ moves: { id: string }[] }>('POST', '/move', {
+      slots: slotOf('m'),
+      to: 'main',
+      bytesPerSecond: 16_384,
+    });
+    await expect.poll(async () => (await sharded.status()).moves.at(-1)?.bytes).toBeGreaterThan(0);
+    expect(await call(main, 'CLUSTER', 'MIGRATION', 'CANCEL', 'ALL')).toBe(1);
+    expect(await sharded.ended(slow)).toMatchObject([{ phase: 'cancelled' }]);
+    expect(await call(second, 'SCARD', '{m}set')).toBe(30_000);
+  });
+
+  test('a shard is emptied and removed, and one shard may cross slots again', async () => {
+    await expect(sharded.ask('DELETE', '/s2')).rejects.toThrow('still owns');
+    await sharded.rebalance({ empty: ['s2'] });
+    await sharded.ask('DELETE', '/s2');
+    expect(
+      await send(main, ...lines('CONFIG SET cross-slot-requests yes', 'MGET a {m}n', 'SCARD {m}set')),
+    ).toEqual(['OK', ['1', '1'], 30_000]);
+    expect(await call(second, 'GET', 'a')).toBe(movedTo('a', main));
+  });
+});
+
+describe('proxies', () => {
+  let sharded: Sharded;
+  let main: NodeProcess;
+  let second: NodeProcess;
+  const keys = Array.from({ length: 300 }, (_, at) => `key:${at}`);
+  beforeAll(async () => {
+    sharded = await Sharded.start(2, 1, ['--proxy']);
+    [main, second] = sharded.nodes as [NodeProcess, NodeProcess];
+    await sharded.rebalance();
+  });
+  afterAll(() => sharded?.stop());
+
+  test('a pipeline keeps its order over the shards', async () => {
+    const replies = await send(
+      second,
+      ...keys.flatMap((key) => [['SET', key, key], ['APPEND', key, '!'], ['PING']]),
+      ...keys.map((key) => ['GET', key]),
+    );
+    expect(replies).toEqual([
+      ...keys.flatMap((key) => ['OK', key.length + 1, 'PONG']),
+      ...keys.map((key) => `${key}!`),
+    ]);
+    expect((await sharded.status()).shards.map((shard) => shard.keys > 100)).toEqual([true, true]);
+  });
+
+  test('commands over all keys mean all shards, even while slots move', async () => {
+    const [found, moving] = [[] as string[], sharded.move('0-16383', 'main').then(() => sharded.rebalance())];
+    for (let cursor = '0'; ; ) {
+      const [next, some] = await call<[string, string[]]>(main, 'SCAN', cursor);
+      found.push(...some);
+      if ((cursor = next) === '0') break;
+    }
+    await moving;
+    expect(found.sort()).toEqual(keys.toSorted());
+    expect((await call<string[]>(second, 'KEYS', '*')).sort()).toEqual(keys.toSorted());
+    expect(await send(main, ['DBSIZE'], ['FLUSHALL'], ['DBSIZE'])).toEqual([300, 'OK', 0]);
+  });
+
+  test('clients wait for a key of another shard, and go on waiting when it moves', async () => {
+    await sharded.move(slotOf('q'), 's2');
+    const waiting = [
+      call(main, 'BLPOP', 'q', '0'),
+      call(main, 'BLPOP', 'q', '0'),
+      call(second, 'XREAD', 'BLOCK', '0', 'STREAMS', '{q}s', '$'),
+    ];
+    await expect.poll(() => call(main, 'INFO', 'clients')).toMatch('blocked_clients:2');
+    await expect.poll(() => call(second, 'INFO', 'clients')).toMatch('blocked_clients:1');
+    await call(second, 'RPUSH', 'q', 'x');
+    expect(await Promise.race(waiting)).toEqual(['q', 'x']);
+    await sharded.move(slotOf('q'), 'main');
+    await send(second, ...lines('RPUSH q y', 'XADD {q}s 1-1 a b'));
+    const [one, other, stream] = (await Promise.all(waiting)) as string[][];
+    expect(new Set([one?.[1], other?.[1]])).toEqual(new Set(['x', 'y']));
+    expect(stream).toEqual([['{q}s', [['1-1', ['a', 'b']]]]]);
+  });
+
+  test('a WATCH holds over a move', async () => {
+    const client = new Redis(main.port);
+    for (const [to, changes] of [
+      ['s2', false],
+      ['main', true],
+    ] as const) {
+      await client.set('{q}w', '1');
+      await client.watch('{q}w');
+      if (changes) await call(second, 'SET', '{q}w', '1');
+      await sharded.move(slotOf('q'), to);
+      expect(await client.multi().incr('{q}w').exec()).toEqual(changes ? null : [[null, 2]]);
+    }
+    client.disconnect();
+  });
+});
