@@ -1,4 +1,5 @@
 /** `kvorum cluster alarms`: the troubles of all nodes, each once, with its remedy. */
+import { sayOtherShards } from './shard/others.ts';
 import {
   alarmsIn,
   askInTurn,
@@ -24,6 +25,7 @@ export async function alarms(urls: readonly string[], json: boolean): Promise<vo
       `${level}: ${name} (${nodes.join(', ')})\n  ${message}\n  What to do: ${remedy}`,
   );
   say(json ? JSON.stringify({ alarms: troubles }, null, 2) : texts.join('\n\n') || 'no alarms');
+  await sayOtherShards(reports, 'cluster alarms', json);
 }
 
 /** Returns the alarms, and troubles that no node has raised an alarm for yet; errors first. */

@@ -11,6 +11,7 @@ import { nameOf } from './address.ts';
 import { troublesOf } from './alarms.ts';
 import type { Target } from './cluster.ts';
 import { columns } from './columns.ts';
+import { sayOtherShards } from './shard/others.ts';
 import { askInTurn, HEALTH, type NodeReport } from './status.ts';
 import { say } from './visible.ts';
 
@@ -57,6 +58,7 @@ export async function doctorOfCluster({ urls, secret }: Target, json: boolean): 
   });
   const lines = members.flatMap(({ report, findings }) => about(report.id, findings));
   print([...lines, ...about('all', judgeCluster(members)), ...alarms], json);
+  await sayOtherShards(reports, 'doctor', json);
 }
 
 async function examine(report: NodeReport, secret: string | null): Promise<Examined> {

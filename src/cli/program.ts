@@ -116,7 +116,8 @@ function devCommand(): Command {
   return new Command('dev')
     .description('Run a cluster on this machine, with one log for all nodes, until Ctrl-C.')
     .argument('[settings...]', 'behind --: flags of kvorum serve for every node, for example -- --proxy')
-    .option('--nodes <count>', 'number of nodes', '3')
+    .option('--nodes <count>', 'number of nodes, in each shard', '3')
+    .option('--shards <count>', 'number of shards, which get equal shares of the slots', '1')
     .option(
       '--port <port>',
       'client port of the first node; the next nodes take the next ports, and HTTP is 1000 above',

@@ -6,6 +6,7 @@ import { columns } from './columns.ts';
 import type { StateDigest } from '../server/engine/replica-check.ts';
 import { DIGEST_PATH } from '../server/cluster/membership.ts';
 import { askNode, errorOf, NoAnswer, secretHeaders } from '../server/cluster/node-request.ts';
+import { sayOtherShards } from './shard/others.ts';
 import { note, say } from './visible.ts';
 
 /** The answer to `GET /v1/status`. */
@@ -75,6 +76,7 @@ export async function status(
   say(
     json ? JSON.stringify({ nodes: reports }, null, 2) : [table(reports), ...alarmLines(reports)].join('\n'),
   );
+  await sayOtherShards(reports, 'status', json);
 }
 
 /**

@@ -13,6 +13,7 @@ const WITH_PARENT = new URL(`with-parent${ENDING}`, import.meta.url).href;
 
 export interface Place {
   readonly id: string;
+  readonly shard: string;
   readonly port: number;
   readonly url: string;
 }

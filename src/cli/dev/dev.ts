@@ -1,6 +1,6 @@
 /** `kvorum dev`: a cluster of real processes on this machine, with one log for all. */
 import { existsSync } from 'node:fs';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,16 +13,24 @@ import { CommandError } from '../command-error.ts';
 import { heapFlagGiven } from '../own-process.ts';
 import { say } from '../visible.ts';
 import { DevNode, type Place } from './dev-node.ts';
+import { joinShards } from './join-shards.ts';
 
 const HOST = '127.0.0.1';
 /** Time to watch the cluster go on without a node that was killed. */
 const RESTART_AFTER_MS = 10_000;
 const READY_EVERY_MS = 100;
+/** All nodes share the memory of this machine. */
+const SHARDS_MAX = 8;
+/** How long the steps that join the shards may be refused. */
+const REFUSED_MS_MAX = 30_000;
+/** Written when the shards are joined. From then on their slots are the user's business. */
+const JOINED_FILE = 'joined.txt';
 const OWN_FLAGS = /^--(id|port|http-port|http-url|announce|tls-port|data-dir|peers|join)(=|$)/;
 const [INFO, ERROR] = [30, 50];
 
 export interface DevFlags {
   readonly nodes: string;
+  readonly shards: string;
   readonly port: string;
   readonly dataDir: string;
 }
@@ -41,24 +49,26 @@ export async function dev(flags: DevFlags, settings: readonly string[]): Promise
   const shared = [
     ...(heapFlagGiven() === undefined ? [`--memory=${share}`] : []),
     ...settings,
-    `--peers=${places.map(({ id, url }) => `${id}=${url}`).join()}`,
     '--log-format=json',
   ];
   const nodes = places.map((place) => {
     const own = [`--id=${place.id}`, `--port=${place.port}`, `--data-dir=${join(flags.dataDir, place.id)}`];
-    return new DevNode(place, [...shared, ...own]);
+    const peers = places.filter(({ shard }) => shard === place.shard).map(({ id, url }) => `${id}=${url}`);
+    return new DevNode(place, [...shared, `--peers=${peers.join()}`, ...own]);
   });
-  await new DevCluster(nodes, flags.dataDir).run();
+  await new DevCluster(nodes, flags.dataDir, settings).run();
 }
 
 class DevCluster {
   readonly #nodes: readonly DevNode[];
   readonly #directory: string;
+  readonly #settings: readonly string[];
   readonly #stopping = new AbortController();
   /** While all nodes start or stop they miss each other, which is not worth reading. */
   #quiet = true;
 
-  constructor(nodes: readonly DevNode[], directory: string) {
+  constructor(nodes: readonly DevNode[], directory: string, settings: readonly string[]) {
+    this.#settings = settings;
     this.#nodes = nodes;
     this.#directory = directory;
   }
@@ -100,15 +110,44 @@ class DevCluster {
   }
 
   async #greet(): Promise<void> {
+    const shards = shardsAmong(this.#nodes.map(({ place }) => place));
+    let refusedSince: number | null = null;
     while (await this.#wait(READY_EVERY_MS)) {
       const answers = await Promise.all(this.#nodes.map(({ place }) => lookAt(place.url, '/readyz')));
       const states = answers.map((answer) => (answer?.body ?? {}) as { status?: string; role?: string });
-      const leader = this.#nodes[states.findIndex(({ role }) => role === 'leader')];
+      const leaders = shards.flatMap(
+        (name) =>
+          this.#nodes.find(({ place }, at) => place.shard === name && states[at]?.role === 'leader') ?? [],
+      );
+      const [leader] = leaders;
       const ready = answers.every((answer, at) => answer?.status === 200 || states[at]?.status === 'removed');
-      if (leader === undefined || !ready) continue;
+      if (leader === undefined || leaders.length < shards.length || !ready) continue;
+      const joined = await this.#join(leaders);
+      refusedSince = joined instanceof CommandError ? (refusedSince ?? performance.now()) : null;
+      if (joined instanceof CommandError && performance.now() - (refusedSince ?? 0) > REFUSED_MS_MAX) {
+        this.#tell(ERROR, `the shards can't be joined: ${joined.message}`);
+        process.exitCode = 1;
+        return this.#stop();
+      }
+      if (joined !== true) continue;
       this.#quiet = false;
-      return say(greeting(this.#nodes, leader));
+      return say(greeting(this.#nodes, leader, leaders));
     }
+  }
+
+  /** Resolves to whether the shards are one balanced cluster, or to the refusal of the next step. */
+  async #join(leaders: readonly DevNode[]): Promise<boolean | CommandError> {
+    const file = join(this.#directory, JOINED_FILE);
+    if (leaders.length === 1 || existsSync(file)) return true;
+    const places = leaders.map(({ place }) => place);
+    try {
+      if (!(await joinShards(places, this.#settings))) return false;
+    } catch (error) {
+      if (error instanceof CommandError) return error;
+      throw error;
+    }
+    await writeFile(file, `${shardsAmong(places).join()}\n`);
+    return true;
   }
 
   #tell(level: number, msg: string): void {
@@ -120,24 +159,38 @@ class DevCluster {
   }
 }
 
-function greeting(nodes: readonly DevNode[], leader: DevNode): string {
+function shardsAmong(places: readonly Place[]): string[] {
+  return [...new Set(places.map(({ shard }) => shard))];
+}
+
+/** `leader`: of the first shard. */
+function greeting(nodes: readonly DevNode[], leader: DevNode, leaders: readonly DevNode[]): string {
+  const ofShards = <Item>(item: Item): Item[] => (leaders.length > 1 ? [item] : []);
   const { port, url } = (nodes.find((node) => node !== leader) ?? leader).place;
   const { npm_package_name: project, npm_command: npm } = process.env;
   const kvorum = project === 'kvorum' ? 'npm run -s kvorum --' : npm === undefined ? 'kvorum' : 'npx kvorum';
   const table = columns([
-    ['NODE', 'CLIENTS', 'HTTP', 'PROCESS'],
-    ...nodes.map(({ place, pid }) => [place.id, `${HOST}:${place.port}`, place.url, `${pid}`]),
+    ['NODE', ...ofShards('SHARD'), 'CLIENTS', 'HTTP', 'PROCESS'],
+    ...nodes.map(({ place, pid }) => [
+      place.id,
+      ...ofShards(place.shard),
+      `${HOST}:${place.port}`,
+      place.url,
+      `${pid}`,
+    ]),
   ]);
   const tries = columns([
     [`${kvorum} repl :${port} SET greeting hello`, `# or redis-cli -c -p ${port}`],
-    [`kill -9 ${leader.pid}`, `# the leader: watch here`],
+    [`kill -9 ${leader.pid}`, `# ${leaders.length > 1 ? 'a' : 'the'} leader: watch here`],
     [`${kvorum} repl :${port} GET greeting`, '# nothing is lost'],
     [`${kvorum} status --url ${url}`],
+    ...ofShards([`${kvorum} shard status --url ${url}`]),
   ]);
   const block = (lines: readonly string[]): string => lines.map((line) => `  ${line}\n`).join('');
   return [
-    `The cluster is ready, and ${leader.place.id} leads.\n`,
+    `The cluster is ready, and ${leaders.map(({ place }) => [place.id, 'leads', ...ofShards(place.shard)].join(' ')).join(', ')}.\n`,
     block(table),
+    ...ofShards('Clients need their cluster mode, unless dev is started with: -- --proxy\n'),
     `Open the console in a browser: ${url}/\n`,
     'Try in another shell:\n',
     block(tries),
@@ -146,10 +199,12 @@ function greeting(nodes: readonly DevNode[], leader: DevNode): string {
 }
 
 function placesOf(flags: DevFlags): Place[] {
-  const length = wholeNumber('--nodes', flags.nodes, PEERS_MAX);
+  const size = wholeNumber('--nodes', flags.nodes, PEERS_MAX);
+  const length = size * wholeNumber('--shards', flags.shards, SHARDS_MAX);
   const first = wholeNumber('--port', flags.port, PORT_MAX - HTTP_PORT_OFFSET - length + 1);
   return Array.from({ length }, (_, at) => ({
     id: `n${at + 1}`,
+    shard: at < size ? 'main' : `s${Math.floor(at / size) + 1}`,
     port: first + at,
     url: `http://${HOST}:${first + at + HTTP_PORT_OFFSET}`,
   }));
@@ -175,13 +230,16 @@ function checkFree(port: number): Promise<void> {
 }
 
 /** Refuses a directory whose cluster has other members or ports: its log names both. */
-async function claim({ dataDir }: DevFlags, places: readonly Place[]): Promise<void> {
+async function claim({ dataDir, nodes, shards }: DevFlags, places: readonly Place[]): Promise<void> {
   const file = join(dataDir, 'flags.txt');
-  const wanted = `--nodes ${places.length} --port ${places[0]?.port}`;
+  const wanted = `--nodes ${nodes} --port ${places[0]?.port}${shards === '1' ? '' : ` --shards ${shards}`}`;
   let founded: string;
   try {
     await mkdir(dataDir, { recursive: true });
-    if (!existsSync(file) || !existsSync(join(dataDir, 'n1'))) await writeFile(file, `${wanted}\n`);
+    if (!existsSync(file) || !existsSync(join(dataDir, 'n1'))) {
+      await rm(join(dataDir, JOINED_FILE), { force: true });
+      await writeFile(file, `${wanted}\n`);
+    }
     founded = (await readFile(file, 'utf8')).trim();
   } catch (error) {
     throw new CommandError(

@@ -14,6 +14,8 @@ import type { AskSecret, Listener, Outcome, Target } from './target.ts';
 const REDIRECTS_MAX = 5;
 /** Limit of the addresses learned from redirects. */
 const ADDRESSES_MAX = 16;
+/** Commands whose reply may be taken for one about the whole cluster. */
+const OF_ONE_SHARD = /^(?:dbsize|keys|scan|randomkey|flushall|flushdb)$/;
 const INTERRUPTED = 'interrupted';
 
 /** Byte strings. */
@@ -75,6 +77,8 @@ export class ServerTarget implements Target {
     if (reply.type !== 'error') this.#note(name, words);
     this.#noteDatabase(name, words, reply);
     if (name === 'exec' || name === 'discard' || name === 'reset') this.#endTransaction();
+    if (OF_ONE_SHARD.test(name) && reply.type !== 'error' && !this.#inTransaction)
+      await this.#nameShard(name);
     const connection = this.#connection;
     if (connection === null || !listens(name, reply)) return { kind: 'reply', reply };
     const until = new Promise<string | null>((resolve) => {
@@ -145,6 +149,17 @@ export class ServerTarget implements Target {
       database = this.#queued.findLast((each, at) => each !== undefined && reply.items[at]?.type !== 'error');
     else if (this.#inTransaction && name !== 'reset') return void this.#queued.push(database);
     if (database !== undefined) [this.#database, this.#selected] = [database, database];
+  }
+
+  /** Says nothing with one shard, or to a user who may not run INFO. */
+  async #nameShard(command: string): Promise<void> {
+    const reply = await this.#connection?.greet(['INFO', 'cluster']).catch(() => undefined);
+    const [, count, name] =
+      /cluster_shards:(\d+)\s+shard_name:(\S+)/.exec(reply === undefined ? '' : human(reply)) ?? [];
+    if (name !== undefined)
+      this.#listener.onNotice(
+        `${command.toUpperCase()} covers only the shard ${name}, one of ${count}, unless the node runs with --proxy`,
+      );
   }
 
   /** Notes what a successful command changes about the connection. */

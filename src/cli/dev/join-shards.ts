@@ -1,0 +1,45 @@
+/**
+ * Makes one cluster of the shards of `kvorum dev`, by the steps of an operator. Each step can be repeated.
+ */
+import { parseArgs } from 'node:util';
+import { hostOf } from '../../server/config.ts';
+import { SHARDS_PATH } from '../../server/shards/routes.ts';
+import { ask } from '../cluster.ts';
+import { CommandError } from '../command-error.ts';
+import { ServerTarget } from '../repl/server-target.ts';
+import { shardsOf } from '../shard/follow.ts';
+import type { Place } from './dev-node.ts';
+
+/**
+ * Takes the next step. Resolves to true when no step is left, and rejects with a {@link CommandError} when
+ * one is refused. `leaders`: one of each shard. `settings`: the flags of all nodes.
+ */
+export async function joinShards(leaders: readonly Place[], settings: readonly string[]): Promise<boolean> {
+  const [first] = leaders;
+  if (first === undefined) return true;
+  const target = { urls: [first.url], secret: settingOf(settings, 'cluster-secret') };
+  const { shards, moves, obstacle } = await shardsOf(target);
+  const missing = leaders.find(({ shard }) => !shards.some(({ name }) => name === shard));
+  if (missing !== undefined) {
+    if (obstacle !== null) await refuseCrossSlot(first, settingOf(settings, 'password'));
+    await ask(target, 'POST', SHARDS_PATH, { name: missing.shard, url: missing.url });
+    return false;
+  }
+  if (moves.some(({ endedAt }) => endedAt === 0)) return false;
+  const planned = (await ask(target, 'POST', `${SHARDS_PATH}/rebalance`, {})) as { moves: unknown[] };
+  return planned.moves.length === 0;
+}
+
+async function refuseCrossSlot({ url, port }: Place, password: string | null): Promise<void> {
+  const bytes = password === null ? null : Buffer.from(password).toString('latin1');
+  const server = new ServerTarget({ host: hostOf(url), port }, 'default', bytes);
+  const outcome = await server
+    .run(['CONFIG', 'SET', 'cross-slot-requests', 'no'])
+    .finally(() => server.close());
+  if (outcome.kind === 'reply' && outcome.reply.type === 'error') throw new CommandError(outcome.reply.text);
+}
+
+function settingOf(args: readonly string[], flag: string): string | null {
+  const value = parseArgs({ args, options: { [flag]: { type: 'string' } }, strict: false }).values[flag];
+  return typeof value === 'string' ? value : null;
+}
