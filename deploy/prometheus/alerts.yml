@@ -1,4 +1,5 @@
 # Alerts for kvorum. Targets need the labels job="kvorum" and `cluster`: see prometheus.yml.
+# Each shard needs a value of `cluster` of its own.
 # critical: clients are refused, or data is at risk. warning: the next failure may lead there.
 groups:
   - name: kvorum
@@ -96,6 +97,27 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.cluster }} stands still {{ $value | humanizePercentage }} of the time.'
           description: Look for long commands with SLOWLOG GET; if there are none, check the CPU limit and swapping.
+
+      - alert: KvorumMoveFailed
+        expr: max by (cluster) (increase(kvorum_shard_moves_ended_total{outcome="failed"}[15m])) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A move of slots to {{ $labels.cluster }} has failed; the slots stay with their old shard.'
+          description: Read the reason in kvorum shard status, and ask for the move again.
+
+      - alert: KvorumMoveStuck
+        expr: |
+          max by (cluster) (
+            sum without (state) (kvorum_shard_moves) > 0 and changes(kvorum_shard_move_copied_bytes[5m]) == 0
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A move of slots to {{ $labels.cluster }} has copied nothing for 5 minutes.'
+          description: Run kvorum shard status, which says what the move waits for.
 
       - alert: KvorumAlarm
         # Every alarm that the rules above do not cover.

@@ -109,7 +109,7 @@ describe.runIf(canRun())('Prometheus', () => {
 
   test('promtool accepts the configuration, the rules and the metrics', async () => {
     const checked = await run('promtool', ['check', 'config', 'deploy/prometheus/prometheus.yml']);
-    expect(checked).toContain('SUCCESS: 10 rules found');
+    expect(checked).toContain('SUCCESS: 12 rules found');
     await ask(trio, 'SET', 'b', '1');
     for (const node of trio.nodes) {
       const input = await metricsOf(node);

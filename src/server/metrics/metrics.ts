@@ -10,6 +10,7 @@ import type { PortContext } from '../commands/context.ts';
 import { readinessOf, type Stage } from '../http/status-routes.ts';
 import { DiskMeter, diskUseOf } from './disk-use.ts';
 import { addReading, CONTENT_TYPE, type Samples, textOf } from './exposition.ts';
+import { MoveCounts } from './moves.ts';
 import { type Metric, type MetricFacts, METRICS } from './table.ts';
 
 export const METRICS_PATH = '/metrics';
@@ -29,6 +30,7 @@ export class Metrics {
   readonly #loopDelay = new Durations();
   /** Counts up to the last CONFIG RESETSTAT. A counter of Prometheus must not go back. */
   readonly #carried = new Map<Metric, Samples>();
+  readonly #moves = new MoveCounts(systemClock.wall());
   #port: PortContext | undefined;
 
   constructor(options: MetricsOptions) {
@@ -51,6 +53,8 @@ export class Metrics {
   /** Call when the client port exists. */
   attach(port: PortContext): void {
     this.#port = port;
+    const { shards } = port;
+    shards?.node.engine.events.watch({ shardChanged: () => this.#moves.look(shards.own.state) });
     port.engine.activity.beforeReset = () => {
       const facts = this.#facts();
       for (const metric of METRICS)
@@ -76,6 +80,8 @@ export class Metrics {
   #facts(): MetricFacts {
     const stage = this.#options.stage();
     const driver = 'driver' in stage ? stage.driver : undefined;
+    const shards = this.#port?.shards ?? undefined;
+    this.#moves.look(shards?.own.state ?? null);
     return {
       id: this.#options.id,
       ready: readinessOf(stage).code === 200,
@@ -84,6 +90,8 @@ export class Metrics {
       driver,
       status: driver?.status(),
       port: this.#port,
+      shards,
+      moves: shards && this.#moves,
     };
   }
 }

@@ -4,16 +4,21 @@
  * `_total`. Values of labels come from fixed lists or from the membership, never from clients.
  */
 import { heapBytes, heapUse } from '../../memory/heap.ts';
+import { countOf } from '../../store/slots/ranges.ts';
+import type { Arrival } from '../../store/slots/state.ts';
 import type { CommandStatistics } from '../activity/activity.ts';
 import type { Distribution } from '../activity/durations.ts';
 import type { PortContext } from '../commands/context.ts';
 import { commandTable } from '../commands/table.ts';
 import type { Driver } from '../engine/driver.ts';
 import { ALARM_KINDS } from '../health/alarms.ts';
+import { downShards } from '../health/other-shards.ts';
+import type { Shards } from '../shards/shards.ts';
 import type { MemberStatus, NodeStatus } from '../status.ts';
 import { VERSION } from '../version.ts';
 import type { DiskUse } from './disk-use.ts';
 import type { Description, Reading, Value } from './exposition.ts';
+import type { MoveCounts } from './moves.ts';
 
 /** The facts that the rows read. Parts of a node are `undefined` while it starts. */
 export interface MetricFacts {
@@ -24,6 +29,8 @@ export interface MetricFacts {
   readonly driver: Driver | undefined;
   readonly status: NodeStatus | undefined;
   readonly port: PortContext | undefined;
+  readonly shards: Shards | undefined;
+  readonly moves: MoveCounts | undefined;
 }
 
 export interface Metric extends Description {
@@ -286,13 +293,13 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'kvorum_keys',
     type: 'gauge',
-    help: 'Keys in the store.',
+    help: 'Keys in the slots of this shard.',
     read: ({ status }) => status?.keys,
   },
   {
     name: 'kvorum_expiring_keys',
     type: 'gauge',
-    help: 'Keys that have a TTL.',
+    help: 'Keys that have a TTL. While slots move, their keys may count in both shards.',
     read: ({ status }) => status?.keysWithExpiry,
   },
   {
@@ -326,7 +333,7 @@ export const METRICS: readonly Metric[] = [
   {
     name: 'kvorum_data_bytes',
     type: 'gauge',
-    help: 'Estimated memory of keys and values.',
+    help: 'Estimated memory of keys and values. While slots move, their keys take memory in both shards.',
     read: ({ driver }) => driver?.dataBytes,
   },
   {
@@ -334,6 +341,75 @@ export const METRICS: readonly Metric[] = [
     type: 'gauge',
     help: 'Memory that keys and values may take: maxmemory, or what the smallest voter has room for.',
     read: ({ driver }) => driver?.memoryLimit,
+  },
+
+  // --- Shards ----------------------------------------------------------------------------------------------
+  {
+    name: 'kvorum_shard_info',
+    type: 'gauge',
+    labels: ['shard'],
+    help: 'Always 1. Names the shard of the node.',
+    read: ({ shards }) => shards && [[shards.own.name, 1]],
+  },
+  {
+    name: 'kvorum_shard_slots',
+    type: 'gauge',
+    help: 'Slots that this shard owns, of 16384.',
+    read: ({ shards }) => shards && countOf(shards.own.slots),
+  },
+  {
+    name: 'kvorum_shards',
+    type: 'gauge',
+    help: 'Shards of the cluster, this one included.',
+    read: ({ shards }) => shards && (shards.own.state?.shards.length ?? 1),
+  },
+  {
+    name: 'kvorum_shards_unreachable',
+    type: 'gauge',
+    help: 'Other shards that do not answer this node, or have no leader.',
+    read: ({ shards }) => shards && downShards(shards.neighbours.all).length,
+  },
+  {
+    name: 'kvorum_shard_moves',
+    type: 'gauge',
+    labels: ['state'],
+    help: 'Moves of slots to this shard that are queued or running.',
+    read: ({ shards }) =>
+      shards && [
+        ['queued', arrivalsOf(shards).filter(({ phase }) => phase === 'queued').length],
+        ['running', arrivalsOf(shards).filter(({ phase }) => phase !== 'queued').length],
+      ],
+  },
+  {
+    name: 'kvorum_shard_move_copied_bytes',
+    type: 'gauge',
+    help: 'Bytes that the running move to this shard has copied.',
+    read: ({ shards }) => shards && (arrivalsOf(shards)[0]?.bytes ?? 0),
+  },
+  {
+    name: 'kvorum_shard_moves_ended_total',
+    type: 'counter',
+    labels: ['outcome'],
+    help: 'Moves to this shard that are done, cancelled or failed. Every node of the shard counts each move.',
+    read: ({ moves }) => moves && Object.entries(moves.byOutcome),
+  },
+  {
+    name: 'kvorum_shard_moved_bytes_total',
+    type: 'counter',
+    help: 'Bytes of the moves to this shard that are done.',
+    read: ({ moves }) => moves?.bytes,
+  },
+  {
+    name: 'kvorum_shard_handover_pause_seconds',
+    type: 'gauge',
+    help: 'How long requests for the slots waited at the end of the last move to this shard. Only after a move.',
+    read: ({ moves }) => (moves?.pauseMs === undefined ? undefined : moves.pauseMs / 1000),
+  },
+  {
+    name: 'kvorum_cross_slot_requests_total',
+    type: 'counter',
+    help: 'Requests with keys of several slots, whether they ran or were refused. Several shards refuse them.',
+    read: ({ shards }) => shards?.crossSlot.total,
   },
 
   // --- Disk ------------------------------------------------------------------------------------------------
@@ -453,6 +529,10 @@ function peersOf(status: NodeStatus | undefined): MemberStatus[] {
 /** Returns the last entry of each other member. Only a leader knows any. */
 function matchesOf(status: NodeStatus | undefined): (readonly [peer: string, match: number])[] {
   return peersOf(status).flatMap(({ id, match }) => (match === null ? [] : [[id, match] as const]));
+}
+
+function arrivalsOf({ own }: Shards): readonly Arrival[] {
+  return own.state?.arrivals ?? [];
 }
 
 function byCommand(driver: Driver, read: (statistics: CommandStatistics) => Value): [string, Value][] {
