@@ -8,6 +8,7 @@ import { hasCredentials, selected, signOut } from './base/api.ts';
 import { shown } from './base/bytes.ts';
 import { Live } from './base/use-load.ts';
 import { OverviewPage } from './cluster/overview.tsx';
+import { ShardsPage } from './cluster/shards.tsx';
 import { CommandLine } from './command/command-line.tsx';
 import { KeyBrowser } from './keys/browser.tsx';
 import { LargestKeys } from './keys/largest.tsx';
@@ -15,6 +16,13 @@ import { LargestKeys } from './keys/largest.tsx';
 /** `icon`: an SVG path in a square of 16. */
 const PAGES = [
   { hash: '#overview', title: 'Overview', Page: OverviewPage, live: true, icon: 'M1 8h3l2-5 4 10 2-5h3' },
+  {
+    hash: '#shards',
+    title: 'Shards',
+    Page: ShardsPage,
+    live: true,
+    icon: 'M2 2h5v5H2zm7 0h5v5H9zM2 9h5v5H2zm7 0h5v5H9z',
+  },
   {
     hash: '#timeline',
     title: 'Timeline',
@@ -27,6 +35,9 @@ const PAGES = [
   { hash: '#slowlog', title: 'Slow log', Page: SlowLog, live: true, icon: 'M14 8a6 6 0 1 0 0 .1M8 5v3l2 2' },
   { hash: '#command', title: 'Command line', Page: CommandLine, live: false, icon: 'm2 4 4 4-4 4m6 1h6' },
 ] as const;
+
+/** The pages that show all shards. The others show the shard of the node. */
+const OF_ALL_SHARDS: readonly string[] = ['#shards', '#keys', '#command'];
 
 const THEME = 'kvorum.theme';
 const { dataset } = document.documentElement;
@@ -51,13 +62,16 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
   const [live, setLive] = useState(true);
   const [database, setDatabase] = useState(selected.database);
   const heading = useRef<HTMLHeadingElement>(null);
-  const page = PAGES.find((each) => each.hash === hash) ?? PAGES[0];
+  const { shard } = session;
+  const pages = PAGES.filter((each) => each.hash !== '#shards' || shard !== null);
+  const node = shard === null ? session.node : `${session.node} of ${shard}`;
+  const page = pages.find((each) => each.hash === hash) ?? PAGES[0];
   useLayoutEffect(() => {
     window.onhashchange = () => {
       setHash(location.hash);
       heading.current?.focus();
     };
-    document.title = `${page.title} · ${session.node} · kvorum`;
+    document.title = `${page.title} · ${node} · kvorum`;
   }, [page]);
   return (
     <div class="shell">
@@ -67,7 +81,7 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
         </button>
         <Brand />
         <nav aria-label="Pages">
-          {PAGES.map((each) => (
+          {pages.map((each) => (
             <a href={each.hash} aria-current={each === page && 'page'}>
               <svg viewBox="0 0 16 16" aria-hidden="true">
                 <path d={each.icon} />
@@ -81,6 +95,7 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
         <div class="row spread">
           <h1 ref={heading} tabIndex={-1}>
             {page.title}
+            {shard !== null && !OF_ALL_SHARDS.includes(page.hash) && ` of shard ${shard}`}
           </h1>
           {page.live && (
             <label class="inline">
@@ -118,7 +133,7 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
           </select>
         </label>
         <p class="muted">
-          <strong>{shown(session.user, 40)}</strong> on {session.node}
+          <strong>{shown(session.user, 40)}</strong> on {node}
         </p>
         {hasCredentials() ? (
           <button onClick={signOut}>Sign out</button>

@@ -34,6 +34,7 @@ test('a user sees and does only what the rules allow', async () => {
     session: {},
     commands: {},
     overview: {},
+    shards: {},
     timeline: {},
     slowlog: {},
     largest: { from: 0 },

@@ -1,5 +1,6 @@
 /** What an operator does to the cluster. The cluster secret is asked for each time, and never kept. */
 import { useContext } from 'preact/hooks';
+import type { Session } from '../../server/console/views.ts';
 import { ApiError, ask, download, type Sending } from '../base/api.ts';
 import { type Answers, Confirm, type Question } from '../parts/dialog.tsx';
 
@@ -19,7 +20,7 @@ type Action = Omit<Question, 'act'> & {
   readonly act: (secret: Sending, answers: Answers) => Promise<string>;
 };
 
-export function useActions(hasSecret: boolean, changed: () => void): Actions {
+export function useActions({ hasSecret, shard }: Session, changed: () => void): Actions {
   const confirm = useContext(Confirm);
   const offer = ({ body, act, ...question }: Action): void =>
     confirm({
@@ -51,7 +52,7 @@ export function useActions(hasSecret: boolean, changed: () => void): Actions {
     add: () => offer(add()),
     promote: (id) => offer(promote(id)),
     remove: (id) => offer(remove(id)),
-    backUp: () => offer(backUp()),
+    backUp: () => offer(backUp(shard)),
   };
 }
 
@@ -123,8 +124,8 @@ const remove = (id: string): Action => ({
   },
 });
 
-const backUp = (): Action => ({
-  title: 'Download a backup?',
+const backUp = (shard: string | null): Action => ({
+  title: shard === null ? 'Download a backup?' : `Download a backup of the shard ${shard} alone?`,
   body: (
     <p>
       The file holds all data of one moment and the hashes of all passwords, unencrypted. For gigabytes use{' '}

@@ -11,7 +11,7 @@ import { lags, Member } from './member.tsx';
 
 export function OverviewPage({ session }: { session: Session }): VNode {
   const loaded = useLoad(() => view('overview'), [], 'live');
-  const actions = useActions(session.hasSecret, loaded.reload);
+  const actions = useActions(session, loaded.reload);
   const { data, error } = loaded;
   if (data === undefined) return <Pending of={loaded} />;
   const { members, leader, term, clusterId } = data;

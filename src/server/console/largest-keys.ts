@@ -29,7 +29,7 @@ export async function largestKeys(
       for (const entry of store.entriesOf(next, database)) {
         const { key, type, bytes: size } = entry;
         if (size <= (keys[LARGEST_KEYS_MAX - 1]?.size ?? 0)) continue;
-        if (store.isExpired(entry, () => now) || !permitted(key)) continue;
+        if (store.isExpired(entry, () => now) || store.shard.hides(key) || !permitted(key)) continue;
         const cut = key.length > NAME_BYTES_MAX;
         keys.push({ key: key.slice(0, NAME_BYTES_MAX), cut, type, size });
         keys.sort((one, other) => other.size - one.size).splice(LARGEST_KEYS_MAX);

@@ -16,6 +16,7 @@ import { HttpError } from '../http/errors.ts';
 import { largestKeys } from './largest-keys.ts';
 import { LOCAL_COMMANDS, runLocal } from './local-commands.ts';
 import type { MemberReports } from './members.ts';
+import { shardsView } from './shards.ts';
 import type { Views } from './views.ts';
 
 const BODY_BYTES_MAX = 16 * 1024;
@@ -62,9 +63,10 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
     });
   };
 
-  add('session', 'status', ({ user, driver }) => ({
+  add('session', 'status', ({ user, driver, store }) => ({
     user: user.name,
     node: driver.id,
+    shard: store.shard.hasOthers ? store.shard.name : null,
     databases: driver.databases,
     hasSecret,
   }));
@@ -77,6 +79,12 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
   add('overview', 'status', (caller) => {
     demand(caller, ['INFO']);
     return members.overview(caller.driver.status());
+  });
+
+  add('shards', 'status', (caller) => {
+    demand(caller, ['INFO']);
+    const { shards } = caller.port;
+    return shards === null ? { shards: [], moves: [] } : shardsView(shards);
   });
 
   add('timeline', 'node', (caller) => {

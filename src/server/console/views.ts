@@ -8,6 +8,7 @@ import type { Described } from '../commands/hints.ts';
 export interface Views {
   readonly session: Session;
   readonly overview: Overview;
+  readonly shards: { readonly shards: readonly ShardView[]; readonly moves: readonly MoveView[] };
   readonly timeline: Gathered<TimelineEvent>;
   readonly slowlog: Gathered<SlowEntry> & { readonly slowerThanMicroseconds: number };
   readonly largest: LargestKeys;
@@ -30,6 +31,8 @@ export interface Session {
   readonly databases: number;
   readonly user: string;
   readonly node: string;
+  /** The shard of the node; `null` while there is only one. */
+  readonly shard: string | null;
   /** Whether actions need the cluster secret. */
   readonly hasSecret: boolean;
 }
@@ -52,6 +55,36 @@ export interface MemberView {
   /** `null` when the member does not answer; `problem` says why. */
   readonly report: NodeReport | null;
   readonly problem: string | null;
+}
+
+/** This and {@link MoveView} are explained in `shards/status.ts`. */
+export interface ShardView {
+  readonly name: string;
+  readonly state: 'ok' | 'unreachable' | 'restored' | 'removed';
+  readonly problem: string | null;
+  readonly leader: string | null;
+  readonly leaderUrl: string | null;
+  readonly urls: readonly string[];
+  readonly slots: string;
+  readonly slotCount: number;
+  readonly keys: number;
+  readonly bytes: number;
+}
+
+export interface MoveView {
+  readonly id: string;
+  readonly from: string;
+  readonly to: string;
+  readonly slots: string;
+  readonly phase: 'queued' | 'copying' | 'handing over' | 'ending' | 'done' | 'cancelled' | 'failed';
+  readonly note: string;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly share: number;
+  readonly pauseMs: number | null;
+  readonly createdAt: number;
+  readonly startedAt: number;
+  readonly endedAt: number;
 }
 
 export interface NodeReport {

@@ -1,0 +1,17 @@
+/** All shards and their moves, for the page Shards. */
+import { Operator } from '../shards/operator.ts';
+import type { Shards } from '../shards/shards.ts';
+import { statusOf } from '../shards/status.ts';
+import type { Views } from './views.ts';
+
+export async function shardsView(own: Shards): Promise<Views['shards']> {
+  const standings = await new Operator(own).standings();
+  const { shards, moves } = statusOf(standings);
+  return {
+    shards: shards.map((shard, at) => ({
+      ...shard,
+      leaderUrl: standings[at]?.report?.view.members.find(({ id }) => id === shard.leader)?.url ?? null,
+    })),
+    moves,
+  };
+}

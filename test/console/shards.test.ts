@@ -1,0 +1,47 @@
+/** The console of a cluster with two shards. */
+import { expect, onTestFinished, test } from 'vitest';
+import { until, urlOf } from '../integration/cluster.ts';
+import { call, Sharded } from '../integration/sharded.ts';
+import { expectAccessible, go, post, sees, visit } from './browser.ts';
+
+test('shows the shards, a move with its progress, and the keys of both', async () => {
+  const sharded = await Sharded.start(2, 1);
+  onTestFinished(() => sharded.stop());
+  const [main, s2] = [await sharded.leader('main'), await sharded.leader('s2')];
+  // The slots of the tags a, b and c are 15495, 3300 and 7365.
+  await call(main, 'SET', '{a}moved', 'far');
+  await call(main, 'SET', '{b}stays', 'near');
+  const fill = "for i = 1, 300 do redis.call('SET', '{c}' .. i, string.rep('x', 10000)) end";
+  await call(main, 'EVAL', fill, '1', '{c}');
+  await sharded.move('8192-16383', 's2');
+  await sharded.ask('POST', '/move', { slots: '7365', to: 's2', bytesPerSecond: 16_384 });
+  await until('keys to arrive', async () => ((await sharded.status()).moves.at(-1)?.keys ?? 0) > 0);
+
+  const page = await visit(s2);
+  await sees(page, 'Overview of shard s2');
+  await go(page, 'Shards');
+  const card = page.getByRole('article', { name: 'main' });
+  await sees(card, '0-8191');
+  await sees(card, '301');
+  expect(await card.getByRole('link').getAttribute('href')).toBe(urlOf(main));
+  await sees(page.getByRole('row', { name: /copying/ }), /\d+ % · \d+ key/);
+  await sees(page.getByRole('row', { name: /done/ }), '8192-16383');
+  await expectAccessible(page);
+
+  // The keys that have arrived ahead of their slot are hidden.
+  const largest = await post(s2, '/v1/console/largest', { from: 0 });
+  expect(await largest.json()).toMatchObject({ keys: [{ key: '{a}moved' }] });
+
+  await go(page, 'Command line');
+  await page.getByRole('main').getByRole('textbox').fill('GET {b}stays');
+  await page.keyboard.press('Enter');
+  await sees(page, '"near"');
+  await go(page, 'Keys');
+  await sees(page, '{a}moved');
+  await page.getByText('{b}stays').click();
+  await sees(page, 'near');
+
+  await sharded.shards.get('main')!.kill(main);
+  await go(page, 'Shards');
+  await sees(card, 'unreachable');
+});
