@@ -16,6 +16,11 @@ import type { Connection } from './connection.ts';
 
 /** How long a request waits for the end of a handover. */
 const HOLD_MS_MAX = 1000;
+/**
+ * Time for all nodes to hear of a move before subscribers do. ioredis then asks any one node for the map, and
+ * never subscribes again if that map is still the old one.
+ */
+const UNSUBSCRIBE_DELAY_MS = 250;
 
 const finder = new SlotFinder();
 
@@ -103,8 +108,15 @@ export function leaveMovedSlots(connection: Connection): void {
   const { port, subscribed, tracker } = connection;
   // A proxy would not learn of changes in other shards.
   if (tracker !== null && port.proxy && port.shards?.areSeveral === true) connection.destroy();
-  for (const channel of subscribed.shards) {
-    if (!isForeign(port, keySlot(channel))) continue;
+  if (subscribed.shards.size === 0) return;
+  const gone = [...subscribed.shards].filter((channel) => isForeign(port, keySlot(channel)));
+  if (gone.length > 0) setTimeout(() => leaveChannels(connection, gone), UNSUBSCRIBE_DELAY_MS).unref();
+}
+
+function leaveChannels(connection: Connection, channels: readonly string[]): void {
+  const { port, subscribed } = connection;
+  for (const channel of channels) {
+    if (!subscribed.shards.has(channel) || !isForeign(port, keySlot(channel))) continue;
     port.subscriptions.unsubscribe(connection, 'shards', channel);
     const body = `3\r\n$12\r\nsunsubscribe\r\n$${channel.length}\r\n${channel}\r\n:${subscribed.shards.size}\r\n`;
     connection.push({ resp2: `*${body}`, resp3: `>${body}` });
