@@ -35,7 +35,7 @@ interface Request {
 }
 
 /** These would make nodes call random addresses, or end the cluster. */
-const LEFT_OUT = ['addMember', 'moveMember', 'removeMember'];
+const LEFT_OUT = ['addMember', 'moveMember', 'removeMember', 'addShard', 'recoverShards'];
 /** Both branches of every transaction write this key. */
 const TRACE = 'the trace of a transaction';
 const DATABASES = 16;

@@ -1,6 +1,7 @@
 /**
  * Keys over HTTP, on any node. Every request is admitted as one to `/v1/command` is, and waits for a read
  * round. Then reads, lists and watchers use this node's store, and writes go to the leader as a transaction.
+ * With several shards, reads, lists and watchers ask the owners of their keys: see `owners.ts`.
  */
 import type { FastifyInstance } from 'fastify';
 import { heapBytes } from '../../memory/heap.ts';
@@ -9,10 +10,13 @@ import type { Engine } from '../engine/engine.ts';
 import { callerOf, turnStrangersAway, upToDate, type UserRouteOptions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { LongAnswers } from '../http/long-answers.ts';
+import type { KeyQuestion } from '../shards/key-questions.ts';
+import { ShardError } from '../shards/node.ts';
 import { History } from '../watch/history.ts';
 import { KeyOrder } from '../watch/key-order.ts';
 import { SharedItems } from '../watch/piece.ts';
 import { Streams } from '../watch/streams.ts';
+import { answerAboutKeys } from './answers.ts';
 import { listRoutes } from './list.ts';
 import { RAW_TYPE, readRoutes } from './read-key.ts';
 import type { Route, Services } from './route.ts';
@@ -40,6 +44,12 @@ export class Api {
   constructor(app: FastifyInstance, options: UserRouteOptions, answers: LongAnswers) {
     this.#options = options;
     this.#answers = answers;
+    app.decorate('answerAboutKeys', (question: KeyQuestion) => {
+      const shards = options.target()?.shards ?? null;
+      return shards === null || this.#services === null
+        ? Promise.reject(new ShardError(`CLUSTERDOWN ${options.waiting()}`, false))
+        : answerAboutKeys(shards, this.#services, question);
+    });
     void app.register((scope, _options, done) => {
       scope.removeContentTypeParser(['text/plain']);
       this.#add(scope, [...readRoutes, ...listRoutes, transactionRoute, watchRoute]);

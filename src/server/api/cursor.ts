@@ -19,19 +19,27 @@ export function cursorBetween(before: string, after: string): string {
 
 /** Returns the least key that lies behind the cursor. */
 export function keyOfCursor(cursor: string, order: KeyOrder): string {
+  return findKeyOfCursor(cursor, order) ?? cursorGone();
+}
+
+/** The same; null if the cursor is long and no key of the order begins like it. */
+export function findKeyOfCursor(cursor: string, order: KeyOrder | null): string | null {
   const [, plain, same, hash, byte] = /^k([\w-]*)(?:\.(\d+)\.([\w-]+)\.(\d+))?$/.exec(cursor) ?? [];
   if (plain === undefined)
     throw new HttpError(400, 'invalid', `cursor: ${cursor} is not the field "next" of a page`);
   const start = Buffer.from(plain, 'base64url').toString('latin1');
   if (same === undefined) return start;
-  let found = '';
+  let found: string | null = null;
   if (start.length === PLAIN_BYTES_MAX)
-    order.visit(start, (key) => {
+    order?.visit(start, (key) => {
       const shared = key.slice(0, Number(same));
       if (hashOf(shared) === hash) found = shared + String.fromCharCode(Number(byte));
-      return found === '' && key.startsWith(start);
+      return found === null && key.startsWith(start);
     });
-  if (found !== '') return found;
+  return found;
+}
+
+export function cursorGone(): never {
   throw new HttpError(
     410,
     'gone',

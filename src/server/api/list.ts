@@ -1,14 +1,18 @@
 /**
  * `GET /v1/kv` lists keys in the order of their bytes. A cursor is a place in that order, not state of a
- * node. So pages neither skip nor repeat a key, whatever changes and whichever node is asked.
+ * node. So pages neither skip nor repeat a key, whatever changes and whichever node is asked. With several
+ * shards a page is merged from a part of each.
  */
 import type { Entry } from '../../store/keyspace/entry.ts';
 import { isString, typeOf } from '../../store/types/value.ts';
 import type { Caller } from '../http/admission.ts';
-import { eventIdOf } from '../watch/event-id.ts';
-import { type Item, Piece, shownOf } from '../watch/piece.ts';
+import { HttpError } from '../http/errors.ts';
+import type { KeyQuestion, ListItem, PageBounds, PagePart } from '../shards/key-questions.ts';
+import { eventIdOf, joinedEventId } from '../watch/event-id.ts';
+import { Piece, shownOf } from '../watch/piece.ts';
 import type { Keys } from '../watch/watcher.ts';
-import { cursorBetween, keyOfCursor } from './cursor.ts';
+import { cursorBetween, cursorGone, findKeyOfCursor, keyOfCursor } from './cursor.ts';
+import { Owners } from './owners.ts';
 import { mayRead, needKeys, needRight, type Route } from './route.ts';
 import {
   DATABASE,
@@ -27,6 +31,10 @@ const ITEMS_MAX = 10_000;
 /** A page ends early at this size, or after a look at so many keys. */
 const PAGE_BYTES = 4 * 2 ** 20;
 const PAGE_KEYS = 20_000;
+/** The parts of a page travel as JSON in the heap. */
+const SHARED_KEY_BYTES_MAX = 2 ** 20;
+/** Only the node that is asked applies rights, so it asks for more keys than a restricted user wants. */
+const RESTRICTED_ITEMS_MIN = 1000;
 
 interface Query extends Partial<Record<'prefix' | 'gte' | 'gt' | 'lte' | 'lt' | 'cursor', string>> {
   readonly limit: number;
@@ -65,14 +73,14 @@ const listRoute: Route = {
     }),
     response: {
       200: {
-        description: 'One page, which shows one moment.',
+        description: 'One page, which shows one moment of each shard.',
         ...having({
           items: listOf(ITEM),
           next: orNull(text('The cursor of the next page; null after the last.')),
           eventId: text('The moment of the page, from which a watch can go on.'),
         }),
       },
-      ...problems([410]),
+      ...problems([410, 502]),
     },
   },
   async serve(caller, services) {
@@ -80,9 +88,17 @@ const listRoute: Route = {
     const order = services.orderOf(caller.database);
     needRight(caller, 'scan', '0');
     while (!caller.reply.sent) {
+      const owners = Owners.of(caller);
+      if (owners !== null) {
+        const parts = await partsOf(caller, owners);
+        return answers.whenRoom(() => answers.sendJson(caller.reply, mergedPage(caller, parts).buffers));
+      }
       await order.build();
       await answers.whenRoom(
-        () => order.isBuilt && answers.sendJson(caller.reply, pageOf(caller, services).buffers),
+        () =>
+          order.isBuilt &&
+          caller.shards?.areSeveral !== true &&
+          answers.sendJson(caller.reply, pageOf(caller, services).buffers),
       );
     }
     return caller.reply;
@@ -102,16 +118,15 @@ function pageOf(caller: Caller, keys: Keys): Piece {
   const { request, database } = caller;
   const { store, clusterId } = keys;
   const [keyspace, order] = [store.databases.at(database), keys.orderOf(database)];
-  const { prefix = '', gte = '', gt, lte, lt, cursor = '', limit, values } = request.query as Query;
+  const query = request.query as Query;
+  const { cursor = '', limit, values } = query;
   needKeys(keys);
-  const bounds = [prefix, gte, gt === undefined ? '' : `${gt}\0`, cursor && keyOfCursor(cursor, order)];
-  const from = bounds.reduce((one, other) => (one > other ? one : other));
+  const bounds = boundsOf(query, cursor && keyOfCursor(cursor, order));
   const page = new Piece().text('{"items":[');
   let next: string | null = null;
   let [last, count, left] = ['', 0, PAGE_KEYS];
-  order.visit(from, (key) => {
-    if (!key.startsWith(prefix) || (lt !== undefined && key >= lt) || (lte !== undefined && key > lte))
-      return false;
+  order.visit(bounds.gte, (key) => {
+    if (isBeyond(key, bounds)) return false;
     if (count === limit || page.length >= PAGE_BYTES || left-- === 0) {
       next = cursorBetween(last, key);
       return false;
@@ -122,12 +137,93 @@ function pageOf(caller: Caller, keys: Keys): Piece {
       page.text(count++ === 0 ? '' : ',').item(itemOf(entry, keyspace.versionOf(entry), values));
     return true;
   });
-  return page.text(
-    `],"next":${JSON.stringify(next)},"eventId":"${eventIdOf(clusterId, store.appliedIndex)}"}`,
-  );
+  return endPage(page, next, eventIdOf(clusterId, store.appliedIndex));
 }
 
-function itemOf({ key, value, expiresAt }: Readonly<Entry>, version: number, withValue: boolean): Item {
+function endPage(page: Piece, next: string | null, eventId: string): Piece {
+  return page.text(`],"next":${JSON.stringify(next)},"eventId":"${eventId}"}`);
+}
+
+function boundsOf({ prefix = '', gte = '', gt, lte, lt }: Query, behindCursor: string): PageBounds {
+  const lower = [prefix, gte, gt === undefined ? '' : `${gt}\0`, behindCursor];
+  return { prefix, gte: lower.reduce((one, other) => (one > other ? one : other)), lt, lte };
+}
+
+function isBeyond(key: string, { prefix, lt, lte }: PageBounds): boolean {
+  return !key.startsWith(prefix) || (lt !== undefined && key >= lt) || (lte !== undefined && key > lte);
+}
+
+async function partsOf({ request, user }: Caller, owners: Owners): Promise<PagePart[]> {
+  const query = request.query as Query;
+  const { cursor = '', limit, values } = query;
+  let from = cursor && findKeyOfCursor(cursor, null);
+  if (from === null) {
+    const keys = await owners.gather(null, { type: 'cursor', ...owners.read, cursor });
+    from = keys.find(({ found }) => found !== null)?.found ?? cursorGone();
+  }
+  const parts = await owners.gather(null, {
+    type: 'page',
+    ...owners.read,
+    ...boundsOf(query, from),
+    limit: user.restricted ? Math.max(limit, RESTRICTED_ITEMS_MIN) : limit,
+    bytes: PAGE_BYTES / owners.count,
+    values,
+  });
+  return parts.map(({ found }) => found);
+}
+
+/** Returns this shard's part of a page. The order must be built. */
+export function partOfPage({ store, clusterId, orderOf }: Keys, question: KeyQuestion<'page'>): PagePart {
+  const { database, limit, values } = question;
+  const keyspace = store.databases.at(database);
+  const items: ListItem[] = [];
+  let end: PagePart['end'] = null;
+  let [last, bytes, left] = ['', 0, PAGE_KEYS];
+  orderOf(database).visit(question.gte, (key) => {
+    if (isBeyond(key, question)) return false;
+    if (key.length > SHARED_KEY_BYTES_MAX)
+      throw new HttpError(
+        502,
+        'TOOLONG',
+        `a key has ${key.length} bytes, and a list of several shards takes at most ${SHARED_KEY_BYTES_MAX}; use SCAN with POST /v1/command`,
+      );
+    if (items.length === limit || bytes >= question.bytes || left-- === 0) {
+      end = [last, key];
+      return false;
+    }
+    last = key;
+    const entry = keyspace.find(key, store.time);
+    if (entry === undefined) return true;
+    const item = itemOf(entry, keyspace.versionOf(entry), values);
+    items.push(item);
+    bytes += key.length + (item.value?.length ?? 0);
+    return true;
+  });
+  return { items, end, eventId: eventIdOf(clusterId, store.appliedIndex) };
+}
+
+function mergedPage(caller: Caller, parts: readonly PagePart[]): Piece {
+  const { limit } = caller.request.query as Query;
+  // From the earliest end on, keys of some shard are missing.
+  const ends = parts.flatMap(({ end }) => (end === null ? [] : [end]));
+  const [end] = ends.toSorted(([, one], [, other]) => (one < other ? -1 : 1));
+  const items = parts
+    .flatMap((part) => part.items)
+    .filter(({ key }) => (end === undefined || key < end[1]) && mayRead(caller, key))
+    .toSorted((one, other) => (one.key < other.key ? -1 : 1));
+  const page = new Piece().text('{"items":[');
+  let last = '';
+  for (const [at, item] of items.slice(0, limit).entries()) {
+    page.text(at === 0 ? '' : ',').item(item);
+    last = item.key;
+  }
+  const left = items[limit];
+  let next = left === undefined ? null : cursorBetween(last, left.key);
+  if (end !== undefined) next ??= cursorBetween(last > end[0] ? last : end[0], end[1]);
+  return endPage(page, next, joinedEventId(parts.map(({ eventId }) => eventId)));
+}
+
+function itemOf({ key, value, expiresAt }: Readonly<Entry>, version: number, withValue: boolean): ListItem {
   const size = isString(value) ? value.length : value.bytes;
   const item = { key, type: typeOf(value), version, size, expiresAt: expiresAt === 0 ? null : expiresAt };
   return withValue ? { ...item, value: shownOf(value) } : item;

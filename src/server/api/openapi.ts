@@ -14,7 +14,7 @@ const ERROR = having({ error: having({ code: { type: 'string' }, message: { type
 function forOperators(operationId: string, summary: string, type = 'application/json'): FastifySchema {
   const response = {
     200: {
-      description: 'See docs/monitoring.md and docs/membership.md.',
+      description: 'See docs/monitoring.md, docs/membership.md and docs/shards.md.',
       content: { [type]: { schema: {} } },
     },
     default: { description: 'The reason why not.', type: 'object', additionalProperties: true },
@@ -48,6 +48,14 @@ const DESCRIPTIONS: Readonly<Record<string, FastifySchema>> = {
   'POST /v1/cluster/members/:id/promote': forOperators('promoteMember', 'Give a learner a vote'),
   'POST /v1/cluster/transfer': forOperators('transferLeadership', 'Hand leadership over'),
   'POST /v1/cluster/finalize': forOperators('finalizeUpgrade', 'End an upgrade'),
+  'GET /v1/shards': forOperators('getShards', 'The shards, their slots and the moves'),
+  'GET /v1/shards/check': forOperators('checkShards', 'Requests with keys of several slots, by node'),
+  'POST /v1/shards': forOperators('addShard', 'Add an empty cluster as a shard'),
+  'DELETE /v1/shards/:name': forOperators('removeShard', 'Remove a shard that has no slots'),
+  'POST /v1/shards/move': forOperators('moveSlots', 'Move slots to a shard'),
+  'POST /v1/shards/rebalance': forOperators('rebalanceShards', 'Spread the slots evenly over the shards'),
+  'POST /v1/shards/cancel': forOperators('cancelMoves', 'Cancel moves of slots'),
+  'POST /v1/shards/recover': forOperators('recoverShards', 'Join restored shards to one cluster again'),
 };
 
 /** Call before the other routes are added. */

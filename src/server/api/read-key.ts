@@ -1,15 +1,22 @@
-/** `GET` and `HEAD /v1/kv/{key}`. The node that is asked reads its own store, so no value is forwarded. */
+/** `GET` and `HEAD /v1/kv/{key}`. A node reads its own store, unless another shard has the key. */
+import type { IncomingHttpHeaders } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Call } from '../../store/command.ts';
+import { keySlot } from '../../store/slots/slot.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
 import { callOf } from '../../store/table.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
 import { forkOf, isString, type PlainString, plainOf, typeOf } from '../../store/types/value.ts';
+import { FORWARDED_REPLY_BYTES_MAX } from '../forwarding/leader.ts';
 import { addressOf, type Caller, checkRights } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
-import { type Json, JsonReply } from '../http/json-reply.ts';
+import { JsonReply } from '../http/json-reply.ts';
 import { SLICE_BYTES, takeOver } from '../http/long-answers.ts';
 import { resultOf, show } from '../http/submission.ts';
 import { quoted } from '../resp/quoted.ts';
+import type { KeyFacts, KeyQuestion } from '../shards/key-questions.ts';
+import { NO_BYTES } from '../shards/questions.ts';
+import { Owners } from './owners.ts';
 import { ETAG, etagOf, fails, preconditionFailed, preconditionOf, PRECONDITIONS } from './preconditions.ts';
 import { needKeys, needRight, type Route, type Services } from './route.ts';
 import { DATABASE, CONSISTENCY, having, only, problems, text } from './schemas.ts';
@@ -35,6 +42,17 @@ const READS: Readonly<Record<CollectionType, readonly string[]>> = {
   'MBbloom--': ['BF.INFO'],
   'ReJSON-RL': ['JSON.GET'],
 };
+
+type Activity = Caller['engine']['activity'];
+
+/** A key of this shard or of another one. */
+interface Found {
+  readonly facts: KeyFacts;
+  /** Returns bytes of a string. */
+  readonly slice: (start: number, end: number) => Buffer;
+  /** Returns a collection. */
+  readonly json: () => Buffer;
+}
 
 const raw = {
   [TEXT_TYPE]: { schema: { type: 'string' } },
@@ -90,82 +108,172 @@ async function serve(caller: Caller, services: Services): Promise<unknown> {
   const { request, engine, database } = caller;
   const { store, answers } = services;
   const key = keyOf(request);
-  // Only the log lets a key expire: otherwise it could come back under another leader.
-  const now = engine.now();
+  if (!isElsewhere(caller, key)) await awaitExpiry(store, engine.now(), key, database);
+  const value = store.peek(key, database) ?? '';
+  const isShort = isString(value) || value.bytes < SLICE_BYTES;
+  return isShort ? answer(caller, services, key) : answers.whenRoom(() => answer(caller, services, key));
+}
+
+/** Only the log lets a key expire: otherwise it could come back under another leader. */
+export async function awaitExpiry(
+  store: StateMachine,
+  now: number,
+  key: string,
+  database: number,
+): Promise<void> {
   for (
     let waited = 0;
     waited < EXPIRY_WAIT_MS && store.deadlineOf(key, database) <= now;
     waited += EXPIRY_CHECK_MS
   )
     await sleep(EXPIRY_CHECK_MS);
-  const value = store.peek(key, database) ?? '';
-  const isShort = isString(value) || value.bytes < SLICE_BYTES;
-  return isShort ? answer(caller, services, key) : answers.whenRoom(() => answer(caller, services, key));
+}
+
+function isElsewhere({ shards }: Caller, key: string): boolean {
+  return shards?.areSeveral === true && (shards.isDoubted || !shards.own.owns(keySlot(key)));
 }
 
 function answer(caller: Caller, services: Services, key: string): unknown {
-  const { request, reply, engine, database } = caller;
-  const { store, answers } = services;
+  const { request, engine, database } = caller;
+  const { store } = services;
   needKeys(services);
   // First, so that a refusal tells nothing about the key.
   needRight(caller, 'get', key);
-  const entry = store.use(key, () => store.time, database);
-  const [name = '', ...rest] = READS[typeOf(entry?.value ?? '')];
-  const call = callOf([name, key, ...rest]);
-  checkRights(caller, call.command, call.args);
-  show(caller, call.command, call.args);
-  if (name === 'GET') engine.activity.counts(call.command);
-  if (entry === undefined) throw noSuchKey(key);
-  const { expiresAt } = entry;
-  const version = store.databases.at(database).versionOf(entry);
-  reply.headers({ etag: etagOf(version), 'kvorum-type': typeOf(entry.value) });
-  if (expiresAt !== 0) reply.header('kvorum-expires-at', expiresAt);
-  if (fails(preconditionOf(key, request.headers, 'if-match'), version)) throw preconditionFailed(version);
-  if (fails(preconditionOf(key, request.headers, 'if-none-match'), version)) return reply.code(304).send();
-  const value = forkOf(entry.value);
-  if (isString(value)) return sendString(caller, services, plainOf(value), version);
-  if (request.method === 'HEAD') return reply.type('application/json').send();
-  if (value.bytes <= COLLECTION_BYTES_MAX) {
-    const content = readCollection(caller, services, call);
-    // A document is JSON text already.
-    return answers.sendJson(reply, [
-      Buffer.from(typeof content === 'string' ? content : JSON.stringify(content)),
-    ]);
-  }
+  const owners = isElsewhere(caller, key) ? Owners.of(caller) : null;
+  if (owners !== null) return answerFromOwner(caller, services, owners, key);
+  return send(caller, services, key, find(store, engine.activity, key, database, addressOf(request)));
+}
+
+async function answerFromOwner(
+  caller: Caller,
+  services: Services,
+  owners: Owners,
+  key: string,
+): Promise<unknown> {
+  const { method, headers: given } = caller.request;
+  const [owned] = await owners.gather(key, {
+    type: 'key',
+    ...owners.read,
+    key,
+    isHead: method === 'HEAD',
+    headers: {
+      range: given.range,
+      'if-range': given['if-range']?.toString(),
+      'if-none-match': given['if-none-match'],
+    },
+  });
+  if (owned === undefined || owned.found === null) return send(caller, services, key, null);
+  const { found: facts, bytes } = owned;
+  const content = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  const [first] = partOf(given, facts) ?? [0];
+  const found = {
+    facts,
+    json: () => content,
+    slice: (start: number, end: number) => content.subarray(start - first, end - first),
+  };
+  return services.answers.whenRoom(() => send(caller, services, key, found));
+}
+
+/** Answers for a key of this shard, with the bytes that the request needs. */
+export function keyForShard(
+  store: StateMachine,
+  activity: Activity,
+  { key, database, isHead, headers: given }: KeyQuestion<'key'>,
+): { readonly facts: KeyFacts | null; readonly bytes: Uint8Array } {
+  const found = store.shard.owns(keySlot(key)) ? find(store, activity, key, database, '') : null;
+  if (found === null) return { facts: null, bytes: NO_BYTES };
+  const { facts } = found;
+  if (isHead || given['if-none-match'] === etagOf(facts.version)) return { facts, bytes: NO_BYTES };
+  if (!facts.isString) return { facts, bytes: facts.size > COLLECTION_BYTES_MAX ? NO_BYTES : found.json() };
+  const [start, end] = partOf(given, facts) ?? [0, facts.size];
+  if (end - start <= FORWARDED_REPLY_BYTES_MAX) return { facts, bytes: found.slice(start, end) };
   throw new HttpError(
     502,
     'TOOLONG',
-    `the ${value.type} takes ${value.bytes} bytes, more than ${COLLECTION_BYTES_MAX}; read it in parts with POST /v1/command: HSCAN, SSCAN, LRANGE, ZRANGE, XRANGE, JSON.GET`,
+    `${end - start} bytes are more than the ${FORWARDED_REPLY_BYTES_MAX} that come from another shard at once; read them with Range, or at a node of the shard ${store.shard.name}`,
   );
 }
 
-function readCollection(
-  { engine: { activity }, request, database }: Caller,
-  { store }: Services,
-  { command, args }: Call,
-): Json {
-  const json = new JsonReply(activity.errored);
-  activity.begin();
-  activity.starts(command);
-  store.read(command, args, json, store.time, database);
-  activity.ran(args, { remoteAddress: addressOf(request) });
-  activity.end();
-  return resultOf(json);
+/** Returns a key of this node's store. Its `json` must be called before anything is awaited. */
+function find(
+  store: StateMachine,
+  activity: Activity,
+  key: string,
+  database: number,
+  remoteAddress: string,
+): Found | null {
+  const entry = store.use(key, () => store.time, database);
+  if (entry === undefined) return null;
+  const value = forkOf(entry.value);
+  const type = typeOf(value);
+  let plain: PlainString | undefined;
+  return {
+    facts: {
+      type,
+      version: store.databases.at(database).versionOf(entry),
+      expiresAt: entry.expiresAt,
+      size: isString(value) ? value.length : value.bytes,
+      isString: isString(value),
+    },
+    slice: (start, end) =>
+      Buffer.from((plain ??= isString(value) ? plainOf(value) : '').slice(start, end), 'latin1'),
+    json() {
+      const { command, args } = readOf(type, key);
+      const json = new JsonReply(activity.errored);
+      activity.begin();
+      activity.starts(command);
+      store.read(command, args, json, store.time, database);
+      activity.ran(args, { remoteAddress });
+      activity.end();
+      const content = resultOf(json);
+      // A document is JSON text already.
+      return Buffer.from(typeof content === 'string' ? content : JSON.stringify(content));
+    },
+  };
+}
+
+function readOf(type: CollectionType, key: string): Call {
+  const [name = '', ...rest] = READS[type];
+  return callOf([name, key, ...rest]);
+}
+
+function send(caller: Caller, services: Services, key: string, found: Found | null): unknown {
+  const { request, reply, engine } = caller;
+  const { command, args } = readOf(found?.facts.type ?? 'string', key);
+  checkRights(caller, command, args);
+  show(caller, command, args);
+  if (command.name === 'get') engine.activity.counts(command);
+  if (found === null) throw noSuchKey(key);
+  const { type, version, expiresAt, size } = found.facts;
+  reply.headers({ etag: etagOf(version), 'kvorum-type': type });
+  if (expiresAt !== 0) reply.header('kvorum-expires-at', expiresAt);
+  if (fails(preconditionOf(key, request.headers, 'if-match'), version)) throw preconditionFailed(version);
+  if (fails(preconditionOf(key, request.headers, 'if-none-match'), version)) return reply.code(304).send();
+  if (found.facts.isString) return sendString(caller, services, found);
+  if (request.method === 'HEAD') return reply.type('application/json').send();
+  if (size <= COLLECTION_BYTES_MAX) return services.answers.sendJson(reply, [found.json()]);
+  throw new HttpError(
+    502,
+    'TOOLONG',
+    `the ${type} takes ${size} bytes, more than ${COLLECTION_BYTES_MAX}; read it in parts with POST /v1/command: HSCAN, SSCAN, LRANGE, ZRANGE, XRANGE, JSON.GET`,
+  );
 }
 
 async function sendString(
   { request, reply }: Caller,
   { answers }: Services,
-  value: PlainString,
-  version: number,
+  { facts, slice }: Found,
 ): Promise<unknown> {
-  const { length } = value;
-  const { range = '', 'if-range': wanted = etagOf(version) } = request.headers;
-  const part = request.method === 'GET' && wanted === etagOf(version) ? rangeOf(range, length) : null;
+  const { size: length } = facts;
+  const part = request.method === 'GET' ? partOf(request.headers, facts) : null;
   const [start, end] = part ?? [0, length];
   if (part !== null && start >= end) {
     reply.header('content-range', `bytes */${length}`);
-    throw new HttpError(416, 'range', `${range} lies outside the value, which has ${length} bytes`);
+    throw new HttpError(
+      416,
+      'range',
+      `${request.headers.range} lies outside the value, which has ${length} bytes`,
+    );
   }
   if (part !== null) reply.code(206).header('content-range', `bytes ${start}-${end - 1}/${length}`);
   const type = request.headers.accept === TEXT_TYPE ? `${TEXT_TYPE}; charset=utf-8` : RAW_TYPE;
@@ -173,13 +281,15 @@ async function sendString(
   if (request.method === 'HEAD') return reply.send();
   const response = takeOver(reply);
   for (let at = start; at < end && !request.socket.destroyed; at += SLICE_BYTES)
-    await answers.write(
-      response,
-      [Buffer.from(value.slice(at, Math.min(end, at + SLICE_BYTES)), 'latin1')],
-      length,
-    );
+    await answers.write(response, [slice(at, Math.min(end, at + SLICE_BYTES))], length);
   response.end();
   return reply;
+}
+
+/** Returns the range of a string that the headers ask for; null for all of it. */
+function partOf(given: IncomingHttpHeaders, { version, size }: KeyFacts): readonly [number, number] | null {
+  const { range = '', 'if-range': wanted = etagOf(version) } = given;
+  return wanted === etagOf(version) ? rangeOf(range, size) : null;
 }
 
 /**

@@ -69,7 +69,7 @@ export const PROBLEM: Schema = having({
 });
 
 const MEANINGS = {
-  400: 'The request is malformed, or its command has failed.',
+  400: 'The request is malformed, its keys are in several slots (CROSSSLOT), or its command has failed.',
   401: 'NOAUTH: the password is missing or wrong.',
   403: 'NOPERM: the user lacks the right.',
   404: 'There is no such key.',
@@ -82,7 +82,7 @@ const MEANINGS = {
   422: 'KEYREUSED: the Idempotency-Key belongs to another request.',
   429: 'Too many wrong passwords.',
   502: 'TOOLONG: the request was run, but its answer is too long.',
-  503: 'Not run: there is no leader, or the node is busy. Send it again.',
+  503: 'Not run: there is no leader, slots are being handed over, or the node is busy. Send it again.',
   504: 'UNKNOWN: the write may or may not be run. Send it again under the same Idempotency-Key.',
   507: 'OOM: not run, because the memory or the disk is full.',
 } as const;

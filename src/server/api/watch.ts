@@ -1,9 +1,13 @@
-/** `GET /v1/watch`: changes as server-sent events. See `watch/watcher.ts`. */
+/** `GET /v1/watch`: changes as server-sent events. See `watch/watcher.ts` and `merged-watcher.ts`. */
+import type { ServerResponse } from 'node:http';
+import type { FastifyReply } from 'fastify';
 import { HttpError } from '../http/errors.ts';
 import { takeOver } from '../http/long-answers.ts';
-import { EVENT_ID, momentOf, NO_MOMENT } from '../watch/event-id.ts';
-import { WATCHERS_MAX } from '../watch/streams.ts';
+import { isEventId, momentOf, NO_MOMENT } from '../watch/event-id.ts';
+import { MERGED_WATCHERS_MAX, WATCHERS_MAX } from '../watch/streams.ts';
 import { Watcher } from '../watch/watcher.ts';
+import { MergedWatcher } from './merged-watcher.ts';
+import { Owners } from './owners.ts';
 import { mayRead, needKeys, needRight, type Route } from './route.ts';
 import { DATABASE, having, only, problems, text } from './schemas.ts';
 
@@ -25,7 +29,7 @@ export const watchRoute: Route = {
       db: DATABASE,
       key: text('One key.'),
       prefix: text('All keys that begin so; empty for all keys.'),
-      after: text('Begins behind this event, or behind this index of the log.'),
+      after: text('Begins behind this event, or with one shard behind this index of the log.'),
       state: {
         type: 'boolean',
         default: false,
@@ -66,52 +70,77 @@ export const watchRoute: Route = {
       );
     if (key === undefined) needRight(caller, 'scan', '0');
     else needRight(caller, 'get', key);
-    if (streams.size >= WATCHERS_MAX)
+    const owners = Owners.of(caller);
+    const watchersMax = owners === null ? WATCHERS_MAX : MERGED_WATCHERS_MAX;
+    if (streams.size >= watchersMax)
       throw new HttpError(
         503,
         'BUSY',
-        `this node has ${WATCHERS_MAX} watchers; ask another one, or watch a prefix in place of many keys`,
+        `this node has ${watchersMax} watchers; ask another one, or watch a prefix in place of many keys`,
       );
     needKeys(services);
 
     const id = String(request.headers['last-event-id'] ?? '') || after || (state ? NO_MOMENT : null);
-    if (id !== null && !EVENT_ID.test(id))
+    if (id !== null && !isEventId(id))
       throw new HttpError(400, 'invalid', `${id} is neither the id of an event nor an index of the log`);
+    const prefix = key ?? given ?? '';
+    const interest = {
+      database: caller.database,
+      prefix,
+      exact: key !== undefined,
+      mayRead: (each: string) => mayRead(caller, each),
+    };
+    // After a change of the user, the client has to come back and be admitted again.
+    const { rules } = user;
+    const isAdmitted = (): boolean => users.current(user)?.rules === rules;
+
+    if (owners !== null) {
+      const merged = new MergedWatcher(
+        owners,
+        user.restricted ? interest : { ...interest, mayRead: null },
+        reset,
+      );
+      if (id === NO_MOMENT) await merged.beginAnew();
+      else if (!(await merged.begin(id))) {
+        if (!reset) throw gone(id);
+        await merged.beginAnew();
+      }
+      await streams.serveMerged({ watcher: merged, response: beginStream(reply), goesOn: isAdmitted });
+      return reply;
+    }
+
     const moment = id === null ? null : momentOf(clusterId, id);
     const position = id === null ? history.end : moment && history.positionAfter(moment);
     const isGone = position === null || history.isLost(position, caller.database);
-    if (isGone && !reset && id !== NO_MOMENT)
-      throw new HttpError(
-        410,
-        'gone',
-        `this node does not have the changes since ${id}; ask another one, or begin anew with state=true`,
-      );
-
-    const prefix = key ?? given ?? '';
-    const watcher = new Watcher(
-      services,
-      {
-        database: caller.database,
-        prefix,
-        exact: key !== undefined,
-        mayRead: (each) => mayRead(caller, each),
-      },
-      position,
-    );
-    // The last header keeps nginx from holding events back.
-    const response = takeOver(
-      reply.headers({
-        'content-type': EVENTS_TYPE,
-        'cache-control': 'no-store, no-transform',
-        'x-accel-buffering': 'no',
-      }),
-    );
-    response.flushHeaders();
-    // After a change of the user, the client has to come back and be admitted again.
-    const { rules } = user;
+    if (isGone && !reset && id !== NO_MOMENT) throw gone(id);
+    const watcher = new Watcher(services, interest, position);
+    // With a second shard, the client has to come back for a merged stream.
     const goesOn = (): boolean =>
-      users.current(user)?.rules === rules && (reset || !watcher.isLost || watcher.position < 0);
-    await streams.serve({ watcher, prefix, response, goesOn });
+      isAdmitted() &&
+      caller.shards?.areSeveral !== true &&
+      (reset || !watcher.isLost || watcher.position < 0);
+    await streams.serve({ watcher, prefix, response: beginStream(reply), goesOn });
     return reply;
   },
 };
+
+function gone(id: string | null): HttpError {
+  return new HttpError(
+    410,
+    'gone',
+    `this node does not have the changes since ${id}; ask another one, or begin anew with state=true`,
+  );
+}
+
+function beginStream(reply: FastifyReply): ServerResponse {
+  // The last header keeps nginx from holding events back.
+  const response = takeOver(
+    reply.headers({
+      'content-type': EVENTS_TYPE,
+      'cache-control': 'no-store, no-transform',
+      'x-accel-buffering': 'no',
+    }),
+  );
+  response.flushHeaders();
+  return response;
+}

@@ -77,7 +77,7 @@ export interface KeyQuestions {
   cursor: [Read & { cursor: string }, Share<string | null> | 'sorting'];
   page: [Read & PageBounds & { limit: number; bytes: number; values: boolean }, Share<PagePart> | 'sorting'];
   /** The shard's part of the event id, or the present moment for null. Finds null if changes are missing. */
-  moment: [Read & { after: string | null }, Share<string | null>];
+  moment: [Read & { after: string | null; exact: boolean }, Share<string | null>];
   /** The bytes are events. `waits`: for the next change, up to a second. Null if changes are missing. */
   events: [
     Read & WatchedKeys & { place: WatchPlace; waits: boolean },

@@ -48,6 +48,8 @@ export class History {
   readonly #versions: Float64Array;
   /** By database: the position behind its last SWAPDB. */
   readonly #swaps: number[] = [];
+  /** By database: the position behind its last flush. */
+  readonly #flushes: number[] = [];
   #bytesLeft: number;
   /** The moment before the oldest change. */
   readonly #beginning: { index: number; count: number };
@@ -76,6 +78,7 @@ export class History {
 
   cleared(database: number): void {
     this.#add('clear', '', null, database);
+    this.#flushes[database] = this.end;
   }
 
   swapped(database: number): void {
@@ -86,6 +89,11 @@ export class History {
   /** Whether the changes from the position on are gone, or don't tell what became of the database. */
   isLost(position: number, database: number): boolean {
     return position < Math.max(this.start, this.#swaps[database] ?? 0);
+  }
+
+  /** Whether a `clear` is among the changes from the position on. */
+  isFlushed(position: number, database: number): boolean {
+    return position < (this.#flushes[database] ?? 0);
   }
 
   databaseAt(position: number): number {

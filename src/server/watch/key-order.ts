@@ -3,7 +3,7 @@
  * The store keeps no order. The index is built in steps when somebody asks for it, follows the writes from
  * then on, and is dropped when nobody has used it for a while: a cluster without lists pays nothing.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { Tree } from '../../store/base/tree.ts';
 import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -12,6 +12,8 @@ import type { StoreEvents } from '../engine/store-events.ts';
 const UNUSED_MS_MAX = 600_000;
 /** Longest time for which building holds up the event loop. */
 const STEP_MS = 2;
+/** Callers that wait for the order say something this often. */
+const WHILE_MS = 1000;
 
 export class KeyOrder {
   readonly #store: StateMachine;
@@ -38,6 +40,11 @@ export class KeyOrder {
     return (this.#building ??= this.#build().finally(() => (this.#building = null)));
   }
 
+  /** As {@link build}, but resolves after a second at the latest. */
+  async buildForAWhile(): Promise<void> {
+    if (!this.isBuilt) await Promise.race([this.build(), sleep(WHILE_MS, null, { ref: false })]);
+  }
+
   /** Visits the keys that are not less than `from`, expired ones too, until `visit` returns false. */
   visit(from: string, visit: (key: string) => boolean): void {
     this.#unused?.refresh();
@@ -52,7 +59,11 @@ export class KeyOrder {
     for (; !this.isBuilt; await nextTurn()) {
       (this.#unused ??= this.#follow()).refresh();
       const until = performance.now() + STEP_MS;
-      do for (const { key } of this.#store.entriesOf(this.#shard++, this.#database)) this.#keys.put(key);
+      // Hidden keys come into view only with their slots, and then the order is forgotten.
+      do
+        for (const { key } of this.#store.entriesOf(this.#shard++, this.#database)) {
+          if (!this.#store.shard.hides(key)) this.#keys.put(key);
+        }
       while (!this.isBuilt && performance.now() < until);
     }
   }

@@ -5,10 +5,13 @@
 import type { ServerResponse } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LongAnswers } from '../http/long-answers.ts';
+import type { KeyAnswer } from '../shards/key-questions.ts';
 import { WaitingWatchers } from './waiting-watchers.ts';
 import type { Keys, Watcher } from './watcher.ts';
 
 export const WATCHERS_MAX = 10_000;
+/** With several shards: each watcher has a connection to each of its shards. */
+export const MERGED_WATCHERS_MAX = 1000;
 const CONFIRM_EVERY_MS = 1000;
 const UNCONFIRMED_MS_MAX = 5000;
 
@@ -20,12 +23,18 @@ export interface Stream {
   readonly goesOn: () => boolean;
 }
 
+/** A stream whose events come from the shards of the cluster. */
+export interface MergedStream extends Pick<Stream, 'response' | 'goesOn'> {
+  readonly watcher: Pick<Watcher, 'confirm'> & { next(): Promise<readonly Buffer[] | null> };
+}
+
 export class Streams {
   readonly #keys: Keys;
   readonly #waiting: WaitingWatchers;
   readonly #upToDate: () => Promise<boolean>;
   readonly #answers: LongAnswers;
-  readonly #open = new Set<Stream>();
+  readonly #open = new Set<Stream | MergedStream>();
+  #wakesSoon = false;
   #confirms = false;
 
   /** `upToDate`: waits for a read round, and resolves to false without a leader. */
@@ -41,11 +50,59 @@ export class Streams {
   }
 
   /** Resolves when the stream has ended. */
-  async serve(stream: Stream): Promise<void> {
+  serve(stream: Stream): Promise<void> {
+    return this.#keepOpen(stream, async () => await this.#answers.turns.run(() => this.#step(stream)));
+  }
+
+  serveMerged(stream: MergedStream): Promise<void> {
+    const { watcher, response, goesOn } = stream;
+    return this.#keepOpen(stream, async () => {
+      const events = await watcher.next();
+      if (events === null || !this.#open.has(stream) || response.req.socket.destroyed || !goesOn())
+        return false;
+      await this.#answers.write(response, events);
+      return true;
+    });
+  }
+
+  /**
+   * Resolves to the next events for a merged stream, which any node may have; null if changes are missing.
+   * Where there are none, waits up to a second for a change of the `awaited` prefix.
+   */
+  async excerpt(watcher: Watcher, awaited: string | null): Promise<KeyAnswer<'events'> | null> {
+    const next = (): KeyAnswer<'events'> | null => {
+      if (watcher.isLost || this.#keys.store.isEmptied) return null;
+      const bytes = Buffer.concat((watcher.needsOrder ? null : watcher.next())?.buffers ?? []);
+      return { result: { place: watcher.place, isCaughtUp: watcher.isCaughtUp }, bytes };
+    };
+    if (watcher.needsOrder) await watcher.order.buildForAWhile();
+    // The wait begins in the same step, so that no change comes in between.
+    const first = await this.#answers.turns.run(() => {
+      const answer = next();
+      return awaited !== null && answer?.bytes?.length === 0 && watcher.isCaughtUp
+        ? this.#waitAWhile(awaited)
+        : Promise.resolve<typeof answer | number>(answer);
+    });
+    if (typeof first !== 'number') return first;
+    watcher.position = first;
+    return this.#answers.turns.run(next);
+  }
+
+  #waitAWhile(prefix: string): Promise<number> {
+    if (!this.#wakesSoon)
+      setTimeout(() => {
+        this.#wakesSoon = false;
+        this.#waiting.wakeAll();
+      }, CONFIRM_EVERY_MS).unref();
+    this.#wakesSoon = true;
+    return this.#waiting.wait(prefix);
+  }
+
+  async #keepOpen(stream: Stream | MergedStream, step: () => Promise<boolean>): Promise<void> {
     this.#open.add(stream);
     if (!this.#confirms) void this.#confirmWhileOpen();
     try {
-      while (await this.#answers.turns.run(() => this.#step(stream)));
+      while (await step());
     } finally {
       this.#open.delete(stream);
       stream.response.end();
@@ -59,7 +116,7 @@ export class Streams {
     if (!this.#open.has(stream) || response.req.socket.destroyed || store.isEmptied || !goesOn())
       return false;
     if (watcher.needsOrder) {
-      await Promise.race([watcher.order.build(), sleep(CONFIRM_EVERY_MS, null, { ref: false })]);
+      await watcher.order.buildForAWhile();
       // A comment: clients take silence for a dead node.
       if (watcher.needsOrder) await this.#answers.write(response, [Buffer.from(':\n\n')]);
       return true;

@@ -13,6 +13,7 @@
  */
 import type { StateMachine } from '../../store/state-machine.ts';
 import { typeOf } from '../../store/types/value.ts';
+import type { WatchPlace } from '../shards/key-questions.ts';
 import { eventIdOf, NO_MOMENT } from './event-id.ts';
 import type { History } from './history.ts';
 import type { KeyOrder } from './key-order.ts';
@@ -56,6 +57,26 @@ export class Watcher {
     this.position = position ?? -1;
   }
 
+  /** Returns a watcher that goes on from the {@link place} of another, without `ready`. */
+  static resumed(keys: Keys, interest: Interest, position: number, unsent: string | null): Watcher {
+    const watcher = new Watcher(keys, interest, position);
+    watcher.#unsent = unsent;
+    watcher.#mark = null;
+    return watcher;
+  }
+
+  /** How far the watcher has come, in terms that every node understands. Not while it is lost. */
+  get place(): WatchPlace {
+    const { history, store, clusterId } = this.#keys;
+    const next = this.position < history.end ? history.at(this.position) : null;
+    const [index, count] = next === null ? [store.appliedIndex, Infinity] : [next.index, next.count - 1];
+    return { eventId: eventIdOf(clusterId, index, count), unsent: this.#unsent };
+  }
+
+  get isCaughtUp(): boolean {
+    return this.position === this.#keys.history.end && this.#unsent === null;
+  }
+
   /** Whether the next piece is a reset. */
   get isLost(): boolean {
     return this.#keys.history.isLost(this.position, this.#interest.database);
@@ -85,7 +106,7 @@ export class Watcher {
       return this.#event(new Piece(), 'reset', NO_MOMENT);
     }
     const mark = this.#mark;
-    if (this.position === history.end && mark === null) return null;
+    if (this.isCaughtUp && mark === null) return null;
     const piece = this.#changes();
     if (this.position < history.end) return piece;
     if (this.#unsent !== null) this.#addPage(piece, this.#unsent);

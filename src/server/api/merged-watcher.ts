@@ -1,0 +1,158 @@
+/**
+ * A watcher in a cluster of several shards. It keeps a question open at each shard that owns some of its
+ * keys, and passes their events on. Its event id is the list of its moments in these shards.
+ *
+ * At the beginning the shards own each slot once. A shard whose slots change says that changes are missing,
+ * and the watcher begins anew with the owners of then. Between two resets a key's events come from one log.
+ */
+import { HttpError } from '../http/errors.ts';
+import { bytesFrom } from '../http/json-bytes.ts';
+import type { KeyAnswer, WatchedKeys, WatchPlace } from '../shards/key-questions.ts';
+import { NO_BYTES } from '../shards/questions.ts';
+import { joinedEventId, NO_MOMENT } from '../watch/event-id.ts';
+import type { Owners } from './owners.ts';
+
+/** Clients take silence for a dead node. */
+const COMMENT = Buffer.from(':\n\n');
+
+interface Interest extends WatchedKeys {
+  /** Null if the user may read all keys. */
+  readonly mayRead: ((key: string) => boolean) | null;
+}
+
+interface Source {
+  readonly shard: string;
+  place: WatchPlace;
+  /** Whether the shard had nothing more to send, at some time since the last `ready` or `progress`. */
+  isCaughtUp: boolean;
+  /** The open question; null before the first. Resolves to an error if the shard is out of reach. */
+  asked: Promise<readonly [Source, KeyAnswer<'events'> | Error]> | null;
+}
+
+export class MergedWatcher {
+  readonly #owners: Owners;
+  readonly #interest: Interest;
+  /** Whether the stream goes on with a reset where changes are missing. */
+  readonly #resets: boolean;
+  #sources: Source[] = [];
+  #isResetDue = false;
+  /** From `reset` to `ready`. */
+  #sendsState = false;
+  #mark: 'ready' | 'progress' | null = 'ready';
+
+  constructor(owners: Owners, interest: Interest, resets: boolean) {
+    this.#owners = owners;
+    this.#interest = interest;
+    this.#resets = resets;
+  }
+
+  /** Begins behind the event, or now for null. Resolves to false if changes since then are missing. */
+  async begin(after: string | null): Promise<boolean> {
+    const { prefix, exact } = this.#interest;
+    const question = { type: 'moment', ...this.#owners.read, after, exact } as const;
+    const moments = await this.#owners.gather(exact ? prefix : null, question);
+    this.#sources = moments.map(({ shard, found }) => ({
+      shard,
+      place: { eventId: found ?? NO_MOMENT, unsent: null },
+      isCaughtUp: false,
+      asked: null,
+    }));
+    return moments.every(({ found }) => found !== null);
+  }
+
+  /** Begins with `reset` and the keys as they are. */
+  async beginAnew(): Promise<void> {
+    await this.begin(null);
+    for (const source of this.#sources) source.place = { ...source.place, unsent: this.#interest.prefix };
+    this.#isResetDue = this.#sendsState = true;
+    this.#mark = 'ready';
+  }
+
+  confirm(): void {
+    this.#mark ??= 'progress';
+  }
+
+  /** Resolves to the next events, maybe none; null when the stream must end. */
+  async next(): Promise<Buffer[] | null> {
+    try {
+      return await this.#next();
+    } catch (error) {
+      if (error instanceof HttpError) return null;
+      throw error;
+    }
+  }
+
+  async #next(): Promise<Buffer[] | null> {
+    if (this.#isResetDue) {
+      this.#isResetDue = false;
+      return [this.#event('reset')];
+    }
+    const [source, answer] = await Promise.race(
+      this.#sources.map((each) => (each.asked ??= this.#ask(each))),
+    );
+    if (answer instanceof Error) throw answer;
+    source.asked = null;
+    // To the back, or a busy shard would always win.
+    this.#sources = [...this.#sources.filter((each) => each !== source), source];
+    const { result, bytes = NO_BYTES } = answer;
+    const events =
+      result && this.#eventsOf(source, Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
+    if (result === null || events === null) {
+      if (!this.#resets) return null;
+      await this.beginAnew();
+      return [];
+    }
+    source.place = result.place;
+    source.isCaughtUp ||= result.isCaughtUp;
+    const mark = this.#mark;
+    if (mark === null || !this.#sources.every(({ isCaughtUp }) => isCaughtUp))
+      return events.length === 0 && mark === 'ready' ? [COMMENT] : events;
+    for (const each of this.#sources) each.isCaughtUp = false;
+    this.#mark = null;
+    this.#sendsState = false;
+    return [...events, this.#event(mark)];
+  }
+
+  #ask(source: Source): NonNullable<Source['asked']> {
+    const { prefix, exact } = this.#interest;
+    const { shard, place, isCaughtUp } = source;
+    const waits = isCaughtUp || this.#mark !== 'ready';
+    return this.#owners
+      .ask(shard, { type: 'events', ...this.#owners.read, prefix, exact, place, waits })
+      .then(
+        (answer) => [source, answer],
+        (error: unknown) => [source, error as Error],
+      );
+  }
+
+  /** Gives the events of a shard this watcher's ids. Returns null if the shard was flushed. */
+  #eventsOf(source: Source, bytes: Buffer): Buffer[] | null {
+    const { exact, mayRead } = this.#interest;
+    const parts: Buffer[] = [];
+    for (let at = 0, end; at < bytes.length; at = end) {
+      const dataAt = bytes.indexOf('\ndata: ', at) + '\ndata: '.length;
+      end = bytes.indexOf('\n\n', dataAt) + '\n\n'.length;
+      const [, name = '', eventId = ''] = /^event: (.*)\nid: (.*)/.exec(bytes.latin1Slice(at, dataAt)) ?? [];
+      // The watcher can't tell which of its keys were in that shard.
+      if (name === 'clear' && !exact) return null;
+      source.place = { ...source.place, eventId };
+      const data = bytes.subarray(dataAt, end);
+      if (name === 'clear' || mayRead === null || mayRead(keyOfData(data)))
+        parts.push(Buffer.from(this.#head(name)), data);
+    }
+    return parts.length === 0 ? [] : [Buffer.concat(parts)];
+  }
+
+  #event(name: string): Buffer {
+    return Buffer.from(`${this.#head(name)}{}\n\n`);
+  }
+
+  #head(name: string): string {
+    const id = this.#sendsState ? NO_MOMENT : joinedEventId(this.#sources.map(({ place }) => place.eventId));
+    return `event: ${name}\nid: ${id}\ndata: `;
+  }
+}
+
+function keyOfData(data: Buffer): string {
+  return bytesFrom((JSON.parse(data.toString()) as { key: unknown }).key, 'an event of a shard has no key');
+}

@@ -1,0 +1,137 @@
+/**
+ * Asks the shards that own keys, in a cluster of several. Each answer names the slots that its shard owned at
+ * that moment. While slots are handed over, they have no owner or two in the answers, and the shards are
+ * asked again.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { contains, countOf, joined } from '../../store/slots/ranges.ts';
+import { keySlot, SLOTS } from '../../store/slots/slot.ts';
+import { ERRORS, errorText } from '../errors.ts';
+import { LEADER_WAIT_MS } from '../forwarding/follower.ts';
+import type { Caller } from '../http/admission.ts';
+import { HttpError } from '../http/errors.ts';
+import type { KeyAnswer, KeyAnswerer, KeyQuestion, KeyQuestions, Share } from '../shards/key-questions.ts';
+import { problemOf, ShardError } from '../shards/node.ts';
+import { NO_BYTES } from '../shards/questions.ts';
+import type { Shards } from '../shards/shards.ts';
+
+/** A node that takes longer is taken for frozen, and another one is asked. */
+const ANSWER_MS_MAX = 3000;
+/** Pauses before shards are asked again. They double up to the second. */
+const RETRY_MS_MIN = 2;
+const RETRY_MS_MAX = 100;
+const HANDOVER =
+  'TRYAGAIN slots are being handed over between two shards; retry in a moment, or see kvorum shard status';
+
+type Shared = Exclude<keyof KeyQuestions, 'events'>;
+type Found<Type extends Shared> = Exclude<KeyQuestions[Type][1], 'sorting'>['found'];
+
+export interface Owned<Type extends Shared> {
+  readonly shard: string;
+  readonly found: Found<Type>;
+  readonly bytes: Uint8Array;
+}
+
+export class Owners {
+  readonly #shards: Shards;
+  readonly #caller: Caller;
+  readonly #answer: KeyAnswerer;
+
+  /** Returns null with one shard. */
+  static of(caller: Caller): Owners | null {
+    return caller.shards?.areSeveral === true ? new Owners(caller.shards, caller) : null;
+  }
+
+  private constructor(shards: Shards, caller: Caller) {
+    this.#shards = shards;
+    this.#caller = caller;
+    this.#answer = caller.request.server.answerAboutKeys;
+  }
+
+  /** The number of shards that own slots. */
+  get count(): number {
+    return this.#namesFor(null).length;
+  }
+
+  /** The fields of all questions. */
+  get read(): { readonly database: number; readonly isStale: boolean } {
+    const { database, request } = this.#caller;
+    return { database, isStale: (request.query as { consistency?: string }).consistency === 'stale' };
+  }
+
+  /** Asks one shard, and again while it has no leader. Rejects with an {@link HttpError}. */
+  ask<Type extends keyof KeyQuestions>(
+    shard: string,
+    question: KeyQuestion<Type> & { readonly type: Type },
+  ): Promise<KeyAnswer<Type>> {
+    return this.#persist(() => this.#askOnce<Type>(shard, question));
+  }
+
+  /** Resolves to the answer of the key's owner, or for null to answers that cover each slot once. */
+  async gather<Type extends Shared>(
+    key: string | null,
+    question: KeyQuestion<Type> & { readonly type: Type },
+  ): Promise<Owned<Type>[]> {
+    for (;;) {
+      const owned = await this.#persist(async () => {
+        const names = this.#namesFor(key);
+        const answers = await Promise.all(names.map((name) => this.#askOnce<Type>(name, question)));
+        if (answers.some(({ result }) => result === 'sorting')) return null;
+        const shares = answers.map(({ result }) => result as Share<Found<Type>>);
+        const slots = shares.flatMap((share) => share.slots);
+        const isCovered =
+          key === null
+            ? countOf(slots) === SLOTS && countOf(joined(slots)) === SLOTS
+            : contains(slots, keySlot(key));
+        if (!isCovered) throw new ShardError(HANDOVER);
+        return shares.map(({ found }, at) => ({
+          shard: names[at] ?? '',
+          found,
+          bytes: answers[at]?.bytes ?? NO_BYTES,
+        }));
+      });
+      if (owned !== null) return owned;
+    }
+  }
+
+  #namesFor(key: string | null): string[] {
+    const { neighbours } = this.#shards;
+    if (key !== null) return [neighbours.ownerOf(keySlot(key))];
+    return [...new Set(neighbours.map.map(({ owner }) => owner))].toSorted();
+  }
+
+  async #askOnce<Type extends keyof KeyQuestions>(
+    shard: string,
+    question: KeyQuestion<Type>,
+  ): Promise<KeyAnswer<Type>> {
+    const { own, neighbours } = this.#shards;
+    const about = question as object as KeyQuestion;
+    if (shard === own.name) return (await this.#answer(about)) as KeyAnswer<Type>;
+    // The map may be ahead of the list of shards, or behind it.
+    if (neighbours.get(shard) === undefined) throw new ShardError(HANDOVER);
+    try {
+      return (await neighbours.ask(shard, { type: 'keys', about }, { ms: ANSWER_MS_MAX })) as KeyAnswer<Type>;
+    } catch (error) {
+      if (!(error instanceof ShardError) || !error.message.startsWith('CLUSTERDOWN')) throw error;
+      // The reason names addresses, which are not for every user.
+      this.#caller.request.log.debug(problemOf(error));
+      throw new ShardError(errorText(ERRORS.shardDown, { shard }));
+    }
+  }
+
+  async #persist<Result>(work: () => Promise<Result>): Promise<Result> {
+    const until = performance.now() + LEADER_WAIT_MS;
+    for (let ms = RETRY_MS_MIN; ; ms = Math.min(2 * ms, RETRY_MS_MAX)) {
+      if (this.#shards.isDoubted) throw HttpError.of(errorText(ERRORS.shardRestored));
+      if (this.#caller.request.socket.destroyed) throw new HttpError(503, 'failed', 'the client has gone');
+      try {
+        return await work();
+      } catch (error) {
+        if (!(error instanceof ShardError)) throw error;
+        const refusal = HttpError.of(error.message);
+        if (refusal.statusCode !== 503 || performance.now() > until) throw refusal;
+      }
+      await sleep(ms);
+    }
+  }
+}
