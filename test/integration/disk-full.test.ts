@@ -7,36 +7,9 @@ import { expect, onTestFinished, test } from 'vitest';
 import { PREPARED_NAME } from '../../src/wal/segment.ts';
 import { Cluster, type NodeProcess, until } from './cluster.ts';
 import { ReplyError, RespClient, type WireReply } from './resp-client.ts';
-import { present } from './tools.ts';
+import { canMount, fill, MiB, onSmallDisk } from './small-disk.ts';
 
-const MiB = 1024 * 1024;
 const REPLY_MS_MAX = 20_000;
-
-/** Not every root may mount: in a container it mostly may not. */
-function canMount(): boolean {
-  const tried = spawnSync('unshare', ['--mount', 'mount', '-t', 'tmpfs', 'kvorum-test', tmpdir()]);
-  return present('the right to mount', tried.status === 0);
-}
-
-/** Gives a node's directory its own disk. */
-function onSmallDisk(node: NodeProcess, bytes: number): void {
-  mkdirSync(node.directory, { recursive: true });
-  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${bytes}`, 'kvorum-test', node.directory]);
-}
-
-/** Fills the disk of a node until only `left` bytes are free. */
-async function fill(node: NodeProcess, left: number): Promise<void> {
-  // After its start a node takes space in the background.
-  const prepared = join(node.directory, PREPARED_NAME);
-  await until('the next segment', () => statSync(prepared, { throwIfNoEntry: false })?.size === 16 * MiB);
-  const { bavail, frsize } = statfsSync(node.directory);
-  try {
-    writeFileSync(join(node.directory, 'filler'), Buffer.alloc(Math.max(0, bavail * frsize - left), 1));
-  } catch (error) {
-    // The node may have written its notes meanwhile. The disk is full all the same.
-    if (left > 0 || (error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;
-  }
-}
 
 /** Returns a function that sends one command over a new connection and resolves to its reply. */
 async function client(node: NodeProcess): Promise<(...args: string[]) => Promise<WireReply>> {

@@ -64,13 +64,13 @@ export class Sharded {
   }
 
   async add(name: string, cluster: Cluster): Promise<void> {
-    this.shards.set(name, cluster);
     const leader = await cluster.leader();
     await until(
       `${name} to have its version`,
       async () => ((await cluster.status(leader))?.clusterVersion ?? 0) >= 7,
     );
     await this.ask('POST', '', { name, url: urlOf(leader) });
+    this.shards.set(name, cluster);
   }
 
   /** Asks a running node. `path`: behind `/v1/shards`. Rejects with the message of an error. */

@@ -201,7 +201,7 @@ export class Workload {
 
   #freshKeys(kind: Kind): readonly string[] {
     const key = `${this.#prefix}:${kind}${this.#keys.length}`;
-    const keys = kind === 'pair' ? [`${key}:a`, `${key}:b`] : [key];
+    const keys = kind === 'pair' ? [`{${key}}:a`, `{${key}}:b`] : [key];
     this.#keys.push(keys);
     return keys;
   }

@@ -62,7 +62,7 @@ export async function upgrade({ before, leader, load, seed = 1, say = () => {} }
 }
 
 /** Restarts all nodes with another release, one after the other. */
-async function move(
+export async function move(
   cluster: Cluster,
   main: string,
   { leader, clients }: Pick<Options, 'leader'> & { readonly clients: Load },
@@ -124,7 +124,7 @@ async function refusesToFinalize(cluster: Cluster, old: readonly NodeProcess[]):
     );
 }
 
-async function finalize(cluster: Cluster): Promise<void> {
+export async function finalize(cluster: Cluster): Promise<void> {
   await until('the upgrade to be finalized', async () => (await askToFinalize(cluster)).status === 200);
   await until('all nodes to know it', async () => {
     const all = await Promise.all(cluster.nodes.map((node) => cluster.status(node)));

@@ -1,0 +1,36 @@
+/** A disk that can really be full: a small file system in memory. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdirSync, statfsSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PREPARED_NAME } from '../../src/wal/segment.ts';
+import { type NodeProcess, until } from './cluster.ts';
+import { present } from './tools.ts';
+
+export const MiB: number = 1024 * 1024;
+
+/** Not every root may mount: in a container it mostly may not. */
+export function canMount(): boolean {
+  const tried = spawnSync('unshare', ['--mount', 'mount', '-t', 'tmpfs', 'kvorum-test', tmpdir()]);
+  return present('the right to mount', tried.status === 0);
+}
+
+/** Gives a node's directory its own disk. */
+export function onSmallDisk(node: NodeProcess, bytes: number): void {
+  mkdirSync(node.directory, { recursive: true });
+  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${bytes}`, 'kvorum-test', node.directory]);
+}
+
+/** Fills the disk of a node until only `left` bytes are free. */
+export async function fill(node: NodeProcess, left: number): Promise<void> {
+  // After its start a node takes space in the background.
+  const prepared = join(node.directory, PREPARED_NAME);
+  await until('the next segment', () => statSync(prepared, { throwIfNoEntry: false })?.size === 16 * MiB);
+  const { bavail, frsize } = statfsSync(node.directory);
+  try {
+    writeFileSync(join(node.directory, 'filler'), Buffer.alloc(Math.max(0, bavail * frsize - left), 1));
+  } catch (error) {
+    // The node may have written its notes meanwhile. The disk is full all the same.
+    if (left > 0 || (error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;
+  }
+}

@@ -1,0 +1,118 @@
+/** The load under which slots move: a checked history, counters that notice every pause, and keys that rest. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ClusterClient } from '../integration/cluster-client.ts';
+import type { Address } from '../integration/resp-client.ts';
+import { send, type Sharded } from '../integration/sharded.ts';
+import { Workload } from '../integration/workload.ts';
+import { expectLinearizable } from '../linearizability/expect.ts';
+
+const COUNTERS = 16;
+const COUNTER_PAUSE_MS = 20;
+const PATIENCE_MS = 10_000;
+const RESTING_BYTES = 100;
+const PIPELINE = 1000;
+
+export class Load {
+  readonly #sharded: Sharded;
+  readonly #workload: Workload;
+  readonly #counters: Promise<string | null>[];
+  readonly #resting: number;
+  #longestGapMs = 0;
+  #stopped = false;
+
+  private constructor(sharded: Sharded, resting: number, operationsPerSecond: number) {
+    this.#sharded = sharded;
+    this.#resting = resting;
+    this.#workload = Workload.start({ addresses: this.#addresses, followerReaders: 2, operationsPerSecond });
+    this.#counters = Array.from({ length: COUNTERS }, (_, at) => this.#count(`counter:${at}`).catch(String));
+  }
+
+  /** `resting`: the number of keys that are written once. All slots must be with `main`. */
+  static async start(sharded: Sharded, resting: number, operationsPerSecond: number): Promise<Load> {
+    const leader = await sharded.leader('main');
+    for (let from = 0; from < resting; from += PIPELINE) {
+      const replies = await send(
+        leader,
+        ...restingKeys(from, resting).map((key) => ['SET', key, valueOf(key)]),
+      );
+      if (replies.some((reply) => reply !== 'OK')) from -= PIPELINE;
+    }
+    return new Load(sharded, resting, operationsPerSecond);
+  }
+
+  readonly #addresses = (): Address[] => this.#sharded.nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
+
+  step(): Promise<void> {
+    return this.#workload.progress(100);
+  }
+
+  /** Returns the longest time since the last call in which a counter got no write, in ms. */
+  takeGap(): number {
+    const gap = Math.round(this.#longestGapMs);
+    this.#longestGapMs = 0;
+    return gap;
+  }
+
+  /** Resolves to what is wrong with the counter. */
+  async #count(key: string): Promise<string | null> {
+    const options = {
+      addresses: this.#addresses,
+      reachable: (named: Address) => named,
+      patienceMs: PATIENCE_MS,
+      readonly: false,
+    };
+    const client = new ClusterClient(options);
+    try {
+      for (
+        let [known, unknown, lastAt] = [0, 0, performance.now()];
+        !this.#stopped;
+        await sleep(COUNTER_PAUSE_MS)
+      ) {
+        const result = await client.execute([['INCR', key]], () => this.#stopped);
+        if (result.kind === 'unknown') unknown++;
+        if (result.kind !== 'answered') continue;
+        const added = Number(result.replies[0]) - known;
+        if (!(added >= 1 && added <= 1 + unknown))
+          return `${key} rose by ${added} with ${1 + unknown} writes`;
+        this.#longestGapMs = Math.max(this.#longestGapMs, performance.now() - lastAt);
+        [known, unknown, lastAt] = [known + added, unknown + 1 - added, performance.now()];
+      }
+      return null;
+    } finally {
+      client.close();
+    }
+  }
+
+  /** Ends the clients of a run that has failed. */
+  async abandon(): Promise<void> {
+    if (!this.#stopped) await this.#end().catch(() => {});
+  }
+
+  #end(): Promise<[Awaited<ReturnType<Workload['stop']>>, ...(string | null)[]]> {
+    this.#stopped = true;
+    return Promise.all([this.#workload.stop(), ...this.#counters]);
+  }
+
+  /** Rejects if a write was lost or doubled. All slots must be with `main`. Resolves to the checked operations. */
+  async end(): Promise<number> {
+    const [{ lost, history }, ...counters] = await this.#end();
+    const wrong = [...lost, ...counters.filter((problem) => problem !== null)];
+    const leader = await this.#sharded.leader('main');
+    for (let from = 0; from < this.#resting; from += PIPELINE) {
+      const keys = restingKeys(from, this.#resting);
+      const values = await send(leader, ...keys.map((key) => ['GET', key]));
+      wrong.push(...keys.filter((key, at) => values[at] !== valueOf(key)));
+    }
+    if (wrong.length > 0) throw new Error(`lost or doubled: ${wrong.slice(0, 20).join(', ')}`);
+    expectLinearizable(history);
+    return history.length;
+  }
+}
+
+function restingKeys(from: number, count: number): string[] {
+  return Array.from({ length: Math.min(PIPELINE, count - from) }, (_, at) => `resting:${from + at}`);
+}
+
+function valueOf(key: string): string {
+  return key.padEnd(RESTING_BYTES, '.');
+}

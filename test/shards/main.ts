@@ -1,0 +1,30 @@
+/**
+ * Shards as real processes under a checked load. `faults` needs the right to mount.
+ *
+ *   npm run test:shards -- growth [--keys 100000]
+ *   npm run test:shards -- faults [--only kill,cut,full]
+ */
+import { parseArgs } from 'node:util';
+import { numberOption } from '../number-option.ts';
+import { ReleaseBefore } from '../upgrade/release.ts';
+import { type Fault, survive, type Trial } from './faults.ts';
+import { grow } from './growth.ts';
+import { type Step, STEPS } from './steps.ts';
+
+const options = {
+  keys: { type: 'string', default: '100000' },
+  only: { type: 'string', default: 'kill,cut,full' },
+} as const;
+const { values, positionals } = parseArgs({ options, allowPositionals: true });
+if (positionals[0] === 'growth') {
+  const before = await ReleaseBefore.checkOut();
+  await grow({ before, size: 3, keys: numberOption('keys', values.keys), say: console.log }).finally(() =>
+    before.remove(),
+  );
+} else if (positionals[0] === 'faults') {
+  const steps = Object.keys(STEPS) as Step[];
+  await survive(
+    (values.only.split(',') as Fault[]).flatMap((fault) => steps.map((step): Trial => [fault, step])),
+    console.log,
+  );
+} else throw new Error('say growth or faults');
