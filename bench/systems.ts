@@ -23,6 +23,8 @@ import type { Command, Workload } from './workloads.ts';
 export interface Server {
   /** Port for clients. */
   readonly port: number;
+  /** For HTTP; only of kvorum. */
+  readonly url?: string;
   process: ChildProcess;
   /** Starts the server again on the same data, after its process has ended. */
   restart(): void;

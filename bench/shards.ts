@@ -1,0 +1,148 @@
+/**
+ * SET and GET of three shards beside one, and what a move costs. Each client keeps to the keys of one leader,
+ * as the connections of a cluster client do.
+ *
+ *   npm run bench:shards -- [--nodes 3] [--seconds 2] [--rounds 5]
+ */
+import { parseArgs } from 'node:util';
+import type { MoveStatus, ShardsStatus } from '../src/server/shards/status.ts';
+import { contains, parseRanges } from '../src/store/slots/ranges.ts';
+import { keySlot } from '../src/store/slots/slot.ts';
+import { type Connection, randomKeysFor, randomKeysWhile, withClients } from './load.ts';
+import { until } from './processes.ts';
+import { ask, type Running, startKvorumSystem } from './systems.ts';
+import { watchUsage } from './usage.ts';
+import { keyOf, KEYS, NUMBER, titleOf, type Workload, workloadOf } from './workloads.ts';
+
+const { values: options } = parseArgs({
+  options: {
+    nodes: { type: 'string', default: '3' },
+    seconds: { type: 'string', default: '2' },
+    rounds: { type: 'string', default: '5' },
+  },
+});
+/** These slots go back and forth. The load leaves them alone, because it follows no redirect. */
+const MOVED = '0-1023';
+const MOVES = 10;
+const CLIENTS = 48;
+
+const fill = workloadOf('SET');
+const begin = (): Promise<Running> => startKvorumSystem(Number(options.nodes), {});
+const [alone, main, second, third] = [await begin(), await begin(), await begin(), await begin()];
+await alone.fillKeys(fill);
+await main.fillKeys(fill);
+await ask(main.leader, 'CONFIG', 'SET', 'cross-slot-requests', 'no');
+await askShards('', { name: 's2', url: second.leader.url });
+await askShards('', { name: 's3', url: third.leader.url });
+await moved('/rebalance', {});
+const slotOf = (number: number): number =>
+  keySlot(keyOf(fill).replace(NUMBER, String(number).padStart(NUMBER.length, '0')));
+const numbers = Array.from({ length: KEYS }, (_, number) => number).filter(
+  (number) => !contains(parseRanges(MOVED) ?? [], slotOf(number)),
+);
+const shares = (await askShards<ShardsStatus>('')).shards
+  .map(({ slots }) => parseRanges(slots) ?? [])
+  .map((slots) => numbers.filter((number) => contains(slots, slotOf(number))));
+const one = { name: 'one shard', shards: [alone], shares: [numbers] };
+const three = { name: 'three shards', shards: [main, second, third], shares };
+
+console.log(
+  '| workload | system | ops/s | CPU µs, all nodes | leaders | busiest leader |\n|---|---|---|---|---|---|',
+);
+for (const pipeline of [1, 16])
+  for (const verb of ['SET', 'GET'] as const) {
+    const workload = workloadOf(verb, { clients: CLIENTS, pipeline });
+    const samples = new Map([one, three].map((system) => [system, [] as number[][]]));
+    for (let round = 0; round <= Number(options.rounds); round++)
+      for (const system of round % 2 === 0 ? [one, three] : [three, one]) {
+        const sample = await measure(system, workload);
+        // The first round warms up.
+        if (round > 0) samples.get(system)?.push(sample);
+      }
+    for (const [{ name }, all] of samples) {
+      const figures = (all[0] ?? []).map((_, at) =>
+        median(all.map((sample) => sample[at] ?? 0)).toFixed(at === 0 ? 0 : 1),
+      );
+      console.log(`| ${titleOf(workload)} | ${name} | ${figures.join(' | ')} |`);
+    }
+  }
+console.log(`\n${MOVES} moves of the slots ${MOVED}, medians:`);
+tell('at rest', await moveAround());
+await withClients(workloadOf('SET', { clients: CLIENTS }), connectTo(three), async (run) => {
+  let isMoving = true;
+  const [timing, moves] = await Promise.all([
+    run(randomKeysWhile(KEYS, () => isMoving)),
+    moveAround().finally(() => (isMoving = false)),
+  ]);
+  tell(`under ${Math.round(timing.opsPerSecond)} SETs a second`, moves);
+});
+process.exit(0);
+
+function connectTo(system: typeof one): (workload: Workload, client: number) => Promise<Connection> {
+  return async (workload, client) => {
+    const at = client % system.shards.length;
+    const [connection, own = []] = [
+      await (system.shards[at] ?? main).connect(workload, client),
+      system.shares[at],
+    ];
+    const nextKey = (): number => own[Math.floor(Math.random() * own.length)] ?? 0;
+    return {
+      send: (_any, count, done) => connection.send(nextKey, count, done),
+      close: () => connection.close(),
+    };
+  };
+}
+
+async function measure(system: typeof one, workload: Workload): Promise<number[]> {
+  for (const shard of [...one.shards, ...three.shards]) await shard.settle();
+  return withClients(workload, connectTo(system), async (run) => {
+    const watches = system.shards.map(({ leader, followers }) =>
+      [leader, ...followers].map(({ process }) => watchUsage(process.pid)),
+    );
+    const { operations, opsPerSecond } = await run(randomKeysFor(KEYS, Number(options.seconds)));
+    const used = watches.map((nodes) => nodes.map((since) => since(operations).cpuUs));
+    const leaders = used.map(([leader = 0]) => leader);
+    const sum = (all: readonly number[]): number => all.reduce((total, each) => total + each, 0);
+    return [opsPerSecond, sum(used.flat()), sum(leaders), Math.max(...leaders)];
+  });
+}
+
+async function askShards<Answer>(path: string, body?: object): Promise<Answer> {
+  const post = body && {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body),
+  };
+  const answer = await fetch(`${main.leader.url}/v1/shards${path}`, post);
+  if (!answer.ok) throw new Error(await answer.text());
+  return (await answer.json()) as Answer;
+}
+
+async function moved(path: string, body: object): Promise<MoveStatus[]> {
+  const { moves } = await askShards<{ moves: readonly { id: string }[] }>(path, body);
+  return until('the moves end', async () => {
+    const ended = (await askShards<ShardsStatus>('')).moves.filter(
+      ({ id, endedAt }) => endedAt > 0 && moves.some((move) => move.id === id),
+    );
+    return ended.length === moves.length ? ended : null;
+  });
+}
+
+async function moveAround(): Promise<MoveStatus[]> {
+  const moves: MoveStatus[] = [];
+  while (moves.length < MOVES)
+    moves.push(...(await moved('/move', { slots: MOVED, to: moves.length % 2 === 0 ? 's2' : 'main' })));
+  return moves;
+}
+
+function tell(when: string, moves: readonly MoveStatus[]): void {
+  const pauses = moves.map(({ pauseMs }) => pauseMs ?? Number.NaN);
+  const copy = `${median(moves.map(({ keys }) => keys))} keys in ${median(moves.map(({ startedAt, endedAt }) => endedAt - startedAt))} ms`;
+  console.log(
+    `- ${when}: ${copy}; the handover takes ${median(pauses)} ms, at most ${Math.max(...pauses)} ms`,
+  );
+}
+
+function median(values: readonly number[]): number {
+  return values.toSorted((first, other) => first - other)[values.length >> 1] ?? Number.NaN;
+}
