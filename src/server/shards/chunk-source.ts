@@ -31,9 +31,11 @@ export class ChunkSource {
     if (releaseBytes !== null && backlog.bytes <= releaseBytes && this.#departure(question)?.epoch === 0)
       await change(node, { type: 'release', of, change: position.change, bytesMax: releaseBytes });
     const departure = this.#departure(question);
-    if (departure === null || store.isEmptied)
-      return without({ outcome: 'wait', reason: `a node of ${move.from} to catch up` });
+    const behind = without({ outcome: 'wait', reason: `a node of ${move.from} to catch up` });
+    if (departure === null || store.isEmptied) return behind;
     if (departure.spoiled !== null) return without({ outcome: 'again', reason: departure.spoiled });
+    // The walk would put old values in place of changes that are copied already, and that never come again.
+    if (store.shard.changes.last < position.change) return behind;
     const isReleased = departure.epoch !== 0;
     const isBusy = engine.pendingBytes > 0;
     const bytes = Buffer.from(store.readChunk(this.#reader, departure, position), 'latin1');

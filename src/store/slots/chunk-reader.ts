@@ -3,7 +3,7 @@
  *
  * A walk over all keys brings what was there when the slots were offered. The noted changes bring the rest.
  * Values are read as they are now: whatever changes later has a later number, and comes again. So any node
- * that has applied the offer can answer for any position, and an answer may be lost or come twice.
+ * that has applied the last change of a position can answer for it, and an answer may be lost or come twice.
  */
 import { ByteWriter } from '../base/bytes.ts';
 import type { Databases } from '../keyspace/databases.ts';
@@ -24,8 +24,6 @@ export const CHUNK_BYTES: number = 256 * 1024;
 const LOOKS_MAX = 16_384;
 /** A key counts so much more for the size of a chunk. */
 const KEY_COST_BYTES = 100;
-/** From so many changes on, three of four chunks hold changes although the walk has not ended. */
-const CHANGES_AHEAD = 2000;
 
 export interface Source {
   readonly databases: Databases;
@@ -91,7 +89,9 @@ export class ChunkReader {
     if (position.inside !== this.#restName) this.#rest = null;
     let progress: Progress = this.#goOn() ?? position;
     const { cursor } = progress;
-    const isBehind = changes.last - progress.change >= CHANGES_AHEAD && position.chunks % 4 !== 0;
+    // When the changes fill a chunk, three of four chunks hold changes although the walk has not ended.
+    const areMany = (changes.last - progress.change) * KEY_COST_BYTES >= this.#chunkBytes;
+    const isBehind = areMany && position.chunks % 4 !== 0;
     if (cursor !== null && !isBehind) progress = this.#walk(databases, flagsOf(move.slots), cursor, progress);
     if (progress.cursor === null || isBehind) progress = this.#follow(source, progress);
     this.#restName = `${this.#nonce} ${++this.#reads}`;
