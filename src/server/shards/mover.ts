@@ -15,6 +15,7 @@ import { mayBegin } from '../../store/slots/arrivals.ts';
 import { CHUNK_BYTES } from '../../store/slots/chunk-reader.ts';
 import type { Outcome } from '../../store/slots/departures.ts';
 import { rangesText } from '../../store/slots/ranges.ts';
+import { keySlot } from '../../store/slots/slot.ts';
 import type { Arrival, ShardState } from '../../store/slots/state.ts';
 import { isDoubted } from '../engine/gate.ts';
 import { quoted } from '../resp/quoted.ts';
@@ -25,7 +26,9 @@ import type { ChunkAnswer } from './questions.ts';
 export const PAUSE_MS_DEFAULT = 200;
 /** A cautious estimate of how much data is handed over in a ms. */
 const BYTES_PER_PAUSE_MS = 20_000;
-/** So many times the handover waits for a rest that fits into one chunk. Then the limit of the pause counts. */
+/**
+ * So many times the handover waits for a rest that fits into one chunk. Then the limit of the pause counts.
+ */
 const PATIENT_ROUNDS = 16;
 /** The new owner's log goes on from the old owner's time, so its keys would expire early by as much. */
 const CLOCKS_APART_MS_MAX = 1000;
@@ -48,6 +51,8 @@ export class Mover {
   #rounds = 0;
   #releaseAskedAt = 0;
   #pauseMs = 0;
+  /** The last key that the log has named as too large and too busy for a handover. */
+  #busyKey: string | null = null;
 
   constructor(node: ShardNode, neighbours: Neighbours) {
     this.#node = node;
@@ -143,10 +148,11 @@ export class Mover {
     const { key, bytes: largest } = result.backlog.largest;
     if (this.#rounds++ > PATIENT_ROUNDS && largest > pauseBytes) {
       const ms = Math.ceil(largest / BYTES_PER_PAUSE_MS);
-      await this.#wait(
-        `the key ${quoted(key)} to rest; or cancel, and move with --max-pause ${2 * ms}`,
-        STUCK_MS,
-      );
+      const remedy = `to rest; or cancel, and move with --max-pause ${2 * ms}`;
+      // The status needs no password, so only the log names the key.
+      if (key !== this.#busyKey) node.logger.warn(`a move waits for the key ${quoted(key)} ${remedy}`);
+      this.#busyKey = key;
+      await this.#wait(`a key of ${largest} bytes in slot ${keySlot(key)} ${remedy}`, STUCK_MS);
     } else this.#mayRelease = arrival.phase === 'closing';
     return undefined;
   }
