@@ -17,9 +17,10 @@ import { type Edit, MUTATIONS, type Mutation } from './mutations.ts';
 import { TESTED, type TestedMutation } from './tested.ts';
 
 /** Maximum number of seeds to find the absence of a guard, by world. */
-const DEFAULT_SEEDS = { core: 3000, node: 300 } as const;
+const DEFAULT_SEEDS = { core: 3000, node: 300, shards: 3000 } as const;
 const HOOK = new URL('./hook.ts', import.meta.url).href;
 const SIMULATOR = fileURLToPath(new URL('../sim/main.ts', import.meta.url));
+const SHARDS_SIMULATOR = fileURLToPath(new URL('../sim/shards/main.ts', import.meta.url));
 const SCRIPTS = fileURLToPath(new URL('./scripts.ts', import.meta.url));
 /** Output of the simulator, and of the scripts, for a broken invariant. */
 const SEED_FINDING = /^(seed (\d+)), step \d+: (.*)$/m;
@@ -89,7 +90,10 @@ function play(
 
 async function examine(mutation: Mutation, seeds: number): Promise<Outcome> {
   const began = performance.now();
-  const simulator = [SIMULATOR, '--world', mutation.world, '--workers', '1'];
+  const simulator =
+    mutation.world === 'shards'
+      ? [SHARDS_SIMULATOR]
+      : [SIMULATOR, '--world', mutation.world, '--workers', '1'];
   let finding = await play(mutation, SEED_FINDING, [...simulator, '--seeds', String(seeds)]);
   let same: Finding | null = null;
   if (finding !== null) {

@@ -15,6 +15,7 @@
  * - A blocked client whose run for one key is under way is also informed of another key that changes
  *   meanwhile. Three clients and four moments are needed before a client waits in vain.
  */
+import { SHARD_GUARDS } from './shards.ts';
 
 export interface Edit {
   readonly name: string;
@@ -29,7 +30,7 @@ export interface Edit {
 
 export interface Mutation extends Edit {
   /** The world of the simulator that needs the guard. */
-  readonly world: 'core' | 'node';
+  readonly world: 'core' | 'node' | 'shards';
 }
 
 export const MUTATIONS: readonly Mutation[] = [
@@ -625,4 +626,5 @@ export const MUTATIONS: readonly Mutation[] = [
       "    if (ending.kind === 'gone') return;\n    if (ending.kind === 'timeout') this.client.reply.nullArray();",
     world: 'node',
   },
+  ...SHARD_GUARDS.map((edit): Mutation => ({ ...edit, world: 'shards' })),
 ];

@@ -512,4 +512,23 @@ export const TESTED: readonly TestedMutation[] = [
     test: 'src/server/watch/watcher.test.ts',
     title: 'a snapshot resets watchers',
   },
+  // --- Shards ----------------------------------------------------------------------------------------------
+  {
+    name: 'shard-eviction',
+    fault: 'hidden keys are evicted',
+    file: 'store/state-machine.ts',
+    find: '!this.shard.hides(key) && keyspace.delete(key)',
+    replace: 'keyspace.delete(key)',
+    test: 'src/store/slots/shard.test.ts',
+    title: 'eviction spares hidden keys',
+  },
+  {
+    name: 'shard-restored',
+    fault: 'a restored shard serves slots that it may have given away',
+    file: 'server/engine/gate.ts',
+    find: 'return hasOthers && state?.clusterId !== clusterId;',
+    replace: 'return false;',
+    test: 'src/server/shards/recovery.test.ts',
+    title: 'a copy in another group serves no key',
+  },
 ];

@@ -1,6 +1,6 @@
 /**
- * Users, settings, functions and the list of shards are written in the log of the first shard. Every other shard
- * takes them into its own log, so it logs users in and serves them while the first one is down.
+ * Users, settings, functions and the list of shards are written in the log of the first shard. Every other
+ * shard takes them into its own log, so it logs users in and serves them while the first one is down.
  */
 import type { MetaTable } from '../../store/replicated/meta.ts';
 import { sha1 } from '../../store/scripts/sha1.ts';

@@ -31,8 +31,8 @@ export class Couriers {
   }
 
   /**
-   * Runs requests of one client at the shard that `shardOf` names for the first of them. Tries again until one
-   * is answered; if all are left, no shard has taken them in time. `buffer`: see {@link Relay}.
+   * Runs requests of one client at the shard that `shardOf` names for the first of them. Tries again until
+   * one is answered; if all are left, no shard has taken them in time. `buffer`: see {@link Relay}.
    */
   async run(
     requests: readonly Request[],

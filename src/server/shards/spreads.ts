@@ -48,7 +48,10 @@ function replyKeys(keys: Scalars, reply: ReplyWriter): void {
   for (const key of keys) reply.bulk(String(key));
 }
 
-/** A key is in the same bucket in every shard. So all shards share the cursor, and a key that moves is not missed. */
+/**
+ * A key is in the same bucket in every shard. So all shards share the cursor, and a key that moves is not
+ * missed.
+ */
 const combineScans: Combine = (replies, reply) => {
   const next = Math.min(...replies.map(([cursor]) => Number(cursor) || SHARD_COUNT));
   reply.array(2);
@@ -162,7 +165,10 @@ export class Spreads {
     return true;
   };
 
-  /** Each shard also names the slots that it has at that moment. The replies count if these cover each slot once. */
+  /**
+   * Each shard also names the slots that it has at that moment. The replies count if these cover each slot
+   * once.
+   */
   readonly #overAllKeys: Spread = async ({ client, command, args, once, database = 0 }) => {
     const { clock } = this.#node;
     const calls = [

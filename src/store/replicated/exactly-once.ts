@@ -187,7 +187,7 @@ export class ExactlyOnceTable {
     return known.reply === NOT_KEPT ? refusal(replyNotKept()) : { kind: 'repeat', reply: known.reply };
   }
 
-  // --- Moves of slots ---------------------------------------------------------------------------------------
+  // --- Moves of slots --------------------------------------------------------------------------------------
 
   sessionIds(): number[] {
     return Array.from(this.#sessions, ([id]) => id);

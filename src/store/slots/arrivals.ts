@@ -1,6 +1,6 @@
 /**
- * What the entries of a move do at the new owner. Until the release the old owner's log decides on a move, and
- * from then on this one: `accepted` and `dropped` are final.
+ * What the entries of a move do at the new owner. Until the release the old owner's log decides on a move,
+ * and from then on this one: `accepted` and `dropped` are final.
  *
  * ```
  *  queued ─begin─▶ copying ─close─▶ closing ─the last chunk─▶ accepted ─┬─told─▶ history

@@ -2,8 +2,8 @@
  * The names of what has changed in slots that are being copied. Part of the replicated state, so a move goes
  * on where it was after any restart or election.
  *
- * Each change gets the next number, and a name keeps only its last one. Whoever has read the values of all
- * names up to a number needs only the names behind it.
+ * Each change gets the next number, and a name keeps only its last one. A shard that has read the values of
+ * all names up to a number needs only the names behind it.
  */
 
 /** A key of a database, a session, an idempotency key, or a script. */

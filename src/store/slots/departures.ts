@@ -106,7 +106,7 @@ export function sweep(databases: Databases, state: ShardState): void {
   let looks = 0;
   for (const keyspace of databases.all) {
     const { database, table } = keyspace;
-    if (database < from.database) continue;
+    if (database < from.database || keyspace.size === 0) continue;
     for (let bucket = database === from.database ? from.bucket : 0; bucket < SHARD_COUNT; bucket++) {
       if (table.sizeOf(bucket) === 0) continue;
       if (looks >= SWEPT_KEYS) {

@@ -1,8 +1,8 @@
 /**
  * Which shard owns which slots, as far as somebody knows.
  *
- * The epoch of a slot rises with each handover, and only the owner hands over. So a slot and an epoch name one
- * shard, and any two maps can be merged, in any order, by the higher epoch.
+ * The epoch of a slot rises with each handover, and only the owner hands over. So a slot and an epoch name
+ * one shard, and any two maps can be merged, in any order, by the higher epoch.
  */
 import { joined, type Ranges, shared, without } from './ranges.ts';
 

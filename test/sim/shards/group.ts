@@ -1,0 +1,92 @@
+/**
+ * The log of one shard, as Raft promises it: committed entries never change, and a new leader has all of them
+ * and any first part of the others. Raft itself is simulated in the folder above.
+ */
+import { asIndex, asTerm, type Entry, EntryType } from '../../../src/raft/types.ts';
+import { StateMachine } from '../../../src/store/state-machine.ts';
+import { SimNode } from './node.ts';
+import type { World } from './world.ts';
+
+export class Group {
+  readonly name: string;
+  readonly clusterId: string;
+  readonly urls: readonly string[];
+  /** The running process at each URL, or the last one. */
+  readonly nodes: SimNode[];
+  readonly committed: Entry[] = [];
+  /** Applies each entry at the moment of its commit, and is never restored. */
+  readonly witness: StateMachine = new StateMachine();
+  term = 0;
+  /** The only node whose entries can be committed. Others may still believe that they lead. */
+  leader: SimNode | null = null;
+  isDiskFull = false;
+  clockOffsetMs = 0;
+  readonly #world: World;
+  #uncommitted: Entry[] = [];
+
+  constructor(world: World, name: string, size: number) {
+    this.#world = world;
+    this.name = name;
+    this.clusterId = `id-${name}`;
+    this.urls = Array.from({ length: size }, (_, at) => `http://${name}-${at}`);
+    this.nodes = this.urls.map((url) => new SimNode(world, this, url, null));
+    this.#elect();
+  }
+
+  append(node: SimNode, entry: Entry): void {
+    if (node !== this.leader) return this.#world.count('entry of a deposed leader');
+    this.#uncommitted.push(entry);
+    this.#world.time.after(this.#world.delay(), () => {
+      while (this.#uncommitted.includes(entry)) this.#commit(this.#uncommitted.shift()!);
+    });
+    this.#world.nemesis.saw('proposed', this, entry);
+  }
+
+  /** Ends the term. The leader notices later, and the next one is elected after `gapMs`. */
+  depose(gapMs: number): void {
+    const { random, time } = this.#world;
+    const { leader } = this;
+    if (leader === null) return;
+    this.leader = null;
+    const lost = this.#uncommitted.splice(0);
+    const kept = lost.splice(0, random.below(lost.length + 1));
+    if (lost.length > 0) this.#world.count('uncommitted entry lost');
+    if (kept.length > 0) this.#world.count('uncommitted entry kept');
+    for (const node of this.nodes) node.hearAfter(random.spread(1, node === leader ? 400 : 50));
+    time.after(gapMs, () => this.#elect(kept));
+  }
+
+  crash(node: SimNode, downMs: number): void {
+    if (!node.isAlive) return;
+    const world = this.#world;
+    node.kill();
+    if (node === this.leader) this.depose(world.random.spread(2, 200));
+    // From a snapshot of now, from the one before, or from the log alone.
+    const snapshot = world.random.chance(0.7) && !node.store.isEmptied ? node.snapshot() : node.startedFrom;
+    world.time.after(downMs, () => {
+      const next = new SimNode(world, this, node.url, snapshot);
+      this.nodes[this.nodes.indexOf(node)] = next;
+      next.hearAfter(world.delay());
+    });
+  }
+
+  #elect(kept: readonly Entry[] = []): void {
+    const world = this.#world;
+    const alive = this.nodes.filter(({ isAlive }) => isAlive);
+    if (alive.length === 0) return void world.time.after(20, () => this.#elect(kept));
+    for (const entry of kept) this.#commit(entry);
+    const leader = (this.leader = world.random.pick(alive));
+    const [index, term] = [asIndex(this.committed.length + 1), asTerm(++this.term)];
+    leader.lead(term, index);
+    this.append(leader, { index, term, type: EntryType.noop, payload: new Uint8Array(0) });
+    for (const node of alive)
+      if (node !== leader) node.hearAfter(world.random.spread(0.2, node.leading ? 400 : 20));
+  }
+
+  #commit(entry: Entry): void {
+    this.committed.push(entry);
+    this.#world.oracle.commit(this, entry);
+    for (const node of this.nodes) node.catchUpSoon();
+    this.#world.nemesis.saw('committed', this, entry);
+  }
+}

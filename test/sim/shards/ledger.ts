@@ -1,0 +1,59 @@
+/**
+ * A string to which clients only append, each write a token of its own. The final value is then the one order
+ * of the writes, and a history is checked against it in linear time.
+ */
+import type { World } from './world.ts';
+
+export const TOKEN_BYTES = 6;
+
+export class Ledger {
+  readonly key: string;
+  readonly database: number;
+  /** The longest value that a client has seen. */
+  length = 0;
+  readonly #world: World;
+  /** By token: where it ends, 0 if it was certainly not written, or the least end if that is unknown. */
+  readonly #writes = new Map<string, { readonly end: number | null; readonly least: number }>();
+  readonly #reads: string[] = [];
+
+  constructor(world: World, key: string, database: number) {
+    this.#world = world;
+    this.key = key;
+    this.database = database;
+  }
+
+  /** `before`: `length` when the write was sent. `end`: the reply; 0 if it was refused, null if unknown. */
+  wrote(token: string, before: number, end: number | null): void {
+    this.#writes.set(token, { end, least: before + TOKEN_BYTES });
+    this.#world.check(
+      !end || end > before,
+      () => `LZ: ${token} ends ${this.key} at ${end}, after ${before} was seen`,
+    );
+    this.length = Math.max(this.length, end ?? 0);
+  }
+
+  read(before: number, value: string): void {
+    this.#world.check(
+      value.length >= before,
+      () => `LZ: ${this.key} has ${value.length} bytes after ${before}`,
+    );
+    this.#reads.push(value);
+    this.length = Math.max(this.length, value.length);
+  }
+
+  finish(value: string): void {
+    const { key } = this;
+    const world = this.#world;
+    for (const read of this.#reads)
+      world.check(value.startsWith(read), () => `LZ: ${key} was ${read}, and is ${value}`);
+    for (const [token, { end, least }] of this.#writes) {
+      const at = value.indexOf(token);
+      const found = at === -1 ? 0 : at + TOKEN_BYTES;
+      world.check(at === value.lastIndexOf(token), () => `EO: ${token} is twice in ${key}`);
+      world.check(
+        end === null ? found === 0 || found >= least : found === end,
+        () => `DU: ${token} ends at ${found} in ${key}, and its client was told ${end}`,
+      );
+    }
+  }
+}

@@ -1,0 +1,44 @@
+/**
+ * Runs seeds of the simulator of shards: see `world.ts`.
+ *
+ *   npm run test:sim:shards [-- --seeds N --from K --all]     --all: goes on after a failure
+ *   npm run test:sim:shards -- --seed K                       one seed, with its trace
+ *
+ * Prints in how many seeds each situation came about. Exit code 1: an invariant was broken.
+ */
+import { parseArgs } from 'node:util';
+import { simulate } from './world.ts';
+
+const PROGRESS_EVERY = 1000;
+
+const text = { type: 'string' } as const;
+const { values } = parseArgs({ options: { seeds: text, from: text, seed: text, all: { type: 'boolean' } } });
+const from = Number(values.seed ?? values.from ?? 1);
+const count = values.seed === undefined ? Number(values.seeds ?? 200) : 1;
+if (!Number.isInteger(from) || !Number.isInteger(count) || count < 1)
+  throw new Error('--seeds, --from and --seed take whole numbers, such as --seeds 200 --from 1');
+
+const began = performance.now();
+const seedsWith = new Map<string, number>();
+let [done, failed, steps] = [0, 0, 0];
+const summary = (): string =>
+  `${done} seeds from ${from}, ${failed} failed, ${steps} steps, ${((performance.now() - began) / 1000).toFixed(1)} s`;
+while (done < count && (failed === 0 || values.all === true)) {
+  const seed = from + done++;
+  const { failure, counts, events } = await simulate(
+    seed,
+    {},
+    values.seed === undefined ? undefined : console.log,
+  );
+  steps += events;
+  for (const situation of counts.keys()) seedsWith.set(situation, (seedsWith.get(situation) ?? 0) + 1);
+  if (failure !== null) {
+    failed++;
+    console.log(`seed ${seed}, step ${events}: ${failure}`);
+  }
+  if (done % PROGRESS_EVERY === 0 && done < count) console.log(summary());
+}
+for (const situation of [...seedsWith.keys()].sort())
+  console.log(`${String(seedsWith.get(situation)).padStart(7)} ${situation}`);
+console.log(summary());
+if (failed > 0) process.exitCode = 1;

@@ -1,0 +1,72 @@
+/** Questions and answers between nodes: late, lost, doubled or cut off. */
+import type { Group } from './group.ts';
+import type { SimNode } from './node.ts';
+import type { World } from './world.ts';
+
+export class Network {
+  /** The share of questions and answers with which something goes wrong. */
+  trouble = 0;
+  /** Shards that reach no other shard. */
+  readonly cut: Set<Group> = new Set();
+  readonly #world: World;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  send(from: SimNode, url: string, question: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    // Nobody repeats the writes of clients, and HTTP does not either.
+    const mayDouble = this.trouble > 0 && !Buffer.from(question.subarray(0, 80)).includes('"forward"');
+    return this.ask(from, url, signal, mayDouble, (node) => node.shards.answer(question));
+  }
+
+  ask(
+    from: SimNode,
+    url: string,
+    signal: AbortSignal,
+    mayDouble: boolean,
+    answer: (node: SimNode) => Promise<Uint8Array>,
+  ): Promise<Uint8Array> {
+    const world = this.#world;
+    const { random, time } = world;
+    const group = world.groups.find(({ urls }) => urls.includes(url))!;
+    const nodeThere = (): SimNode => group.nodes[group.urls.indexOf(url)]!;
+    const isCut = (): boolean => group !== from.group && (this.cut.has(group) || this.cut.has(from.group));
+    const goesWrong = (): boolean => this.trouble > 0 && random.chance(this.trouble);
+    const lateMs = (): number => random.spread(5, 800);
+    const travel = (arrive: () => void): void =>
+      void time.after(goesWrong() ? lateMs() : world.delay(), arrive);
+    const askInVain = (): void => {
+      if (nodeThere().isAlive) answer(nodeThere()).catch((error: unknown) => world.fail(error));
+    };
+    return new Promise((resolve, reject) => {
+      const fail = (reached: boolean): void =>
+        travel(() => from.isAlive && reject(Object.assign(new Error('no answer'), { reached })));
+      const broken = (): void => fail(true);
+      signal.addEventListener('abort', broken);
+      if (mayDouble && goesWrong()) {
+        world.count('question doubled');
+        time.after(lateMs(), askInVain);
+      }
+      travel(() => {
+        const node = nodeThere();
+        if (!node.isAlive || isCut()) return fail(random.chance(0.3));
+        if (goesWrong()) {
+          world.count('question overtaken by its failure');
+          time.after(lateMs(), askInVain);
+          return broken();
+        }
+        node.mourners.add(broken);
+        answer(node).then(
+          (bytes) => {
+            node.mourners.delete(broken);
+            if (node.isAlive && !isCut() && !goesWrong()) return travel(() => from.isAlive && resolve(bytes));
+            world.count('answer lost');
+            broken();
+          },
+          (error: unknown) => world.fail(error),
+        );
+      });
+    });
+  }
+}

@@ -1,0 +1,280 @@
+/**
+ * A process of a shard: the real store, requests, forwarder and `Shards`, with a `Group` in place of Raft.
+ */
+import { asIndex, asNodeId, asTerm, type Entry, EntryType, type NodeId } from '../../../src/raft/types.ts';
+import { Users } from '../../../src/server/access/users.ts';
+import { Activity } from '../../../src/server/activity/activity.ts';
+import type { Clock } from '../../../src/server/clock.ts';
+import { catalogue } from '../../../src/server/commands/table.ts';
+import { BlockedClients } from '../../../src/server/engine/blocked-clients.ts';
+import type { Lane, Request } from '../../../src/server/engine/request.ts';
+import { Requests } from '../../../src/server/engine/requests.ts';
+import { StoreEvents } from '../../../src/server/engine/store-events.ts';
+import { Forwarder } from '../../../src/server/forwarding/follower.ts';
+import { runForwarded } from '../../../src/server/forwarding/leader.ts';
+import type { ShardNode } from '../../../src/server/shards/node.ts';
+import { Shards } from '../../../src/server/shards/shards.ts';
+import type { MemberStatus } from '../../../src/server/status.ts';
+import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
+import { StateMachine } from '../../../src/store/state-machine.ts';
+import { restored, snapshotOf } from '../../../src/store/testing/harness.ts';
+import type { Group } from './group.ts';
+import type { World } from './world.ts';
+
+export const DATABASES = 3;
+const EXPIRE_EVERY_MS = 100;
+const BLOCK_BYTES = 16 * 1024;
+
+type Snapshot = readonly Uint8Array[];
+
+export class SimNode {
+  isAlive = true;
+  leading = false;
+  /** The node applies nothing before this time. */
+  stalledUntil = 0;
+  readonly successor = null;
+  readonly caughtUp = true;
+  readonly url: string;
+  readonly group: Group;
+  readonly startedFrom: Snapshot | null;
+  readonly store: StateMachine;
+  readonly events: StoreEvents;
+  readonly blocked: BlockedClients;
+  readonly activity: Activity;
+  readonly accounts: Users = new Users(null, catalogue);
+  readonly forwarder: Forwarder;
+  readonly shards: Shards;
+  /** Called when the process ends. */
+  readonly mourners: Set<() => void> = new Set();
+  readonly #world: World;
+  readonly #clock: Clock;
+  readonly #requests: Requests;
+  readonly #members: readonly MemberStatus[];
+  #term = 0;
+  #leader: SimNode | null = null;
+  #firstOfTerm = 0;
+  #lastIndex = 0;
+  #isCatchingUp = false;
+  /** By id: the entry that a read round waits for, or Infinity before the leader has confirmed it. */
+  readonly #reads = new Map<number, number>();
+
+  constructor(world: World, group: Group, url: string, snapshot: Snapshot | null) {
+    this.#world = world;
+    this.group = group;
+    this.url = url;
+    this.startedFrom = snapshot;
+    this.#members = group.urls.map(memberAt);
+    const store = (this.store = snapshot === null ? new StateMachine() : restored(snapshot));
+    const clock = (this.#clock = world.time.clockOf(this, () => group.clockOffsetMs));
+    this.events = new StoreEvents(store);
+    this.blocked = new BlockedClients({ store, clock, events: this.events });
+    this.activity = new Activity(clock);
+    this.#requests = new Requests({
+      store,
+      clock,
+      blocked: this.blocked,
+      activity: this.activity,
+      databases: DATABASES,
+      clusterId: group.clusterId,
+      proposer: {
+        time: () => clock.wall(),
+        isLeading: () => this.leading,
+        asksForReads: () => this.leading,
+        entryFormat: () => FORMAT_MAX,
+        isDiskBusy: () => this.leading && store.appliedIndex < this.#firstOfTerm && !group.isDiskFull,
+        isDiskFull: () => group.isDiskFull,
+        propose: (id, payload) => this.#propose(id, payload),
+        read: (id) => this.#read(id),
+      },
+    });
+    this.accounts.attach(this);
+    this.forwarder = new Forwarder({
+      self: asNodeId(url),
+      engine: this,
+      clock,
+      ask: (to, question, signal) =>
+        world.network.ask(this, to, signal, false, (node) => runForwarded(node, question, node.accounts)),
+    });
+    this.shards = new Shards({
+      engine: this,
+      store,
+      forwarder: this.forwarder,
+      users: this.accounts,
+      clusterId: group.clusterId,
+      clock,
+      logger: { info() {}, warn() {} },
+      newId: () => world.newId(),
+      send: (to, question, signal) => world.network.send(this, to, question, signal),
+      onFatal: (error) => world.fail(error),
+      chunkBytes: world.plan.chunkBytes,
+    });
+    clock.every(EXPIRE_EVERY_MS, () => this.#requests.expire());
+  }
+
+  // --- The engine ------------------------------------------------------------------------------------------
+
+  get logFormat(): number {
+    return this.store.format;
+  }
+
+  get appliedIndex(): number {
+    return this.store.appliedIndex;
+  }
+
+  get pendingBytes(): number {
+    return this.#requests.pendingBytes;
+  }
+
+  get users(): ReadonlyMap<string, string> {
+    return this.store.meta.entries('users');
+  }
+
+  setting(name: string): string | undefined {
+    return this.store.meta.get('settings', name);
+  }
+
+  now(): number {
+    return this.#requests.now();
+  }
+
+  submit(lane: Lane, request: Request): void {
+    this.#requests.submit(lane, request);
+  }
+
+  leaderAddress(): { readonly id: NodeId } | null {
+    return this.#leader && { id: asNodeId(this.#leader.url) };
+  }
+
+  status(): ReturnType<ShardNode['engine']['status']> {
+    const leader = this.leaderAddress()?.id ?? null;
+    return { id: asNodeId(this.url), term: this.#term, leader, members: this.#members };
+  }
+
+  // --- What the group does to it ---------------------------------------------------------------------------
+
+  lead(term: number, firstIndex: number): void {
+    this.#follow(null);
+    [this.leading, this.#leader, this.#term] = [true, this, term];
+    this.#firstOfTerm = this.#lastIndex = firstIndex;
+    this.catchUpSoon();
+  }
+
+  /** The node learns after `ms` who leads then. */
+  hearAfter(ms: number): void {
+    this.#clock.after(ms, () => {
+      const { leader, term } = this.group;
+      if (leader === this || (leader === this.#leader && term === this.#term)) return;
+      this.#term = term;
+      this.#follow(leader);
+      this.catchUpSoon();
+    });
+  }
+
+  kill(): void {
+    this.isAlive = false;
+    for (const mourn of this.mourners) mourn();
+  }
+
+  snapshot(): Snapshot {
+    const { state, incoming } = this.store.shard;
+    if (incoming.items.length > 0) this.#world.count('snapshot inside a long value');
+    if (state?.departure) this.#world.count('snapshot of an old owner');
+    if (state?.sweep) this.#world.count('snapshot in a sweep');
+    return snapshotOf(this.store, BLOCK_BYTES);
+  }
+
+  catchUpSoon(): void {
+    if (this.#isCatchingUp) return;
+    this.#isCatchingUp = true;
+    const delay = this === this.group.leader ? 0 : this.#world.delay();
+    this.#clock.after(Math.max(delay, this.stalledUntil - this.#world.time.now), () => {
+      this.#isCatchingUp = false;
+      this.#catchUp();
+    });
+  }
+
+  #follow(leader: SimNode | null): void {
+    this.leading = false;
+    this.#leader = leader;
+    const open = [...this.#reads.keys()];
+    this.#reads.clear();
+    this.#requests.readsFailed(open, 'notLeader');
+    this.#requests.leadershipLost();
+  }
+
+  #catchUp(): void {
+    const { store, group } = this;
+    if (!this.leading && group.committed.length - store.appliedIndex > 8 && this.#world.random.chance(0.2)) {
+      const { leader } = group;
+      if (leader !== null && !leader.store.isEmptied && leader.appliedIndex > store.appliedIndex)
+        return this.#install(leader.snapshot());
+    }
+    for (let entry; (entry = group.committed[store.appliedIndex]) !== undefined; ) {
+      // A leader that has not noticed the end of its term hears of no later entry.
+      if (this.leading && entry.term > this.#term) break;
+      if (entry.type === EntryType.batch) this.#requests.apply(entry);
+      else {
+        applyTo(store, entry);
+        this.#clock.soon(() => this.#requests.flush());
+      }
+    }
+    this.#answerReads();
+  }
+
+  /** As a follower that is far behind: the keys go first, and the snapshot comes a while later. */
+  #install(snapshot: Snapshot): void {
+    this.#world.count('snapshot installed');
+    this.#isCatchingUp = true;
+    this.store.emptyForRestore();
+    this.#clock.after(this.#world.random.spread(1, 50), () => {
+      const decoder = this.store.beginRestore();
+      for (const block of snapshot) decoder.push(block);
+      decoder.finish();
+      this.#requests.restored();
+      this.#isCatchingUp = false;
+      this.catchUpSoon();
+    });
+  }
+
+  #propose(id: number, payload: Uint8Array): void {
+    if (!this.leading) return this.#requests.rejected(id, 'notLeader');
+    if (this.group.isDiskFull) {
+      this.#world.count(this.store.shard.receiving === null ? 'disk full' : 'disk full at the new owner');
+      return this.#requests.rejected(id, 'diskFull');
+    }
+    const [index, term] = [asIndex(++this.#lastIndex), asTerm(this.#term)];
+    this.#requests.proposed(id, index, term);
+    this.group.append(this, { index, term, type: EntryType.batch, payload: Uint8Array.from(payload) });
+  }
+
+  #read(id: number): void {
+    if (this.#leader === null) return this.#requests.readsFailed([id], 'notLeader');
+    const { group } = this;
+    // The oldest state that Raft allows.
+    const index = Math.max(group.committed.length, this.#leader.#firstOfTerm);
+    this.#reads.set(id, Infinity);
+    this.#clock.after(this.#world.delay(), () => {
+      if (!this.#reads.has(id) || group.leader !== this.#leader || group.term !== this.#term) return;
+      this.#reads.set(id, index);
+      this.#answerReads();
+    });
+  }
+
+  #answerReads(): void {
+    if (this.#reads.size === 0) return;
+    const ready = [...this.#reads].flatMap(([id, index]) => (index <= this.appliedIndex ? [id] : []));
+    for (const id of ready) this.#reads.delete(id);
+    if (ready.length > 0) this.#requests.readsReady(ready);
+  }
+}
+
+export function applyTo(store: StateMachine, { type, index, payload }: Entry): void {
+  if (type === EntryType.batch) return store.applyBatch(index, payload);
+  store.beginEntry(index, store.time);
+  store.endEntry();
+}
+
+/** Shards read no other field. */
+function memberAt(url: string): MemberStatus {
+  return { id: asNodeId(url), url, client: null, connected: true } as MemberStatus;
+}

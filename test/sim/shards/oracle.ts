@@ -1,0 +1,187 @@
+/** The invariants of the committed state of all shards, checked with every entry. */
+import type { Entry } from '../../../src/raft/types.ts';
+import { isExpired } from '../../../src/store/keyspace/keyspace.ts';
+import { type Image, imageOf } from '../../../src/store/keyspace/view.ts';
+import { itemsOf } from '../../../src/store/slots/items.ts';
+import {
+  contains,
+  countOf,
+  type Ranges,
+  rangesText,
+  shared,
+  without,
+} from '../../../src/store/slots/ranges.ts';
+import { keySlot, SLOTS } from '../../../src/store/slots/slot.ts';
+import type { Group } from './group.ts';
+import { applyTo, DATABASES } from './node.ts';
+import type { World } from './world.ts';
+
+/** A key at the moment when its slot was released. */
+interface Left {
+  readonly from: Group;
+  readonly time: number;
+  readonly image: Image | null;
+  /** A flush at the old owner takes the key with it, unless the new owner has it already. */
+  isFlushed: boolean;
+}
+
+const NO_HEAD = { database: 0, key: '', version: 0, expiresAt: 0, idleSeconds: 0, frequency: 0 };
+
+export class Oracle {
+  /** All keys that clients use. */
+  readonly keys: Set<string> = new Set();
+  /** By key of database 0: how often it has changed. */
+  readonly changes: Map<string, number> = new Map();
+  readonly #world: World;
+  readonly #left: Map<string, Left>[] = Array.from({ length: DATABASES }, () => new Map<string, Left>());
+  readonly #slots = new Map<Group, Ranges>();
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  commit(group: Group, entry: Entry): void {
+    const { witness } = group;
+    if (witness.listener === null) this.#listen(group);
+    applyTo(witness, entry);
+    const { state } = witness.shard;
+    if (state?.sweep && state.arrivals[0]?.phase === 'queued') this.#world.count('slots wait for the sweep');
+    this.#look(group);
+  }
+
+  /** Returns why the shards are not at rest; null if they are. */
+  unrest(): string | null {
+    const { groups } = this.#world;
+    for (const { name, witness, nodes } of groups) {
+      const { state } = witness.shard;
+      if (state?.arrivals.length || state?.departure || state?.sweep) {
+        return `${name} has not ended its moves: ${JSON.stringify({ ...state, history: undefined })}`;
+      }
+      for (const node of nodes) {
+        if (!node.isAlive || node.appliedIndex < witness.appliedIndex) return `${node.url} is behind`;
+        if (state === null || state.isRetired || !node.shards.areSeveral || !this.isListed(name)) continue;
+        for (const [owner, slots] of this.#slots)
+          for (const slot of slots.flat())
+            if (node.shards.neighbours.ownerOf(slot) !== owner.name)
+              return `${node.url} does not know that ${owner.name} owns the slot ${slot}`;
+      }
+      const common = groups[0]?.witness.shard.state?.commonVersion;
+      if (this.isListed(name) && state?.commonVersion !== common) return `${name} lacks common tables`;
+    }
+    return null;
+  }
+
+  isListed(name: string): boolean {
+    return this.#world.groups[0]?.witness.shard.state?.shards.some((each) => each.name === name) === true;
+  }
+
+  ownerOf(key: string): Group | undefined {
+    return this.#world.groups.find((group) => contains(this.#slots.get(group) ?? [], keySlot(key)));
+  }
+
+  /** Call at rest. */
+  finish(): void {
+    const world = this.#world;
+    const owned = countOf([...this.#slots.values()].flat());
+    world.check(owned === SLOTS, () => `OO: only ${owned} slots have an owner`);
+    for (const { name, witness, nodes } of world.groups) {
+      for (const keyspace of witness.databases.all)
+        for (const key of this.keys)
+          if (keyspace.peek(key) !== undefined)
+            world.check(witness.shard.owns(keySlot(key)), () => `HD: ${name} has not swept ${key}`);
+      const digest = witness.digest();
+      for (const { url, store } of nodes)
+        world.check(
+          store.digest() === digest,
+          () => `RE: ${url} differs from a replica that was never restored`,
+        );
+    }
+  }
+
+  #listen(group: Group): void {
+    const world = this.#world;
+    const { witness, name } = group;
+    const sees = (key: string): void =>
+      world.check(witness.shard.owns(keySlot(key)), () => `HD: listeners of ${name} hear of ${key}`);
+    witness.listener = {
+      changed: (key, _entry, database) => {
+        sees(key);
+        if (database === 0) this.changes.set(key, (this.changes.get(key) ?? 0) + 1);
+      },
+      event: (_type, event, key) => {
+        sees(key);
+        if (witness.shard.isMoving && (event === 'evicted' || event === 'expired'))
+          world.count(`${event} in a move`);
+      },
+      cleared: (database) => {
+        const { state } = witness.shard;
+        if (state?.departure) world.count('flush at the old owner');
+        if (state?.arrivals[0]?.ending?.reason.includes('flushed')) world.count('flush at the new owner');
+        for (const left of this.#left[database]!.values()) left.isFlushed ||= left.from === group;
+      },
+      // In the middle of the entry: writes may follow in it.
+      shardChanged: () => this.#look(group),
+      message: () => 0,
+      metaChanged() {},
+      refused() {},
+      restored() {},
+    };
+  }
+
+  #look(group: Group): void {
+    const world = this.#world;
+    const { shard } = group.witness;
+    // A cluster that has not joined yet has slots of its own.
+    if (shard.state === null && group.name !== 'main') return;
+    const before = this.#slots.get(group);
+    if (before === shard.slots) return;
+    this.#slots.set(group, shard.slots);
+    if (before === undefined) return;
+    const [gone, come] = [without(before, shard.slots), without(shard.slots, before)];
+    if (gone.length + come.length === 0) return;
+    world.note(`${group.name} owns ${rangesText(shard.slots)}`);
+    for (const [other, slots] of this.#slots) {
+      const both = other === group ? [] : shared(slots, come);
+      world.check(both.length === 0, () => `OO: ${group.name} and ${other.name} own ${rangesText(both)}`);
+    }
+    if (come.length > 0) {
+      world.count(shard.state?.arrivals[0]?.phase === 'accepted' ? 'accepted' : 'taken back');
+      if ((shard.state?.time ?? 0) > group.witness.time) world.count('accepted from a later time');
+      if (!world.groups[0]!.nodes.some(({ isAlive }) => isAlive)) world.count('accepted while main is down');
+    }
+    for (const key of this.keys)
+      for (let database = 0; database < DATABASES; database++) {
+        if (contains(gone, keySlot(key))) this.#leaves(group, key, database);
+        if (contains(come, keySlot(key))) this.#arrives(group, key, database);
+      }
+  }
+
+  #leaves(from: Group, key: string, database: number): void {
+    const entry = from.witness.stored(key, database);
+    const image = entry === undefined ? null : imageOf(entry);
+    this.#left[database]!.set(key, { from, time: from.witness.time, image, isFlushed: false });
+  }
+
+  #arrives({ witness, name }: Group, key: string, database: number): void {
+    const world = this.#world;
+    const left = this.#left[database]!.get(key);
+    if (left === undefined) return;
+    const now = Math.max(witness.time, witness.shard.state?.time ?? 0);
+    world.check(now >= left.time, () => `MV: time runs back by ${left.time - now} ms for ${key} at ${name}`);
+    const entry = witness.stored(key, database);
+    if (left.isFlushed && entry === undefined) return;
+    // Either shard may have removed parts that have expired, or the whole key.
+    const then = Math.max(now, left.from.witness.time);
+    if ((left.image?.expiring?.first ?? Infinity) <= then) return;
+    const [was, is] = [left.image, entry ?? null].map((image) =>
+      image === null || isExpired(image, now)
+        ? 'nothing'
+        : `version ${image.version} until ${image.expiresAt}: ${[...itemsOf(NO_HEAD, image.value)].join('')}`,
+    ) as [string, string];
+    const short = (text: string): string => `${JSON.stringify(text.slice(0, 80))} (${text.length})`;
+    world.check(
+      was === is,
+      () => `MV: ${key} of database ${database} left as ${short(was)}, and is ${short(is)} at ${name}`,
+    );
+  }
+}
