@@ -1,6 +1,6 @@
 /**
  * An archive is all that one cluster has in a target. Each cluster has a folder of its own, so clusters that
- * share a target never touch each other's files.
+ * share a target never touch each other's files. Each shard counts as a cluster.
  *
  * ```
  * <target>/<cluster id>/<time>-<index>.backup         the state at one index          file.ts
@@ -15,10 +15,11 @@
 import { Catalogue, type Listed, listedAs, type Mark, nameOf } from './catalogue.ts';
 import { BackupError } from './errors.ts';
 import { fieldsOf, isCount, type Pieces } from './file.ts';
+import { partIn, type ShardPart } from './shard-part.ts';
 import type { Target } from './target.ts';
 
 const NOTE = 'writer.json';
-const NOTE_BYTES_MAX = 4096;
+const NOTE_BYTES_MAX = 128 * 1024;
 const CLUSTER_ID = /^[0-9a-f]{32}$/;
 
 /** The content of `writer.json`. Times are ms since 1970, and 0 for never. */
@@ -29,6 +30,8 @@ export interface WriterNote extends Mark {
   readonly everyMs: number;
   /** The moment of the newest backup. */
   readonly backupTime: number;
+  /** Only in a cluster of several shards. */
+  readonly shard?: ShardPart | undefined;
 }
 
 export class Archive {
@@ -90,10 +93,11 @@ export class Archive {
       json = Buffer.concat([json, piece]);
       if (json.length > NOTE_BYTES_MAX) return null;
     }
-    const { node, writtenAt, everyMs, backupTime, last, time } = fieldsOf(json);
+    const { node, writtenAt, everyMs, backupTime, last, time, shard } = fieldsOf(json);
+    const part = partIn(shard);
     if (typeof node !== 'string' || !isCount(writtenAt) || !isCount(everyMs)) return null;
     if (!isCount(backupTime) || !isCount(last) || !isCount(time)) return null;
-    return { node, writtenAt, everyMs, backupTime, last, time };
+    return { node, writtenAt, everyMs, backupTime, last, time, ...(part && { shard: part }) };
   }
 
   writeNote(note: WriterNote): Promise<void> {

@@ -5,7 +5,7 @@
 import type { Header } from './file.ts';
 
 /** The facts in the name of a file. */
-export type Listed = Omit<Header, 'clusterId'>;
+export type Listed = Omit<Header, 'clusterId' | 'shard'>;
 
 /** Says that every write acknowledged before `time` is among the entries up to `last`. */
 export type Mark = Pick<Header, 'last' | 'time'>;

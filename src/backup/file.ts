@@ -16,6 +16,7 @@ import { constants, crc32, zstdCompress, zstdDecompress } from 'node:zlib';
 import { Chunks } from '../store/encoding/chunks.ts';
 import { BACKUP_MAGIC } from '../wal/snapshot-file.ts';
 import { BackupError, messageOf } from './errors.ts';
+import { partIn, type ShardPart } from './shard-part.ts';
 
 const FORMAT = 1;
 const FRAME_HEAD_BYTES = 8;
@@ -38,6 +39,8 @@ export interface Header {
   readonly last: number;
   /** Every write acknowledged before this time is among the entries up to `last`. In ms since 1970. */
   readonly time: number;
+  /** Only in a backup of one shard among several. */
+  readonly shard?: ShardPart | undefined;
 }
 
 export async function* encodeFile(header: Header, content: Pieces): AsyncGenerator<Buffer, void, void> {
@@ -127,10 +130,12 @@ export class FileCheck {
   }
 
   #headerOf(body: Buffer): Header {
-    const { kind, clusterId, first, last, time } = fieldsOf(body);
+    const { kind, clusterId, first, last, time, shard } = fieldsOf(body);
+    const part = partIn(shard);
     if (typeof clusterId !== 'string' || !isCount(first) || !isCount(last) || !isCount(time))
       throw this.#damaged('no header');
-    if (kind === this.#kind) return { kind: this.#kind, clusterId, first, last, time };
+    if (kind === this.#kind)
+      return { kind: this.#kind, clusterId, first, last, time, ...(part && { shard: part }) };
     throw new BackupError(
       `${this.#name}: is a ${String(kind)}, not a ${this.#kind}; give the --backup-to of a node, with all names unchanged`,
     );

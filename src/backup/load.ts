@@ -15,6 +15,7 @@ import { BackupError } from './errors.ts';
 import { decodeFile, type Header, type Pieces } from './file.ts';
 import { isUrl, openTarget } from './location.ts';
 import { readEntries } from './log-file.ts';
+import { SHARDS_FILE } from './shard-part.ts';
 import type { Environment, Target } from './target.ts';
 
 /** The state of a cluster at one moment. */
@@ -97,10 +98,21 @@ async function loadBackup(name: string, file: Pieces): Promise<Loaded & Header> 
 }
 
 async function onlyArchive(target: Target): Promise<Archive> {
+  const names = await target.list('');
+  if (names.includes(SHARDS_FILE)) {
+    const files = names.filter((name) => name.endsWith('.backup')).map((name) => `  ${target.pathOf(name)}`);
+    throw new BackupError(
+      [`${target.pathOf('')}: holds a backup of each shard; give one at a time:`, ...files].join('\n'),
+    );
+  }
   const archives = await Archive.allIn(target);
   if (archives.length === 1 && archives[0] !== undefined) return archives[0];
   const lines = [`${target.pathOf('')}: holds backups of ${archives.length} clusters; give one of these:`];
-  for (const archive of archives) lines.push(`  ${archive.path}  ${(await archive.catalogue()).moments()}`);
+  for (const archive of archives) {
+    const shard = (await archive.readNote())?.shard;
+    const name = shard === undefined ? '' : `  shard ${shard.name}`;
+    lines.push(`  ${archive.path}${name}  ${(await archive.catalogue()).moments()}`);
+  }
   throw new BackupError(lines.join('\n'));
 }
 

@@ -87,6 +87,7 @@ function done(
     `entry ${configurationIndex} begins the new cluster. Ids that are never used again: ${left.join(', ') || 'none'}.`,
     `Next: kvorum serve --id ${identity.nodeId} --data-dir ${quoted(directory)} ${place} (and its other settings as before, without --peers and --join),`,
     `then add nodes, each with a new id, an empty directory and its own address: kvorum serve --id <new> --data-dir <new> --host <address> --join ${url}`,
+    'If this is one of several shards, it serves no key before: kvorum shard recover <url of a node of each shard>',
   ].join('\n');
 }
 

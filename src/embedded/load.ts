@@ -19,6 +19,7 @@ import {
 } from '../formats/replay/checks.ts';
 import { type Choice, DatabaseChoice } from '../formats/replay/databases.ts';
 import { HeldDeadlines, RELEASING } from '../formats/replay/deadlines.ts';
+import { bySlot } from '../formats/replay/slots.ts';
 import { Trial } from '../formats/replay/trial.ts';
 import { inUsualForm } from '../formats/replay/usual-forms.ts';
 import { StoreError } from './errors.ts';
@@ -40,6 +41,8 @@ export interface Abilities {
   readonly objection: Objection;
   /** Whether the target is no kvorum, and so may know other options. */
   readonly foreign?: boolean;
+  /** Whether the target wants all keys of a request in one slot. */
+  readonly bySlot?: boolean;
   /** Resolves to the reason why the target lacks this database; null if it has it. */
   lacks(database: number): Promise<string | null>;
 }
@@ -246,8 +249,11 @@ class Pass {
   readonly #lossy: boolean;
   readonly #objection: Objection;
   readonly #trial: Trial | null;
+  readonly #bySlot: boolean;
 
-  constructor(source: Source, { database, toDatabase, lossy }: Taking, { objection, foreign }: Abilities) {
+  constructor(source: Source, { database, toDatabase, lossy }: Taking, abilities: Abilities) {
+    const { objection, foreign } = abilities;
+    this.#bySlot = abilities.bySlot === true;
     this.databases = new DatabaseChoice(database, toDatabase);
     this.#trial = source.format === 'resp' && foreign !== true ? new Trial() : null;
     this.appendOnly = source.isManifest;
@@ -290,7 +296,8 @@ class Pass {
     const plain = withoutProducer(placed.args);
     if (plain !== null) leaveOut(`the idempotent producer of ${described(plain)}`, offset);
     const trial = this.appendOnly ? null : this.#trial;
-    for (const args of divided(inUsualForm(plain ?? placed.args))) {
+    const usual = inUsualForm(plain ?? placed.args);
+    for (const args of this.#bySlot ? bySlot(usual).flatMap((each) => [...divided(each)]) : divided(usual)) {
       const objection = this.#objection(args) ?? strayWord(args) ?? trial?.objection(args) ?? null;
       if (objection === null) yield { args, database: placed.database, offset };
       else leaveOut(`${described(args)}, which ${objection}`, offset);

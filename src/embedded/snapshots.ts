@@ -162,7 +162,12 @@ async function readInto(machine: StateMachine, file: string, index: number): Pro
   } catch (error) {
     throw refusal(file, error);
   }
-  const { databases } = machine;
+  const { databases, shard } = machine;
+  if (shard.hasOthers || shard.isMoving)
+    throw new StoreError(
+      'INVALID_ARGUMENT',
+      `${file} is of the shard ${shard.name}, a part of a cluster; load() reads what kvorum export writes of all shards`,
+    );
   if (databases.needed > 1)
     throw new StoreError(
       'INVALID_ARGUMENT',

@@ -21,21 +21,31 @@ export function backupCommand(prepare: PrepareProcess): Command {
     .description(
       'Write one moment of a running cluster into a file: keys, users, settings, functions and sessions.',
     )
-    .argument('<file>', 'the file; - is the standard output')
+    .argument('<file>', 'the file, or with several shards a new directory; - is the standard output')
     .addOption(urlOption())
     .option(
       '--direct',
       'take the backup from the node at --url (default: from a follower, if one can give it)',
     )
+    .option('--shard <name>', 'of several shards, take only this one, as a file')
     .addOption(optionOf(SETTINGS.clusterSecret))
     .option('--user <name>', 'for a cluster without a secret: a user with all rights', 'default')
     .option('--password <text>', 'password of that user (KVORUM_PASSWORD, default: none)')
     .action(
-      async (file: string, flags: TargetOptions & { direct?: true; user: string; password?: string }) => {
+      async (
+        file: string,
+        flags: TargetOptions & { direct?: true; shard?: string; user: string; password?: string },
+      ) => {
         const { download } = await import('./download.ts');
         const password = flags.password ?? readOne('password', undefined, process.env);
         await inWords(
-          download(file, { ...targetOf(flags), user: flags.user, password, direct: flags.direct ?? false }),
+          download(file, {
+            ...targetOf(flags),
+            user: flags.user,
+            password,
+            direct: flags.direct ?? false,
+            shard: flags.shard,
+          }),
         );
       },
     );

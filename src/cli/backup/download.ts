@@ -1,11 +1,28 @@
-/** `kvorum backup <file>`: fetches a backup from a node, and checks it on its way into the file. */
+/**
+ * `kvorum backup <file>`: fetches a backup from a node, and checks it on its way into the file. Of several
+ * shards it makes a directory with a file for each.
+ */
+import { lstat, mkdtemp, rename, rm } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { timeText } from '../../backup/catalogue.ts';
 import { messageOf } from '../../backup/errors.ts';
-import { FileCheck } from '../../backup/file.ts';
+import { FileCheck, type Header } from '../../backup/file.ts';
 import { isUrl } from '../../backup/location.ts';
+import { DirectoryTarget } from '../../backup/directory-target.ts';
+import { coverOf, SHARDS_FILE } from '../../backup/shard-part.ts';
 import { FileSink } from '../../embedded/export.ts';
-import { downloadFrom, errorOf, lookAt, NoAnswer, secretHeaders } from '../../server/cluster/node-request.ts';
+import {
+  askNode,
+  downloadFrom,
+  errorOf,
+  lookAt,
+  NoAnswer,
+  secretHeaders,
+} from '../../server/cluster/node-request.ts';
+import type { ShardsStatus } from '../../server/shards/status.ts';
 import type { NodeStatus } from '../../server/status.ts';
+import { nodeStorage } from '../../wal/node-storage.ts';
 import type { Target } from '../cluster.ts';
 import { CommandError } from '../command-error.ts';
 import { readUrl } from '../read-url.ts';
@@ -14,13 +31,21 @@ import { note } from '../visible.ts';
 
 /** A node that sends nothing for so long is given up. */
 const SILENT_MS_MAX = 30_000;
+/** Backups of shards are taken again if slots were handed over between their moments. */
+const ATTEMPTS_MAX = 5;
+const PAUSE_MS = 200;
 
 export interface DownloadOptions extends Target {
   readonly user: string;
   readonly password: string | null;
   /** Whether only the given addresses are asked. */
   readonly direct: boolean;
+  /** The only shard to take. Default: all. */
+  readonly shard?: string | undefined;
 }
+
+/** The node has another part of the cluster than was asked for. */
+class OtherShard extends CommandError {}
 
 export async function download(file: string, options: DownloadOptions): Promise<void> {
   if (file === '-' && process.stdout.isTTY)
@@ -30,7 +55,99 @@ export async function download(file: string, options: DownloadOptions): Promise<
       `${file}: is no file; a node writes to s3:// with --backup-to, and - writes into a pipe`,
     );
   const given = options.urls.map((url) => readUrl('--url', url));
-  const urls = new Set([...(options.direct ? [] : await followersOf(given)), ...given]);
+  if (options.shard !== undefined) {
+    const shard = (await shardsAt(given, options)).find(({ name }) => name === options.shard);
+    const { said } = await fetchInto(file, await sourcesOf(shard?.urls ?? [], given, options), options);
+    return note(`${file}: only the shard ${options.shard}, ${said}`);
+  }
+  try {
+    note(`${file}: ${(await fetchInto(file, await sourcesOf(given, given, options), options)).said}`);
+  } catch (error) {
+    if (!(error instanceof OtherShard)) throw error;
+    await downloadShards(file, given, options);
+  }
+}
+
+/** The directory gets its name when its files hold every slot. */
+async function downloadShards(
+  path: string,
+  given: readonly string[],
+  options: DownloadOptions,
+): Promise<void> {
+  if (path === '-' || (await lstat(path).catch(() => null)) !== null)
+    throw new CommandError(
+      `${path}: this cluster has several shards, and its backup is a directory with a file for each; give a name that does not exist yet, or take one shard with --shard`,
+    );
+  for (let attempt = 1; ; attempt++) {
+    const unfinished = await mkdtemp(`${resolve(path)}.part-`);
+    try {
+      const fetching = (await shardsAt(given, options)).map(async ({ name, urls }) => {
+        const file = `${encodeURIComponent(name)}.backup`;
+        const sources = await sourcesOf(urls, given, options);
+        return { file, ...(await fetchInto(join(unfinished, file), sources, { ...options, shard: name })) };
+      });
+      await Promise.allSettled(fetching);
+      const files = await Promise.all(fetching);
+      // Of two shards with the same slot, kvorum shard recover takes the later owner.
+      const { missing } = coverOf(files.map(({ header }) => header.shard?.slots ?? ''));
+      if (missing === '') {
+        const list = files.map(({ file, header }) => ({
+          file,
+          slots: header.shard?.slots,
+          time: header.time,
+        }));
+        await new DirectoryTarget(unfinished).write(SHARDS_FILE, [Buffer.from(`${JSON.stringify(list)}\n`)]);
+        await rename(unfinished, path);
+        await nodeStorage.syncDirectory(dirname(unfinished));
+        for (const { file, said } of files) note(`${join(path, file)}: ${said}`);
+        return note(`${path}: all ${files.length} shards, each of one moment of its own`);
+      }
+      if (attempt === ATTEMPTS_MAX)
+        throw new CommandError(
+          `no shard had the slots ${missing} in ${attempt} attempts; see kvorum shard status; no backup was written`,
+        );
+    } finally {
+      await rm(unfinished, { recursive: true, force: true });
+    }
+    await sleep(PAUSE_MS * attempt);
+  }
+}
+
+async function shardsAt(
+  urls: readonly string[],
+  { secret }: DownloadOptions,
+): Promise<ShardsStatus['shards']> {
+  const question = {
+    method: 'GET',
+    path: '/v1/shards',
+    headers: secretHeaders(secret),
+    timeoutMs: SILENT_MS_MAX,
+  } as const;
+  for (const url of urls) {
+    const answer = await askNode(url, question).catch((error: unknown) => {
+      if (error instanceof NoAnswer) return null;
+      throw error;
+    });
+    const { shards } = (answer?.body ?? {}) as Partial<ShardsStatus>;
+    if (shards !== undefined) return shards;
+  }
+  throw new CommandError(`${urls.join(', ')}: no node names its shards; see kvorum shard status`);
+}
+
+/** Returns the nodes to ask for the backup of the shard with these members, the best first. */
+async function sourcesOf(
+  members: readonly string[],
+  given: readonly string[],
+  { direct }: DownloadOptions,
+): Promise<Set<string>> {
+  return new Set(direct ? given : [...(await followersOf(members)), ...members, ...given]);
+}
+
+async function fetchInto(
+  file: string,
+  urls: Iterable<string>,
+  options: DownloadOptions,
+): Promise<{ header: Header; said: string }> {
   const sink = file === '-' ? new StandardOutput() : await FileSink.open(file, 'private');
   try {
     const { url, pieces } = await firstBackup(urls, options);
@@ -41,9 +158,12 @@ export async function download(file: string, options: DownloadOptions): Promise<
       await sink.write(piece);
       bytes += piece.length;
     }
-    const { time, last } = check.finish();
+    const header = check.finish();
     await sink.finish(null);
-    note(`${file}: the moment ${timeText(time)}, entry ${last}, ${bytes} bytes, from ${url}`);
+    return {
+      header,
+      said: `the moment ${timeText(header.time)}, entry ${header.last}, ${bytes} bytes, from ${url}`,
+    };
   } catch (error) {
     await sink.discard();
     throw error;
@@ -74,17 +194,19 @@ async function statusOf(url: string): Promise<Partial<NodeStatus>> {
 
 async function firstBackup(
   urls: Iterable<string>,
-  { secret, user, password }: DownloadOptions,
+  { secret, user, password, shard }: DownloadOptions,
 ): Promise<{ url: string; pieces: AsyncIterable<Buffer> }> {
   const headers = secretHeaders(secret);
   if (password !== null)
     headers['authorization'] ??= `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
-  const problems: string[] = [];
+  const path = `/v1/snapshot${shard === undefined ? '' : `?shard=${encodeURIComponent(shard)}`}`;
+  const problems: string[] = shard === undefined ? [] : [`no backup of the shard ${shard}:`];
   for (const url of urls) {
     try {
-      const answer = await downloadFrom(url, '/v1/snapshot', headers, SILENT_MS_MAX);
+      const answer = await downloadFrom(url, path, headers, SILENT_MS_MAX);
       if (!('status' in answer)) return { url, pieces: untilBroken(url, answer) };
       const { code, message } = errorOf(answer);
+      if (code === 'shards' && shard === undefined) throw new OtherShard(message);
       problems.push(`${url}: ${REMEDIES.get(code) ?? message}`);
       // All nodes have the same secret and users.
       if (answer.status === 401 || answer.status === 403) break;

@@ -3,6 +3,7 @@ import { Archive } from '../../backup/archive.ts';
 import { nameOf, timeText } from '../../backup/catalogue.ts';
 import { load, type Loaded, withTarget } from '../../backup/load.ts';
 import { demandEmpty, restoreInto } from '../../backup/restore.ts';
+import { partOf } from '../../backup/shard-part.ts';
 import { hostOf } from '../../server/config.ts';
 import { columns } from '../columns.ts';
 import { quoted } from '../recover.ts';
@@ -32,30 +33,58 @@ export async function restore(
     'Then add nodes, each with an empty directory:',
     `  kvorum serve --id <name> --data-dir <new> --host <address> --join ${url}`,
   ];
+  if (partOf(loaded.store) !== undefined)
+    lines.push(
+      'The shard serves no key yet. Restore and start the other shards, then name one node of each:',
+      `  kvorum shard recover ${url} <url>…`,
+    );
   say(lines.join('\n'));
 }
 
 export function list(location: string): Promise<void> {
   return withTarget(location, process.env, async (target) => {
+    const [wanted, found] = [new Set<string>(), new Set<string>()];
     for (const archive of await Archive.allIn(target)) {
       const catalogue = await archive.catalogue();
+      const shard = (await archive.readNote())?.shard;
+      for (const name of shard?.all ?? []) wanted.add(name);
+      if (shard !== undefined && catalogue.backups.length > 0) found.add(shard.name);
       const rows = [
+        ...(shard === undefined ? [] : [['  shard', `${shard.name} of ${shard.all.join(', ')}`]]),
         ...catalogue.backups.map((backup) => ['  backup', nameOf(backup)]),
         ['  log files', `${catalogue.logs.length}`],
         ['  moments', catalogue.moments()],
       ];
       say([archive.path, ...columns(rows)].join('\n'));
     }
+    const missing = [...wanted].filter((name) => !found.has(name));
+    if (missing.length > 0)
+      say(`no backup here of these shards: ${missing.join(', ')}; give their nodes --backup-to, too`);
   });
 }
 
 function described({ store, clusterId, time }: Loaded): string[] {
+  const shard = partOf(store);
+  const visible = store.databases.all.reduce((sum, keyspace) => sum + keyspace.visible, 0);
   return columns([
     [
       '  moment',
       `${timeText(time)}, entry ${store.appliedIndex}${clusterId === null ? '' : ` of the cluster ${clusterId}`}`,
     ],
-    ['  keys', `${store.size}, of which ${store.expiring} have a TTL`],
+    ...(shard === undefined
+      ? []
+      : [
+          [
+            '  shard',
+            `only ${shard.name} of ${shard.all.join(', ')}, with the slots ${shard.slots || 'none'}`,
+          ],
+        ]),
+    [
+      '  keys',
+      visible === store.size
+        ? `${visible}, of which ${store.expiring} have a TTL`
+        : `${visible}, and ${store.size - visible} hidden ones of a move`,
+    ],
     ...(['users', 'settings', 'libraries', 'scripts'] as const).map((table) => [
       `  ${table}`,
       `${store.meta.entries(table).size}`,

@@ -9,6 +9,7 @@ import {
   UNKNOWN_COMMAND,
   WRONG_ARITY,
 } from '../../formats/replay/checks.ts';
+import { crossesSlots, needsAllShards } from '../../formats/replay/slots.ts';
 import { CommandError } from '../command-error.ts';
 import type { ClusterLink } from './cluster-link.ts';
 import { forbidsDatabase, itemsOf, type Reply, ReplyError } from './node-link.ts';
@@ -18,17 +19,20 @@ const SUBCOMMANDS = 9;
 const FINALIZE = 'upgrade all nodes, then run kvorum cluster finalize';
 
 export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
-  if (link.shards.length > 1)
-    throw new CommandError(
-      `the target is a Redis Cluster of ${link.shards.length} shards, and an import needs all keys in one; nothing was imported`,
-    );
-  const [table, info, limit] = await link.ask([
+  const [table, info, limit, crossing] = await link.ask([
     ['COMMAND'],
     ['INFO', 'raft'],
     ['CONFIG', 'GET', 'proto-max-bulk-len'],
+    ['CONFIG', 'GET', 'cross-slot-requests'],
   ]);
   const arities = new Map(aritiesIn(table));
   const isKvorum = arities.has('kvorum.session');
+  if (!isKvorum && link.shards.length > 1)
+    throw new CommandError(
+      `the target is a Redis Cluster of ${link.shards.length} shards, and an import needs all keys in one; nothing was imported`,
+    );
+  const hasShards = isKvorum && ((await link.shardCount()) ?? link.shards.length) > 1;
+  const bySlot = hasShards || (isKvorum && itemsOf(crossing)[1] === 'no');
   const version =
     isKvorum && typeof info === 'string'
       ? Number(/^raft_cluster_version:(\d+)/m.exec(info)?.[1] ?? OLDEST_VERSION)
@@ -36,9 +40,12 @@ export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
   const bytesMax = Number((isKvorum ? itemsOf(limit)[1] : undefined) ?? Infinity);
   return {
     foreign: !isKvorum,
+    bySlot,
     objection(args) {
       const unknown = arities.size === 0 ? ownObjection(args) : objectionBy(arities, args);
       if (unknown !== null) return unknown;
+      const spanning = (bySlot ? crossesSlots(args) : null) ?? (hasShards ? needsAllShards(args) : null);
+      if (spanning !== null) return spanning;
       if (requestBytes(args) > bytesMax)
         return `is longer than the target's --max-request-bytes of ${bytesMax}`;
       if (!isTooNew(args, version)) return null;

@@ -17,7 +17,7 @@ import { bytesOf } from '../repl/words.ts';
 import { type Credentials, itemsOf, NodeLink, type Reply, ReplyError } from './node-link.ts';
 
 /** Error codes of commands that were not run and never will be. */
-const REFUSALS: ReadonlySet<string> = new Set([
+export const REFUSALS: ReadonlySet<string> = new Set([
   'BUSY',
   'CLUSTERDOWN',
   'LOADING',
@@ -28,17 +28,24 @@ const REFUSALS: ReadonlySet<string> = new Set([
   'TRYAGAIN',
 ]);
 /** Error code of commands that may have run. */
-const UNKNOWN = 'UNKNOWN';
+export const UNKNOWN = 'UNKNOWN';
 const MOVED = /^MOVED \d+ (.*):(\d+)$/;
 const NEXT_IS = /^SEQGAP .*: (\d+) is the next/;
 /** Error codes of commands that ran before and whose replies are not kept. */
-const RUN_BEFORE: ReadonlySet<string> = new Set(['APPLIED', 'SEQOLD']);
+export const RUN_BEFORE: ReadonlySet<string> = new Set(['APPLIED', 'SEQOLD']);
 
-const PAUSE_MS = 50;
+export const PAUSE_MS = 50;
 /** A cluster that accepts nothing for this time is given up. */
-const PATIENCE_MS = 60_000;
+export const PATIENCE_MS = 60_000;
 
 type Command = readonly string[];
+
+/** Slots, and the nodes of their shard, the leader first. */
+export interface SlotRange {
+  readonly first: number;
+  readonly last: number;
+  readonly nodes: readonly Address[];
+}
 
 export class ClusterLink {
   readonly #credentials: Credentials;
@@ -70,8 +77,25 @@ export class ClusterLink {
     return this.#shards;
   }
 
-  /** Opens a further connection, which follows no redirect. Default: to the node that answered last. */
-  direct(address: Address = this.#addresses[0] ?? { host: '', port: 0 }): Promise<NodeLink> {
+  /** The node that answered last. */
+  get address(): Address {
+    return this.#addresses[0] ?? { host: '', port: 0 };
+  }
+
+  /** Asks who has the slots now. */
+  async slots(): Promise<SlotRange[] | ReplyError> {
+    const [slots] = await this.ask([['CLUSTER', 'SLOTS']]);
+    return slots instanceof ReplyError ? slots : rangesIn(slots, this.address);
+  }
+
+  /** Counts shards without slots, too. Null if the server does not say. */
+  async shardCount(): Promise<number | null> {
+    const [shards] = await this.ask([['CLUSTER', 'SHARDS']]);
+    return shards instanceof ReplyError ? null : itemsOf(shards).length;
+  }
+
+  /** Opens a further connection, which follows no redirect. */
+  direct(address: Address = this.address): Promise<NodeLink> {
     return this.#connect(address);
   }
 
@@ -124,9 +148,10 @@ export class ClusterLink {
     }
   }
 
-  async close(): Promise<void> {
-    const session = this.#session;
-    if (session !== null) await this.#node?.ask([['KVORUM.SESSION', 'CLOSE', session.id]]).catch(() => {});
+  /** `others`: further sessions to close. */
+  async close(others: readonly string[] = []): Promise<void> {
+    for (const id of this.#session === null ? others : [this.#session.id, ...others])
+      await this.#node?.ask([['KVORUM.SESSION', 'CLOSE', id]]).catch(() => {});
     this.#node?.close();
   }
 
@@ -136,7 +161,7 @@ export class ClusterLink {
     for (;;) {
       let unknown: string | null = null;
       try {
-        this.#node ??= await this.#connect(this.#addresses[0] ?? { host: '', port: 0 });
+        this.#node ??= await this.#connect(this.address);
         const replies = await ask(this.#node);
         const refusal = flat(replies).find(({ code }) => REFUSALS.has(code) || code === UNKNOWN);
         if (refusal === undefined) return replies;
@@ -161,10 +186,9 @@ export class ClusterLink {
 
   /** Continues with the node that a refusal names. */
   #follow(text: string): void {
-    const [, host, port] = MOVED.exec(text) ?? [];
     this.#leave();
-    if (port === undefined) return;
-    const named = { host: host || (this.#addresses[0]?.host ?? ''), port: Number(port) };
+    const named = movedTo(text, this.address);
+    if (named === null) return;
     this.#addresses = [named, ...this.#addresses.filter((other) => !same(other, named))];
   }
 
@@ -205,7 +229,7 @@ export class ClusterLink {
   }
 }
 
-function inTransaction(commands: readonly Command[]): readonly Command[] {
+export function inTransaction(commands: readonly Command[]): readonly Command[] {
   return [['MULTI'], ...commands, ['EXEC']];
 }
 
@@ -213,7 +237,7 @@ function inTransaction(commands: readonly Command[]): readonly Command[] {
  * Returns the replies inside the reply of EXEC. If EXEC ran nothing, returns each command's own error or that
  * of EXEC.
  */
-function executed(replies: readonly Reply[]): readonly Reply[] {
+export function executed(replies: readonly Reply[]): readonly Reply[] {
   const last = replies.at(-1);
   if (Array.isArray(last)) return last as readonly Reply[];
   return replies.slice(1, -1).map((reply) => (reply === 'QUEUED' ? (last ?? null) : reply));
@@ -230,14 +254,30 @@ function flat(replies: readonly Reply[]): readonly ReplyError[] {
   return [...flatten(replies)];
 }
 
-/** Returns the first nodes in a reply to CLUSTER SLOTS. A node without a host has that of `asked`. */
+/** Returns the node that a redirect names. A node without a host has that of `asked`. */
+export function movedTo(text: string, asked: Address): Address | null {
+  const [, host, port] = MOVED.exec(text) ?? [];
+  return port === undefined ? null : { host: host || asked.host, port: Number(port) };
+}
+
+/** Reads a reply to CLUSTER SLOTS. A node without a host has that of `asked`. */
+function rangesIn(slots: Reply | undefined, asked: Address): SlotRange[] {
+  return itemsOf(slots)
+    .map(itemsOf)
+    .map(([first, last, ...nodes]) => ({
+      first: Number(first),
+      last: Number(last),
+      nodes: nodes.map(itemsOf).map(([host, port]) => ({
+        host: typeof host === 'string' && host !== '' ? host : asked.host,
+        port: Number(port),
+      })),
+    }));
+}
+
+/** Returns the first node of each shard. */
 function shardsIn(slots: Reply | undefined, asked: Address): Address[] {
-  const shards = itemsOf(slots).map((range): [string, Address] => {
-    const [host, port] = itemsOf(itemsOf(range)[2]);
-    const address = { host: typeof host === 'string' && host !== '' ? host : asked.host, port: Number(port) };
-    return [nameOf(address), address];
-  });
-  return [...new Map(shards).values()];
+  const firsts = rangesIn(slots, asked).flatMap(({ nodes }) => nodes.slice(0, 1));
+  return [...new Map(firsts.map((address) => [nameOf(address), address])).values()];
 }
 
 /** The addresses in a reply to CLUSTER SLOTS. */

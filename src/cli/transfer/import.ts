@@ -39,7 +39,7 @@ export interface ImportOptions extends Taking {
 export async function importFile(
   file: string,
   options: ImportOptions,
-  connect: () => Promise<Target>,
+  connect: (abilities: Abilities) => Promise<Target>,
   inspect: () => Promise<Abilities> = async () => STORE_ABILITIES,
 ): Promise<void> {
   const whole = await check(file, options, inspect);
@@ -48,9 +48,9 @@ export async function importFile(
     if (!hasDatabases(whole.format)) throw new CommandError(`${hint}; nothing was imported`);
     note(hint);
   }
-  const target = await connect();
-  const steps = new Steps(target);
-  const held = new HeldDeadlines(Date.now());
+  const target = await connect(whole.abilities);
+  const steps = new Steps(target, whole.abilities.bySlot === true);
+  const held = new HeldDeadlines(Date.now(), whole.abilities.bySlot);
   let run = 0;
   try {
     const progress = new Progress('importing', totalOf(whole));
@@ -112,13 +112,16 @@ async function check(
  * Runs each command in its database. A step selects for itself, so it can be sent again on a new connection.
  */
 class Steps {
+  /** Whether the target runs the commands of each slot apart. */
+  readonly bySlot: boolean;
   readonly #target: Target;
   /** Whether a connection may have left database 0. */
   #hasSelected = false;
   /** After a step without an answer, a session would take the next step for its repetition. */
   #unanswered = false;
 
-  constructor(target: Target) {
+  constructor(target: Target, bySlot: boolean) {
+    this.bySlot = bySlot;
     this.#target = target;
   }
 
@@ -160,6 +163,6 @@ async function runBatch(steps: Steps, { part, commands }: Batch, before: number)
   const { args, offset } = command;
   const others = replies.filter((other) => !(other instanceof ReplyError)).length;
   throw new CommandError(
-    `${part.file} at ${await placeIn(part, offset)}: ${described(args)} was refused: ${Buffer.from(reply.text, 'latin1').toString()}; of the ${commands.length} commands from number ${before + 1} on, which are one step, ${others} were run`,
+    `${part.file} at ${await placeIn(part, offset)}: ${described(args)} was refused: ${Buffer.from(reply.text, 'latin1').toString()}; of the ${commands.length} commands from number ${before + 1} on, which are one step${steps.bySlot ? ' for each slot' : ''}, ${others} were run`,
   );
 }

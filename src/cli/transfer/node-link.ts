@@ -3,8 +3,10 @@
  * `src/formats/input.ts`.
  */
 import type { Socket } from 'node:net';
+import { EVERY_SLOT } from '../../backup/shard-part.ts';
 import { type Address, CONNECT_MS_MAX, ConnectionLost, connectTo, nameOf, reasonOf } from '../address.ts';
 import { type Cursor, DamagedFile, Input, RECORD_BYTES_MAX } from '../../formats/input.ts';
+import { readVersion } from '../../formats/rdb/parts.ts';
 import { encodeCommand } from '../../formats/resp.ts';
 
 /** Credentials as they were typed. */
@@ -36,6 +38,14 @@ export function itemsOf(reply: Reply | undefined): readonly Reply[] {
 /** Whether SELECT was refused for its database. A user without the command itself still has database 0. */
 export function forbidsDatabase(reply: Reply | undefined): boolean {
   return reply instanceof ReplyError && /^NOPERM .*access.* database/.test(reply.text);
+}
+
+/** A snapshot in Redis's format, read as far as its version. */
+export interface Snapshot {
+  readonly input: Input;
+  readonly version: number;
+  /** The slots whose keys it holds, such as `0-99,200`. */
+  readonly slots: string;
 }
 
 /** A node that is silent for this time is given up. */
@@ -110,11 +120,18 @@ export class NodeLink {
    * Asks a node of kvorum for a snapshot in Redis's format. Returns its bytes, or the refusal. Afterwards the
    * connection can only be closed.
    */
-  async snapshot(): Promise<Input | ReplyError> {
-    const [agreed] = await this.ask([['REPLCONF', 'capa', 'eof', 'rdb-only', '1']]);
+  async snapshot(): Promise<Snapshot | ReplyError> {
+    // A release without shards refuses the second wish.
+    const [agreed, namesSlots] = await this.ask([
+      ['REPLCONF', 'capa', 'eof', 'rdb-only', '1'],
+      ['REPLCONF', 'kvorum-slots', '1'],
+    ]);
     if (agreed instanceof ReplyError) return agreed;
     const [start] = await this.ask([['SYNC']]);
-    return start instanceof ReplyError ? start : new Input(this.#replies.file, this.#rest());
+    if (start instanceof ReplyError) return start;
+    const slots = namesSlots === 'OK' ? ((start as string).split(' ')[1] ?? '') : EVERY_SLOT;
+    const input = new Input(this.#replies.file, this.#rest());
+    return { input, version: await readVersion(input), slots };
   }
 
   /** Only the time of waiting for the node counts as its silence, not that of a slow reader. */

@@ -1,21 +1,22 @@
 /**
- * The sources of an export. A kvorum sends a snapshot of one moment. A Redis is scanned, database by database
- * and shard by shard: that needs no fork of its process, and works where SYNC is switched off.
+ * The sources of an export. A kvorum sends a snapshot of one moment for each shard.
+ * A Redis is scanned, database by database and shard by shard: that needs no fork of its process, and works
+ * where SYNC is switched off.
  */
+import { EVERY_SLOT } from '../../backup/shard-part.ts';
 import type { Entry } from '../../formats/format.ts';
-import { DamagedFile, type Input } from '../../formats/input.ts';
-import { readParts, readVersion } from '../../formats/rdb/parts.ts';
 import { CommandError } from '../command-error.ts';
 import { note } from '../visible.ts';
 import type { ClusterLink } from './cluster-link.ts';
 import { forbidsDatabase, itemsOf, type NodeLink, ReplyError } from './node-link.ts';
 import { librariesOf, type Read, scan, sizeOf } from './scan.ts';
+import { entriesIn, entriesOfShards, NEEDS_RIGHTS, snapshotsOfShards } from './shard-snapshots.ts';
 
 /** Databases that are tried where INFO does not list them: as many as a kvorum can have. */
 const TRIED_DATABASES_MAX = 1024;
 
 export interface Origin {
-  /** Number of keys in each database, at about the time of the export. */
+  /** Number of keys in each database, at about the time of the export. Of shards: of those read. */
   readonly sizes: ReadonlyMap<number, number>;
   /** Why the keys are not of one moment; null if they are. */
   readonly caveat: string | null;
@@ -43,6 +44,7 @@ export async function serverOrigin(link: ClusterLink, opened: NodeLink[]): Promi
   const [known] = await ask([['COMMAND', 'INFO', 'kvorum.session']]);
   const isKvorum = itemsOf(itemsOf(known)[0]).length > 0;
   if (!isKvorum && link.shards.length > 0) return shardedOrigin(link, opened);
+  if (link.shards.length > 1) return originOfShards(link, opened);
   // INFO of a follower may be behind.
   const databases = await selectableDatabases(ask, isKvorum ? null : await listedDatabases(ask));
   const places = await placesOf((requests) => link.read(requests), databases);
@@ -50,31 +52,47 @@ export async function serverOrigin(link: ClusterLink, opened: NodeLink[]): Promi
   const node = await link.direct();
   opened.push(node);
   const snapshot = await node.snapshot();
-  if (snapshot instanceof ReplyError)
-    return scanned(ask, places, `a snapshot was refused (${snapshot.text})`);
-  const version = await readVersion(snapshot);
+  if (snapshot instanceof ReplyError) {
+    if (await mayHaveShards(link)) return originOfShards(link, opened);
+    const origin = scanned(ask, places, `a snapshot was refused (${snapshot.text})`);
+    return {
+      ...origin,
+      async *entries(only) {
+        yield* origin.entries(only);
+        if (await mayHaveShards(link))
+          throw new CommandError(`a shard may have been added, so keys may be missing; ${NEEDS_RIGHTS}`);
+      },
+    };
+  }
+  const { input, version, slots } = snapshot;
+  if (slots !== EVERY_SLOT) return originOfShards(link, opened);
   return {
     sizes: sizesOf(places),
     caveat: null,
     version,
-    entries: (only) => entriesIn(snapshot, version, only),
+    entries: (only) => entriesIn(input, version, only),
   };
 }
 
-async function* entriesIn(snapshot: Input, version: number, only: number | null): AsyncGenerator<Entry> {
-  try {
-    for await (const part of readParts(snapshot, version, Infinity)) {
-      if (part.kind === 'library') yield part;
-      else if (part.kind === 'value' && part.database === (only ?? part.database))
-        yield { ...part, kind: 'dump', dump: part.dump.toString('latin1') };
-    }
-  } catch (error) {
-    if (!(error instanceof DamagedFile) || error.wholeTo === null) throw error;
-    throw new CommandError(
-      `${snapshot.file} broke off its snapshot; see the log of that node, and export again`,
-      { cause: error },
-    );
-  }
+async function originOfShards(link: ClusterLink, opened: NodeLink[]): Promise<Origin> {
+  for (const node of opened.splice(0)) node.close();
+  const snapshots = await snapshotsOfShards(link, opened);
+  const sizes = new Map<number, number>();
+  return {
+    sizes,
+    caveat:
+      snapshots.length === 1 ? null : `each of the ${snapshots.length} shards gave one moment of its own`,
+    version: Math.max(...snapshots.map(({ version }) => version)),
+    entries: (only) => entriesOfShards(snapshots, only, sizes),
+  };
+}
+
+/** A user who may not ask finds out whether there can be several: only then are slots kept apart. */
+async function mayHaveShards(link: ClusterLink): Promise<boolean> {
+  const count = await link.shardCount();
+  if (count !== null) return count > 1;
+  const [reply] = await link.ask([['EXISTS', '{a}', '{b}']]);
+  return reply instanceof ReplyError && reply.code === 'CROSSSLOT';
 }
 
 /** A Redis Cluster refuses transactions over several slots, so its reads are only pipelined. */

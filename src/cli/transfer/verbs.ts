@@ -12,6 +12,7 @@ import { exportFile } from './export.ts';
 import { importFile } from './import.ts';
 import type { Credentials, NodeLink } from './node-link.ts';
 import { quietOrigin, serverOrigin } from './origin.ts';
+import { SlotWriter } from './slot-writer.ts';
 
 const DATABASE = /^\d{1,9}$/;
 
@@ -41,8 +42,9 @@ export async function importInto(file: string, flags: ImportFlags, credentials: 
     await importFile(
       file,
       options,
-      async () => {
+      async ({ bySlot }) => {
         const link = await ClusterLink.to(to, credentials);
+        if (bySlot === true) return new SlotWriter(link);
         await link.openSession();
         return link;
       },

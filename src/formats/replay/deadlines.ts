@@ -32,7 +32,7 @@ end`;
 
 /** Commands that the target must have. */
 export const RELEASING: readonly Command[] = [
-  ['EVAL', RELEASE, '0'],
+  ['EVAL', RELEASE, '1', ''],
   ['PEXPIRETIME', ''],
 ];
 
@@ -41,13 +41,15 @@ type Keys = Map<string, Set<string> | null>;
 
 export class HeldDeadlines {
   readonly #until: number;
+  readonly #keysAtOnce: number;
   readonly #databases = new Map<number, Keys>();
   /** Keys that DEL or SWAPDB took out of a database, in the last two batches: these may not have run. */
   #taken: [database: number, keys: Keys][] = [];
   #takenBefore: [database: number, keys: Keys][] = [];
 
-  /** `now`: ms since 1970. */
-  constructor(now: number) {
+  /** `now`: ms since 1970. `bySlot`: whether the target refuses a script with keys of several slots. */
+  constructor(now: number, bySlot = false) {
+    this.#keysAtOnce = bySlot ? 1 : RELEASED_AT_ONCE;
     this.#until = now + NEAR_MS;
   }
 
@@ -72,9 +74,9 @@ export class HeldDeadlines {
     const low = String(SHIFT_MS);
     for (const [database, keys] of this.#databases) {
       for (const [key, fields] of keys)
-        for (const some of inGroups(fields ?? []))
+        for (const some of inGroups(fields ?? [], RELEASED_AT_ONCE))
           yield { args: ['EVAL', RELEASE, '1', key, low, String(2 * SHIFT_MS), ...some], database, offset };
-      for (const some of inGroups(keys.keys()))
+      for (const some of inGroups(keys.keys(), this.#keysAtOnce))
         yield {
           args: ['EVAL', RELEASE, String(some.length), ...some, low, String(SHIFT_MS + this.#until)],
           database,
@@ -178,7 +180,7 @@ function everyOther(words: Command): Command {
   return words.filter((_, at) => at % 2 === 0);
 }
 
-function* inGroups(words: Iterable<string>): Generator<Command> {
+function* inGroups(words: Iterable<string>, size: number): Generator<Command> {
   const all = [...words];
-  for (let at = 0; at < all.length; at += RELEASED_AT_ONCE) yield all.slice(at, at + RELEASED_AT_ONCE);
+  for (let at = 0; at < all.length; at += size) yield all.slice(at, at + size);
 }

@@ -2,6 +2,7 @@
 import type { Logger } from 'pino';
 import { BackupError } from '../../backup/errors.ts';
 import { openTarget } from '../../backup/location.ts';
+import { partOf } from '../../backup/shard-part.ts';
 import type { Target } from '../../backup/target.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Wal } from '../../wal/wal.ts';
@@ -34,7 +35,13 @@ export class Backups {
     const upToDate = (): Promise<boolean> => readRound(driver);
     this.#copies = new Copies({ store, clusterId, clock: systemClock, now: () => driver.now(), upToDate });
     if (this.#target === null) return;
-    this.#schedule = new BackupSchedule({ ...parts, target: this.#target, copies: this.#copies, upToDate });
+    this.#schedule = new BackupSchedule({
+      ...parts,
+      target: this.#target,
+      copies: this.#copies,
+      upToDate,
+      shard: () => partOf(store),
+    });
     this.#schedule.start();
   }
 

@@ -10,10 +10,12 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 import { BackupError } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { freezeRdb, freezeState, type Frozen } from '../../backup/frozen.ts';
+import { partOf } from '../../backup/shard-part.ts';
 import { heapBytes, lastCollected } from '../../memory/heap.ts';
 import { ALIVE_MAX } from '../../memory/heap-room.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
+import { isDoubted } from '../engine/gate.ts';
 
 /** Copies for clients at a time. A scheduled backup does not count. */
 export const COPIES_MAX = 2;
@@ -84,7 +86,15 @@ export class Copies {
 
   /** Makes a snapshot in Redis's format for a client. */
   rdb(withKeys: boolean, read: Reader): Promise<void> {
-    return this.#counted(() => this.#copy((store) => freezeRdb(store, withKeys), read));
+    const freeze = (store: StateMachine): Frozen => {
+      if (withKeys && isDoubted(store.shard, this.#options.clusterId))
+        throw new CopyRefused(
+          'CLUSTERDOWN',
+          'this shard was restored, and gives no key before kvorum shard recover',
+        );
+      return freezeRdb(store, withKeys);
+    };
+    return this.#counted(() => this.#copy(freeze, read));
   }
 
   /** Gives up all copies. */
@@ -115,7 +125,15 @@ export class Copies {
         'no leader confirms that this node has all writes; ask another node, or see kvorum status',
       );
     const time = Math.max(askedAt, store.time);
-    const header: Header = { kind: 'backup', clusterId, first: 1, last: store.appliedIndex, time };
+    const shard = partOf(store);
+    const header: Header = {
+      kind: 'backup',
+      clusterId,
+      first: 1,
+      last: store.appliedIndex,
+      time,
+      ...(shard && { shard }),
+    };
     const frozen = freeze(store);
     const end = new AbortController();
     const { signal } = end;

@@ -15,6 +15,7 @@ import type { Mark } from '../../backup/catalogue.ts';
 import { BackupError, messageOf } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
+import type { ShardPart } from '../../backup/shard-part.ts';
 import type { Target } from '../../backup/target.ts';
 import { asIndex } from '../../raft/types.ts';
 import type { Wal } from '../../wal/wal.ts';
@@ -50,6 +51,8 @@ export interface ScheduleOptions {
   readonly driver: Pick<Driver, 'leading' | 'onlyVoter' | 'appliedIndex' | 'durableIndex' | 'now'>;
   readonly wal: Pick<Wal, 'identity' | 'firstIndex' | 'read' | 'hold' | 'freeBytes'>;
   readonly copies: Copies;
+  /** Returns this node's shard, if there are several. */
+  readonly shard?: () => ShardPart | undefined;
   /** Waits for a read round. Resolves to false without a leader. */
   readonly upToDate: () => Promise<boolean>;
   readonly logger: Logger;
@@ -244,6 +247,7 @@ export class BackupSchedule {
       writtenAt: Date.now(),
       backupTime: this.#backupTime,
       ...this.#reached,
+      shard: this.#options.shard?.(),
     });
   }
 

@@ -1,6 +1,8 @@
 /**
  * `GET /v1/snapshot`: a backup. It holds all data and the hashes of all passwords, so it needs the cluster
  * secret. On a node without one it needs a user who may do everything.
+ *
+ * With several shards a node has only a part of the data, and gives it only for `?shard=<name of its shard>`.
  */
 import { pipeline } from 'node:stream/promises';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -50,9 +52,22 @@ export function addSnapshotRoute(app: FastifyInstance, options: SnapshotRouteOpt
   });
 }
 
-async function send(copies: Copies, { log, ip }: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
+async function send(
+  copies: Copies,
+  { log, ip, query }: FastifyRequest,
+  reply: FastifyReply,
+): Promise<FastifyReply> {
+  const asked = (query as { readonly shard?: unknown }).shard;
   try {
     await copies.backup(async ({ header, pieces, signal }) => {
+      const { shard } = header;
+      if (asked !== shard?.name) {
+        const text =
+          shard === undefined
+            ? 'this cluster has one shard; ask without a shard'
+            : `this node has only the shard ${shard.name} of ${shard.all.join(', ')}; kvorum backup takes all, and ?shard=${shard.name} this one`;
+        return void fail(reply, 409, 'shards', text);
+      }
       reply.hijack();
       reply.raw.writeHead(200, {
         'content-type': 'application/octet-stream',

@@ -1,10 +1,12 @@
 /**
  * SYNC and REPLCONF, as far as `redis-cli --rdb` needs them: one snapshot in Redis's format, and no writes
  * behind it. The length is not known in advance, so a random mark stands before and after the snapshot:
- * `$EOF:<mark>\r\n<snapshot><mark>`.
+ * `$EOF:<mark>\r\n<snapshot><mark>`. A node gives the keys of its own shard. After `REPLCONF kvorum-slots 1`
+ * the first line ends with a space and the slots that the snapshot holds.
  */
 import { randomBytes } from 'node:crypto';
 import { messageOf } from '../../backup/errors.ts';
+import { EVERY_SLOT } from '../../backup/shard-part.ts';
 import { SYNTAX_ERROR } from '../../store/errors.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { type Copies, CopyRefused } from '../backup/copies.ts';
@@ -17,7 +19,10 @@ const ONLY_RDB =
 const NOT_ALL_KEYS = "NOPERM 'sync' hands out all keys, and this user may not read all; it needs ~* or %R~*";
 
 /** The options of REPLCONF that count, by connection. */
-const wishes = new WeakMap<ClientConnection, { eof?: true; rdbOnly?: boolean; functionsOnly?: true }>();
+const wishes = new WeakMap<
+  ClientConnection,
+  { eof?: true; rdbOnly?: boolean; functionsOnly?: true; slots?: boolean }
+>();
 
 export const syncCommands: readonly LocalCommand[] = localCommands('server', [
   {
@@ -53,6 +58,7 @@ function replconf(connection: ClientConnection, args: readonly string[], reply: 
     if (option === 'capa' && value === 'eof') wish.eof = true;
     else if (option === 'rdb-only') wish.rdbOnly = value === '1';
     else if (option === 'rdb-filter-only' && value === 'functions') wish.functionsOnly = true;
+    else if (option === 'kvorum-slots') wish.slots = value === '1';
     else if (option !== 'capa') return reply.error(`ERR Unrecognized REPLCONF option: ${ONLY_RDB}`);
   }
   wishes.set(connection, wish);
@@ -81,9 +87,10 @@ async function send(
   const mark = randomBytes(MARK_CHARS / 2).toString('hex');
   const cutOff = (): void => connection.destroy();
   try {
-    await copies.rdb(withKeys, async ({ pieces, signal }) => {
+    await copies.rdb(withKeys, async ({ header, pieces, signal }) => {
       signal.addEventListener('abort', cutOff);
-      await connection.send(Buffer.from(`$EOF:${mark}\r\n`));
+      const slots = wishes.get(connection)?.slots === true ? ` ${header.shard?.slots ?? EVERY_SLOT}` : '';
+      await connection.send(Buffer.from(`$EOF:${mark}${slots}\r\n`));
       for await (const piece of pieces) {
         if (!mayCopy(connection)) throw new Error('the user has lost the right');
         await connection.send(piece);

@@ -1,0 +1,38 @@
+/** The part of a cluster of several shards that a copy holds. */
+import { ALL_SLOTS, countOf, joined, parseRanges, rangesText, without } from '../store/slots/ranges.ts';
+import { SLOTS } from '../store/slots/slot.ts';
+import type { StateMachine } from '../store/state-machine.ts';
+
+export interface ShardPart {
+  readonly name: string;
+  /** The slots that the shard owns, such as `0-99,200`. */
+  readonly slots: string;
+  /** The names of all shards. */
+  readonly all: readonly string[];
+}
+
+/** Lists the parts in the directory that `kvorum backup` makes of several shards. */
+export const SHARDS_FILE = 'shards.json';
+
+export const EVERY_SLOT: string = rangesText(ALL_SLOTS);
+
+/** Returns `undefined` if the state is that of a whole cluster. */
+export function partOf({ shard }: Pick<StateMachine, 'shard'>): ShardPart | undefined {
+  if (!shard.hasOthers) return undefined;
+  const all = shard.state?.shards.map(({ name }) => name) ?? [];
+  return { name: shard.name, slots: rangesText(shard.slots), all };
+}
+
+/** Reads a part from JSON; `undefined` for anything else. */
+export function partIn(json: unknown): ShardPart | undefined {
+  const { name, slots, all } = { ...(json as Partial<Record<keyof ShardPart, unknown>>) };
+  if (typeof name !== 'string' || typeof slots !== 'string' || !Array.isArray(all)) return undefined;
+  return { name, slots, all: all.map(String) };
+}
+
+/** `parts`: the slots of each copy. Returns the slots that none has, and whether two have the same. */
+export function coverOf(parts: readonly string[]): { missing: string; overlaps: boolean } {
+  const ranges = parts.flatMap((slots) => parseRanges(slots) ?? []);
+  const missing = without(ALL_SLOTS, joined(ranges));
+  return { missing: rangesText(missing), overlaps: countOf(ranges) + countOf(missing) > SLOTS };
+}

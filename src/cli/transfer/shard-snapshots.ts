@@ -1,0 +1,110 @@
+/**
+ * The export of several shards: a snapshot of each. All begin at about the same time, and each names
+ * its slots. They count only if these cover each slot once, so a move loses and doubles no key.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { coverOf } from '../../backup/shard-part.ts';
+import type { Entry } from '../../formats/format.ts';
+import { DamagedFile, type Input } from '../../formats/input.ts';
+import { readParts } from '../../formats/rdb/parts.ts';
+import { type Address, ConnectionLost, nameOf } from '../address.ts';
+import { CommandError } from '../command-error.ts';
+import { type ClusterLink, REFUSALS } from './cluster-link.ts';
+import { type NodeLink, ReplyError, type Snapshot } from './node-link.ts';
+
+const PAUSE_MS = 100;
+const PATIENCE_MS = 30_000;
+/** Bytes that are read of one shard before the next has its turn. A node gives up a reader that stalls. */
+const TURN_BYTES = 256 * 1024;
+
+export const NEEDS_RIGHTS =
+  'an export of several shards needs a user with +sync +replconf +cluster|slots %R~*';
+
+/** `opened`: takes the connections, which the caller closes. */
+export async function snapshotsOfShards(link: ClusterLink, opened: NodeLink[]): Promise<Snapshot[]> {
+  const deadline = performance.now() + PATIENCE_MS;
+  for (let attempt = 0; ; attempt++) {
+    const ranges = await link.slots();
+    if (ranges instanceof ReplyError) throw new CommandError(`${ranges.text}; ${NEEDS_RIGHTS}`);
+    const shards = new Map(ranges.map(({ nodes }) => [nodes.map(nameOf).join(), nodes]));
+    // Each attempt asks other nodes.
+    const asked = [...shards.values()].flatMap((nodes) => nodes[attempt % nodes.length] ?? []);
+    const answers = await Promise.all(asked.map((address) => snapshotAt(link, address, opened)));
+    const snapshots = answers.filter((answer) => typeof answer !== 'string');
+    const { missing, overlaps } = coverOf(snapshots.map(({ slots }) => slots));
+    if (missing === '' && !overlaps) return snapshots;
+    for (const node of opened.splice(0)) node.close();
+    if (performance.now() > deadline) {
+      const what = overlaps ? 'two shards gave the same slots' : `no shard gave the slots ${missing}`;
+      const problems = answers.filter((answer) => typeof answer === 'string');
+      throw new CommandError(
+        `${[`for ${PATIENCE_MS / 1000} s ${what}`, ...problems].join('; ')}; see kvorum shard status; nothing was exported`,
+      );
+    }
+    await sleep(PAUSE_MS);
+  }
+}
+
+/** Resolves to a text if another attempt may succeed. */
+async function snapshotAt(
+  link: ClusterLink,
+  address: Address,
+  opened: NodeLink[],
+): Promise<Snapshot | string> {
+  try {
+    const node = await link.direct(address);
+    opened.push(node);
+    const snapshot = await node.snapshot();
+    if (!(snapshot instanceof ReplyError)) return snapshot;
+    const said = `${nameOf(address)} says: ${snapshot.text}`;
+    if (REFUSALS.has(snapshot.code)) return said;
+    throw new CommandError(`${said}; ${NEEDS_RIGHTS}`);
+  } catch (error) {
+    if (error instanceof ConnectionLost || error instanceof DamagedFile) return error.message;
+    throw error;
+  }
+}
+
+/** Yields the libraries, which all shards have alike, and the keys. `sizes`: counts the keys by database. */
+export async function* entriesOfShards(
+  snapshots: readonly Snapshot[],
+  only: number | null,
+  sizes: Map<number, number>,
+): AsyncGenerator<Entry> {
+  const turns = snapshots.map(({ input, version }) => ({ input, entries: entriesIn(input, version, null) }));
+  for (let turn = turns.shift(); turn !== undefined; turn = turns.shift()) {
+    const { input, entries } = turn;
+    const end = input.offset + TURN_BYTES;
+    for (let next = await entries.next(); next.done !== true; next = await entries.next()) {
+      const entry = next.value;
+      if (entry.kind !== 'library') {
+        const database = entry.database ?? 0;
+        sizes.set(database, (sizes.get(database) ?? 0) + 1);
+        if (database === (only ?? database)) yield entry;
+      } else if (input === snapshots[0]?.input) yield entry;
+      if (input.offset < end) continue;
+      turns.push(turn);
+      break;
+    }
+  }
+}
+
+export async function* entriesIn(
+  snapshot: Input,
+  version: number,
+  only: number | null,
+): AsyncGenerator<Entry> {
+  try {
+    for await (const part of readParts(snapshot, version, Infinity)) {
+      if (part.kind === 'library') yield part;
+      else if (part.kind === 'value' && part.database === (only ?? part.database))
+        yield { ...part, kind: 'dump', dump: part.dump.toString('latin1') };
+    }
+  } catch (error) {
+    if (!(error instanceof DamagedFile) || error.wholeTo === null) throw error;
+    throw new CommandError(
+      `${snapshot.file} broke off its snapshot; see the log of that node, and export again`,
+      { cause: error },
+    );
+  }
+}

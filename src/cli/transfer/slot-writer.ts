@@ -1,0 +1,226 @@
+/**
+ * Runs the commands of an import on a cluster that wants the keys of a request in one slot.
+ *
+ * The commands of a step are grouped by slot. Each group is one write with one number of a session, and is
+ * sent under that number until some shard has answered it. Groups share no key, so their order does not
+ * matter. A command without keys waits for all before it, and runs alone.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Command } from '../../formats/commands.ts';
+import { described } from '../../formats/replay/checks.ts';
+import { runsAnywhere } from '../../formats/replay/databases.ts';
+import { isNumbered, mayWrite, needsAllShards, NO_SLOT, slotOf } from '../../formats/replay/slots.ts';
+import { type Address, ConnectionLost, nameOf } from '../address.ts';
+import { CommandError } from '../command-error.ts';
+import {
+  type ClusterLink,
+  executed,
+  inTransaction,
+  movedTo,
+  PATIENCE_MS,
+  PAUSE_MS,
+  REFUSALS,
+  RUN_BEFORE,
+  type SlotRange,
+  UNKNOWN,
+} from './cluster-link.ts';
+import { type NodeLink, type Reply, ReplyError } from './node-link.ts';
+import type { Target } from './target.ts';
+
+/** Writes under way at once: a shard knows the last 128 numbers of a session. */
+const WINDOW = 128;
+
+interface Group {
+  readonly slot: number;
+  readonly commands: Command[];
+  /** For each command, its place in the step; null for a SELECT. */
+  readonly places: (number | null)[];
+  database: string | null;
+  name: { readonly session: string; readonly number: number } | null;
+  /** Whether a sending under this name may have run. */
+  mayHaveRun: boolean;
+  /** The node that the last redirect named. */
+  movedTo: Address | null;
+  /** Why the last sending did not end the write. */
+  trouble: ReplyError | null;
+  replies: readonly Reply[] | null;
+}
+
+export class SlotWriter implements Target {
+  readonly #link: ClusterLink;
+  /** Connections by address; the empty name is that of the node which the link uses. */
+  readonly #nodes = new Map<string, NodeLink>();
+  /** Empty until the first redirect: behind a proxy the addresses of the nodes may lead nowhere. */
+  #ranges: readonly SlotRange[] = [];
+  /** The last one is in use. */
+  readonly #sessions: string[] = [];
+  #next = 1;
+  /** Whether a connection may have left database 0. */
+  #hasSelected = false;
+
+  constructor(link: ClusterLink) {
+    this.#link = link;
+  }
+
+  async run(commands: readonly Command[]): Promise<readonly Reply[]> {
+    const replies: Reply[] = commands.map(() => null);
+    const groups = new Map<number, Group>();
+    const flush = async (): Promise<void> => {
+      // A proxy passes neighbouring requests for one shard on together.
+      const all = [...groups.values()].sort((one, other) => one.slot - other.slot);
+      groups.clear();
+      for (let at = 0; at < all.length; at += WINDOW) await this.#insist(all.slice(at, at + WINDOW));
+      for (const group of all)
+        for (const [at, place] of group.places.entries()) {
+          const reply = group.replies?.[at] ?? null;
+          const selecting = group.places[at - 1] === null ? group.replies?.[at - 1] : null;
+          const isRefused = selecting instanceof ReplyError && selecting.code !== 'EXECABORT';
+          if (place !== null) replies[place] = isRefused ? selecting : reply;
+        }
+    };
+    this.#hasSelected ||= commands.some(([name]) => name === 'SELECT');
+    let database = '0';
+    for (const [place, args] of commands.entries()) {
+      if (args[0] === 'SELECT') {
+        database = args[1] ?? '';
+        continue;
+      }
+      const slot = slotOf(args);
+      if (slot === NO_SLOT) {
+        await flush();
+        await this.#demandReach(args);
+      }
+      const group = groups.get(slot) ?? newGroup(slot);
+      groups.set(slot, group);
+      if (this.#hasSelected && group.database !== database && !runsAnywhere(args)) {
+        group.commands.push(['SELECT', database]);
+        group.places.push(null);
+        group.database = database;
+      }
+      group.commands.push(args);
+      group.places.push(place);
+      if (slot === NO_SLOT) await flush();
+    }
+    await flush();
+    return replies;
+  }
+
+  async close(): Promise<void> {
+    for (const node of this.#nodes.values()) node.close();
+    await this.#link.close(this.#sessions);
+  }
+
+  /** A second shard may have come since the file was checked. */
+  async #demandReach(args: Command): Promise<void> {
+    const objection = needsAllShards(args);
+    if (objection !== null && (await this.#link.shardCount()) !== 1)
+      throw new CommandError(`the target has several shards now, and ${described(args)} ${objection}`);
+  }
+
+  async #insist(window: readonly Group[]): Promise<void> {
+    const deadline = performance.now() + PATIENCE_MS;
+    if (this.#sessions.length === 0) await this.#openSession();
+    for (let open = window, round = 0; ; round++) {
+      for (const group of open)
+        if (group.name === null && group.commands.some((args) => args[0] !== 'SELECT' && mayWrite(args)))
+          group.name = { session: this.#sessions.at(-1) ?? '', number: this.#next++ };
+      const byNode = Map.groupBy(open, (group) => {
+        const address = this.#addressOf(group);
+        return address === undefined ? '' : nameOf(address);
+      });
+      await Promise.all([...byNode].map(([name, groups]) => this.#send(name, groups)));
+      const sent = open.length;
+      open = open.filter(({ replies }) => replies === null);
+      if (open.length === 0) return;
+      if (performance.now() > deadline)
+        throw new CommandError(
+          `the cluster has not taken a step in ${PATIENCE_MS / 1000} s, and a part of that step may have run; the last it said: ${open[0]?.trouble?.text}`,
+        );
+      if (round > 0) await sleep(PAUSE_MS);
+      await this.#mend(open, open.length < sent);
+    }
+  }
+
+  #addressOf({ slot, movedTo }: Group): Address | undefined {
+    return movedTo ?? this.#ranges.find(({ first, last }) => first <= slot && slot <= last)?.nodes[0];
+  }
+
+  /** Prepares the next round for the groups that are not answered. */
+  async #mend(open: readonly Group[], hasAdvanced: boolean): Promise<void> {
+    // Also makes the link leave a node that is gone.
+    const ranges = await this.#link.slots();
+    const isRedirected = this.#ranges.length > 0 || open.some((group) => group.movedTo !== null);
+    if (isRedirected && !(ranges instanceof ReplyError)) this.#ranges = ranges;
+    // A shard has missed the opening of the session, or a single shard waits for a number that no write has.
+    const isStuck = ({ trouble }: Group): boolean =>
+      trouble?.code === 'NOSESSION' || trouble?.code === 'SEQGAP';
+    // A write of this round may have closed the gap, and an earlier sending of the next could then still run.
+    if (hasAdvanced || !open.every(isStuck)) return;
+    const unknown = open.find(({ trouble, mayHaveRun }) => mayHaveRun && trouble?.code === 'NOSESSION');
+    if (unknown !== undefined)
+      throw new CommandError(`nobody knows whether the last commands were run: ${unknown.trouble?.text}`);
+    await this.#openSession();
+    for (const group of open) [group.name, group.mayHaveRun] = [null, false];
+  }
+
+  async #openSession(): Promise<void> {
+    const [id] = await this.#link.ask([['KVORUM.SESSION', 'OPEN']]);
+    if (id instanceof ReplyError) throw new CommandError(`KVORUM.SESSION OPEN was refused: ${id.text}`);
+    this.#sessions.push(String(id as number));
+    this.#next = 1;
+  }
+
+  async #send(name: string, groups: readonly Group[]): Promise<void> {
+    const address = groups[0] && this.#addressOf(groups[0]);
+    const requests = groups.map(requestsOf);
+    try {
+      const node = this.#nodes.get(name) ?? (await this.#link.direct(address));
+      this.#nodes.set(name, node);
+      const replies = await node.ask(requests.flat());
+      let at = 0;
+      for (const [index, group] of groups.entries()) {
+        const own = replies.slice(at, (at += requests[index]?.length ?? 0));
+        settle(group, group.name === null ? own : own.slice(1), address ?? this.#link.address);
+      }
+    } catch (error) {
+      if (!(error instanceof ConnectionLost)) throw error;
+      this.#nodes.delete(name);
+      for (const group of groups) {
+        group.mayHaveRun ||= !error.unsent;
+        group.movedTo = null;
+        group.trouble = new ReplyError(`${UNKNOWN} ${error.message}`);
+      }
+    }
+  }
+}
+
+function newGroup(slot: number): Group {
+  const unsent = { name: null, mayHaveRun: false, movedTo: null, trouble: null, replies: null };
+  return { slot, commands: [], places: [], database: null, ...unsent };
+}
+
+/** Whether the commands need no transaction around them. */
+function isBare([first = [], ...others]: readonly Command[]): boolean {
+  return others.length === 0 && (isNumbered(first) || runsAnywhere(first));
+}
+
+function requestsOf({ name, commands }: Group): readonly Command[] {
+  const requests = isBare(commands) ? commands : inTransaction(commands);
+  return name === null
+    ? requests
+    : [['KVORUM.SESSION', 'RESUME', name.session, String(name.number)], ...requests];
+}
+
+/** Takes the replies to one sending. */
+function settle(group: Group, replies: readonly Reply[], asked: Address): void {
+  const errors = replies.filter((reply) => reply instanceof ReplyError);
+  const trouble = errors.find(
+    ({ code }) => REFUSALS.has(code) || [UNKNOWN, 'NOSESSION', 'SEQGAP'].includes(code),
+  );
+  group.trouble = trouble ?? null;
+  group.mayHaveRun ||= trouble?.code === UNKNOWN;
+  group.movedTo = movedTo(trouble?.text ?? '', asked);
+  if (trouble !== undefined) return;
+  if (errors.some(({ code }) => RUN_BEFORE.has(code))) group.replies = [];
+  else group.replies = isBare(group.commands) ? replies : executed(replies);
+}

@@ -1,0 +1,63 @@
+/** Commands of a file for a target that wants all keys of a request in one slot. */
+import { hasArity } from '../../store/arity.ts';
+import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
+import { dataCommandOf } from '../../store/table.ts';
+import type { Command } from '../commands.ts';
+import type { Objection } from './checks.ts';
+
+export { NO_SLOT };
+
+/** Commands that do the same key by key, with the number of arguments for each key. */
+const BY_KEY: ReadonlyMap<string, number> = new Map(Object.entries({ DEL: 1, UNLINK: 1, TOUCH: 1, MSET: 2 }));
+const OVER_ALL_SHARDS: ReadonlySet<string> = new Set(['FLUSHALL', 'FLUSHDB', 'SWAPDB']);
+
+const finder = new SlotFinder();
+
+/** Negative for a command without keys, or with keys of several slots. */
+export function slotOf(args: Command): number {
+  const command = dataCommandOf(args);
+  return command === undefined || !hasArity(command, args)
+    ? NO_SLOT
+    : finder.reset().addCall(command, args).slot;
+}
+
+/** Whether the command takes a number of its session even outside a transaction. */
+export function isNumbered(args: Command): boolean {
+  const flags = dataCommandOf(args)?.flags ?? [];
+  return flags.includes('write') && !flags.includes('blocking');
+}
+
+/** Whether a transaction with this command takes a number of its session. */
+export function mayWrite(args: Command): boolean {
+  return dataCommandOf(args)?.write !== false;
+}
+
+/** Returns commands of one slot each that do the same, or else the command itself. */
+export function bySlot(args: Command): Command[] {
+  const [name = '', ...words] = args;
+  const each = BY_KEY.get(name.toUpperCase());
+  if (each === undefined || words.length % each !== 0 || slotOf(args) !== SEVERAL_SLOTS) return [args];
+  const commands = new Map<number, string[]>();
+  for (let at = 0; at < words.length; at += each) {
+    const some = words.slice(at, at + each);
+    const slot = slotOf([name, ...some]);
+    const command = commands.get(slot) ?? [name];
+    command.push(...some);
+    commands.set(slot, command);
+  }
+  return [...commands.values()];
+}
+
+export const crossesSlots: Objection = (args) =>
+  slotOf(args) === SEVERAL_SLOTS
+    ? 'has keys of several slots (the target refuses that; a snapshot of the same data has no such commands)'
+    : null;
+
+/** Finds commands that would reach the keys of only one shard. */
+export const needsAllShards: Objection = (args) => {
+  if (OVER_ALL_SHARDS.has((args[0] ?? '').toUpperCase()))
+    return 'concerns the keys of all shards at once (a snapshot of the same data has no such commands)';
+  return dataCommandOf(args)?.runsScripts === true && slotOf(args) === NO_SLOT
+    ? 'names no key to choose its shard by'
+    : null;
+};
