@@ -3,7 +3,7 @@ import { Cluster as IoredisCluster, Redis } from 'ioredis';
 import { afterAll, beforeAll, describe, expect, inject, test } from 'vitest';
 import { hasTool, run } from '../integration/tools.ts';
 import { statusOf } from './machines.ts';
-import { compose } from './setup.ts';
+import { compose, composeShards } from './setup.ts';
 
 /** Ports as published by the compose file. */
 const NODES = [1, 2, 3].map((at) => ({ id: `n${at}`, port: 6380 + at, httpPort: 7380 + at }));
@@ -68,5 +68,22 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     client.on('error', () => undefined);
     expect(await client.get('greeting')).toBe('hello');
     client.disconnect();
+  });
+});
+
+describe.skipIf(inject('machines') === 'processes')('docker compose with two shards', () => {
+  afterAll(() => {
+    composeShards('down', '--volumes', '--timeout', '0');
+  });
+
+  test('it comes up balanced, and a cluster client reaches both shards', async () => {
+    composeShards('up', '--build', '--wait');
+    const client = new IoredisCluster([{ host: '127.0.0.1', port: 6391 }], {
+      redisOptions: { password: PASSWORD },
+    });
+    expect(await Promise.all([client.set('a', '1'), client.set('b', '2')])).toEqual(['OK', 'OK']);
+    client.disconnect();
+    const table = composeShards('exec', '-T', 'n5', 'kvorum', 'shard', 'status');
+    expect(table).toMatch(/^main +ok +n[123] +8192 +1 .*\ns2 +ok +n[456] +8192 +1 /m);
   });
 });

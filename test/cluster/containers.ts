@@ -11,6 +11,9 @@
  * Node.js is process 1 in the containers, as in the compose file: the image's entry point handles SIGTERM and
  * starts no children.
  */
+import { mkdtemp, rmdir, statfs } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import {
   getContainerRuntimeClient,
   GenericContainer,
@@ -43,6 +46,16 @@ const CLIENT_PORT = 6380;
 const HTTP_PORT = 7380;
 /** Time limit for handing over the leadership and closing the log. */
 const STOP_SECONDS_MAX = 20;
+const DISK_BYTES = 512 * 2 ** 20;
+/** A file system can't shrink below its content, which may grow meanwhile. */
+const SPARE_BYTES = 2 ** 20;
+
+export interface ContainerOptions extends MachineOptions {
+  /** So many clusters of `size` members each are founded in one network. Default 1. */
+  readonly clusters?: number;
+  /** Gives each node a file system of its own, for {@link Containers.fillDisk}. */
+  readonly ownDisks?: boolean;
+}
 
 interface Container extends Machine {
   /** Settings that make the node a member of a cluster, and additional ones. */
@@ -50,6 +63,8 @@ interface Container extends Machine {
   /** Id of the container; `null` before the first start. */
   docker: string | null;
   up: boolean;
+  /** Where the node's own file system is mounted on this machine. */
+  disk?: string;
 }
 
 type Runtime = Awaited<ReturnType<typeof getContainerRuntimeClient>>;
@@ -60,23 +75,28 @@ function urlOf(id: string): string {
   return `http://${id}:${HTTP_PORT}`;
 }
 
+async function asRoot(...command: string[]): Promise<void> {
+  if (process.getuid?.() !== 0) command.unshift('sudo', '-n');
+  await run(command[0]!, command.slice(1));
+}
+
 export class Containers implements Machines {
   readonly kind = 'containers';
   readonly all: Container[] = [];
   readonly #runtime: Runtime;
   readonly #network: StartedNetwork;
   readonly #subnet: string;
-  readonly #options: MachineOptions;
+  readonly #options: ContainerOptions;
   #added = 0;
 
-  private constructor(runtime: Runtime, network: StartedNetwork, subnet: string, options: MachineOptions) {
+  private constructor(runtime: Runtime, network: StartedNetwork, subnet: string, options: ContainerOptions) {
     this.#runtime = runtime;
     this.#network = network;
     this.#subnet = subnet;
     this.#options = options;
   }
 
-  static async create(options: MachineOptions): Promise<Containers> {
+  static async create(options: ContainerOptions): Promise<Containers> {
     const runtime = await getContainerRuntimeClient();
     const name = `${NETWORK_PREFIX}${process.pid}-${Date.now()}`;
     const network = await new Network({ nextUuid: () => name }).start();
@@ -88,9 +108,11 @@ export class Containers implements Machines {
       name,
     ]);
     const machines = new Containers(runtime, network, subnet.trim(), options);
-    const ids = Array.from({ length: options.size }, (_, at) => `n${at + 1}`);
-    const peers = ids.map((id) => `${id}=${urlOf(id)}`).join(',');
-    for (const id of ids) await machines.#add({ KVORUM_PEERS: peers, ...options.settings?.(id) });
+    for (let cluster = 0; cluster < (options.clusters ?? 1); cluster++) {
+      const ids = Array.from({ length: options.size }, (_, at) => `n${cluster * options.size + at + 1}`);
+      const peers = ids.map((id) => `${id}=${urlOf(id)}`).join(',');
+      for (const id of ids) await machines.#add({ KVORUM_PEERS: peers, ...options.settings?.(id) });
+    }
     return machines;
   }
 
@@ -135,7 +157,8 @@ export class Containers implements Machines {
   }
 
   /** Creates and starts a container. Returns its id. */
-  async #make({ id, port, httpPort, settings }: Container): Promise<string> {
+  async #make(own: Container): Promise<string> {
+    const { id, port, httpPort, settings } = own;
     const container = new GenericContainer(IMAGE)
       .withNetwork(this.#network)
       .withNetworkAliases(id)
@@ -154,6 +177,13 @@ export class Containers implements Machines {
       .withWaitStrategy(Wait.forLogMessage(/./));
     const { dist } = this.#options;
     if (dist !== undefined) container.withCopyDirectoriesToContainer([{ source: dist, target: '/app/dist' }]);
+    if (this.#options.ownDisks === true) {
+      // A tmpfs of Docker's would lose its content when the container is killed.
+      const disk = await mkdtemp(join(tmpdir(), NETWORK_PREFIX));
+      await asRoot('mount', '-t', 'tmpfs', '-o', `size=${DISK_BYTES},uid=1000,mode=755`, LABEL, disk);
+      own.disk = disk;
+      container.withBindMounts([{ source: disk, target: '/data' }]);
+    }
     return (await container.start()).getId();
   }
 
@@ -198,6 +228,31 @@ export class Containers implements Machines {
     if (direction !== 'in') await this.#firewall(machine, ['-A', 'OUTPUT', '-d', this.#subnet, '-j', 'DROP']);
   }
 
+  /** Silently drops the traffic between the machine and these others, until {@link heal}. */
+  async cut(machine: Machine, others: readonly Machine[]): Promise<void> {
+    const name = this.#network.getName();
+    const inspected = await Promise.all(others.map((other) => this.#handle(other).inspect()));
+    const addresses = inspected
+      .map(({ NetworkSettings }) => NetworkSettings.Networks[name]?.IPAddress)
+      .join();
+    await this.#firewall(machine, ['-A', 'INPUT', '-s', addresses, '-j', 'DROP']);
+    await this.#firewall(machine, ['-A', 'OUTPUT', '-d', addresses, '-j', 'DROP']);
+  }
+
+  /** Shrinks the machine's disk to its content. Needs `ownDisks`. */
+  async fillDisk(machine: Machine): Promise<void> {
+    const { blocks, bfree, bsize } = await statfs(this.#container(machine).disk!);
+    await this.#resizeDisk(machine, (blocks - bfree) * bsize + SPARE_BYTES);
+  }
+
+  async freeDisk(machine: Machine): Promise<void> {
+    await this.#resizeDisk(machine, DISK_BYTES);
+  }
+
+  async #resizeDisk(machine: Machine, bytes: number): Promise<void> {
+    await asRoot('mount', '-o', `remount,size=${bytes}`, this.#container(machine).disk!);
+  }
+
   async heal(machine: Machine): Promise<void> {
     await this.#firewall(machine, ['-F']);
   }
@@ -205,9 +260,7 @@ export class Containers implements Machines {
   /** Runs iptables in the container's own network. Its rules disappear when the container is killed. */
   async #firewall(machine: Machine, args: readonly string[]): Promise<void> {
     const { Pid: pid } = (await this.#handle(machine).inspect()).State;
-    const command = ['nsenter', '-t', `${pid}`, '-n', 'iptables', ...args];
-    if (process.getuid?.() !== 0) command.unshift('sudo', '-n');
-    await run(command[0]!, command.slice(1));
+    await asRoot('nsenter', '-t', `${pid}`, '-n', 'iptables', '-w', ...args);
   }
 
   async kvorum(machine: Machine, ...args: readonly string[]): Promise<string> {
@@ -220,8 +273,9 @@ export class Containers implements Machines {
 
   async dispose(): Promise<void> {
     await Promise.all(
-      this.all.map(async ({ docker }) => {
+      this.all.map(async ({ docker, disk }) => {
         if (docker !== null) await this.#remove(docker);
+        if (disk !== undefined) await asRoot('umount', disk).then(() => rmdir(disk));
       }),
     );
     await this.#network.stop();

@@ -18,13 +18,20 @@ declare module 'vitest' {
 
 /** A separate project name, so that a cluster that a user has started for trials keeps its data. */
 const COMPOSE = ['compose', '-p', 'kvorum-test', '-f', 'docker-compose.cluster.yml'];
+const COMPOSE_SHARDS = ['compose', '-p', 'kvorum-test-shards', '-f', 'docker-compose.shards.yml'];
 
 /** Runs `docker compose` on the project's compose file. Returns the output. */
 export function compose(...args: readonly string[]): string {
-  return execFileSync('docker', [...COMPOSE, ...args], {
-    encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'pipe'],
-  });
+  return quietly([...COMPOSE, ...args]);
+}
+
+/** The same for the compose file with two shards. */
+export function composeShards(...args: readonly string[]): string {
+  return quietly([...COMPOSE_SHARDS, ...args]);
+}
+
+function quietly(args: readonly string[]): string {
+  return execFileSync('docker', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] });
 }
 
 export default function setup(project: TestProject): (() => void) | undefined {
@@ -52,6 +59,7 @@ export default function setup(project: TestProject): (() => void) | undefined {
 function removeLeftovers(): void {
   const containers = docker('ps', '-aq', '--filter', `label=${LABEL}`);
   if (containers.length > 0) docker('rm', '-fv', ...containers);
+  composeShards('down', '--volumes');
   const networks = docker('network', 'ls', '-q', '--filter', `name=${NETWORK_PREFIX}`);
   if (networks.length > 0) docker('network', 'rm', ...networks);
   compose('down', '--volumes');
