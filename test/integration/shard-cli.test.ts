@@ -110,6 +110,15 @@ test('recover changes nothing without its flag, and remove leaves the first shar
   expect(await slotCounts()).toEqual(before);
 });
 
+test('recover with all shards loses nothing', async () => {
+  expect(
+    await kvorum(`shard recover ${urlOf(second)} ${urlOf(first)} --yes-i-accept-data-loss`),
+  ).toMatchObject({
+    code: 0,
+    out: text(/Every slot has a shard.*one cluster now/s),
+  });
+});
+
 test('remove brings the keys back first', async () => {
   expect(await kvorum('shard remove s2')).toMatchObject({ code: 0, out: text(/: done, .*\ns2 is removed/) });
   expect(await slotCounts()).toEqual([16_384]);

@@ -1,4 +1,6 @@
-/** Who owns which slot when an operator puts a cluster together from shards that were restored or are left. */
+/**
+ * Who owns which slot when an operator puts a cluster together from shards that were restored or are left.
+ */
 import { ALL_SLOTS, joined, type Ranges, shared, without } from '../../store/slots/ranges.ts';
 import { type Claim, merged, type SlotMap, slotsOf } from '../../store/slots/slot-map.ts';
 import type { Report } from './questions.ts';

@@ -1,0 +1,40 @@
+import { expect, test } from 'vitest';
+import type { CrossSlotReport } from '../../server/shards/cross-slot.ts';
+import type { ShardStatus } from '../../server/shards/status.ts';
+import { findingsOf, linesOf, nextSteps } from './check.ts';
+import { find } from './follow.ts';
+
+function report(lastAt: number, askers: readonly string[]): CrossSlotReport {
+  const kind = { command: 'mget', user: 'app', library: '', host: 'plain', count: 2, lastAt };
+  return {
+    total: 3,
+    kinds: [{ ...kind, keys: [`a${lastAt}`, 'b'] }],
+    redirected: ['plain', 'aware'].map((host) => ({ host, library: '', connections: 1 })),
+    askers,
+  };
+}
+
+test('check adds the nodes up, trusts a host that has asked any node, and names silent nodes', () => {
+  const findings = findingsOf([
+    { shard: 'main', id: 'n1', report: report(1, []) },
+    { shard: 'main', id: 'n2', report: report(2, ['aware']) },
+    { shard: 'main', id: 'n3', report: null },
+  ]);
+  expect(findings).toMatchObject({
+    crossSlot: [{ count: 4, keys: ['a2', 'b'] }],
+    plainClients: [{ host: 'plain', connections: 2 }],
+  });
+  expect(linesOf(findings).join('\n')).toMatch(/and 2 older requests .* an answer: n3 of main/s);
+  expect(nextSteps(findings, { shards: [], obstacle: null })[0]).toContain('silent nodes');
+});
+
+test.each([
+  ['ok', '0-99', 'done'],
+  ['ok', '0-5', 'failed'],
+  ['unreachable', '', undefined],
+] as const)('a move that the status lacks, with an owner that is %s and has "%s"', (state, slots, phase) => {
+  const rest = { problem: null, leader: null, urls: [], slotCount: 0, keys: 0, bytes: 0 };
+  const owner: ShardStatus = { name: 's2', state, slots, ...rest };
+  const move = { id: '1', from: 'main', to: 's2', slots: '0-9' };
+  expect(find(move, { shards: [owner], moves: [], obstacle: null })?.phase).toBe(phase);
+});
