@@ -66,7 +66,7 @@ export class SlotWriter implements Target {
     const replies: Reply[] = commands.map(() => null);
     const groups = new Map<number, Group>();
     const flush = async (): Promise<void> => {
-      // A proxy passes neighbouring requests for one shard on together.
+      // Neighbouring slots mostly share a shard, which then gets a run of numbers.
       const all = [...groups.values()].sort((one, other) => one.slot - other.slot);
       groups.clear();
       for (let at = 0; at < all.length; at += WINDOW) await this.#insist(all.slice(at, at + WINDOW));
@@ -172,15 +172,15 @@ export class SlotWriter implements Target {
 
   async #send(name: string, groups: readonly Group[]): Promise<void> {
     const address = groups[0] && this.#addressOf(groups[0]);
-    const requests = groups.map(requestsOf);
+    const requests = groups.map((group, at) => [...resumeOf(group, groups[at - 1]), ...requestsOf(group)]);
     try {
       const node = this.#nodes.get(name) ?? (await this.#link.direct(address));
       this.#nodes.set(name, node);
       const replies = await node.ask(requests.flat());
       let at = 0;
       for (const [index, group] of groups.entries()) {
-        const own = replies.slice(at, (at += requests[index]?.length ?? 0));
-        settle(group, group.name === null ? own : own.slice(1), address ?? this.#link.address);
+        at += requests[index]?.length ?? 0;
+        settle(group, replies.slice(at - requestsOf(group).length, at), address ?? this.#link.address);
       }
     } catch (error) {
       if (!(error instanceof ConnectionLost)) throw error;
@@ -204,11 +204,15 @@ function isBare([first = [], ...others]: readonly Command[]): boolean {
   return others.length === 0 && (isNumbered(first) || runsAnywhere(first));
 }
 
-function requestsOf({ name, commands }: Group): readonly Command[] {
-  const requests = isBare(commands) ? commands : inTransaction(commands);
-  return name === null
-    ? requests
-    : [['KVORUM.SESSION', 'RESUME', name.session, String(name.number)], ...requests];
+function requestsOf({ commands }: Group): readonly Command[] {
+  return isBare(commands) ? commands : inTransaction(commands);
+}
+
+/** A node counts on by itself, refused writes too. RESUME would wait for all requests before it. */
+function resumeOf({ name }: Group, before: Group | undefined): readonly Command[] {
+  if (name === null || (before?.name?.session === name.session && before.name.number + 1 === name.number))
+    return [];
+  return [['KVORUM.SESSION', 'RESUME', name.session, String(name.number)]];
 }
 
 /** Takes the replies to one sending. */
