@@ -68,13 +68,6 @@ export const SHARD_GUARDS: readonly Edit[] = [
     replace: '  if (epoch !== 0)\n',
   },
   {
-    name: 'shard-late-offer',
-    fault: 'a late question begins a move again that has ended',
-    file: 'store/slots/departures.ts',
-    find: 'asked.attempt <= (state.ended[asked.to] ?? 0)',
-    replace: 'false',
-  },
-  {
     name: 'shard-time-carried',
     fault: 'the new owner keeps its own time, and expired keys come back',
     file: 'store/slots/arrivals.ts',
@@ -111,20 +104,6 @@ export const SHARD_GUARDS: readonly Edit[] = [
     replace: '      return true;',
   },
   {
-    name: 'shard-source-behind',
-    fault: 'a node that is behind overwrites copied changes with old values',
-    file: 'server/shards/chunk-source.ts',
-    find: 'if (store.shard.changes.last < position.change) return behind;',
-    replace: '',
-  },
-  {
-    name: 'shard-long-value-again',
-    fault: 'a long value goes on behind parts that were lost',
-    file: 'store/slots/chunk-reader.ts',
-    find: 'if (position.inside !== this.#restName) this.#rest = null;',
-    replace: '',
-  },
-  {
     name: 'shard-flush-drops',
     fault: 'a copy goes on after the new owner was flushed',
     file: 'store/slots/shard.ts',
@@ -146,41 +125,13 @@ export const SHARD_GUARDS: readonly Edit[] = [
     replace: 'of this.changes.after(Infinity)) {',
   },
   {
-    name: 'shard-snapshot-parts',
-    fault: 'a restarted node has forgotten the first parts of a long value',
-    file: 'store/slots/shard.ts',
-    find: "this.incoming.add(reader.characters(reader.remaining, 'a part of a value'));",
-    replace: "reader.characters(reader.remaining, 'a part of a value');",
-  },
-  {
     name: 'shard-names-go-along',
     fault: 'idempotency keys from before a move stay behind',
     file: 'store/slots/departures.ts',
     find: "for (const key of once.keyNames()) shard.note('name', key);",
     replace: '',
   },
-  {
-    name: 'shard-sessions-go-along',
-    fault: 'writes of a session during a move stay behind',
-    file: 'store/state-machine.ts',
-    find: "this.shard.note('session', String(once.session));",
-    replace: ';',
-  },
   // --- The sweep -------------------------------------------------------------------------------------------
-  {
-    name: 'shard-sweep-after-done',
-    fault: 'keys are swept whose move has not ended',
-    file: 'store/slots/departures.ts',
-    find: '[state.departure, shard.receiving].flatMap',
-    replace: '[shard.receiving].flatMap',
-  },
-  {
-    name: 'shard-sweep-before-return',
-    fault: 'slots come back while their old keys are still there',
-    file: 'store/slots/arrivals.ts',
-    find: ' || sweep !== null) return false;',
-    replace: ') return false;',
-  },
   {
     name: 'shard-sweep-dropped',
     fault: 'the keys of a move that was given up stay for ever',

@@ -1,62 +1,97 @@
 import { expect, test } from 'vitest';
-import { callOfChange, type ShardChange } from '../commands/shards.ts';
 import { FORMAT_MAX } from '../entry-format.ts';
+import { noReply } from '../reply.ts';
 import type { StateMachine } from '../state-machine.ts';
-import { Harness, restored, snapshotOf } from '../testing/harness.ts';
-import { ChunkReader } from './chunk-reader.ts';
-import { ALL_SLOTS } from './ranges.ts';
+import { type Harness, restored, snapshotOf } from '../testing/harness.ts';
+import { ATTEMPT, change, MOVE, Moving } from '../testing/moving.ts';
+import { mayBegin } from './arrivals.ts';
 
-const [MAIN, OTHER] = [
-  { name: 'main', clusterId: 'a', urls: [] },
-  { name: 'other', clusterId: 'b', urls: [] },
-];
-const MOVE = { id: 'm', from: 'main', to: 'other', slots: ALL_SLOTS, pauseMsMax: 200, bytesPerSecond: 0 };
-const OF = { to: 'b', attempt: 1 };
 const LONG = 'x'.repeat(100_000);
+const OUTCOME = { outcome: 'cancelled', reason: '', retries: 0, keys: [], bytes: 0, pauseMs: 0 } as const;
 
-function change(at: Harness, wanted: ShardChange, chunk?: string): void {
-  expect([at.transaction([callOfChange(wanted, chunk)])].flat()[0]).not.toBeInstanceOf(Error);
-}
-
-/** Returns two shards between which all slots have begun to move, and a function that copies one chunk. */
-function moving(): { from: Harness; to: Harness; copy: () => void } {
-  const [from, to, reader] = [new Harness(FORMAT_MAX), new Harness(FORMAT_MAX), new ChunkReader('r', 1000)];
-  from.run('config', 'set', 'cross-slot-requests', 'no');
-  from.run('set', 'long', LONG);
-  change(to, { type: 'join', first: MAIN, own: OTHER });
-  change(from, { type: 'add', own: MAIN, added: OTHER });
-  change(to, { type: 'open', move: MOVE });
-  change(to, { type: 'begin' });
-  change(from, { type: 'offer', of: OF, move: MOVE });
-  const copy = (): void => {
-    const [departure, arrival] = [from.store.shard.state!.departure!, to.store.shard.receiving!];
-    change(to, { type: 'take' }, from.store.readChunk(reader, departure, arrival.position));
-  };
-  return { from, to, copy };
-}
+const moving = (): Moving => new Moving({ long: LONG }, 1000);
 
 test('a snapshot holds all of a move, after each of its chunks', () => {
-  const { from, to, copy } = moving();
+  const move = moving();
+  const { from, to } = move;
   const stateOf = (store: StateMachine): unknown => {
     const { state, changes, incoming, slots } = store.shard;
     return [store.digest(), state, [...changes.after(0)], changes.last, incoming.items, slots];
   };
   from.run('rpush', 'list', 'a', 'b');
-  change(from, { type: 'release', of: OF, change: 0, bytesMax: 1000 });
-  while (to.store.shard.receiving !== null) {
-    copy();
+  move.release();
+  while (move.position !== null) {
+    move.take();
     for (const { store } of [from, to]) expect(stateOf(restored(snapshotOf(store)))).toEqual(stateOf(store));
   }
   expect([to.run('get', 'long'), to.run('llen', 'list')]).toEqual([LONG, 2]);
 });
 
+test('a long value arrives whole although a chunk of it is lost, and one comes twice', () => {
+  const move = moving();
+  move.take();
+  move.read();
+  const chunk = move.read();
+  move.take(chunk);
+  move.take();
+  move.take(chunk);
+  move.finish();
+  expect(move.to.run('strlen', 'long')).toBe(LONG.length);
+});
+
+test('a late offer does not begin a move again', () => {
+  const { from } = moving();
+  change(from, { type: 'end', of: ATTEMPT, outcome: OUTCOME });
+  change(from, { type: 'offer', of: ATTEMPT, move: MOVE });
+  expect(from.store.shard.state?.departure).toBeNull();
+});
+
+test('the sweep of an earlier move spares released keys, which may come back', () => {
+  const move = moving();
+  const { from } = move;
+  from.store.shard.sweepAgain([]);
+  move.release();
+  change(from, { type: 'sweep' });
+  change(from, { type: 'end', of: ATTEMPT, outcome: OUTCOME });
+  expect(from.run('strlen', 'long')).toBe(LONG.length);
+});
+
+test('slots come back only when their old keys are swept', () => {
+  const move = moving();
+  const { from } = move;
+  move.finish();
+  change(from, { type: 'end', of: ATTEMPT, outcome: { ...OUTCOME, outcome: 'done' } });
+  change(from, { type: 'open', move: { ...MOVE, id: 'back', from: MOVE.to, to: MOVE.from } });
+  expect(mayBegin(from.store.shard.state!)).toBe(false);
+  change(from, { type: 'sweep' });
+  expect([mayBegin(from.store.shard.state!), from.store.size]).toEqual([true, 0]);
+});
+
 test('eviction spares hidden keys', () => {
-  const { to, copy } = moving();
-  const { store } = to;
-  while (store.size === 0) copy();
+  const move = moving();
+  const { store } = move.to;
+  while (store.size === 0) move.take();
   expect(store.sampleKeys('all', 5, () => 0.5)).toEqual([]);
   store.beginEntry(store.appliedIndex + 1, store.time, FORMAT_MAX);
   store.evict(['long']);
   store.endEntry();
   expect(store.size).toBe(1);
+});
+
+test('a write of a session that was copied already is not run again at the new owner', () => {
+  const move = moving();
+  const { from, to } = move;
+  const session = Number(from.run('kvorum.session', 'open'));
+  change(from, { type: 'session', id: session, owner: 'default' });
+  const isRepeated = ({ store }: Harness): boolean => {
+    store.beginEntry(store.appliedIndex + 1, store.time, FORMAT_MAX);
+    const once = { kind: 'session', session, sequence: 1 } as const;
+    const repeated = store.executeOnce(once, true, noReply, (reply) => reply.ok());
+    store.endEntry();
+    return repeated;
+  };
+  while (move.position?.change === 0) move.take();
+  expect(isRepeated(from)).toBe(false);
+  move.finish();
+  expect(isRepeated(to)).toBe(true);
 });

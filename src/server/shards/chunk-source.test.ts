@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest';
+import { ATTEMPT, MOVE, Moving } from '../../store/testing/moving.ts';
+import { StoreEvents } from '../engine/store-events.ts';
+import { ChunkSource } from './chunk-source.ts';
+import type { ShardNode } from './node.ts';
+
+const CHUNK_BYTES = 200;
+
+test('a node that is behind puts no old value in place of a copied change', async () => {
+  const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);
+  const move = new Moving(Object.fromEntries(keys.map((key) => [key, 'old'])), CHUNK_BYTES);
+  const store = move.from.follower();
+  const engine = { events: new StoreEvents(store), pendingBytes: 0, now: () => 0 };
+  const behind = new ChunkSource({
+    store,
+    engine,
+    newId: () => 'behind',
+    chunkBytes: CHUNK_BYTES,
+  } as ShardNode);
+  for (const key of keys) move.from.run('set', key, 'new');
+  // The leader brings changes, and the other node is asked whenever the walk goes on.
+  for (let position = move.position!; position.cursor !== null; position = move.position!) {
+    const question = { type: 'chunk', of: ATTEMPT, move: MOVE, position, releaseBytes: null } as const;
+    const answer = position.chunks % 4 === 0 ? await behind.answer(question) : null;
+    move.take(
+      answer?.result.outcome === 'chunk' ? Buffer.from(answer.bytes).toString('latin1') : move.read(),
+    );
+  }
+  move.finish();
+  expect(keys.map((key) => move.to.run('get', key))).toEqual(keys.map(() => 'new'));
+});

@@ -1,0 +1,70 @@
+/** Two shards between which slots move, entry by entry. */
+import { callOfChange, type ShardChange } from '../commands/shards.ts';
+import { FORMAT_MAX } from '../entry-format.ts';
+import { ChunkReader } from '../slots/chunk-reader.ts';
+import type { Attempt } from '../slots/departures.ts';
+import { ALL_SLOTS } from '../slots/ranges.ts';
+import type { Move, Position } from '../slots/state.ts';
+import { Harness } from './harness.ts';
+
+const MAIN = { name: 'main', clusterId: 'a', urls: [] };
+const OTHER = { name: 'other', clusterId: 'b', urls: [] };
+export const MOVE: Move = {
+  id: 'm',
+  from: 'main',
+  to: 'other',
+  slots: ALL_SLOTS,
+  pauseMsMax: 200,
+  bytesPerSecond: 0,
+};
+export const ATTEMPT: Attempt = { to: OTHER.clusterId, attempt: 1 };
+
+export function change(at: Harness, wanted: ShardChange, chunk?: string): void {
+  const [reply] = [at.transaction([callOfChange(wanted, chunk)])].flat();
+  if (reply instanceof Error) throw reply;
+}
+
+export class Moving {
+  readonly from: Harness = new Harness(FORMAT_MAX);
+  readonly to: Harness = new Harness(FORMAT_MAX);
+  readonly #reader: ChunkReader;
+
+  /** All slots are on offer, with these strings in them. */
+  constructor(strings: Readonly<Record<string, string>>, chunkBytes: number) {
+    const { from, to } = this;
+    this.#reader = new ChunkReader('reader', chunkBytes);
+    from.run('config', 'set', 'cross-slot-requests', 'no');
+    for (const [key, value] of Object.entries(strings)) from.run('set', key, value);
+    change(to, { type: 'join', first: MAIN, own: OTHER });
+    change(from, { type: 'add', own: MAIN, added: OTHER });
+    change(to, { type: 'open', move: MOVE });
+    change(to, { type: 'begin' });
+    change(from, { type: 'offer', of: ATTEMPT, move: MOVE });
+  }
+
+  /** Null when the slots are accepted. */
+  get position(): Position | null {
+    return this.to.store.shard.receiving?.position ?? null;
+  }
+
+  /** Returns the next chunk. */
+  read(): string {
+    const { store } = this.from;
+    const [departure, { position }] = [store.shard.state?.departure ?? null, this];
+    if (departure === null || position === null) throw new Error('the move has ended');
+    return store.readChunk(this.#reader, departure, position);
+  }
+
+  take(chunk: string = this.read()): void {
+    change(this.to, { type: 'take' }, chunk);
+  }
+
+  release(): void {
+    change(this.from, { type: 'release', of: ATTEMPT, change: 0, bytesMax: 1_000_000 });
+  }
+
+  finish(): void {
+    this.release();
+    while (this.position !== null) this.take();
+  }
+}
