@@ -39,14 +39,19 @@ async function whileMoving<T>(work: Promise<T>): Promise<T> {
     while (!state.isDone) for (const to of ['s2', 'main']) await sharded.move('2000-8191', to);
   };
   const moves = moving();
-  return work.finally(() => ((state.isDone = true), moves));
+  try {
+    return await work;
+  } finally {
+    state.isDone = true;
+    await moves;
+  }
 }
 
 /** Returns the keys of database 0 with their values, each as often as the shards show it. */
 async function contentOf(...nodes: readonly NodeProcess[]): Promise<string[]> {
   const content: string[] = [];
   for (const node of nodes) {
-    const keys = ((await call(node, 'KEYS', 'key:*')) as unknown[]).map(String);
+    const keys = (await send(node, ['KEYS', 'key:*']))[0] as string[];
     const values = await send(node, ...keys.map((key) => ['GET', key]));
     content.push(...keys.map((key, index) => `${key}=${values[index] as string}`));
   }
@@ -141,7 +146,7 @@ test('a part of the cluster is given only to those who ask for it', async () => 
   const snapshot = readdirSync(second.directory).find((name) => name.endsWith('.snap'))!;
   const store = await open();
   onTestFinished(() => store.close());
-  await expect(store.restore(join(second.directory, snapshot))).rejects.toThrow(/shard s2|database/);
+  await expect(store.restore(join(second.directory, snapshot))).rejects.toThrow('shard s2');
 });
 
 test('a backup during a move, and the archives at a moment behind it, give whole clusters', async () => {

@@ -166,7 +166,7 @@ export class SlotWriter implements Target {
   async #openSession(): Promise<void> {
     const [id] = await this.#link.ask([['KVORUM.SESSION', 'OPEN']]);
     if (id instanceof ReplyError) throw new CommandError(`KVORUM.SESSION OPEN was refused: ${id.text}`);
-    this.#sessions.push(String(id as number));
+    this.#sessions.push(`${Number(id)}`);
     this.#next = 1;
   }
 
