@@ -1,3 +1,4 @@
+import { readdirSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { NodeCheck } from '../../src/server/shards/operator.ts';
@@ -97,6 +98,13 @@ describe('nodes that redirect', () => {
     expect(await send(main, ['KEYS', '{m}*'], ['DBSIZE'])).toEqual([[], 4]);
   });
 
+  test('CLUSTERSCAN finds the keys of all shards, at any node', async () => {
+    for (const node of [main, second]) {
+      const [next, found] = await call<[string, string[]]>(node, 'CLUSTERSCAN', '0', 'COUNT', '1000000');
+      expect([next, found.length]).toEqual(['0', 9]);
+    }
+  });
+
   test('every node has the map, in each form', async () => {
     const slot = keySlot('m');
     for (const node of [main, second]) {
@@ -132,6 +140,17 @@ describe('nodes that redirect', () => {
         7,
         ['slowlog-max-len', '77'],
       ]);
+    // As a cluster client sends them: to each shard.
+    expect(await send(main, ['FUNCTION', 'LOAD', library], ['FUNCTION', 'LOAD', `${library} `])).toEqual([
+      'l',
+      "-ERR Library 'l' already exists",
+    ]);
+    for (const node of [second, main]) {
+      expect(await send(node, ...lines('FUNCTION DELETE l', 'FUNCTION LIST'))).toEqual(['OK', []]);
+      expect((await send(node, ...lines('MULTI', 'CONFIG SET slowlog-max-len 5', 'EXEC')))[2]).toMatch(
+        'changes all shards',
+      );
+    }
     await call(main, 'ACL', 'DELUSER', 'u');
     expect(await call(second, 'AUTH', 'u', 'pw')).toMatch('-WRONGPASS');
   });
@@ -246,6 +265,23 @@ describe('proxies', () => {
     expect(stream).toEqual([['{q}s', [['1-1', ['a', 'b']]]]]);
   });
 
+  test('many waits for another shard share a few connections', async () => {
+    const files = () => readdirSync(`/proc/${second.process?.pid}/fd`).length;
+    const queues = keys.slice(0, 100).map((key) => `{q}${key}`);
+    await sharded.move(slotOf('q'), 's2');
+    const [before, waiting] = [files(), [] as Promise<unknown>[]];
+    for (const queue of queues) {
+      waiting.push(call(main, 'BLPOP', queue, '0'));
+      await expect
+        .poll(() => call(main, 'INFO', 'clients'), { interval: 1 })
+        .toMatch(`blocked_clients:${waiting.length}\r`);
+    }
+    expect(files() - before).toBeLessThan(30);
+    await send(second, ...queues.map((queue) => ['RPUSH', queue, 'x']));
+    expect(await Promise.all(waiting)).toEqual(queues.map((queue) => [queue, 'x']));
+    await sharded.move(slotOf('q'), 'main');
+  });
+
   test('a WATCH holds over a move', async () => {
     const client = new Redis(main.port);
     for (const [to, changes] of [
@@ -259,5 +295,12 @@ describe('proxies', () => {
       expect(await client.multi().incr('{q}w').exec()).toEqual(changes ? null : [[null, 2]]);
     }
     client.disconnect();
+  });
+
+  test('while a shard is down the others serve, and say so', async () => {
+    await sharded.shards.get('s2')!.kill(second);
+    await expect.poll(() => call(main, 'CLUSTER', 'NODES')).toMatch(/master,fail\? .* disconnected/);
+    expect(await call(main, 'CLUSTER', 'INFO')).toMatch(/cluster_state:ok.*cluster_slots_fail:[1-9]/s);
+    expect(await call(main, 'SET', 'q', '1')).toBe('OK');
   });
 });

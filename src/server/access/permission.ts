@@ -17,7 +17,7 @@ import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
 import { conditionCalls, ifCommand, readOfCondition } from '../../store/commands/conditions.ts';
 import { FOR_USER, needsUser } from '../../store/commands/on-behalf.ts';
 import { refusedCommand } from '../../store/commands/pure.ts';
-import { keyCommand, slotsCommand } from '../../store/commands/shards.ts';
+import { slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
 import { refusedCall, watchCommand } from '../commands/transaction.ts';
 import type { Request } from '../engine/request.ts';
@@ -38,7 +38,6 @@ const DECIDED: ReadonlySet<string> = new Set([
   FOR_USER.writing,
   FOR_USER.reading,
   slotsCommand.name,
-  keyCommand.name,
 ]);
 
 /**

@@ -79,7 +79,14 @@ export function groupsOf(connection: ClientConnection): [Group, ...Group[]] {
   };
   return [
     groupOf(own, status.members),
-    ...others.flatMap(({ view }) => (view === null ? [] : groupOf(view, view.members))),
+    ...others.flatMap(({ view, problem }) =>
+      view === null
+        ? []
+        : groupOf(
+            view,
+            problem === null ? view.members : view.members.map((member) => ({ ...member, connected: false })),
+          ),
+    ),
   ];
 }
 

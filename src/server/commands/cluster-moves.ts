@@ -2,7 +2,7 @@
 import { OptionReader } from '../../store/commands/option-reader.ts';
 import { refuse, SYNTAX_ERROR, wrongArity } from '../../store/errors.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { countOf, joined, type Range, type Ranges, shared, without } from '../../store/slots/ranges.ts';
+import { joined, type Range, type Ranges, shared, without } from '../../store/slots/ranges.ts';
 import { problemOf, type ShardError } from '../shards/node.ts';
 import { Operator } from '../shards/operator.ts';
 import type { Shards } from '../shards/shards.ts';
@@ -83,9 +83,10 @@ function rangesOf(words: readonly string[]): Ranges {
   for (let at = 0; at < words.length; at += 2) {
     const [first, last] = [parseSlot(words[at] ?? ''), parseSlot(words[at + 1] ?? '')];
     if (first > last) refuse(`ERR start slot number ${first} is greater than end slot number ${last}`);
+    const [twice] = shared([[first, last]], joined(ranges));
+    if (twice !== undefined) refuse(`ERR Slot ${twice[0]} specified multiple times`);
     ranges.push([first, last]);
   }
-  if (countOf(joined(ranges)) !== countOf(ranges)) refuse('ERR Slot ranges overlap');
   return joined(ranges);
 }
 
@@ -143,8 +144,9 @@ function migrateSlots(connection: ClientConnection, args: readonly string[]): vo
       groups.find(({ nodes }) => nodes.some(({ name }) => name === id)) ??
       refuse(`ERR Unknown node name: ${id}`);
     if (without(slots, own.slots).length > 0) refuse('ERR Slots are not served by this node.');
-    if (to === own) refuse('ERR Slots are already served by the target node.');
-    if (wanted.some((each) => shared(each.slots, slots).length > 0)) refuse('ERR Slot ranges overlap');
+    if (to === own) refuse('ERR Target node can not be this node.');
+    if (wanted.some((each) => shared(each.slots, slots).length > 0))
+      refuse('ERR Slot ranges in migrations overlap');
     wanted.push({ slots, to });
     at = node + 2;
   }
@@ -218,6 +220,8 @@ function asValkey(connection: ClientConnection, move: MoveStatus): Fields {
     last_ack_time: updated,
     state: STATES[move.phase][1],
     message: move.note,
+    cow_size: 0,
+    remaining_repl_size: 0,
   };
 }
 

@@ -49,7 +49,7 @@ export function judge(
   if (isDoubted(shard, clusterId) && (slot !== NO_SLOT || callsOf(request).some(isScript)))
     return errorText(ERRORS.shardRestored);
   if (slot !== NO_SLOT && !shard.owns(slot)) return ELSEWHERE;
-  if (shard.isFirst || (slot !== NO_SLOT && request.kind === 'command')) return null;
+  if (!shard.hasOthers || (request.kind === 'command' && (shard.isFirst || slot !== NO_SLOT))) return null;
   const common = callsOf(request).find(changesCommon);
   return common === undefined
     ? null

@@ -52,7 +52,8 @@ export class Neighbours {
   readonly #watcher: NeighbourWatcher;
   readonly #byName = new Map<string, Neighbour>();
   #map: SlotMap | null = null;
-  #owners: string[] = [];
+  /** For each slot, the place of its claim in the map. */
+  readonly #claims = new Uint16Array(SLOTS);
   #stopped = false;
 
   constructor(node: ShardNode, watcher: NeighbourWatcher) {
@@ -78,15 +79,14 @@ export class Neighbours {
     if (this.#map !== null) return this.#map;
     const views = [this.#node.store.shard.state, ...this.all.map(({ view }) => view)];
     this.#map = merged(views.flatMap((view) => view?.map ?? []));
-    if (this.#owners.length === 0) this.#owners = Array.from({ length: SLOTS }, () => '');
-    for (const { owner, slots } of this.#map)
-      for (const [first, last] of slots) this.#owners.fill(owner, first, last + 1);
+    for (const [at, { slots }] of this.#map.entries())
+      for (const [first, last] of slots) this.#claims.fill(at, first, last + 1);
     return this.#map;
   }
 
   /** Only in a cluster of several shards. */
   ownerOf(slot: number): string {
-    return this.map.length === 0 ? '' : (this.#owners[slot] ?? '');
+    return this.map[this.#claims[slot] ?? 0]?.owner ?? '';
   }
 
   /** Returns the leader of another shard, if one is known. */

@@ -89,8 +89,11 @@ export interface Questions {
   common: [{ from: number; known: readonly (readonly [string, string, string])[] }, Common];
   /** Waits until the shard has this version of the common tables. */
   sync: [{ version: number }, null];
-  /** Waits until the key has another version, or has left. */
-  version: [{ database: number; key: string; known: number }, number];
+  /** Waits until one of the keys has another version, or has left. */
+  versions: [
+    { keys: readonly (readonly [key: string, database: number, known: number])[]; ms: number },
+    readonly number[],
+  ];
   /** The bytes in each slot. */
   weights: [object, readonly number[]];
   crossSlot: [object, CrossSlotReport];

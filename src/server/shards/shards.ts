@@ -197,7 +197,7 @@ export class Shards {
         return this.common.answer(question);
       case 'sync':
         return this.common.reach(question.version).then(() => null);
-      case 'version':
+      case 'versions':
         return this.remoteKeys.answer(question);
       case 'weights':
         return this.#weights();

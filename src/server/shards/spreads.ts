@@ -15,7 +15,7 @@ import { FORWARDED_REPLY_BYTES_MAX } from '../forwarding/leader.ts';
 import type { CommonTables } from './common.ts';
 import type { Couriers } from './couriers.ts';
 import type { Neighbours } from './neighbours.ts';
-import { orNull, type ShardNode } from './node.ts';
+import { orNull, readRound, type ShardNode } from './node.ts';
 import { pass, type Spread } from './router.ts';
 
 /** A shard that does not learn of a new session in this time answers its writes with -NOSESSION. */
@@ -108,7 +108,7 @@ export class Spreads {
     const { name, keys } = request.command;
     if (name === 'clusterscan' || (isWhole && Object.hasOwn(OVER_ALL_KEYS, name))) return this.#overAllKeys;
     if (keys.first !== 0) return undefined;
-    if (changesCommon(request)) return this.#changeCommon;
+    if (changesCommon(request)) return (asked) => this.#changeCommon(asked, isWhole);
     if (name === 'kvorum.session|open') return this.#openSession;
     return AT_ALL_SHARDS.has(name) ? this.#atAllShards : undefined;
   }
@@ -123,14 +123,23 @@ export class Spreads {
   }
 
   /** From the answer on, a password that was removed is refused everywhere. */
-  readonly #changeCommon: Spread = async (request) => {
+  async #changeCommon(request: CommandRequest, isWhole: boolean): Promise<boolean> {
     const kept = await this.#atFirst(request);
     if (kept === null) return false;
-    const late = kept.failed ? [] : await this.#common.spread();
-    if (late.length === 0) pass(kept, request.client);
-    else request.client.reply.error(errorText(ERRORS.shardsLate, { shards: late.join(', ') }));
+    const { reply } = request.client;
+    // A cluster client sends these to every shard, and all but the first find the work done.
+    const error = kept.failed && !isWhole ? scalarsOf(kept) : null;
+    const isDeleted = error === 'ERR Library not found';
+    const [, loaded] = (typeof error === 'string' && /^ERR Library '(.*)' already exists$/.exec(error)) || [];
+    const late = kept.failed && !isDeleted && loaded === undefined ? [] : await this.#common.spread();
+    if (loaded !== undefined) await orNull(readRound(this.#node));
+    if (late.length > 0) reply.error(errorText(ERRORS.shardsLate, { shards: late.join(', ') }));
+    else if (isDeleted) reply.ok();
+    else if (loaded !== undefined && this.#node.store.meta.get('libraries', loaded) === request.args.at(-1))
+      reply.bulk(loaded);
+    else pass(kept, request.client);
     return true;
-  };
+  }
 
   readonly #openSession: Spread = async (request) => {
     const kept = await this.#atFirst(request);

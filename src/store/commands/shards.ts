@@ -5,18 +5,14 @@
  * kvorum.shard change [chunk]      a {@link ShardChange} as JSON; the reply is JSON, too
  * kvorum.copy change chunk         the same, refused when the memory is full
  * kvorum.slots                     the slots that the shard owns
- * kvorum.key key                   a key as the items of a chunk; none if it is missing
  * ```
  */
 import type { Call, DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_WITH_SHARDS } from '../entry-format.ts';
 import { refuse } from '../errors.ts';
-import { keysAt } from '../key-specs.ts';
 import { begin, cancel, open, take, told } from '../slots/arrivals.ts';
-import { headOf } from '../slots/chunk-reader.ts';
 import { type Attempt, departureOf, end, offer, type Outcome, release, sweep } from '../slots/departures.ts';
-import { itemsOf } from '../slots/items.ts';
 import {
   add,
   type Common,
@@ -28,8 +24,7 @@ import {
   takeCommon,
 } from '../slots/membership.ts';
 import { type Arrival, type Move, type ShardRecord } from '../slots/state.ts';
-import { forkOf } from '../types/value.ts';
-import { NO_KEYS, ONE_KEY } from './positions.ts';
+import { NO_KEYS } from './positions.ts';
 
 /** Part of entries of format 7. */
 export type ShardChange =
@@ -149,26 +144,8 @@ export const slotsCommand: DataCommand = {
   run: ({ databases }, _args, reply) => reply.bulk(JSON.stringify(databases.shard.slots)),
 };
 
-export const keyCommand: DataCommand = {
-  ...shared,
-  name: 'kvorum.key',
-  arity: 2,
-  write: false,
-  keys: ONE_KEY,
-  keySpecs: [keysAt(1, 'RO access')],
-  run({ databases, keyspace, now }, [, key = ''], reply) {
-    const entry = keyspace.get(key, now);
-    const items =
-      entry === undefined
-        ? []
-        : [...itemsOf(headOf(databases, keyspace.database, entry), forkOf(entry.value))];
-    reply.array(items.length);
-    for (const item of items) reply.bulk(item);
-  },
-};
-
 export const shardCalls: ReadonlyMap<string, DataCommand> = new Map(
-  [changeCommand, copyCommand, slotsCommand, keyCommand].map((command) => [command.name, command]),
+  [changeCommand, copyCommand, slotsCommand].map((command) => [command.name, command]),
 );
 
 /** `needsRoom`: whether a full memory refuses the chunk. */

@@ -49,7 +49,7 @@ export function backlogOf(databases: Databases, change: number, bytesMax: number
   return { bytes, largest };
 }
 
-export function headOf(databases: Databases, database: number, entry: Entry): Head {
+function headOf(databases: Databases, database: number, entry: Entry): Head {
   const { key, expiresAt, usage } = entry;
   const version = databases.at(database).versionOf(entry);
   const [idleSeconds, frequency] = [databases.usage.idleSeconds(usage), databases.usage.frequency(usage)];

@@ -34,6 +34,8 @@ export class SlotFinder {
   }
 
   addCall(command: Call['command'], args: Call['args']): this {
+    // Its cursor stands where cluster clients look for a key.
+    if (command.name === 'clusterscan') return this;
     if (hasOneKey(command) || command === ifCommand) this.add(args[1] ?? '');
     else for (const key of command === versionsCommand ? args.slice(1) : keysOf(command, args)) this.add(key);
     if (command.name === 'sort' || command.name === 'sort_ro') this.#addPatterns(args);
