@@ -1,4 +1,6 @@
-/** All slots move back and forth between two shards of three processes. Each move meets a fault at one step. */
+/**
+ * All slots move back and forth between two shards of three processes. Each move meets a fault at one step.
+ */
 import { execFileSync } from 'node:child_process';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,6 @@
-/** The load under which slots move: a checked history, counters that notice every pause, and keys that rest. */
+/**
+ * The load under which slots move: a checked history, counters that notice every pause, and keys that rest.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClusterClient } from '../integration/cluster-client.ts';
 import type { Address } from '../integration/resp-client.ts';
@@ -93,7 +95,10 @@ export class Load {
     return Promise.all([this.#workload.stop(), ...this.#counters]);
   }
 
-  /** Rejects if a write was lost or doubled. All slots must be with `main`. Resolves to the checked operations. */
+  /**
+   * Rejects if a write was lost or doubled. All slots must be with `main`. Resolves to the checked
+   * operations.
+   */
   async end(): Promise<number> {
     const [{ lost, history }, ...counters] = await this.#end();
     const wrong = [...lost, ...counters.filter((problem) => problem !== null)];

@@ -1,6 +1,6 @@
 /**
  * Freezes the process that preloads this file at a step of a move: `--import <this file>?<path>`. The file at
- * `path` names the step. It is removed when the step is applied, before anybody is told of it.
+ * `path` names the step. It is removed when the step is applied, before the node answers anybody.
  */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { Shard } from '../../src/store/slots/shard.ts';

@@ -275,7 +275,8 @@ function info(connection: ClientConnection): string {
     hasLeader && shards?.isDoubted !== true && typeof shards?.neighbours.get(name)?.problem !== 'string';
   const served = countOf(groups.filter(isUp).flatMap((group) => group.slots));
   const fields: [string, string | number][] = [
-    // Clients don't connect to a cluster that fails, so this is Redis without `cluster-require-full-coverage`.
+    // Clients don't connect to a cluster that fails, so this is Redis without
+    // `cluster-require-full-coverage`.
     ['cluster_state', isUp(groups[0]) ? 'ok' : 'fail'],
     ['cluster_slots_assigned', SLOTS],
     ['cluster_slots_ok', served],

@@ -106,8 +106,8 @@ class Batch {
   waits: EntryWaits | null = null;
   /**
    * Accepts no more requests, and nothing is proposed behind this batch until it is applied. Either its last
-   * request changes a user or the shard, so that later requests run by other rules, or only then is the free memory
-   * known.
+   * request changes a user or the shard, so that later requests run by other rules, or only then is the free
+   * memory known.
    */
   closed = false;
   /** Requests that are not run in this shard. True: for their own slot, not for one before them. */

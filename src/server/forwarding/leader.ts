@@ -6,7 +6,7 @@ import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { loggedCommand } from '../../store/encoding/logged.ts';
 import type { Activity } from '../activity/activity.ts';
 import type { Engine } from '../engine/engine.ts';
-import { type Client, isWrite, type Request, type Waits } from '../engine/request.ts';
+import { type Client, isWrite, type Request, unknownToLeader, type Waits } from '../engine/request.ts';
 import { type Arrived, decodeRequests, encodeOutcomes, type Outcome, type Sender } from './codec.ts';
 import { refusalOf } from '../access/acl-log.ts';
 import { type Asker, permittedTo } from '../access/permission.ts';
@@ -35,7 +35,7 @@ export function questionBytesMax(maxRequestBytes: number): number {
  * requests. `deletedAt`: when a user was last deleted, in the asker's count: see {@link Sender}.
  */
 export async function runForwarded(
-  engine: Pick<Engine, 'leading' | 'submit' | 'activity' | 'now'>,
+  engine: Pick<Engine, 'leading' | 'submit' | 'activity' | 'now' | 'logFormat'>,
   question: Uint8Array,
   users: KnownUsers,
   deletedAt: () => number = () => users.deletedAt,
@@ -63,8 +63,10 @@ export async function runForwarded(
   for (const client of clients.slice(lastWrite + 1)) client.behindWrites = true;
   // The asking node may still know a deleted user. It asks again when it has applied the deletion.
   const isBehind = arrived.some(({ sender }) => sender !== null && sender.appliedIndex < deletedAt());
+  // A leader that still replays its log may not have reached the version that the asking node knows.
+  const isEarly = requests.some((request) => unknownToLeader(request, engine.logFormat) !== null);
   for (const request of requests) {
-    if (engine.leading && !isBehind) {
+    if (engine.leading && !isBehind && !isEarly) {
       show(engine, request);
       engine.submit(lane, request);
     } else {

@@ -1,6 +1,6 @@
 /**
- * The other shards as this node knows them. Nobody keeps the map of the slots: it is what the shards say, merged
- * by the higher epoch. An old map costs a request one more hop, never a wrong answer.
+ * The other shards as this node knows them. Nobody keeps the map of the slots: it is what the shards say,
+ * merged by the higher epoch. An old map costs a request one more hop, never a wrong answer.
  */
 import { SLOTS } from '../../store/slots/slot.ts';
 import { merged, type SlotMap } from '../../store/slots/slot-map.ts';
@@ -122,7 +122,10 @@ export class Neighbours {
     this.update();
   }
 
-  /** Asks the leader of the shard if it answers, or else another member; this node for its own shard. Rejects with a {@link ShardError}. */
+  /**
+   * Asks the leader of the shard if it answers, or else another member; this node for its own shard. Rejects
+   * with a {@link ShardError}.
+   */
   async ask<Type extends keyof Questions>(
     name: string,
     question: Question<Type> & { readonly type: Type },

@@ -1,6 +1,6 @@
 /**
- * What a node tells the nodes of other shards: its view of its own shard, and the messages that were published
- * there. They keep a question open, which is answered as soon as there is something new.
+ * What a node tells the nodes of other shards: its view of its own shard, and the messages that were
+ * published there. They keep a question open, which is answered as soon as there is something new.
  *
  * Messages are numbered by the log, so a listener goes on at any node without a loss, and in the same order.
  */

@@ -1,6 +1,7 @@
 /**
  * Clients that wait at a proxy for a key of another shard. The proxy keeps questions about these keys open
- * there, and lets its clients try again when a key has changed. So no element is taken for a client that is gone.
+ * there, and lets its clients try again when a key has changed. So no element is taken for a client that is
+ * gone.
  */
 import { keySlot } from '../../store/slots/slot.ts';
 import type { Neighbours } from './neighbours.ts';

@@ -1,6 +1,6 @@
 /**
- * A node's part in a cluster of several shards. Each shard is a Raft group of its own, and a process belongs to
- * one. With one shard nothing here runs but the count of cross-slot requests.
+ * A node's part in a cluster of several shards. Each shard is a Raft group of its own, and a process belongs
+ * to one. With one shard nothing here runs but the count of cross-slot requests.
  *
  * | question | file |
  * |---|---|

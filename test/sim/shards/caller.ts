@@ -126,7 +126,8 @@ export function callAt(
     };
     const requests = asks.map((ask) => ask(client, node));
     const { slot } = slotsOf(requests.at(-1)!);
-    if (!node.isAlive) return resolve({ outcomes: asks.map(() => ({ kind: 'refused' })), slot });
+    if (!node.isAlive || node.appliedIndex < node.servesFrom)
+      return resolve({ outcomes: asks.map(() => ({ kind: 'refused' })), slot });
     node.mourners.add(end);
     for (const request of requests)
       if (way === 'proxy') node.shards.router.submit(request, true);

@@ -34,6 +34,8 @@ export class SimNode {
   stalledUntil = 0;
   readonly successor = null;
   readonly caughtUp = true;
+  /** The client port takes no request before this entry is applied. */
+  readonly servesFrom: number;
   readonly url: string;
   readonly group: Group;
   readonly startedFrom: Snapshot | null;
@@ -63,6 +65,7 @@ export class SimNode {
     this.group = group;
     this.url = url;
     this.startedFrom = snapshot;
+    this.servesFrom = group.committed.length;
     this.#members = group.urls.map(memberAt);
     const store = (this.store = snapshot === null ? new StateMachine() : restored(snapshot));
     const clock = (this.#clock = world.time.clockOf(this, () => group.clockOffsetMs));
