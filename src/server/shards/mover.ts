@@ -32,6 +32,9 @@ const BYTES_PER_PAUSE_MS = 20_000;
 const PATIENT_ROUNDS = 16;
 /** The new owner's log goes on from the old owner's time, so its keys would expire early by as much. */
 const CLOCKS_APART_MS_MAX = 1000;
+/** The rest is left to the new owner's clients. Copied keys would push out its own, or refuse its writes. */
+const MEMORY_SHARE_MAX = 0.9;
+const NO_ROOM = 'memory on the new owner';
 const CHUNK_MS_MAX = 3000;
 const RETRY_MS = 20;
 const WAIT_MS = 100;
@@ -90,8 +93,7 @@ export class Mover {
       )
         await work.catch((error: unknown) => {
           const problem = problemOf(error);
-          if (job === 'move')
-            this.waitsFor = problem.includes('maxmemory') ? 'memory on the new owner' : problem;
+          if (job === 'move') this.waitsFor = problem.includes('maxmemory') ? NO_ROOM : problem;
           return sleep(this.#node, RETRY_MS);
         });
       this.#running.delete(job);
@@ -127,6 +129,8 @@ export class Mover {
       change(node, { type: 'drop', attempt, ending });
     if (this.#neighbours.get(move.from) === undefined)
       return drop({ outcome: 'failed', reason: `the shard ${move.from} was removed` });
+    if (arrival.phase === 'copying' && node.store.bytes > MEMORY_SHARE_MAX * node.engine.memoryLimit)
+      return this.#wait(NO_ROOM, WAIT_MS);
     const pauseBytes = move.pauseMsMax * BYTES_PER_PAUSE_MS;
     const bytesMax = this.#rounds < PATIENT_ROUNDS ? Math.min(pauseBytes, CHUNK_BYTES) : pauseBytes;
     const releaseBytes = this.#mayRelease ? bytesMax : null;
@@ -141,20 +145,29 @@ export class Mover {
     await change(node, { type: 'take' }, Buffer.from(bytes).toString('latin1'), !result.isReleased);
     this.waitsFor = null;
     if (result.isReleased) return void (this.#pauseMs = clock.monotonic() - this.#releaseAskedAt);
-    if (arrival.position.cursor !== null || arrival.position.inside !== null)
-      return this.#rest(move.bytesPerSecond, bytes.length, startedAt, result.isBusy);
+    const rest = (): Promise<void> => this.#rest(move.bytesPerSecond, bytes.length, startedAt, result.isBusy);
+    if (arrival.position.cursor !== null) return rest();
     if (obstacle !== null) return this.#wait(obstacle, WAIT_MS);
     if (arrival.phase === 'copying') await change(node, { type: 'close', attempt });
-    const { key, bytes: largest } = result.backlog.largest;
-    if (this.#rounds++ > PATIENT_ROUNDS && largest > pauseBytes) {
-      const ms = Math.ceil(largest / BYTES_PER_PAUSE_MS);
-      const remedy = `to rest; or cancel, and move with --max-pause ${2 * ms}`;
-      // The status needs no password, so only the log names the key.
-      if (key !== this.#busyKey) node.logger.warn(`a move waits for the key ${quoted(key)} ${remedy}`);
-      this.#busyKey = key;
-      await this.#wait(`a key of ${largest} bytes in slot ${keySlot(key)} ${remedy}`, STUCK_MS);
-    } else this.#mayRelease = arrival.phase === 'closing';
+    const isInside = arrival.position.inside !== null;
+    const isTooMuch = this.#rounds++ > PATIENT_ROUNDS && result.backlog.bytes > pauseBytes;
+    if (isTooMuch) this.#tellBacklog(result.backlog, pauseBytes);
+    // To copy such a key again and again would only fill the log.
+    if (isTooMuch && !isInside && result.backlog.largest.bytes > pauseBytes) return sleep(node, STUCK_MS);
+    if (isTooMuch || isInside) await rest();
+    this.#mayRelease = arrival.phase === 'closing';
     return undefined;
+  }
+
+  #tellBacklog({ largest: { key, bytes } }: Chunk['backlog'], pauseBytes: number): void {
+    const remedy = `or cancel, and move with --max-pause ${2 * Math.ceil(Math.max(bytes, pauseBytes) / BYTES_PER_PAUSE_MS)}`;
+    this.waitsFor = `keys that keep changing to be fewer than ${pauseBytes} bytes; ${remedy}`;
+    if (bytes <= pauseBytes) return;
+    // The status needs no password, so only the log names the key.
+    this.waitsFor = `a key of ${bytes} bytes in slot ${keySlot(key)} to rest; ${remedy}`;
+    if (key !== this.#busyKey)
+      this.#node.logger.warn(`a move waits for the key ${quoted(key)} to rest; ${remedy}`);
+    this.#busyKey = key;
   }
 
   /** `sentAt`: the time of the cluster here when the question left. */

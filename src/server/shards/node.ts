@@ -23,6 +23,7 @@ export interface ShardNode {
     | 'activity'
     | 'now'
     | 'pendingBytes'
+    | 'memoryLimit'
   > & { status(): Pick<NodeStatus, 'id' | 'term' | 'leader' | 'members'> };
   readonly store: StateMachine;
   /** To the leader of this shard, which may be this node. */
@@ -30,6 +31,8 @@ export interface ShardNode {
   readonly users: KnownUsers;
   /** The id of this shard's Raft group. */
   readonly clusterId: string;
+  /** As `sharedSettings` tells them. */
+  readonly settings?: string;
   readonly clock: Clock;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   /** Returns 40 hexadecimal digits that nobody else has. */

@@ -330,10 +330,11 @@ export class Keyspace {
     this.#table = this.newTable();
     this.#partDeadlines = new Deadlines();
     this.#partTimers.clear();
+    const hadKeys = this.#size > 0;
     this.#size = 0;
     this.#count(-this.#bytes);
     this.#changing = [];
-    this.#common.shard.cleared(this.database);
+    if (hadKeys) this.#common.shard.cleared(this.database);
     this.#common.listener?.cleared(this.database);
   }
 

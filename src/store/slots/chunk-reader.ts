@@ -93,7 +93,9 @@ export class ChunkReader {
     const areMany = (changes.last - progress.change) * KEY_COST_BYTES >= this.#chunkBytes;
     const isBehind = areMany && position.chunks % 4 !== 0;
     if (cursor !== null && !isBehind) progress = this.#walk(databases, flagsOf(move.slots), cursor, progress);
-    if (progress.cursor === null || isBehind) progress = this.#follow(source, progress);
+    // Before the release a long value ends its chunk, so that the mover sees the moment between two values.
+    const endsValue = epoch === 0 && position.inside !== null;
+    if ((progress.cursor === null && !endsValue) || isBehind) progress = this.#follow(source, progress);
     this.#restName = `${this.#nonce} ${++this.#reads}`;
     const isLast = epoch !== 0 && progress.cursor === null && progress.change === changes.last;
     const next: Position = {

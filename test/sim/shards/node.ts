@@ -128,6 +128,10 @@ export class SimNode {
     return this.#requests.pendingBytes;
   }
 
+  get memoryLimit(): number {
+    return this.#requests.memoryLimit;
+  }
+
   get users(): ReadonlyMap<string, string> {
     return this.store.meta.entries('users');
   }
