@@ -244,6 +244,7 @@ class Server {
       forwarder,
       users: this.#users,
       clusterId: wal.identity.clusterId,
+      settings: sharedSettings(this.#config),
       clock: systemClock,
       logger: this.#logger,
       newId: () => randomBytes(20).toString('hex'),

@@ -1,10 +1,8 @@
 /** A disk that is really full: a small file system in memory, filled and emptied while nodes run. */
-import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { execFileSync } from 'node:child_process';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { PREPARED_NAME } from '../../src/wal/segment.ts';
 import { Cluster, type NodeProcess, until } from './cluster.ts';
 import { ReplyError, RespClient, type WireReply } from './resp-client.ts';
 import { canMount, fill, MiB, onSmallDisk } from './small-disk.ts';

@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs';
 import { Redis } from 'ioredis';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import type { NodeCheck } from '../../src/server/shards/operator.ts';
 import { keySlot } from '../../src/store/slots/slot.ts';
 import { Cluster, type NodeProcess, urlOf } from './cluster.ts';
@@ -196,6 +196,54 @@ describe('nodes that redirect', () => {
     expect(await call(main, 'CLUSTER', 'MIGRATION', 'CANCEL', 'ALL')).toBe(1);
     expect(await sharded.ended(slow)).toMatchObject([{ phase: 'cancelled' }]);
     expect(await call(second, 'SCARD', '{m}set')).toBe(30_000);
+  });
+
+  test('a key of several chunks that never rests moves, unless the pause is too short for it', async () => {
+    await call(
+      main,
+      'HSET',
+      'hot',
+      ...Array.from({ length: 8000 }, (_, at) => [`${at}`, 'v'.repeat(90)]).flat(),
+    );
+    const writing = { goesOn: true };
+    const writer = (async () => {
+      while (writing.goesOn && typeof (await call(main, 'HINCRBY', 'hot', 'n', '1')) === 'number');
+    })();
+    onTestFinished(() => ((writing.goesOn = false), writer));
+    const stuck = await sharded.ask<{ moves: { id: string }[] }>('POST', '/move', {
+      slots: slotOf('hot'),
+      to: 's2',
+      maxPauseMs: 1,
+      bytesPerSecond: 2 ** 23,
+    });
+    await expect
+      .poll(async () => (await sharded.status()).moves.at(-1)?.note)
+      .toMatch(/a key of \d+ bytes in slot/);
+    await sharded.ask('POST', '/cancel', {});
+    await sharded.ended(stuck);
+    expect(await sharded.move(slotOf('hot'), 's2')).toMatchObject([{ phase: 'done' }]);
+  });
+
+  test('a move waits for room, and neither evicts nor refuses what the new owner has', async () => {
+    const { shards } = await sharded.status();
+    const limit = String(Math.round(1.05 * shards[1]!.bytes));
+    await call(main, 'CONFIG', 'SET', 'maxmemory', limit, 'maxmemory-policy', 'allkeys-lru');
+    const opened = await sharded.ask<{ moves: { id: string }[] }>('POST', '/move', {
+      slots: slotOf('a'),
+      to: 's2',
+    });
+    await expect
+      .poll(async () => (await sharded.status()).moves.at(-1)?.note)
+      .toMatch('memory on the new owner');
+    expect(await send(second, ...lines('SET {m}more 1', 'SELECT 9', 'FLUSHDB'))).toEqual(['OK', 'OK', 'OK']);
+    await call(main, 'CONFIG', 'SET', 'maxmemory', '0');
+    expect(await sharded.ended(opened)).toMatchObject([{ phase: 'done', retries: 0 }]);
+  });
+
+  test('nodes with another password or other databases are not added', async () => {
+    const other = await Cluster.start(1, ['--password', 'secret', '--databases', '4']);
+    onTestFinished(() => other.stop());
+    await expect(sharded.add('s3', other)).rejects.toThrow(/(?=.*--password is given)(?=.*--databases is 4)/);
   });
 
   test('a shard is emptied and removed, and one shard may cross slots again', async () => {

@@ -64,7 +64,7 @@ export async function survive(
   } finally {
     await load?.abandon();
     for (const { directory } of mounted) execFileSync('umount', ['--lazy', directory]);
-    await sharded.stop().finally(() => links.close());
+    await Promise.all([sharded.stop(), links.close()]);
   }
 }
 

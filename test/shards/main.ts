@@ -18,9 +18,11 @@ const options = {
 const { values, positionals } = parseArgs({ options, allowPositionals: true });
 if (positionals[0] === 'growth') {
   const before = await ReleaseBefore.checkOut();
-  await grow({ before, size: 3, keys: numberOption('keys', values.keys), say: console.log }).finally(() =>
-    before.remove(),
-  );
+  try {
+    await grow({ before, size: 3, keys: numberOption('keys', values.keys), say: console.log });
+  } finally {
+    await before.remove();
+  }
 } else if (positionals[0] === 'faults') {
   const steps = Object.keys(STEPS) as Step[];
   await survive(

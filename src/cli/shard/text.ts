@@ -35,7 +35,7 @@ export function troubleOf(shard: ShardStatus): { readonly message: string; reado
   if (state === 'ok') return null;
   return {
     unreachable: {
-      message: `the shard ${name} does not answer: ${problem}`,
+      message: `no report from the shard ${name}: ${problem}`,
       remedy: `see kvorum status --url ${urls.join()}`,
     },
     restored: {

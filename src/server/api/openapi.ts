@@ -40,7 +40,11 @@ const DESCRIPTIONS: Readonly<Record<string, FastifySchema>> = {
   'GET /health': forOperators('getHealth', 'Whether the node knows a leader, and its alarms'),
   'GET /metrics': forOperators('getMetrics', 'Metrics for Prometheus', 'text/plain'),
   'GET /v1/status': forOperators('getStatus', 'The state of this node'),
-  'GET /v1/snapshot': forOperators('getBackup', 'A backup', 'application/octet-stream'),
+  'GET /v1/snapshot': forOperators(
+    'getBackup',
+    'A backup; with several shards, of the one that `?shard=` names',
+    'application/octet-stream',
+  ),
   'GET /v1/cluster': forOperators('getCluster', 'The members'),
   'POST /v1/cluster/members': forOperators('addMember', 'Add a member'),
   'PATCH /v1/cluster/members/:id': forOperators('moveMember', 'Give a member another URL'),

@@ -1,5 +1,5 @@
 import * as fc from 'fast-check';
-import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import { FormatError } from '../../store/base/bytes.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
@@ -179,6 +179,16 @@ test('a command that the leader may not know is refused, and those beside it are
   await submit(command('SET a 1'), command('SETNX b 1'), command('GET a'));
   await run();
   expect(client.replies).toEqual(['OK', '-ERR', '1']);
+});
+
+test('a leader that has not replayed its log up to the version of a request is asked again', async () => {
+  const replaying = vi.spyOn(remote, 'logFormat', 'get').mockReturnValue(FORMAT_OF_ALL);
+  await submit({ ...command('SET a 1'), database: 1 });
+  await run();
+  expect(client.replies).toEqual([]);
+  replaying.mockRestore();
+  await pass(50);
+  expect(questions).toHaveLength(1);
 });
 
 test('WATCH, EXEC and replies that are known already keep their places', async () => {

@@ -8,6 +8,7 @@ import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../
 import { SLOTS } from '../../store/slots/slot.ts';
 import { slotsOf } from '../../store/slots/slot-map.ts';
 import type { Move, ShardRecord } from '../../store/slots/state.ts';
+import { differenceBetween } from '../health/shared-settings.ts';
 import type { CrossSlotReport } from './cross-slot.ts';
 import { PAUSE_MS_DEFAULT } from './mover.ts';
 import { viewOf } from './news.ts';
@@ -117,6 +118,12 @@ export class Operator {
             `ERR a node of ${which} is known as ${at}, where no other node reaches it; see kvorum cluster move`,
           );
     }
+    const [ours, theirs] = [
+      { id: own.name, settings: report.settings },
+      { id: url, settings: added.settings },
+    ];
+    const difference = differenceBetween(ours, theirs, true);
+    if (difference !== null) fail(`ERR ${difference}; start the new nodes with the same settings`);
     if (same === undefined && report.obstacle !== null) fail(`ERR ${report.obstacle}`);
     if (same === undefined && report.view.map.some(({ owner }) => owner === name) && name !== own.name)
       fail(`ERR ${name} was the name of a shard before; choose another one`);
@@ -277,7 +284,12 @@ function reportOf(standings: readonly Standing[], name: string): Report {
   const standing = standings.find((each) => each.name === name);
   if (standing === undefined)
     fail(`ERR there is no shard ${name}; the shards are ${standings.map((each) => each.name).join(', ')}`);
-  return standing.report ?? fail(`CLUSTERDOWN the shard ${name} does not answer: ${standing.problem}`);
+  return (
+    standing.report ??
+    fail(
+      `CLUSTERDOWN the shard ${name} does not answer: ${standing.problem}; start it, or if it is lost for good, run kvorum shard recover with the others`,
+    )
+  );
 }
 
 export function holdingOf({ name, report }: Standing): Holding[] {

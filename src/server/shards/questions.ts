@@ -51,6 +51,8 @@ export interface News {
 export interface Report {
   readonly clusterId: string;
   readonly clusterVersion: number;
+  /** The flags of the node that a shard to be added must have alike. */
+  readonly settings: string;
   readonly view: View;
   readonly state: ShardState | null;
   readonly keys: number;

@@ -30,7 +30,15 @@ export class Sender {
     } catch (error) {
       if (error instanceof AskError) throw error;
       const { code = '', message } = error as NodeJS.ErrnoException;
-      throw new AskError(code.startsWith('E') ? code : message, !failedToConnect(error), { cause: error });
+      throw new AskError(
+        code.startsWith('E')
+          ? code
+          : code === 'UND_ERR_SOCKET'
+            ? `${message} (is this an HTTP port?)`
+            : message,
+        !failedToConnect(error),
+        { cause: error },
+      );
     }
   };
 

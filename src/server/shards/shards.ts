@@ -36,6 +36,8 @@ import { RemoteKeys } from './remote-keys.ts';
 import { Router } from './router.ts';
 import { Spreads } from './spreads.ts';
 
+/** Without a password, one shard would open all others to strangers. */
+const FOR_ALL_SHARDS = /(?<=^| )(?:password|password-mark|databases)=\S+/g;
 const LOOK_EVERY_MS = 50;
 /** Keys that are weighed in one turn. */
 const WEIGHED_KEYS = 8192;
@@ -120,9 +122,13 @@ export class Shards {
     return (isClosing && contains(arrival.move.slots, slot)) || this.neighbours.ownerOf(slot) === own.name;
   }
 
-  /** Returns the error for a slot of another shard that has taken no request; null for any other. */
+  /** Returns the error for a request that no shard has taken; null if this shard is the cause. */
   downText(slot: number | undefined): string | null {
-    if (!this.areSeveral || slot === undefined || this.own.owns(slot)) return null;
+    if (!this.areSeveral || (slot !== undefined && this.own.owns(slot))) return null;
+    if (slot === undefined) {
+      const down = this.neighbours.all.find(({ problem, view }) => problem !== null || view?.leader === null);
+      return down === undefined ? null : errorText(ERRORS.shardDown, { shard: down.record.name });
+    }
     if (this.isDoubted) return errorText(ERRORS.shardRestored);
     const shard = this.neighbours.ownerOf(slot);
     return errorText(shard === this.own.name ? ERRORS.slotArrives : ERRORS.shardDown, { shard, slot });
@@ -225,6 +231,7 @@ export class Shards {
     return {
       clusterId,
       clusterVersion: engine.logFormat,
+      settings: node.settings?.match(FOR_ALL_SHARDS)?.join(' ') ?? '',
       view: viewOf(node),
       state: this.own.state,
       keys: store.databases.all.reduce((sum, { visible }) => sum + visible, 0),
