@@ -4,6 +4,7 @@
  *
  *   npm run bench:shards -- [--nodes 3] [--seconds 2] [--rounds 5]
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { MoveStatus, ShardsStatus } from '../src/server/shards/status.ts';
 import { contains, parseRanges } from '../src/store/slots/ranges.ts';
@@ -121,6 +122,8 @@ async function askShards<Answer>(path: string, body?: object): Promise<Answer> {
 async function moved(path: string, body: object): Promise<MoveStatus[]> {
   const { moves } = await askShards<{ moves: readonly { id: string }[] }>(path, body);
   return until('the moves end', async () => {
+    // A look costs every shard a read round.
+    await sleep(500);
     const ended = (await askShards<ShardsStatus>('')).moves.filter(
       ({ id, endedAt }) => endedAt > 0 && moves.some((move) => move.id === id),
     );

@@ -1,4 +1,5 @@
 /** A cluster of several shards as real processes: each shard is a {@link Cluster}. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { MoveStatus, ShardsStatus } from '../../src/server/shards/status.ts';
 import { Cluster, type NodeProcess, until, urlOf } from './cluster.ts';
 import { ReplyError, RespClient, type WireReply } from './resp-client.ts';
@@ -25,6 +26,8 @@ export async function call<Reply = WireReply>(
 export class Sharded {
   /** By name; the first one is `main`. */
   readonly shards: Map<string, Cluster>;
+  /** Before each look at a move. A look costs every shard a read round. */
+  restMs = 0;
 
   constructor(first: Cluster) {
     this.shards = new Map([['main', first]]);
@@ -91,6 +94,7 @@ export class Sharded {
   async ended(opened: { readonly moves: readonly { readonly id: string }[] }): Promise<MoveStatus[]> {
     let moves: MoveStatus[] = [];
     await until('the moves to end', async () => {
+      await sleep(this.restMs);
       const all = (await this.status()).moves;
       moves = all.filter(({ id, endedAt }) => endedAt > 0 && opened.moves.some((move) => move.id === id));
       return moves.length === opened.moves.length;

@@ -18,6 +18,7 @@ export interface GrowthOptions {
 export async function grow({ before, size, keys, say = () => {} }: GrowthOptions): Promise<void> {
   const first = await Cluster.start(3, [], before.main);
   const sharded = new Sharded(first);
+  sharded.restMs = 500;
   const spare = await Promise.all([Cluster.start(size), Cluster.start(size)]);
   const load = await Load.start(sharded, keys, 300);
   const pauses: number[] = [];

@@ -71,13 +71,17 @@ export function awaitsSlot(connection: Connection, command: Command, args: reado
   const arrives = finder.slot >= 0 && port.engine.leading && shards.isArriving(finder.slot);
   if (arrives && connection.heldUntil === 0) {
     connection.heldUntil = port.monotonic() + HOLD_MS_MAX;
-    setTimeout(() => port.touch(connection), HOLD_MS_MAX + 10).unref();
+    setTimeout(wake, HOLD_MS_MAX + 10, connection).unref();
   }
   if (arrives && port.monotonic() < connection.heldUntil) return true;
   // The rest of a pipeline has waited as long.
   if (!arrives || (connection.inputBytes === 0 && connection.backPressure.postponed === null))
     connection.heldUntil = 0;
   return false;
+}
+
+function wake(connection: Connection): void {
+  connection.port.touch(connection);
 }
 
 /** Returns the error that sends a client to the shard of the slot; null for this shard's leader. */

@@ -9,8 +9,8 @@ export const NO_SLOT = -1;
 export const SEVERAL_SLOTS = -2;
 
 /** Whether the first argument is the only key, as with most commands. */
-export function hasOneKey({ keys, keySpecs, findKeys }: CommandSpec): boolean {
-  return keys.last === 1 && keySpecs.length === 1 && findKeys === undefined;
+export function hasOneKey({ keys, keySpecs }: CommandSpec): boolean {
+  return keys.last === 1 && keySpecs.length === 1;
 }
 
 /** Finds out whether keys are in one slot. */
