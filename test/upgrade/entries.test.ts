@@ -10,7 +10,7 @@ import * as library from '../../src/embedded/index.ts';
 import { BatchEncoder } from '../../src/store/encoding/batch.ts';
 import { type Call, type DataCommand, isKnownAt } from '../../src/store/command.ts';
 import { FORMAT_OF_ALL } from '../../src/store/entry-format.ts';
-import { loggedCommand } from '../../src/store/encoding/logged.ts';
+import { loggedCommand, optionTooNew } from '../../src/store/encoding/logged.ts';
 import type { Once } from '../../src/store/replicated/exactly-once.ts';
 import { settings } from '../../src/store/replicated/settings.ts';
 import { StateMachine } from '../../src/store/state-machine.ts';
@@ -69,7 +69,11 @@ test('a command of the release before is the same to the log and to scripts, and
  */
 test('both releases take the same settings', async () => {
   const old = await before.load<{ settings: typeof settings }>('store/settings.ts');
-  expect([...settings.keys()]).toEqual([...old.settings.keys()]);
+  const isTaken = (name: string): boolean => {
+    const args = ['config', 'set', name, 'no'];
+    return optionTooNew({ command: loggedCommand(args, false)!, args }, FORMAT_OF_ALL) === null;
+  };
+  expect([...settings.keys()].filter(isTaken)).toEqual([...old.settings.keys()]);
 });
 
 /**
