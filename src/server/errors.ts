@@ -183,7 +183,7 @@ export function errorText(error: ErrorReply, values: Readonly<Record<string, str
 }
 
 /** `slot`: that of the request's first key; 0 for a request without keys. */
-export function moved(slot: number, leader: NodeAddress): string {
+export function moved(slot: number, leader: Pick<NodeAddress, 'host' | 'port'>): string {
   return errorText(ERRORS.moved, { slot, host: leader.host, port: leader.port });
 }
 

@@ -65,7 +65,7 @@ export function list(location: string): Promise<void> {
 
 function described({ store, clusterId, time }: Loaded): string[] {
   const shard = partOf(store);
-  const visible = store.databases.all.reduce((sum, keyspace) => sum + keyspace.visible, 0);
+  const { visible } = store.databases;
   return columns([
     [
       '  moment',

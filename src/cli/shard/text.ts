@@ -30,7 +30,7 @@ export function shardTable(shards: readonly ShardStatus[]): string[] {
 }
 
 /** Returns what is wrong with a shard; null if nothing is. */
-export function troubleOf(shard: ShardStatus): { readonly message: string; readonly remedy: string } | null {
+function troubleOf(shard: ShardStatus): { readonly message: string; readonly remedy: string } | null {
   const { name, state, problem, urls } = shard;
   if (state === 'ok') return null;
   return {

@@ -4,8 +4,8 @@
  * asked again.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { contains, countOf, joined } from '../../store/slots/ranges.ts';
-import { keySlot, SLOTS } from '../../store/slots/slot.ts';
+import { contains, coversOnce } from '../../store/slots/ranges.ts';
+import { keySlot } from '../../store/slots/slot.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { LEADER_WAIT_MS } from '../forwarding/follower.ts';
 import type { Caller } from '../http/admission.ts';
@@ -79,10 +79,7 @@ export class Owners {
         if (answers.some(({ result }) => result === 'sorting')) return null;
         const shares = answers.map(({ result }) => result as Share<Found<Type>>);
         const slots = shares.flatMap((share) => share.slots);
-        const isCovered =
-          key === null
-            ? countOf(slots) === SLOTS && countOf(joined(slots)) === SLOTS
-            : contains(slots, keySlot(key));
+        const isCovered = key === null ? coversOnce(slots) : contains(slots, keySlot(key));
         if (!isCovered) throw new ShardError(HANDOVER);
         return shares.map(({ found }, at) => ({
           shard: names[at] ?? '',

@@ -6,7 +6,6 @@
 import type { CommandSpec, DataCommand } from '../../store/command.ts';
 import { CROSS_SLOT, SlotFinder } from '../../store/slots/keys.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { asNodeId } from '../../raft/types.ts';
 import type { Command, PortContext } from '../commands/context.ts';
 import { slotsOf } from '../engine/gate.ts';
 import type { Request } from '../engine/request.ts';
@@ -92,7 +91,6 @@ export function shardRedirection(connection: Connection, slot: number): string |
   const leader = shards.neighbours.leaderOf(shards.neighbours.ownerOf(slot));
   if (leader === undefined || leader.client === null) return shards.downText(slot);
   return moved(slot, {
-    id: asNodeId(leader.id),
     host: leader.client.host,
     port: portFor(connection, leader.client),
   });

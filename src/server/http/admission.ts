@@ -2,14 +2,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { CommandSpec } from '../../store/command.ts';
-import { noReply } from '../../store/reply.ts';
 import type { Refusal } from '../access/acl-log.ts';
 import { TOO_MANY_LOGINS } from '../access/login-queue.ts';
 import { denialText } from '../access/permission.ts';
 import { credentialsOf, type User, type Users } from '../access/users.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Engine } from '../engine/engine.ts';
-import type { Client } from '../engine/request.ts';
+import { awaitReadRound } from '../engine/read-round.ts';
 import { noDatabasesAt, clusterDown } from '../errors.ts';
 import { type Forwarder, LEADER_WAIT_MS } from '../forwarding/follower.ts';
 import { quoted } from '../resp/quoted.ts';
@@ -225,23 +224,9 @@ export function addressOf({ ip, socket }: FastifyRequest): string {
 export async function upToDate(engine: CommandTarget['engine']): Promise<boolean> {
   const until = performance.now() + LEADER_WAIT_MS;
   // The round by which the node itself catches up may end later than this one.
-  while (!(await readRound(engine)) || !engine.caughtUp) {
+  while (!(await awaitReadRound(engine)) || !engine.caughtUp) {
     if (performance.now() > until) return false;
     await sleep(LEADER_CHECK_MS, undefined, { ref: false });
   }
   return true;
-}
-
-/** Returns false when there is no leader. */
-function readRound(engine: CommandTarget['engine']): Promise<boolean> {
-  const { promise, resolve: done } = Promise.withResolvers<boolean>();
-  const client: Client = {
-    reply: noReply,
-    settled: () => done(true),
-    watched() {},
-    repeated() {},
-    refused() {},
-  };
-  engine.submit('read', { kind: 'text', client, write() {}, refused: () => done(false) });
-  return promise;
 }

@@ -4,7 +4,7 @@
  */
 import type { SlotFinder } from '../../store/slots/keys.ts';
 
-export const KINDS_MAX = 128;
+const KINDS_MAX = 128;
 const KEY_BYTES_MAX = 128;
 
 /** Who has sent a request. */

@@ -5,6 +5,7 @@ import { noReply } from '../../store/reply.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
+import { awaitReadRound } from '../engine/read-round.ts';
 import type { Client } from '../engine/request.ts';
 import { clusterDown } from '../errors.ts';
 import type { Forwarder } from '../forwarding/follower.ts';
@@ -89,12 +90,8 @@ export function change(
 }
 
 /** Resolves when this node has applied everything that its shard has acknowledged. */
-export function readRound({ engine }: ShardNode): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const client: Client = { reply: noReply, settled() {}, watched() {}, repeated() {}, refused() {} };
-    const refused = (): void => reject(new ShardError(clusterDown()));
-    engine.submit('read', { kind: 'text', client, write: () => resolve(), refused });
-  });
+export async function readRound({ engine }: ShardNode): Promise<void> {
+  if (!(await awaitReadRound(engine))) throw new ShardError(clusterDown());
 }
 
 export function sleep({ clock }: Pick<ShardNode, 'clock'>, ms: number): Promise<void> {

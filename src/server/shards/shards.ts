@@ -22,6 +22,7 @@ import { SEVERAL_SLOTS, type SlotFinder } from '../../store/slots/keys.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { isDoubted } from '../engine/gate.ts';
 import { runForwarded } from '../forwarding/leader.ts';
+import { downShards } from '../health/other-shards.ts';
 import { ChunkSource } from './chunk-source.ts';
 import { CommonTables } from './common.ts';
 import { Couriers } from './couriers.ts';
@@ -62,8 +63,7 @@ export class Shards {
   readonly remoteKeys: RemoteKeys;
   readonly crossSlot: CrossSlotCounts = new CrossSlotCounts();
   clients: ShardClients | null = null;
-  /** Whether all keys of a request must be in one slot, and whether there are other shards. */
-  isStrict = false;
+  /** Whether there are other shards. Kept here, because every request asks. */
   areSeveral = false;
   readonly #news: NewsSource;
   readonly #mover: Mover;
@@ -96,7 +96,6 @@ export class Shards {
     node.engine.events.watch({
       shardChanged: () => this.#update(),
       restored: () => this.#update(),
-      metaChanged: () => (this.isStrict = this.own.isStrict(node.store.meta)),
       crossedSlots: (first, other) => {
         // Every node runs the script.
         if (node.engine.leading) this.crossSlot.count('script', {}, { first, other }, node.engine.now());
@@ -107,6 +106,11 @@ export class Shards {
 
   get own(): Shard {
     return this.node.store.shard;
+  }
+
+  /** Whether all keys of a request must be in one slot. */
+  get isStrict(): boolean {
+    return this.own.isStrict(this.node.store.meta);
   }
 
   get isDoubted(): boolean {
@@ -126,8 +130,8 @@ export class Shards {
   downText(slot: number | undefined): string | null {
     if (!this.areSeveral || (slot !== undefined && this.own.owns(slot))) return null;
     if (slot === undefined) {
-      const down = this.neighbours.all.find(({ problem, view }) => problem !== null || view?.leader === null);
-      return down === undefined ? null : errorText(ERRORS.shardDown, { shard: down.record.name });
+      const [down] = downShards(this.neighbours.all);
+      return down === undefined ? null : errorText(ERRORS.shardDown, { shard: down.name });
     }
     if (this.isDoubted) return errorText(ERRORS.shardRestored);
     const shard = this.neighbours.ownerOf(slot);
@@ -152,7 +156,6 @@ export class Shards {
   /** May be called in the middle of an entry. */
   #update(): void {
     const { own, node } = this;
-    this.isStrict = own.isStrict(node.store.meta);
     this.areSeveral = own.hasOthers;
     if (own.state === null || this.#stopped) return;
     this.neighbours.update();
@@ -234,7 +237,7 @@ export class Shards {
       settings: node.settings?.match(FOR_ALL_SHARDS)?.join(' ') ?? '',
       view: viewOf(node),
       state: this.own.state,
-      keys: store.databases.all.reduce((sum, { visible }) => sum + visible, 0),
+      keys: store.databases.visible,
       bytes: store.bytes,
       writeNumber: store.writeNumber,
       time: store.time,
@@ -254,7 +257,10 @@ export class Shards {
           const slot = keySlot(key);
           if (this.own.owns(slot)) weights[slot] = (weights[slot] ?? 0) + bytes;
         }
-        if ((weighed += entries.length) >= WEIGHED_KEYS) weighed = (await sleep(this.node, 0), 0);
+        weighed += entries.length;
+        if (weighed < WEIGHED_KEYS) continue;
+        weighed = 0;
+        await sleep(this.node, 0);
       }
     return weights;
   }

@@ -5,8 +5,7 @@ import { slotsCommand } from '../../store/commands/shards.ts';
 import { type ReplyEncoder, writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { SHARD_COUNT, shardOf } from '../../store/keyspace/entry-table.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import { countOf, joined, type Ranges } from '../../store/slots/ranges.ts';
-import { SLOTS } from '../../store/slots/slot.ts';
+import { coversOnce, type Ranges } from '../../store/slots/ranges.ts';
 import { changesCommon } from '../engine/gate.ts';
 import type { CommandRequest, Request } from '../engine/request.ts';
 import { ERRORS, errorText, replyTooLong } from '../errors.ts';
@@ -23,13 +22,13 @@ const SESSION_MS_MAX = 2000;
 const HANDOVER_CHECK_MS = 10;
 
 /** The texts and numbers of a reply, without its arrays. */
-export type Scalars = readonly (string | number | null)[];
+type Scalars = readonly (string | number | null)[];
 
 /** Makes one reply of those of all shards. */
 type Combine = (replies: readonly Scalars[], reply: ReplyWriter) => void;
 
 /** Returns the scalars of a reply, or its first error. */
-export function scalarsOf(kept: ReplyEncoder): Scalars | string {
+function scalarsOf(kept: ReplyEncoder): Scalars | string {
   if (kept.overflowed) return replyTooLong(FORWARDED_REPLY_BYTES_MAX);
   const scalars: (string | number | null)[] = [];
   const errors: string[] = [];
@@ -193,7 +192,7 @@ export class Spreads {
       const all = replies.filter((each) => typeof each !== 'string');
       const slots = all.flatMap(([text]) => JSON.parse(String(text)) as Ranges);
       // A named write would only repeat its first answers.
-      const isWhole = once !== null || (countOf(slots) === SLOTS && countOf(joined(slots)) === SLOTS);
+      const isWhole = once !== null || coversOnce(slots);
       if (error !== undefined) client.reply.error(error);
       else if (isWhole)
         OVER_ALL_KEYS[command.name]?.(

@@ -97,7 +97,7 @@ function named({ id, from, to, slots }: Move): Pick<MoveStatus, 'id' | 'from' | 
   return { id, from, to, slots: rangesText(slots) };
 }
 
-export function ofArrival(arrival: Arrival, waitsFor: string | null): MoveStatus {
+function ofArrival(arrival: Arrival, waitsFor: string | null): MoveStatus {
   const { move, phase, position, bytes, retries, createdAt, startedAt, ending } = arrival;
   const keys = arrival.keys.reduce((sum, count) => sum + count, 0);
   const share = (position.cursor?.bucket ?? SHARD_COUNT) / SHARD_COUNT;
@@ -117,7 +117,7 @@ export function ofArrival(arrival: Arrival, waitsFor: string | null): MoveStatus
   };
 }
 
-export function ofEnded({ move, outcome, reason, pauseMs, ...figures }: EndedMove): MoveStatus {
+function ofEnded({ move, outcome, reason, pauseMs, ...figures }: EndedMove): MoveStatus {
   const isDone = outcome === 'done';
   return {
     ...named(move),

@@ -72,6 +72,11 @@ export class Databases implements Common {
     return size;
   }
 
+  /** The same without hidden keys: see `slots/shard.ts`. */
+  get visible(): number {
+    return this.#all.reduce((sum, { visible }) => sum + visible, 0);
+  }
+
   /** The keyspaces that were made, by ascending number. */
   get all(): readonly Keyspace[] {
     return this.#all;

@@ -18,7 +18,7 @@ import { rangesText, shared } from './ranges.ts';
 import { merged } from './slot-map.ts';
 import { addTo, type Arrival, type EndedMove, FIRST_POSITION, type Move, type ShardState } from './state.ts';
 
-export const QUEUED_MOVES_MAX = 1024;
+const QUEUED_MOVES_MAX = 1024;
 const RETRIES_MAX = 5;
 const HISTORY_MAX = 64;
 

@@ -17,6 +17,11 @@ export function countOf(ranges: Ranges): number {
   return ranges.reduce((sum, [first, last]) => sum + last - first + 1, 0);
 }
 
+/** Whether the ranges, in any order, have each slot exactly once. */
+export function coversOnce(ranges: readonly Range[]): boolean {
+  return countOf(ranges) === SLOTS && countOf(joined(ranges)) === SLOTS;
+}
+
 /** Returns the slots of ranges that may overlap, and come in any order. */
 export function joined(ranges: readonly Range[]): Ranges {
   const all: [number, number][] = [];
