@@ -11,7 +11,7 @@
  * Node.js is process 1 in the containers, as in the compose file: the image's entry point handles SIGTERM and
  * starts no children.
  */
-import { mkdtemp, rmdir, statfs } from 'node:fs/promises';
+import { mkdtemp, rmdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import {
@@ -23,12 +23,14 @@ import {
 } from 'testcontainers';
 import { until } from '../integration/cluster.ts';
 import { run } from '../integration/tools.ts';
+import { asRoot, mountDisk, unmountDisk } from './disks.ts';
 import {
   type Direction,
   freePorts,
   type Machine,
   type MachineOptions,
   type Machines,
+  SECRET,
   type Settings,
   statusOf,
 } from './machines.ts';
@@ -46,15 +48,18 @@ const CLIENT_PORT = 6380;
 const HTTP_PORT = 7380;
 /** Time limit for handing over the leadership and closing the log. */
 const STOP_SECONDS_MAX = 20;
-const DISK_BYTES = 512 * 2 ** 20;
-/** A file system can't shrink below its content, which may grow meanwhile. */
-const SPARE_BYTES = 2 ** 20;
+/** The image's user `node`. */
+const UID = 1000;
 
 export interface ContainerOptions extends MachineOptions {
   /** So many clusters of `size` members each are founded in one network. Default 1. */
   readonly clusters?: number;
-  /** Gives each node a file system of its own, for {@link Containers.fillDisk}. */
+  /** Gives each node a file system of its own: see {@link Containers.diskOf}. */
   readonly ownDisks?: boolean;
+  /** Returns the directories of this machine that a node sees. */
+  readonly mounts?: (id: string) => BindMounts;
+  /** The URL, in the container, of a module that Node.js loads before the program. */
+  readonly preload?: string;
 }
 
 interface Container extends Machine {
@@ -67,17 +72,13 @@ interface Container extends Machine {
   disk?: string;
 }
 
+type BindMounts = Parameters<GenericContainer['withBindMounts']>[0];
 type Runtime = Awaited<ReturnType<typeof getContainerRuntimeClient>>;
 type Handle = ReturnType<Runtime['container']['getById']>;
 
 /** Returns the URL at which the other nodes reach this one. */
 function urlOf(id: string): string {
   return `http://${id}:${HTTP_PORT}`;
-}
-
-async function asRoot(...command: string[]): Promise<void> {
-  if (process.getuid?.() !== 0) command.unshift('sudo', '-n');
-  await run(command[0]!, command.slice(1));
 }
 
 export class Containers implements Machines {
@@ -168,23 +169,27 @@ export class Containers implements Machines {
         KVORUM_ID: id,
         KVORUM_HTTP_URL: urlOf(id),
         KVORUM_ANNOUNCE: `127.0.0.1:${port}`,
-        KVORUM_CLUSTER_SECRET: 'kvorum-test',
+        KVORUM_CLUSTER_SECRET: SECRET,
         // The clients of these tests send no password. The ports are only open on this machine.
         KVORUM_INSECURE: 'true',
         ...settings,
       })
       // Waits for the first line of the node's log; `start` waits for the first answer.
       .withWaitStrategy(Wait.forLogMessage(/./));
-    const { dist } = this.#options;
+    const { dist, preload } = this.#options;
+    const mounts = this.#options.mounts?.(id) ?? [];
     if (dist !== undefined) container.withCopyDirectoriesToContainer([{ source: dist, target: '/app/dist' }]);
+    // Not NODE_OPTIONS, which would reach the health check and the command line too.
+    if (preload !== undefined)
+      container.withEntrypoint(['node', '--import', preload, '/app/dist/cli/main.js']).withCommand(['serve']);
     if (this.#options.ownDisks === true) {
       // A tmpfs of Docker's would lose its content when the container is killed.
       const disk = await mkdtemp(join(tmpdir(), NETWORK_PREFIX));
-      await asRoot('mount', '-t', 'tmpfs', '-o', `size=${DISK_BYTES},uid=1000,mode=755`, LABEL, disk);
+      await mountDisk(disk, UID);
       own.disk = disk;
-      container.withBindMounts([{ source: disk, target: '/data' }]);
+      mounts.push({ source: disk, target: '/data' });
     }
-    return (await container.start()).getId();
+    return (await container.withBindMounts(mounts).start()).getId();
   }
 
   async kill(machine: Machine): Promise<void> {
@@ -239,18 +244,9 @@ export class Containers implements Machines {
     await this.#firewall(machine, ['-A', 'OUTPUT', '-d', addresses, '-j', 'DROP']);
   }
 
-  /** Shrinks the machine's disk to its content. Needs `ownDisks`. */
-  async fillDisk(machine: Machine): Promise<void> {
-    const { blocks, bfree, bsize } = await statfs(this.#container(machine).disk!);
-    await this.#resizeDisk(machine, (blocks - bfree) * bsize + SPARE_BYTES);
-  }
-
-  async freeDisk(machine: Machine): Promise<void> {
-    await this.#resizeDisk(machine, DISK_BYTES);
-  }
-
-  async #resizeDisk(machine: Machine, bytes: number): Promise<void> {
-    await asRoot('mount', '-o', `remount,size=${bytes}`, this.#container(machine).disk!);
+  /** Returns where the machine's disk is mounted on this machine. Needs `ownDisks`. */
+  diskOf(machine: Machine): string {
+    return this.#container(machine).disk!;
   }
 
   async heal(machine: Machine): Promise<void> {
@@ -275,7 +271,7 @@ export class Containers implements Machines {
     await Promise.all(
       this.all.map(async ({ docker, disk }) => {
         if (docker !== null) await this.#remove(docker);
-        if (disk !== undefined) await asRoot('umount', disk).then(() => rmdir(disk));
+        if (disk !== undefined) await unmountDisk(disk).then(() => rmdir(disk));
       }),
     );
     await this.#network.stop();

@@ -29,6 +29,8 @@ export class Links {
   readonly #absent = new Set<string>();
   readonly #deaf = new Set<string>();
   readonly #mute = new Set<string>();
+  /** The senders that a node does not hear. */
+  readonly #unheard = new Map<string | null, Set<string | null>>();
 
   /** Opens the door of a node that listens on `target` on this machine. Returns the port of the door. */
   async open(id: string, target: number): Promise<number> {
@@ -46,6 +48,12 @@ export class Links {
     this.#regulate();
   }
 
+  /** Holds back what one sender sends to this node from now on. `null`: the requests of no node. */
+  cut(id: string, sender: string | null): void {
+    this.#unheard.set(id, new Set(this.#unheard.get(id)).add(sender));
+    this.#regulate();
+  }
+
   /** Ends the node's connections and refuses new ones. */
   sever(id: string): void {
     this.#absent.add(id);
@@ -58,7 +66,7 @@ export class Links {
 
   /** Ends every fault of this node. */
   mend(id: string): void {
-    for (const fault of [this.#absent, this.#deaf, this.#mute]) fault.delete(id);
+    for (const fault of [this.#absent, this.#deaf, this.#mute, this.#unheard]) fault.delete(id);
     this.#regulate();
   }
 
@@ -119,7 +127,9 @@ export class Links {
 
   #steer({ from, to, source, sink }: Flow): void {
     const held = (from !== null && this.#mute.has(from)) || (to !== null && this.#deaf.has(to));
-    if (held) source.pause();
+    // The answers to no node are held back like its requests.
+    const isCut = this.#unheard.get(to ?? from)?.has(to === null ? null : from) === true;
+    if (held || isCut) source.pause();
     else if (!sink.writableNeedDrain) source.resume();
   }
 }

@@ -34,6 +34,9 @@ export interface MachineOptions {
   readonly dist?: string;
 }
 
+/** The cluster secret of containers. */
+export const SECRET = 'kvorum-test';
+
 export type MachineKind = 'containers' | 'processes';
 
 export interface Machines {
@@ -90,7 +93,7 @@ export async function statusOf(machine: Machine): Promise<StatusReply | null> {
 
 /** Waits for a leader that can commit among these machines (default: all that are up), and returns it. */
 export async function leaderOf(
-  machines: Machines,
+  machines: Pick<Machines, 'all' | 'isUp'>,
   among: readonly Machine[] = machines.all,
 ): Promise<Machine> {
   let found: Machine | undefined;
@@ -115,7 +118,7 @@ export function others(machines: Machines, machine: Machine): Machine[] {
  * Waits until every machine that is up follows one leader and has applied all entries committed at the time
  * of the call. Clients may continue to write meanwhile.
  */
-export async function caughtUp(machines: Machines): Promise<void> {
+export async function caughtUp(machines: Pick<Machines, 'all' | 'isUp'>): Promise<void> {
   const up = machines.all.filter((machine) => machines.isUp(machine));
   const before = await Promise.all(up.map((machine) => statusOf(machine)));
   const committed = Math.max(...before.map((status) => status?.commitIndex ?? 0));

@@ -2,18 +2,18 @@
  * Shards as real processes under a checked load. `faults` needs the right to mount.
  *
  *   npm run test:shards -- growth [--keys 100000]
- *   npm run test:shards -- faults [--only kill,cut,full]
+ *   npm run test:shards -- faults [--only kill,cut,full,apart]
  */
 import { parseArgs } from 'node:util';
 import { numberOption } from '../number-option.ts';
 import { ReleaseBefore } from '../upgrade/release.ts';
-import { type Fault, survive, type Trial } from './faults.ts';
+import { survive } from './faults.ts';
 import { grow } from './growth.ts';
-import { type Step, STEPS } from './steps.ts';
+import { type Fault, FAULTS, trialsOf } from './trials.ts';
 
 const options = {
   keys: { type: 'string', default: '100000' },
-  only: { type: 'string', default: 'kill,cut,full' },
+  only: { type: 'string', default: FAULTS.join() },
 } as const;
 const { values, positionals } = parseArgs({ options, allowPositionals: true });
 if (positionals[0] === 'growth') {
@@ -24,9 +24,5 @@ if (positionals[0] === 'growth') {
     await before.remove();
   }
 } else if (positionals[0] === 'faults') {
-  const steps = Object.keys(STEPS) as Step[];
-  await survive(
-    (values.only.split(',') as Fault[]).flatMap((fault) => steps.map((step): Trial => [fault, step])),
-    console.log,
-  );
+  await survive(trialsOf(values.only.split(',') as Fault[]), console.log);
 } else throw new Error('say growth or faults');

@@ -25,3 +25,6 @@ export const STEPS: Readonly<
   ended: { side: 'from', isReached: ({ sweep }) => sweep !== null },
   sweeping: { side: 'from', isReached: ({ sweep }) => (sweep?.cursor.bucket ?? 0) > 0 },
 };
+
+/** The file that holds a node in its trap: see `trap.ts`. */
+export const CAUGHT = 'caught';
