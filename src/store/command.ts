@@ -165,3 +165,12 @@ export function runCommand<Context>(
     reply.error(error.text);
   }
 }
+
+/**
+ * Whether the command is numbered in a session. Clients count by what COMMAND tells them. All writes are
+ * numbered, except those about sessions themselves and those that may wait, whose outcome can be any time
+ * away.
+ */
+export function takesNumber({ flags }: Pick<CommandSpec, 'flags'>): boolean {
+  return flags.includes('write') && !flags.includes('no_multi') && !flags.includes('blocking');
+}

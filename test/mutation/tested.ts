@@ -143,7 +143,7 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'numbers-as-documented',
     fault: 'other commands take a number than those with the flag “write”',
-    file: 'server/commands/table.ts',
+    file: 'store/command.ts',
     find: "takesNumber({ flags }: Pick<CommandSpec, 'flags'>): boolean {\n  return flags.includes('write') &&",
     replace:
       "takesNumber({ flags, write }: Pick<CommandSpec, 'flags'> & { write?: boolean }): boolean {\n  return write === true &&",

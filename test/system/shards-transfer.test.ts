@@ -105,6 +105,7 @@ test('commands over several slots are divided, or refused before anything runs',
     'MSET a 1 b 2 c 3',
     'DEL b c',
     'MOVE a 2',
+    'CONFIG SET maxmemory 0',
     'SET d 4',
   ]);
   writeFileSync(divisible, encode('FUNCTION', 'LOAD', library), { flag: 'a' });

@@ -16,6 +16,8 @@ const REDIRECTS_MAX = 5;
 const ADDRESSES_MAX = 16;
 /** Commands whose reply may be taken for one about the whole cluster. */
 const OF_ONE_SHARD = /^(?:dbsize|keys|scan|randomkey|flushall|flushdb)$/;
+/** The news that there is one shard is trusted for so long: a shard may be added at any time. */
+const ONE_SHARD_MS = 10_000;
 const INTERRUPTED = 'interrupted';
 
 /** Byte strings. */
@@ -38,6 +40,7 @@ export class ServerTarget implements Target {
   /** Addresses to connect to, best first. */
   #addresses: readonly Address[];
   #inTransaction = false;
+  #oneShardUntil = 0;
   /** The database that the person has chosen, and the one that the connection is in. */
   #database: string;
   #selected = '0';
@@ -153,10 +156,12 @@ export class ServerTarget implements Target {
 
   /** Says nothing with one shard, or to a user who may not run INFO. */
   async #nameShard(command: string): Promise<void> {
+    if (performance.now() < this.#oneShardUntil) return;
     const reply = await this.#connection?.greet(['INFO', 'cluster']).catch(() => undefined);
     const [, count, name] =
       /cluster_shards:(\d+)\s+shard_name:(\S+)/.exec(reply === undefined ? '' : human(reply)) ?? [];
-    if (name !== undefined)
+    if (name === undefined) this.#oneShardUntil = performance.now() + ONE_SHARD_MS;
+    else
       this.#listener.onNotice(
         `${command.toUpperCase()} covers only the shard ${name}, one of ${count}, unless the node runs with --proxy`,
       );

@@ -9,7 +9,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from '../../formats/commands.ts';
 import { described } from '../../formats/replay/checks.ts';
 import { runsAnywhere } from '../../formats/replay/databases.ts';
-import { isNumbered, mayWrite, needsAllShards, NO_SLOT, slotOf } from '../../formats/replay/slots.ts';
+import {
+  isCommon,
+  isNumbered,
+  mayWrite,
+  needsAllShards,
+  NO_SLOT,
+  slotOf,
+} from '../../formats/replay/slots.ts';
 import { type Address, ConnectionLost, nameOf } from '../address.ts';
 import { CommandError } from '../command-error.ts';
 import {
@@ -92,7 +99,7 @@ export class SlotWriter implements Target {
       }
       const group = groups.get(slot) ?? newGroup(slot);
       groups.set(slot, group);
-      if (this.#hasSelected && group.database !== database && !runsAnywhere(args)) {
+      if (this.#hasSelected && group.database !== database && !runsAnywhere(args) && !isCommon(args)) {
         group.commands.push(['SELECT', database]);
         group.places.push(null);
         group.database = database;
@@ -201,7 +208,7 @@ function newGroup(slot: number): Group {
 
 /** Whether the commands need no transaction around them. */
 function isBare([first = [], ...others]: readonly Command[]): boolean {
-  return others.length === 0 && (isNumbered(first) || runsAnywhere(first));
+  return others.length === 0 && (isNumbered(first) || runsAnywhere(first) || isCommon(first));
 }
 
 function requestsOf({ commands }: Group): readonly Command[] {

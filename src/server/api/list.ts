@@ -123,21 +123,36 @@ function pageOf(caller: Caller, keys: Keys): Piece {
   needKeys(keys);
   const bounds = boundsOf(query, cursor && keyOfCursor(cursor, order));
   const page = new Piece().text('{"items":[');
-  let next: string | null = null;
-  let [last, count, left] = ['', 0, PAGE_KEYS];
+  let count = 0;
+  const end = walk(
+    order,
+    bounds,
+    () => count === limit || page.length >= PAGE_BYTES,
+    (key) => {
+      const entry = mayRead(caller, key) ? keyspace.find(key, store.time) : undefined;
+      if (entry !== undefined)
+        page.text(count++ === 0 ? '' : ',').item(itemOf(entry, keyspace.versionOf(entry), values));
+    },
+  );
+  return endPage(page, end && cursorBetween(...end), eventIdOf(clusterId, store.appliedIndex));
+}
+
+/** Takes keys until the page is full. Returns the last key taken and the next one; null if none is left. */
+function walk(
+  order: ReturnType<Keys['orderOf']>,
+  bounds: PageBounds,
+  isFull: (next: string) => boolean,
+  take: (key: string) => void,
+): PagePart['end'] {
+  let end: PagePart['end'] = null;
+  let [last, left] = ['', PAGE_KEYS];
   order.visit(bounds.gte, (key) => {
     if (isBeyond(key, bounds)) return false;
-    if (count === limit || page.length >= PAGE_BYTES || left-- === 0) {
-      next = cursorBetween(last, key);
-      return false;
-    }
-    last = key;
-    const entry = mayRead(caller, key) ? keyspace.find(key, store.time) : undefined;
-    if (entry !== undefined)
-      page.text(count++ === 0 ? '' : ',').item(itemOf(entry, keyspace.versionOf(entry), values));
-    return true;
+    if (isFull(key) || left-- === 0) end = [last, key];
+    else take((last = key));
+    return end === null;
   });
-  return endPage(page, next, eventIdOf(clusterId, store.appliedIndex));
+  return end;
 }
 
 function endPage(page: Piece, next: string | null, eventId: string): Piece {
@@ -177,27 +192,22 @@ export function partOfPage({ store, clusterId, orderOf }: Keys, question: KeyQue
   const { database, limit, values } = question;
   const keyspace = store.databases.at(database);
   const items: ListItem[] = [];
-  let end: PagePart['end'] = null;
-  let [last, bytes, left] = ['', 0, PAGE_KEYS];
-  orderOf(database).visit(question.gte, (key) => {
-    if (isBeyond(key, question)) return false;
+  let bytes = 0;
+  const isFull = (key: string): boolean => {
     if (key.length > SHARED_KEY_BYTES_MAX)
       throw new HttpError(
         502,
         'TOOLONG',
         `a key has ${key.length} bytes, and a list of several shards takes at most ${SHARED_KEY_BYTES_MAX}; use SCAN with POST /v1/command`,
       );
-    if (items.length === limit || bytes >= question.bytes || left-- === 0) {
-      end = [last, key];
-      return false;
-    }
-    last = key;
+    return items.length === limit || bytes >= question.bytes;
+  };
+  const end = walk(orderOf(database), question, isFull, (key) => {
     const entry = keyspace.find(key, store.time);
-    if (entry === undefined) return true;
+    if (entry === undefined) return;
     const item = itemOf(entry, keyspace.versionOf(entry), values);
     items.push(item);
     bytes += key.length + (item.value?.length ?? 0);
-    return true;
   });
   return { items, end, eventId: eventIdOf(clusterId, store.appliedIndex) };
 }

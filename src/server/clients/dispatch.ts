@@ -2,11 +2,11 @@
  * Decides what happens to a parsed request: it is postponed, refused, queued in a transaction, answered by
  * this node, or added to the pipeline to the engine.
  */
-import { type DataCommand, keysOf } from '../../store/command.ts';
+import { type DataCommand, keysOf, takesNumber } from '../../store/command.ts';
 import { mayWait } from '../../store/commands/one-key.ts';
 import type { Command, LocalCommand, PureCommand } from '../commands/context.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { resolve, takesNumber, writeNamed } from '../commands/table.ts';
+import { resolve, writeNamed } from '../commands/table.ts';
 import { ERRORS, errorText, loading } from '../errors.ts';
 import type { Connection } from './connection.ts';
 import { worksEarly } from './early.ts';

@@ -1,7 +1,8 @@
 /** The numbers of a connection's writes in an exactly-once session: see `exactly-once.ts` in the store. */
+import { takesNumber } from '../../store/command.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import type { Command } from '../commands/context.ts';
-import { mayWrite, takesNumber } from '../commands/table.ts';
+import { mayWrite } from '../commands/table.ts';
 import type { Transaction } from './transaction.ts';
 
 export class WriteNumbers {

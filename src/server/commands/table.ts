@@ -3,7 +3,6 @@
  * by itself (`commands/`). Dispatch, the arity check and COMMAND read it. A new command is an entry in one of
  * its files.
  */
-import type { CommandSpec } from '../../store/command.ts';
 import { wrongArity } from '../../store/errors.ts';
 import { Catalogue } from '../../store/acl/catalogue.ts';
 import { hasArity } from '../../store/arity.ts';
@@ -83,15 +82,6 @@ export function writeNamed(args: readonly string[]): Command | null {
 
 export function mayWrite(command: Command): boolean {
   return command.kind === 'data' && command.write;
-}
-
-/**
- * Whether the command is numbered in a session. Clients count by what COMMAND tells them. All writes are
- * numbered, except those about sessions themselves and those that may wait, whose outcome can be any time
- * away.
- */
-export function takesNumber({ flags }: Pick<CommandSpec, 'flags'>): boolean {
-  return flags.includes('write') && !flags.includes('no_multi') && !flags.includes('blocking');
 }
 
 /** Returns the command that a request names, if its arity is right, or the error. `args` is not empty. */
