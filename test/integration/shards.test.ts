@@ -282,6 +282,18 @@ describe('proxies', () => {
     expect((await sharded.status()).shards.map((shard) => shard.keys > 100)).toEqual([true, true]);
   });
 
+  test('DBSIZE counts each key once while slots move', async () => {
+    const [sizes, state] = [new Set<unknown>(), { isMoving: true }];
+    const count = async (node: NodeProcess): Promise<void> => {
+      while (state.isMoving) sizes.add(await call(node, 'DBSIZE'));
+    };
+    const move = async (): Promise<void> => {
+      for (const to of ['s2', 'main', 's2', 'main']) await sharded.move('0-999', to);
+    };
+    await Promise.all([move().finally(() => (state.isMoving = false)), count(main), count(second)]);
+    expect([...sizes]).toEqual([keys.length]);
+  });
+
   test('commands over all keys mean all shards, even while slots move', async () => {
     const [found, moving] = [[] as string[], sharded.move('0-16383', 'main').then(() => sharded.rebalance())];
     for (let cursor = '0'; ; ) {

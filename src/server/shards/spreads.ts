@@ -180,7 +180,7 @@ export class Spreads {
   readonly #overAllKeys: Spread = async ({ client, command, args, once, database = 0 }) => {
     const { clock } = this.#node;
     const calls = [
-      { command: slotsCommand, args: [slotsCommand.name] },
+      { command: slotsCommand, args: [slotsCommand.name, ...(command.name === 'dbsize' ? ['counted'] : [])] },
       { command, args },
     ];
     const request: Request = { kind: 'transaction', client, database, calls, watches: [], once };

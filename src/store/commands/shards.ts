@@ -4,7 +4,7 @@
  * ```
  * kvorum.shard change [chunk]      a {@link ShardChange} as JSON; the reply is JSON, too
  * kvorum.copy change chunk         the same, refused when the memory is full
- * kvorum.slots                     the slots that the shard owns
+ * kvorum.slots [counted]           the slots that the shard owns, or whose keys DBSIZE counts
  * ```
  */
 import type { Call, DataCommand } from '../command.ts';
@@ -139,9 +139,10 @@ const copyCommand: DataCommand = {
 export const slotsCommand: DataCommand = {
   ...shared,
   name: 'kvorum.slots',
-  arity: 1,
+  arity: -1,
   write: false,
-  run: ({ databases }, _args, reply) => reply.bulk(JSON.stringify(databases.shard.slots)),
+  run: ({ databases: { shard } }, [, which], reply) =>
+    reply.bulk(JSON.stringify(which === 'counted' ? shard.countedSlots : shard.slots)),
 };
 
 export const shardCalls: ReadonlyMap<string, DataCommand> = new Map(

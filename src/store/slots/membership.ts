@@ -1,12 +1,15 @@
 /** What the entries do that add, remove and recover shards, and that bring the common tables. */
 import type { Context } from '../context.ts';
 import { refuse } from '../errors.ts';
+import type { Databases } from '../keyspace/databases.ts';
+import { SHARD_COUNT } from '../keyspace/entry-table.ts';
 import type { MetaTable } from '../replicated/meta.ts';
 import { Changes } from './changes.ts';
 import { Incoming } from './items.ts';
-import { ALL_SLOTS, rangesText } from './ranges.ts';
+import { ALL_SLOTS, flagsOf, type Ranges, rangesText, without } from './ranges.ts';
 import { CROSS_SLOT_SETTING } from './shard.ts';
-import type { SlotMap } from './slot-map.ts';
+import { keySlot } from './slot.ts';
+import { type SlotMap, slotsOf } from './slot-map.ts';
 import { newState, type ShardRecord, type ShardState } from './state.ts';
 
 /** Every node keeps a question open at each other shard. */
@@ -112,6 +115,7 @@ export function recover({ databases }: Context, recovered: Recovered): void {
   const { name, shards, map, commonVersion, time } = recovered;
   const { shard } = databases;
   const own = shards.find((each) => each.name === name) ?? refuse(`ERR ${name} is not among the shards`);
+  removeRemnants(databases, without(slotsOf(map, name), shard.countedSlots));
   const before = shard.state ?? newState(name, '', [], []);
   shard.state = {
     ...newState(name, own.clusterId, shards, map),
@@ -127,4 +131,15 @@ export function recover({ databases }: Context, recovered: Recovered): void {
   shard.incoming = new Incoming();
   databases.writeNumber = Math.max(databases.writeNumber, recovered.writeNumber);
   shard.sweepAgain([]);
+}
+
+/** Lost slots begin empty. An unfinished copy or sweep has left some of their keys, which may be outdated. */
+function removeRemnants(databases: Databases, lost: Ranges): void {
+  const { receiving, state } = databases.shard;
+  if (lost.length === 0 || (receiving === null && (state?.sweep ?? null) === null)) return;
+  const isLost = flagsOf(lost);
+  for (const keyspace of databases.all)
+    for (let bucket = 0; bucket < SHARD_COUNT; bucket++)
+      for (const key of keyspace.table.entriesOf(bucket).map((entry) => entry.key))
+        if (isLost[keySlot(key)] === 1) keyspace.delete(key);
 }

@@ -67,6 +67,24 @@ test('slots come back only when their old keys are swept', () => {
   expect([mayBegin(from.store.shard.state!), from.store.size]).toEqual([true, 0]);
 });
 
+test.each([
+  ['released keys that have not arrived stay', 'from', false, 2],
+  ['keys that wait for the sweep do not come back', 'from', true, 0],
+  ['a part of a copy does not appear', 'to', false, 0],
+] as const)('a recovery inside a handover: %s', (_title, side, hasEnded, size) => {
+  const move = new Moving({ one: LONG, two: LONG }, 1000);
+  move.release();
+  while (move.to.store.size === 0) move.take();
+  if (hasEnded) change(move.from, { type: 'end', of: ATTEMPT, outcome: { ...OUTCOME, outcome: 'done' } });
+  const { name, shards } = move[side].store.shard.state!;
+  const map = [{ owner: name, epoch: 9, slots: MOVE.slots }];
+  const recovered = { name, shards, map, commonVersion: 9, time: 0, writeNumber: 0 };
+  change(move[side], { type: 'recover', recovered });
+  change(move[side], { type: 'sweep' });
+  expect(move[side].run('exists', 'one')).toBe(size / 2);
+  expect(move[side].run('dbsize')).toBe(size);
+});
+
 test('eviction spares hidden keys', () => {
   const move = moving();
   const { store } = move.to;

@@ -9,7 +9,7 @@ import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { Changes, CHANGES_BYTES_MAX, type Subject } from './changes.ts';
 import { Incoming } from './items.ts';
-import { ALL_SLOTS, contains, flagsOf, type Ranges } from './ranges.ts';
+import { ALL_SLOTS, contains, flagsOf, joined, type Ranges } from './ranges.ts';
 import { keySlot } from './slot.ts';
 import { slotsOf } from './slot-map.ts';
 import { addTo, type Arrival, FIRST_CURSOR, FIRST_SHARD, type ShardState } from './state.ts';
@@ -42,6 +42,11 @@ export class Shard {
   /** The slots that this shard owns. */
   get slots(): Ranges {
     return this.#slots;
+  }
+
+  /** With the released slots, whose keys {@link hiddenIn} counts only when the move has ended. */
+  get countedSlots(): Ranges {
+    return joined([...this.#slots, ...(this.state?.departure?.move.slots ?? [])]);
   }
 
   /** Whether the cluster has other shards. */
