@@ -227,6 +227,7 @@ class Server {
       founds: notes.beginsAt === FORMAT_MAX,
       notes,
       downShards: () => downShards(this.#shards?.neighbours.all ?? []),
+      shardsUnlike: () => this.#shards?.unlike() ?? [],
     });
     this.#users.attach(driver);
     api.attach(driver, store, wal.identity.clusterId);
@@ -244,7 +245,7 @@ class Server {
       forwarder,
       users: this.#users,
       clusterId: wal.identity.clusterId,
-      settings: sharedSettings(this.#config),
+      settings: () => driver.memberSettings(),
       clock: systemClock,
       logger: this.#logger,
       newId: () => randomBytes(20).toString('hex'),

@@ -1,7 +1,8 @@
 /** `kvorum shard` from one shard to two and back. Each test goes on where the one before has ended. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { tmpdir } from 'node:os';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { Cluster, MAIN, type NodeProcess, until, urlOf } from './cluster.ts';
 import { RespClient } from './resp-client.ts';
 import { call, send, Sharded } from './sharded.ts';
@@ -20,8 +21,8 @@ interface Run {
   code: number | null;
 }
 
-function start(line: string): Run {
-  const args = [MAIN, ...line.split(' '), '--url', urlOf(first)];
+function start(line: string, node = first): Run {
+  const args = [MAIN, ...line.split(' '), '--url', urlOf(node)];
   const child = spawn(process.execPath, args, { env: { ...process.env, KVORUM_CLUSTER_SECRET: SECRET } });
   const run: Run = { child, out: '', err: '', code: null };
   child.stdout.on('data', (chunk: Buffer) => (run.out += chunk.toString()));
@@ -39,6 +40,14 @@ const kvorum = (line: string): ReturnType<typeof ended> => ended(start(line));
 const text = (pattern: RegExp): unknown => expect.stringMatching(pattern);
 const slotCounts = async (): Promise<number[]> =>
   (await sharded.status()).shards.map(({ slotCount }) => slotCount);
+
+async function restartSecond(...flags: readonly string[]): Promise<void> {
+  const cluster = sharded.shards.get('s2')!;
+  await cluster.kill(second);
+  second.entry = flags;
+  await cluster.launch(second);
+  await cluster.leader();
+}
 
 beforeAll(async () => {
   const starting = (): Promise<Cluster> => Cluster.start(1, ['--cluster-secret', SECRET]);
@@ -76,6 +85,32 @@ test('add makes a shard once cross-slot requests are refused', async () => {
   expect(await kvorum(add)).toMatchObject({ code: 1, err: text(/CONFIG SET cross-slot-requests no/) });
   await sharded.refuseCrossSlot();
   expect(await kvorum(add)).toMatchObject({ code: 0, out: text(/^s2 +ok +n1 +0 +0 /m) });
+});
+
+test.each([
+  [['--cluster-secret', `${SECRET}-2`], /runs with another cluster secret than this node/],
+  [[], /--cluster-secret is none on n1 of s3/],
+])('add refuses a cluster with the flags %j', async (args, message) => {
+  const other = await Cluster.start(1, args);
+  onTestFinished(() => other.stop());
+  expect(await kvorum(`shard add s3 ${urlOf(other.nodes[0]!)}`)).toMatchObject({
+    code: 1,
+    err: text(message),
+  });
+  expect(await slotCounts()).toHaveLength(2);
+});
+
+test('status and the logs name a node that is restarted with other flags', async () => {
+  const [main, s2] = [sharded.shards.get('main')!, sharded.shards.get('s2')!];
+  await restartSecond('--proxy', '--databases', '4', '--password', 'a-password');
+  const words = /--password is given on n1 of s2.*--databases is 4 on n1 of s2.*--proxy is true on n1 of s2/;
+  await expect.poll(async () => (await sharded.status()).shards[1]?.warning).toMatch(words);
+  expect(JSON.stringify(await sharded.status())).not.toMatch(/a-password|mark/);
+  expect((await kvorum('shard status')).out).toMatch(words);
+  await expect.poll(() => main.logOf(first)).toMatch(words);
+  expect((await s2.status(second))?.alarms).toMatchObject([{ name: 'shard-settings-differ' }]);
+  await restartSecond();
+  await expect.poll(async () => (await main.status(first))?.alarms).toEqual([]);
 });
 
 test('Ctrl-C leaves a move running, and a move that is cancelled is a failure', async () => {
@@ -119,8 +154,39 @@ test('recover with all shards loses nothing', async () => {
   });
 });
 
+test('a stopped shard is not removed while it has slots', async () => {
+  await sharded.shards.get('s2')!.kill(second);
+  expect(await kvorum('shard remove s2')).toMatchObject({
+    code: 1,
+    err: text(/may own .* the slots \d+-.*recover/),
+  });
+  await restartSecond();
+});
+
 test('remove brings the keys back first', async () => {
   expect(await kvorum('shard remove s2')).toMatchObject({ code: 0, out: text(/: done, .*\ns2 is removed/) });
   expect(await slotCounts()).toEqual([16_384]);
   expect(await call(first, 'DBSIZE')).toBe(KEYS);
+});
+
+test('backup names a removed shard, and a directory that exists', async () => {
+  const removed = await ended(start(`backup ${second.directory}.backup`, second));
+  expect(removed).toMatchObject({ code: 1, err: text(new RegExp(`s2 was removed.*--url ${urlOf(first)}`)) });
+  expect(await kvorum(`backup ${tmpdir()}`)).toMatchObject({ code: 1, err: text(/exists; give a new name/) });
+});
+
+test('a stopped shard without slots is removed, and gets none when it is back', async () => {
+  const cluster = await Cluster.start(1, ['--cluster-secret', SECRET]);
+  sharded.shards.set('s3', cluster);
+  const third = await cluster.leader();
+  const add = `shard add s3 ${urlOf(third)}`;
+  expect(await kvorum(add)).toMatchObject({ code: 0 });
+  await cluster.kill(third);
+  expect(await kvorum('shard remove s3')).toMatchObject({ code: 0, out: text(/^s3 is removed/) });
+  await cluster.launch(third);
+  await cluster.leader();
+  const moved = await ended(start('shard move 0-99 s3', third));
+  expect(moved).toMatchObject({ code: 1, out: text(/to s3: failed/) });
+  expect(await kvorum(add)).toMatchObject({ code: 1, err: text(/a node of the removed shard s3/) });
+  expect(await slotCounts()).toEqual([16_384]);
 });

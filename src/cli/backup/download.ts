@@ -12,20 +12,14 @@ import { isUrl } from '../../backup/location.ts';
 import { DirectoryTarget } from '../../backup/directory-target.ts';
 import { coverOf, SHARDS_FILE } from '../../backup/shard-part.ts';
 import { FileSink } from '../../embedded/export.ts';
-import {
-  askNode,
-  downloadFrom,
-  errorOf,
-  lookAt,
-  NoAnswer,
-  secretHeaders,
-} from '../../server/cluster/node-request.ts';
-import type { ShardsStatus } from '../../server/shards/status.ts';
+import { downloadFrom, errorOf, lookAt, NoAnswer, secretHeaders } from '../../server/cluster/node-request.ts';
+import type { ShardsStatus, ShardStatus } from '../../server/shards/status.ts';
 import type { NodeStatus } from '../../server/status.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
 import type { Target } from '../cluster.ts';
 import { CommandError } from '../command-error.ts';
 import { readUrl } from '../read-url.ts';
+import { shardsOf } from '../shard/follow.ts';
 import { StandardOutput } from '../transfer/export.ts';
 import { note } from '../visible.ts';
 
@@ -54,10 +48,20 @@ export async function download(file: string, options: DownloadOptions): Promise<
     throw new CommandError(
       `${file}: is no file; a node writes to s3:// with --backup-to, and - writes into a pipe`,
     );
+  if (file !== '-' && (await lstat(file).catch(() => null))?.isDirectory() === true)
+    throw new CommandError(
+      `${file}: this directory exists; give a new name, such as ${join(file, 'today')}. The backup of one shard is a file, and that of several a new directory`,
+    );
   const given = options.urls.map((url) => readUrl('--url', url));
   if (options.shard !== undefined) {
-    const shard = (await shardsAt(given, options)).find(({ name }) => name === options.shard);
-    const { said } = await fetchInto(file, await sourcesOf(shard?.urls ?? [], given, options), options);
+    const shards = await shardsAt(given, options);
+    const shard = shards.find(({ name }) => name === options.shard);
+    if (shards.length === 1) throw new CommandError('this cluster has one shard; leave --shard out');
+    if (shard === undefined)
+      throw new CommandError(
+        `--shard: there is no shard ${options.shard}; the shards are ${shards.map(({ name }) => name).join(', ')}`,
+      );
+    const { said } = await fetchInto(file, await sourcesOf(shard.urls, given, options), options);
     return note(`${file}: only the shard ${options.shard}, ${said}`);
   }
   try {
@@ -113,25 +117,22 @@ async function downloadShards(
   }
 }
 
+/** Refuses a node of a removed shard, whose list of shards is out of date. */
 async function shardsAt(
   urls: readonly string[],
   { secret }: DownloadOptions,
-): Promise<ShardsStatus['shards']> {
-  const question = {
-    method: 'GET',
-    path: '/v1/shards',
-    headers: secretHeaders(secret),
-    timeoutMs: SILENT_MS_MAX,
-  } as const;
-  for (const url of urls) {
-    const answer = await askNode(url, question).catch((error: unknown) => {
-      if (error instanceof NoAnswer) return null;
-      throw error;
-    });
-    const { shards } = (answer?.body ?? {}) as Partial<ShardsStatus>;
-    if (shards !== undefined) return shards;
-  }
-  throw new CommandError(`${urls.join(', ')}: no node names its shards; see kvorum shard status`);
+): Promise<readonly ShardStatus[]> {
+  const ask = (at: readonly string[]): Promise<ShardsStatus> =>
+    shardsOf({ urls: at, secret, timeoutMs: SILENT_MS_MAX });
+  const { shards } = await ask(urls);
+  const removed = shards.find(({ state }) => state === 'removed');
+  if (removed === undefined) return shards;
+  // The first shard lists a shard until the removal is complete.
+  const first = shards[0]?.urls ?? [];
+  if ((await ask(first)).shards.some(({ name }) => name === removed.name)) return shards;
+  throw new CommandError(
+    `the shard ${removed.name} was removed, and has no keys; ask the cluster with --url ${first.join()}`,
+  );
 }
 
 /** Returns the nodes to ask for the backup of the shard with these members, the best first. */

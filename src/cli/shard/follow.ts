@@ -19,8 +19,15 @@ const GO_ON = 'the moves go on: see kvorum shard status, or stop them with kvoru
 
 export type Opened = Planned & Pick<MoveStatus, 'id'>;
 
+/** Asks one node after the other until one answers. */
 export async function shardsOf(target: Target): Promise<ShardsStatus> {
-  return (await ask(target, 'GET', SHARDS_PATH)) as ShardsStatus;
+  const [first = '', ...others] = target.urls;
+  try {
+    return (await ask(target, 'GET', SHARDS_PATH, undefined, [first])) as ShardsStatus;
+  } catch (error) {
+    if (!(error instanceof CommandError) || others.length === 0) throw error;
+    return shardsOf({ ...target, urls: others });
+  }
 }
 
 /** Resolves to the moves when all have ended. `onEnd` is called once for each. A signal ends the process. */
@@ -50,7 +57,10 @@ export async function follow(
       }
       const open = moves.filter(({ endedAt }) => endedAt === 0);
       const shown = open.find(({ phase }) => phase !== 'queued') ?? open[0];
-      const text = shown === undefined ? troubleLines(status.shards)[0] : moveLine(shown);
+      const text =
+        shown === undefined
+          ? troubleLines(status.shards.filter(({ state }) => state !== 'ok'))[0]
+          : moveLine(shown);
       if (text !== undefined && ended.size < opened.length)
         line.show(`[${ended.size}/${opened.length}] ${text}`);
     }

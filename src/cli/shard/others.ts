@@ -1,6 +1,5 @@
 /** `status`, `doctor` and `cluster alarms` look at the nodes of one shard. This names the other shards. */
-import { askNode, NoAnswer } from '../../server/cluster/node-request.ts';
-import type { ShardsStatus } from '../../server/shards/status.ts';
+import { CommandError } from '../command-error.ts';
 import type { NodeReport } from '../status.ts';
 import { note, say } from '../visible.ts';
 
@@ -16,16 +15,12 @@ export async function sayOtherShards(
   const asked = reports.filter((report) => report.reachable).find(({ status }) => status.shard !== undefined);
   if (asked === undefined) return;
   const own = asked.status.shard;
-  const { SHARDS_PATH } = await import('../../server/shards/routes.ts');
-  const answer = await askNode(asked.url, {
-    method: 'GET',
-    path: SHARDS_PATH,
-    timeoutMs: ANSWER_MS_MAX,
-  }).catch((error: unknown) => {
-    if (error instanceof NoAnswer) return null;
+  const { shardsOf } = await import('./follow.ts');
+  const target = { urls: [asked.url], secret: null, timeoutMs: ANSWER_MS_MAX };
+  const { shards } = await shardsOf(target).catch((error: unknown) => {
+    if (error instanceof CommandError) return { shards: [] };
     throw error;
   });
-  const shards = answer?.status === 200 ? (answer.body as ShardsStatus).shards : [];
   const lines = [
     `\nThis covers only the nodes of the shard ${own}; kvorum shard status shows all shards.`,
     ...shards

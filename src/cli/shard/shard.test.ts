@@ -33,7 +33,7 @@ test.each([
   ['ok', '0-5', 'failed'],
   ['unreachable', '', undefined],
 ] as const)('a move that the status lacks, with an owner that is %s and has "%s"', (state, slots, phase) => {
-  const rest = { problem: null, leader: null, urls: [], slotCount: 0, keys: 0, bytes: 0 };
+  const rest = { problem: null, warning: null, leader: null, urls: [], slotCount: 0, keys: 0, bytes: 0 };
   const owner: ShardStatus = { name: 's2', state, slots, ...rest };
   const move = { id: '1', from: 'main', to: 's2', slots: '0-9' };
   expect(find(move, { shards: [owner], moves: [], obstacle: null })?.phase).toBe(phase);

@@ -31,8 +31,11 @@ export function shardTable(shards: readonly ShardStatus[]): string[] {
 
 /** Returns what is wrong with a shard; null if nothing is. */
 function troubleOf(shard: ShardStatus): { readonly message: string; readonly remedy: string } | null {
-  const { name, state, problem, urls } = shard;
-  if (state === 'ok') return null;
+  const { name, state, problem, warning, urls } = shard;
+  if (state === 'ok')
+    return warning
+      ? { message: warning, remedy: 'start the nodes of all shards with the same values' }
+      : null;
   return {
     unreachable: {
       message: `no report from the shard ${name}: ${problem}`,

@@ -46,7 +46,11 @@ export async function add(target: Target, name: string, nodeUrl: string, flags: 
   const found = await post<ShardsStatus>(target, '', body);
   const isEmpty = found.shards.find((shard) => shard.name === name)?.slotCount === 0;
   const next = isEmpty ? '; give it slots with: kvorum shard rebalance' : '';
-  print(flags, found, [`${name} is a shard${next}`, ...shardTable(found.shards)]);
+  print(flags, found, [
+    `${name} is a shard${next}`,
+    ...shardTable(found.shards),
+    ...troubleLines(found.shards),
+  ]);
 }
 
 /** Repeating the command after an interruption goes on with the slots that are left. */

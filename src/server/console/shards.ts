@@ -5,8 +5,9 @@ import { statusOf } from '../shards/status.ts';
 import type { Views } from './views.ts';
 
 export async function shardsView(own: Shards): Promise<Views['shards']> {
-  const standings = await new Operator(own).standings();
-  const { shards, moves } = statusOf(standings);
+  const operator = new Operator(own);
+  const standings = await operator.standings();
+  const { shards, moves } = statusOf(standings, operator.needsGivenPassword);
   return {
     shards: shards.map((shard, at) => ({
       ...shard,

@@ -43,6 +43,7 @@ import { Activity } from '../activity/activity.ts';
 import { Fitness } from '../health/fitness.ts';
 import { LeadershipLog } from '../health/leadership-log.ts';
 import { Members, type MembersOptions } from '../health/members.ts';
+import type { Told } from '../health/shared-settings.ts';
 import { ClusterVersion, type ClusterVersionOptions } from '../health/upgrade.ts';
 import type { NodeAddress, NodeStatus, SnapshotStatus, TlsStatus, Upgrade } from '../status.ts';
 import { BlockedClients } from './blocked-clients.ts';
@@ -503,6 +504,14 @@ export class Driver implements Engine {
 
   clusterView(): ClusterView {
     return this.#view.cluster();
+  }
+
+  /** The settings of this node, and those that the other members have told. */
+  memberSettings(): Told[] {
+    return this.#members.all.flatMap(({ id }) => {
+      const facts = id === this.#options.id ? this.#options : this.#members.factsOf(id);
+      return facts === undefined ? [] : { id, settings: facts.settings };
+    });
   }
 
   status(): NodeStatus {

@@ -4,7 +4,6 @@ import { membersOf } from '../../raft/configuration.ts';
 import type { Node } from '../../raft/node.ts';
 import type { Progress } from '../../raft/state.ts';
 import type { Configuration, Member, NodeId } from '../../raft/types.ts';
-import { DEFAULT_USER } from '../../store/acl/rules.ts';
 import { mayEvict } from '../../store/replicated/memory.ts';
 import { AlarmLog } from '../health/alarm-log.ts';
 import { alarmsOf } from '../health/alarms.ts';
@@ -12,7 +11,7 @@ import type { Fitness } from '../health/fitness.ts';
 import type { LeadershipLog } from '../health/leadership-log.ts';
 import type { Members } from '../health/members.ts';
 import type { DownShard } from '../health/other-shards.ts';
-import { differenceBetween } from '../health/shared-settings.ts';
+import { differenceBetween, needsGivenPassword } from '../health/shared-settings.ts';
 import type { ClusterVersion } from '../health/upgrade.ts';
 import type { Alarm, MemberStatus, NodeStatus } from '../status.ts';
 import type { DiskSpace } from './disk-space.ts';
@@ -38,6 +37,7 @@ export interface ClusterView
 /** What the status needs to know of other shards. */
 export interface ShardSources {
   readonly downShards?: () => readonly DownShard[];
+  readonly shardsUnlike?: () => readonly string[];
 }
 
 /** The parts of a node that the status is made from. */
@@ -134,6 +134,7 @@ export class StatusView {
         ...shard,
         downMs: clock.monotonic() - (this.#downSince.get(shard.name) ?? clock.monotonic()),
       })),
+      shardsUnlike: options.shardsUnlike?.() ?? [],
       memory: {
         usedBytes: store.bytes,
         limitBytes: Number.isFinite(memoryLimit) ? memoryLimit : 0,
@@ -155,8 +156,7 @@ export class StatusView {
     const { options, members } = this.#sources;
     const theirs = members.factsOf(id);
     if (theirs === undefined) return null;
-    const passwordCounts = !options.store.meta.entries('users').has(DEFAULT_USER);
-    return differenceBetween(options, { id, settings: theirs.settings }, passwordCounts);
+    return differenceBetween(options, { id, settings: theirs.settings }, needsGivenPassword(options.store));
   }
 
   #statusWithoutAlarms(): Omit<NodeStatus, 'alarms'> {

@@ -42,6 +42,7 @@ function facts(over: Partial<AlarmFacts> = {}, status: Partial<AlarmFacts['statu
     answeringMs: () => 3_600_000,
     isRestoredShard: false,
     downShards: [],
+    shardsUnlike: [],
     memory: { usedBytes: 1000, limitBytes: 0, isSet: false, smallest: [], evicts: false },
     ...over,
   };

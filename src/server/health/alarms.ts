@@ -45,6 +45,8 @@ export interface AlarmFacts {
   readonly isRestoredShard: boolean;
   /** The other shards that serve no requests, and for how long they have not. */
   readonly downShards: readonly (DownShard & { readonly downMs: number })[];
+  /** How the flags of other shards differ from those of this one, and what follows. */
+  readonly shardsUnlike: readonly string[];
   readonly memory: {
     /** Bytes of keys and values. */
     readonly usedBytes: number;
@@ -283,6 +285,12 @@ const RULES: readonly Rule[] = [
     level: 'warning',
     messageOf: ({ id }, { settingsUnlike }) => settingsUnlike(id),
     remedyOf: () => 'start all nodes with the same values; to change the password, use ACL SETUSER default',
+  },
+  {
+    name: 'shard-settings-differ',
+    level: 'warning',
+    message: ({ shardsUnlike }) => shardsUnlike[0] ?? null,
+    remedy: 'start the nodes of all shards with the same values; kvorum shard status compares all shards',
   },
   {
     name: 'address-outdated',

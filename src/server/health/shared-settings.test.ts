@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { readConfig } from '../config.ts';
-import { differenceBetween as compare, sharedSettings } from './shared-settings.ts';
+import { differenceBetween as compare, differenceOfShards, sharedSettings } from './shared-settings.ts';
 
 interface Told {
   readonly id: string;
@@ -45,4 +45,18 @@ test('nodes with a common cluster secret notice that their passwords differ', ()
     expect(differenceBetween(own, told('n2', { clusterSecret, password: 'one' }))).toBeNull();
     expect(differenceBetween(own, told('n2', { clusterSecret, password: 'two' }))).not.toBeNull();
   }
+});
+
+test('shards differ when a node is like no node of the other shard', () => {
+  const [plain, backing] = [told('n1'), told('n2', { backupTo: 'place' })];
+  const between = (main: Told[], s2: Told[]): string | null =>
+    differenceOfShards({ name: 'main', settings: main }, { name: 's2', settings: s2 }, true);
+  expect(between([backing], [backing, plain])).toMatch(
+    /^--backup-to is none on n1 of s2 and given on n2 of main/,
+  );
+  expect(between([backing, plain], [plain])).toMatch(/^--backup-to is none on n1 of s2/);
+  expect(
+    between([backing, plain], [plain, told('n3', { backupTo: 'other', heartbeatMs: '200' })]),
+  ).toBeNull();
+  expect(differenceBetween(plain, backing)).toBeNull();
 });

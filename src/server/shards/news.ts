@@ -24,7 +24,7 @@ interface Kept {
   readonly message: Message;
 }
 
-export function viewOf({ engine, store: { shard } }: ShardNode): View {
+export function viewOf({ engine, settings, store: { shard } }: ShardNode): View {
   const { term, leader, members } = engine.status();
   return {
     name: shard.name,
@@ -36,6 +36,7 @@ export function viewOf({ engine, store: { shard } }: ShardNode): View {
       client: client && reachableAt(client, url),
       connected,
     })),
+    settings: settings?.() ?? [],
     map: shard.state?.map ?? [{ owner: FIRST_SHARD, epoch: 0, slots: ALL_SLOTS }],
     commonVersion: shard.state?.commonVersion ?? 0,
   };

@@ -10,6 +10,7 @@ import type { Client } from '../engine/request.ts';
 import { clusterDown } from '../errors.ts';
 import type { Forwarder } from '../forwarding/follower.ts';
 import type { KnownUsers } from '../forwarding/leader.ts';
+import type { Told } from '../health/shared-settings.ts';
 import type { NodeStatus } from '../status.ts';
 
 export interface ShardNode {
@@ -32,8 +33,8 @@ export interface ShardNode {
   readonly users: KnownUsers;
   /** The id of this shard's Raft group. */
   readonly clusterId: string;
-  /** As `sharedSettings` tells them. */
-  readonly settings?: string;
+  /** Returns the flags of this shard's members. */
+  readonly settings?: () => readonly Told[];
   readonly clock: Clock;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   /** Returns 40 hexadecimal digits that nobody else has. */

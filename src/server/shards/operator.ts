@@ -8,7 +8,8 @@ import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../
 import { SLOTS } from '../../store/slots/slot.ts';
 import { slotsOf } from '../../store/slots/slot-map.ts';
 import type { Move, ShardRecord } from '../../store/slots/state.ts';
-import { differenceBetween } from '../health/shared-settings.ts';
+import { REFUSALS } from '../../transport/identity.ts';
+import { differenceOfShards, NEEDED_OF_SHARDS, needsGivenPassword } from '../health/shared-settings.ts';
 import type { CrossSlotReport } from './cross-slot.ts';
 import { PAUSE_MS_DEFAULT } from './mover.ts';
 import { viewOf } from './news.ts';
@@ -19,6 +20,8 @@ import { type Recovery, recoveryOf } from './recovery.ts';
 import type { Shards } from './shards.ts';
 
 const REPORT_MS_MAX = 3000;
+/** A shard offers no slots to a group once this attempt of the group has ended. */
+const LAST_ATTEMPT = Number.MAX_SAFE_INTEGER;
 /** A walk over all keys of a shard. */
 export const WEIGHTS_MS_MAX = 120_000;
 
@@ -44,6 +47,10 @@ export class Operator {
 
   constructor(shards: Shards) {
     this.#shards = shards;
+  }
+
+  get needsGivenPassword(): boolean {
+    return needsGivenPassword(this.#shards.node.store);
   }
 
   async standings(): Promise<Standing[]> {
@@ -94,6 +101,7 @@ export class Operator {
     const standings = await this.standings();
     const report = reportOf(standings, standings[0]?.name ?? '');
     const added = await this.#reportAt(url);
+    refuseBarred(report, url, added);
     const own = recordOf(report);
     const known = report.state?.shards ?? [own];
     const same = known.find((each) => each.name === name || each.clusterId === added.clusterId);
@@ -118,11 +126,7 @@ export class Operator {
             `ERR a node of ${which} is known as ${at}, where no other node reaches it; see kvorum cluster move`,
           );
     }
-    const [ours, theirs] = [
-      { id: own.name, settings: report.settings },
-      { id: url, settings: added.settings },
-    ];
-    const difference = differenceBetween(ours, theirs, true);
+    const difference = differenceOfShards(report.view, { ...added.view, name }, true, NEEDED_OF_SHARDS);
     if (difference !== null) fail(`ERR ${difference}; start the new nodes with the same settings`);
     if (same === undefined && report.obstacle !== null) fail(`ERR ${report.obstacle}`);
     if (same === undefined && report.view.map.some(({ owner }) => owner === name) && name !== own.name)
@@ -141,10 +145,41 @@ export class Operator {
       fail(
         `ERR ${name} keeps the users and settings, and can't be removed; kvorum shard rebalance --empty ${name} takes its slots away`,
       );
-    const { clusterId } = reportOf(standings, name);
-    await this.#change(name, { type: 'retire' });
+    const isSilent = standings.some((each) => each.name === name && each.report === null);
+    const clusterId = isSilent ? await this.#bar(standings, name) : reportOf(standings, name).clusterId;
+    if (!isSilent) await this.#change(name, { type: 'retire' });
     await this.#change(first?.name ?? '', { type: 'relist', clusterId, urls: null });
     await this.#spread();
+  }
+
+  /**
+   * Makes sure that a shard which does not answer has no slots, and never gets any: it may be running, with
+   * moves in its queue. Resolves to the id of its group.
+   */
+  async #bar(standings: readonly Standing[], name: string): Promise<string> {
+    // A restored copy may own slots that the silent shard has taken since.
+    if (this.#shards.isDoubted)
+      fail('ERR this shard was restored; run kvorum shard recover with the shards that are to remain');
+    const listed = reportOf(standings, standings[0]?.name ?? '').state?.shards ?? [];
+    const clusterId =
+      listed.find((each) => each.name === name)?.clusterId ?? fail(`ERR ${name} is removed already`);
+    const others = listed.map((each) => each.name).filter((other) => other !== name);
+    const check = (found: readonly Standing[]): void => {
+      const moves = others.flatMap((other) => reportOf(found, other).state?.departure?.move ?? []);
+      const owned = found.flatMap(holdingOf).flatMap((each) => (each.name === name ? [] : each.slots));
+      const offered = moves.flatMap(({ to, slots }) => (to === name ? slots : []));
+      const slots = joined([...without(ALL_SLOTS, joined(owned)), ...offered]);
+      if (slots.length > 0)
+        fail(
+          `ERR the shard ${name} does not answer, and may own or be taking the slots ${rangesText(slots)}; start it and ask again, or if it is lost for good, run kvorum shard recover with the others`,
+        );
+    };
+    check(standings);
+    const of = { to: clusterId, attempt: LAST_ATTEMPT };
+    const outcome = { outcome: 'failed', reason: '', retries: 0, keys: [], bytes: 0, pauseMs: 0 } as const;
+    for (const other of others) await this.#change(other, { type: 'end', of, outcome });
+    check(await this.standings());
+    return clusterId;
   }
 
   /** Queues moves of the slots, wherever they are, to a shard. */
@@ -230,6 +265,7 @@ export class Operator {
     const twice = names.find((name, at) => names.indexOf(name) !== at);
     if (twice !== undefined)
       fail(`ERR two of the URLs lead to a shard ${twice}; give one node of each shard`);
+    for (const { url, report } of before) refuseBarred(before[0]?.report, url, report);
     if (!accepted) return recoveryOf(before.map(({ report }) => report));
     // No slot may move between the look at the shards and the new map.
     for (const { url, report } of before)
@@ -260,7 +296,15 @@ export class Operator {
   }
 
   async #reportAt(url: string): Promise<Report> {
-    return (await askNodeOfShard(this.#shards.node, { url, clusterId: null }, { type: 'report' })).result;
+    try {
+      return (await askNodeOfShard(this.#shards.node, { url, clusterId: null }, { type: 'report' })).result;
+    } catch (error) {
+      // The text alone would seem to be about the secret that the operator has given.
+      if (!problemOf(error).endsWith(REFUSALS.secret.text)) throw error;
+      fail(
+        `ERR ${url} runs with another cluster secret than this node; start the nodes of all shards with the same --cluster-secret`,
+      );
+    }
   }
 
   #changeAt(url: string, { clusterId }: Report, change: ShardChange): Promise<unknown> {
@@ -274,6 +318,18 @@ export class Operator {
 
 function fail(text: string): never {
   throw new ShardError(text);
+}
+
+/** Whether the shard with this report has removed the group while the group did not answer. */
+export function isBarred(report: Report | undefined, clusterId: string): boolean {
+  return report?.state?.ended[clusterId] === LAST_ATTEMPT;
+}
+
+function refuseBarred(first: Report | undefined, url: string, { clusterId, view }: Report): void {
+  if (isBarred(first, clusterId))
+    fail(
+      `ERR ${url} is a node of the removed shard ${view.name}; leave it out, or start its nodes with new data directories`,
+    );
 }
 
 function recordOf({ view, clusterId }: Report): ShardRecord {

@@ -12,6 +12,7 @@ import type { Attempt } from '../../store/slots/departures.ts';
 import type { Common } from '../../store/slots/membership.ts';
 import type { SlotMap } from '../../store/slots/slot-map.ts';
 import type { Move, Position, ShardState } from '../../store/slots/state.ts';
+import type { Told } from '../health/shared-settings.ts';
 import type { MemberStatus } from '../status.ts';
 import type { CrossSlotReport } from './cross-slot.ts';
 import type { KeyAnswer, KeyQuestion } from './key-questions.ts';
@@ -31,6 +32,8 @@ export interface View {
   readonly term: number;
   readonly leader: string | null;
   readonly members: readonly Pick<MemberStatus, 'id' | 'url' | 'client' | 'connected'>[];
+  /** Holds marks of the password: for nodes only. */
+  readonly settings: readonly Told[];
   readonly map: SlotMap;
   readonly commonVersion: number;
 }
@@ -51,8 +54,6 @@ export interface News {
 export interface Report {
   readonly clusterId: string;
   readonly clusterVersion: number;
-  /** The flags of the node that a shard to be added must have alike. */
-  readonly settings: string;
   readonly view: View;
   readonly state: ShardState | null;
   readonly keys: number;

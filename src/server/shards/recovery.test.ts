@@ -16,7 +16,7 @@ function report(name: string, map: SlotMap, isReleasing = false): Pick<Report, '
   const state = newState(name, name, [], map);
   const move = { id: 'm', from: name, to: 's2', slots: MOVED, pauseMsMax: 0, bytesPerSecond: 0 };
   if (isReleasing) state.departure = { move, attempt: 1, startedAt: 0, epoch: 1, spoiled: null };
-  return { view: { name, term: 1, leader: null, members: [], map, commonVersion: 0 }, state };
+  return { view: { name, term: 1, leader: null, members: [], settings: [], map, commonVersion: 0 }, state };
 }
 
 test.each([

@@ -97,7 +97,8 @@ export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions)
           },
         ),
     });
-  const status = async (operator: Operator): Promise<unknown> => statusOf(await operator.standings());
+  const status = async (operator: Operator): Promise<unknown> =>
+    statusOf(await operator.standings(), operator.needsGivenPassword);
   const paceOf = ({ maxPauseMs, bytesPerSecond }: Body): Pace => ({ pauseMsMax: maxPauseMs, bytesPerSecond });
   const shown = (move: { readonly slots: Ranges }): object => ({
     ...move,

@@ -23,6 +23,7 @@ import { ERRORS, errorText } from '../errors.ts';
 import { isDoubted } from '../engine/gate.ts';
 import { runForwarded } from '../forwarding/leader.ts';
 import { downShards } from '../health/other-shards.ts';
+import { differenceOfShards, needsGivenPassword } from '../health/shared-settings.ts';
 import { ChunkSource } from './chunk-source.ts';
 import { CommonTables } from './common.ts';
 import { Couriers } from './couriers.ts';
@@ -37,8 +38,6 @@ import { RemoteKeys } from './remote-keys.ts';
 import { Router } from './router.ts';
 import { Spreads } from './spreads.ts';
 
-/** Without a password, one shard would open all others to strangers. */
-const FOR_ALL_SHARDS = /(?<=^| )(?:password|password-mark|databases)=\S+/g;
 const LOOK_EVERY_MS = 50;
 /** Keys that are weighed in one turn. */
 const WEIGHED_KEYS = 8192;
@@ -138,6 +137,15 @@ export class Shards {
     return errorText(shard === this.own.name ? ERRORS.slotArrives : ERRORS.shardDown, { shard, slot });
   }
 
+  /** Returns how the flags of other shards differ from those of this one. */
+  unlike(): string[] {
+    if (!this.areSeveral) return [];
+    const own = { name: this.own.name, settings: this.node.settings?.() ?? [] };
+    return this.neighbours.all.flatMap(
+      ({ view }) => (view && differenceOfShards(own, view, needsGivenPassword(this.node.store))) ?? [],
+    );
+  }
+
   /** Counts a request whose keys are in several slots. Returns whether it is refused for that. */
   crosses(command: string, sender: Sender, slots: SlotFinder): boolean {
     if (slots.slot !== SEVERAL_SLOTS) return false;
@@ -234,7 +242,6 @@ export class Shards {
     return {
       clusterId,
       clusterVersion: engine.logFormat,
-      settings: node.settings?.match(FOR_ALL_SHARDS)?.join(' ') ?? '',
       view: viewOf(node),
       state: this.own.state,
       keys: store.databases.visible,

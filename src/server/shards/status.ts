@@ -2,7 +2,8 @@
 import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
 import { countOf, parseRanges, rangesText, without } from '../../store/slots/ranges.ts';
 import type { Arrival, EndedMove, Move } from '../../store/slots/state.ts';
-import { holdingOf, type Standing } from './operator.ts';
+import { differenceOfShards } from '../health/shared-settings.ts';
+import { holdingOf, isBarred, type Standing } from './operator.ts';
 import type { Report } from './questions.ts';
 
 export interface ShardStatus {
@@ -10,6 +11,8 @@ export interface ShardStatus {
   /** `restored`: serves no key until `kvorum shard recover`. */
   readonly state: 'ok' | 'unreachable' | 'restored' | 'removed';
   readonly problem: string | null;
+  /** How the flags of its nodes differ from those of the first shard, and what follows. */
+  readonly warning: string | null;
   readonly leader: string | null;
   readonly urls: readonly string[];
   readonly slots: string;
@@ -51,7 +54,8 @@ const PHASES = {
   dropped: 'ending',
 } as const;
 
-export function statusOf(standings: readonly Standing[]): ShardsStatus {
+/** `passwordCounts`: see `needsGivenPassword`. */
+export function statusOf(standings: readonly Standing[], passwordCounts = true): ShardsStatus {
   const reports = standings.flatMap(({ report }) => report ?? []);
   const ended = reports.flatMap(
     ({ state, view }) => state?.history.filter(({ move }) => move.to === view.name) ?? [],
@@ -61,7 +65,7 @@ export function statusOf(standings: readonly Standing[]): ShardsStatus {
       state?.arrivals.map((arrival, at) => ofArrival(arrival, at === 0 ? waitsFor : null)) ?? [],
   );
   return {
-    shards: standings.map(ofShard),
+    shards: standings.map((standing) => ofShard(standing, reports[0], passwordCounts)),
     moves: [...ended.sort((one, other) => one.endedAt - other.endedAt).map(ofEnded), ...open],
     obstacle: standings[0]?.report?.obstacle ?? null,
   };
@@ -72,13 +76,15 @@ export function countOfSlots(slots: string, others = ''): number {
   return countOf(without(parseRanges(slots) ?? [], parseRanges(others) ?? []));
 }
 
-function ofShard(standing: Standing): ShardStatus {
+/** `first`: of the first shard that answers. */
+function ofShard(standing: Standing, first: Report | undefined, passwordCounts: boolean): ShardStatus {
   const { name, report, problem } = standing;
   const slots = holdingOf(standing)[0]?.slots ?? [];
   return {
     name,
-    state: report === null ? 'unreachable' : stateOf(report),
+    state: report === null ? 'unreachable' : stateOf(report, first),
     problem,
+    warning: report && differenceOfShards((first ?? report).view, report.view, passwordCounts),
     leader: report?.view.leader ?? null,
     urls: report?.view.members.map(({ url }) => url) ?? standing.urls,
     slots: rangesText(slots),
@@ -88,9 +94,10 @@ function ofShard(standing: Standing): ShardStatus {
   };
 }
 
-function stateOf({ state, clusterId }: Report): ShardStatus['state'] {
+function stateOf({ state, clusterId }: Report, first: Report | undefined): ShardStatus['state'] {
   if (state === null || state.shards.length === 1) return 'ok';
-  return state.clusterId === clusterId ? (state.isRetired ? 'removed' : 'ok') : 'restored';
+  if (state.clusterId !== clusterId) return 'restored';
+  return state.isRetired || isBarred(first, clusterId) ? 'removed' : 'ok';
 }
 
 function named({ id, from, to, slots }: Move): Pick<MoveStatus, 'id' | 'from' | 'to' | 'slots'> {
