@@ -18,7 +18,7 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     follower = NODES[all.findIndex((status) => status?.role === 'follower')]!;
   });
   afterAll(() => {
-    compose('down', '--volumes');
+    compose('down', '--volumes', '--timeout', '0');
   });
 
   test('a follower names the leader at an address that works from here', async () => {
