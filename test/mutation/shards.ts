@@ -25,6 +25,13 @@ export const SHARD_GUARDS: readonly Edit[] = [
     replace: ': false;',
   },
   {
+    name: 'shard-gate-scripts',
+    fault: 'a script writes a key of another shard that it has not declared',
+    file: 'store/scripts/calls.ts',
+    find: 'slot >= 0 && !databases.shard.owns(slot)',
+    replace: 'false',
+  },
+  {
     name: 'shard-hidden-events',
     fault: 'listeners hear of hidden keys',
     file: 'store/keyspace/keyspace.ts',
@@ -131,7 +138,102 @@ export const SHARD_GUARDS: readonly Edit[] = [
     find: "for (const key of once.keyNames()) shard.note('name', key);",
     replace: '',
   },
+  {
+    name: 'shard-scripts-go-along',
+    fault: 'EVALSHA fails at the new owner',
+    file: 'store/slots/departures.ts',
+    find: "for (const sha of meta.entries('scripts').keys()) shard.note('script', sha);",
+    replace: '',
+  },
+  // --- Recovery and upgrade --------------------------------------------------------------------------------
+  {
+    name: 'shard-forced-asks-first',
+    fault: 'a shard that is back from an old copy serves its slots before the others were asked',
+    file: 'server/engine/gate.ts',
+    find: 'return errorText(ERRORS.shardRestored);',
+    replace: 'return null;',
+  },
+  {
+    name: 'shard-recovery-newest',
+    fault: 'a recovery gives slots back to the old copy of their former owner',
+    file: 'server/shards/recovery.ts',
+    find: 'merged(reports.flatMap(claimsOf));',
+    replace: 'merged(reports.flatMap(claimsOf).map((claim) => ({ ...claim, epoch: -claim.epoch })));',
+  },
+  {
+    name: 'shard-version-waits',
+    fault: 'the version of shards is written before all members know it',
+    file: 'server/health/upgrade.ts',
+    find: '?.logFormat ?? 0) >= FORMAT_MAX;',
+    replace: '?.logFormat ?? 0) > 0;',
+  },
+  {
+    name: 'shard-entries-wait',
+    fault: 'entries of shards are written in a cluster of an older version',
+    file: 'store/commands/shards.ts',
+    find: '  clusterVersion: FORMAT_WITH_SHARDS,\n',
+    replace: '',
+  },
+  // --- What clients wait for, and hear ---------------------------------------------------------------------
+  {
+    name: 'shard-hold-ends',
+    fault: 'a request waits for its slot for as long as the handover takes',
+    file: 'server/clients/slots.ts',
+    find: 'arrives && port.monotonic() < connection.heldUntil',
+    replace: 'arrives',
+  },
+  {
+    name: 'shard-proxy-gives-up',
+    fault: 'a proxy holds a request for as long as its shard is away',
+    file: 'server/shards/couriers.ts',
+    find: ' || clock.monotonic() >= until)',
+    replace: ')',
+  },
+  {
+    name: 'shard-redirects',
+    fault: 'only a leader redirects to another shard, and to any node of it',
+    file: 'server/clients/slots.ts',
+    find: 'const leader = shards.neighbours.leaderOf(shards.neighbours.ownerOf(slot));',
+    replace:
+      'if (!engine.leading) return null; const leader = shards.neighbours.get(shards.neighbours.ownerOf(slot))?.view?.members[0];',
+  },
+  {
+    name: 'shard-maps-meet',
+    fault: 'a node never hears of a move between two other shards',
+    file: 'server/shards/neighbours.ts',
+    find: 'merged([...view.map, ...(before?.map ?? [])])',
+    replace: 'before?.map ?? view.map',
+  },
+  {
+    name: 'shard-flush-everywhere',
+    fault: 'FLUSHALL at a proxy empties one shard',
+    file: 'server/shards/spreads.ts',
+    find: '  flushall: (_replies, reply) => reply.ok(),\n',
+    replace: '',
+  },
+  {
+    name: 'shard-publish-first',
+    fault: 'messages of PUBLISH have no one order',
+    file: 'server/shards/router.ts',
+    find: "request.command.name === 'publish'",
+    replace: 'false',
+  },
+  {
+    name: 'shard-gap-told',
+    fault: 'subscribers miss messages of another shard without being closed',
+    file: 'server/shards/news.ts',
+    find: 'if (after < this.#floor) return null;',
+    replace: '',
+  },
   // --- The sweep -------------------------------------------------------------------------------------------
+  {
+    name: 'shard-sweep-released',
+    fault: 'the keys of released slots are swept before the new owner has them all',
+    file: 'store/slots/departures.ts',
+    find: 'epoch: departure.epoch, slots }]);',
+    replace:
+      'epoch: departure.epoch, slots }]); databases.shard.sweepAgain([]); sweep(databases, { ...state, departure: null });',
+  },
   {
     name: 'shard-sweep-dropped',
     fault: 'the keys of a move that was given up stay for ever',

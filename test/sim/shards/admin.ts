@@ -1,6 +1,7 @@
 /** Operators: they add and remove shards, move slots, cancel moves and change users, at any node. */
 import { orNull } from '../../../src/server/shards/node.ts';
 import { Operator } from '../../../src/server/shards/operator.ts';
+import type { Recovery } from '../../../src/server/shards/recovery.ts';
 import { joined, type Range } from '../../../src/store/slots/ranges.ts';
 import { SLOTS } from '../../../src/store/slots/slot.ts';
 import { call, command } from './caller.ts';
@@ -43,6 +44,21 @@ export class Admin {
     return this.#atAnyNode((operator) => operator.add(name, this.#world.random.pick(urls)));
   }
 
+  /** Resolves to whether it is done. */
+  async forbidCrossSlot(): Promise<boolean> {
+    const world = this.#world;
+    const { leader } = world.groups[0]!;
+    const ask = command(['config', 'set', 'cross-slot-requests', 'no']);
+    const outcome = leader?.isOld === false ? await call(world, 'direct', ask, leader) : null;
+    return outcome?.kind === 'reply' && !(outcome.reply instanceof Error);
+  }
+
+  recover(): Promise<Recovery | null> {
+    const { groups, random } = this.#world;
+    const urls = groups.map((group) => random.pick(group.urls));
+    return this.#atAnyNode((operator) => operator.recover(urls, true));
+  }
+
   cancel(): Promise<unknown> {
     return this.#atAnyNode((operator) => operator.cancel(() => true));
   }
@@ -50,9 +66,8 @@ export class Admin {
   /** Resolves to null after an error, or when the node has crashed. */
   #atAnyNode<Result>(work: (operator: Operator) => Promise<Result>): Promise<Result | null> {
     const node = this.#world.anyNode();
-    if (!node.isAlive) return Promise.resolve(null);
-    const crashed = new Promise<null>((resolve) => node.mourners.add(() => resolve(null)));
-    return Promise.race([orNull(work(new Operator(node.shards))), crashed]);
+    if (!node.isAlive || node.isOld) return Promise.resolve(null);
+    return node.unlessCrashed(orNull(work(new Operator(node.shards))));
   }
 
   #move(slots: readonly Range[], { name }: Group): Promise<unknown> {
@@ -75,6 +90,7 @@ export class Admin {
     for (const verb of ['setuser', 'deluser']) {
       const outcome = await call(world, 'proxy', command(['acl', verb, user]));
       if (outcome.kind !== 'reply' || outcome.reply instanceof Error) return;
+      if (world.oracle.hasLostShard) return;
       world.count(`acl ${verb}`);
       for (const { name, witness } of world.groups) {
         if (!world.oracle.isListed(name) || witness.shard.slots.length === 0) continue;

@@ -1,5 +1,7 @@
 /** Takes one request to the cluster, as a client of a proxy or as one that follows redirects. */
 import { permittedTo } from '../../../src/server/access/permission.ts';
+import type { Connection } from '../../../src/server/clients/connection.ts';
+import { awaitsSlot, shardRedirection } from '../../../src/server/clients/slots.ts';
 import { type Client, isWrite, type Request, type Waits } from '../../../src/server/engine/request.ts';
 import { slotsOf } from '../../../src/server/engine/gate.ts';
 import type { Call, Watch } from '../../../src/store/command.ts';
@@ -10,8 +12,24 @@ import type { SimNode } from './node.ts';
 import type { World } from './world.ts';
 
 const REDIRECTS_MAX = 4;
+/**
+ * How long a request may be held, in ms. The numbers are not those of the product's constants, so that a
+ * change of these is noticed.
+ */
+const HELD_MS_MAX = {
+  /** A cluster client waits for a slot that arrives. */
+  slot: 1010,
+  /** Its request ends with the term of the leader. Stalls and elections of the simulator may add up. */
+  leader: 2000,
+  /** A proxy tries for 5 s, and its last try waits 5 s for a leader. Late messages come on top. */
+  proxy: 10_000 + 2000,
+  /** What concerns all shards waits 5 s more for the others. */
+  spread: 5000,
+  /** If nothing comes back: 30 s for the question before, and 30 s for its own. */
+  silence: 60_000,
+};
 /** Errors that promise that nothing was done. */
-const NOT_RUN = /^(?:OOM|BUSY|TRYAGAIN|UNBLOCKED)\b/;
+const NOT_RUN = /^(?:OOM|BUSY|TRYAGAIN|UNBLOCKED)\b|non local key/;
 
 export type Outcome =
   | {
@@ -76,21 +94,49 @@ export async function call(
   way: Way,
   ask: Ask,
   first: SimNode = world.anyNode(),
+  redirectsMax: number = REDIRECTS_MAX,
 ): Promise<Outcome> {
   for (let [node, hops] = [first, 0]; ; hops++) {
-    const { outcomes, slot } = await callAt(node, way, [ask]);
-    if (outcomes[0]!.kind !== 'refused' || way !== 'redirects' || hops === REDIRECTS_MAX) return outcomes[0]!;
-    const owner = node.shards.areSeveral ? node.shards.neighbours.ownerOf(slot) : node.group.name;
-    const url =
-      owner === node.group.name ? node.leaderAddress()?.id : node.shards.neighbours.leaderOf(owner)?.url;
-    if (owner !== node.group.name) world.count('redirected to another shard');
+    if (way === 'redirects') await awaitSlot(world, node, ask);
+    const { outcomes, slot } = await callAt(world, node, way, [ask]);
+    if (outcomes[0]!.kind !== 'refused' || way !== 'redirects' || hops === redirectsMax) return outcomes[0]!;
+    const redirection = shardRedirection(connectionTo(world, node), slot);
+    const [, host] = /^MOVED \d+ (.*):/.exec(redirection ?? '') ?? [];
+    if (host !== undefined) world.count('redirected to another shard');
+    const url = redirection === null ? node.leaderAddress()?.id : `http://${host}`;
     node = world.groups.flatMap(({ nodes }) => nodes).find((each) => each.url === url) ?? world.anyNode();
     await world.time.sleep(world.delay());
   }
 }
 
+/** As much of a connection as `clients/slots.ts` reads. Its timer is a real one, and wakes nobody here. */
+function connectionTo({ time }: World, node: SimNode): Connection {
+  const port = { shards: node.shards, engine: node, proxy: false, monotonic: () => time.now, touch() {} };
+  return { port, secure: false, heldUntil: 0, inputBytes: 0, backPressure: {} } as unknown as Connection;
+}
+
+async function awaitSlot(world: World, node: SimNode, ask: Ask): Promise<void> {
+  const request = ask(null as unknown as Client, node);
+  if (request.kind !== 'command') return;
+  const [connection, began] = [connectionTo(world, node), world.time.now];
+  while (node.isAlive && awaitsSlot(connection, request.command, request.args)) {
+    const left = began + HELD_MS_MAX.slot - world.time.now;
+    if (left < 1) return world.fail(`GO: ${node.url} holds a request for a slot beyond its limit`);
+    await node.unlessCrashed(node.slotsChanged.next(left));
+    world.count(world.time.now - began < 1000 ? 'held for a slot' : 'held for a slot up to the limit');
+  }
+}
+
+function heldMsMax({ plan }: World, way: Way, request: Request): number {
+  if (request.kind === 'command' && request.waits !== undefined) return Infinity;
+  if (way !== 'proxy') return HELD_MS_MAX.leader;
+  const { proxy, spread, silence } = HELD_MS_MAX;
+  return proxy + (slotsOf(request).slot < 0 ? spread : 0) + (plan.outage === 'silent' ? silence : 0);
+}
+
 /** Submits requests as one pipeline. `slot`: that of the last one. */
 export function callAt(
+  world: World,
   node: SimNode,
   way: Way,
   asks: readonly Ask[],
@@ -99,7 +145,16 @@ export function callAt(
     const recorder = new Recorder();
     const [refused, repeated] = [new Set<number>(), new Set<number>()];
     let watches: readonly Watch[] = [];
-    let open = asks.length;
+    let [open, since] = [asks.length, world.time.now];
+    // The time of a request begins when those before it are answered.
+    const settled = (count: number): void => {
+      const [request, ms] = [requests[asks.length - open]!, Math.round(world.time.now - since)];
+      const msMax = heldMsMax(world, way, request);
+      world.check(ms <= msMax, () => `GO: ${node.url} holds a request for ${ms} ms, beyond ${msMax}`);
+      if (ms >= 5000 && msMax < Infinity) world.count(`request held for ${ms < 30_000 ? 5 : 30} s or more`);
+      since = world.time.now;
+      if ((open -= count) === 0) end();
+    };
     const end = (): void => {
       node.mourners.delete(end);
       const outcomes = asks.map((_, at): Outcome => {
@@ -116,7 +171,7 @@ export function callAt(
       reply: recorder,
       userName: 'default',
       permitted: (request) => permittedTo(node.accounts.default, request, { noteDenial() {} }),
-      settled: (count) => (open -= count) === 0 && end(),
+      settled,
       watched: (seen) => (watches = seen),
       repeated: () => repeated.add(recorder.replies.length - 1),
       refused: () => {

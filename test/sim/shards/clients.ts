@@ -1,6 +1,7 @@
 /** The clients, and what each of them may expect. */
 import { slotsCommand } from '../../../src/store/commands/shards.ts';
 import type { Once } from '../../../src/store/replicated/exactly-once.ts';
+import { sha1 } from '../../../src/store/scripts/sha1.ts';
 import { contains, type Ranges } from '../../../src/store/slots/ranges.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
 import { callOf } from '../../../src/store/table.ts';
@@ -20,8 +21,10 @@ import type { World } from './world.ts';
 
 /** Hash tags: one in each quarter of the slots. */
 export const TAGS: readonly string[] = ['{b}', '{c}', '{d}', '{a}'];
-/** The only database that is flushed, and that has no ledgers. */
+/** The database that FLUSHDB empties. It has no ledgers. */
 const FLUSHED = 1;
+const APPEND = "return redis.call('append', KEYS[1] or ARGV[2], ARGV[1])";
+const REDIRECTS_IN_PEACE = 2;
 const LONG = 'x'.repeat(70_000);
 
 /** `@name` is a key, `#` a small number and `~` a time to live in ms. */
@@ -63,16 +66,22 @@ export const ACTIONS = [
   'look',
   'push',
   'flush',
+  'publish',
 ] as const;
-export type Action = (typeof ACTIONS)[number];
+/** In few runs: scripts take much time, and FLUSHALL leaves little to check. */
+export const RARE_ACTIONS = ['script', 'flushAll'] as const;
+export type Action = (typeof ACTIONS | typeof RARE_ACTIONS)[number];
 
 export class Clients {
   readonly #world: World;
+  /** One for each tag. A void one is replaced. */
   readonly #ledgers: Ledger[];
+  readonly #void: Ledger[] = [];
   readonly #queue: string;
   readonly #pushed: string[] = [];
   readonly #popped = new Set<string>();
   #unknownPops = 0;
+  #isQueueVoid = false;
   #tokens = 0;
 
   constructor(world: World) {
@@ -93,7 +102,9 @@ export class Clients {
       for (let left = 5; left > 0; left--) asks.push(this.#churning(tag));
       if (plan.hasLongValues && random.chance(0.4)) asks.push(command(['set', `${tag}long`, LONG]));
     }
-    const { outcomes } = await callAt(world.groups[0]!.leader!, 'direct', asks);
+    // Only the first shard has it, until slots take it along.
+    if (plan.actions.includes('script')) asks.push(command(['script', 'load', APPEND]));
+    const { outcomes } = await callAt(world, world.groups[0]!.leader!, 'direct', asks);
     return outcomes.slice(0, count).map((outcome) => Number(replyOf(outcome)));
   }
 
@@ -118,10 +129,31 @@ export class Clients {
         look: () => (way === 'proxy' ? this.#lookAtAll(ledger) : this.#lookAtShard()),
         push: () => this.#push(way),
         flush: () => call(world, way === 'proxy' ? way : 'direct', command(['flushdb'], FLUSHED)),
+        flushAll: () => (random.chance(0.3) ? this.#flushAll(way) : Promise.resolve()),
+        script: () => this.#appendByScript(ledger, way),
+        publish: () => this.#publish(way),
       };
       await actions[random.pick(plan.actions)]();
       await world.pause(random.spread(2, 200));
     }
+  }
+
+  /** Writes with names until `isOver`, as a client of one shard. */
+  async runUntil(isOver: () => boolean): Promise<void> {
+    const name = (key: string): Once => ({ kind: 'key', key, fingerprint: 'f' });
+    while (!isOver()) await this.#appendOnce(this.#world.random.pick(this.#ledgers), 'redirects', name);
+  }
+
+  /** The keys of these slots may be gone, in one database or in all. */
+  wiped(slots: Ranges, database: number | null): void {
+    this.#isQueueVoid ||= (database ?? 0) === 0 && contains(slots, keySlot(this.#queue));
+    this.#ledgers.forEach((ledger, at) => {
+      if ((database ?? ledger.database) !== ledger.database || !contains(slots, keySlot(ledger.key))) return;
+      ledger.isVoid = true;
+      const key = `${TAGS[at]}log${this.#void.push(ledger)}`;
+      this.#ledgers[at] = new Ledger(this.#world, key, ledger.database);
+      this.#world.oracle.keys.add(key);
+    });
   }
 
   /** Never ends. */
@@ -132,7 +164,7 @@ export class Clients {
       if (outcome.kind === 'unknown') this.#unknownPops++;
       if (outcome.kind === 'reply') {
         const [, token] = outcome.reply as [string, string];
-        world.check(!this.#popped.has(token), () => `EO: ${token} was popped twice`);
+        world.check(this.#isQueueVoid || !this.#popped.has(token), () => `EO: ${token} was popped twice`);
         this.#popped.add(token);
       }
       await world.time.sleep(outcome.kind === 'reply' ? 1 : 20);
@@ -143,7 +175,7 @@ export class Clients {
   unrest(): string | null {
     const missing = this.#pushed.filter((token) => !this.#popped.has(token));
     const isLeft = this.#world.oracle.ownerOf(this.#queue)?.witness.peek(this.#queue) !== undefined;
-    return isLeft || missing.length > this.#unknownPops
+    return isLeft || (missing.length > this.#unknownPops && !this.#isQueueVoid)
       ? `the blocked client lacks ${missing.join('')}`
       : null;
   }
@@ -151,11 +183,26 @@ export class Clients {
   /** Call at rest: every way must lead to the keys now. */
   async finish(): Promise<void> {
     const world = this.#world;
-    for (const ledger of this.#ledgers) {
+    for (const ledger of [...this.#ledgers, ...this.#void.filter(({ length }) => length > 0)]) {
       const outcome = await call(world, 'proxy', command(['get', ledger.key], ledger.database));
       world.check(outcome.kind === 'reply', () => `MP: ${ledger.key} can't be read in peace`);
       ledger.finish(textOf(outcome));
     }
+    const nodes = world.knownGroups().flatMap((group) => group.nodes);
+    await Promise.all(
+      nodes.map(async (node) => {
+        const key = `${world.random.pick(TAGS)}flag`;
+        const { kind } = await call(world, 'redirects', command(['del', key]), node, REDIRECTS_IN_PEACE);
+        world.check(kind === 'reply', () => `MP: two redirects from ${node.url} don't lead to ${key}`);
+      }),
+    );
+    if (!world.plan.actions.includes('publish')) return;
+    const last = this.#token();
+    world.subscribers.reached.clear();
+    await call(world, 'proxy', command(['publish', 'channel', last]));
+    await world.until(() =>
+      nodes.every((node) => world.subscribers.reached.has(node)) ? null : `not all have heard ${last}`,
+    );
   }
 
   #token(): string {
@@ -163,8 +210,11 @@ export class Clients {
   }
 
   #churning(tag: string): Ask {
-    const { random, plan } = this.#world;
+    const { random, plan, oracle } = this.#world;
     const args = random.pick(plan.churn === null ? CHURN : CHURN.filter(([name]) => name === plan.churn));
+    const leaving = oracle.ownerOf(tag)?.witness.shard.state?.departure?.move.slots ?? [];
+    if (/^x(?:claim|readgroup)/.test(args[0]!) && contains(leaving, keySlot(tag)))
+      this.#world.count('group read in a move');
     const filled = args.map((arg) =>
       arg.replace(/[@#~]/, (sign) =>
         sign === '@' ? tag : String(sign === '#' ? random.below(4) : Math.ceil(random.spread(5, 1500))),
@@ -189,23 +239,67 @@ export class Clients {
     );
   }
 
+  /** By text, by SHA-1, or with a key that is not declared, so that any shard may be asked to write it. */
+  async #appendByScript(ledger: Ledger, way: Way): Promise<void> {
+    const world = this.#world;
+    const [token, { key, database, length }] = [this.#token(), ledger];
+    const args = world.random.pick([
+      ['eval', APPEND, '1', key, token],
+      ['evalsha', sha1(APPEND), '1', key, token],
+      ['eval', `${APPEND} -- another SHA-1`, '0', token, key],
+    ]);
+    const outcome = await call(
+      world,
+      args[2] === '0' && way !== 'proxy' ? 'direct' : way,
+      command(args, database),
+    );
+    if (isLost(world, outcome, 'NOSCRIPT')) return;
+    if (outcome.kind === 'reply' && world.oracle.ownerOf(key)?.name !== 'main')
+      world.count(`${args[0]} after a move`);
+    ledger.wrote(token, length, this.#endOf(outcome));
+  }
+
+  /** At a proxy it takes away all that was written before, wherever that is meanwhile. */
+  async #flushAll(way: Way): Promise<void> {
+    const before = this.#ledgers.map((ledger) => [ledger, ledger.written] as const);
+    const outcome = await call(this.#world, way === 'proxy' ? way : 'direct', command(['flushall']));
+    if (way !== 'proxy' || outcome.kind !== 'reply' || outcome.reply instanceof Error) return;
+    this.#world.count('flushall of all shards');
+    for (const [ledger, tokens] of before) ledger.flushed(tokens);
+  }
+
+  async #publish(way: Way): Promise<void> {
+    const world = this.#world;
+    const token = this.#token();
+    // PUBLISH takes the router for a cluster client, too.
+    const { kind } = await (world.random.chance(0.5)
+      ? call(world, 'proxy', command(['publish', 'channel', token]))
+      : call(world, way, command(['spublish', `${world.random.pick(TAGS)}channel`, token])));
+    const isRight = kind === 'unknown' || world.subscribers.isPublished(token) === (kind === 'reply');
+    world.check(isRight, () => `PS: the log contradicts the outcome of ${token}, ${kind}`);
+  }
+
   /** Sends the write until it is answered, and often again after that, as if the answer had been lost. */
   async #appendOnce(ledger: Ledger, way: Way, name: (token: string) => Once): Promise<void> {
     const world = this.#world;
     const [token, { key, database, length }] = [this.#token(), ledger];
     const [args, once] = [['append', key, token], name(token)];
-    const ask = world.random.chance(0.3)
+    const isTransaction = world.random.chance(0.3);
+    const ask = isTransaction
       ? transaction([callOf(args)], [], database, once)
       : command(args, database, once);
     const owner = world.oracle.ownerOf(key);
     for (let first: number | null = null; ; await world.time.sleep(world.random.spread(5, 300))) {
       const outcome = await call(world, way, ask);
       if (outcome.kind !== 'reply') continue;
+      // A slot that was lost begins without the sessions that wrote to it.
+      if (isLost(world, outcome, 'NOSESSION'))
+        return first === null ? ledger.wrote(token, length, null) : undefined;
       const end = this.#endOf(outcome);
       if (first === null) ledger.wrote(token, length, (first = end));
-      world.check(end === first, () => `EO: ${token} is answered with ${first}, and then with ${end}`);
+      ledger.check(end === first, () => `EO: ${token} is answered with ${first}, and then with ${end}`);
       if (outcome.isRepeated && world.oracle.ownerOf(key) !== owner)
-        world.count(`${once.kind} repeated after a move`);
+        world.count(`${isTransaction ? 'transaction' : once.kind} repeated after a move`);
       if (world.random.chance(0.5)) return;
     }
   }
@@ -228,7 +322,7 @@ export class Clients {
     const asks = steps.map(({ ledger: { key, database }, token }) =>
       command(token === null ? ['get', key] : ['append', key, token], database),
     );
-    const { outcomes } = await callAt(this.#world.anyNode(), 'proxy', asks);
+    const { outcomes } = await callAt(this.#world, this.#world.anyNode(), 'proxy', asks);
     steps.forEach(({ ledger, token }, at) => {
       const [outcome, before] = [outcomes[at]!, lengths.get(ledger)!];
       if (token !== null) ledger.wrote(token, before, this.#endOf(outcome));
@@ -268,7 +362,7 @@ export class Clients {
     });
     const end = outcome === null ? 0 : this.#endOf(outcome);
     ledger.wrote(token, length, end);
-    world.check(
+    ledger.check(
       !end || seen === null || end === seen + TOKEN_BYTES,
       () => `WA: EXEC ran although ${key} had changed`,
     );
@@ -286,16 +380,18 @@ export class Clients {
       hasChanged = world.oracle.changes.get(key) !== before;
     });
     world.check(
-      outcome?.kind !== 'reply' || !hasChanged,
+      outcome?.kind !== 'reply' || !hasChanged || world.oracle.hasLostShard,
       () => `WA: EXEC ran although ${key} had come and gone`,
     );
   }
 
-  async #lookAtAll({ key, database, length }: Ledger): Promise<void> {
+  async #lookAtAll(ledger: Ledger): Promise<void> {
+    const { key, database, length } = ledger;
     const outcome = await call(this.#world, 'proxy', command(['keys', '*'], database));
     if (outcome.kind !== 'reply') return;
     const keys = outcome.reply as string[];
-    const isRight = new Set(keys).size === keys.length && (length === 0 || keys.includes(key));
+    const isRight =
+      new Set(keys).size === keys.length && (length === 0 || ledger.isVoid || keys.includes(key));
     this.#world.check(isRight, () => `HD: KEYS of all shards, with ${key}, are ${keys.join()}`);
   }
 
@@ -319,6 +415,11 @@ export class Clients {
     if ((await call(this.#world, way, command(['rpush', this.#queue, token]))).kind === 'reply')
       this.#pushed.push(token);
   }
+}
+
+function isLost({ oracle }: World, outcome: Outcome, code: string): boolean {
+  const reply = replyOf(outcome);
+  return oracle.hasLostShard && reply instanceof Error && reply.message.startsWith(code);
 }
 
 function replyOf(outcome: Outcome): Reply {

@@ -4,8 +4,16 @@
  */
 import { asIndex, asTerm, type Entry, EntryType } from '../../../src/raft/types.ts';
 import { StateMachine } from '../../../src/store/state-machine.ts';
-import { SimNode } from './node.ts';
+import { restored } from '../../../src/store/testing/harness.ts';
+import { SimNode, type Snapshot } from './node.ts';
+import { checkReadable } from './upgrade.ts';
 import type { World } from './world.ts';
+
+/** The group that a restored one replaces, and a snapshot of it. */
+interface Origin {
+  readonly lost: Group;
+  readonly copy: Snapshot;
+}
 
 export class Group {
   readonly name: string;
@@ -13,27 +21,36 @@ export class Group {
   readonly urls: readonly string[];
   /** The running process at each URL, or the last one. */
   readonly nodes: SimNode[];
-  readonly committed: Entry[] = [];
+  /** The URLs at which the release before is installed. */
+  readonly old: Set<string>;
+  readonly committed: Entry[];
   /** Applies each entry at the moment of its commit, and is never restored. */
-  readonly witness: StateMachine = new StateMachine();
-  term = 0;
+  readonly witness: StateMachine;
+  term: number;
   /** The only node whose entries can be committed. Others may still believe that they lead. */
   leader: SimNode | null = null;
   isDiskFull = false;
-  clockOffsetMs = 0;
+  isGone = false;
+  clockOffsetMs: number;
   readonly #world: World;
   #uncommitted: Entry[] = [];
 
-  constructor(world: World, name: string, size: number) {
+  constructor(world: World, name: string, size: number, origin?: Origin) {
     this.#world = world;
     this.name = name;
-    this.clusterId = `id-${name}`;
+    this.clusterId = origin === undefined ? `id-${name}` : `restored-${name}`;
     this.urls = Array.from({ length: size }, (_, at) => `http://${name}-${at}`);
-    this.nodes = this.urls.map((url) => new SimNode(world, this, url, null));
+    this.old = new Set(world.plan.isUpgraded && origin === undefined ? this.urls : []);
+    this.witness = origin === undefined ? new StateMachine() : restored(origin.copy);
+    this.committed = origin?.lost.committed.slice(0, this.witness.appliedIndex) ?? [];
+    this.term = this.committed.at(-1)?.term ?? 0;
+    this.clockOffsetMs = origin?.lost.clockOffsetMs ?? 0;
+    this.nodes = this.urls.map((url) => new SimNode(world, this, url, origin?.copy ?? null));
     this.#elect();
   }
 
   append(node: SimNode, entry: Entry): void {
+    if (this.old.size > 0) checkReadable(this.#world, this, entry);
     if (node !== this.leader) return this.#world.count('entry of a deposed leader');
     this.#uncommitted.push(entry);
     this.#world.time.after(this.#world.delay(), () => {
@@ -64,14 +81,24 @@ export class Group {
     // From a snapshot of now, from the one before, or from the log alone.
     const snapshot = world.random.chance(0.7) && !node.store.isEmptied ? node.snapshot() : node.startedFrom;
     world.time.after(downMs, () => {
+      if (this.isGone) return;
+      world.disturb(0);
       const next = new SimNode(world, this, node.url, snapshot);
       this.nodes[this.nodes.indexOf(node)] = next;
       next.hearAfter(world.delay());
     });
   }
 
+  /** All nodes and their disks are lost. */
+  end(): void {
+    [this.isGone, this.leader, this.#uncommitted] = [true, null, []];
+    for (const node of this.nodes) node.kill();
+  }
+
   #elect(kept: readonly Entry[] = []): void {
     const world = this.#world;
+    if (this.isGone) return;
+    world.disturb(400);
     const alive = this.nodes.filter(({ isAlive }) => isAlive);
     if (alive.length === 0) return void world.time.after(20, () => this.#elect(kept));
     for (const entry of kept) this.#commit(entry);

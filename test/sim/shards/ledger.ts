@@ -11,6 +11,10 @@ export class Ledger {
   readonly database: number;
   /** The longest value that a client has seen. */
   length = 0;
+  /** The key was flushed, or lost with its shard. From then on it has no one order. */
+  isVoid = false;
+  /** The tokens that must never be seen again. */
+  #flushed: readonly string[] = [];
   readonly #world: World;
   /** By token: where it ends, 0 if it was certainly not written, or the least end if that is unknown. */
   readonly #writes = new Map<string, { readonly end: number | null; readonly least: number }>();
@@ -22,10 +26,24 @@ export class Ledger {
     this.database = database;
   }
 
+  check(holds: boolean, broken: () => string): void {
+    this.#world.check(holds || this.isVoid, broken);
+  }
+
+  /** The tokens whose writes are acknowledged. */
+  get written(): string[] {
+    return [...this.#writes].flatMap(([token, { end }]) => (end ? [token] : []));
+  }
+
+  /** A flush has taken these tokens away. */
+  flushed(tokens: readonly string[]): void {
+    this.#flushed = [...this.#flushed, ...tokens];
+  }
+
   /** `before`: `length` when the write was sent. `end`: the reply; 0 if it was refused, null if unknown. */
   wrote(token: string, before: number, end: number | null): void {
     this.#writes.set(token, { end, least: before + TOKEN_BYTES });
-    this.#world.check(
+    this.check(
       !end || end > before,
       () => `LZ: ${token} ends ${this.key} at ${end}, after ${before} was seen`,
     );
@@ -33,10 +51,7 @@ export class Ledger {
   }
 
   read(before: number, value: string): void {
-    this.#world.check(
-      value.length >= before,
-      () => `LZ: ${this.key} has ${value.length} bytes after ${before}`,
-    );
+    this.check(value.length >= before, () => `LZ: ${this.key} has ${value.length} bytes after ${before}`);
     this.#reads.push(value);
     this.length = Math.max(this.length, value.length);
   }
@@ -44,6 +59,9 @@ export class Ledger {
   finish(value: string): void {
     const { key } = this;
     const world = this.#world;
+    for (const token of world.oracle.hasLostShard ? [] : this.#flushed)
+      world.check(!value.includes(token), () => `FL: ${token} is in ${key} after FLUSHALL`);
+    if (this.isVoid) return;
     for (const read of this.#reads)
       world.check(value.startsWith(read), () => `LZ: ${key} was ${read}, and is ${value}`);
     for (const [token, { end, least }] of this.#writes) {

@@ -4,9 +4,12 @@
  *   npm run test:sim:shards [-- --seeds N --from K --all]     --all: goes on after a failure
  *   npm run test:sim:shards -- --seed K                       one seed, with its trace
  *
- * Prints in how many seeds each situation came about. Exit code 1: an invariant was broken.
+ * Prints in how many seeds each situation came about, and the rarest situation of each scenario. Exit code 1:
+ * an invariant was broken.
  */
+import { setImmediate } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { SCENARIOS } from './scenarios.ts';
 import { simulate } from './world.ts';
 
 const PROGRESS_EVERY = 1000;
@@ -17,6 +20,9 @@ const from = Number(values.seed ?? values.from ?? 1);
 const count = values.seed === undefined ? Number(values.seeds ?? 200) : 1;
 if (!Number.isInteger(from) || !Number.isInteger(count) || count < 1)
   throw new Error('--seeds, --from and --seed take whole numbers, such as --seeds 200 --from 1');
+
+// Nodes make an error for every lost question. `--seed` shows the stack of a failure.
+if (values.seed === undefined) Error.stackTraceLimit = 0;
 
 const began = performance.now();
 const seedsWith = new Map<string, number>();
@@ -30,6 +36,8 @@ while (done < count && (failed === 0 || values.all === true)) {
     {},
     values.seed === undefined ? undefined : console.log,
   );
+  // Real timers of the product keep a world alive until they have run.
+  await setImmediate();
   steps += events;
   for (const situation of counts.keys()) seedsWith.set(situation, (seedsWith.get(situation) ?? 0) + 1);
   if (failure !== null) {
@@ -40,5 +48,9 @@ while (done < count && (failed === 0 || values.all === true)) {
 }
 for (const situation of [...seedsWith.keys()].sort())
   console.log(`${String(seedsWith.get(situation)).padStart(7)} ${situation}`);
+for (const [name, , ...situations] of count > 1 ? SCENARIOS : []) {
+  const seeds = Math.min(...situations.map((situation) => seedsWith.get(situation) ?? 0));
+  console.log(`${String(seeds).padStart(7)} scenario ${name}`);
+}
 console.log(summary());
 if (failed > 0) process.exitCode = 1;

@@ -1,6 +1,7 @@
 /** Faults: at random times, and right at the entries of a move, where chance alone would rarely hit. */
 import type { Entry } from '../../../src/raft/types.ts';
 import { call, command } from './caller.ts';
+import { TAGS } from './clients.ts';
 import type { Group } from './group.ts';
 import type { World } from './world.ts';
 
@@ -18,9 +19,13 @@ export const FAULTS = [
   'cancel',
   'flush',
 ] as const;
-export type Fault = (typeof FAULTS)[number];
+export type Fault = (typeof FAULTS)[number] | 'flushAll';
 
-/** The entries of a move. `accept` is the last `take`. */
+/** A shard is away for longer than any request may wait, in ms. */
+const OUTAGE_MS = { down: 13_000, cut: 13_000, silent: 75_000 } as const;
+export type Outage = keyof typeof OUTAGE_MS;
+
+/** The entries of a move and of a recovery. `accept` is the last `take`. */
 export const STEPS = [
   'begin',
   'offer',
@@ -32,6 +37,8 @@ export const STEPS = [
   'end',
   'told',
   'sweep',
+  'freeze',
+  'recover',
 ] as const;
 export type Step = (typeof STEPS)[number];
 
@@ -39,6 +46,7 @@ export class Nemesis {
   readonly #world: World;
   #isActive = false;
   #hasLimitedMemory = false;
+  #hadOutage = false;
 
   constructor(world: World) {
     this.#world = world;
@@ -59,6 +67,7 @@ export class Nemesis {
   async heal(): Promise<void> {
     const world = this.#world;
     world.network.trouble = 0;
+    world.disturb(800);
     for (const group of world.groups)
       group.clockOffsetMs = Math.max(...world.groups.map((each) => each.clockOffsetMs));
     // A late question may set the limit again.
@@ -66,24 +75,53 @@ export class Nemesis {
       if ((await call(world, 'proxy', command(['config', 'set', 'maxmemory', '0']))).kind === 'reply') left--;
   }
 
-  saw(moment: 'proposed' | 'committed', group: Group, { payload }: Entry): void {
+  saw(moment: 'proposed' | 'committed', group: Group, entry: Entry): void {
     if (!this.#isActive) return;
     const world = this.#world;
     const { random, plan } = world;
+    const { payload } = entry;
     const text = Buffer.from(payload.buffer, payload.byteOffset, payload.length).toString('latin1', 0, 600);
     const type = text.includes('"handover":{') ? 'accept' : /\{"type":"(\w+)"/.exec(text)?.[1];
     if (type === undefined) return;
     world.note(`${group.name} has ${moment} ${type}`);
     const isDropped = group.witness.shard.state?.arrivals[0]?.phase === 'dropped';
     if (type === 'accept' && moment === 'committed' && isDropped) world.count('last chunk after a drop');
+    if (type === 'release' && plan.outage !== null) world.time.after(0, () => this.#beginOutage(group));
     if (world.isCalm || plan.faults.length === 0 || !plan.steps.some((step) => step === type)) return;
     if (!random.chance(type === 'take' ? 0.05 : 0.3)) return;
     const fault = random.pick(plan.faults);
     const { state } = group.witness.shard;
     const partner = state?.departure?.move.to ?? state?.arrivals[0]?.move.from;
     const target = random.chance(0.6) ? group : (world.groups.find(({ name }) => name === partner) ?? group);
-    world.count(`fault at ${type}`);
-    world.time.after(random.chance(0.5) ? 0 : world.delay(), () => this.#strike(fault, target));
+    const { leader } = group;
+    world.time.after(random.chance(0.5) ? 0 : world.delay(), () => {
+      // Before the commit, between the commit and the leader's reply, or after that.
+      const isApplied = (leader?.appliedIndex ?? 0) >= entry.index;
+      const when = group.committed[entry.index - 1] !== entry ? 'before' : isApplied ? 'after' : 'in';
+      if (!world.isCalm) world.count(`fault ${when} ${type}`);
+      this.#strike(fault, target);
+    });
+  }
+
+  /** Once in a run, in a handover: that is when requests have to wait. */
+  #beginOutage(oldOwner: Group): void {
+    const world = this.#world;
+    const { random, time, network, plan } = world;
+    if (this.#hadOutage || world.isCalm || plan.outage === null) return;
+    this.#hadOutage = true;
+    const [group, ms] = [random.chance(0.5) ? oldOwner : random.pick(world.groups), OUTAGE_MS[plan.outage]];
+    world.note(`outage: ${group.name} is ${plan.outage}`);
+    world.disturb(ms);
+    // The other clients end with the storm.
+    for (const tag of TAGS)
+      for (const way of ['proxy', 'redirects'] as const)
+        time.after(random.spread(1, 6000), () =>
+          world.start(call(world, way, command(['del', `${tag}flag`]))),
+        );
+    if (plan.outage === 'down') return group.nodes.forEach((node) => group.crash(node, ms));
+    const set = network[plan.outage];
+    set.add(group);
+    time.after(ms, () => set.delete(group));
   }
 
   #strike(fault: Fault, group: Group): void {
@@ -92,6 +130,9 @@ export class Nemesis {
     if (world.isCalm) return;
     const ms = random.spread(5, 500);
     world.note(`fault: ${fault} at ${group.name} for ${Math.round(ms)} ms`);
+    world.disturb(ms);
+    const flush = (args: string[]): unknown =>
+      group.leader && world.start(call(world, 'direct', command(args, 1), group.leader));
     const crashLeader = (each: Group): void => void (each.leader && each.crash(each.leader, ms));
     const faults: Record<Fault, () => unknown> = {
       depose: () => group.depose(random.spread(1, 100)),
@@ -105,7 +146,8 @@ export class Nemesis {
       clock: () => (group.clockOffsetMs = random.pick([0, 50, 300, 900, 1500])),
       memory: () => world.start(this.#limitMemory(group, ms)),
       cancel: () => world.start(world.admin.cancel()),
-      flush: () => group.leader && world.start(call(world, 'direct', command(['flushdb'], 1), group.leader)),
+      flush: () => flush(['flushdb']),
+      flushAll: () => flush(['flushall']),
     };
     faults[fault]();
   }

@@ -8,6 +8,8 @@ export class Network {
   trouble = 0;
   /** Shards that reach no other shard. */
   readonly cut: Set<Group> = new Set();
+  /** Shards whose questions and answers vanish: only a time limit ends the wait for them. */
+  readonly silent: Set<Group> = new Set();
   readonly #world: World;
 
   constructor(world: World) {
@@ -15,9 +17,10 @@ export class Network {
   }
 
   send(from: SimNode, url: string, question: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const head = Buffer.from(question.subarray(0, 100));
     // Nobody repeats the writes of clients, and HTTP does not either.
-    const mayDouble = this.trouble > 0 && !Buffer.from(question.subarray(0, 80)).includes('"forward"');
-    return this.ask(from, url, signal, mayDouble, (node) => node.shards.answer(question));
+    const mayDouble = this.trouble > 0 && !head.includes('"forward"');
+    return this.ask(from, url, signal, mayDouble, (node) => node.shards.answer(question), true);
   }
 
   ask(
@@ -26,18 +29,22 @@ export class Network {
     signal: AbortSignal,
     mayDouble: boolean,
     answer: (node: SimNode) => Promise<Uint8Array>,
+    needsShards = false,
   ): Promise<Uint8Array> {
     const world = this.#world;
     const { random, time } = world;
     const group = world.groups.find(({ urls }) => urls.includes(url))!;
     const nodeThere = (): SimNode => group.nodes[group.urls.indexOf(url)]!;
-    const isCut = (): boolean => group !== from.group && (this.cut.has(group) || this.cut.has(from.group));
+    const parts = (set: Set<Group>): boolean =>
+      group !== from.group && (set.has(group) || set.has(from.group));
+    const isCut = (): boolean => parts(this.cut);
+    const answers = ({ isAlive, isOld }: SimNode): boolean => isAlive && !(isOld && needsShards);
     const goesWrong = (): boolean => this.trouble > 0 && random.chance(this.trouble);
     const lateMs = (): number => random.spread(5, 800);
     const travel = (arrive: () => void): void =>
       void time.after(goesWrong() ? lateMs() : world.delay(), arrive);
     const askInVain = (): void => {
-      if (nodeThere().isAlive) answer(nodeThere()).catch((error: unknown) => world.fail(error));
+      if (answers(nodeThere())) answer(nodeThere()).catch((error: unknown) => world.fail(error));
     };
     return new Promise((resolve, reject) => {
       const fail = (reached: boolean): void =>
@@ -50,7 +57,8 @@ export class Network {
       }
       travel(() => {
         const node = nodeThere();
-        if (!node.isAlive || isCut()) return fail(random.chance(0.3));
+        if (parts(this.silent)) return;
+        if (!answers(node) || isCut()) return fail(random.chance(0.3));
         if (goesWrong()) {
           world.count('question overtaken by its failure');
           time.after(lateMs(), askInVain);
@@ -60,6 +68,7 @@ export class Network {
         answer(node).then(
           (bytes) => {
             node.mourners.delete(broken);
+            if (parts(this.silent)) return;
             if (node.isAlive && !isCut() && !goesWrong()) return travel(() => from.isAlive && resolve(bytes));
             world.count('answer lost');
             broken();

@@ -12,10 +12,12 @@ import { Requests } from '../../../src/server/engine/requests.ts';
 import { StoreEvents } from '../../../src/server/engine/store-events.ts';
 import { Forwarder } from '../../../src/server/forwarding/follower.ts';
 import { runForwarded } from '../../../src/server/forwarding/leader.ts';
-import type { ShardNode } from '../../../src/server/shards/node.ts';
+import type { Members } from '../../../src/server/health/members.ts';
+import { ClusterVersion, type ClusterVersionOptions } from '../../../src/server/health/upgrade.ts';
+import { Occasion, type ShardNode } from '../../../src/server/shards/node.ts';
 import { Shards } from '../../../src/server/shards/shards.ts';
 import type { MemberStatus } from '../../../src/server/status.ts';
-import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../../src/store/entry-format.ts';
 import { StateMachine } from '../../../src/store/state-machine.ts';
 import { restored, snapshotOf } from '../../../src/store/testing/harness.ts';
 import type { Group } from './group.ts';
@@ -25,7 +27,9 @@ export const DATABASES = 3;
 const EXPIRE_EVERY_MS = 100;
 const BLOCK_BYTES = 16 * 1024;
 
-type Snapshot = readonly Uint8Array[];
+const FORMAT_BEFORE = FORMAT_WITH_SHARDS - 1;
+
+export type Snapshot = readonly Uint8Array[];
 
 export class SimNode {
   isAlive = true;
@@ -38,6 +42,11 @@ export class SimNode {
   readonly servesFrom: number;
   readonly url: string;
   readonly group: Group;
+  /** Whether the process is of the release before. */
+  readonly isOld: boolean;
+  readonly version: ClusterVersion;
+  /** Wakes the connections that wait for a slot. */
+  readonly slotsChanged: Occasion;
   readonly startedFrom: Snapshot | null;
   readonly store: StateMachine;
   readonly events: StoreEvents;
@@ -64,11 +73,14 @@ export class SimNode {
     this.#world = world;
     this.group = group;
     this.url = url;
+    this.isOld = group.old.has(url);
     this.startedFrom = snapshot;
     this.servesFrom = group.committed.length;
     this.#members = group.urls.map(memberAt);
     const store = (this.store = snapshot === null ? new StateMachine() : restored(snapshot));
     const clock = (this.#clock = world.time.clockOf(this, () => group.clockOffsetMs));
+    this.version = this.#versionOf(store);
+    this.slotsChanged = new Occasion(clock);
     this.events = new StoreEvents(store);
     this.blocked = new BlockedClients({ store, clock, events: this.events });
     this.activity = new Activity(clock);
@@ -83,7 +95,7 @@ export class SimNode {
         time: () => clock.wall(),
         isLeading: () => this.leading,
         asksForReads: () => this.leading,
-        entryFormat: () => FORMAT_MAX,
+        entryFormat: () => (this.isOld ? FORMAT_BEFORE : this.version.entryFormat),
         isDiskBusy: () => this.leading && store.appliedIndex < this.#firstOfTerm && !group.isDiskFull,
         isDiskFull: () => group.isDiskFull,
         propose: (id, payload) => this.#propose(id, payload),
@@ -111,7 +123,40 @@ export class SimNode {
       onFatal: (error) => world.fail(error),
       chunkBytes: world.plan.chunkBytes,
     });
+    this.shards.clients = {
+      proxy: true,
+      slotsChanged: () => this.slotsChanged.come(),
+      deliver: (messages) => world.subscribers.hear(this, messages),
+      redirected: () => [],
+    };
+    this.events.watch({
+      message: (...message) => (world.subscribers.hear(this, [message]), 1),
+      restored: () => world.subscribers.hear(this, null),
+    });
     clock.every(EXPIRE_EVERY_MS, () => this.#requests.expire());
+  }
+
+  /** Resolves to null when the process ends first. */
+  unlessCrashed<Result>(work: Promise<Result>): Promise<Result | null> {
+    return new Promise((resolve, reject) => {
+      const mourn = (): void => resolve(null);
+      this.mourners.add(mourn);
+      void work.then(resolve, reject).finally(() => this.mourners.delete(mourn));
+    });
+  }
+
+  /** A member that is down has last told the release of its last process. */
+  #versionOf(store: StateMachine): ClusterVersion {
+    const { group } = this;
+    const nodeOf = (id: NodeId): SimNode => group.nodes[group.urls.indexOf(id)]!;
+    const members = {
+      all: this.#members,
+      factsOf: (id: NodeId) => ({ logFormat: nodeOf(id).isOld ? FORMAT_BEFORE : FORMAT_MAX }),
+    };
+    const options = { id: asNodeId(this.url), store, founds: !this.#world.plan.isUpgraded };
+    return new ClusterVersion(options as ClusterVersionOptions, members as unknown as Members, {
+      connected: (id) => nodeOf(id).isAlive,
+    });
   }
 
   // --- The engine ------------------------------------------------------------------------------------------
@@ -283,5 +328,10 @@ export function applyTo(store: StateMachine, { type, index, payload }: Entry): v
 
 /** Shards read no other field. */
 function memberAt(url: string): MemberStatus {
-  return { id: asNodeId(url), url, client: null, connected: true } as MemberStatus;
+  return {
+    id: asNodeId(url),
+    url,
+    client: { host: url.slice('http://'.length), port: 1 },
+    connected: true,
+  } as MemberStatus;
 }

@@ -1,19 +1,23 @@
 /** The invariants of the committed state of all shards, checked with every entry. */
 import type { Entry } from '../../../src/raft/types.ts';
+import { isDoubted } from '../../../src/server/engine/gate.ts';
 import { isExpired } from '../../../src/store/keyspace/keyspace.ts';
 import { type Image, imageOf } from '../../../src/store/keyspace/view.ts';
 import { itemsOf } from '../../../src/store/slots/items.ts';
 import {
+  ALL_SLOTS,
   contains,
   countOf,
+  joined,
   type Ranges,
   rangesText,
   shared,
   without,
 } from '../../../src/store/slots/ranges.ts';
+import { COMMON_TABLES } from '../../../src/store/slots/shard.ts';
 import { keySlot, SLOTS } from '../../../src/store/slots/slot.ts';
 import type { Group } from './group.ts';
-import { applyTo, DATABASES } from './node.ts';
+import { applyTo, DATABASES, type SimNode } from './node.ts';
 import type { World } from './world.ts';
 
 /** A key at the moment when its slot was released. */
@@ -25,6 +29,9 @@ interface Left {
   isFlushed: boolean;
 }
 
+/** In peace all nodes know all owners and leaders after this time: a question for news may be lost. */
+const MAP_MS_MAX = 3000;
+const NO_SLOTS: Ranges = [];
 const NO_HEAD = { database: 0, key: '', version: 0, expiresAt: 0, idleSeconds: 0, frequency: 0 };
 
 export class Oracle {
@@ -32,9 +39,13 @@ export class Oracle {
   readonly keys: Set<string> = new Set();
   /** By key of database 0: how often it has changed. */
   readonly changes: Map<string, number> = new Map();
+  hasLostShard = false;
   readonly #world: World;
   readonly #left: Map<string, Left>[] = Array.from({ length: DATABASES }, () => new Map<string, Left>());
+  /** The slots that each shard serves. */
   readonly #slots = new Map<Group, Ranges>();
+  /** The slots whose keys it has in full: it owns them, or has released them in a move under way. */
+  readonly #held = new Map<Group, Ranges>();
 
   constructor(world: World) {
     this.#world = world;
@@ -49,6 +60,20 @@ export class Oracle {
     this.#look(group);
   }
 
+  /** Only what the other shards own at this moment must survive. */
+  replace(lost: Group, restored: Group): void {
+    this.hasLostShard = true;
+    this.#slots.delete(lost);
+    const safe = joined([...this.#slots.values()].flat());
+    if (shared(restored.witness.shard.slots, safe).length > 0)
+      this.#world.count('old copy has slots that have left');
+    const unsafe = without(ALL_SLOTS, safe);
+    for (const left of this.#left)
+      for (const key of left.keys()) if (contains(unsafe, keySlot(key))) left.delete(key);
+    this.#world.clients.wiped(unsafe, null);
+    this.#look(restored);
+  }
+
   /** Returns why the shards are not at rest; null if they are. */
   unrest(): string | null {
     const { groups } = this.#world;
@@ -60,13 +85,28 @@ export class Oracle {
       for (const node of nodes) {
         if (!node.isAlive || node.appliedIndex < witness.appliedIndex) return `${node.url} is behind`;
         if (state === null || state.isRetired || !node.shards.areSeveral || !this.isListed(name)) continue;
-        for (const [owner, slots] of this.#slots)
-          for (const slot of slots.flat())
-            if (node.shards.neighbours.ownerOf(slot) !== owner.name)
-              return `${node.url} does not know that ${owner.name} owns the slot ${slot}`;
+        const lack = this.#lackOf(node);
+        if (lack === null) continue;
+        this.#world.check(this.#world.peaceMs < MAP_MS_MAX, () => `MP: in peace ${lack}`);
+        return lack;
       }
       const common = groups[0]?.witness.shard.state?.commonVersion;
       if (this.isListed(name) && state?.commonVersion !== common) return `${name} lacks common tables`;
+    }
+    return null;
+  }
+
+  #lackOf(node: SimNode): string | null {
+    const { neighbours } = node.shards;
+    for (const [owner, slots] of this.#slots) {
+      const slot = slots.flat().find((each) => neighbours.ownerOf(each) !== owner.name);
+      if (slot !== undefined) return `${node.url} does not know that ${owner.name} owns the slot ${slot}`;
+      const leader = owner === node.group ? node.leaderAddress()?.id : neighbours.leaderOf(owner.name)?.url;
+      if (
+        (slots.length > 0 || owner === node.group || owner.name === 'main') &&
+        (leader ?? '') !== owner.leader?.url
+      )
+        return `${node.url} does not know who leads ${owner.name}`;
     }
     return null;
   }
@@ -84,7 +124,11 @@ export class Oracle {
     const world = this.#world;
     const owned = countOf([...this.#slots.values()].flat());
     world.check(owned === SLOTS, () => `OO: only ${owned} slots have an owner`);
+    const common = ({ meta }: Group['witness']): string =>
+      COMMON_TABLES.flatMap((table) => [...meta.entries(table)].map(String).sort()).join();
     for (const { name, witness, nodes } of world.groups) {
+      const isAlike = !this.isListed(name) || common(witness) === common(world.groups[0]!.witness);
+      world.check(isAlike, () => `CO: ${name} has other users or settings than main`);
       for (const keyspace of witness.databases.all)
         for (const key of this.keys)
           if (keyspace.peek(key) !== undefined)
@@ -115,13 +159,15 @@ export class Oracle {
       },
       cleared: (database) => {
         const { state } = witness.shard;
-        if (state?.departure) world.count('flush at the old owner');
-        if (state?.arrivals[0]?.ending?.reason.includes('flushed')) world.count('flush at the new owner');
+        const flush = database === 1 ? 'flush' : 'flushall';
+        if (state?.departure) world.count(`${flush} at the old owner`);
+        if (state?.arrivals[0]?.ending?.reason.includes('flushed')) world.count(`${flush} at the new owner`);
+        world.clients.wiped(this.#held.get(group) ?? [], database);
         for (const left of this.#left[database]!.values()) left.isFlushed ||= left.from === group;
       },
       // In the middle of the entry: writes may follow in it.
       shardChanged: () => this.#look(group),
-      message: () => 0,
+      message: (...message) => (world.subscribers.published(group, message), 0),
       metaChanged() {},
       refused() {},
       restored() {},
@@ -134,18 +180,25 @@ export class Oracle {
     // A cluster that has not joined yet has slots of its own.
     if (shard.state === null && group.name !== 'main') return;
     const before = this.#slots.get(group);
-    if (before === shard.slots) return;
-    this.#slots.set(group, shard.slots);
+    const served = isDoubted(shard, group.clusterId) ? NO_SLOTS : shard.slots;
+    if (before === served) return;
+    this.#slots.set(group, served);
+    const held = this.#held.get(group) ?? [];
+    const departure = shard.state?.departure;
+    this.#held.set(group, departure?.epoch ? joined([...shard.slots, ...departure.move.slots]) : shard.slots);
     if (before === undefined) return;
-    const [gone, come] = [without(before, shard.slots), without(shard.slots, before)];
+    const [gone, come] = [without(before, served), without(served, before)];
     if (gone.length + come.length === 0) return;
-    world.note(`${group.name} owns ${rangesText(shard.slots)}`);
+    world.note(`${group.name} owns ${rangesText(served)}`);
+    world.disturb(0);
+    const isAccepted = before !== NO_SLOTS && shard.state?.arrivals[0]?.phase === 'accepted';
+    const empty = isAccepted ? [] : without(come, held);
     for (const [other, slots] of this.#slots) {
       const both = other === group ? [] : shared(slots, come);
       world.check(both.length === 0, () => `OO: ${group.name} and ${other.name} own ${rangesText(both)}`);
     }
-    if (come.length > 0) {
-      world.count(shard.state?.arrivals[0]?.phase === 'accepted' ? 'accepted' : 'taken back');
+    if (come.length > 0 && before !== NO_SLOTS) {
+      world.count(isAccepted ? 'accepted' : 'taken back');
       if ((shard.state?.time ?? 0) > group.witness.time) world.count('accepted from a later time');
       if (!world.groups[0]!.nodes.some(({ isAlive }) => isAlive)) world.count('accepted while main is down');
     }
@@ -153,6 +206,8 @@ export class Oracle {
       for (let database = 0; database < DATABASES; database++) {
         if (contains(gone, keySlot(key))) this.#leaves(group, key, database);
         if (contains(come, keySlot(key))) this.#arrives(group, key, database);
+        if (contains(empty, keySlot(key)) && group.witness.stored(key, database) !== undefined)
+          world.fail(`FR: the slot of ${key} is lost, and does not begin empty at ${group.name}`);
       }
   }
 

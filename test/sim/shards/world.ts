@@ -11,22 +11,29 @@
  * | HD | nobody sees a hidden key, and all of them go in the end | `oracle.ts`, `clients.ts` |
  * | CO | an acknowledged change of users is in all shards | `admin.ts` |
  * | RE | replicas are equal, however they were restored | `oracle.ts` |
- * | GO, MP | in peace all requests are answered, all moves end, and all nodes have one map | here |
+ * | GO | no request is held beyond its limit, whatever fails; in peace all moves end | `caller.ts`, here |
+ * | MP | in peace all nodes soon have one map, and two redirects suffice | `oracle.ts`, `clients.ts` |
+ * | FL | what FLUSHALL has taken never comes back | `ledger.ts` |
+ * | PS | a subscriber hears each message once and in order, or is closed | `subscribers.ts` |
+ * | UP | no entry of shards is written while a member can't read it | `upgrade.ts` |
+ * | FR | an old copy serves no key; a lost slot begins empty | `disaster.ts`, `oracle.ts` |
  */
 import { Random } from '../random.ts';
 import { Admin, type Order, ORDERS } from './admin.ts';
-import { call, command } from './caller.ts';
-import { type Action, ACTIONS, Clients } from './clients.ts';
+import { type Action, ACTIONS, Clients, RARE_ACTIONS } from './clients.ts';
+import { loseAndRecover } from './disaster.ts';
 import { Group } from './group.ts';
-import { type Fault, FAULTS, Nemesis, type Step, STEPS } from './nemesis.ts';
+import { type Fault, FAULTS, Nemesis, type Outage, type Step, STEPS } from './nemesis.ts';
 import { Network } from './network.ts';
 import type { SimNode } from './node.ts';
 import { Oracle } from './oracle.ts';
+import { Subscribers } from './subscribers.ts';
 import { Time } from './time.ts';
+import { upgrade } from './upgrade.ts';
 
 /** In virtual time. */
 const STORM_MS = 1000;
-const RUN_MS_MAX = 60_000;
+const RUN_MS_MAX = 180_000;
 const CLIENTS = 3;
 
 /**
@@ -46,22 +53,33 @@ export interface Plan {
   readonly faults: readonly Fault[];
   /** The entries at which faults strike. */
   readonly steps: readonly Step[];
+  readonly outage: Outage | null;
+  /** Whether the run begins at the release before. */
+  readonly isUpgraded: boolean;
+  /** Whether a shard is lost, and comes back from an old copy. */
+  readonly hasDisaster: boolean;
 }
 
 function planOf(random: Random): Plan {
   const some = <Item>(items: readonly Item[], share: number): Item[] =>
     items.filter(() => random.chance(share));
+  const hasDisaster = random.chance(0.08);
+  // The operator of a recovery knows which shards there are, and the oracle takes no eviction for a loss.
+  const fits = (item: Order | Fault): boolean => !hasDisaster || !['add', 'remove', 'memory'].includes(item);
   return {
     shards: random.pick([2, 2, 3]),
     nodes: random.pick([2, 2, 2, 3]),
     chunkBytes: random.pick([200, 600, 2000, 50_000]),
     hasLongValues: random.chance(0.2),
     trouble: random.pick([0, 0, 0.01, 0.04]),
-    actions: ['named', 'churn', ...some(ACTIONS, 0.6)],
+    actions: ['named', 'churn', ...some(ACTIONS, 0.6), ...some(RARE_ACTIONS, 0.1)],
     churn: null,
-    orders: ['move', 'move', ...some(ORDERS, 0.5)],
-    faults: some(FAULTS, 0.3),
+    orders: ['move', 'move', ...some(ORDERS, 0.5).filter(fits)],
+    faults: [...some(FAULTS, 0.3).filter(fits), ...some<Fault>(['flushAll'], 0.05)],
     steps: some(STEPS, 0.3),
+    outage: random.chance(0.02) ? random.pick<Outage>(['down', 'down', 'cut', 'cut', 'silent']) : null,
+    isUpgraded: random.chance(0.05),
+    hasDisaster,
   };
 }
 
@@ -95,18 +113,22 @@ export class World {
   readonly oracle: Oracle = new Oracle(this);
   readonly nemesis: Nemesis = new Nemesis(this);
   readonly admin: Admin = new Admin(this);
+  readonly subscribers: Subscribers = new Subscribers(this);
+  readonly clients: Clients;
   readonly groups: Group[] = [];
   isCalm = false;
   readonly #trace: ((line: string) => void) | undefined;
   #failure: string | null = null;
   #waitsFor = 'the shards to be set up';
   #ids = 0;
+  #disturbedUntil = 0;
 
   constructor(seed: number, fixed: Partial<Plan>, trace?: (line: string) => void) {
     this.random = Random.of(seed, 'shards');
     this.plan = { ...planOf(this.random), ...fixed };
     this.#trace = trace;
     this.note(JSON.stringify(this.plan));
+    this.clients = new Clients(this);
     for (const name of ['main', 's2', 's3'].slice(0, this.plan.shards))
       this.groups.push(new Group(this, name, this.plan.nodes));
   }
@@ -132,17 +154,36 @@ export class World {
     for (let left = ms; left > 4 && !isMoving(); left -= 20) await this.time.sleep(Math.min(left, 20));
   }
 
+  /** Something keeps nodes from knowing the map, or changes it, for so long from now. */
+  disturb(ms: number): void {
+    this.#disturbedUntil = Math.max(this.#disturbedUntil, this.time.now + ms);
+  }
+
+  get peaceMs(): number {
+    return this.time.now - this.#disturbedUntil;
+  }
+
+  /** Resolves when `unrest` names nothing more to wait for. */
+  async until(unrest: () => string | null): Promise<void> {
+    for (let why; (why = unrest()) !== null; await this.time.sleep(Math.max(23, -this.peaceMs / 4)))
+      this.#waitsFor = why;
+  }
+
   newId(): string {
     return String(++this.#ids).padStart(40, '0');
   }
 
-  /** Returns a node that clients can know of. It may be down. */
-  anyNode(): SimNode {
-    const known = this.groups.filter(
+  /** Returns the shards that clients can know of. */
+  knownGroups(): Group[] {
+    return this.groups.filter(
       ({ name, witness }) =>
         name === 'main' || (this.oracle.isListed(name) && witness.shard.state?.isRetired === false),
     );
-    const node = this.random.pick(this.random.pick(known).nodes);
+  }
+
+  /** Returns a node of these. It may be down. */
+  anyNode(): SimNode {
+    const node = this.random.pick(this.random.pick(this.knownGroups()).nodes);
     // A node that has not applied the entry by which its shard joined is a cluster of its own.
     const hasJoined = node.store.shard.hasOthers || !node.group.witness.shard.hasOthers;
     return hasJoined ? node : (this.groups[0]!.leader ?? this.groups[0]!.nodes[0]!);
@@ -169,15 +210,18 @@ export class World {
   }
 
   async #play(): Promise<void> {
-    const { time, groups, admin, oracle, plan } = this;
-    const clients = new Clients(this);
+    const { time, groups, admin, oracle, plan, clients } = this;
     // The first entries bring the version of each cluster.
     await time.sleep(120);
-    const strict = command(['config', 'set', 'cross-slot-requests', 'no']);
-    await Promise.all(groups.map(({ leader }) => call(this, 'direct', strict, leader!)));
     const sessions = await clients.prepare(CLIENTS);
+    if (plan.isUpgraded) {
+      let isOver = false;
+      const upgrades = Promise.all(groups.map((group) => upgrade(this, group))).then(() => (isOver = true));
+      await Promise.all([upgrades, clients.runUntil(() => isOver)]);
+    }
+    while (!(await admin.forbidCrossSlot())) await time.sleep(10);
     for (const group of groups.slice(1, plan.orders.includes('add') ? 2 : 3))
-      while (!oracle.isListed(group.name)) await admin.add(group);
+      for (; !oracle.isListed(group.name); await time.sleep(1)) await admin.add(group);
     time.after(STORM_MS, () => (this.isCalm = true));
     if (plan.actions.includes('push')) this.start(clients.consume());
     this.start(this.nemesis.run());
@@ -185,23 +229,20 @@ export class World {
       ...sessions.map((session) => clients.run(session)),
       admin.run(),
       admin.run(),
+      ...(plan.hasDisaster ? [loseAndRecover(this)] : []),
     ]);
     this.start(actors);
     await time.sleep(STORM_MS);
     this.#waitsFor = 'a client or an operator has no answer';
     await this.nemesis.heal();
     await actors;
-    await this.#rest(clients);
+    const unrest = (): string | null => oracle.unrest() ?? clients.unrest() ?? this.subscribers.unrest();
+    await this.until(unrest);
     await clients.finish();
-    await this.#rest(clients);
+    await this.until(unrest);
     oracle.finish();
     for (const { witness } of groups)
       for (const { outcome, retries } of witness.shard.state?.history ?? [])
         this.count(retries > 0 ? 'move tried again' : `move ${outcome}`);
-  }
-
-  async #rest(clients: Clients): Promise<void> {
-    for (let why; (why = this.oracle.unrest() ?? clients.unrest()) !== null; await this.time.sleep(23))
-      this.#waitsFor = why;
   }
 }

@@ -1,0 +1,125 @@
+/** The named dangers: a plan that leads into each, and the situations that show that a run has met it. */
+import type { Step } from './nemesis.ts';
+import type { Plan } from './world.ts';
+
+const around = (step: Step): string[] => ['before', 'in', 'after'].map((when) => `fault ${when} ${step}`);
+
+export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, ...situations: string[]])[] = [
+  ['release-then-crash', { faults: ['crash'], steps: ['release'] }, ...around('release')],
+  ['accept-then-crash', { faults: ['crash'], steps: ['accept'] }, ...around('accept')],
+  [
+    'both-leaders-die',
+    { faults: ['crashBoth'], steps: ['release', 'accept'] },
+    ...around('release'),
+    ...around('accept'),
+  ],
+  ['partition-in-the-handover', { faults: ['cut'], steps: ['release'] }, ...around('release'), 'answer lost'],
+  [
+    'late-take',
+    { faults: ['depose'], steps: ['take'], trouble: 0.04 },
+    ...around('take'),
+    'question doubled',
+  ],
+  [
+    'late-accept-after-drop',
+    { faults: ['cancel'], steps: ['close', 'release'] },
+    ...around('release'),
+    'last chunk after a drop',
+  ],
+  [
+    'cancel-races-release',
+    { faults: ['cancel'], steps: ['close'] },
+    ...around('close'),
+    'taken back',
+    'move cancelled',
+  ],
+  [
+    'there-and-back',
+    { orders: ['back'], faults: ['stall', 'disk'], steps: ['end'] },
+    ...around('end'),
+    'slots wait for the sweep',
+  ],
+  ['chain', { shards: 3, actions: ['named'] }, 'key repeated after a move', 'session repeated after a move'],
+  [
+    'restart-from-snapshot-in-a-copy',
+    { faults: ['down'], steps: ['take'], hasLongValues: true, chunkBytes: 2000 },
+    ...around('take'),
+    'snapshot inside a long value',
+    'snapshot of an old owner',
+  ],
+  [
+    'flushall-on-either-side',
+    { faults: ['flush', 'flushAll'], steps: ['offer', 'close'], actions: ['named', 'churn', 'flushAll'] },
+    ...around('close'),
+    'flushall at the old owner',
+    'flushall at the new owner',
+    'flushall of all shards',
+    'flush at the old owner',
+    'flush at the new owner',
+  ],
+  [
+    'clocks-apart',
+    { faults: ['clock'], steps: ['begin'], actions: ['churn'] },
+    ...around('begin'),
+    'expired in a move',
+    'accepted from a later time',
+  ],
+  ['group-read-while-moving', { actions: ['churn'], churn: 'xclaim' }, 'group read in a move'],
+  [
+    'retry-after-the-move',
+    { actions: ['named', 'swap'] },
+    'key repeated after a move',
+    'session repeated after a move',
+    'transaction repeated after a move',
+    'watch held across a move',
+  ],
+  ['waiting-clients-move', { actions: ['push'] }, 'client waits for a key of another shard', 'accepted'],
+  [
+    'main-down',
+    { shards: 3, faults: ['down'], steps: ['begin'] },
+    ...around('begin'),
+    'accepted while main is down',
+  ],
+  [
+    'disk-full-at-the-new-owner',
+    { faults: ['disk'], steps: ['offer'] },
+    ...around('offer'),
+    'disk full at the new owner',
+  ],
+  [
+    'forced-recovery-with-an-old-copy',
+    { hasDisaster: true, faults: ['crash'], steps: ['recover'] },
+    ...around('recover'),
+    'old copy has slots that have left',
+    'recovered with lost slots',
+    'recovery interrupted',
+  ],
+  [
+    'upgrade-node-by-node',
+    { isUpgraded: true, nodes: 3 },
+    'shard add before the upgrade has ended',
+    'finalize too early',
+    'node taken back to the release before',
+    'accepted',
+  ],
+  [
+    'user-removed-while-a-shard-is-away',
+    { orders: ['move', 'user'], faults: ['cut', 'down'] },
+    'acl deluser',
+    'answer lost',
+  ],
+  [
+    'outage-in-the-handover',
+    { outage: 'cut' },
+    'held for a slot up to the limit',
+    'request held for 5 s or more',
+  ],
+  ['silence-in-the-handover', { outage: 'silent' }, 'request held for 30 s or more'],
+  ['scripts-move', { actions: ['script'] }, 'eval after a move', 'evalsha after a move'],
+  [
+    'subscribers-stay',
+    { actions: ['publish'], faults: ['down', 'stall'] },
+    'subscriber told of a gap',
+    'accepted',
+  ],
+];
