@@ -525,7 +525,8 @@ export class Requests {
     if (this.#proposer.isDiskBusy()) return true;
     if (!this.#proposer.isDiskFull() && this.#proposed.some((batch) => batch.closed)) return true;
     const now = this.#clock.monotonic();
-    if (this.#proposed.length > 0 && now - this.#proposedAt < IN_FLIGHT_MS) {
+    const hasRoom = this.#gatheringWrites[0]?.closed !== true;
+    if (hasRoom && this.#proposed.length > 0 && now - this.#proposedAt < IN_FLIGHT_MS) {
       this.#wakeLater();
       return true;
     }
@@ -534,7 +535,7 @@ export class Requests {
       return true;
     const gathered = this.#gathered();
     // The batch is empty: reads wait for the time that its entry brings.
-    if (gathered === 0 || !this.#writers.isAwaited(gathered, now)) return false;
+    if (gathered === 0 || !hasRoom || !this.#writers.isAwaited(gathered, now)) return false;
     this.#schedule();
     return true;
   }

@@ -66,7 +66,7 @@ export class NewsSource {
     this.#floor = store.appliedIndex;
     engine.events.watch({
       message: (channel, message, sharded) => this.#keep([channel, message, sharded]),
-      shardChanged: () => this.#new.come(),
+      shardChanged: () => this.#hasReleased || this.#new.come(),
       metaChanged: () => this.#new.come(),
       restored: () => (this.#floor = store.appliedIndex),
     });
@@ -74,7 +74,8 @@ export class NewsSource {
 
   /** Call often: nothing announces a change of the leader or of the members. */
   look(): void {
-    if (this.#new.isAwaited && stampOf(viewOf(this.#node)) !== this.#stamp) this.#new.come();
+    if (this.#new.isAwaited && !this.#hasReleased && stampOf(viewOf(this.#node)) !== this.#stamp)
+      this.#new.come();
     this.#dropOld();
   }
 
@@ -93,6 +94,14 @@ export class NewsSource {
           messages,
         };
     }
+  }
+
+  /**
+   * Nobody is woken for a release: to answer all nodes would hold up the handover, and the new owner tells
+   * them a moment later. If the handover is stuck, they learn it within {@link NEWS_MS}.
+   */
+  get #hasReleased(): boolean {
+    return (this.#node.store.shard.state?.departure?.epoch ?? 0) !== 0;
   }
 
   #messagesAfter(after: number, sharded: boolean): Message[] | null {
