@@ -37,11 +37,15 @@ export interface ClusterClientOptions {
   readonly patienceMs: number;
   /** Asks any node, as a client that reads from followers does, and sends READONLY to each. */
   readonly readonly: boolean;
+  /** Keeps the connection to a node that has redirected a request, as clients of several shards do. */
+  readonly keepsConnections?: boolean | undefined;
 }
 
 export class ClusterClient {
   readonly #options: ClusterClientOptions;
   #connection: RespClient | null = null;
+  /** By port. */
+  readonly #kept = new Map<number, RespClient>();
   #next: Address | null = null;
   /**
    * The last connection ended without a reply. A port forwarder accepts connections for a node that isn't
@@ -91,6 +95,10 @@ export class ClusterClient {
       };
     }
     if (last.code === 'UNKNOWN') return { kind: 'unknown' };
+    if (this.#options.keepsConnections === true && replies.some(isRedirection)) {
+      this.#kept.set(connection.address.port, connection);
+      this.#connection = null;
+    }
     await this.refused(replies.find((reply) => reply instanceof ReplyError) ?? last);
     return { kind: 'refused' };
   }
@@ -125,6 +133,7 @@ export class ClusterClient {
   }
 
   close(): void {
+    for (const connection of this.#kept.values()) connection.close();
     this.#connection?.close();
   }
 
@@ -134,6 +143,9 @@ export class ClusterClient {
     const address = this.#next ?? addresses[Math.floor(Math.random() * addresses.length)];
     this.#next = null;
     if (address === undefined) throw new Error('the client was given no addresses');
+    this.#connection = this.#kept.get(address.port) ?? null;
+    this.#kept.delete(address.port);
+    if (this.#connection?.closed === false) return this.#connection;
     try {
       this.#connection = await RespClient.connect(address);
       if (this.#hungUp) await this.#connection.send([['PING']], this.#options.patienceMs);
@@ -147,4 +159,8 @@ export class ClusterClient {
       return null;
     }
   }
+}
+
+function isRedirection(reply: WireReply): boolean {
+  return reply instanceof ReplyError && reply.code === 'MOVED';
 }

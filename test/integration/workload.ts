@@ -41,6 +41,8 @@ export interface WorkloadOptions {
   readonly followerReaders?: number;
   /** Approximate number of operations that all clients together start per second. Default 1000. */
   readonly operationsPerSecond?: number;
+  /** See {@link ClusterClient}. */
+  readonly keepsConnections?: boolean;
 }
 
 export interface Report {
@@ -97,13 +99,19 @@ export class Workload {
   #failure: unknown = null;
 
   private constructor(options: WorkloadOptions) {
-    const { addresses, reachable = (named) => named, clients = 8, followerReaders = 0 } = options;
+    const {
+      addresses,
+      reachable = (named) => named,
+      clients = 8,
+      followerReaders = 0,
+      keepsConnections,
+    } = options;
     this.#pauseMs = ((clients + followerReaders) * 1000) / (options.operationsPerSecond ?? 1000);
     this.#slots = SLOTS.map((kind) => ({ kind, keys: this.#freshKeys(kind), uses: 0 }));
     for (let at = 0; at < clients + followerReaders; at += 1) {
       const readonly = at >= clients;
       const patienceMs = at % 2 === 0 ? IMPATIENCE_MS : PATIENCE_MS;
-      const client = new ClusterClient({ addresses, reachable, patienceMs, readonly });
+      const client = new ClusterClient({ addresses, reachable, patienceMs, readonly, keepsConnections });
       this.#clients.push(client);
       this.#running.push(this.#run(client, `c${at}`, readonly));
     }

@@ -25,7 +25,12 @@ export class Load {
   private constructor(sharded: Sharded, resting: number, operationsPerSecond: number) {
     this.#sharded = sharded;
     this.#resting = resting;
-    this.#workload = Workload.start({ addresses: this.#addresses, followerReaders: 2, operationsPerSecond });
+    this.#workload = Workload.start({
+      addresses: this.#addresses,
+      followerReaders: 2,
+      operationsPerSecond,
+      keepsConnections: true,
+    });
     this.#counters = Array.from({ length: COUNTERS }, (_, at) => this.#count(`counter:${at}`).catch(String));
   }
 
