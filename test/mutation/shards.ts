@@ -179,8 +179,8 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-hold-ends',
     fault: 'a request waits for its slot for as long as the handover takes',
     file: 'server/clients/slots.ts',
-    find: 'arrives && port.monotonic() < connection.heldUntil',
-    replace: 'arrives',
+    find: 'ms > 0 && port.monotonic() < connection.heldUntil',
+    replace: 'ms > 0',
   },
   {
     name: 'shard-proxy-gives-up',

@@ -16,6 +16,11 @@ import type { Connection } from './connection.ts';
 /** How long a request waits for the end of a handover. */
 const HOLD_MS_MAX = 1000;
 /**
+ * How long a follower waits before it sends a reader to another shard. ioredis goes on asking the old owner's
+ * followers until it has a new map, and gives up after 16 redirects.
+ */
+const READER_DELAY_MS = 50;
+/**
  * Time for all nodes to hear of a move before subscribers do. ioredis then asks any one node for the map, and
  * never subscribes again if that map is still the old one.
  */
@@ -59,22 +64,28 @@ export function channelRefusal(connection: Connection, channels: readonly string
   return slotRefusal(connection, 'ssubscribe', { kind: 'watch', client: connection, keys: channels });
 }
 
-/** Whether the request waits: the old owner sends clients here a moment before the slot arrives. */
+/** Returns how long a request waits. The old owner sends clients on a moment before the slot arrives. */
+function holdMs({ port, readsHere }: Connection, slot: number): number {
+  if (!isForeign(port, slot)) return 0;
+  if (port.engine.leading) return port.shards?.isArriving(slot) === true ? HOLD_MS_MAX : 0;
+  return readsHere ? READER_DELAY_MS : 0;
+}
+
+/** Whether the request waits before it is run or redirected. */
 export function awaitsSlot(connection: Connection, command: Command, args: readonly string[]): boolean {
   const { port } = connection;
-  const { shards } = port;
-  if (shards?.areSeveral !== true || port.proxy) return false;
+  if (port.shards?.areSeveral !== true || port.proxy) return false;
   finder.reset();
   if (command.kind === 'data') finder.addCall(command, args);
   else if (command.name === 'watch' || command.name === 'ssubscribe') finder.add(args[1] ?? '');
-  const arrives = finder.slot >= 0 && port.engine.leading && shards.isArriving(finder.slot);
-  if (arrives && connection.heldUntil === 0) {
-    connection.heldUntil = port.monotonic() + HOLD_MS_MAX;
-    setTimeout(wake, HOLD_MS_MAX + 10, connection).unref();
+  const ms = holdMs(connection, finder.slot);
+  if (ms > 0 && connection.heldUntil === 0) {
+    connection.heldUntil = port.monotonic() + ms;
+    setTimeout(wake, ms + 10, connection).unref();
   }
-  if (arrives && port.monotonic() < connection.heldUntil) return true;
+  if (ms > 0 && port.monotonic() < connection.heldUntil) return true;
   // The rest of a pipeline has waited as long.
-  if (!arrives || (connection.inputBytes === 0 && connection.backPressure.postponed === null))
+  if (ms === 0 || (connection.inputBytes === 0 && connection.backPressure.postponed === null))
     connection.heldUntil = 0;
   return false;
 }
