@@ -161,6 +161,20 @@ export const SHARD_GUARDS: readonly Edit[] = [
     replace: 'merged(reports.flatMap(claimsOf).map((claim) => ({ ...claim, epoch: -claim.epoch })));',
   },
   {
+    name: 'shard-late-freeze',
+    fault: 'a late question of a recovery stops a shard that serves again',
+    file: 'store/slots/membership.ts',
+    find: 'if (highestEpoch(state.map) > epoch) refuse(OVERTAKEN);',
+    replace: '',
+  },
+  {
+    name: 'shard-late-recovery',
+    fault: 'a late question of a recovery undoes the moves since',
+    file: 'store/slots/membership.ts',
+    find: 'highestEpoch(map) <= highestEpoch(shard.state?.map ?? [])',
+    replace: 'false',
+  },
+  {
     name: 'shard-version-waits',
     fault: 'the version of shards is written before all members know it',
     file: 'server/health/upgrade.ts',

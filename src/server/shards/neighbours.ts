@@ -185,6 +185,8 @@ export class Neighbours {
         const { result } = await askNodeOfShard(this.#node, { url, clusterId }, question, {
           ms: 2 * NEWS_MS,
         });
+        // After a recovery another question follows the shard, and would bring the messages again.
+        if (this.#byName.get(name) !== neighbour) return;
         stamp = result.stamp;
         this.#heard(neighbour, result);
         // A node without a leader may be cut off from its shard.

@@ -6,7 +6,7 @@ import type { ShardChange } from '../../store/commands/shards.ts';
 import { FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
 import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../../store/slots/ranges.ts';
 import { SLOTS } from '../../store/slots/slot.ts';
-import { slotsOf } from '../../store/slots/slot-map.ts';
+import { highestEpoch, slotsOf } from '../../store/slots/slot-map.ts';
 import type { Move, ShardRecord } from '../../store/slots/state.ts';
 import { REFUSALS } from '../../transport/identity.ts';
 import { differenceOfShards, NEEDED_OF_SHARDS, needsGivenPassword } from '../health/shared-settings.ts';
@@ -269,7 +269,8 @@ export class Operator {
     if (!accepted) return recoveryOf(before.map(({ report }) => report));
     // No slot may move between the look at the shards and the new map.
     for (const { url, report } of before)
-      if (report.state !== null) await this.#changeAt(url, report, { type: 'freeze' });
+      if (report.state !== null)
+        await this.#changeAt(url, report, { type: 'freeze', epoch: highestEpoch(report.state.map) });
     const frozen = await ask();
     const reports = frozen.map(({ report }) => report);
     const recovery = recoveryOf(reports);
@@ -280,6 +281,7 @@ export class Operator {
       commonVersion: highest(({ view }) => view.commonVersion) + 1,
       time: highest(({ time }) => time),
       writeNumber: highest(({ writeNumber }) => writeNumber),
+      attempts: Object.fromEntries(reports.map(({ clusterId, state }) => [clusterId, state?.attempts ?? 0])),
     };
     for (const { url, report } of frozen)
       await this.#changeAt(url, report, { type: 'recover', recovered: { ...all, name: report.view.name } });

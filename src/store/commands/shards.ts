@@ -16,6 +16,7 @@ import { type Attempt, departureOf, end, offer, type Outcome, release, sweep } f
 import {
   add,
   type Common,
+  freeze,
   join,
   recover,
   type Recovered,
@@ -34,7 +35,8 @@ export type ShardChange =
   | { readonly type: 'common'; readonly common: Common }
   | { readonly type: 'recover'; readonly recovered: Recovered }
   | { readonly type: 'session'; readonly id: number; readonly owner: string }
-  | { readonly type: 'retire' | 'freeze' | 'begin' | 'take' | 'sweep' }
+  | { readonly type: 'freeze'; readonly epoch: number }
+  | { readonly type: 'retire' | 'begin' | 'take' | 'sweep' }
   | { readonly type: 'open'; readonly move: Move }
   | { readonly type: 'cancel'; readonly id: string | null }
   | { readonly type: 'close'; readonly attempt: number }
@@ -55,7 +57,7 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
   if (change.type === 'join') return join(context, change.first, change.own);
   if (change.type === 'recover') return recover(context, change.recovered);
   const state = shard.state ?? refuse('ERR this cluster is no shard of a larger one');
-  if (change.type === 'freeze') return void (state.clusterId = '');
+  if (change.type === 'freeze') return freeze(state, change.epoch);
   if (state.clusterId === '') refuse('TRYAGAIN the shard is being recovered');
   switch (change.type) {
     case 'relist':

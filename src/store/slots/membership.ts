@@ -9,7 +9,7 @@ import { Incoming } from './items.ts';
 import { ALL_SLOTS, flagsOf, type Ranges, rangesText, without } from './ranges.ts';
 import { CROSS_SLOT_SETTING } from './shard.ts';
 import { keySlot } from './slot.ts';
-import { type SlotMap, slotsOf } from './slot-map.ts';
+import { highestEpoch, type SlotMap, slotsOf } from './slot-map.ts';
 import { newState, type ShardRecord, type ShardState } from './state.ts';
 
 /** Every node keeps a question open at each other shard. */
@@ -108,6 +108,17 @@ export function takeCommon(context: Context, state: ShardState, common: Common):
 export interface Recovered extends Pick<ShardState, 'name' | 'shards' | 'commonVersion' | 'time'> {
   readonly map: SlotMap;
   readonly writeNumber: number;
+  /** By the id of each group: its last attempt of a move. */
+  readonly attempts: Readonly<Record<string, number>>;
+}
+
+/** A question of a recovery that has timed out may arrive when the next recovery is over. */
+const OVERTAKEN = 'TRYAGAIN the owners of slots have changed meanwhile; run kvorum shard recover again';
+
+/** Stops all keys and moves until {@link recover}. `epoch`: the highest that the operator saw here. */
+export function freeze(state: ShardState, epoch: number): void {
+  if (highestEpoch(state.map) > epoch) refuse(OVERTAKEN);
+  state.clusterId = '';
 }
 
 /** Ends all moves, and takes the operator's word for the owners of the slots. */
@@ -115,6 +126,7 @@ export function recover({ databases }: Context, recovered: Recovered): void {
   const { name, shards, map, commonVersion, time } = recovered;
   const { shard } = databases;
   const own = shards.find((each) => each.name === name) ?? refuse(`ERR ${name} is not among the shards`);
+  if (highestEpoch(map) <= highestEpoch(shard.state?.map ?? [])) refuse(OVERTAKEN);
   removeRemnants(databases, without(slotsOf(map, name), shard.countedSlots));
   const before = shard.state ?? newState(name, '', [], []);
   shard.state = {
@@ -127,6 +139,9 @@ export function recover({ databases }: Context, recovered: Recovered): void {
     history: before.history,
     time,
   };
+  // Nobody would end a move that a late offer begins.
+  for (const [id, attempt] of Object.entries(recovered.attempts))
+    before.ended[id] = Math.max(before.ended[id] ?? 0, attempt);
   shard.changes = new Changes();
   shard.incoming = new Incoming();
   databases.writeNumber = Math.max(databases.writeNumber, recovered.writeNumber);

@@ -78,7 +78,7 @@ test.each([
   if (hasEnded) change(move.from, { type: 'end', of: ATTEMPT, outcome: { ...OUTCOME, outcome: 'done' } });
   const { name, shards } = move[side].store.shard.state!;
   const map = [{ owner: name, epoch: 9, slots: MOVE.slots }];
-  const recovered = { name, shards, map, commonVersion: 9, time: 0, writeNumber: 0 };
+  const recovered = { name, shards, map, commonVersion: 9, time: 0, writeNumber: 0, attempts: {} };
   change(move[side], { type: 'recover', recovered });
   change(move[side], { type: 'sweep' });
   expect(move[side].run('exists', 'one')).toBe(size / 2);

@@ -38,3 +38,7 @@ export function slotsOf(map: SlotMap, owner: string): Ranges {
 export function nextEpoch(map: SlotMap, slots: Ranges): number {
   return (map.find((claim) => shared(claim.slots, slots).length > 0)?.epoch ?? 0) + 1;
 }
+
+export function highestEpoch(map: SlotMap): number {
+  return Math.max(0, ...map.map(({ epoch }) => epoch));
+}

@@ -20,6 +20,19 @@ export class Network {
     const head = Buffer.from(question.subarray(0, 100));
     // Nobody repeats the writes of clients, and HTTP does not either.
     const mayDouble = this.trouble > 0 && !head.includes('"forward"');
+    const world = this.#world;
+    // A recovery asks so few questions that trouble alone would rarely make one of them late.
+    if (
+      world.plan.hasDisaster &&
+      !world.isCalm &&
+      /"freeze"|"recover"/.test(head.toString()) &&
+      world.random.chance(0.2)
+    )
+      world.time.after(world.random.spread(30, 300), () => {
+        const node = world.groups.flatMap(({ nodes }) => nodes).find((each) => each.url === url)!;
+        world.count('late question of a recovery');
+        if (node.isAlive) world.start(node.shards.answer(question));
+      });
     return this.ask(from, url, signal, mayDouble, (node) => node.shards.answer(question), true);
   }
 

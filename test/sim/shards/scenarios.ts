@@ -93,6 +93,7 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
     'old copy has slots that have left',
     'recovered with lost slots',
     'recovery interrupted',
+    'late question of a recovery',
   ],
   [
     'upgrade-node-by-node',
