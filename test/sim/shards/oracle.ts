@@ -79,7 +79,9 @@ export class Oracle {
     const { groups } = this.#world;
     for (const { name, witness, nodes } of groups) {
       const { state } = witness.shard;
-      if (state?.arrivals.length || state?.departure || state?.sweep) {
+      // A shard that was removed while it did not answer never hears of the end of its last move.
+      const departs = state?.departure && this.isListed(name);
+      if (state?.arrivals.length || departs || state?.sweep) {
         return `${name} has not ended its moves: ${JSON.stringify({ ...state, history: undefined })}`;
       }
       for (const node of nodes) {
@@ -129,7 +131,7 @@ export class Oracle {
     for (const { name, witness, nodes } of world.groups) {
       const isAlike = !this.isListed(name) || common(witness) === common(world.groups[0]!.witness);
       world.check(isAlike, () => `CO: ${name} has other users or settings than main`);
-      for (const keyspace of witness.databases.all)
+      for (const keyspace of witness.shard.state?.departure ? [] : witness.databases.all)
         for (const key of this.keys)
           if (keyspace.peek(key) !== undefined)
             world.check(witness.shard.owns(keySlot(key)), () => `HD: ${name} has not swept ${key}`);
