@@ -204,6 +204,20 @@ export const SHARD_GUARDS: readonly Edit[] = [
     replace: ')',
   },
   {
+    name: 'shard-silence-known',
+    fault: 'a proxy asks a shard that is known to be silent',
+    file: 'server/shards/couriers.ts',
+    find: 'if (neighbour.problem !== null) throw',
+    replace: 'if (false) throw',
+  },
+  {
+    name: 'shard-recovery-gap',
+    fault: 'subscribers miss the messages of other shards during a recovery, and are not told',
+    file: 'server/shards/neighbours.ts',
+    find: 'this.#wasDoubted ? BEFORE_A_GAP : null',
+    replace: 'null',
+  },
+  {
     name: 'shard-redirects',
     fault: 'only a leader redirects to another shard, and to any node of it',
     file: 'server/clients/slots.ts',

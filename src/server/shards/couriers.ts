@@ -6,7 +6,7 @@ import { isWrite, type Request } from '../engine/request.ts';
 import { Forwarder, LEADER_WAIT_MS } from '../forwarding/follower.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../forwarding/leader.ts';
 import type { Neighbour, Neighbours } from './neighbours.ts';
-import type { ShardNode } from './node.ts';
+import { ShardError, type ShardNode } from './node.ts';
 import { askNodeOfShard } from './questions.ts';
 import { Relay, type Relayed } from './relay.ts';
 
@@ -100,8 +100,11 @@ export class Couriers {
           return node.store.shard.state?.commonVersion ?? 0;
         },
       },
-      ask: async (url, bytes, signal) =>
-        (await askNodeOfShard(node, { url, clusterId }, { type: 'forward' }, { bytes, signal })).bytes,
+      ask: async (url, bytes, signal) => {
+        // A silent shard would hold these requests for as long again as those before them.
+        if (neighbour.problem !== null) throw new ShardError(`CLUSTERDOWN ${neighbour.problem}`, false);
+        return (await askNodeOfShard(node, { url, clusterId }, { type: 'forward' }, { bytes, signal })).bytes;
+      },
     });
     this.#forwarders.set(neighbour, forwarder);
     return forwarder;

@@ -22,6 +22,8 @@ import {
 const RETRY_MS = 50;
 /** A node that has failed to answer is asked last for so long. */
 const SHUNNED_MS = 2000;
+/** No node has the messages behind this index, so subscribers are told of a gap. */
+const BEFORE_A_GAP = -1;
 
 export interface Neighbour {
   record: ShardRecord;
@@ -54,6 +56,7 @@ export class Neighbours {
   #map: SlotMap | null = null;
   /** For each slot, the place of its claim in the map. */
   readonly #claims = new Uint16Array(SLOTS);
+  #wasDoubted = false;
   #stopped = false;
 
   constructor(node: ShardNode, watcher: NeighbourWatcher) {
@@ -99,8 +102,10 @@ export class Neighbours {
   update(): void {
     const { store, clusterId, onFatal } = this.#node;
     const { shard } = store;
+    const index = this.#wasDoubted ? BEFORE_A_GAP : null;
+    this.#wasDoubted = isDoubted(shard, clusterId);
     // A restored copy must not speak for the shard that it was made from.
-    const listed = this.#stopped || isDoubted(shard, clusterId) ? [] : (shard.state?.shards ?? []);
+    const listed = this.#stopped || this.#wasDoubted ? [] : (shard.state?.shards ?? []);
     for (const [name, { record }] of this.#byName)
       if (!listed.some((each) => each.name === name && each.clusterId === record.clusterId))
         this.#byName.delete(name);
@@ -108,7 +113,7 @@ export class Neighbours {
       const known = this.#byName.get(record.name);
       if (known !== undefined) known.record = record;
       else if (record.name !== shard.name) {
-        const neighbour: Neighbour = { record, view: null, index: null, problem: null, failedAt: new Map() };
+        const neighbour: Neighbour = { record, view: null, index, problem: null, failedAt: new Map() };
         this.#byName.set(record.name, neighbour);
         this.#follow(neighbour).catch(onFatal);
       }

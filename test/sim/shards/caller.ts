@@ -25,8 +25,8 @@ const HELD_MS_MAX = {
   proxy: 10_000 + 2000,
   /** What concerns all shards waits 5 s more for the others. */
   spread: 5000,
-  /** If nothing comes back: 30 s for the question before, and 30 s for its own. */
-  silence: 60_000,
+  /** If nothing comes back: 30 s for its own question, or for the one before. */
+  silence: 30_000,
 };
 /** Errors that promise that nothing was done. */
 const NOT_RUN = /^(?:OOM|BUSY|TRYAGAIN|UNBLOCKED)\b|non local key/;

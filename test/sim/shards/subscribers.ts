@@ -17,8 +17,8 @@ export class Subscribers {
   readonly #world: World;
   readonly #published = new Map<string, Place>();
   readonly #last = new Map<Group, number>();
-  /** What each subscriber has heard last, by its source: its own node, or a neighbour of that. */
-  readonly #heard = new Map<SimNode, Map<object | undefined, Place>>();
+  /** What each subscriber has heard last, by its group. */
+  readonly #heard = new Map<SimNode, Map<Group, Place>>();
 
   constructor(world: World) {
     this.#world = world;
@@ -42,7 +42,7 @@ export class Subscribers {
   /** Null: the node closes its subscribers, and they come again. */
   hear(node: SimNode, messages: readonly Message[] | null): void {
     const world = this.#world;
-    const heard = this.#heard.get(node) ?? new Map<object | undefined, Place>();
+    const heard = this.#heard.get(node) ?? new Map<Group, Place>();
     this.#heard.set(node, heard);
     this.reached.add(node);
     if (messages === null) {
@@ -52,26 +52,25 @@ export class Subscribers {
     for (const [, text] of messages) {
       const place = this.#published.get(text)!;
       if (place.group.isGone) continue;
-      const source = sourceOf(node, place.group);
-      const before = heard.get(source)?.number ?? place.number - 1;
+      const before = heard.get(place.group)?.number ?? place.number - 1;
       world.check(
         place.number === before + 1,
         () => `PS: ${node.url} hears message ${place.number} of ${place.group.name} after ${before}`,
       );
-      heard.set(source, place);
+      heard.set(place.group, place);
     }
   }
 
   /** Returns who has yet to hear of a log; null for nobody. */
   unrest(): string | null {
     for (const [node, heard] of this.#heard)
-      for (const [source, { group, number }] of node.isAlive ? heard : [])
-        if (!group.isGone && source === sourceOf(node, group) && number !== this.#last.get(group))
+      for (const { group, number } of node.isAlive ? heard.values() : [])
+        if (!group.isGone && isHeard(node, group) && number !== this.#last.get(group))
           return `the subscriber at ${node.url} lacks messages of ${group.name}`;
     return null;
   }
 }
 
-function sourceOf(node: SimNode, group: Group): object | undefined {
-  return node.group === group ? node : node.shards.neighbours.get(group.name);
+function isHeard(node: SimNode, group: Group): boolean {
+  return node.group === group || node.shards.neighbours.get(group.name) !== undefined;
 }
