@@ -57,7 +57,7 @@ function nodeRedis(): Promise<NodeRedis> {
 }
 
 beforeAll(async () => {
-  const [main, s2, s3] = await Promise.all([Cluster.start(1), Cluster.start(1), Cluster.start(1)]);
+  const [main, s2, s3] = await Promise.all([Cluster.start(1), Cluster.start(3), Cluster.start(1)]);
   sharded = new Sharded(main);
   sharded.shards.set('s2', s2).set('s3', s3);
   ({ port } = await main.leader());
@@ -141,6 +141,17 @@ test('ioredis counts exactly with commands, scripts, pipelines and transactions'
     counting('io-multi', (key) => client.multi().incr(key).get(key).exec().then(only)),
   );
   expect(await early.ioredis.get('{a}early')).toBe('there');
+});
+
+test('ioredis reads its own writes from followers', async () => {
+  const client = ioredis({ scaleReads: 'slave' });
+  await client.set(`${TAG}constant`, 'same');
+  const read = async (): Promise<void> => expect(await client.get(`${TAG}constant`)).toBe('same');
+  await duringTour(
+    counting('io-follower', (key) => client.incr(key).then(async () => Number(await client.get(key)))),
+    read,
+    read,
+  );
 });
 
 test('node-redis counts exactly with commands, scripts and transactions', async () => {
