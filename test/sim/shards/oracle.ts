@@ -77,7 +77,8 @@ export class Oracle {
   /** Returns why the shards are not at rest; null if they are. */
   unrest(): string | null {
     const { groups } = this.#world;
-    for (const { name, witness, nodes } of groups) {
+    for (const { name, witness, nodes, isDiskFull } of groups) {
+      if (isDiskFull) return `the disks of ${name} are full`;
       const { state } = witness.shard;
       // A shard that was removed while it did not answer never hears of the end of its last move.
       const departs = state?.departure && this.isListed(name);
