@@ -9,8 +9,18 @@ export type Ranges = readonly Range[];
 export const ALL_SLOTS: Ranges = [[0, SLOTS - 1]];
 
 export function contains(ranges: Ranges, slot: number): boolean {
-  for (const range of ranges) if (slot <= range[1]) return slot >= range[0];
-  return false;
+  return (ranges[reaching(ranges, slot)]?.[0] ?? SLOTS) <= slot;
+}
+
+/** Returns the place of the first range that ends at the slot or later. There may be 8,192 ranges. */
+function reaching(ranges: Ranges, slot: number): number {
+  let low = 0;
+  for (let high = ranges.length; low < high; ) {
+    const middle = (low + high) >> 1;
+    if ((ranges[middle]?.[1] ?? SLOTS) < slot) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 export function countOf(ranges: Ranges): number {
@@ -34,16 +44,20 @@ export function joined(ranges: readonly Range[]): Ranges {
 }
 
 export function without(ranges: Ranges, others: Ranges): Ranges {
-  return ranges.flatMap(([first, last]) => {
-    const rest: Range[] = [];
+  const rest: Range[] = [];
+  for (const [first, last] of ranges) {
     let next = first;
-    for (const [from, to] of others) {
-      if (to < next || from > last) continue;
-      if (from > next) rest.push([next, from - 1]);
-      next = to + 1;
+    for (
+      let at = reaching(others, first), other;
+      (other = others[at]) !== undefined && other[0] <= last;
+      at++
+    ) {
+      if (other[0] > next) rest.push([next, other[0] - 1]);
+      next = other[1] + 1;
     }
-    return next <= last ? [...rest, [next, last] as const] : rest;
-  });
+    if (next <= last) rest.push([next, last]);
+  }
+  return rest;
 }
 
 export function shared(ranges: Ranges, others: Ranges): Ranges {
