@@ -136,11 +136,15 @@ test('rebalance moves slots and waits for them, but not in a dry run', async () 
 
 test('recover changes nothing without its flag, and remove leaves the first shard its slots', async () => {
   const before = await slotCounts();
-  expect(await kvorum(`shard recover ${urlOf(first)}`)).toEqual({
+  const alone = `shard recover ${urlOf(first)}`;
+  expect(await kvorum(alone)).toMatchObject({ code: 1, err: text(/s2 is running at/) });
+  await sharded.shards.get('s2')!.kill(second);
+  expect(await kvorum(alone)).toEqual({
     code: 1,
-    out: text(new RegExp(`LOST: no shard has the keys of ${before[1]} slots`)),
+    out: text(new RegExp(`LOST: no shard has the keys of ${before[1]} slots.*LEFT OUT.*: s2`, 's')),
     err: text(/--yes-i-accept-data-loss/),
   });
+  await restartSecond();
   expect(await kvorum('shard remove main')).toMatchObject({ code: 1, err: text(/can't be removed/) });
   expect(await slotCounts()).toEqual(before);
 });

@@ -145,6 +145,9 @@ test('ioredis counts exactly with commands, scripts, pipelines and transactions'
 
 test('ioredis reads its own writes from followers', async () => {
   const client = ioredis({ scaleReads: 'slave' });
+  // As on a slower network, a new map takes longer than many redirects.
+  const refresh = client.refreshSlotsCache.bind(client);
+  client.refreshSlotsCache = (done) => void setTimeout(() => refresh(done), 100);
   await client.set(`${TAG}constant`, 'same');
   const read = async (): Promise<void> => expect(await client.get(`${TAG}constant`)).toBe('same');
   await duringTour(

@@ -193,7 +193,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-hold-ends',
     fault: 'a request waits for its slot for as long as the handover takes',
     file: 'server/clients/slots.ts',
-    find: 'ms > 0 && port.monotonic() < connection.heldUntil',
+    find: 'ms > 0 && isInTime',
     replace: 'ms > 0',
   },
   {

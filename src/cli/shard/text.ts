@@ -39,7 +39,7 @@ function troubleOf(shard: ShardStatus): { readonly message: string; readonly rem
   return {
     unreachable: {
       message: `no report from the shard ${name}: ${problem}`,
-      remedy: `see kvorum status --url ${urls.join()}`,
+      remedy: `start its nodes at ${urls.join()}; if all have new addresses, run kvorum shard add ${name} <new url>`,
     },
     restored: {
       message: `the shard ${name} was restored, and serves no key`,

@@ -1,4 +1,5 @@
 /** `kvorum shard …`: the routes under `/v1/shards` on the command line. */
+import type { Recovery } from '../../server/shards/recovery.ts';
 import { ID_PATTERN } from '../../server/cluster/founding.ts';
 import { readFlag, size, wholeNumber } from '../../server/config.ts';
 import { WEIGHTS_MS_MAX } from '../../server/shards/operator.ts';
@@ -19,7 +20,7 @@ const ANSWER_MS_MAX: number = WEIGHTS_MS_MAX + 60_000;
 const BYTES_PER_SECOND_MAX: number = 100 * 2 ** 30;
 const ENDED_MOVES_SHOWN = 5;
 
-interface Recovered {
+interface Recovered extends Pick<Recovery, 'omitted' | 'isCommonOutdated'> {
   readonly shards: readonly { readonly name: string; readonly slots: string }[];
   readonly lost: string;
   readonly outdated: string;
@@ -108,7 +109,7 @@ export async function recover(target: Target, nodeUrls: readonly string[], flags
   const urls = nodeUrls.map((url) => readUrl('<node-url>', url));
   const accept = flags.yesIAcceptDataLoss === true;
   const found = await post<Recovered>(target, '/recover', { urls, accept });
-  const { shards, lost, outdated } = found;
+  const { shards, lost, outdated, omitted, isCommonOutdated } = found;
   const rows = shards.map(({ name, slots }) => [name, `${countOfSlots(slots)}`, slots]);
   print(flags, { ...found, recovered: accept }, [
     ...columns([['SHARD', 'SLOTS', 'RANGES'], ...rows]),
@@ -119,7 +120,13 @@ export async function recover(target: Target, nodeUrls: readonly string[], flags
     ...(outdated === ''
       ? []
       : [`OUTDATED: these slots had a later owner, whose writes are lost: ${outdated}`]),
-    'A restored shard lacks the writes after its backup. Shards that are not named here must stay stopped.',
+    ...(isCommonOutdated
+      ? [
+          'OUTDATED: users, settings and functions go back to those of the first shard; deleted users may return',
+        ]
+      : []),
+    ...(omitted.length === 0 ? [] : [`LEFT OUT, and must stay stopped: ${omitted.join(', ')}`]),
+    'A restored shard lacks the writes after its backup.',
     ...(accept ? ['The shards are one cluster now.'] : []),
   ]);
   if (!accept) throw new CommandError('nothing is changed; to do it, add --yes-i-accept-data-loss');

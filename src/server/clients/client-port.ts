@@ -29,7 +29,7 @@ import type { Users } from '../access/users.ts';
 import type { ClientAddress } from '../../transport/identity.ts';
 import type { Message } from '../shards/questions.ts';
 import type { ShardClients, Shards } from '../shards/shards.ts';
-import { leaveMovedSlots, shardRedirection } from './slots.ts';
+import { isInPipeline, leaveMovedSlots, shardRedirection } from './slots.ts';
 import { portFor } from '../status.ts';
 import { WriteThreads } from '../sockets/write-threads.ts';
 import { Acceptor } from '../tls/acceptor.ts';
@@ -337,6 +337,10 @@ export class ClientPort implements ConnectionOwner, ShardClients {
       leaveMovedSlots(connection);
       if (connection.heldUntil !== 0) this.touch(connection);
     }
+  }
+
+  arePipelinesOpen(): boolean {
+    return [...this.connections.values()].some(isInPipeline);
   }
 
   deliver(messages: readonly Message[] | null): void {

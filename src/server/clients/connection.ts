@@ -258,6 +258,11 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     return this.#parser.buffered;
   }
 
+  /** Whether requests have arrived, or begun to, that the engine has not got. */
+  get hasMoreRequests(): boolean {
+    return this.#parser.hasBegun || this.pipeline.isGathering;
+  }
+
   get outputBytes(): number {
     return this.writer.length + this.#output.unsent;
   }

@@ -71,6 +71,10 @@ export class Pipeline {
     return this.open === 0 && this.#gathered.length === 0;
   }
 
+  get isGathering(): boolean {
+    return this.#gathered.length > 0;
+  }
+
   /** Where the reply to the next request goes. */
   get reply(): ReplyWriter {
     if (this.#returned.length > 0) this.#refuseReturned();

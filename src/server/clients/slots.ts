@@ -79,19 +79,26 @@ export function awaitsSlot(connection: Connection, command: Command, args: reado
   if (command.kind === 'data') finder.addCall(command, args);
   else if (command.name === 'watch' || command.name === 'ssubscribe') finder.add(args[1] ?? '');
   const ms = holdMs(connection, finder.slot);
-  if (ms > 0 && connection.heldUntil === 0) {
+  if (connection.heldUntil === 0) {
+    if (ms === 0) return false;
     connection.heldUntil = port.monotonic() + ms;
     setTimeout(wake, ms + 10, connection).unref();
   }
-  if (ms > 0 && port.monotonic() < connection.heldUntil) return true;
-  // The rest of a pipeline has waited as long.
-  if (ms === 0 || (connection.inputBytes === 0 && connection.backPressure.postponed === null))
+  const isInTime = port.monotonic() < connection.heldUntil;
+  if (ms > 0 && isInTime) return true;
+  // When the time is up, the rest of a pipeline has waited as long.
+  if (isInTime || (connection.inputBytes === 0 && connection.backPressure.postponed === null))
     connection.heldUntil = 0;
   return false;
 }
 
 function wake(connection: Connection): void {
   connection.port.touch(connection);
+}
+
+/** Whether a part of a pipeline may be on its way to the log, and the rest is not. */
+export function isInPipeline({ port, activeAt, hasMoreRequests }: Connection): boolean {
+  return hasMoreRequests && port.monotonic() - activeAt < HOLD_MS_MAX;
 }
 
 /** Returns the error that sends a client to the shard of the slot; null for this shard's leader. */

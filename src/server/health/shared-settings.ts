@@ -65,7 +65,8 @@ export interface Told {
 
 export interface ToldShard {
   readonly name: string;
-  readonly settings: readonly Told[];
+  /** Not every release tells them. */
+  readonly settings?: readonly Told[];
 }
 
 /**
@@ -105,7 +106,7 @@ export function differenceOfShards(
   passwordCounts: boolean,
   flags: Flags = OF_SHARDS,
 ): string | null {
-  const nodesOf = ({ name, settings }: ToldShard): Told[] =>
+  const nodesOf = ({ name, settings = [] }: ToldShard): Told[] =>
     settings.map((node) => ({ ...node, id: `${node.id} of ${name}` }));
   const [ours, theirs] = [nodesOf(one), nodesOf(other)];
   const between = (own: Told, another: Told): string | null =>

@@ -90,6 +90,11 @@ export class RequestParser {
     return this.#end - this.#at + this.#longAt + finished;
   }
 
+  /** Whether a request has begun to arrive, and was not returned yet. */
+  get hasBegun(): boolean {
+    return this.#missing > 0 || this.#at < this.#end;
+  }
+
   /** Takes the next `length` bytes of the connection. They must not change before {@link release}. */
   push(chunk: Buffer, length: number = chunk.length): void {
     const start = this.#long === null ? 0 : this.#fillLong(this.#long, chunk, 0, length);

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { ATTEMPT, MOVE, Moving } from '../../store/testing/moving.ts';
+import type { CommandRequest, Lane } from '../engine/request.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { ChunkSource } from './chunk-source.ts';
 import type { ShardNode } from './node.ts';
@@ -11,12 +12,15 @@ test('a node that is behind puts no old value in place of a copied change', asyn
   const move = new Moving(Object.fromEntries(keys.map((key) => [key, 'old'])), CHUNK_BYTES);
   const store = move.from.follower();
   const engine = { events: new StoreEvents(store), pendingBytes: 0, now: () => 0 };
-  const behind = new ChunkSource({
-    store,
-    engine,
-    newId: () => 'behind',
-    chunkBytes: CHUNK_BYTES,
-  } as ShardNode);
+  const behind = new ChunkSource(
+    {
+      store,
+      engine,
+      newId: () => 'behind',
+      chunkBytes: CHUNK_BYTES,
+    } as ShardNode,
+    () => false,
+  );
   for (const key of keys) move.from.run('set', key, 'new');
   // The leader brings changes, and the other node is asked whenever the walk goes on.
   for (let position = move.position!; position.cursor !== null; position = move.position!) {
@@ -28,4 +32,32 @@ test('a node that is behind puts no old value in place of a copied change', asyn
   }
   move.finish();
   expect(keys.map((key) => move.to.run('get', key))).toEqual(keys.map(() => 'new'));
+});
+
+test.each([
+  { isOpen: false, afterMs: 0, releases: true },
+  { isOpen: true, afterMs: 999, releases: false },
+  { isOpen: true, afterMs: 1000, releases: true },
+])('a release waits a second for open pipelines: %o', async ({ isOpen, afterMs, releases }) => {
+  const move = new Moving({ key: 'value' }, CHUNK_BYTES);
+  const { store } = move.from;
+  const now = { ms: 0, isOpen: true, proposed: [] as string[] };
+  const submit = (_lane: Lane, request: CommandRequest): void => {
+    now.proposed.push(JSON.parse(request.args[1]!).type);
+    request.client.reply.bulk('false');
+  };
+  const engine = { events: new StoreEvents(store), now: () => 0, leading: true, successor: null, submit };
+  const node = { store, engine, newId: () => 'leader', clock: { monotonic: () => now.ms } };
+  const source = new ChunkSource(node as unknown as ShardNode, () => now.isOpen);
+  const question = {
+    type: 'chunk',
+    of: ATTEMPT,
+    move: MOVE,
+    position: move.position!,
+    releaseBytes: 1e6,
+  } as const;
+  await source.answer(question);
+  Object.assign(now, { ms: afterMs, isOpen });
+  await source.answer(question);
+  expect(now.proposed).toEqual(releases ? ['release'] : []);
 });

@@ -5,12 +5,18 @@ import type { Departure } from '../../store/slots/state.ts';
 import { change, orNull, type ShardNode } from './node.ts';
 import { type Answer, type ChunkAnswer, NO_BYTES, type Question } from './questions.ts';
 
+/** How long a release waits for a moment between pipelines. */
+const PIPELINES_MS_MAX = 1000;
+
 export class ChunkSource {
   readonly #node: ShardNode;
   readonly #reader: ChunkReader;
+  readonly #arePipelinesOpen: () => boolean;
+  #firstAsked: { readonly departure: Departure; readonly at: number } | null = null;
   #isForgetting = false;
 
-  constructor(node: ShardNode) {
+  constructor(node: ShardNode, arePipelinesOpen: () => boolean) {
+    this.#arePipelinesOpen = arePipelinesOpen;
     this.#node = node;
     this.#reader = new ChunkReader(node.newId(), node.chunkBytes);
     node.engine.events.watch({
@@ -28,7 +34,7 @@ export class ChunkSource {
       if (objection !== null) return without(objection);
     }
     const backlog = backlogOf(store.databases, position.change, Math.max(releaseBytes ?? 0, CHUNK_BYTES));
-    if (releaseBytes !== null && backlog.bytes <= releaseBytes && this.#departure(question)?.epoch === 0)
+    if (releaseBytes !== null && backlog.bytes <= releaseBytes && this.#mayRelease(this.#departure(question)))
       await change(node, { type: 'release', of, change: position.change, bytesMax: releaseBytes });
     const departure = this.#departure(question);
     const behind = without({ outcome: 'wait', reason: `a node of ${move.from} to catch up` });
@@ -50,6 +56,14 @@ export class ChunkSource {
   #departure({ of }: Question<'chunk'>): Departure | null {
     const { state } = this.#node.store.shard;
     return state && departureOf(state, of);
+  }
+
+  /** Clients repeat a pipeline that is redirected as a whole. If a part has run, they fail. */
+  #mayRelease(departure: Departure | null): boolean {
+    if (departure?.epoch !== 0) return false;
+    const now = this.#node.clock.monotonic();
+    if (this.#firstAsked?.departure !== departure) this.#firstAsked = { departure, at: now };
+    return now - this.#firstAsked.at >= PIPELINES_MS_MAX || !this.#arePipelinesOpen();
   }
 
   /** The position is in the new owner's log, so the changes before it are never asked for again. */

@@ -46,7 +46,7 @@ export class CommonTables {
     const node = this.#node;
     if (this.#neighbours.all.length === 0) return null;
     const own = { record: node.store.shard.state?.shards[0], view: viewOf(node) };
-    for (const { record, view } of [own, ...this.#neighbours.all]) {
+    for (const { record, view } of [own, ...this.#neighbours.all.filter(({ problem }) => problem === null)]) {
       const urls = view === null || view.leader === null ? [] : view.members.map(({ url }) => url).sort();
       if (record !== undefined && urls.length > 0 && urls.join() !== record.urls.toSorted().join())
         return change(node, { type: 'relist', clusterId: record.clusterId, urls });

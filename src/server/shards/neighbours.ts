@@ -22,7 +22,7 @@ import {
 const RETRY_MS = 50;
 /** A node that has failed to answer is asked last for so long. */
 const SHUNNED_MS = 2000;
-/** No node has the messages behind this index, so subscribers are told of a gap. */
+/** No node has the messages behind this index, so the answer reports a gap. */
 const BEFORE_A_GAP = -1;
 
 export interface Neighbour {

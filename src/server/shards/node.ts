@@ -72,7 +72,7 @@ export function orNull<Result>(work: Promise<Result>): Promise<Result | null> {
 
 /** Writes a change to this shard's log. Resolves to its result. See `callOfChange`. */
 export function change(
-  { forwarder }: ShardNode,
+  { engine, forwarder }: ShardNode,
   wanted: ShardChange,
   chunk?: string,
   needsRoom?: boolean,
@@ -86,7 +86,15 @@ export function change(
       watched() {},
       repeated() {},
     };
-    forwarder.submit({ kind: 'command', client, ...callOfChange(wanted, chunk, needsRoom), once: null });
+    const request = {
+      kind: 'command',
+      client,
+      ...callOfChange(wanted, chunk, needsRoom),
+      once: null,
+    } as const;
+    // At once, so that no client comes between the decision and the entry.
+    if (engine.leading && engine.successor === null) engine.submit('log', request);
+    else forwarder.submit(request);
   });
 }
 

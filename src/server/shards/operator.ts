@@ -16,7 +16,7 @@ import { viewOf } from './news.ts';
 import { orNull, problemOf, readRound, ShardError } from './node.ts';
 import { type Holding, planMoves, type PlannedMove } from './plan.ts';
 import { askNodeOfShard, type Report } from './questions.ts';
-import { type Recovery, recoveryOf } from './recovery.ts';
+import { type Recovery, recoveryOf, wasLeftOut } from './recovery.ts';
 import type { Shards } from './shards.ts';
 
 const REPORT_MS_MAX = 3000;
@@ -30,6 +30,11 @@ export type Standing = { readonly name: string; readonly urls: readonly string[]
   | { readonly report: Report; readonly problem: null }
   | { readonly report: null; readonly problem: string }
 );
+
+interface Found {
+  readonly url: string;
+  readonly report: Report;
+}
 
 export interface Pace {
   readonly pauseMsMax?: number | undefined;
@@ -96,7 +101,7 @@ export class Operator {
     return [...(await Promise.all(nodes)), ...unknown];
   }
 
-  /** Makes the empty cluster at `url` a shard. */
+  /** Makes the empty cluster at `url` a shard. If it is this shard already, the addresses are renewed. */
   async add(name: string, url: string): Promise<void> {
     const standings = await this.standings();
     const report = reportOf(standings, standings[0]?.name ?? '');
@@ -131,9 +136,14 @@ export class Operator {
     if (same === undefined && report.obstacle !== null) fail(`ERR ${report.obstacle}`);
     if (same === undefined && report.view.map.some(({ owner }) => owner === name) && name !== own.name)
       fail(`ERR ${name} was the name of a shard before; choose another one`);
+    await this.#refuseMisplaced(url, added);
     const record = { ...recordOf(added), name };
     await this.#changeAt(url, added, { type: 'join', first: own, own: record });
     await this.#change(own.name, { type: 'add', own, added: record });
+    if (same !== undefined) {
+      await this.#change(own.name, { type: 'relist', clusterId: record.clusterId, urls: record.urls });
+      await this.#changeAt(url, added, { type: 'relist', clusterId: own.clusterId, urls: own.urls });
+    }
     await this.#spread();
   }
 
@@ -254,18 +264,14 @@ export class Operator {
 
   /** Makes one cluster of the shards at these URLs. Without `accepted` it only tells what that would mean. */
   async recover(urls: readonly string[], accepted: boolean): Promise<Recovery> {
-    const ask = async (): Promise<{ url: string; report: Report }[]> => {
+    const ask = async (): Promise<Found[]> => {
       const found = await Promise.all(urls.map(async (url) => ({ url, report: await this.#reportAt(url) })));
-      const isFirst = ({ report: { state, view } }: (typeof found)[number]): number =>
+      const isFirst = ({ report: { state, view } }: Found): number =>
         Number((state?.shards[0] ?? view).name === view.name);
       return found.sort((one, other) => isFirst(other) - isFirst(one));
     };
     const before = await ask();
-    const names = before.map(({ report }) => report.view.name);
-    const twice = names.find((name, at) => names.indexOf(name) !== at);
-    if (twice !== undefined)
-      fail(`ERR two of the URLs lead to a shard ${twice}; give one node of each shard`);
-    for (const { url, report } of before) refuseBarred(before[0]?.report, url, report);
+    await this.#refuseMistakes(before);
     if (!accepted) return recoveryOf(before.map(({ report }) => report));
     // No slot may move between the look at the shards and the new map.
     for (const { url, report } of before)
@@ -286,6 +292,54 @@ export class Operator {
     for (const { url, report } of frozen)
       await this.#changeAt(url, report, { type: 'recover', recovered: { ...all, name: report.view.name } });
     return recovery;
+  }
+
+  async #refuseMistakes(found: readonly Found[]): Promise<void> {
+    for (const { url, report } of found) {
+      const { view, state, clusterId } = report;
+      const twin = found.find((each) => each.report.view.name === view.name);
+      if (twin?.report !== report)
+        fail(
+          `ERR both ${twin?.url} and ${url} lead to a shard ${view.name}; give one node of each shard, and no new cluster`,
+        );
+      refuseBarred(found[0]?.report, url, report);
+      const lists = ({ report: { state: other } }: Found): boolean =>
+        other?.shards.some((each) => each.clusterId === clusterId) === true;
+      const hasOverruled = (each: Found): boolean => !lists(each) && wasLeftOut(view, each.report.view.map);
+      if (state !== null && lists({ url, report }) && found.some(hasOverruled))
+        fail(
+          `ERR an earlier recovery has left out ${view.name} and given its slots away, so its keys would be removed; to save them, run kvorum shard recover ${url}, then export them there and import them here`,
+        );
+      if (found.length > 1) await this.#refuseMisplaced(url, report);
+    }
+    const named = new Set(found.map(({ report }) => report.clusterId));
+    const omitted = found
+      .flatMap(({ report }) => report.state?.shards ?? [])
+      .filter(({ name }) => !found.some(({ report }) => report.view.name === name));
+    const ask = async (record: ShardRecord): Promise<void> => {
+      const state = (await this.#anyOf(record))?.state;
+      if (state?.isRetired === false && state.shards.some(({ clusterId }) => named.has(clusterId)))
+        fail(
+          `ERR the shard ${record.name} is running at ${record.urls.join()}; name one of its nodes too, or stop them all to give up its keys`,
+        );
+    };
+    await Promise.all([...new Map(omitted.map((each) => [each.clusterId, each])).values()].map(ask));
+  }
+
+  /** The other shards will look for a shard at the addresses of its members, not at `url`. */
+  async #refuseMisplaced(url: string, report: Report): Promise<void> {
+    const record = recordOf(report);
+    if (!record.urls.includes(url) && (await this.#anyOf(record)) === null)
+      fail(
+        `ERR the nodes of the cluster at ${url} are known as ${record.urls.join()}, where none answers; see kvorum cluster move`,
+      );
+  }
+
+  async #anyOf({ clusterId, urls }: ShardRecord): Promise<Report | null> {
+    const asked = urls.map((url) =>
+      askNodeOfShard(this.#shards.node, { url, clusterId }, { type: 'report' }, { ms: REPORT_MS_MAX }),
+    );
+    return (await Promise.any(asked).catch(() => null))?.result ?? null;
   }
 
   async #spread(): Promise<void> {
@@ -324,7 +378,10 @@ function fail(text: string): never {
 
 /** Whether the shard with this report has removed the group while the group did not answer. */
 export function isBarred(report: Report | undefined, clusterId: string): boolean {
-  return report?.state?.ended[clusterId] === LAST_ATTEMPT;
+  const state = report?.state;
+  return (
+    state?.ended[clusterId] === LAST_ATTEMPT && !state.shards.some((each) => each.clusterId === clusterId)
+  );
 }
 
 function refuseBarred(first: Report | undefined, url: string, { clusterId, view }: Report): void {

@@ -2,8 +2,11 @@
  * Who owns which slot when an operator puts a cluster together from shards that were restored or are left.
  */
 import { ALL_SLOTS, joined, type Ranges, shared, without } from '../../store/slots/ranges.ts';
-import { type Claim, merged, type SlotMap, slotsOf } from '../../store/slots/slot-map.ts';
+import { type Claim, highestEpoch, merged, type SlotMap, slotsOf } from '../../store/slots/slot-map.ts';
 import type { Report } from './questions.ts';
+
+/** A recovery raises the epochs above all that a shard which is missing can have reached. */
+const RECOVERY_EPOCHS = 1_000_000;
 
 export interface Recovery {
   readonly map: SlotMap;
@@ -11,6 +14,10 @@ export interface Recovery {
   readonly lost: Ranges;
   /** A later owner had these slots, so their keys are older than that owner's were. */
   readonly outdated: Ranges;
+  /** The shards that were listed, and are no longer. */
+  readonly omitted: readonly string[];
+  /** Whether others have newer users, settings or functions than the first shard, whose tables count. */
+  readonly isCommonOutdated: boolean;
 }
 
 export function recoveryOf(reports: readonly Pick<Report, 'view' | 'state'>[]): Recovery {
@@ -21,8 +28,8 @@ export function recoveryOf(reports: readonly Pick<Report, 'view' | 'state'>[]): 
     newest.flatMap(({ epoch, slots }) => (epoch > claim.epoch ? shared(slots, claim.slots) : [])),
   );
   const names = reports.map(({ view }) => view.name);
-  // Above all that a shard which is missing can have reached, should it come back.
-  const epoch = (newest[0]?.epoch ?? 0) + 1_000_000;
+  const epoch = (newest[0]?.epoch ?? 0) + RECOVERY_EPOCHS;
+  const listed = reports.flatMap(({ state }) => state?.shards.map(({ name }) => name) ?? []);
   const emptyAgain = [
     ...newest.filter(({ owner }) => names.includes(owner)),
     { owner: names[0] ?? '', epoch: -1, slots: ALL_SLOTS },
@@ -35,7 +42,18 @@ export function recoveryOf(reports: readonly Pick<Report, 'view' | 'state'>[]): 
     map: merged(names.map((owner) => ({ owner, epoch, slots: slotsOf(claims, owner) }))),
     lost,
     outdated: joined(outdated),
+    omitted: [...new Set(listed)].filter((name) => !names.includes(name)),
+    isCommonOutdated: reports.some(({ view }) => view.commonVersion > (reports[0]?.view.commonVersion ?? 0)),
   };
+}
+
+/** Whether the newer map shows that a recovery has given slots of this shard to another. */
+export function wasLeftOut({ name, map }: Pick<Report['view'], 'name' | 'map'>, newer: SlotMap): boolean {
+  const since = highestEpoch(map) + RECOVERY_EPOCHS / 2;
+  return newer.some(
+    ({ owner, epoch, slots }) =>
+      epoch > since && owner !== name && shared(slots, slotsOf(map, name)).length > 0,
+  );
 }
 
 /** The slots whose keys a shard has. Those that it has released count less than those of their new owner. */

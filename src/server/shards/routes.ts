@@ -148,9 +148,9 @@ export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions)
   }));
   const urls = { type: 'array', items: URL_SCHEMA, minItems: 1, maxItems: SHARDS_MAX };
   add('POST', '/recover', bodyOf({ urls, accept: { type: 'boolean' } }, ['urls']), async (operator, body) => {
-    const { map, lost, outdated } = await operator.recover(body.urls, body.accept === true);
+    const { map, lost, outdated, ...notes } = await operator.recover(body.urls, body.accept === true);
     const shards = map.map(({ owner }) => ({ name: owner, slots: rangesText(slotsOf(map, owner)) }));
-    return { shards, lost: rangesText(lost), outdated: rangesText(outdated) };
+    return { shards, lost: rangesText(lost), outdated: rangesText(outdated), ...notes };
   });
 
   void app.register((scope, _options, done) => {

@@ -18,6 +18,7 @@ import { obstacleToShards } from '../../store/slots/membership.ts';
 import { contains } from '../../store/slots/ranges.ts';
 import type { Shard } from '../../store/slots/shard.ts';
 import { keySlot, SLOTS } from '../../store/slots/slot.ts';
+import { highestEpoch } from '../../store/slots/slot-map.ts';
 import { SEVERAL_SLOTS, type SlotFinder } from '../../store/slots/keys.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { isDoubted } from '../engine/gate.ts';
@@ -32,8 +33,9 @@ import type { KeyAnswerer } from './key-questions.ts';
 import { Mover } from './mover.ts';
 import { Neighbours } from './neighbours.ts';
 import { NewsSource, viewOf } from './news.ts';
-import { change, readRound, ShardError, type ShardNode, sleep } from './node.ts';
+import { change, orNull, readRound, ShardError, type ShardNode, sleep } from './node.ts';
 import { decodeMessage, encodeMessage, type Message, type Question, type Report } from './questions.ts';
+import { wasLeftOut } from './recovery.ts';
 import { RemoteKeys } from './remote-keys.ts';
 import { Router } from './router.ts';
 import { Spreads } from './spreads.ts';
@@ -47,6 +49,8 @@ export interface ShardClients {
   readonly proxy: boolean;
   /** The slots of this shard, or the map, may have changed. */
   slotsChanged(): void;
+  /** Whether a handover now could cut a pipeline in two. */
+  arePipelinesOpen(): boolean;
   /** Messages of another shard; null if some were missed. */
   deliver(messages: readonly Message[] | null): void;
   /** The connections that use keys and get redirects. */
@@ -68,6 +72,7 @@ export class Shards {
   readonly #mover: Mover;
   readonly #chunks: ChunkSource;
   #endLooking: (() => void) | null = null;
+  #isFreezing = false;
   #stopped = false;
 
   constructor(node: ShardNode) {
@@ -91,7 +96,7 @@ export class Shards {
     this.remoteKeys = new RemoteKeys(node, neighbours);
     this.#news = new NewsSource(node);
     this.#mover = new Mover(node, neighbours);
-    this.#chunks = new ChunkSource(node);
+    this.#chunks = new ChunkSource(node, () => this.clients?.arePipelinesOpen() === true);
     node.engine.events.watch({
       shardChanged: () => this.#update(),
       restored: () => this.#update(),
@@ -173,7 +178,22 @@ export class Shards {
       this.#news.look();
       this.common.look();
       this.#mover.wake();
+      this.#stopIfLeftOut();
     });
+  }
+
+  /** A shard that was down during a recovery would be a second owner of its slots. */
+  #stopIfLeftOut(): void {
+    const { node, own } = this;
+    if (own.state === null || !node.engine.leading || this.#isFreezing || this.isDoubted) return;
+    if (!wasLeftOut(own.state, this.neighbours.map)) return;
+    this.#isFreezing = true;
+    node.logger.warn(
+      'kvorum shard recover has left out this shard and given its slots away; it stops serving',
+    );
+    orNull(change(node, { type: 'freeze', epoch: highestEpoch(own.state.map) }))
+      .finally(() => (this.#isFreezing = false))
+      .catch(node.onFatal);
   }
 
   /** Answers a node of another shard, or an operator's node: see `questions.ts`. */

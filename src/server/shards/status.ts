@@ -1,7 +1,7 @@
 /** The shards and their moves as operators see them: the answer of `GET /v1/shards`. */
 import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
 import { countOf, parseRanges, rangesText, without } from '../../store/slots/ranges.ts';
-import type { Arrival, EndedMove, Move } from '../../store/slots/state.ts';
+import type { Arrival, Departure, EndedMove, Move } from '../../store/slots/state.ts';
 import { differenceOfShards } from '../health/shared-settings.ts';
 import { holdingOf, isBarred, type Standing } from './operator.ts';
 import type { Report } from './questions.ts';
@@ -64,9 +64,17 @@ export function statusOf(standings: readonly Standing[], passwordCounts = true):
     ({ state, waitsFor }) =>
       state?.arrivals.map((arrival, at) => ofArrival(arrival, at === 0 ? waitsFor : null)) ?? [],
   );
+  // Only the new owner knows how far a move is.
+  const stalled = reports
+    .flatMap(({ state }) => state?.departure ?? [])
+    .filter(({ move }) => standings.some(({ name, report }) => name === move.to && report === null));
   return {
     shards: standings.map((standing) => ofShard(standing, reports[0], passwordCounts)),
-    moves: [...ended.sort((one, other) => one.endedAt - other.endedAt).map(ofEnded), ...open],
+    moves: [
+      ...ended.sort((one, other) => one.endedAt - other.endedAt).map(ofEnded),
+      ...open,
+      ...stalled.map(ofDeparture),
+    ],
     obstacle: standings[0]?.report?.obstacle ?? null,
   };
 }
@@ -122,6 +130,13 @@ function ofArrival(arrival: Arrival, waitsFor: string | null): MoveStatus {
     startedAt,
     endedAt: 0,
   };
+}
+
+function ofDeparture({ move, epoch, startedAt }: Departure): MoveStatus {
+  const figures = { keys: 0, bytes: 0, share: 0, retries: 0, pauseMs: null };
+  const times = { createdAt: startedAt, startedAt, endedAt: 0 };
+  const phase = epoch === 0 ? 'copying' : 'handing over';
+  return { ...named(move), phase, note: `waits for: ${move.to} to answer`, ...figures, ...times };
 }
 
 function ofEnded({ move, outcome, reason, pauseMs, ...figures }: EndedMove): MoveStatus {

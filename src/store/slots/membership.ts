@@ -77,18 +77,23 @@ export function retire({ databases: { shard } }: Context, state: ShardState): vo
   state.isRetired = true;
 }
 
-/** First shard only: replaces the addresses of a shard, or removes the shard for null. */
+/**
+ * Replaces the addresses of a shard, or removes the shard for null. Other shards than the first take only the
+ * addresses of the first, where they get the list.
+ */
 export function relist(
   { databases }: Context,
   state: ShardState,
   clusterId: string,
   urls: readonly string[] | null,
 ): void {
-  if (!databases.shard.isFirst) refuse('ERR only the first shard keeps the list of shards');
+  const { isFirst } = databases.shard;
+  if (!isFirst && (urls === null || clusterId !== state.shards[0]?.clusterId))
+    refuse('ERR only the first shard keeps the list of shards');
   state.shards = state.shards.flatMap((each) =>
     each.clusterId !== clusterId ? [each] : urls === null ? [] : [{ ...each, urls }],
   );
-  state.commonVersion++;
+  if (isFirst) state.commonVersion++;
 }
 
 export function takeCommon(context: Context, state: ShardState, common: Common): void {
@@ -108,8 +113,11 @@ export function takeCommon(context: Context, state: ShardState, common: Common):
 export interface Recovered extends Pick<ShardState, 'name' | 'shards' | 'commonVersion' | 'time'> {
   readonly map: SlotMap;
   readonly writeNumber: number;
-  /** By the id of each group: its last attempt of a move. */
-  readonly attempts: Readonly<Record<string, number>>;
+  /**
+   * By the id of each group: its last attempt of a move. An entry without them is neither checked nor cleans
+   * up.
+   */
+  readonly attempts?: Readonly<Record<string, number>>;
 }
 
 /** A question of a recovery that has timed out may arrive when the next recovery is over. */
@@ -123,11 +131,13 @@ export function freeze(state: ShardState, epoch: number): void {
 
 /** Ends all moves, and takes the operator's word for the owners of the slots. */
 export function recover({ databases }: Context, recovered: Recovered): void {
-  const { name, shards, map, commonVersion, time } = recovered;
+  const { name, shards, map, commonVersion, time, attempts } = recovered;
   const { shard } = databases;
   const own = shards.find((each) => each.name === name) ?? refuse(`ERR ${name} is not among the shards`);
-  if (highestEpoch(map) <= highestEpoch(shard.state?.map ?? [])) refuse(OVERTAKEN);
-  removeRemnants(databases, without(slotsOf(map, name), shard.countedSlots));
+  if (attempts !== undefined) {
+    if (highestEpoch(map) <= highestEpoch(shard.state?.map ?? [])) refuse(OVERTAKEN);
+    removeRemnants(databases, without(slotsOf(map, name), shard.countedSlots));
+  }
   const before = shard.state ?? newState(name, '', [], []);
   shard.state = {
     ...newState(name, own.clusterId, shards, map),
@@ -140,7 +150,7 @@ export function recover({ databases }: Context, recovered: Recovered): void {
     time,
   };
   // Nobody would end a move that a late offer begins.
-  for (const [id, attempt] of Object.entries(recovered.attempts))
+  for (const [id, attempt] of Object.entries(attempts ?? {}))
     before.ended[id] = Math.max(before.ended[id] ?? 0, attempt);
   shard.changes = new Changes();
   shard.incoming = new Incoming();

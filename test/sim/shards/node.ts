@@ -128,6 +128,7 @@ export class SimNode {
       slotsChanged: () => this.slotsChanged.come(),
       deliver: (messages) => world.subscribers.hear(this, messages),
       redirected: () => [],
+      arePipelinesOpen: () => world.random.chance(0.2),
     };
     this.events.watch({
       message: (...message) => (world.subscribers.hear(this, [message]), 1),

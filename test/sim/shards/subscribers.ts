@@ -1,4 +1,4 @@
-/** Every process has a subscriber of all channels. It hears each log in its order, or is told of the gap. */
+/** Every process has a subscriber of all channels. It hears each log in its order, or is closed. */
 import type { Message } from '../../../src/server/shards/questions.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
 import type { Group } from './group.ts';

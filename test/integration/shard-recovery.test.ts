@@ -1,0 +1,66 @@
+/** Shards that lose each other: by new addresses, or by a recovery without one of them. */
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { type Cluster, MAIN, type NodeProcess, until, urlOf } from './cluster.ts';
+import { call, Sharded } from './sharded.ts';
+
+/** In a slot of `s2`. */
+const KEY = '{a}key';
+
+let sharded: Sharded;
+
+beforeAll(async () => {
+  sharded = await Sharded.start(2, 1);
+  await sharded.move('8192-16383', 's2');
+  await call(await sharded.leader('s2'), 'SET', KEY, 'kept');
+});
+afterAll(() => sharded.stop());
+
+const clusterOf = (name: string): Cluster => sharded.shards.get(name)!;
+
+/** Starts the only node of a shard on other ports. */
+async function relocate(name: string): Promise<NodeProcess> {
+  const cluster = clusterOf(name);
+  const old = await cluster.leader();
+  await cluster.kill(old);
+  const node = await cluster.add(old.id);
+  cluster.nodes.shift();
+  await cluster.launch(node);
+  return node;
+}
+
+async function announce(node: NodeProcess): Promise<void> {
+  await promisify(execFile)(process.execPath, [
+    MAIN,
+    'cluster',
+    'move',
+    node.id,
+    urlOf(node),
+    '--url',
+    urlOf(node),
+  ]);
+}
+
+test('shard add again lets shards with new addresses find each other', async () => {
+  const [main, second] = await Promise.all([relocate('main'), relocate('s2')]);
+  await announce(main);
+  await expect(sharded.add('s2', clusterOf('s2'))).rejects.toThrow('where none answers');
+  await announce(second);
+  await sharded.add('s2', clusterOf('s2'));
+  expect(await call(second, 'CONFIG', 'SET', 'slowlog-max-len', '7')).toBe('OK');
+  await expect.poll(() => call(main, 'GET', KEY)).toMatch(new RegExp(`^-MOVED .*:${second.port}$`));
+});
+
+test('a shard that a recovery has left out stops serving, and keeps its keys', async () => {
+  const [main, second] = [await sharded.leader('main'), await sharded.leader('s2')];
+  const recover = (...nodes: NodeProcess[]): Promise<unknown> =>
+    sharded.ask('POST', '/recover', { urls: nodes.map(urlOf), accept: true });
+  await clusterOf('s2').kill(second);
+  expect(await recover(main)).toMatchObject({ omitted: ['s2'] });
+  await clusterOf('s2').launch(second);
+  await until('s2 to stop serving', async () => /shard recover/.test(await call<string>(second, 'GET', KEY)));
+  await expect(recover(main, second)).rejects.toThrow('its keys would be removed');
+  await recover(second);
+  expect([await call(main, 'GET', KEY), await call(second, 'GET', KEY)]).toEqual([null, 'kept']);
+});
