@@ -44,7 +44,7 @@ export async function survive(
     }
     await sharded.refuseCrossSlot();
     await sharded.add('s2', second);
-    load = await Load.start(sharded, KEYS, 200);
+    load = await Load.start(sharded, KEYS, 1000);
     const trials = new Trials(rigOf(main, second, links));
     await load.step();
     for (const trial of chosen) {

@@ -11,16 +11,18 @@ export interface GrowthOptions {
   /** The nodes of each further shard. */
   readonly size: number;
   readonly keys: number;
+  /** Requests a second. */
+  readonly rate: number;
   readonly say?: (line: string) => void;
 }
 
 /** Rejects with the first error. */
-export async function grow({ before, size, keys, say = () => {} }: GrowthOptions): Promise<void> {
+export async function grow({ before, size, keys, rate, say = () => {} }: GrowthOptions): Promise<void> {
   const first = await Cluster.start(3, [], before.main);
   const sharded = new Sharded(first);
   sharded.restMs = 500;
   const spare = await Promise.all([Cluster.start(size), Cluster.start(size)]);
-  const load = await Load.start(sharded, keys, 300);
+  const load = await Load.start(sharded, keys, rate);
   const pauses: number[] = [];
   const step = async (what: string, work: () => Promise<readonly MoveStatus[] | void>): Promise<void> => {
     load.takeGap();

@@ -9,7 +9,8 @@ import { Workload } from '../integration/workload.ts';
 import { expectLinearizable } from '../linearizability/expect.ts';
 
 const COUNTERS = 16;
-const COUNTER_PAUSE_MS = 20;
+/** The share of the requests that go into the history; the rest go to the counters. */
+const HISTORY_SHARE = 0.3;
 const PATIENCE_MS = 10_000;
 const RESTING_BYTES = 100;
 const PIPELINE = 1000;
@@ -19,23 +20,28 @@ export class Load {
   readonly #workload: Workload;
   readonly #counters: Promise<string | null>[];
   readonly #resting: number;
+  readonly #counterPauseMs: number;
   #longestGapMs = 0;
   #stopped = false;
 
-  private constructor(sharded: Sharded, resting: number, operationsPerSecond: number) {
+  private constructor(sharded: Sharded, resting: number, rate: number) {
     this.#sharded = sharded;
     this.#resting = resting;
+    this.#counterPauseMs = (1000 * COUNTERS) / ((1 - HISTORY_SHARE) * rate);
     this.#workload = Workload.start({
       addresses: this.#addresses,
       followerReaders: 2,
-      operationsPerSecond,
+      operationsPerSecond: HISTORY_SHARE * rate,
       keepsConnections: true,
     });
     this.#counters = Array.from({ length: COUNTERS }, (_, at) => this.#count(`counter:${at}`).catch(String));
   }
 
-  /** `resting`: the number of keys that are written once. All slots must be with `main`. */
-  static async start(sharded: Sharded, resting: number, operationsPerSecond: number): Promise<Load> {
+  /**
+   * `resting`: the number of keys that are written once. `rate`: requests a second, at most. All slots must
+   * be with `main`.
+   */
+  static async start(sharded: Sharded, resting: number, rate: number): Promise<Load> {
     const leader = await sharded.leader('main');
     for (let from = 0; from < resting; from += PIPELINE) {
       const replies = await send(
@@ -44,7 +50,7 @@ export class Load {
       );
       if (replies.some((reply) => reply !== 'OK')) from -= PIPELINE;
     }
-    return new Load(sharded, resting, operationsPerSecond);
+    return new Load(sharded, resting, rate);
   }
 
   readonly #addresses = (): Address[] => this.#sharded.nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
@@ -73,7 +79,7 @@ export class Load {
       for (
         let [known, unknown, lastAt] = [0, 0, performance.now()];
         !this.#stopped;
-        await sleep(COUNTER_PAUSE_MS)
+        await sleep(this.#counterPauseMs)
       ) {
         const result = await client.execute([['INCR', key]], () => this.#stopped);
         if (result.kind === 'unknown') unknown++;

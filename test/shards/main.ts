@@ -1,7 +1,7 @@
 /**
  * Shards as real processes under a checked load. `faults` needs the right to mount.
  *
- *   npm run test:shards -- growth [--keys 100000]
+ *   npm run test:shards -- growth [--keys 100000] [--rate 500]
  *   npm run test:shards -- faults [--only kill,cut,full,apart]
  */
 import { parseArgs } from 'node:util';
@@ -13,13 +13,21 @@ import { type Fault, FAULTS, trialsOf } from './trials.ts';
 
 const options = {
   keys: { type: 'string', default: '100000' },
+  // Nine nodes on two cores are saturated by 1,100 requests a second, each of which is an entry of its own.
+  rate: { type: 'string', default: '500' },
   only: { type: 'string', default: FAULTS.join() },
 } as const;
 const { values, positionals } = parseArgs({ options, allowPositionals: true });
 if (positionals[0] === 'growth') {
   const before = await ReleaseBefore.checkOut();
   try {
-    await grow({ before, size: 3, keys: numberOption('keys', values.keys), say: console.log });
+    await grow({
+      before,
+      size: 3,
+      keys: numberOption('keys', values.keys),
+      rate: numberOption('rate', values.rate),
+      say: console.log,
+    });
   } finally {
     await before.remove();
   }

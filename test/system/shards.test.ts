@@ -12,7 +12,7 @@ test('a cluster of the first release grows to three shards and shrinks again, un
 }, async () => {
   const before = await ReleaseBefore.checkOut();
   onTestFinished(() => before.remove());
-  await grow({ before, size: 1, keys: 3000 });
+  await grow({ before, size: 1, keys: 3000, rate: 1100 });
 });
 
 test.runIf(canMount())(
