@@ -35,6 +35,8 @@ const CLOCKS_APART_MS_MAX = 1000;
 /** The rest is left to the new owner's clients. Copied keys would push out its own, or refuse its writes. */
 const MEMORY_SHARE_MAX = 0.9;
 const NO_ROOM = 'memory on the new owner';
+/** Requests wait while an entry of the sweep is applied: some ms. */
+const SWEPT_KEYS = 1024;
 const CHUNK_MS_MAX = 3000;
 const RETRY_MS = 20;
 const WAIT_MS = 100;
@@ -104,7 +106,7 @@ export class Mover {
 
   async #sweep(): Promise<void> {
     const startedAt = this.#node.clock.monotonic();
-    await change(this.#node, { type: 'sweep' });
+    await change(this.#node, { type: 'sweep', keys: SWEPT_KEYS });
     if (this.#node.engine.pendingBytes > 0) await sleep(this.#node, this.#node.clock.monotonic() - startedAt);
   }
 

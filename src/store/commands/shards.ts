@@ -36,7 +36,8 @@ export type ShardChange =
   | { readonly type: 'recover'; readonly recovered: Recovered }
   | { readonly type: 'session'; readonly id: number; readonly owner: string }
   | { readonly type: 'freeze'; readonly epoch: number }
-  | { readonly type: 'retire' | 'begin' | 'take' | 'sweep' }
+  | { readonly type: 'retire' | 'begin' | 'take' }
+  | { readonly type: 'sweep'; readonly keys?: number }
   | { readonly type: 'open'; readonly move: Move }
   | { readonly type: 'cancel'; readonly id: string | null }
   | { readonly type: 'close'; readonly attempt: number }
@@ -95,7 +96,7 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
     case 'end':
       return end(context, state, change.of, change.outcome);
     case 'sweep':
-      return sweep(databases, state);
+      return sweep(databases, state, change.keys);
   }
 }
 

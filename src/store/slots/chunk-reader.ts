@@ -21,7 +21,9 @@ import type { Cursor, Departure, Position } from './state.ts';
 
 /** A chunk ends at this size, or after a look at so many keys: some ms to read, and as many to apply. */
 export const CHUNK_BYTES: number = 256 * 1024;
-const LOOKS_MAX = 16_384;
+const LOOKS_MAX = 4096;
+/** Small keys cost far more than their bytes. */
+const WALKED_KEYS_MAX = 512;
 /** A key counts so much more for the size of a chunk. */
 const KEY_COST_BYTES = 100;
 
@@ -114,18 +116,19 @@ export class ChunkReader {
 
   #walk(databases: Databases, moving: Uint8Array, from: Cursor, before: Progress): Progress {
     let progress = before;
-    let looks = 0;
+    let [looks, keys] = [0, 0];
     for (const { database, table, size } of databases.all) {
       if (database < from.database || size === 0) continue;
       for (let bucket = database === from.database ? from.bucket : 0; bucket < SHARD_COUNT; bucket++) {
         if (table.sizeOf(bucket) === 0) continue;
-        if (this.#isFull || looks >= LOOKS_MAX) return progress;
+        if (this.#isFull || looks >= LOOKS_MAX || keys >= WALKED_KEYS_MAX) return progress;
         looks += table.sizeOf(bucket);
         const after = database === from.database && bucket === from.bucket ? from.after : null;
         const entries = table
           .entriesOf(bucket)
           .filter(({ key }) => moving[keySlot(key)] === 1 && (after === null || key > after))
           .sort((one, other) => (one.key < other.key ? -1 : 1));
+        keys += entries.length;
         for (const entry of entries) {
           const behind = { cursor: { database, bucket, after: entry.key }, change: before.change };
           if (this.#isFull || !this.#addKey(databases, database, entry, behind)) return progress;

@@ -17,7 +17,7 @@ import { keySlot } from './slot.ts';
 import { merged, nextEpoch } from './slot-map.ts';
 import type { Departure, EndedMove, Move, ShardState } from './state.ts';
 
-/** One entry of the sweep looks at about so many keys. */
+/** An entry of the sweep that names no number looks at about so many keys. */
 const SWEPT_KEYS = 4096;
 
 /** An attempt of a move: the group of the new owner, and its number there. */
@@ -97,7 +97,7 @@ export function end(
 }
 
 /** Removes the next keys of slots that are neither owned nor part of a move. */
-export function sweep(databases: Databases, state: ShardState): void {
+export function sweep(databases: Databases, state: ShardState, keys: number = SWEPT_KEYS): void {
   const { shard } = databases;
   if (state.sweep === null) return;
   const from = state.sweep.cursor;
@@ -109,7 +109,7 @@ export function sweep(databases: Databases, state: ShardState): void {
     if (database < from.database || keyspace.size === 0) continue;
     for (let bucket = database === from.database ? from.bucket : 0; bucket < SHARD_COUNT; bucket++) {
       if (table.sizeOf(bucket) === 0) continue;
-      if (looks >= SWEPT_KEYS) {
+      if (looks >= keys) {
         state.sweep.cursor = { database, bucket, after: null };
         return;
       }
