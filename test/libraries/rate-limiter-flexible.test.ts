@@ -39,7 +39,7 @@ async function consume(limiters: readonly RateLimiterRedis[], key: string, each:
           (reason: unknown) => {
             // A refusal comes with the remaining points; everything else is an error.
             if (reason instanceof RateLimiterRes) outcome.refused += 1;
-            else outcome.failed += 1;
+            else if (outcome.failed++ === 0) console.error(`the first error for ${key}:`, reason);
           },
         ),
       ),
