@@ -248,16 +248,21 @@ class Lines {
   }
 
   add(waiter: Waiter, { wait, seen }: Waiting): void {
-    const store = this.#store;
     for (const key of waiter.keys) {
       const line = this.#line(key, waiter);
       line.waiters.add(waiter);
       if (waiter.claimMs !== Infinity) this.#checkIdleIn(0, key, line);
     }
     this.#setTimer(waiter, wait.timeoutMs);
-    // This node may have applied changes that the other node had not when it ran the command.
+    for (const { key } of seen) if (this.#isElsewhere(key)) this.look(key);
+    this.lookAtNewer(seen);
+  }
+
+  /** This node may have applied changes that the other node had not when it ran the command. */
+  lookAtNewer(seen: Waiting['seen']): void {
+    const store = this.#store;
     for (const { key, version } of seen)
-      if (store.version(key, store.time, this.database) > version || this.#isElsewhere(key)) this.look(key);
+      if (!this.#isElsewhere(key) && store.version(key, store.time, this.database) > version) this.look(key);
   }
 
   of(key: string): Iterable<Line> {
@@ -537,7 +542,9 @@ export class Waiter extends StandIn implements Client, Waits {
     return this.#state === 'away';
   }
 
-  nothingYet(): void {
+  nothingYet(_wait: unknown, seen: Waiting['seen']): void {
+    // An element that came meanwhile was counted as this client's, so nobody was called for it.
+    this.#table.lookAtNewer(seen);
     // An earlier entry may have brought something while the client was on its way in this one.
     for (const key of this.inEntry ?? this.#missed ?? []) this.#table.look(key);
     this.#comeBack();
