@@ -211,13 +211,6 @@ export const SHARD_GUARDS: readonly Edit[] = [
     replace: 'if (false) throw',
   },
   {
-    name: 'shard-recovery-gap',
-    fault: 'subscribers miss the messages of other shards during a recovery, and are not told',
-    file: 'server/shards/neighbours.ts',
-    find: 'this.#wasDoubted ? BEFORE_A_GAP : null',
-    replace: 'null',
-  },
-  {
     name: 'shard-redirects',
     fault: 'only a leader redirects to another shard, and to any node of it',
     file: 'server/clients/slots.ts',

@@ -523,6 +523,15 @@ export const TESTED: readonly TestedMutation[] = [
     title: 'eviction spares hidden keys',
   },
   {
+    name: 'shard-recovery-gap',
+    fault: 'subscribers miss the messages of other shards during a recovery, and are not told',
+    file: 'server/shards/neighbours.ts',
+    find: 'this.#wasDoubted ? BEFORE_A_GAP : null',
+    replace: 'null',
+    test: 'test/sim/shards/scenarios.test.ts',
+    title: 'subscribers miss no message in a recovery without being closed',
+  },
+  {
     name: 'shard-restored',
     fault: 'a restored shard serves slots that it may have given away',
     file: 'server/engine/gate.ts',

@@ -26,6 +26,20 @@ test.for(SCENARIOS)('%s', async ([, plan, ...situations]) => {
   expect([...missing]).toEqual([]);
 });
 
+test('subscribers miss no message in a recovery without being closed', async () => {
+  const plan: Partial<Plan> = {
+    hasDisaster: true,
+    orders: ['move'],
+    faults: [],
+    outage: null,
+    isUpgraded: false,
+    trouble: 0.04,
+    actions: ['named', 'publish'],
+  };
+  for (let seed = 1; seed <= 20; seed++)
+    expect((await simulate(seed, plan)).failure, `seed ${seed}`).toBeNull();
+});
+
 test('a seed repeats its run exactly', async () => {
   const run = async (): Promise<unknown> => {
     const trace: string[] = [];
