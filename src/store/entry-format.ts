@@ -11,8 +11,10 @@ export const FORMAT_WITH_USERS = 5;
 export const FORMAT_WITH_DATABASES = 6;
 /** Slots, their moves and the common tables of several shards. */
 export const FORMAT_WITH_SHARDS = 7;
+/** Memory allowances, rollback of stopped requests, and skipped requests. */
+export const FORMAT_WITH_BUDGETS = 8;
 /** Newest format that this release reads. */
-export const FORMAT_MAX: number = FORMAT_WITH_SHARDS;
+export const FORMAT_MAX: number = FORMAT_WITH_BUDGETS;
 
 /** Whether commands know their options from after Redis 7.0: see `DataCommand.newOption`. */
 export function hasNewOptions({ format }: { readonly format: number }): boolean {

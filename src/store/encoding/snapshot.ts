@@ -28,6 +28,7 @@
  * Version 1 had only type 1, version 2 types 1 to 4. Version 4 adds type 8 to version 3. Version 5 is written
  * when the log has entries of format 5: sessions then belong to a user, if there is one, and end with that
  * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13.
+ * Version 8 goes with entries of format 8.
  *
  * A snapshot shows one moment, although the store changes while the snapshot is written: see `view.ts`.
  */
@@ -47,7 +48,7 @@ import { nameOf } from '../types/registry.ts';
 import type { Databases } from '../keyspace/databases.ts';
 
 export const MAGIC = 'KVSS';
-export const FORMAT_VERSION = 7;
+export const FORMAT_VERSION = 8;
 /** Versions that older releases read: with the times of keys, and without. */
 const FORMAT_VERSION_WITH_TIMES = 4;
 const FORMAT_VERSION_WITHOUT_TIMES = 3;
