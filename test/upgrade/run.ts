@@ -4,6 +4,7 @@
  * write may be lost, and all nodes must hold the same data.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { FORMAT_MAX } from '../../src/store/entry-format.ts';
 import type { StatusReply } from '../../src/cli/status.ts';
 import { type Group, Source } from '../differential/group.ts';
 import { Cluster, MAIN, type NodeProcess, until, urlOf } from '../integration/cluster.ts';
@@ -146,7 +147,7 @@ async function staysOut(cluster: Cluster, before: ReleaseBefore): Promise<void> 
   const code = await cluster.ended(node);
   const log = cluster.logOf(node);
   node.process = null;
-  if (code === 0 || !/format 7 is none of those that this release reads/.test(log))
+  if (code === 0 || !log.includes(`format ${FORMAT_MAX} is none of those that this release reads`))
     throw new Error(`the release before ended with ${code} on a newer directory:\n${log.slice(-3000)}`);
 }
 

@@ -1,5 +1,6 @@
 /** A rolling upgrade from release 0.4.0, with slots migrating between nodes of both releases. */
 import { expect, onTestFinished, test } from 'vitest';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../../src/store/entry-format.ts';
 import { Cluster, MAIN, until } from '../integration/cluster.ts';
 import { call, send, Sharded } from '../integration/sharded.ts';
 import { ReleaseBefore } from './release.ts';
@@ -35,9 +36,22 @@ test('shards of release 0.4.0 migrate slots during a rolling upgrade, and keep a
       await restart(cluster, node, MAIN);
       await cluster.converged();
     }
-    await finalize(cluster);
   }
-  expect(await sharded.move('0-4095', 'main')).toMatchObject([{ phase: 'done' }]);
+  const versions = (): Promise<unknown[]> =>
+    Promise.all(
+      [first, second].map(async (each) => (await each.status(await each.leader()))?.clusterVersion),
+    );
+
+  // Migrations work before the upgrade is finalized, between shards of both versions, and afterwards.
+  expect(await sharded.move('0-1023', 'main')).toMatchObject([{ phase: 'done' }]);
+  expect(await versions()).toEqual([FORMAT_WITH_SHARDS, FORMAT_WITH_SHARDS]);
+  await finalize(first);
+  expect(await sharded.move('1024-2047', 'main')).toMatchObject([{ phase: 'done' }]);
+  expect(await sharded.move('8192-9215', 's2')).toMatchObject([{ phase: 'done' }]);
+  expect(await versions()).toEqual([FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS]);
+  await finalize(second);
+  expect(await sharded.move('2048-4095', 'main')).toMatchObject([{ phase: 'done' }]);
+  expect(await versions()).toEqual([FORMAT_WITH_BUDGETS, FORMAT_WITH_BUDGETS]);
   await expect
     .poll(async () => (await sharded.status()).shards.reduce((sum, { keys }) => sum + keys, 0))
     .toBe(KEYS);
