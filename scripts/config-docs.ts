@@ -41,6 +41,7 @@ Data may fill about half of it. A key counts as 128 bytes, its name and its valu
 - Nodes that share a machine need a \`--memory\` each, together no more than the machine has. The log warns when \`--memory\` is more
   than the machine or container has, because the system would end the node before any write is refused.
 - \`--max-old-space-size\`, on the command line of Node or in \`NODE_OPTIONS\`, takes precedence over \`--memory\`.
+- A node refuses to start in a container or on a machine with less than 96 MiB, or with a heap below 32 MiB.
 - A cluster does not accept a new node without memory for its data. A node that is started with less memory than its data need ends
   with status 1 and says how much \`--memory\` they need. Its directory stays as it is. Below \`512mb\`, V8 can end it
   first, with "heap out of memory", if its log has large batches of the values named next.

@@ -9,7 +9,7 @@
 import { flushCompileCache } from 'node:module';
 import { getHeapStatistics } from 'node:v8';
 import { nodeFlag } from '../memory/node-flags.ts';
-import { ALLOCATOR_VARIABLES, heapFlags, memoryFor, memoryOfMachine } from '../memory/process-memory.ts';
+import { ALLOCATOR_VARIABLES, defaultMemory, heapFlags } from '../memory/process-memory.ts';
 import { CommandError } from './command-error.ts';
 import { signalsHandled } from './process-one.ts';
 
@@ -36,10 +36,7 @@ export function servesWithDefaultMemory({ argv, env }: Pick<NodeJS.Process, 'arg
  */
 export async function withNodeFlags(memory: number | null): Promise<string | null> {
   const flags = nodeFlag(NO_DEBUGGER) === undefined ? [NO_DEBUGGER] : [];
-  // On a small machine V8's own default is larger, and data directories may hold as much.
-  const heap = heapFlags(
-    memory ?? Math.max(memoryOfMachine(), memoryFor(getHeapStatistics().heap_size_limit)),
-  );
+  const heap = heapFlags(memory ?? defaultMemory(getHeapStatistics().heap_size_limit));
   const given = heapFlagGiven();
   if (given === undefined) flags.push(...heap, INITIAL_SEMI_SPACE);
   else if (memory !== null && !heap.every((flag) => process.execArgv.includes(flag)))

@@ -1,6 +1,9 @@
 /** The verbs and their options, for commander. The code of a verb is loaded only when the verb is called. */
 import { Command, Option } from 'commander';
 
+import { heapBytes } from '../memory/heap.ts';
+import { tooLittleMemory } from '../memory/minimum.ts';
+import { memoryThere } from '../memory/process-memory.ts';
 import {
   type Format,
   FORMATS,
@@ -409,6 +412,8 @@ function serveCommand(prepare: PrepareProcess): Command {
     // once.
     const problem = await prepare(readOne('memory', flags.memory, process.env));
     if (problem !== null) note(`kvorum: ${problem}`);
+    const shortage = tooLittleMemory(memoryThere(), heapBytes());
+    if (shortage !== null) throw new CommandError(shortage);
     const config = readConfig(flags, process.env);
     const { serve } = await import('./serve.ts');
     await serve(config);

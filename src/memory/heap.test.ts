@@ -14,3 +14,15 @@ test('V8 does not end a process for collections that were asked for', () => {
   const ended = spawnSync(process.execPath, [...flags, '--eval', program], { encoding: 'utf8' });
   expect([ended.stdout, ended.signal], ended.stderr).toEqual(['true\n', null]);
 });
+
+test('a worker thread reports the heap that the flag of its process sets', () => {
+  const inWorker = `import('${new URL('./heap.ts', import.meta.url).href}').then((heap) => console.log(heap.heapBytes() / 2 ** 20))`;
+  const program = `${inWorker}; new Worker(${JSON.stringify(inWorker)}, { eval: true, execArgv: [] })`;
+  const args = [
+    '--max-old-space-size=100',
+    '--eval',
+    `const { Worker } = require('node:worker_threads'); ${program}`,
+  ];
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', env: { NO_COLOR: '1' } });
+  expect(stdout, stderr).toBe('100\n100\n');
+});

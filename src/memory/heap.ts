@@ -3,14 +3,11 @@ import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { resourceLimits } from 'node:worker_threads';
+import { oldGenerationBytes } from './heap-size.ts';
 import { nodeFlag } from './node-flags.ts';
+import { memoryThere } from './process-memory.ts';
 
 const MIB: number = 2 ** 20;
-/**
- * V8's default for `--max-semi-space-size`, in MiB. The young generation takes three of them, and is no place
- * for data.
- */
-const SEMI_SPACE_MIB = Number.parseInt(process.versions.node, 10) < 24 ? 16 : 64;
 /** Allocating this much outside of the heap starts a collection. The memory is never touched. */
 const PRESSURE_BYTES: number = 80 * MIB;
 /**
@@ -36,10 +33,12 @@ let observer: PerformanceObserver | null = null;
 
 /** Bytes that V8 allows for the old generation, where data live. */
 export function heapBytes(): number {
-  const { maxOldGenerationSizeMb } = resourceLimits;
-  if (maxOldGenerationSizeMb !== undefined && maxOldGenerationSizeMb > 0) return maxOldGenerationSizeMb * MIB;
-  const semiSpace = Number(nodeFlag('--max-semi-space-size') ?? SEMI_SPACE_MIB);
-  return Math.max(0, getHeapStatistics().heap_size_limit - 3 * semiSpace * MIB);
+  return oldGenerationBytes({
+    limit: getHeapStatistics().heap_size_limit,
+    memory: memoryThere(),
+    workerYoungMib: resourceLimits.maxYoungGenerationSizeMb,
+    flag: nodeFlag,
+  });
 }
 
 /**

@@ -1,7 +1,8 @@
 import { spawnSync } from 'node:child_process';
 import { resolve } from 'node:path';
-import { expect, test } from 'vitest';
-import { heapFlags, memoryFor, memoryOfMachine } from './process-memory.ts';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { tooLittleMemory } from './minimum.ts';
+import { defaultMemory, heapFlags, memoryFor, memoryOfMachine } from './process-memory.ts';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -42,4 +43,24 @@ test('two sizes of the heap are refused', () => {
   expect(stderr).toBe(
     'kvorum: --memory: Node was started with --max-old-space-size, which says the same; give one of the two\n',
   );
+});
+
+test("the default is the limit of a small container, although V8's own default is larger", () => {
+  const limit = vi.spyOn(process, 'constrainedMemory').mockReturnValue(192 * MIB);
+  onTestFinished(() => limit.mockRestore());
+  expect(defaultMemory(259 * MIB)).toBe(192 * MIB);
+});
+
+test('a node needs a container of 96 MiB and a heap of 32 MiB', () => {
+  expect(tooLittleMemory(96 * MIB, 32 * MIB)).toBeNull();
+  expect(tooLittleMemory(64 * MIB, 64 * MIB)).toMatch(
+    /has 64 MiB of memory, and a node needs at least 96 MiB/,
+  );
+  const main = resolve(import.meta.dirname, '../cli/main.ts');
+  const args = ['--max-old-space-size=28', '--disable-sigusr1', main, 'serve', '--port', 'invalid'];
+  const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  expect([status, stderr]).toEqual([
+    1,
+    expect.stringContaining('limited to 28 MiB, and a node needs at least 32'),
+  ]);
 });

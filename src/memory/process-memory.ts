@@ -32,6 +32,14 @@ export function memoryOfMachine(): number {
   return there < totalmem() ? there : there * SHARE_OF_MACHINE;
 }
 
+/**
+ * Bytes that a node takes without `--memory`. On a small machine V8's own default, `heapLimit`, is more than
+ * half of the memory, and data directories may hold as much.
+ */
+export function defaultMemory(heapLimit: number): number {
+  return Math.min(memoryThere(), Math.max(memoryOfMachine(), memoryFor(heapLimit)));
+}
+
 /** Bytes of memory that the container of this process has, or else the machine. */
 export function memoryThere(): number {
   const machine = totalmem();

@@ -1,0 +1,20 @@
+/** The least memory with which a node starts. Below it, V8 or the system would kill the node under load. */
+
+const MIB: number = 2 ** 20;
+/** A full node with the smallest default heap has about 77 MiB of resident memory of its own. */
+const CONTAINER_BYTES_MIN: number = 96 * MIB;
+/** An empty node keeps about half of this alive. */
+const HEAP_BYTES_MIN: number = 32 * MIB;
+
+/**
+ * Returns why a node cannot run, or `null`. `memory`: bytes of the container or machine. `heap`: bytes of
+ * V8's old generation.
+ */
+export function tooLittleMemory(memory: number, heap: number): string | null {
+  const size = (bytes: number): string => `${Math.floor(bytes / MIB)} MiB`;
+  if (memory < CONTAINER_BYTES_MIN)
+    return `this container or machine has ${size(memory)} of memory, and a node needs at least ${size(CONTAINER_BYTES_MIN)}; raise its memory limit`;
+  if (heap < HEAP_BYTES_MIN)
+    return `Node's heap is limited to ${size(heap)}, and a node needs at least ${size(HEAP_BYTES_MIN)}; raise --max-old-space-size, or use --memory instead`;
+  return null;
+}
