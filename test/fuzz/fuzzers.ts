@@ -241,7 +241,7 @@ const RULES: Corpus = {
 };
 
 const aclRules: Fuzzer = (random, store) => {
-  const rules = mutate(random, RULES).split(' ');
+  const rules = mutate(random, RULES).split(' ', 5000);
   if (!store.accepts('ACL', 'SETUSER', 'user', ...rules.slice(0, 1 + random.below(2 * rules.length))))
     return false;
   store.checkSnapshot();

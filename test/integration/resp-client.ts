@@ -115,7 +115,7 @@ interface Exchange {
   readonly reject: (error: Error) => void;
 }
 
-function encode(args: readonly string[]): string {
+export function encode(args: readonly string[]): string {
   return `*${args.length}\r\n${args.map((arg) => `$${arg.length}\r\n${arg}\r\n`).join('')}`;
 }
 

@@ -1,0 +1,245 @@
+/**
+ * Searches for a request that takes a node down.
+ *
+ * First every command is sent with small arguments until it succeeds, which shows that the generator knows
+ * how to call it. Then come rounds. Each builds large sources of one type, may fill the node, sends the
+ * commands of that type and some others with arguments that maximise their memory, and restarts a node.
+ * The requests of a round depend only on the seed, its number and the memory limit.
+ */
+import type { CommandSpec } from '../../src/store/command.ts';
+import { ReplyError } from '../integration/resp-client.ts';
+import { Random } from '../sim/random.ts';
+import { generate, KNOWN_SCRIPT, type Limits, USER } from './arguments.ts';
+import { caseOf, COMMANDS, NEVER_SUCCEED, numbered } from './cases.ts';
+import { building, bulkFiller, FILLERS, type Request, type Source, sourceOf, TYPES } from './data.ts';
+import { Nodes } from './nodes.ts';
+import { FUNCTION, LIBRARY, library } from './payloads.ts';
+
+export interface Options {
+  readonly seed: number;
+  readonly nodes: number;
+  /** Of each node; null for the default. */
+  readonly memoryBytes: number | null;
+  readonly firstRound: number;
+  readonly isOver: () => boolean;
+  /** Report each request, not only each round. */
+  readonly verbose: boolean;
+}
+
+const MIB = 2 ** 20;
+/** Several nodes with default settings would together take more than the machine has. */
+const DATA_BYTES_MAX = 1500 * MIB;
+const SOURCE_BYTES_MAX = 40 * MIB;
+/** Beyond this, a node is filled with large values, which is faster. */
+const FILLER_BYTES_MAX = 150 * MIB;
+/** Together they keep a request to a few seconds. */
+const LIMITS: Limits = { bytes: 24 * MIB, work: 4e6 };
+const SMALL: Limits = { bytes: 40, work: 20 };
+const ATTEMPTS_MAX = 300;
+const CASES_OF_TYPE = 40;
+const OTHER_CASES = 10;
+const REQUESTS_SHOWN = 12;
+
+const RESET: readonly Request[] = [
+  ['FLUSHALL'],
+  ['SCRIPT', 'FLUSH'],
+  ['FUNCTION', 'FLUSH'],
+  ['ACL', 'DELUSER', USER],
+];
+/** Creates the things other than keys that arguments name. */
+const PREPARE: readonly Request[] = [
+  ['SCRIPT', 'LOAD', KNOWN_SCRIPT],
+  ['FUNCTION', 'LOAD', 'REPLACE', library(LIBRARY, FUNCTION)],
+  ['ACL', 'SETUSER', USER, 'on', 'nopass'],
+];
+
+/** Rejects with a report if a check fails. The directories and logs of the nodes are kept then. */
+export async function run(options: Options): Promise<void> {
+  const nodes = await Nodes.start(options.nodes, options.memoryBytes);
+  const search = new Search(nodes, options);
+  try {
+    await search.run();
+  } catch (error) {
+    await nodes.kill();
+    throw new Error(search.report(error), { cause: error });
+  }
+  await nodes.stop();
+}
+
+class Search {
+  readonly #nodes: Nodes;
+  readonly #options: Options;
+  readonly #recent: string[] = [];
+  #stage = 'the first pass';
+  #cases = 0;
+  #slowest = { ms: 0, description: '' };
+
+  constructor(nodes: Nodes, options: Options) {
+    this.#nodes = nodes;
+    this.#options = options;
+  }
+
+  async run(): Promise<void> {
+    const { seed, firstRound, isOver } = this.#options;
+    const nodes = this.#nodes;
+    const { limit } = await this.#memory();
+    if (limit > DATA_BYTES_MAX) await nodes.call([['CONFIG', 'SET', 'maxmemory', String(DATA_BYTES_MAX)]]);
+    if (firstRound === 1) await this.#callEveryCommand(Random.of(seed, 'first pass'));
+    const types = Random.of(seed, 'types').shuffled(TYPES);
+    let round = firstRound;
+    do await this.#round(round, types[round % types.length]!, Math.min(limit, DATA_BYTES_MAX));
+    while (round++ && !isOver());
+    this.#stage = 'the last restarts';
+    for (const from of ['log', 'snapshot'] as const)
+      for (const node of nodes.all) await nodes.restart(node, from);
+    console.log(`seed ${seed}: ${this.#cases} cases passed, at most ${nodes.peakMib} MiB resident`);
+    console.log(`slowest, with ${Math.round(this.#slowest.ms)} ms: ${this.#slowest.description}`);
+  }
+
+  report(error: unknown): string {
+    return [
+      `seed ${this.#options.seed}, ${this.#stage}: ${error instanceof Error ? error.message : String(error)}`,
+      'the last requests:',
+      ...this.#recent.slice(-REQUESTS_SHOWN).map((line) => `  ${line}`),
+      `directories and logs: ${this.#nodes.directory}`,
+    ].join('\n');
+  }
+
+  async #callEveryCommand(random: Random): Promise<void> {
+    const failures: string[] = [];
+    for (const command of COMMANDS) {
+      const attempts = NEVER_SUCCEED.has(command.name) ? 1 : ATTEMPTS_MAX;
+      let error: string | null = '';
+      for (let attempt = 0; attempt < attempts && error !== null; attempt++)
+        error = await this.#callWithSmallArguments(random, command);
+      if (error !== null && attempts > 1) failures.push(`${command.name}: ${error}`);
+    }
+    if (failures.length > 0)
+      throw new Error(
+        `these commands never succeeded; add their arguments to VALUES:\n${failures.join('\n')}`,
+      );
+    console.log(`sent all ${COMMANDS.length} commands`);
+  }
+
+  /** Returns the error reply, or null. */
+  async #callWithSmallArguments(random: Random, command: CommandSpec): Promise<string | null> {
+    const source = sourceOf(
+      TYPES.includes(command.group) ? command.group : random.pick(TYPES),
+      'small',
+      'integers',
+      0,
+    );
+    // OBJECT FREQ and OBJECT IDLETIME need different policies.
+    const policy = ['CONFIG', 'SET', 'maxmemory-policy', random.pick(['noeviction', 'allkeys-lfu'])];
+    await this.#nodes.call([['FLUSHALL'], policy, ...PREPARE, ...[...building(source)].flat()]);
+    const args = numbered(generate(random, command, [source], SMALL).args, 0);
+    this.#recent.push(JSON.stringify(args));
+    const { first } = await this.#nodes.send([args]);
+    return first.startsWith('-') ? `${JSON.stringify(args)} ${first}` : null;
+  }
+
+  async #round(round: number, type: string, limit: number): Promise<void> {
+    const nodes = this.#nodes;
+    const random = Random.of(this.#options.seed, `round ${round}`);
+    const shape = random.pick(['integers', 'words', 'wide'] as const);
+    const bytes = Math.min(SOURCE_BYTES_MAX, limit / 2) * random.pick([0.05, 0.2, 1]);
+    const sources = [sourceOf(type, 'large', shape, bytes), sourceOf(type, 'medium', shape, bytes / 30)];
+    const policy = random.pick(['noeviction', 'noeviction', 'allkeys-lru', 'volatile-ttl']);
+    const filler = random.chance(0.6) ? random.pick(Object.keys(FILLERS)) : null;
+    const level = random.pick([0.8, 0.95, 1.1]);
+    const state = filler === null ? 'empty' : `filled to ${Math.round(100 * level)} % with ${filler}`;
+    this.#stage = `round ${round} (${type} of ${sources[0]!.elements} ${shape}, ${state}, ${policy})`;
+    this.#recent.push('(building the sources and filling the node)');
+
+    await nodes.call([...RESET, ['CONFIG', 'SET', 'maxmemory-policy', policy], ...PREPARE]);
+    const sizes = new Map<Source, number>();
+    for (const source of sources) sizes.set(source, await this.#build(source));
+    if (filler !== null) await this.#fill(Random.of(round, 'filler'), filler, level * limit);
+
+    const ofType = COMMANDS.filter(({ group }) => group === type);
+    const generic = COMMANDS.filter(({ group }) => group === 'generic' || group === 'scripting');
+    const others = COMMANDS.filter(({ group }) => !TYPES.includes(group));
+    const commands = random.shuffled([
+      ...random.shuffled([...ofType, ...ofType]).slice(0, CASES_OF_TYPE),
+      ...random.shuffled(generic).slice(0, OTHER_CASES),
+      ...random.shuffled(others).slice(0, OTHER_CASES),
+    ]);
+    // A flush comes last, so that the other commands find the node full.
+    const flushes = ({ name }: CommandSpec): number => Number(/^(?:flush|swapdb)/.test(name));
+    for (const command of commands.sort((one, other) => flushes(one) - flushes(other))) {
+      if (this.#options.isOver()) break;
+      await this.#sendCase(random, command, sources);
+      // Otherwise the results of one request would leave no memory for all later ones.
+      if (random.chance(0.7)) await this.#deleteResults();
+      for (const [source, size] of sizes) {
+        const now = await this.#sizeOf(source);
+        if (now < size / 2 || now > size * 2) await this.#build(source);
+      }
+    }
+
+    await nodes.compare();
+    const from = random.pick(['log', 'snapshot'] as const);
+    const node = random.pick(nodes.all);
+    this.#recent.push(`(restarting ${node.id} from its ${from})`);
+    await nodes.restart(node, from);
+    console.log(`${this.#stage}: ${node.id} restarted from its ${from}; at most ${nodes.peakMib} MiB so far`);
+  }
+
+  async #sendCase(random: Random, command: CommandSpec, sources: readonly Source[]): Promise<void> {
+    const { connections, description } = caseOf(random, command, sources, LIMITS);
+    this.#recent.push(description);
+    const start = performance.now();
+    const [replies] = await Promise.all(connections.map((requests) => this.#nodes.send(requests)));
+    const ms = performance.now() - start;
+    const outcome = `${Math.round(ms)} ms, ${replies?.bytes} bytes ${replies?.error?.slice(0, 100) ?? ''}`;
+    this.#recent.splice(-1, 1, `${description} → ${outcome}`);
+    if (this.#options.verbose) console.log(`  ${this.#recent.at(-1)}`);
+    if (ms > this.#slowest.ms) this.#slowest = { ms, description };
+    this.#cases++;
+    this.#nodes.check();
+  }
+
+  async #deleteResults(): Promise<void> {
+    await this.#nodes.call([['SELECT', '1'], ['FLUSHDB']]);
+    for (let cursor = ''; cursor !== '0'; ) {
+      const [reply] = await this.#nodes.call([['SCAN', cursor || '0', 'MATCH', 'out*', 'COUNT', '50000']]);
+      if (reply instanceof ReplyError) return;
+      const [next, keys] = reply as [string, string[]];
+      if (keys.length > 0) await this.#nodes.call([['DEL', ...keys]]);
+      cursor = next;
+    }
+  }
+
+  /** Returns the size of the source, which is incomplete if the node is full. */
+  async #build(source: Source): Promise<number> {
+    for (const requests of building(source)) await this.#nodes.send(requests);
+    return this.#sizeOf(source);
+  }
+
+  async #sizeOf({ key }: Source): Promise<number> {
+    const [size] = await this.#nodes.call([['MEMORY', 'USAGE', key]]);
+    return typeof size === 'number' ? size : 0;
+  }
+
+  /** Adds keys until they would take `bytes` without eviction, or until the node rejects them. */
+  async #fill(random: Random, filler: string, bytes: number): Promise<void> {
+    const { used: before } = await this.#memory();
+    for (let batch = 0, used = before, added = 0; before + added < bytes; batch++) {
+      const prefix = `fill${batch}:`;
+      const requests = added < FILLER_BYTES_MAX ? FILLERS[filler]!(prefix, random) : bulkFiller(prefix);
+      const { error } = await this.#nodes.send(requests);
+      if (error?.startsWith('-OOM') === true) return;
+      const { used: now } = await this.#memory();
+      added += Math.max(now - used, added < FILLER_BYTES_MAX ? MIB / 4 : 16 * MIB);
+      used = now;
+    }
+  }
+
+  /** Bytes of keys and values. */
+  async #memory(): Promise<{ used: number; limit: number }> {
+    const [info] = await this.#nodes.call([['INFO', 'memory']]);
+    const field = (name: string): number =>
+      Number(new RegExp(`^${name}:(\\d+)`, 'm').exec(info as string)?.[1]);
+    return { used: field('used_memory_dataset'), limit: field('maxmemory') };
+  }
+}
