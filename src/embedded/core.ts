@@ -13,6 +13,8 @@ import { type Strings, type Value, ValueReply } from './value-reply.ts';
 import type { Runner } from './views/collections.ts';
 import { type RangeOptions, rangeOf } from './views/range.ts';
 import type { Writer } from './writer.ts';
+import { allowanceOf } from './room.ts';
+import { requestBytes } from '../store/budget.ts';
 
 export class Core implements Runner {
   readonly parts: Parts;
@@ -76,6 +78,7 @@ export class Core implements Runner {
       this.writer.check();
       const { machine, order, now } = this.parts;
       const format = needsNewVersion(machine, command, args) ? FORMAT_WITH_DATABASES : machine.format;
+      machine.readBytes = requestBytes(allowanceOf(this.parts, 0), machine.bytes);
       machine.readIn(format, command, args, reply, now());
       if (order !== null)
         for (const key of keysOf(command, args)) if (machine.stored(key) !== undefined) order.used(key);

@@ -2,7 +2,15 @@
  * Makes room for new entries: in the store, which takes `maxEntries` and `maxBytes`, and in the heap of the
  * program.
  */
-import { type DataCommand, keysOf } from '../store/command.ts';
+import type { RequestStopped } from '../store/base/meter.ts';
+import {
+  type Allowance,
+  allowanceFor,
+  allowanceWith,
+  REQUEST_BYTES_MAX,
+  requestBytes,
+} from '../store/budget.ts';
+import { type Call, type DataCommand, keysOf } from '../store/command.ts';
 import { bytesOf, type Value } from '../store/types/value.ts';
 import { StoreError } from './errors.ts';
 import { expire, expireDue, noteRemoval } from './expiry.ts';
@@ -134,6 +142,32 @@ export function makeHeapRoom(parts: Parts, more: number, spared: ReadonlySet<str
     if (bytes + more <= heap.limit(bytes, bytes + more)) return;
     if (evictNext(parts, spared) === undefined) throw heapFull(machine.bytes, more);
   }
+}
+
+/** What a command may take. `pending`: bytes of its arguments. */
+export function allowanceOf({ machine: { bytes }, heap }: Parts, pending: number): Allowance {
+  return allowanceFor(bytes, pending, heap.knownLimit(bytes) + heap.reserve / 2);
+}
+
+/**
+ * Makes room for a command that was stopped within `given`, and returns its next allowance. Throws if there
+ * can be no room.
+ */
+export function makeRoomToRepeat(
+  parts: Parts,
+  call: Call,
+  given: Allowance,
+  stop: RequestStopped,
+): Allowance {
+  const { machine, heap } = parts;
+  const memory = requestBytes(given, machine.bytes);
+  const data = Math.max(0, given.dataBytes - machine.bytes);
+  const wanted = stop.reason === 'data' ? data + stop.missingBytes : 2 * memory + stop.missingBytes;
+  // A script may grow without end, and must not empty a cache.
+  const isHopeless = wanted > Math.min(REQUEST_BYTES_MAX, heap.knownLimit(machine.bytes));
+  if (isHopeless || call.command.runsScripts === true) throw heapFull(machine.bytes, wanted);
+  makeHeapRoom(parts, wanted, new Set(keysOf(call.command, call.args)));
+  return allowanceWith(machine.bytes, Math.max(data, wanted), Math.max(memory, wanted));
 }
 
 /** Throws unless the heap can hold `more` bytes for a moment. Evicts nothing. */

@@ -7,7 +7,8 @@
  * does it change anything.
  */
 import { type DataCommand, keysOf } from '../store/command.ts';
-import { FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
+import { optionTooNew } from '../store/encoding/logged.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES, FORMAT_WITH_SHARDS } from '../store/entry-format.ts';
 import { notePlain } from '../store/keyspace/entry.ts';
 import { dataCommands } from '../store/table.ts';
 import { CompressedString } from '../store/types/compressed-string.ts';
@@ -18,12 +19,14 @@ import { isPut, keysOfOperation, type Operation } from './atomic/operation.ts';
 import { wholeMs } from './arguments.ts';
 import { StoreError, type StoreErrorCode } from './errors.ts';
 import {
+  allowanceOf,
   checkRoom,
   makeByteRoom,
   makeHeapRoom,
   makeRoom,
   makeRoomAround,
   makeRoomFor,
+  makeRoomToRepeat,
   trimBytes,
 } from './room.ts';
 import { expire, expireDue } from './expiry.ts';
@@ -252,11 +255,35 @@ export class Writer {
     this.#begin();
     if (!this.#rehearsed) this.#makeRoomToRun(command, args);
     if (needsNewVersion(machine, command, args)) this.#nextEntry(machine.time, FORMAT_WITH_DATABASES);
-    machine.execute(command, args, reply);
+    if (machine.format < FORMAT_WITH_BUDGETS && optionTooNew({ command, args }, FORMAT_WITH_SHARDS) !== null)
+      this.#nextEntry(machine.time, FORMAT_WITH_BUDGETS);
+    if (!this.#executeWithinRoom(command, args, reply)) return;
     journal?.batch.addCommand(args);
     if (this.#parts.loading.size > 0) this.#outdateLoads(command, args);
     if (machine.bytes > settings.maxBytes && !notifier.held) trimBytes(this.#parts, keysOf(command, args));
     notifier.wrote();
+  }
+
+  /**
+   * Returns false if a script was stopped. A stopped command has changed nothing, so it stays out of the log.
+   */
+  #executeWithinRoom(command: DataCommand, args: readonly string[], reply: ValueReply): boolean {
+    const parts = this.#parts;
+    const { machine, recent } = parts;
+    let allowance = this.#rehearsed ? null : allowanceOf(parts, lengthOf(args));
+    for (;;) {
+      machine.allowance = allowance;
+      const stop = machine.execute(command, args, reply);
+      if (stop === null) return true;
+      // A key that was deleted and put back has another entry.
+      recent.clear();
+      const hasMoreSteps = stop.reason === 'steps' && machine.format < FORMAT_WITH_BUDGETS;
+      // A replay does not spend the steps of this script, so later scripts need another entry.
+      this.#nextEntry(machine.time, hasMoreSteps ? FORMAT_WITH_BUDGETS : machine.format);
+      if (hasMoreSteps) continue;
+      if (allowance === null || stop.reason === 'steps' || stop.reason === 'script') return false;
+      allowance = makeRoomToRepeat(parts, { command, args }, allowance, stop);
+    }
   }
 
   /** A write during the load of `getOrSet` wins, even if it finds nothing to delete. */
@@ -273,8 +300,7 @@ export class Writer {
     // expired.
     expireDue(parts);
     if (command.flags.includes('denyoom')) {
-      const more = command.expansion?.(args, parts.machine.stored(args[1] ?? '')?.value) ?? 0;
-      makeHeapRoom(parts, lengthOf(args) + more, more > 0 ? new Set(keysOf(command, args)) : undefined);
+      makeHeapRoom(parts, lengthOf(args));
       if (maxBytes !== Infinity) makeByteRoom(parts, keysOf(command, args), lengthOf(args));
       if (maxEntries !== Infinity) makeRoomFor(parts, command, args);
     } else if (command.takesLittle === true) makeHeapRoom(parts, lengthOf(args));

@@ -142,6 +142,12 @@ export class HeapRoom {
     return this.#limit;
   }
 
+  /** As `limit`, but measures only after a collection. For requests that add no data. */
+  knownLimit(counted: number): number {
+    if (this.#collection !== lastCollected().count) this.#measure(counted);
+    return this.#limit;
+  }
+
   /** Measures the heap. Call now and then, because memory is taken by more than data. */
   look(counted: number, wanted: number = counted): void {
     this.#measure(counted);

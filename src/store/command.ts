@@ -7,7 +7,7 @@ import { Refusal } from './errors.ts';
 import { type KeyReference, forEachKey, type KeySpec } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { ReplyWriter } from './reply.ts';
-import type { Value } from './types/value.ts';
+import type { Directness } from './commands/direct.ts';
 
 /** No command or subcommand has a longer name, so a longer name is unknown. */
 export const NAME_MAX = 64;
@@ -101,18 +101,20 @@ export interface DataCommand extends CommandSpec {
    * a node that has a reserve.
    */
   readonly takesLittle?: true;
-  /** May write far more than its arguments hold. The amount is known only after the run. */
-  readonly writesUnseen?: true;
+  /** Whether the command needs no undo log when it runs alone: see `commands/direct.ts`. */
+  readonly direct?: Directness | undefined;
+  /** Changes state that the undo log does not cover, so it is never stopped. For calls of nodes only. */
+  readonly unmetered?: true;
   /**
    * May bring what blocked clients wait for: to the first or the second key, no more elements than it has
    * arguments; or any number to any of its keys.
    */
   readonly feeds?: 'first' | 'second' | 'any';
   /**
-   * Bytes of memory that the command adds beyond the length of its arguments. Copies count only with `held`,
-   * the value of the first key.
+   * Estimated memory of the JSON among the arguments. Scripts in entries of formats 6 and 7 are limited by
+   * it.
    */
-  readonly expansion?: (args: readonly string[], held?: Value) => number;
+  readonly jsonBytes?: (args: readonly string[]) => number;
   /** The reply differs from node to node (number of subscribers, last use of a key), so it is never kept. */
   readonly replyVaries?: true;
   /** First cluster version in which all members know the command, see `entry-format.ts`. Missing: any. */

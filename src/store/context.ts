@@ -9,6 +9,11 @@ import { ScriptBudget } from './scripts/budget.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { Random } from './base/random.ts';
 import { FORMAT_OF_ALL } from './entry-format.ts';
+import { ReplyBuffer, WORD } from './recording.ts';
+import type { ReplyWriter } from './reply.ts';
+
+/** Memory of a message that waits for the commit, besides its text. */
+const MESSAGE_BYTES = 128;
 
 /** Keys and timeout of a blocking command that has nothing to return yet. */
 export interface Wait {
@@ -41,6 +46,8 @@ export interface Context {
   readonly format: number;
   /** Steps that scripts may take in this entry, or in the reads of one second. */
   readonly scripts: ScriptBudget;
+  /** Whether the command is a write of a request that is rolled back if it exceeds a limit. */
+  readonly isRevocable: boolean;
   /** Steps that the command costs a script beyond `scripts/costs.ts`: those that show only while it runs. */
   extraSteps: number;
   /** User whose rights limit a script; null: no limits. See `commands/on-behalf.ts`. */
@@ -55,8 +62,8 @@ export interface Context {
   notify(type: EventClass, event: string, key: string): void;
   /** Reports that a script was denied something that its user may not do. */
   refused(user: string, reason: DenialReason, object: string): void;
-  /** Publishes a message. Returns the number of receivers, for the reply alone: it differs between nodes. */
-  publish(channel: string, message: string, sharded: boolean): number;
+  /** Publishes a message, and replies with the number of receivers, which differs between nodes. */
+  publish(channel: string, message: string, sharded: boolean, reply: ReplyWriter): void;
   /**
    * Reports that a blocking command has nothing to return yet and has changed nothing. True: the client
    * blocks, and the command must not write a reply. False: the command has to answer at once (in a
@@ -81,19 +88,32 @@ export class StoreContext implements Context {
   mayWait = false;
   waits: Wait | null = null;
   readonly #random = new Random();
+  readonly #writes: boolean;
 
-  constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta) {
+  constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, writes = true) {
+    this.#writes = writes;
     this.keyspace = databases.at(0);
     this.databases = databases;
     this.once = once;
     this.meta = meta;
   }
 
+  get isRevocable(): boolean {
+    return this.#writes && this.databases.undo.isOpen;
+  }
+
   setMeta(table: MetaTable, key: string, value: string | null): void {
+    const { shard, undo, listener } = this.databases;
+    if (undo.isOpen) {
+      const step = this.meta.undoStep(table, key, value === null, undo.serial);
+      undo.add({ undo: step }, 0);
+    }
     if (value === null) this.meta.delete(table, key);
     else this.meta.set(table, key, value);
-    this.databases.shard.metaChanged(table, key, value === null);
-    this.databases.listener?.metaChanged(table, key);
+    undo.whenApplied(() => {
+      shard.metaChanged(table, key, value === null);
+      listener?.metaChanged(table, key);
+    });
   }
 
   notify(type: EventClass, event: string, key: string): void {
@@ -104,8 +124,16 @@ export class StoreContext implements Context {
     this.databases.listener?.refused(user, reason, object);
   }
 
-  publish(channel: string, message: string, sharded: boolean): number {
-    return this.databases.listener?.message(channel, message, sharded) ?? 0;
+  publish(channel: string, message: string, sharded: boolean, reply: ReplyWriter): void {
+    const { undo, listener } = this.databases;
+    if (!undo.isOpen) return reply.integer(listener?.message(channel, message, sharded) ?? 0);
+    const buffer = reply instanceof ReplyBuffer ? reply : null;
+    const at = buffer?.open(WORD.integer) ?? 0;
+    const deliver = (): void => {
+      const receivers = listener?.message(channel, message, sharded) ?? 0;
+      buffer?.close(at, receivers);
+    };
+    undo.defer({ deliver }, MESSAGE_BYTES);
   }
 
   wait(wait: Wait): boolean {

@@ -52,7 +52,7 @@ export interface ReplyWriter {
   bigNumber(digits: string): void;
 }
 
-/** Writes one reply and does nothing else. May be called several times. */
+/** Writes one reply and does nothing else. May be called several times, and after the command has ended. */
 export type ProtocolReply = (reply: ReplyWriter, protocol: 2 | 3) => void;
 
 /** Writes a reply whose content differs between RESP2 and RESP3. From version 6 of the cluster on. */

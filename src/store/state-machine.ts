@@ -13,38 +13,47 @@
  * entry's index and the write's place in the entry. Reads may run anywhere between writes: they change
  * nothing, do not even remove an expired key, and have a random generator of their own.
  *
+ * Requests run within a budget of memory, and one that exceeds it is rolled back: see `budget.ts`.
+ *
  * Deadlines are absolute and compared with the entry's time. A key is missing as soon as its deadline has
  * passed. The log decides when its memory is freed (by a write that meets the key, or by an expiry
  * operation), so even the number of keys is the same on every node.
  */
-import { decodeBatch, type Operation } from './encoding/batch.ts';
+import { applyBatch } from './apply-batch.ts';
+import { meter, RequestStopped } from './base/meter.ts';
+import {
+  type Allowance,
+  isBounded,
+  ReadBudget,
+  REQUEST_BYTES_MAX,
+  requestBytes,
+  UNLIMITED,
+  WriteBudget,
+} from './budget.ts';
 import { ByteReader } from './base/bytes.ts';
 import { type Call, type DataCommand, type Watch, runCommand } from './command.ts';
 import { elseCommand, ifCommand, isMet, versionsCommand } from './commands/conditions.ts';
 import { refusedCommand } from './commands/pure.ts';
 import { StoreContext, type Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from './entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from './entry-format.ts';
 import { Digest, digestOf, type DigestScope } from './encoding/digest.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
 import { KeyspaceView } from './keyspace/view.ts';
 import { invariant } from './base/invariant.ts';
 import { isExpired, UNSETTLED } from './keyspace/keyspace.ts';
 import type { StoreListener } from './keyspace/listener.ts';
-import { loggedCommand } from './encoding/logged.ts';
 import { type WaitingCall, WaitingCalls } from './replicated/waiting-calls.ts';
 import { Meta } from './replicated/meta.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, ExactlyOnceTable } from './replicated/exactly-once.ts';
-import { keepsReply } from './encoding/logged.ts';
-import { noReply, type ReplyWriter } from './reply.ts';
+import type { ReplyWriter } from './reply.ts';
 import { ScriptBudget } from './scripts/budget.ts';
 import { SnapshotEncoder, type SnapshotPosition } from './encoding/snapshot.ts';
 import { type RestoredState, SnapshotDecoder } from './encoding/snapshot-decoder.ts';
 import type { CompressedString } from './types/compressed-string.ts';
-import { prefetch, PREFETCHED_MAX } from './keyspace/prefetch.ts';
 import { PLAIN } from './keyspace/usage.ts';
 import type { Value } from './types/value.ts';
-import { databaseAfter, withOneDatabase } from './commands/databases.ts';
+import { databaseAfter } from './commands/databases.ts';
 import type { ChunkReader } from './slots/chunk-reader.ts';
 import type { Shard } from './slots/shard.ts';
 import type { Departure, Position } from './slots/state.ts';
@@ -63,17 +72,6 @@ const PARTS_EXPIRED_MAX = 2000;
  */
 const SCRIPT_READS_MS = 1000;
 
-/** Thrown when a log entry names a write that this release does not have: a newer release wrote the log. */
-export class UnknownWriteError extends Error {
-  constructor(name: string, args: number) {
-    super(
-      `the log holds the write '${name}' with ${args - 1} arguments, which this release does not know; ` +
-        'start the release that wrote it, or a newer one',
-    );
-    this.name = 'UnknownWriteError';
-  }
-}
-
 /** Use of a key on this node. */
 export interface KeyUse extends DatabaseKey {
   readonly bytes: number;
@@ -87,7 +85,8 @@ export interface KeyUse extends DatabaseKey {
 /** Notified of each call of a transaction, before and after the call runs. */
 export interface CallObserver {
   starts(command: DataCommand): void;
-  ran(args: readonly string[]): void;
+  /** `failed`: the reply is an error, and has not reached the client's writer yet. */
+  ran(args: readonly string[], failed: boolean): void;
 }
 
 const UNOBSERVED: CallObserver = { starts: () => {}, ran: () => {} };
@@ -114,11 +113,18 @@ export class StateMachine {
   #waiting: WaitingCalls | null = null;
   /** Every node runs the current commands, reads included, because their replies are kept. */
   #everywhere = false;
+  readonly #writeBudget = new WriteBudget();
+  readonly #readBudget = new ReadBudget();
+  /** Bytes that a read may allocate if only this node runs it. */
+  readBytes: number = REQUEST_BYTES_MAX;
+  /** Whether every request is rolled back, and by how many bytes the last one had made the data grow. */
+  #isTrial = false;
+  #trialGrowth = 0;
 
   constructor(layout?: Layout) {
     this.#databases = new Databases(layout);
     this.#writes = new StoreContext(this.#databases, this.#once, this.#meta);
-    this.#reads = new StoreContext(this.#databases, this.#once, this.#meta);
+    this.#reads = new StoreContext(this.#databases, this.#once, this.#meta, false);
   }
 
   /** Time of the last entry in ms since 1970. Never runs backwards, whatever leaders' clocks do. */
@@ -216,7 +222,37 @@ export class StateMachine {
     this.#writes.format = format;
     this.#reads.format = Math.max(this.#reads.format, format);
     this.#writes.scripts.renew();
+    this.#writeBudget.allowance = format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null;
     this.#databases.usage.now = this.#time;
+  }
+
+  /**
+   * Limits the next requests of the open entry. An entry before format 8 can't carry an allowance: only a
+   * caller that leaves stopped requests out of the log may set one there.
+   */
+  set allowance(allowance: Allowance | null) {
+    this.#writeBudget.allowance =
+      allowance ?? (this.#writes.format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null);
+  }
+
+  /**
+   * Calls `run` between entries, as if in the next one. Each request that it executes is metered and then
+   * rolled back. `run` gets a function that returns by how many bytes the last request had made the data
+   * grow.
+   */
+  tryOut(time: number, run: (growth: () => number) => void): void {
+    const [logTime, { listener }] = [this.#time, this.#databases];
+    this.beginEntry(this.#appliedIndex + 1, time, this.format);
+    this.#isTrial = true;
+    this.#databases.listener = null;
+    try {
+      run(() => this.#trialGrowth);
+    } finally {
+      this.#databases.listener = listener;
+      this.#isTrial = false;
+      this.#time = logTime;
+      this.#entry = 0;
+    }
   }
 
   /** Closes the entry: the state now includes it. An entry without operations is opened and closed, too. */
@@ -233,11 +269,68 @@ export class StateMachine {
     this.#once.hasEvicted = false;
   }
 
-  /** Runs a command inside the entry. */
-  execute(command: DataCommand, args: readonly string[], reply: ReplyWriter, database = 0): void {
+  /** Runs a command inside the entry. Returns why a write was stopped and not applied; null if it was not. */
+  execute(
+    command: DataCommand,
+    args: readonly string[],
+    reply: ReplyWriter,
+    database = 0,
+  ): RequestStopped | null {
     if (this.#entry === 0) invariant(false, `${command.name} outside an entry`);
-    if (command.write) this.#runWrite(command, args, reply, database);
-    else this.#runRead(command, args, reply, this.#time, database);
+    if (!command.write) {
+      this.#beginReads();
+      this.#runRead(command, args, reply, this.#time, database);
+      return null;
+    }
+    const budget = this.#writeBudget;
+    const { allowance } = budget;
+    if (allowance === null || command.unmetered === true) {
+      this.#runWrite(command, args, reply, database);
+      return null;
+    }
+    const databases = this.#databases;
+    const { writeNumber } = databases;
+    const ordinal = this.#ordinal;
+    const written = this.#written;
+    const isDirect = !this.#isTrial && isBounded(command, args, allowance.dataBytes - databases.bytes);
+    budget.begin(allowance, databases);
+    try {
+      budget.resume();
+      if (isDirect) {
+        this.#runWrite(command, args, reply, database);
+        meter.turnOff();
+        return null;
+      }
+      databases.undo.open();
+      this.#runWrite(command, args, budget.buffer, database);
+      budget.pause(databases);
+    } catch (error) {
+      databases.writeNumber = writeNumber;
+      return this.#rollBack(error, reply, ordinal, written);
+    }
+    return this.#commit(reply);
+  }
+
+  #commit(reply: ReplyWriter): null {
+    const databases = this.#databases;
+    if (!this.#isTrial) this.#writeBudget.commit(databases, reply);
+    else {
+      const { bytes } = databases;
+      this.#writeBudget.rollBack(databases);
+      this.#trialGrowth = bytes - databases.bytes;
+    }
+    return null;
+  }
+
+  /** Undoes the request that has thrown `error`. `ordinal` and `written`: the counters before the request. */
+  #rollBack(error: unknown, reply: ReplyWriter, ordinal: number, written: number): RequestStopped {
+    this.#writeBudget.rollBack(this.#databases);
+    if (!(error instanceof RequestStopped)) throw error;
+    this.#ordinal = ordinal;
+    this.#written = written;
+    this.#writes.refusals += 1;
+    reply.error(this.#writeBudget.errorOf(error));
+    return error;
   }
 
   /** As `execute`. If the command has nothing to return yet: writes no reply, returns what it waits for. */
@@ -272,7 +365,7 @@ export class StateMachine {
   /**
    * Runs a transaction inside the entry. If a watched key has another version, runs none of the calls and
    * replies with a null array. The reply to a call that conditions leave out is null, too: see
-   * `commands/conditions.ts`. `first`: the database that it begins in.
+   * `commands/conditions.ts`. `first`: the database that it begins in. Returns what `execute` does.
    */
   executeTransaction(
     calls: readonly Call[],
@@ -280,11 +373,34 @@ export class StateMachine {
     reply: ReplyWriter,
     observer: CallObserver = UNOBSERVED,
     first = 0,
-  ): void {
+  ): RequestStopped | null {
     if (!this.#unchanged(watches, this.#time)) {
+      this.#trialGrowth = 0;
       reply.nullArray();
-      return;
+      return null;
     }
+    this.#beginReads();
+    const budget = this.#writeBudget;
+    if (budget.allowance === null) {
+      this.#runCalls(calls, reply, observer, first);
+      return null;
+    }
+    const ordinal = this.#ordinal;
+    const written = this.#written;
+    budget.begin(budget.allowance, this.#databases);
+    this.#databases.undo.open();
+    try {
+      this.#runCalls(calls, budget.buffer, observer, first);
+    } catch (error) {
+      return this.#rollBack(error, reply, ordinal, written);
+    }
+    return this.#commit(reply);
+  }
+
+  /** Only the writes are charged to the transaction's budget, because only the leader runs the reads. */
+  #runCalls(calls: readonly Call[], reply: ReplyWriter, observer: CallObserver, first: number): void {
+    const budget = this.#writeBudget;
+    const { buffer } = budget;
     reply.array(calls.length);
     let runs = true;
     let database = first;
@@ -297,9 +413,16 @@ export class StateMachine {
         reply.boolean(runs);
       } else if (command === versionsCommand) command.run(this.#writes, args, reply);
       else if (runs) {
+        const start = buffer.length;
         observer.starts(command);
-        this.execute(command, args, reply, database);
-        observer.ran(args);
+        if (!command.write) this.#runRead(command, args, reply, this.#time, database);
+        else if (reply !== buffer) this.#runWrite(command, args, reply, database);
+        else {
+          budget.resume();
+          this.#runWrite(command, args, reply, database);
+          budget.pause(this.#databases);
+        }
+        observer.ran(args, buffer.isError('', start));
       } else reply.nullArray();
     }
   }
@@ -381,42 +504,10 @@ export class StateMachine {
 
   /**
    * Applies an entry's payload as a follower does, without writing replies. Throws a `FormatError`
-   * (malformed) or an {@link UnknownWriteError} before anything is changed.
+   * (malformed) or an `UnknownWriteError` before anything is changed.
    */
   applyBatch(index: number, payload: Uint8Array): void {
-    const { format, time, operations } = decodeBatch(payload);
-    const runs = operations.map((operation) => resolve(operation, format));
-    this.beginEntry(index, time, format);
-    let database = 0;
-    for (let at = 0; at < runs.length; at++) {
-      const run = runs[at] as Run;
-      if (at % PREFETCHED_MAX === 0) prefetch(this.#databases.at(database), runs, at, likelyKey);
-      if (run.kind === 'select') database = run.database;
-      else if (run.kind === 'databases') this.#databases.count = run.count;
-      else if (run.kind === 'expire') this.expire(run.keys, database);
-      else if (run.kind === 'evict') this.evict(run.keys, database);
-      else if (run.kind === 'put') this.put(run.key, run.value, run.expiresAt);
-      else if (run.kind === 'wait') this.#wait(run.call, run.keys, database);
-      else if (run.once === null) this.#run(run, noReply, database);
-      else this.#runOnce(run, run.once, database);
-      this.serveWaiting();
-    }
-    this.endEntry();
-  }
-
-  #runOnce(run: ClientRun, once: Once, database: number): void {
-    this.executeOnce(once, run.keepsReply, noReply, (reply) => this.#run(run, reply, database));
-  }
-
-  #wait({ command, args }: Call, keys: readonly string[], database: number): void {
-    this.waitInEntry({ command, args, database, keys }, (each) =>
-      this.executeOrWait(command, each, noReply, database),
-    );
-  }
-
-  #run(run: ClientRun, reply: ReplyWriter, database: number): void {
-    if (run.kind === 'command') this.execute(run.call.command, run.call.args, reply, database);
-    else this.executeTransaction(run.calls, run.watches, reply, UNOBSERVED, database);
+    applyBatch(this, index, payload);
   }
 
   // --- Reads -----------------------------------------------------------------------------------------------
@@ -424,6 +515,7 @@ export class StateMachine {
   /** Runs a read at `now` (ms since 1970; never before the last entry's time). */
   read(command: DataCommand, args: readonly string[], reply: ReplyWriter, now: number, database = 0): void {
     if (command.write) invariant(false, `${command.name} writes and needs an entry`);
+    this.#beginReads();
     this.#runRead(command, args, reply, Math.max(now, this.#time), database);
   }
 
@@ -469,13 +561,15 @@ export class StateMachine {
       return;
     }
     reply.array(calls.length);
+    this.#beginReads();
     let database = first;
     for (const call of calls) {
       const { command, args } = call;
+      if (command.write) invariant(false, `${command.name} writes and needs an entry`);
       database = databaseAfter(call, database);
       observer.starts(command);
-      this.read(command, args, reply, now, database);
-      observer.ran(args);
+      this.#runRead(command, args, reply, Math.max(now, this.#time), database);
+      observer.ran(args, false);
     }
   }
 
@@ -693,7 +787,7 @@ export class StateMachine {
     }
   }
 
-  #mayWait(context: StoreContext, run: () => void): Wait | null {
+  #mayWait(context: StoreContext, run: () => unknown): Wait | null {
     context.mayWait = true;
     run();
     context.mayWait = false;
@@ -718,6 +812,13 @@ export class StateMachine {
     return this.#writes.refusals + this.#reads.refusals;
   }
 
+  /** Begins the budget of a request's reads. Those that every node runs must have the same one everywhere. */
+  #beginReads(): void {
+    const { allowance } = this.#writeBudget;
+    if (!this.#everywhere) this.#readBudget.begin(this.readBytes);
+    else this.#readBudget.begin(allowance === null ? Infinity : requestBytes(allowance, this.bytes));
+  }
+
   #runRead(
     command: DataCommand,
     args: readonly string[],
@@ -738,7 +839,12 @@ export class StateMachine {
     if (this.#everywhere) this.#reads.seed(this.#entry, this.#ordinal++);
     else this.#reads.seed(this.#appliedIndex, this.#readCount++);
     const { refusals } = this.#reads;
-    runCommand(command, this.#reads, args, reply);
+    try {
+      runCommand(command, this.#reads, args, this.#readBudget.resume(command, reply));
+      this.#readBudget.finish(reply);
+    } catch (error) {
+      this.#readBudget.fail(error, reply);
+    }
     // Whether a write's name is recorded must not depend on commands that only this node runs.
     if (this.#reads.refusals !== refusals && !this.#everywhere && command !== refusedCommand)
       this.#reads.refusals = refusals;
@@ -749,56 +855,4 @@ export class StateMachine {
       if (version === UNSETTLED || this.version(key, now, database) !== version) return false;
     return true;
   }
-}
-
-type ClientRun = { readonly once: Once | null; readonly keepsReply: boolean } & (
-  | { readonly kind: 'command'; readonly call: Call }
-  | { readonly kind: 'transaction'; readonly calls: readonly Call[]; readonly watches: readonly Watch[] }
-);
-type Run =
-  | ClientRun
-  | { readonly kind: 'wait'; readonly call: Call; readonly keys: readonly string[] }
-  | Exclude<Operation, { kind: 'command' | 'transaction' | 'wait' }>;
-
-function likelyKey(run: Run): string | undefined {
-  return run.kind === 'command' ? run.call.args[1] : undefined;
-}
-
-function resolve(operation: Operation, format: number): Run {
-  switch (operation.kind) {
-    case 'command': {
-      const call = callOf(operation.args, operation.once !== null && format >= FORMAT_WITH_USERS, format);
-      return {
-        kind: 'command',
-        once: operation.once,
-        keepsReply: operation.once !== null && keepsReply([call], format),
-        call,
-      };
-    }
-    case 'transaction': {
-      const { once, keepsReply, watches, calls } = operation;
-      return {
-        kind: 'transaction',
-        once,
-        keepsReply,
-        watches,
-        calls: calls.map((args) => callOf(args, keepsReply, format)),
-      };
-    }
-    case 'wait':
-      return { kind: 'wait', call: callOf(operation.args, false, format), keys: operation.keys };
-    case 'select':
-    case 'databases':
-    case 'expire':
-    case 'evict':
-    case 'put':
-      return operation;
-  }
-}
-
-function callOf(args: readonly string[], reads: boolean, format: number): Call {
-  const command = loggedCommand(args, reads);
-  if (command === undefined) throw new UnknownWriteError(args[0] ?? '', args.length);
-  const older = format < FORMAT_WITH_DATABASES ? withOneDatabase.get(command.name) : undefined;
-  return { command: older ?? command, args };
 }

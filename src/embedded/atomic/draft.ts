@@ -12,6 +12,8 @@ import { forkOf, type Value as StoredValue } from '../../store/types/value.ts';
 import { callOf, wholeMs } from '../arguments.ts';
 import { type Strings, type Value, ValueReply } from '../value-reply.ts';
 import { isPut, type Operation } from './operation.ts';
+import { meter, RequestStopped } from '../../store/base/meter.ts';
+import { REQUEST_BYTES_MIN } from '../../store/budget.ts';
 
 /** What a key holds. */
 export interface Image {
@@ -32,7 +34,8 @@ export class Draft {
   readonly #now: () => number;
   readonly #defaultTtl: number;
   readonly #needs: (bytes: number) => void;
-  #expansion = 0;
+  /** Bytes that the commands have added beyond their arguments. */
+  #growth = 0;
 
   /**
    * `below` finds the keys that the draft has not written. `needs` throws if the heap has no room for the
@@ -64,31 +67,48 @@ export class Draft {
     return null;
   }
 
+  /** Runs the command with a small budget first, and asks for room before each larger one. */
   #call(call: Call, strings: Strings): Value {
+    for (let budget = REQUEST_BYTES_MIN; ; this.#needs(this.#growth + budget)) {
+      try {
+        return this.#callWithin(budget, call, strings);
+      } catch (error) {
+        if (!(error instanceof RequestStopped)) throw error;
+        budget = 2 * budget + error.missingBytes;
+      }
+    }
+  }
+
+  #callWithin(budget: number, call: Call, strings: Strings): Value {
     const { command, args } = call;
     const keys = keysOf(command, args);
-    const expansion = command.expansion?.(args, this.find(args[1] ?? '')?.value) ?? 0;
-    if (expansion > 0) this.#needs(this.#expansion + expansion);
     scratch ??= new StoreContext(
       new Databases({ kind: 'heap', timed: false }),
       new ExactlyOnceTable(),
       new Meta(),
     );
-    const { keyspace } = scratch;
+    const { keyspace, databases } = scratch;
     scratch.format = FORMAT_MAX;
     scratch.now = this.#now();
     scratch.seed(Math.floor(Math.random() * 2 ** 32), 0);
+    databases.undo.open();
     try {
       for (const key of keys) {
         const image = this.find(key);
         if (image !== undefined) keyspace.set(key, forkOf(image.value), image.expiresAt);
       }
       const reply = new NotingReply(command.name, strings);
+      const { bytes } = databases;
+      meter.left = budget;
+      meter.dataMax = bytes + budget;
       runCommand(command, scratch, args, reply);
       keyspace.settle();
+      meter.turnOff();
       const result = reply.result();
       if (!command.write) return result;
-      this.#expansion += expansion;
+      const growth = args.reduce((rest, { length }) => rest - length, databases.bytes - bytes);
+      if (growth > 0) this.#needs(this.#growth + growth);
+      this.#growth += Math.max(0, growth);
       for (const key of keys) {
         const entry = keyspace.peek(key);
         this.written.set(key, entry && { value: entry.value, expiresAt: entry.expiresAt });
@@ -96,7 +116,8 @@ export class Draft {
       this.operations.push(repeatable(call, reply.strings));
       return result;
     } finally {
-      for (const key of keys) keyspace.delete(key);
+      meter.turnOff();
+      databases.undo.rollBack();
     }
   }
 }

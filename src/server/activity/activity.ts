@@ -146,15 +146,16 @@ export class Activity {
     this.#last = command;
     const running = this.#ofLast as CommandStatistics;
     this.#running = running;
+    this.#errorsSeen = this.#errorCount;
     if (this.#run.length > 0 && (!running.quick || this.#exact)) this.#endRun();
   }
 
-  /** Call after each command. */
-  ran(args: readonly string[], caller: Caller): void {
+  /** Call after each command. `failed`: its error reply is written later. */
+  ran(args: readonly string[], caller: Caller, failed = false): void {
     const ran = this.#running;
     if (ran === null) return;
     ran.calls += 1;
-    if (this.#errorsSeen !== this.#errorCount) {
+    if (failed || this.#errorsSeen !== this.#errorCount) {
       this.#errorsSeen = this.#errorCount;
       ran.failed += 1;
     }

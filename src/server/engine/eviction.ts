@@ -8,44 +8,29 @@
  * least. Keys are evicted by the entries that make room necessary, so memory can pass the limit by the
  * content of one or two entries.
  *
- * If nothing may be evicted, the leader refuses commands that need memory before they are in the log: the
- * effect of an entry must not depend on the heap of a node. Scripts, and commands that take little and may be
- * needed to free memory, go on until the heap's reserve, or its pages, are used up.
+ * If nothing may be evicted, the leader refuses commands that need memory before they are in the log.
+ * Scripts, and commands that take little and may be needed to free memory, go on until the heap's reserve, or
+ * its pages, are used up. What an accepted request may take is limited by the allowance in its entry: see
+ * `store/budget.ts`.
  */
 import type { HeapRoom } from '../../memory/heap-room.ts';
-import { MAX_STRING_BYTES } from '../../store/base/bytes.ts';
-import type { Call } from '../../store/command.ts';
-import { mayCopy } from '../../store/commands/json-call.ts';
-import { FOR_USER } from '../../store/commands/on-behalf.ts';
+import { type Allowance, allowanceFor, REQUEST_BYTES_MIN } from '../../store/budget.ts';
+import { runsWritingScript } from '../../store/commands/on-behalf.ts';
 import { settingRefused } from '../../store/commands/settings.ts';
-import { overheadOf } from '../../store/json/parse.ts';
-import { CONTAINER_BYTES } from '../../store/json/value.ts';
-import { isJsonDump } from '../../store/rdb/json.ts';
 import { evictionPolicy, excessBytes, mayEvict } from '../../store/replicated/memory.ts';
 import { Random } from '../../store/base/random.ts';
 import { settings, type EvictionPolicy } from '../../store/replicated/settings.ts';
 import type { KeyUse, StateMachine } from '../../store/state-machine.ts';
-import { bytesOf } from '../../store/types/value.ts';
 import type { Request } from './request.ts';
 import { outOfMemory } from '../errors.ts';
-import { databaseAfter } from '../../store/commands/databases.ts';
 
 /** Keys that one entry may evict, unless twice the number of its requests is more. */
 const KEYS_MAX = 1000;
 /** Samples in a row without a new key after which the search ends. */
 const VAIN_LOOKS_MAX = 16;
-const NAMES_JSON = /['"]json\./i;
 
 /** How much data a heap has room for. */
 export type Room = Pick<HeapRoom, 'limit' | 'reserve' | 'outOfPages'>;
-
-/**
- * Room that the heap must have for each command that may write far more than it brings (`writesUnseen`) and
- * runs before the heap is checked again. Most write far less.
- */
-const UNSEEN_BYTES: number = 4 * 2 ** 20;
-/** A JSON command that may copy values counts as this many such commands: see `UNFORESEEN_BYTES_MAX`. */
-const COPYING_WEIGHT = 3;
 
 export interface EvictionOptions {
   readonly store: StateMachine;
@@ -98,63 +83,12 @@ export class Eviction {
   }
 
   /**
-   * Whether the effect of the request must be known before more is proposed. `unseen`: how many commands of
-   * its batch may write far more than they bring.
+   * What requests may take now; null without a limit. `expected`: bytes by which the data will have grown.
    */
-  mustSee(request: Request, unseen: number): boolean {
-    if (this.#options.heap === null) return false;
-    return unseen >= this.unseenMax || this.#lengthened(request) > UNSEEN_BYTES;
-  }
-
-  /** How many commands that may write far more than they bring the heap has room for. */
-  get unseenMax(): number {
-    const { heap } = this.#options;
-    return heap === null ? Infinity : Math.max(1, (heap.reserve - this.#beyondHeap(0)) / UNSEEN_BYTES);
-  }
-
-  /** Bytes that the request is known to write beyond its own: zeros before an offset, or parsed values. */
-  #lengthened(request: Request): number {
-    if (request.kind === 'command') {
-      const { command, args, database } = request;
-      if (isWritingScript(request)) return this.#parsedByScript(request, UNSEEN_BYTES);
-      // The reserve holds the copies of one JSON command, so its path is not followed twice.
-      return command.group === 'json' ? (command.expansion?.(args) ?? 0) : this.#added(request, database);
-    }
-    if (request.kind !== 'transaction') return 0;
-    let [added, database] = [0, request.database ?? 0];
-    for (const call of request.calls) {
-      database = databaseAfter(call, database);
-      added += this.#added(call, database) + this.#parsedByScript(call);
-    }
-    return added;
-  }
-
-  /** Assumes that a script which names a JSON command stores its arguments as documents. */
-  #parsedByScript(call: Call, ignoredBytes = 0): number {
-    if (!isWritingScript(call)) return 0;
-    let length = 0;
-    for (const arg of call.args) length += arg.length;
-    if (length * CONTAINER_BYTES <= ignoredBytes) return 0;
-    const [name = '', script = '', ...rest] = call.args.slice(call.command.name === FOR_USER.writing ? 2 : 0);
-    const bytes = rest.reduce((sum, arg) => sum + overheadOf(arg), 0);
-    if (bytes <= ignoredBytes) return 0;
-    const { meta } = this.#options.store;
-    const texts =
-      name.toLowerCase() === 'fcall'
-        ? [...meta.entries('libraries').values()]
-        : [meta.get('scripts', script.toLowerCase()) ?? script];
-    return texts.some((text) => NAMES_JSON.test(text)) ? bytes : 0;
-  }
-
-  #added({ command: { name, expansion }, args }: Call, database = 0): number {
-    if (expansion !== undefined)
-      return expansion(args, this.#options.store.stored(args[1] ?? '', database)?.value);
-    if (name !== 'setrange' && name !== 'setbit') return 0;
-    const end = Number(args[2]) / (name === 'setbit' ? 8 : 1);
-    // The command itself refuses an invalid offset.
-    if (!(end > 0 && end <= MAX_STRING_BYTES)) return 0;
-    const held = this.#options.store.stored(args[1] ?? '', database)?.value;
-    return Math.max(0, end - (held === undefined ? 0 : bytesOf('', held)));
+  allowance(expected = 0): Allowance | null {
+    const { store, heap, pendingBytes } = this.#options;
+    if (heap === null) return null;
+    return allowanceFor(store.bytes, pendingBytes(), this.#heapLimit + heap.reserve - expected);
   }
 
   /** Returns the error for a request of `bytes` that there is no memory for; otherwise `null`. */
@@ -165,15 +99,18 @@ export class Eviction {
     const { meta } = store;
     if (request.kind === 'command' && request.command.name === 'config|set')
       return this.#beyondReach(request.args);
-    const beyondHeap = this.#beyondHeap(bytes + this.#lengthened(request));
+    const beyondHeap = this.#beyondHeap(bytes);
     if (beyondHeap <= 0 && excessBytes(store, meta) <= 0) return null;
     const calls = request.kind === 'command' ? [request] : request.calls;
     const grows = calls.some(({ command }) => command.flags.includes('denyoom'));
     const evicts = mayEvict(store, meta);
     // Eviction may be too slow for everything that comes. The pages that it frees count until V8 collects.
     const exhausted = heap !== null && (beyondHeap > heap.reserve || (heap.outOfPages && !evicts));
+    // Every node has to hold the arguments, even those of a request that frees memory.
     if (exhausted)
-      return grows || calls.some((call) => call.command.takesLittle === true || isWritingScript(call))
+      return grows ||
+        bytes > REQUEST_BYTES_MIN ||
+        calls.some((call) => call.command.takesLittle === true || runsWritingScript(call))
         ? outOfMemory()
         : null;
     return grows && !evicts ? outOfMemory() : null;
@@ -220,31 +157,6 @@ export class Eviction {
     }
     return [...chosen.values()];
   }
-}
-
-/** Returns how many commands of the request may write far more than they bring. */
-export function unseenWrites(request: Request): number {
-  if (request.kind === 'command') return weightOf(request);
-  return request.kind === 'transaction' ? request.calls.reduce((sum, call) => sum + weightOf(call), 0) : 0;
-}
-
-function weightOf(call: Call): number {
-  if (!writesUnseen(call)) return 0;
-  return call.command.group === 'json' && mayCopy(call.command.name, call.args) ? COPYING_WEIGHT : 1;
-}
-
-function isWritingScript({ command, args }: Call): boolean {
-  if (command.name === FOR_USER.writing) return /^(?:eval|fcall)/i.test(args[2] ?? '');
-  return command.runsScripts === true && command.write;
-}
-
-function writesUnseen(call: Call): boolean {
-  const { command, args } = call;
-  return (
-    command.writesUnseen === true ||
-    isWritingScript(call) ||
-    (command.name === 'restore' && isJsonDump(args[3] ?? ''))
-  );
 }
 
 function nameOf({ database, key }: KeyUse): string {

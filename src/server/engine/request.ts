@@ -7,10 +7,12 @@ import type { Once } from '../../store/replicated/exactly-once.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { noDatabasesAt, outcomeUnknown } from '../errors.ts';
 import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
-import { FORMAT_WITH_DATABASES, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 
 /** Memory that a request takes besides the bytes of its arguments. */
 const REQUEST_OVERHEAD_BYTES = 96;
+/** Memory of an argument besides its bytes: the header of its string, and its place in the array. */
+const ARGUMENT_OVERHEAD_BYTES = 32;
 
 /** The engine's view of a connection (or of any other caller). */
 export interface Client {
@@ -177,7 +179,7 @@ export function unreadable(request: Request, version: number): string | null {
 
 /** Returns the error for an option that needs a newer version of the cluster, in a read as in a write. */
 export function unknownOption(request: Request, version: number): string | null {
-  if (version >= FORMAT_WITH_SHARDS) return null;
+  if (version >= FORMAT_WITH_BUDGETS) return null;
   if (request.kind === 'command') return optionTooNew(request, version);
   if (request.kind !== 'transaction') return null;
   return request.calls.reduce<string | null>((error, call) => error ?? optionTooNew(call, version), null);
@@ -263,7 +265,7 @@ export function sizeOf(request: Request): number {
 }
 
 function bytesOf(args: readonly string[]): number {
-  let bytes = REQUEST_OVERHEAD_BYTES;
+  let bytes = REQUEST_OVERHEAD_BYTES + ARGUMENT_OVERHEAD_BYTES * args.length;
   for (const arg of args) bytes += arg.length;
   return bytes;
 }

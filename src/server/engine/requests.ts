@@ -39,6 +39,7 @@ import { userCommands } from '../../store/commands/users.ts';
 import {
   FORMAT_MAX,
   FORMAT_OF_ALL,
+  FORMAT_WITH_BUDGETS,
   FORMAT_WITH_DATABASES,
   FORMAT_WITH_USERS,
 } from '../../store/entry-format.ts';
@@ -70,7 +71,9 @@ import {
   unknownOption,
 } from './request.ts';
 import { busy, diskFull } from '../errors.ts';
-import { Eviction, type Room, unseenWrites } from './eviction.ts';
+import { Eviction, type Room } from './eviction.ts';
+import { tryOut } from './trial.ts';
+import { requestBytes, UNLIMITED } from '../../store/budget.ts';
 import { EntryWaits } from './entry-waits.ts';
 import { ELSEWHERE, judge } from './gate.ts';
 import { changesShard } from '../../store/commands/shards.ts';
@@ -105,15 +108,14 @@ class Batch {
   /** Null if no client waits inside the entry. */
   waits: EntryWaits | null = null;
   /**
-   * Accepts no more requests, and nothing is proposed behind this batch until it is applied. Either its last
-   * request changes a user or the shard, so that later requests run by other rules, or only then is the free
-   * memory known.
+   * Accepts no more requests, and nothing is proposed behind this batch until it is applied: its last request
+   * changes a user or the shard, so later requests run by other rules.
    */
   closed = false;
   /** Requests that are not run in this shard. True: for their own slot, not for one before them. */
   away: Map<Request, boolean> | null = null;
-  /** How many commands may write far more than they bring. */
-  unseen = 0;
+  /** Bytes by which the requests have made the data grow in their trial: see `trial.ts`. */
+  growth = 0;
   /** Set when the core has refused the batch. The requests are refused when the turn of the batch comes. */
   refused: Rejection | null = null;
   /** Reads: the core has confirmed them. */
@@ -251,10 +253,7 @@ export class Requests {
     const batch = lane === 'log' ? this.#batchForWrite(bytes) : (this.#gatheringReads ??= new Batch());
     batch.requests.push(taken);
     batch.bytes += bytes;
-    if (lane === 'log') {
-      batch.unseen += unseenWrites(taken);
-      batch.closed = changesRules(taken) || (batch.unseen > 0 && this.#eviction.mustSee(taken, batch.unseen));
-    }
+    if (lane === 'log') batch.closed = changesRules(taken);
     this.#pendingBytes += bytes;
     this.#schedule();
   }
@@ -448,7 +447,6 @@ export class Requests {
       if (this.#proposer.isLeading() && this.#gathersOn()) return;
       const batch = this.#nextBatch();
       if (batch === undefined) return;
-      if (batch.unseen > 0) this.#cutToRoom(batch);
       if (this.#blocked.size > 0 && this.#store.format >= FORMAT_WITH_DATABASES) this.#takeAlong(batch);
       const id = this.#nextId++;
       this.#proposing.set(id, batch);
@@ -468,28 +466,6 @@ export class Requests {
     this.#pendingBytes += bytes;
     for (const request of [...along, ...requests.splice(requests.findLastIndex(isTry) + 1)])
       requests.push(request);
-  }
-
-  /** Leaves requests for the next entry if earlier batches have taken the room that this one counted on. */
-  #cutToRoom(batch: Batch): void {
-    let room = this.#eviction.unseenMax;
-    for (const { unseen } of this.#proposed) room -= unseen;
-    if (batch.unseen < room) return;
-    const last = batch.requests.findIndex(
-      (request) => !isTry(request) && (room -= unseenWrites(request)) <= 0,
-    );
-    const rest = new Batch();
-    rest.closed = batch.closed;
-    batch.closed = true;
-    if (last === -1) return;
-    for (const request of batch.requests.splice(last + 1)) {
-      rest.requests.push(request);
-      rest.bytes += sizeOf(request);
-      rest.unseen += unseenWrites(request);
-    }
-    batch.bytes -= rest.bytes;
-    batch.unseen -= rest.unseen;
-    if (rest.requests.length > 0) this.#gatheringWrites.unshift(rest);
   }
 
   /** Returns as many tries of waiting clients as fit, then the first gathered batch if there is room. */
@@ -516,7 +492,6 @@ export class Requests {
     for (const request of first.requests) batch.requests.push(request);
     batch.bytes += first.bytes;
     batch.closed = first.closed;
-    batch.unseen = first.unseen;
     return batch;
   }
 
@@ -556,18 +531,31 @@ export class Requests {
     return count;
   }
 
-  /** Replaces writes by errors if their users may not make them, or if there is no more memory for them. */
+  /** Replaces writes by errors if their users may not make them. */
   #lookAgain(batch: Batch): void {
     const { requests } = batch;
     for (let at = 0; at < requests.length; at++) {
       const request = requests[at];
       if (request === undefined || !isWrite(request) || batch.away?.has(request) === true) continue;
-      let allowed = permitted(request);
-      if (batch.unseen > 0 && allowed === request && unseenWrites(request) > 0) {
-        const refusal = this.#eviction.refusal(request, 0);
-        if (refusal !== null) allowed = refusedWith(refusal, request);
-      }
+      const allowed = permitted(request);
       if (allowed !== request) this.#replace(batch, at, allowed);
+    }
+  }
+
+  /** Replaces writes by errors if they fail in a trial. */
+  #tryOut(batch: Batch): void {
+    const inFlight = this.#proposed.reduce((sum, { growth }) => sum + growth, 0);
+    const { errors, growth } = tryOut(
+      this.#store,
+      batch.requests.filter((request) => batch.away?.has(request) !== true && !isTry(request)),
+      batch.time,
+      (grown) => this.#eviction.allowance(inFlight + grown) ?? UNLIMITED,
+    );
+    batch.growth = growth;
+    if (errors.size === 0) return;
+    for (const [at, request] of batch.requests.entries()) {
+      const error = errors.get(request);
+      if (error !== undefined) this.#replace(batch, at, refusedWith(error, request));
     }
   }
 
@@ -604,6 +592,9 @@ export class Requests {
     const { upkeep } = batch;
     if (format >= FORMAT_WITH_DATABASES) upkeep.databases = this.#newDatabases;
     else batch.requests.forEach((request, at) => (batch.requests[at] = inOneDatabase(request)));
+    const allowance = batch.requests.length === 0 ? null : this.#eviction.allowance();
+    if (format >= FORMAT_WITH_BUDGETS) upkeep.allowance = allowance;
+    else if (allowance !== null && this.#proposer.isLeading()) this.#tryOut(batch);
     // A batch of one huge request is as large as an entry may be.
     if (batch.bytes <= BATCH_BYTES_MAX && this.#store.hasDue(time)) upkeep.expire(this.#store, time);
     // One eviction at a time: keys on their way still count as memory.
@@ -798,6 +789,7 @@ export class Requests {
   /** Runs the requests of the batch, and counts them. */
   #run(batch: Batch, run: (request: Request) => boolean): void {
     const activity = this.#activity;
+    this.#store.readBytes = requestBytes(this.#eviction.allowance() ?? UNLIMITED, this.#store.bytes);
     activity.begin();
     this.#answer(batch, (request, at) => {
       if (at % PREFETCHED_MAX === 0)
@@ -819,7 +811,7 @@ export class Requests {
     const activity = this.#activity;
     return {
       starts: (command) => activity.starts(command),
-      ran: (args) => activity.ran(args, client),
+      ran: (args, failed) => activity.ran(args, client, failed),
     };
   }
 

@@ -3,8 +3,7 @@
  * store itself calls one listener, in the middle of a command. Watchers are called in the order in which they
  * came. A watcher must not touch the store: it takes a note and looks when the entry is applied.
  */
-import type { Entry } from '../../store/keyspace/entry.ts';
-import type { DenialReason, EventClass, StoreListener } from '../../store/keyspace/listener.ts';
+import type { Changed, DenialReason, EventClass, StoreListener } from '../../store/keyspace/listener.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 
 /** All events of a node's store. */
@@ -54,7 +53,7 @@ export class StoreEvents implements StoreNews {
     for (const watcher of this.#watchers.caughtUp) watcher.caughtUp();
   }
 
-  changed(key: string, entry: Readonly<Entry> | null | undefined, database: number): void {
+  changed(key: string, entry: Changed | null | undefined, database: number): void {
     for (const watcher of this.#watchers.changed) watcher.changed(key, entry, database);
   }
 

@@ -1,4 +1,5 @@
 /** What a leader puts into an entry by itself, in front of the requests of clients. */
+import type { Allowance } from '../../store/budget.ts';
 import type { BatchEncoder } from '../../store/encoding/batch.ts';
 import type { DatabaseKey } from '../../store/keyspace/databases.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -17,6 +18,8 @@ const NO_KEYS: KeysByDatabase = new Map();
 export class Upkeep {
   /** The new number of databases; 0 if it stays. */
   databases = 0;
+  /** Null: no limit. */
+  allowance: Allowance | null = null;
   #expired = NO_KEYS;
   #evicted = NO_KEYS;
 
@@ -38,6 +41,7 @@ export class Upkeep {
   }
 
   encode(encoder: BatchEncoder): void {
+    if (this.allowance !== null) encoder.addAllowance(this.allowance);
     if (this.databases !== 0) encoder.addDatabases(this.databases);
     for (const [database, keys] of this.#expired) {
       encoder.select(database);
@@ -51,6 +55,7 @@ export class Upkeep {
 
   /** Does in the open entry what other nodes do by its bytes. */
   apply(store: StateMachine): void {
+    store.allowance = this.allowance;
     if (this.databases !== 0) store.databases.count = this.databases;
     for (const [database, keys] of this.#expired) store.expire(keys, database);
     for (const [database, keys] of this.#evicted) store.evict(keys, database);

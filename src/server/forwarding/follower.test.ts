@@ -372,7 +372,7 @@ test('beyond the bound on pending bytes requests are turned away in their place'
 });
 
 test('a reply that is too long to be forwarded says so, and so does one that makes those to writes too long', async () => {
-  const set = (key: string, bytes: number): void =>
+  const set = (key: string, bytes: number): unknown =>
     remote.store.execute(dataCommands.get('set')!, ['SET', key, 'x'.repeat(bytes)], noReply);
   remote.store.beginEntry(1, 1);
   set('a', 33 * 1024 * 1024);

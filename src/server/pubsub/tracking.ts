@@ -137,16 +137,25 @@ export class Tracker {
       ...command,
       run: (context, args, reply) => {
         const keys = role === 'write' ? [] : keysOf(command, args);
-        for (const key of keys) this.#tracking.remember(this, key);
-        if (role !== 'read') this.#tracking.writer = this;
-        runCommand(command, context, args, reply);
-        if (role !== 'read') {
+        // The changes of a script or a transaction are reported at its commit, and these steps must keep
+        // their order.
+        const { undo } = context.databases;
+        undo.whenApplied(() => {
+          for (const key of keys) this.#tracking.remember(this, key);
+          if (role !== 'read') this.#tracking.writer = this;
+        });
+        try {
+          runCommand(command, context, args, reply);
           // The removal of a collection that the command emptied belongs to the command.
-          context.keyspace.settle();
-          this.#tracking.writer = null;
+          if (role !== 'read') context.keyspace.settle();
+        } finally {
+          if (command.write)
+            undo.whenApplied(() => {
+              this.#tracking.writer = null;
+              // A script may have changed a key before reading it.
+              for (const key of keys) this.#tracking.remember(this, key);
+            });
         }
-        // A script may have changed a key before reading it.
-        if (command.write) for (const key of keys) this.#tracking.remember(this, key);
       },
     };
     made.set(command, standIn);

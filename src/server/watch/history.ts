@@ -6,7 +6,7 @@
  * A ring of columns, because this runs with every write and must allocate nothing. A *position* counts the
  * changes of this process.
  */
-import type { Entry } from '../../store/keyspace/entry.ts';
+import type { Changed } from '../../store/keyspace/listener.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
 import { AppendedString } from '../../store/types/appended-string.ts';
@@ -67,7 +67,7 @@ export class History {
     this.#beginning = { index: store.appliedIndex, count: Infinity };
   }
 
-  changed(key: string, entry: Readonly<Entry> | null | undefined, database: number): void {
+  changed(key: string, entry: Changed | null | undefined, database: number): void {
     if (entry === null) this.#add('delete', key, null, database);
     else if (entry !== undefined) {
       const value = entry.value instanceof AppendedString ? entry.value.linked : entry.value;

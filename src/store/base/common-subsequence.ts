@@ -5,6 +5,7 @@
  * only if the length there is greater, otherwise to the left.
  */
 import { invariant } from './invariant.ts';
+import { meter } from './meter.ts';
 
 /** Largest table in Redis in bytes, at 4 a cell: its `proto-max-bulk-len`. */
 const TABLE_BYTES_MAX: number = 512 * 1024 * 1024;
@@ -31,6 +32,7 @@ export class CommonSubsequence {
     invariant(!isTooLongForTable(first, second), 'a table of common subsequences is too large');
     // An empty string has nothing in common with another one, so a long one needs no table.
     const nothing = first === '' || second === '';
+    if (!nothing) meter.charge(Uint16Array.BYTES_PER_ELEMENT * (first.length + 2) * (second.length + 2));
     this.#first = Buffer.from(nothing ? '' : first, 'latin1');
     this.#second = Buffer.from(nothing ? '' : second, 'latin1');
     this.#table = tableOf(this.#first, this.#second);

@@ -241,7 +241,7 @@ function runBitField(readOnly: boolean): DataCommand['run'] {
     };
     let written = 0;
     if (grows || changes(value, operations)) {
-      editString(context, key, entry, (bytes) => {
+      editString(context, key, entry, length, (bytes) => {
         bytes.grow(length);
         written = run(bytes, bytes);
       });
@@ -283,7 +283,6 @@ export const bitFieldCommands: readonly DataCommand[] = commandsOf('bitmap', [
       },
     ],
     findKeys: keysOfBitField,
-    writesUnseen: true,
     usage:
       '<key> [GET <encoding> <offset>|[OVERFLOW (WRAP|SAT|FAIL)] (SET <encoding> <offset> <value>|INCRBY <encoding> <offset> <increment>) ...]',
     summary: 'Reads, sets and increments integers of a chosen bit width in a string',

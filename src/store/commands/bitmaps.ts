@@ -9,6 +9,7 @@ import { allUnderKeys } from '../scripts/costs.ts';
 import { Bytes, CHUNK_BYTES } from '../types/bytes.ts';
 import { byteAt, isString, MAX_STRING_BYTES, plainOf, type PlainString } from '../types/value.ts';
 import { hasNewOptions } from '../entry-format.ts';
+import { meter } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -44,7 +45,7 @@ const runSetBit: Run = (context, args, reply) => {
   const index = Math.floor(offset / 8);
   if (before !== Number(text) || index >= value.length) {
     const flipped = byteAt(value, index) ^ (before === Number(text) ? 0 : 0x80 >> (offset % 8));
-    editString(context, key, entry, (bytes) => bytes.set(index, flipped));
+    editString(context, key, entry, index + 1, (bytes) => bytes.set(index, flipped));
     context.notify('$', 'setbit', key);
   }
   reply.integer(before);
@@ -242,6 +243,7 @@ const OPERATIONS: ReadonlySet<string> = new Set<BitOperation>(['and', 'or', 'xor
 function combine(operation: BitOperation, sources: readonly PlainString[]): Bytes {
   const result = new Bytes();
   const length = sources.reduce((longest, source) => Math.max(longest, source.length), 0);
+  meter.charge(length);
   result.grow(length);
   for (let at = 0; at * CHUNK_BYTES < length; at++) {
     let into: Int32Array | null = null;
@@ -294,6 +296,7 @@ const ZEROS = new Int32Array(CHUNK_BYTES / 4);
 function select(selection: Selection, [first = '', ...others]: readonly PlainString[]): Bytes {
   const result = new Bytes();
   result.grow(others.reduce((longest, source) => Math.max(longest, source.length), first.length));
+  meter.charge(result.length);
   for (let at = 0; at * CHUNK_BYTES < result.length; at++) {
     const found = tally(others, at);
     const chunk = chunkOf(first, at);
@@ -362,7 +365,6 @@ export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
     name: 'setbit',
     arity: 4,
     flags: ['write', 'denyoom'],
-    writesUnseen: true,
     usage: '<key> <offset> <value>',
     summary: 'Sets or clears the bit at an offset of a string and returns its previous value',
     since: '2.2.0',
@@ -409,7 +411,6 @@ export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
     keys: { first: 2, last: -1, step: 1 },
     keySpecs: [keysAt(2, 'OW update'), keysAt(3, 'RO access', 0)],
     scriptSteps: allUnderKeys,
-    writesUnseen: true,
     newOption: ([, name = '']) => (SELECTIONS.has(name.toLowerCase()) ? name.toUpperCase() : null),
     usage: 'AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE <destkey> <key> [<key> ...]',
     summary: 'Combines strings bit by bit and stores the result in a key',

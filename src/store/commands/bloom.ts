@@ -107,7 +107,9 @@ const runReserve: Run = (context, args, reply) => {
 /** Creates a filter under a missing key. Returns false if the filter can't be made. */
 function create(context: Context, key: string, options: BloomOptions): boolean {
   // Tried without the key first, because a failure must not leave a key behind.
-  if (!new BloomFilter().reserve(options)) return false;
+  const trial = new BloomFilter();
+  if (!trial.reserve(options)) return false;
+  context.databases.reserve(trial.bytes);
   return changeAs(context, key, BloomFilter).reserve(options);
 }
 
@@ -131,6 +133,11 @@ function addAll(
       case 'stuck':
         return [...results, 'ERR problem inserting into filter'];
       case 'free':
+        if (filter.growthBytes > 0) {
+          // A collection under change is not counted in the size of the data.
+          context.keyspace.settle();
+          context.databases.reserve(filter.growthBytes);
+        }
         context.keyspace.change(key, entry);
         filter.add(item);
         results.push(true);

@@ -11,6 +11,7 @@ import { isIntact, isKnownVersion, valueOf } from '../rdb/restore.ts';
 import { isString, type Value } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
+import { meter } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -72,6 +73,7 @@ const runRestore: Run = (context, args, reply) => {
   if (ttl === undefined || ttl < 0)
     refuse(ttl === undefined ? NOT_AN_INTEGER : 'ERR Invalid TTL value, must be >= 0');
   context.extraSteps += STEPS_PER_BYTE * bytes.length;
+  meter.charge(2 * bytes.length);
   const dump = Buffer.from(bytes, 'latin1');
   if (!isIntact(dump, context.format)) refuse('ERR DUMP payload version or checksum are wrong');
   const value = valueOf(dump, context.format);
@@ -125,7 +127,7 @@ export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
     since: '2.6.0',
     complexity: 'O(N) where N is the number of bytes, O(N * log N) for sorted sets and sets',
     newOption: (args) => (isJsonDump(args[3] ?? '') ? 'a JSON document' : newerDump(args)),
-    expansion: (args) => jsonExpansion(args[3] ?? ''),
+    jsonBytes: (args) => jsonExpansion(args[3] ?? ''),
     run: runRestore,
   },
 ]);

@@ -357,7 +357,6 @@ const georadius: DataRow = {
   ],
   findKeys: keysOfSearch(6),
   scriptSteps: allUnderKeys,
-  writesUnseen: true,
   usage:
     '<key> <longitude> <latitude> <radius> M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count> [ANY]] [ASC|DESC] [STORE <key>] [STOREDIST <key>]',
   summary: 'Finds the members within a radius of a position; replaced by GEOSEARCH',
@@ -402,7 +401,6 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
     keys: TWO_KEYS,
     keySpecs: [keysAt(1, 'OW update'), keysAt(2, 'RO access')],
     scriptSteps: allUnderKeys,
-    writesUnseen: true,
     usage:
       '<destination> <source> ((FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI))|BYPOLYGON <num-vertices> <longitude> <latitude> <longitude> <latitude> <longitude> <latitude> [<longitude> <latitude> ...]) [ASC|DESC] [COUNT <count> [ANY]] [STOREDIST]',
     summary: 'Finds the members in a circle, a box or a polygon and stores them as another sorted set',

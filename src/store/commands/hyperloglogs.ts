@@ -62,7 +62,7 @@ function raise(
   const value = plainOf((entry?.value ?? EMPTY_SKETCH) as StringValue);
   if (isDense(value)) {
     if (!always && marks.every((mark) => denseRegister(value, mark >> 6) >= (mark & 63))) return 'same';
-    editString(context, key, entry, (bytes) => raiseDense(bytes, marks));
+    editString(context, key, entry, 0, (bytes) => raiseDense(bytes, marks));
     return 'raised';
   }
   const sketch = new SparseSketch(textOf(value));
@@ -182,7 +182,6 @@ export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperlogl
     keys: ALL_KEYS,
     keySpecs: [keysAt(1, 'RW access insert'), keysAt(2, 'RO access', 0)],
     scriptSteps: allRegisters,
-    writesUnseen: true,
     usage: '<destkey> [<sourcekey> ...]',
     summary: 'Merges HyperLogLogs into the one at the destination key; creates a missing one',
     since: '2.8.9',

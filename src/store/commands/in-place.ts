@@ -3,6 +3,7 @@ import type { Context } from '../context.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { Bytes, CHUNK_BYTES } from '../types/bytes.ts';
 import { isString, type PlainString, textOf } from '../types/value.ts';
+import { meter } from '../base/meter.ts';
 
 /**
  * Strings up to this length stay JavaScript strings. Copying one twice (about 1 µs) costs less than the
@@ -15,21 +16,26 @@ let desk = new Bytes();
 
 /**
  * Calls `edit` to write into the string under the key. `entry`: what the key holds, which must be a string. A
- * missing key gets an empty string first. Call only if the string will change.
+ * missing key gets an empty string first. Call only if the string will change. `end`: the position behind the
+ * last byte that `edit` writes.
  */
 export function editString(
   context: Context,
   key: string,
   entry: Entry | undefined,
+  end: number,
   edit: (bytes: Bytes) => void,
 ): void {
   const { keyspace } = context;
+  const length = entry !== undefined && isString(entry.value) ? entry.value.length : 0;
+  if (end > length) context.databases.reserve(end - length);
   if (entry?.value instanceof Bytes) {
     keyspace.change(key, entry);
     edit(entry.value);
     return;
   }
   const text = entry !== undefined && isString(entry.value) ? textOf(entry.value) : '';
+  if (length > TEXT_BYTES_MAX) meter.charge(length);
   const bytes = text.length <= TEXT_BYTES_MAX ? desk : new Bytes();
   bytes.renew(text);
   edit(bytes);

@@ -3,16 +3,14 @@ import { clampInteger, parseInteger } from '../base/integer.ts';
 import type { DataCommand } from '../command.ts';
 import { type Context, entryAs, readAs } from '../context.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
-import { refusalOf, refuse, wrongArity } from '../errors.ts';
-import { DOCUMENT_BYTES_MAX, UNFORESEEN_BYTES_MAX, Work } from '../json/limits.ts';
+import { refuse, wrongArity } from '../errors.ts';
+import { DOCUMENT_BYTES_MAX, Work } from '../json/limits.ts';
 import { type JsonNumber, SIGNED_MAX } from '../json/numbers.ts';
 import { overheadOf, parseJson } from '../json/parse.ts';
 import { parsePath, type Path } from '../json/path.ts';
-import { select } from '../json/select.ts';
 import { isArray, isNumber, isObject, type Container, type Json, SCALAR_BYTES } from '../json/value.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { JsonDocument } from '../types/json.ts';
-import type { Value } from '../types/value.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 
 export const NO_DOCUMENT = "ERR could not perform this operation on a key that doesn't exist";
@@ -141,32 +139,12 @@ export interface JsonRow extends Omit<DataRow, 'run' | 'since' | 'complexity'> {
   readonly run: JsonRun;
 }
 
-/** Found in every path that can have several matches. */
-const SEVERAL = /[*?,:]|\.\./;
-
-/** Whether a command that adds values may put them at several matches. */
-export function mayCopy(name: string, args: readonly string[]): boolean {
-  return args.some((arg, at) => (name === 'json.mset' ? at % 3 : at) === 2 && SEVERAL.test(arg));
-}
-
-function expansion(args: readonly string[], held?: Value): number {
+function jsonBytes(args: readonly string[]): number {
   const parsed = args.slice(2).reduce((sum, text) => sum + SCALAR_BYTES + overheadOf(text), 0);
-  const [, , path = ''] = args;
-  let copies = 0;
-  if (held instanceof JsonDocument && SEVERAL.test(path)) {
-    const work = new Work();
-    const each = args.slice(3).reduce((sum, { length }) => sum + length, parsed);
-    // A path that is refused adds nothing.
-    refusalOf(() => (copies = each * select(held.root, parsePath(path, work).segments, work).length));
-  }
-  return Math.min(DOCUMENT_BYTES_MAX, parsed) + Math.min(UNFORESEEN_BYTES_MAX, copies);
+  return Math.min(DOCUMENT_BYTES_MAX, parsed);
 }
 
-export const GROWS: Pick<JsonRow, 'flags' | 'writesUnseen' | 'expansion'> = {
-  flags: ['write', 'denyoom'],
-  writesUnseen: true,
-  expansion,
-};
+export const GROWS: Pick<JsonRow, 'flags' | 'jsonBytes'> = { flags: ['write', 'denyoom'], jsonBytes };
 
 export function jsonCommandsOf(rows: readonly JsonRow[]): readonly DataCommand[] {
   return commandsOf(

@@ -20,6 +20,7 @@ import {
 } from './scan-options.ts';
 import { parseDatabase } from './databases.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -68,7 +69,10 @@ function collectKeys(
     const { key } = entry;
     if (isExpired(entry, context.now) || context.databases.shard.hides(key)) continue;
     if (type !== null && scannedType(context, entry.type) !== type) continue;
-    if (names === null || names.matches(key)) matches.push(key);
+    if (names !== null && !names.matches(key)) continue;
+    // A packed key is copied out of its cell.
+    meter.charge(2 * SLOT_BYTES + key.length);
+    matches.push(key);
   }
   if (matches.length > 1) matches.sort();
   for (const key of matches) found.push(key);
@@ -378,8 +382,6 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
     keys: TWO_KEYS,
     keySpecs: [keysAt(1, 'RO access'), keysAt(2, 'OW update')],
     scriptSteps: allUnderKeys,
-    writesUnseen: true,
-    expansion: (_, held = '') => (typeof held === 'string' ? held.length : held.bytes),
     usage: '<source> <destination> [DB <destination-db>] [REPLACE]',
     summary: 'Copies the value and the expiry time of a key to another key',
     since: '6.2.0',

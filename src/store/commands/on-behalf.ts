@@ -4,7 +4,7 @@
  * that receives the command from a client puts `kvorum.as <user>` before it; clients can't send that
  * themselves. The rights are those that the user has at this place in the log.
  */
-import { type DataCommand, runCommand } from '../command.ts';
+import { type Call, type DataCommand, runCommand } from '../command.ts';
 import { wrongArity, refuse } from '../errors.ts';
 import { hasArity } from '../arity.ts';
 import { keysCountedAt } from '../key-specs.ts';
@@ -45,8 +45,11 @@ export function onBehalfCommands(
     if (command === undefined || !needsUser(command, true) || !hasArity(command, request))
       refuse(wrongArity(request[0] ?? ''));
     context.user = user;
-    runCommand(command, context, request, reply);
-    context.user = null;
+    try {
+      runCommand(command, context, request, reply);
+    } finally {
+      context.user = null;
+    }
   };
   const shared = {
     kind: 'data',
@@ -75,4 +78,10 @@ export function onBehalfCommands(
       keySpecs: [keysCountedAt(4, 'RO access')],
     },
   };
+}
+
+/** Whether the call runs a script or a function that may write, for a user or without one. */
+export function runsWritingScript({ command, args }: Call): boolean {
+  if (command.name === FOR_USER.writing) return /^(?:eval|fcall)/i.test(args[2] ?? '');
+  return command.runsScripts === true && command.write;
 }

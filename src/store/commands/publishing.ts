@@ -19,7 +19,7 @@ function publish(name: string, since: string, sharded: boolean, differs: string)
     complexity: 'O(N + M) where N is the number of subscribers and M that of patterns',
     run(context, args, reply) {
       const [, channel = '', message = ''] = args;
-      reply.integer(context.publish(channel, message, sharded));
+      context.publish(channel, message, sharded, reply);
     },
   };
 }

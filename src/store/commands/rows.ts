@@ -3,6 +3,7 @@ import { CATEGORIES } from '../acl/catalogue.ts';
 import type { CommandFlag, CommandSpec, DataCommand } from '../command.ts';
 import { type KeySpec, keysFrom, type KeyUse } from '../key-specs.ts';
 import { ONE_KEY } from './positions.ts';
+import { directCommands } from './direct.ts';
 
 /** Differences from Redis that several commands share: {@link CommandSpec.differs}. */
 export const ONE_NODE = 'Concerns only the node that receives the command.';
@@ -79,6 +80,7 @@ export function commandsOf(group: string, rows: readonly DataRow[]): readonly Da
       group,
       write: row.flags.includes('write') || row.flags.includes('may_replicate'),
       keys: ONE_KEY,
+      direct: directCommands.get(row.name),
       ...row,
     }),
   );

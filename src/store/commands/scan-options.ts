@@ -4,7 +4,7 @@ import { FORMAT_WITH_USERS } from '../entry-format.ts';
 import { SYNTAX_ERROR, refuse } from '../errors.ts';
 import { COMPARISONS_PER_BYTE, compareGlob } from '../base/glob.ts';
 import { clampInteger } from '../base/integer.ts';
-import { SCRIPT_STEPS_MAX } from '../scripts/engine.ts';
+import { OLD_STEP_LIMIT } from '../scripts/engine.ts';
 import { OptionReader, optionAmong } from './option-reader.ts';
 
 export const INVALID_CURSOR = 'ERR invalid cursor';
@@ -15,7 +15,7 @@ const COUNT_DEFAULT = 10;
  * about 0.2 s. Not lower than the steps of a script: a script that reaches this limit is stopped, so it can't
  * see at which name a node reached the limit.
  */
-const COMPARISONS_MAX: number = SCRIPT_STEPS_MAX;
+const COMPARISONS_MAX: number = OLD_STEP_LIMIT;
 const TOO_MANY_COMPARISONS =
   `ERR the pattern takes more than ${COMPARISONS_MAX} comparisons with names as long as these; ` +
   'give a shorter one';

@@ -110,7 +110,6 @@ export const WRITING: Shared = {
   flags: [...RUN_FLAGS, 'may_replicate'],
   keySpecs: [worst(WRITTEN, 'RW and UPDATE')],
   takesLittle: true,
-  writesUnseen: true,
 };
 export const READING: Shared = {
   ...evaluation,

@@ -11,6 +11,7 @@ import { differenceOf, intersect, unionOf } from '../types/set-algebra.ts';
 import { ALL_KEYS, NO_KEYS } from './positions.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
+import { MAP_ENTRY_BYTES, meter, SLOT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 type Sets = readonly (MemberSet | undefined)[];
@@ -53,7 +54,10 @@ function runCombine(combine: (sets: Sets, visit: (name: string) => void) => void
   return (context, args, reply) => {
     const sets = setsAt(context, args.slice(1));
     const names: string[] = [];
-    combine(sets, (name) => void names.push(name));
+    combine(sets, (name) => {
+      meter.charge(SLOT_BYTES);
+      names.push(name);
+    });
     replySet(names, reply);
   };
 }
@@ -69,7 +73,11 @@ const runSdiff = runCombine((sets, visit) => difference(sets).visit(visit));
 /** The order of a `MemberSet` is not needed here, and a `Set` takes a third of the time. */
 const runSunion = runCombine((sets, visit) => {
   const names = new Set<string>();
-  for (const set of sets) set?.visit((name) => void names.add(name));
+  const add = (name: string): void => {
+    const { size } = names;
+    if (names.add(name).size > size) meter.charge(MAP_ENTRY_BYTES);
+  };
+  for (const set of sets) set?.visit(add);
   names.forEach(visit);
 });
 
@@ -131,7 +139,6 @@ const stored: Omit<DataRow, 'name' | 'summary' | 'complexity' | 'run'> = {
   arity: -3,
   flags: ['write', 'denyoom'],
   keySpecs: [keysAt(1, 'OW update'), keysAt(2, 'RO access', 0)],
-  writesUnseen: true,
 };
 
 export const setAlgebraCommands: readonly DataCommand[] = commandsOf('set', [

@@ -1,10 +1,10 @@
 /** CONFIG SET: settings that hold on all nodes. */
 import type { DataCommand } from '../command.ts';
 import { refusalOf, refuse, SYNTAX_ERROR } from '../errors.ts';
-import { fixedSettings, settings } from '../replicated/settings.ts';
+import { fixedSettings, settings, STEP_LIMIT_SETTING } from '../replicated/settings.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS, hasNewOptions } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS, hasNewOptions } from '../entry-format.ts';
 import { CROSS_SLOT_SETTING } from '../slots/shard.ts';
 import { aliases, constantSettings, inertSettings, whyFixed } from '../replicated/tuning.ts';
 
@@ -24,8 +24,18 @@ export function settingsProblem(args: readonly string[]): string | null {
   return refusalOf(() => valuesOf(args, FORMAT_MAX));
 }
 
-export function setsCrossSlot(args: readonly string[]): boolean {
-  return args.some((arg, at) => at > 0 && at % 2 === 0 && arg.toLowerCase() === CROSS_SLOT_SETTING);
+/** The settings that came after format 6, each with the format that it needs. */
+const NEWER_SETTINGS: ReadonlyMap<string, number> = new Map([
+  [CROSS_SLOT_SETTING, FORMAT_WITH_SHARDS],
+  [STEP_LIMIT_SETTING, FORMAT_WITH_BUDGETS],
+]);
+
+/** Returns the newest format that one of {@link NEWER_SETTINGS} in a CONFIG SET needs; 0 if there is none. */
+export function formatOfSettings(args: readonly string[]): number {
+  let format = 0;
+  for (let at = 2; at < args.length; at += 2)
+    format = Math.max(format, NEWER_SETTINGS.get((args[at] ?? '').toLowerCase()) ?? 0);
+  return format;
 }
 
 /** Whether entries before format 6 know the parameter. */
@@ -55,7 +65,7 @@ function valuesOf(args: readonly string[], format: number): ReadonlyMap<string, 
     const [written = '', text = ''] = args.slice(at, at + 2);
     const given = written.toLowerCase();
     if (!tuning && !isOld(given)) refuse(unknown(written));
-    if (given === CROSS_SLOT_SETTING && format < FORMAT_WITH_SHARDS) refuse(unknown(written));
+    if (format < (NEWER_SETTINGS.get(given) ?? 0)) refuse(unknown(written));
     const name = aliases.get(given) ?? given;
     if (!settings.has(name) && !inertSettings.has(name) && fixedValueOf(name) === undefined)
       refuse(immutable(name, written));

@@ -131,6 +131,7 @@ const changeCommand: DataCommand = {
   name: 'kvorum.shard',
   arity: -2,
   write: true,
+  unmetered: true,
   run: runChange,
 };
 const copyCommand: DataCommand = {

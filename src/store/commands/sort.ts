@@ -22,6 +22,9 @@ import { SortedSet } from '../types/sorted-set.ts';
 import { isString, MAX_STRING_BYTES, textOf } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
+import { STRING_BYTES_MAX } from '../keyspace/key-table.ts';
+import { ELEMENT_OVERHEAD_BYTES } from '../types/collection.ts';
 
 type Run = DataCommand['run'];
 
@@ -115,7 +118,10 @@ function lookUp({ keyspace, now }: Context, pattern: Pattern, element: string): 
       const value = keyspace.get(before + element + behind, now)?.value;
       if (value === undefined) return undefined;
       if (pattern.field !== null) return value instanceof Hash ? value.get(pattern.field, now) : undefined;
-      return isString(value) ? textOf(value) : undefined;
+      if (!isString(value)) return undefined;
+      // A packed value is copied out of its cell.
+      meter.charge(OBJECT_BYTES + Math.min(value.length, STRING_BYTES_MAX));
+      return textOf(value);
     }
   }
 }
@@ -213,6 +219,8 @@ function wanted({ skipped, count }: Options, size: number): readonly [number, nu
 
 /** Returns the elements from `start` to before `end` in their present order, or in reverse. */
 function inPlace(source: Source, backwards: boolean, start: number, end: number): string[] {
+  // The members of a set of integers become strings.
+  meter.charge((source instanceof MemberSet ? 2 : 1) * SLOT_BYTES * (end - start));
   const elements: string[] = [];
   // A set has no order to reverse.
   const [from, to] =
@@ -235,6 +243,7 @@ function sorted(context: Context, source: Source, options: Options): string[] | 
   const byName = options.unsorted && options.target !== null && source instanceof MemberSet;
   if (options.unsorted && !byName) return inPlace(source, options.descending, start, end);
   const elements = inPlace(source, false, 0, source.size);
+  meter.charge((OBJECT_BYTES + SLOT_BYTES) * elements.length + 2 * SLOT_BYTES * end);
   const all = byName
     ? sortByBytes(context, elements, { ...options, by: null }, end)
     : options.alpha
@@ -252,6 +261,10 @@ function runSort(mayStore: boolean): Run {
     const elements = sorted(context, source, options);
     if (elements === undefined) refuse("ERR One or more scores can't be converted into double");
     const { gets, target } = options;
+    meter.charge(SLOT_BYTES * elements.length * gets.length);
+    // Fails before the work if the result can't fit.
+    if (target !== null && gets.length > 1)
+      meter.requireData(ELEMENT_OVERHEAD_BYTES * elements.length * gets.length);
     const results: (string | undefined)[] =
       gets.length === 0
         ? elements
@@ -332,7 +345,6 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
     // As in Redis 7.0, a destination that is named like an option hides a later STORE.
     beforeFormat5: { findKeys: keysOfSort({ limit: 2, get: 1, by: 1 }) },
     scriptSteps: allUnderKeys,
-    writesUnseen: true,
     categories: ['write', 'set', 'sortedset', 'list', 'slow', 'dangerous'],
     usage:
       '<key> [BY <pattern>] [LIMIT <offset> <count>] [GET <pattern> ...] [ASC|DESC] [ALPHA] [STORE <destination>]',

@@ -21,6 +21,7 @@ import { countedKeys, NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { storeMembers } from './sorted-set-ranges.ts';
 import { parseLimit } from './set-algebra.ts';
+import { MAP_ENTRY_BYTES, meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 type Operation = 'union' | 'inter' | 'diff';
@@ -144,15 +145,23 @@ function weighted(input: Input, score: number): number {
   return Number.isNaN(product) ? 0 : product;
 }
 
+function addMember(members: Member[], name: string, score: number): void {
+  meter.charge(OBJECT_BYTES + SLOT_BYTES);
+  members.push({ name, score });
+}
+
 function union({ inputs, aggregate, counts }: Query): Member[] {
   const scores = new Map<string, number>();
   for (const input of bySize(inputs)) {
     input.visit((name, score) => {
       const [there, more] = [scores.get(name), weighted(input, counts ? 1 : score)];
+      if (there === undefined) meter.charge(MAP_ENTRY_BYTES);
       scores.set(name, there === undefined ? more : aggregate(there, more));
     });
   }
-  return [...scores].map(([name, score]) => ({ name, score }));
+  const members: Member[] = [];
+  scores.forEach((score, name) => addMember(members, name, score));
+  return members;
 }
 
 /** Calls `visit` for the members that are in all inputs, until `visit` returns false. */
@@ -176,7 +185,7 @@ function difference({ inputs }: Query): Member[] {
   const [first, ...others] = inputs;
   const members: Member[] = [];
   first?.visit((name, score) => {
-    if (others.every((other) => other.scoreOf(name) === undefined)) members.push({ name, score });
+    if (others.every((other) => other.scoreOf(name) === undefined)) addMember(members, name, score);
   });
   return members;
 }
@@ -189,7 +198,7 @@ function membersOf(operation: Operation, query: Query): Member[] {
       return difference(query);
     case 'inter': {
       const members: Member[] = [];
-      intersect(query, (name, score) => void members.push({ name, score }));
+      intersect(query, (name, score) => addMember(members, name, score));
       return members;
     }
   }
@@ -248,7 +257,6 @@ function storing(name: string, operation: Operation, since: string): Omit<DataRo
     flags: ['write', 'denyoom', 'movablekeys'],
     keySpecs: [keysAt(1, 'OW update'), keysCountedAt(2, 'RO access')],
     scriptSteps: allUnderKeys,
-    writesUnseen: true,
     feeds: 'any',
     since,
     run: runAlgebra({ name, operation, result: 'stored' }),

@@ -346,7 +346,6 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
     flags: ['write', 'denyoom'],
     keys: TWO_KEYS,
     keySpecs: [keysAt(1, 'OW update'), keysAt(2, 'RO access')],
-    writesUnseen: true,
     usage: '<dst> <src> <min> <max> [BYSCORE|BYLEX] [REV] [LIMIT <offset> <count>]',
     summary: 'Stores the members that ZRANGE would return as another sorted set',
     since: '6.2.0',

@@ -330,7 +330,7 @@ const runAppend: Run = (context, args, reply) => {
   const length = value.length + suffix.length;
   if (length > MAX_STRING_BYTES) refuse(STRING_TOO_LONG);
   if (value instanceof Bytes || length > JOINED_BYTES_MAX)
-    editString(context, key, entry, (bytes) => bytes.write(value.length, suffix));
+    editString(context, key, entry, length, (bytes) => bytes.write(value.length, suffix));
   else context.keyspace.replace(key, entry, joined(value, suffix));
   context.notify('$', 'append', key);
   reply.integer(length);
@@ -374,7 +374,7 @@ const runSetRange: Run = (context, args, reply) => {
   const start = clampInteger(offset);
   if (start + patch.length > MAX_STRING_BYTES) refuse(STRING_TOO_LONG);
   const length = Math.max(value.length, start + patch.length);
-  editString(context, key, entry, (bytes) => bytes.write(start, patch));
+  editString(context, key, entry, length, (bytes) => bytes.write(start, patch));
   context.notify('$', 'setrange', key);
   reply.integer(length);
 };
@@ -632,7 +632,6 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
     arity: 4,
     flags: ['write', 'denyoom'],
     keyUse: 'RW update',
-    writesUnseen: true,
     usage: '<key> <offset> <value>',
     summary: 'Overwrites a part of a string; fills a gap with zero bytes',
     since: '2.2.0',

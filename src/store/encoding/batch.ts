@@ -16,6 +16,7 @@
  * select      (kind 6) := database                of the operations behind it; an entry begins in database 0
  * databases   (kind 7) := count                   how many there are from now on
  * wait        (kind 8) := count  key*  arguments   a blocking command, see `StateMachine.waitInEntry`
+ * allowance   (kind 9) := dataBytes  memoryBytes   for the requests behind it, see `budget.ts`
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -32,6 +33,7 @@
  * | 5 | users of sessions; named commands that only answer; names that are free again |
  * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  * | 7 | the calls of `commands/shards.ts`; the setting `cross-slot-requests` |
+ * | 8 | kind 9; requests are metered, and rolled back when they are stopped; the setting `script-step-limit` |
  *
  * Commands that only answer are `MOVE` before version 6, or `PING` in a transaction. A name is free again
  * when its write was refused as "not run".
@@ -41,12 +43,14 @@
  */
 import { arrayFor } from '../base/arguments.ts';
 import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
+import type { Allowance } from '../budget.ts';
 import type { Call, Watch } from '../command.ts';
 import { invariant } from '../base/invariant.ts';
 import {
   DATABASES_MAX,
   FORMAT_MAX,
   FORMAT_OF_ALL,
+  FORMAT_WITH_BUDGETS,
   FORMAT_WITH_DATABASES,
   FORMAT_WITH_PUTS,
   FORMAT_WITH_USERS,
@@ -69,6 +73,7 @@ const KIND = {
   select: 6,
   databases: 7,
   wait: 8,
+  allowance: 9,
 } as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40 } as const;
 const KIND_BITS = 0x0f;
@@ -90,6 +95,7 @@ export type Operation =
       readonly calls: readonly (readonly string[])[];
     }
   | { readonly kind: 'wait'; readonly keys: readonly string[]; readonly args: readonly string[] }
+  | ({ readonly kind: 'allowance' } & Allowance)
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
@@ -141,6 +147,12 @@ export class BatchEncoder {
 
   addDatabases(count: number): void {
     this.#addNumber(KIND.databases, count);
+  }
+
+  addAllowance({ dataBytes, memoryBytes }: Allowance): void {
+    invariant(this.format >= FORMAT_WITH_BUDGETS, 'an allowance in an entry of an older format');
+    this.#addNumber(KIND.allowance, dataBytes);
+    this.#writer.varint(memoryBytes);
   }
 
   #addNumber(kind: number, number: number): void {
@@ -288,6 +300,13 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
     case KIND.databases:
       if (head !== KIND.databases || format < FORMAT_WITH_DATABASES) break;
       return { kind: 'databases', count: readDatabase(reader, DATABASES_MAX) };
+    case KIND.allowance:
+      if (head !== KIND.allowance || format < FORMAT_WITH_BUDGETS) break;
+      return {
+        kind: 'allowance',
+        dataBytes: reader.varint('an allowance'),
+        memoryBytes: reader.varint('an allowance'),
+      };
     case KIND.put: {
       if (once !== null || all) break;
       const key = reader.string('a key');

@@ -8,8 +8,8 @@ import { conditionCalls } from '../commands/conditions.ts';
 import { FOR_USER } from '../commands/on-behalf.ts';
 import { keylessCalls, refusedCommand } from '../commands/pure.ts';
 import { shardCalls } from '../commands/shards.ts';
-import { setsCrossSlot } from '../commands/settings.ts';
-import { FORMAT_WITH_USERS, FORMAT_WITH_DATABASES, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { formatOfSettings } from '../commands/settings.ts';
+import { FORMAT_WITH_USERS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
@@ -44,9 +44,8 @@ export function tooNew(call: Call, version: number): string | null {
 
 /** As {@link tooNew}, for options alone. */
 export function optionTooNew({ command, args }: Call, version: number): string | null {
-  if (version >= FORMAT_WITH_SHARDS) return null;
-  if (command.name === 'config|set' && setsCrossSlot(args))
-    return needs(`${command.name} of this parameter`, FORMAT_WITH_SHARDS, version);
+  const needed = command.name === 'config|set' ? formatOfSettings(args) : 0;
+  if (version < needed) return needs(`${command.name} of this parameter`, needed, version);
   if (version >= FORMAT_WITH_DATABASES) return null;
   const option = command.newOption?.(args) ?? null;
   return option === null ? null : needs(`${command.name} with ${option}`, FORMAT_WITH_DATABASES, version);

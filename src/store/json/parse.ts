@@ -4,6 +4,7 @@ import { refuse } from '../errors.ts';
 import { DEPTH_MAX, TOO_DEEP, type Work } from './limits.ts';
 import { numberOf } from './numbers.ts';
 import { Builder, CONTAINER_BYTES, type Json, memoryOf, NAME_BYTES, SCALAR_BYTES } from './value.ts';
+import { meter } from '../base/meter.ts';
 
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const WORDS = [
@@ -47,6 +48,7 @@ class Parser {
   constructor(text: string, work: Work, floats: boolean) {
     this.#floats = floats;
     this.#text = text;
+    meter.charge(text.length);
     this.#bytes = Buffer.from(text, 'latin1');
     this.#work = work;
   }

@@ -8,6 +8,8 @@ import { Shard } from '../slots/shard.ts';
 import { type Common, Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
+import { UndoLog } from './undo-log.ts';
+import { meter } from '../base/meter.ts';
 
 export interface DatabaseKey {
   readonly database: number;
@@ -39,11 +41,13 @@ export class Databases implements Common {
   writeNumber = 0;
   bytes = 0;
   /**
-   * Bytes of all copies that were made since the data were loaded, and may share memory with their originals.
-   * Differs between nodes: no command may read it.
+   * Bytes that were added to the data without taking their memory yet: copies, which share it with their
+   * originals until a snapshot is loaded, and zeros that were never written. Differs between nodes: no
+   * command may read it.
    */
   copiedBytes = 0;
   readonly usage: UsageClock = new UsageClock();
+  readonly undo: UndoLog = new UndoLog(this);
   listener: StoreListener | null = null;
   waiting: Common['waiting'] = null;
   readonly shard: Shard;
@@ -108,11 +112,27 @@ export class Databases implements Common {
   swap(first: number, second: number): void {
     const [one, other] = [this.at(first), this.at(second)];
     if (one === other) return;
+    const place = (): void => {
+      this.#place(one);
+      this.#place(other);
+    };
+    // Undone last, when the keyspaces have their old numbers again.
+    if (this.undo.isOpen) this.undo.add({ undo: place }, 0);
     one.changePlaces(other);
-    this.#place(one);
-    this.#place(other);
-    this.listener?.swapped?.(first);
-    this.listener?.swapped?.(second);
+    place();
+    this.undo.whenApplied(() => {
+      this.listener?.swapped?.(first);
+      this.listener?.swapped?.(second);
+    });
+  }
+
+  /**
+   * Call before a change that adds `bytes` to the data without allocating them yet, such as zeros behind a
+   * string. Stops the request if there is no room for them.
+   */
+  reserve(bytes: number): void {
+    meter.requireData(this.bytes + bytes);
+    this.copiedBytes += bytes;
   }
 
   /** Removes all keys. The listener hears the same on every node, whichever keyspaces were made there. */

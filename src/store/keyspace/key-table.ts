@@ -17,7 +17,8 @@ import { PackedEntry } from './packed-entry.ts';
 import { PackedTable } from './packed-table.ts';
 
 const KEY_BYTES_MAX = 1024;
-const STRING_BYTES_MAX = 4096;
+/** Longer strings are never packed. */
+export const STRING_BYTES_MAX = 4096;
 /** Half of the timers on the heap may be stale. */
 const TIMERS_TRIED = 4;
 

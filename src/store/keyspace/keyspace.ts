@@ -9,9 +9,11 @@ import { type Entry, TimedEntry } from './entry.ts';
 import { KeyTable, onHeap } from './key-table.ts';
 import { SHARD_COUNT, shardOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
-import type { EventClass, StoreListener } from './listener.ts';
+import { meter } from '../base/meter.ts';
+import type { EventClass } from './listener.ts';
+import { type Audience, reportChange, reportEvent } from './notifications.ts';
+import type { UndoStep } from './undo-log.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
-import type { Shard } from '../slots/shard.ts';
 import { bytesOf, type Value } from '../types/value.ts';
 
 /**
@@ -19,6 +21,44 @@ import { bytesOf, type Value } from '../types/value.ts';
  * changed, and will change again.
  */
 export const UNSETTLED: number = Number.MAX_SAFE_INTEGER;
+
+/** Memory of a key on the heap with a deadline, of a small collection or a fork, and of an empty keyspace. */
+const KEY_BYTES = 192;
+const COLLECTION_BYTES = 640;
+const KEYSPACE_BYTES: number = 192 * 1024;
+
+/** A key before a request changed it, with the counts of its keyspace. `value` undefined: it was missing. */
+class SavedKey implements UndoStep {
+  readonly keyspace: Keyspace;
+  readonly key: string;
+  readonly value: Value | undefined;
+  readonly expiresAt: number;
+  readonly version: number;
+  readonly usage: number;
+  readonly times: Pick<TimedEntry, 'createdAt' | 'updatedAt'> | null;
+  readonly size: number;
+  readonly bytes: number;
+  readonly removal: number;
+
+  constructor(keyspace: Keyspace, key: string, hash: number, entry: Entry | undefined) {
+    const value = entry?.value;
+    this.keyspace = keyspace;
+    this.key = key;
+    this.value = typeof value === 'object' ? value.fork() : value;
+    this.expiresAt = entry?.expiresAt ?? 0;
+    this.version = entry?.version ?? 0;
+    this.usage = entry?.usage ?? 0;
+    this.times =
+      entry instanceof TimedEntry ? { createdAt: entry.createdAt, updatedAt: entry.updatedAt } : null;
+    this.size = keyspace.size;
+    this.bytes = keyspace.bytes;
+    this.removal = keyspace.removals[shardOf(hash)] ?? 0;
+  }
+
+  undo(): void {
+    this.keyspace.putBack(this);
+  }
+}
 
 /** Notified before every change, to keep the old state. */
 export interface View {
@@ -30,10 +70,12 @@ export interface View {
   beforeAdopt(key: string, hash: number): void;
   /** The table is about to be replaced. The old one will never change again. */
   beforeClear(): void;
+  /** A key has its old version again, although the view may hold an image of it. */
+  afterUndo(): void;
 }
 
 /** What the keyspaces of a store share. */
-export interface Common {
+export interface Common extends Audience {
   /**
    * Number of writes since the beginning of the log, and the version of keys that the current write changes.
    * An entry's index would not do: a WATCH between two writes of one entry must notice that the second one
@@ -42,15 +84,12 @@ export interface Common {
   writeNumber: number;
   /** The sum of their `bytes`. */
   bytes: number;
+  /** See `Databases.copiedBytes`. */
+  copiedBytes: number;
   /** Provides the time for data outside the replicated state: uses and events. Set before every command. */
   readonly usage: UsageClock;
-  /** Receives events about keys. Belongs to this node alone. */
-  readonly listener: StoreListener | null;
   /** Whether entries are {@link TimedEntry}. */
   readonly timed: boolean;
-  /** Blocking commands that wait inside the open entry, if any do. */
-  readonly waiting: { changed(key: string, database: number): void } | null;
-  readonly shard: Shard;
   /** See `key-table.ts`. */
   readonly packs: boolean;
 }
@@ -71,7 +110,7 @@ export class Keyspace {
   readonly #removals: Float64Array = new Float64Array(SHARD_COUNT);
   /** For each key whose value has parts with deadlines: when the first part expires. */
   #partDeadlines = new Deadlines();
-  readonly #partTimers = new Map<string, Timed>();
+  #partTimers = new Map<string, Timed>();
   #size = 0;
   #bytes = 0;
   /** Open views of all keys. Rarely one, never many. */
@@ -231,6 +270,11 @@ export class Keyspace {
   set(key: string, value: Value, expiresAt: number, known?: Entry): Entry {
     const hash = known === undefined || this.#views.length > 0 ? fnv1a(key) : 0;
     let entry = known ?? this.#table.get(key, hash);
+    if (!this.#common.undo.isOpen) meter.turnOff();
+    else {
+      meter.charge((entry === undefined ? KEY_BYTES : 0) + (hasOwnObjects(value) ? COLLECTION_BYTES : 0));
+      this.#save(key, entry);
+    }
     if (entry === undefined) {
       entry = this.#table.add(key, hash, value, this.writeNumber, this.usage.first());
       if (this.timed && entry instanceof TimedEntry) entry.createdAt = entry.updatedAt = this.usage.now;
@@ -275,7 +319,9 @@ export class Keyspace {
       this.#changing.push(entry);
     } else if (entry.version === this.writeNumber) return;
     if (silently) {
-      if (this.#common.shard.isMoving) this.#common.shard.keyChanged(key, this.database, false);
+      const { shard, undo } = this.#common;
+      const { database } = this;
+      if (shard.isMoving) undo.whenApplied(() => shard.keyChanged(key, database, false));
       return;
     }
     this.#written(entry);
@@ -310,6 +356,7 @@ export class Keyspace {
     const hash = fnv1a(key);
     const entry = this.#table.get(key, hash);
     if (entry === undefined) return false;
+    if (this.#common.undo.isOpen) this.#save(key, entry);
     if (this.#views.length > 0) this.#tellViews(entry, hash);
     this.#leave(entry);
     const at = shardOf(hash);
@@ -323,23 +370,29 @@ export class Keyspace {
 
   /** Removes all keys. The old table is left to its readers and the garbage collector. */
   clear(): void {
+    this.#saveAll();
     for (const view of this.#views) view.beforeClear();
     // As if every key had just been written. Finding the highest version would mean a look at every key.
     for (let shard = 0; shard < SHARD_COUNT; shard++)
       if (this.#table.sizeOf(shard) > 0) this.#removals[shard] = this.writeNumber;
     this.#table = this.newTable();
     this.#partDeadlines = new Deadlines();
-    this.#partTimers.clear();
+    this.#partTimers = new Map();
     const hadKeys = this.#size > 0;
     this.#size = 0;
     this.#count(-this.#bytes);
     this.#changing = [];
-    if (hadKeys) this.#common.shard.cleared(this.database);
-    this.#common.listener?.cleared(this.database);
+    const { database } = this;
+    this.#common.undo.whenApplied(() => {
+      if (hadKeys) this.#common.shard.cleared(database);
+      this.#common.listener?.cleared(database);
+    });
   }
 
   /** Exchanges the numbers of two databases. Keys that are missing in both mostly keep their versions. */
   changePlaces(other: Keyspace): void {
+    this.#saveAll();
+    other.#saveAll();
     [this.database, other.database] = [other.database, this.database];
     this.swappedAt = this.writeNumber;
     other.swappedAt = this.writeNumber;
@@ -353,15 +406,12 @@ export class Keyspace {
 
   /** Reports a keyspace event. */
   notify(type: EventClass, event: string, key: string): void {
-    if (!this.#common.shard.hides(key)) this.#common.listener?.event(type, event, key, this.database);
+    reportEvent(this.#common, type, event, key, this.database);
   }
 
   /** Reports a change: see `StoreListener.changed`. */
   changed(key: string, entry?: Entry | null): void {
-    const { shard } = this.#common;
-    if (shard.isMoving && shard.keyChanged(key, this.database, entry === null)) return;
-    this.#common.waiting?.changed(key, this.database);
-    this.#common.listener?.changed(key, entry, this.database);
+    reportChange(this.#common, key, entry, this.database);
   }
 
   /**
@@ -405,6 +455,7 @@ export class Keyspace {
     const entry = this.#table.add(key, hash, value, version, usage);
     this.#size++;
     this.#count(bytesOf(key, value));
+    if (typeof value !== 'string') this.#common.copiedBytes += value.unwrittenBytes ?? 0;
     if (expiresAt !== 0) this.#table.setDeadline(entry, expiresAt);
     this.#followParts(key, value);
     return true;
@@ -425,6 +476,29 @@ export class Keyspace {
     if (shard >= SHARD_COUNT || number > this.writeNumber) return false;
     this.#removals[shard] = number;
     return true;
+  }
+
+  /** For the undo log, which restores the total of `bytes` itself. Reports nothing. */
+  putBack(saved: SavedKey): void {
+    const { key, value } = saved;
+    const hash = fnv1a(key);
+    let entry = this.#table.get(key, hash);
+    if (value === undefined) {
+      if (entry !== undefined) this.#table.delete(entry, hash);
+    } else {
+      if (entry === undefined) entry = this.#table.add(key, hash, value, saved.version, saved.usage);
+      else this.#table.setValue(entry, value);
+      entry.version = saved.version;
+      entry.usage = saved.usage;
+      this.#table.setDeadline(entry, saved.expiresAt);
+      if (saved.times !== null) Object.assign(entry, saved.times);
+    }
+    this.#followParts(key, value ?? '');
+    this.#removals[shardOf(hash)] = saved.removal;
+    this.#size = saved.size;
+    this.#bytes = saved.bytes;
+    this.#changing = [];
+    for (const view of this.#views) view.afterUndo();
   }
 
   /** Calls the view before every change from now on. */
@@ -503,13 +577,51 @@ export class Keyspace {
     }
   }
 
+  /** Adds the key to the open undo log, unless the request has written it before. */
+  #save(key: string, entry: Entry | undefined): void {
+    const { undo } = this.#common;
+    if (entry !== undefined && entry.version > undo.writeNumber) return;
+    const saved = new SavedKey(this, key, fnv1a(key), entry);
+    undo.add(saved, hasOwnObjects(saved.value ?? '') ? COLLECTION_BYTES : 0);
+  }
+
+  /** Adds the whole keyspace to the undo log if that is open, before its table or its number is replaced. */
+  #saveAll(): void {
+    if (!this.#common.undo.isOpen) return;
+    const { database, swappedAt, table, size, bytes } = this;
+    const [partDeadlines, partTimers, removals] = [
+      this.#partDeadlines,
+      this.#partTimers,
+      this.#removals.slice(),
+    ];
+    const undo = (): void => {
+      this.database = database;
+      this.swappedAt = swappedAt;
+      this.#table = table;
+      this.#size = size;
+      this.#bytes = bytes;
+      this.#partDeadlines = partDeadlines;
+      this.#partTimers = partTimers;
+      this.#removals.set(removals);
+    };
+    this.#common.undo.add({ undo }, KEYSPACE_BYTES);
+  }
+
+  /** Without an undo log a request can't be stopped after its first change. */
   #beforeChange(key: string, entry: Entry): void {
+    if (this.#common.undo.isOpen) this.#save(key, entry);
+    else meter.turnOff();
     if (this.#views.length > 0) this.#tellViews(entry, fnv1a(key));
   }
 
   #tellViews(entry: Entry, hash: number): void {
     for (const view of this.#views) view.beforeChange(entry, hash);
   }
+}
+
+/** An appended string is a plain one on a node that has loaded a snapshot, so both must be charged alike. */
+function hasOwnObjects(value: Value): boolean {
+  return typeof value !== 'string' && value.type !== 'string';
 }
 
 /**

@@ -1,6 +1,7 @@
 /**
  * Reports to a node what happens in its store while entries are applied: for subscribers, for blocked clients
  * and for client-side caching. Called on every node. Must not change the store, and is no part of the state.
+ * The changes of a request that can be rolled back are reported when the request has ended.
  */
 import type { Entry } from './entry.ts';
 
@@ -13,12 +14,15 @@ export type EventClass = 'g' | '$' | 'l' | 'h' | 's' | 'z' | 't' | 'x' | 'e' | '
 /** What a user has no right to. */
 export type DenialReason = 'command' | 'database' | 'key' | 'channel';
 
+/** What a key holds after a change. */
+export type Changed = Pick<Entry, 'value'>;
+
 export interface StoreListener {
   /**
    * The key was set, changed, removed or given another deadline. May come several times per command. `entry`:
    * null after a removal, undefined if clients that wait for the key should only look again.
    */
-  changed(key: string, entry: Readonly<Entry> | null | undefined, database: number): void;
+  changed(key: string, entry: Changed | null | undefined, database: number): void;
   /** All keys of the database were removed. */
   cleared(database: number): void;
   /** The database now holds the keys of another one. */

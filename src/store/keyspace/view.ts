@@ -110,6 +110,7 @@ class DatabaseView implements View {
   /** The first shard that was not taken, and the number of keys from there on. */
   #nextShard = 0;
   #left: number;
+  #hasSeenUndo = false;
 
   constructor(keyspace: Keyspace) {
     this.#keyspace = keyspace;
@@ -173,12 +174,17 @@ class DatabaseView implements View {
     if (!this.#isCleared) this.heldBytes += this.#keyspace.bytes;
   }
 
+  afterUndo(): void {
+    this.#hasSeenUndo = true;
+  }
+
   #isUnchanged(entry: Entry): boolean {
     if (entry.version > this.#writeNumber) return false;
     if (this.#adopted.size > 0 && this.#adopted.get(shardOf(fnv1a(entry.key)))?.has(entry.key) === true)
       return false;
-    // Only a change in place can be silent, and leave the version as it is.
-    return this.#old === null || isText(entry) || this.#old.get(entry.key, fnv1a(entry.key)) === undefined;
+    // Only a change in place can be silent, and leave the version as it is. A rollback restores the version.
+    if (this.#old === null || (!this.#hasSeenUndo && isText(entry))) return true;
+    return this.#old.get(entry.key, fnv1a(entry.key)) === undefined;
   }
 }
 

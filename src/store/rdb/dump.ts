@@ -26,6 +26,7 @@ import { writeBlob, writeInt64, writeInteger, writeText } from './primitives.ts'
 import { writeStream } from './streams.ts';
 import { JsonDocument } from '../types/json.ts';
 import { fitsDump, writeJson } from './json.ts';
+import { meter } from '../base/meter.ts';
 
 /**
  * Maximum size of a list node, as with Redis's default of `list-max-listpack-size`; one longer element makes
@@ -45,6 +46,8 @@ const STRING_OVERHEAD_BYTES = 10 + FOOTER_BYTES;
 export function dumpOf(value: Value, now: number): string | null {
   const bytes = isString(value) ? value.length + STRING_OVERHEAD_BYTES : value.bytes + FOOTER_BYTES;
   if (bytes > MAX_STRING_BYTES) return null;
+  // The buffer doubles as it grows, and is then copied into a string.
+  meter.charge(3 * bytes);
   if (value instanceof JsonDocument && !fitsDump(value)) return null;
   const writer = new ByteWriter(64);
   const version = write(value, now, writer);

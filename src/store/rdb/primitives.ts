@@ -12,6 +12,7 @@ import { ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts'
 import { type Integer, parseInteger } from '../base/integer.ts';
 import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { compress, decompress } from './lzf.ts';
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 const ENCODED = 0xc0;
 export const COMPRESSED = 0xc3;
@@ -56,12 +57,15 @@ export class DumpReader extends ByteReader {
   expectElements(count: number): void {
     this.#elementsLeft -= count;
     if (this.#elementsLeft < 0) this.fail(`more than ${ELEMENTS_MAX} elements`);
+    meter.charge((OBJECT_BYTES + SLOT_BYTES) * count);
   }
 
   /** Call before expanding a string to `count` bytes. Fails above the limit. */
   expectBytes(count: Integer): void {
     this.#expandedLeft -= Number(count);
     if (this.#expandedLeft < 0) this.fail(`more than ${EXPANDED_BYTES_MAX} bytes`);
+    // Once as a buffer, and once as strings.
+    meter.charge(2 * Number(count));
   }
 }
 

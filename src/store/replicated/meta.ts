@@ -22,6 +22,8 @@ export class Meta {
   readonly #bytes = new Map<string, number>();
   /** Number of changes of each table since this object was made. Differs between nodes. */
   readonly #changes = new Map<string, number>();
+  /** By table: the last request for which an undo step holds a copy of the table. */
+  readonly #copiedFor = new Map<string, number>();
 
   get(table: MetaTable, key: string): string | undefined {
     return this.#table(table).get(key);
@@ -41,6 +43,22 @@ export class Meta {
   delete(table: MetaTable, key: string): boolean {
     this.#changed(table, -(this.get(table, key)?.length ?? 0));
     return this.#table(table).delete(key);
+  }
+
+  /**
+   * Returns a function that undoes the next change of the key. Only a copy of the table keeps the position of
+   * a text that is removed; one copy is enough for each request.
+   */
+  undoStep(table: MetaTable, key: string, removes: boolean, request: number): () => void {
+    if (this.#copiedFor.get(table) === request) return () => {};
+    const old = this.get(table, key);
+    if (!removes) return () => void (old === undefined ? this.delete(table, key) : this.set(table, key, old));
+    this.#copiedFor.set(table, request);
+    const [keys, texts] = [[...this.#table(table).keys()], [...this.#table(table).values()]];
+    return () => {
+      this.clear(table);
+      keys.forEach((each, at) => this.set(table, each, texts[at] ?? ''));
+    };
   }
 
   clear(table: MetaTable): void {

@@ -8,8 +8,11 @@ export function rememberScript(context: Context, sha: string, body: string): voi
   const { meta } = context;
   if (meta.get('scripts', sha) !== undefined) return;
   context.setMeta('scripts', sha, body);
-  for (const oldest of meta.entries('scripts').keys()) {
-    if (meta.bytes('scripts') <= SCRIPTS_BYTES_MAX || oldest === sha) return;
-    context.setMeta('scripts', oldest, null);
-  }
+  // Removed at the commit, because undoing a removal takes a copy of the whole table.
+  context.databases.undo.whenApplied(() => {
+    for (const oldest of meta.entries('scripts').keys()) {
+      if (meta.bytes('scripts') <= SCRIPTS_BYTES_MAX || oldest === sha) return;
+      context.setMeta('scripts', oldest, null);
+    }
+  });
 }

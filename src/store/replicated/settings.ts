@@ -82,6 +82,10 @@ function events(text: string): ReturnType<Setting['parse']> {
 export const INT_MAX = 2_147_483_647;
 export const INT64_MAX = 9_223_372_036_854_775_807n;
 
+export const STEP_LIMIT_SETTING = 'script-step-limit';
+/** Enough to find and delete 100,000 keys. See docs/scripting.md for the time that it takes. */
+export const STEP_LIMIT_DEFAULT = 500_000_000;
+
 const SETTINGS: readonly Setting[] = [
   {
     name: 'acllog-max-len',
@@ -126,6 +130,13 @@ const SETTINGS: readonly Setting[] = [
     initial: '',
     summary: 'Flags for the keyspace events that are published as messages',
     parse: events,
+  },
+  {
+    name: STEP_LIMIT_SETTING,
+    initial: String(STEP_LIMIT_DEFAULT),
+    summary:
+      'Steps after which a script or function is stopped and rolled back; a step takes about a nanosecond',
+    parse: whole(1_000_000, 2_000_000_000),
   },
   {
     name: 'slowlog-log-slower-than',

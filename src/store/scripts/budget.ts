@@ -2,15 +2,20 @@
  * Limits the steps of all scripts in one entry, which every node runs in a row with nothing in between.
  * Read-only scripts have the same limit for each second, because they may run in a row, too. There is room
  * for thousands of scripts that end by themselves. But after one script had to be stopped, the following ones
- * are not even begun. So an endless loop that forty clients send at once takes a fraction of a second, not
- * ten.
+ * are not even begun. So an endless loop that forty clients send at once runs once, not forty times.
  */
 import { LruTable } from '../base/lru-table.ts';
-import { IMAGE_BYTES_MAX, IMAGES_MAX, type Prepared, SCRIPT_STEPS_MAX } from './engine.ts';
+import { IMAGE_BYTES_MAX, IMAGES_MAX, type Prepared } from './engine.ts';
 
-const ENTRY_STEPS_MAX: number = 20 * SCRIPT_STEPS_MAX;
+const ENTRY_STEPS_MAX = 2_000_000_000;
 export const ENTRY_FULL =
   'BUSY other scripts sent at the same time took too many steps; this one was not run. Send it again.';
+
+/** The same from format 8 on, where the whole request is rolled back. */
+export const ENTRY_FULL_NOT_APPLIED: string = ENTRY_FULL.replace(
+  'not run',
+  'not run, and the request was not applied',
+);
 
 export class ScriptBudget {
   #steps = 0;

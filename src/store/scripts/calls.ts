@@ -6,8 +6,10 @@ import { type Rights, sortDenialText } from '../acl/rights.ts';
 import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
 import type { Context, Wait } from '../context.ts';
-import { FORMAT_WITH_USERS, hasNewOptions } from '../entry-format.ts';
-import { UNFORESEEN_BYTES_MAX } from '../json/limits.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, hasNewOptions } from '../entry-format.ts';
+import { meter, OBJECT_BYTES, type RequestStopped } from '../base/meter.ts';
+import { STEP_LIMIT_DEFAULT, STEP_LIMIT_SETTING } from '../replicated/settings.ts';
+import { OLD_STEP_LIMIT } from './engine.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
@@ -15,9 +17,9 @@ import { SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
 import { stepsOf } from './costs.ts';
 import type { ScriptHost } from './host.ts';
 import { RedisRandom } from './random.ts';
-import type { Recording } from './recording.ts';
+import type { Recording } from '../recording.ts';
 import { parseDatabase, withOneDatabase } from '../commands/databases.ts';
-import type { ReplyWriter } from '../reply.ts';
+import { noReply, type ReplyWriter } from '../reply.ts';
 
 /** Restrictions of a run. */
 export interface ScriptLimits {
@@ -42,7 +44,9 @@ const NOT_ALLOWED = 'This Redis command is not allowed from script';
 const READ_ONLY = 'Write commands are not allowed from read-only scripts.';
 const OTHER_SLOT = 'Script attempted to access keys that do not hash to the same slot';
 const OTHER_SHARD = 'Script attempted to access a non local key in a cluster node';
-const TOO_MUCH_JSON = `-ERR a script may add ${UNFORESEEN_BYTES_MAX} bytes of memory as JSON; send the command outside of a script`;
+/** Memory that one script may add as JSON in entries of formats 6 and 7, which have no meter. */
+const JSON_BYTES_MAX: number = 8 * 2 ** 20;
+const TOO_MUCH_JSON = `-ERR a script may add ${JSON_BYTES_MAX} bytes of memory as JSON; send the command outside of a script`;
 const DENIALS = {
   command: "The user executing the script can't run this command or subcommand",
   database: "The user executing the script can't access the database",
@@ -106,6 +110,10 @@ class CallContext implements Context {
     return this.databases.at(this.database);
   }
 
+  get isRevocable(): boolean {
+    return this.#outer.isRevocable;
+  }
+
   random(): number {
     return this.#outer.random();
   }
@@ -122,10 +130,10 @@ class CallContext implements Context {
     this.#outer.refused(user, reason, object);
   }
 
-  /** Returns 0, because the number of receivers differs between nodes, and scripts could use the number. */
-  publish(channel: string, message: string, sharded: boolean): number {
-    this.#outer.publish(channel, message, sharded);
-    return 0;
+  /** Replies 0, because the number of receivers differs between nodes, and scripts could use the number. */
+  publish(channel: string, message: string, sharded: boolean, reply: ReplyWriter): void {
+    this.#outer.publish(channel, message, sharded, noReply);
+    reply.integer(0);
   }
 
   wait(_wait: Wait): boolean {
@@ -150,6 +158,8 @@ export class ScriptCalls implements ScriptHost {
   protocol: 2 | 3 = 2;
   readonly countsAll: boolean;
   readonly hasServer: boolean;
+  readonly stepLimit: number;
+  stop: RequestStopped | null = null;
   readonly random: RedisRandom = new RedisRandom();
   readonly #finder: CommandFinder;
   readonly #context: CallContext;
@@ -169,6 +179,10 @@ export class ScriptCalls implements ScriptHost {
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_WITH_USERS;
     this.hasServer = hasNewOptions(context);
+    this.stepLimit =
+      context.format < FORMAT_WITH_BUDGETS
+        ? OLD_STEP_LIMIT
+        : Number(context.meta.get('settings', STEP_LIMIT_SETTING) ?? STEP_LIMIT_DEFAULT);
     this.#context = new CallContext(context);
     this.#readOnly = readOnly;
     this.#full = full;
@@ -176,6 +190,7 @@ export class ScriptCalls implements ScriptHost {
     this.random.seed(Math.floor(context.random() * RANGE_32));
   }
 
+  /** Whether a command has written. */
   get wrote(): boolean {
     return this.#wrote;
   }
@@ -199,19 +214,26 @@ export class ScriptCalls implements ScriptHost {
     if (command.write && this.#readOnly) return READ_ONLY;
     if (this.#full && !this.#wrote && command.flags.includes('denyoom')) return `-${OUT_OF_MEMORY}`;
     this.#callSteps = stepsOf(command, args, keyspace);
-    const parsed = hasNewOptions(this.#context) ? (command.expansion?.(args) ?? 0) : 0;
+    const limitsJson = hasNewOptions(this.#context) && this.#context.format < FORMAT_WITH_BUDGETS;
+    const parsed = limitsJson ? (command.jsonBytes?.(args) ?? 0) : 0;
     this.#callSteps += Math.min(parsed, PARSED_STEPS_MAX);
-    if (parsed > 0 && this.#jsonBytes + parsed > UNFORESEEN_BYTES_MAX) return TOO_MUCH_JSON;
+    if (parsed > 0 && this.#jsonBytes + parsed > JSON_BYTES_MAX) return TOO_MUCH_JSON;
     const before = databases.bytes;
     if (command.write) this.#wrote = true;
     this.#context.extraSteps = 0;
+    const { left } = meter;
+    // The data may keep the arguments, which were copied out of the interpreter.
+    for (let at = 1; at < args.length; at++) meter.charge(OBJECT_BYTES + (args[at] ?? '').length);
     runCommand(command.name === 'select' ? SELECT : command, this.#context, args, reply);
     if (this.countsAll) this.#callSteps += this.#context.extraSteps;
     if (command.write) {
       keyspace.settle();
+      meter.requireData(databases.bytes);
       if (parsed > 0) this.#jsonBytes = Math.max(0, this.#jsonBytes + databases.bytes - before);
       this.#callSteps += Math.max(0, databases.bytes - before) / BYTES_PER_STEP;
     }
+    // All that a read has allocated is garbage once the script has the reply.
+    else meter.left = left;
     return null;
   }
 

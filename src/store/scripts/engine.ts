@@ -8,7 +8,7 @@
  *
  * A cached image changes only the time that a run takes: a small script then needs about 10 µs. A run sees
  * only its image, its arguments and its host, and is stopped after the same number of steps on every node,
- * see `lua.ts`. Writes of a stopped script stay, because a command that ran can't be undone.
+ * see `lua.ts`.
  */
 import { invariant } from '../base/invariant.ts';
 import { LruTable } from '../base/lru-table.ts';
@@ -26,16 +26,12 @@ import {
   TYPE,
 } from './lua.ts';
 import { errorLine, recordResult } from './lua-to-reply.ts';
-import type { Recording } from './recording.ts';
+import type { Recording } from '../recording.ts';
 import { wasm } from './webassembly.ts';
+import { RequestStopped } from '../base/meter.ts';
 
-/**
- * Limit of steps for one script: about 12 million instructions of Lua, or 30,000 commands that write.
- * Measured: 0.05 to 0.2 s at 3 GHz, depending on the work. The leader receives nothing while it runs the
- * script, and no answers while its followers run it. So twice this time, on a machine half as fast, must be
- * less than an election timeout.
- */
-export const SCRIPT_STEPS_MAX = 100_000_000;
+/** Limit of steps for one script in entries before format 8. Later ones follow `script-step-limit`. */
+export const OLD_STEP_LIMIT = 100_000_000;
 /** Limit of steps for compiling code, and for loading a library. */
 const LOAD_STEPS_MAX = 25_000_000;
 /** Limits of cached images: their number, and their bytes together. */
@@ -101,7 +97,10 @@ class ScriptEngine {
     return loaded;
   }
 
-  /** Runs a script and returns the number of steps. The result, or an error, is in `reply`. */
+  /**
+   * Runs a script and returns the number of steps. The result, or an error, is in `reply`, unless `host.stop`
+   * is set.
+   */
   runScript(image: Image, invocation: Invocation, reply: Recording): number {
     return this.#run(image, invocation, reply, (lua, state) => {
       pushArray(lua, state, invocation.keys);
@@ -132,7 +131,7 @@ class ScriptEngine {
     const { api, state } = lua;
     invariant(lua.host === null, `the script ${name} inside another one`);
     reply.clear();
-    lua.restore(image, SCRIPT_STEPS_MAX);
+    lua.restore(image, host.stepLimit);
     lua.host = host;
     lua.countsAll = host.countsAll;
     try {
@@ -144,13 +143,17 @@ class ScriptEngine {
       else reply.error(errorLine(errorOf(lua, state, name)));
     } catch (error) {
       const reason = stopReason(lua, error);
-      if (reason === null) throw error;
+      if (error instanceof RequestStopped) host.stop = error;
+      else if (reason === null) throw error;
+      else {
+        const text = `ERR script: ${name} ${why(reason, host.stepLimit)}`;
+        host.stop = new RequestStopped(reason === 'steps' ? reason : 'script', 0, text);
+      }
       reply.clear();
-      reply.error(stoppedError(name, reason, host.wrote));
     } finally {
       this.#leave(lua);
     }
-    return SCRIPT_STEPS_MAX - lua.fuel;
+    return host.stepLimit - lua.fuel;
   }
 
   #compile(code: string): Prepared<CompiledScript> {
@@ -193,10 +196,13 @@ class ScriptEngine {
     } catch (error) {
       const reason = stopReason(lua, error);
       if (reason === null) throw error;
-      const why = reason === 'steps' ? 'ERR FUNCTION LOAD timeout' : `ERR the code ${WHY[reason]}`;
+      const text = `the code ${why(reason, OLD_STEP_LIMIT)}`;
       code = {
         kind: 'failed',
-        error: lua.library === null ? `the code ${WHY[reason]}` : registrationError(why),
+        error:
+          lua.library === null
+            ? text
+            : registrationError(reason === 'steps' ? 'ERR FUNCTION LOAD timeout' : `ERR ${text}`),
       };
     } finally {
       this.#leave(lua);
@@ -257,16 +263,17 @@ function stopReason(lua: Lua, error: unknown): StopReason | 'crash' | null {
   return lua.fuel < 0 ? 'steps' : 'crash';
 }
 
-const WHY: Readonly<Record<StopReason | 'crash', string>> = {
-  steps: `was stopped after ${SCRIPT_STEPS_MAX} steps, the most that one call may take`,
-  memory: `was stopped: it needs more than ${SCRIPT_MEMORY_MAX / MEGABYTE} MB of memory`,
-  depth: `was stopped: it nests more than ${PROTECTED_CALLS_MAX} calls of pcall or of coroutines`,
-  crash: 'was stopped: it broke the interpreter',
-};
-
-function stoppedError(name: string, reason: StopReason | 'crash', wrote: boolean): string {
-  const rest = wrote ? '; what it wrote before stays written' : '';
-  return `ERR script: ${name} ${WHY[reason]}${rest}. Do less in one call.`;
+function why(reason: StopReason | 'crash', stepLimit: number): string {
+  switch (reason) {
+    case 'steps':
+      return `was stopped after ${stepLimit} steps, the most that one call may take`;
+    case 'memory':
+      return `was stopped: it needs more than ${SCRIPT_MEMORY_MAX / MEGABYTE} MB of memory`;
+    case 'depth':
+      return `was stopped: it nests more than ${PROTECTED_CALLS_MAX} calls of pcall or of coroutines`;
+    case 'crash':
+      return 'was stopped: it broke the interpreter';
+  }
 }
 
 function registrationError(message: string): string {

@@ -1,6 +1,7 @@
 /** The surroundings of a running script, besides the interpreter's own libraries. */
 import type { RedisRandom } from './random.ts';
-import type { Recording } from './recording.ts';
+import type { Recording } from '../recording.ts';
+import type { RequestStopped } from '../base/meter.ts';
 
 /** Rights and state of one run of a script. */
 export interface ScriptHost {
@@ -22,8 +23,9 @@ export interface ScriptHost {
   /** The protocol in which the script sees replies. */
   protocol: 2 | 3;
   readonly random: RedisRandom;
-  /** Whether a command has written. */
-  readonly wrote: boolean;
+  readonly stepLimit: number;
+  /** Set by the engine if a limit has stopped the script. */
+  stop: RequestStopped | null;
 }
 
 /** A function that a library registers. */

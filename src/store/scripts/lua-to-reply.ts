@@ -1,7 +1,7 @@
 /** Converts the result of a script to the reply for its client. */
 import { TYPE, type Lua, type State } from './lua.ts';
 import { toInt64 } from './numbers.ts';
-import { type Recording, WORD } from './recording.ts';
+import { type Recording, WORD } from '../recording.ts';
 
 const WORD_STEPS = 100;
 const RESULT_BYTE_STEPS = 0.5;

@@ -27,6 +27,7 @@ import {
   type WasmMemory,
   type WasmTable,
 } from './webassembly.ts';
+import { meter } from '../base/meter.ts';
 
 /** The address of a coroutine. */
 export type State = number;
@@ -260,6 +261,7 @@ export class Lua {
   /** Call this before joining more texts outside the interpreter. `bytes`: their size so far. */
   hold(bytes: number): void {
     if (bytes > HELD_BYTES_MAX) throw new ScriptStopped('memory');
+    if (this.host !== null) meter.require(bytes);
   }
 
   // --- Images ----------------------------------------------------------------------------------------------
@@ -538,6 +540,8 @@ export class Lua {
 
   #resize(bytes: number): number {
     if (bytes > this.#heapStart + SCRIPT_MEMORY_MAX) throw new ScriptStopped('memory');
+    // Compiling is not charged, because it is skipped on a node that has the code in its cache.
+    if (this.host !== null) meter.charge(Math.max(0, bytes - this.#bytes.length));
     this.#grow(bytes);
     return 1;
   }

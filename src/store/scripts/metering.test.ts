@@ -4,7 +4,8 @@ import { Harness } from '../testing/harness.ts';
 import { engine } from './engine.ts';
 import type { ScriptHost } from './host.ts';
 import { RedisRandom } from './random.ts';
-import { Recording } from './recording.ts';
+import { Recording } from '../recording.ts';
+import { OLD_STEP_LIMIT } from './engine.ts';
 
 function stepsOf(code: string): number {
   const compiled = engine.script(code).code;
@@ -18,7 +19,8 @@ function stepsOf(code: string): number {
     permits: () => true,
     protocol: 2,
     random: new RedisRandom(),
-    wrote: false,
+    stepLimit: OLD_STEP_LIMIT,
+    stop: null,
   };
   return engine.runScript(compiled.image, { name: 'test', keys: [], args: [], host }, new Recording());
 }

@@ -3,7 +3,7 @@
  */
 import { doubleText } from '../base/double.ts';
 import type { Lua, State } from './lua.ts';
-import { type Recording, WORD } from './recording.ts';
+import { type Recording, WORD } from '../recording.ts';
 
 /** Pushes one value. Recursive, because the replies of commands have only a few levels. */
 export function pushReply(lua: Lua, state: State, reply: Recording, protocol: 2 | 3): void {
@@ -28,7 +28,7 @@ class Pusher {
     const { api } = this.#lua;
     const state = this.#state;
     const at = this.#at++;
-    const word = this.#reply.words[at] ?? WORD.null;
+    const word = at < this.#reply.length ? (this.#reply.words[at] as number) : WORD.null;
     const value = this.#reply.values[at] ?? null;
     this.#lua.checkStack(state, 5, 'in a reply');
     switch (word) {
@@ -146,7 +146,7 @@ class Pusher {
     api.lua_createtable(this.#state, 0, 0);
     api.lua_createtable(this.#state, 0, 0);
     for (let pair = 0; pair < pairs; pair++) {
-      if (this.#reply.words[this.#at] === WORD.named) this.#at++;
+      if (this.#at < this.#reply.length && this.#reply.words[this.#at] === WORD.named) this.#at++;
       this.push();
       this.push();
       api.lua_rawset(this.#state, -3);

@@ -1,15 +1,16 @@
 /** Runs a script or a function for a client. Shared by EVAL and FCALL. */
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
 import { OUT_OF_MEMORY, refuse } from '../errors.ts';
 import { parseInteger } from '../base/integer.ts';
 import { isFull } from '../replicated/memory.ts';
 import { noReply, type ReplyWriter } from '../reply.ts';
 import { type CommandFinder, ScriptCalls } from './calls.ts';
-import { ENTRY_FULL } from './budget.ts';
-import { type Invocation, type Prepared, SCRIPT_STEPS_MAX } from './engine.ts';
+import { ENTRY_FULL, ENTRY_FULL_NOT_APPLIED } from './budget.ts';
+import type { Invocation, Prepared } from './engine.ts';
 import type { ScriptFlag } from './host.ts';
-import { Recording } from './recording.ts';
+import { Recording } from '../recording.ts';
+import { meter, RequestStopped } from '../base/meter.ts';
 
 export const WRITES_FROM_RO = 'ERR Can not execute a script with write flag using *_ro command.';
 
@@ -50,11 +51,29 @@ export function codeFor<Code>(
   if (context.format < FORMAT_WITH_USERS) return prepare(text).code;
   if (context.scripts.full) {
     context.refusals += 1;
-    return ENTRY_FULL;
+    return entryFull(context);
   }
   const prepared = prepare(text);
   context.scripts.payFor(text, prepared);
   return prepared.code;
+}
+
+/**
+ * Returns the error for a script that the entry has no steps for. Stops a request that can be rolled back.
+ */
+function entryFull({ isRevocable }: Context): string {
+  if (isRevocable) throw new RequestStopped('script', 0, ENTRY_FULL_NOT_APPLIED);
+  return ENTRY_FULL;
+}
+
+/** Returns the error of a script that a limit has stopped, or stops the whole request. */
+function stopped({ isRevocable, format }: Context, stop: RequestStopped, wrote: boolean): string {
+  const { reason, text } = stop;
+  if (reason === 'memory' || reason === 'data') throw stop;
+  const isSetting = reason === 'steps' && format >= FORMAT_WITH_BUDGETS;
+  const remedy = `Do less in one call${isSetting ? ', or raise script-step-limit' : ''}.`;
+  if (isRevocable) throw new RequestStopped(reason, 0, `${text}; not applied. ${remedy}`);
+  return `${text}${wrote ? '; what it wrote before stays written' : ''}. ${remedy}`;
 }
 
 const recording = new Recording();
@@ -69,7 +88,7 @@ export function runFor(
   let refusal: string | null = null;
   if (readOnly && flags !== null && !noWrites) refusal = WRITES_FROM_RO;
   else if (full && flags !== null && !noWrites) refusal = OUT_OF_MEMORY;
-  else if (context.scripts.full) refusal = ENTRY_FULL;
+  else if (context.scripts.full) refusal = entryFull(context);
   if (refusal !== null) {
     if (refusal !== WRITES_FROM_RO) context.refusals += 1;
     reply.error(refusal);
@@ -77,9 +96,15 @@ export function runFor(
   }
   const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, keys });
   const steps = run({ name, keys, args, host }, recording);
-  context.scripts.spend(steps, steps > SCRIPT_STEPS_MAX);
+  context.scripts.spend(steps, steps > host.stepLimit);
+  if (host.stop !== null) return reply.error(stopped(context, host.stop, host.wrote));
   // The script's first command that needs memory was refused. It may succeed when there is more room.
   if (full && !host.wrote && recording.isError(OUT_OF_MEMORY)) context.refusals += 1;
-  if (reply !== noReply) recording.replay(reply);
-  recording.clear();
+  try {
+    // The texts came out of the interpreter, so the reply shares none of them with the data.
+    meter.charge(recording.bytes);
+    if (reply !== noReply) recording.replay(reply);
+  } finally {
+    recording.clear();
+  }
 }

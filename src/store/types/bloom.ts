@@ -21,6 +21,7 @@ import { type Collection, COLLECTION_OVERHEAD_BYTES } from './collection.ts';
 import { logarithm } from '../base/logarithm.ts';
 import { Murmur64 } from '../base/murmur.ts';
 import { Bytes, CHUNK_BYTES } from './bytes.ts';
+import { meter } from '../base/meter.ts';
 
 /** Each filter has this share of the previous filter's error rate. */
 const TIGHTENING = 0.5;
@@ -131,6 +132,16 @@ export class BloomFilter implements Collection {
 
   get bytes(): number {
     return COLLECTION_OVERHEAD_BYTES + this.reportedBytes;
+  }
+
+  get unwrittenBytes(): number {
+    return this.#sum(({ bits, array }) => bits / 8 - array.length + array.unwrittenBytes);
+  }
+
+  /** Bytes by which the next new item makes the filter grow. */
+  get growthBytes(): number {
+    const last = this.#filters.at(-1);
+    return last !== undefined && last.size < last.capacity ? 0 : (this.#next()?.bits ?? 0) / 8;
   }
 
   /** The size that BF.INFO reports. */
@@ -284,6 +295,7 @@ export class BloomFilter implements Collection {
     if (found === null) return null;
     const { filter, offset } = found;
     const length = Math.min(bytesMax, filter.bits / 8 - offset);
+    meter.charge(length);
     return filter.array.slice(offset, offset + length).padEnd(length, '\0');
   }
 

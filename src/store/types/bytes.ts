@@ -17,6 +17,7 @@
  */
 import { type ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { type Collection, COLLECTION_OVERHEAD_BYTES } from './collection.ts';
+import { meter } from '../base/meter.ts';
 
 /** The most that a write after a fork copies, and the least that a single bit takes. */
 export const CHUNK_BYTES = 4096;
@@ -25,6 +26,10 @@ interface Chunk {
   readonly mark: object;
   readonly bytes: Buffer;
 }
+
+/** A chunk with the objects of its buffer. */
+const CHUNK_MEMORY_BYTES: number = CHUNK_BYTES + 256;
+const REFERENCE_BYTES = 8;
 
 const ZEROS = Buffer.alloc(CHUNK_BYTES);
 
@@ -39,6 +44,11 @@ export class Bytes implements Collection {
   /** Whether a fork uses `#chunks`, too. The next change is then made in a copy. */
   #shared = false;
   #mark: object = {};
+  /**
+   * Whether new chunks are charged. The undo log forks a value before a request changes it, so every node
+   * allocates the same chunks from then on. Other chunks count as growth of the data.
+   */
+  #isForked = false;
 
   get length(): number {
     return this.#length;
@@ -49,12 +59,17 @@ export class Bytes implements Collection {
     return COLLECTION_OVERHEAD_BYTES + this.#length;
   }
 
+  get unwrittenBytes(): number {
+    return this.#chunks.reduce((sum, chunk) => sum + (chunk === null ? CHUNK_BYTES : 0), 0);
+  }
+
   fork(): Bytes {
     const fork = new Bytes();
     fork.#length = this.#length;
     fork.#chunks = this.#chunks;
     fork.#shared = true;
     this.#shared = true;
+    this.#isForked = true;
     // From now on the chunks bear the mark of neither value.
     this.#mark = {};
     return fork;
@@ -82,6 +97,7 @@ export class Bytes implements Collection {
       const start = first * CHUNK_BYTES;
       return (this.chunk(first) ?? ZEROS).toString('latin1', from - start, end - start);
     }
+    meter.charge(2 * (end - from));
     const all = Buffer.allocUnsafeSlow(end - from);
     for (let at = first; at <= last; at++) {
       const start = at * CHUNK_BYTES;
@@ -144,6 +160,7 @@ export class Bytes implements Collection {
     this.#own();
     const chunk = this.#chunks[at] ?? null;
     if (chunk !== null && chunk.mark === this.#mark) return chunk.bytes;
+    if (this.#isForked) meter.charge(CHUNK_MEMORY_BYTES);
     const bytes = Buffer.alloc(CHUNK_BYTES);
     chunk?.bytes.copy(bytes);
     this.#chunks[at] = { mark: this.#mark, bytes };
@@ -152,6 +169,7 @@ export class Bytes implements Collection {
 
   #own(): void {
     if (!this.#shared) return;
+    meter.charge(REFERENCE_BYTES * this.#chunks.length);
     this.#shared = false;
     this.#chunks = this.#chunks.slice();
   }

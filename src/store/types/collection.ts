@@ -28,6 +28,8 @@ export interface Collection {
   readonly vanishes: boolean;
   /** Approximate memory in bytes. The same on every node. O(1). */
   readonly bytes: number;
+  /** The part of `bytes` that takes no memory until it is written, at most. Differs between nodes. */
+  readonly unwrittenBytes?: number;
   /** Deadlines of the collection's parts, which are fields of hashes. Null if no part has one. */
   readonly expiring: Expiring | null;
   /** Returns a copy in O(1) that shares everything until one of the two changes. */

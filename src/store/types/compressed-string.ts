@@ -17,6 +17,7 @@ import * as zlib from 'node:zlib';
 import { type ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { type Collection, ELEMENT_OVERHEAD_BYTES } from './collection.ts';
 import { invariant } from '../base/invariant.ts';
+import { meter } from '../base/meter.ts';
 
 export type Algorithm = 'gzip' | 'zstd';
 
@@ -68,6 +69,7 @@ export class CompressedString implements Collection {
   }
 
   toString(): string {
+    meter.charge(2 * this.#length);
     const bytes = Buffer.from(this.#compressed, 'latin1');
     const options = { maxOutputLength: this.#length };
     const text =

@@ -2,6 +2,7 @@
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { type Collection, COLLECTION_OVERHEAD_BYTES, ELEMENT_OVERHEAD_BYTES } from './collection.ts';
 import { Tree } from '../base/tree.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 export type End = 'head' | 'tail';
 
@@ -43,6 +44,7 @@ export class List implements Collection {
   }
 
   push(end: End, element: string): void {
+    meter.charge(SLOT_BYTES);
     if (end === 'head') this.#tree.insertAt(0, element);
     else this.#tree.push(element);
     this.#characters += element.length;
@@ -59,12 +61,14 @@ export class List implements Collection {
     const size = this.#tree.size;
     const taken = Math.min(count, size);
     const from = end === 'head' ? 0 : size - taken;
+    meter.charge(SLOT_BYTES * taken);
     const elements = this.#tree.slice(from, from + taken);
     this.deleteRange(from, from + taken);
     return end === 'head' ? elements : elements.reverse();
   }
 
   insertAt(index: number, element: string): void {
+    meter.charge(SLOT_BYTES);
     this.#tree.insertAt(index, element);
     this.#characters += element.length;
   }

@@ -10,6 +10,7 @@
 import { fnv1a } from '../base/fnv.ts';
 import { invariant } from '../base/invariant.ts';
 import { Tree } from '../base/tree.ts';
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 /** An element. Immutable: to change an element, replace it by another one with the same name. */
 export interface Named {
@@ -95,6 +96,7 @@ export class MemberTable<E extends Named> {
 
   /** Adds the element. Replaces and returns an element with the same name. */
   put(element: E): E | undefined {
+    meter.charge(OBJECT_BYTES + SLOT_BYTES);
     if (this.#items === null) return this.#large.put(element);
     const items = this.#own(this.#items);
     const place = this.#place(element.name, element.hash);

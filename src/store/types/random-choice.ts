@@ -1,6 +1,7 @@
 /** Random choices among the elements of a collection, for HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER. */
 import type { Context } from '../context.ts';
 import type { ReplyWriter } from '../reply.ts';
+import { MAP_ENTRY_BYTES, meter, SLOT_BYTES } from '../base/meter.ts';
 
 /** Elements in some order, with fast access by position. */
 export interface Choices<E> {
@@ -33,6 +34,7 @@ export function chooseOne<E>(choices: Choices<E>, random: () => number): E | und
 /** Returns `count` different elements, or all if there are fewer. Their order has no meaning. */
 function chooseDistinct<E>(choices: Choices<E>, count: number, random: () => number): E[] {
   const { size } = choices;
+  meter.charge((count < size * WALK_SHARE ? MAP_ENTRY_BYTES : SLOT_BYTES) * Math.min(count, size));
   const chosen: E[] = [];
   if (count < size * WALK_SHARE) {
     const places = new Set<number>();

@@ -16,6 +16,7 @@ import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { type Collection, COLLECTION_OVERHEAD_BYTES, ELEMENT_OVERHEAD_BYTES } from './collection.ts';
 import { hashOf, MemberTable, type Named } from './member-table.ts';
 import { Tree } from '../base/tree.ts';
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 /** Limits of a small set: number of members, and length of each. */
 export const SMALL_MEMBERS_MAX = 128;
@@ -92,6 +93,7 @@ export class SortedSet implements Collection {
 
   /** Makes a set of these members, in any order. Each must appear only once. */
   static of(members: readonly Member[]): SortedSet {
+    meter.charge((OBJECT_BYTES + 3 * SLOT_BYTES) * members.length);
     const set = new SortedSet();
     const large =
       members.length > SMALL_MEMBERS_MAX || members.some(({ name }) => name.length > SMALL_MEMBER_BYTES_MAX);
@@ -320,6 +322,7 @@ export class SortedSet implements Collection {
   // --- Elements --------------------------------------------------------------------------------------------
 
   #element(name: string, hash: number, score: number): Scored {
+    meter.charge(OBJECT_BYTES + SLOT_BYTES);
     return {
       name,
       hash,

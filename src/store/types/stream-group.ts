@@ -7,6 +7,7 @@ import { invariant } from '../base/invariant.ts';
 import { Tree } from '../base/tree.ts';
 import type { Owner } from './stream-node.ts';
 import type { StreamId } from './stream-id.ts';
+import { meter } from '../base/meter.ts';
 
 /** Approximate memory besides the bytes of names. A pending entry is in two trees. */
 const GROUP_OVERHEAD_BYTES = 800;
@@ -87,6 +88,7 @@ export class StreamGroup {
   }
 
   static create(owner: Owner, name: string, lastId: StreamId, entriesRead: Integer): StreamGroup {
+    meter.charge(2 * GROUP_OVERHEAD_BYTES);
     owner.groupBytes += GROUP_OVERHEAD_BYTES + name.length;
     return new StreamGroup(owner, name, new Tree(byId), new Tree<OwnedConsumer>(byName), lastId, entriesRead);
   }
@@ -139,6 +141,7 @@ export class StreamGroup {
       this.#own(there).seenAt = now;
       return false;
     }
+    meter.charge(2 * CONSUMER_OVERHEAD_BYTES);
     this.#consumers.put({ owner: this.owner, name, seenAt: now, pending: new Tree(byId) });
     this.owner.groupBytes += CONSUMER_OVERHEAD_BYTES + name.length;
     return true;
@@ -183,6 +186,7 @@ export class StreamGroup {
    * Makes the entry pending for `pending.consumer`, which must exist. Takes it from its previous consumer.
    */
   assign(pending: Pending): void {
+    meter.charge(2 * PENDING_BYTES);
     const before = this.#pending.put(pending);
     if (before === undefined) this.owner.groupBytes += PENDING_BYTES;
     else if (before.consumer !== pending.consumer) this.#ownByName(before.consumer).pending.delete(before);

@@ -19,6 +19,7 @@ import { StreamDecoder, encodeStream } from './stream-codec.ts';
 import { byName, StreamGroup } from './stream-group.ts';
 import { type StreamId, ZERO_ID } from './stream-id.ts';
 import { type NodeState, type Owner, type StreamEntry, StreamNode } from './stream-node.ts';
+import { meter } from '../base/meter.ts';
 
 /** The entries to remove from the beginning of a stream. */
 export type Trim = {
@@ -31,6 +32,10 @@ export type Trim = {
   /** Removes entries with lower ids. */
   | { readonly by: 'id'; readonly idMin: StreamId }
 );
+
+/** Memory of a new entry with its share of a node, and of the references to a field and its value. */
+const ENTRY_BYTES = 256;
+const FIELD_BYTES = 16;
 
 type Visit = (entry: StreamEntry) => boolean | void;
 
@@ -114,6 +119,7 @@ export class Stream implements Collection {
     let characters = 0;
     for (const field of fields) characters += field.length;
     for (const value of values) characters += value.length;
+    meter.charge(ENTRY_BYTES + FIELD_BYTES * fields.length);
     const node = this.#nodeToFill(id, fields, characters);
     const entry = node.push(id, fields, values);
     this.#size++;

@@ -3,7 +3,7 @@ import { INDEX, TYPE, type HostFunction, type Lua, type State } from '../lua.ts'
 import { withoutLastLineEnds } from '../lua-to-reply.ts';
 import { formatG, FRACTION_STEPS } from '../numbers.ts';
 import { pushReply } from '../reply-to-lua.ts';
-import { Recording, WORD } from '../recording.ts';
+import { Recording } from '../../recording.ts';
 import { sha1 } from '../sha1.ts';
 import { SCRIPT_FLAGS, type RegisteredFunction, type ScriptFlag, type ScriptHost } from '../host.ts';
 
@@ -98,19 +98,19 @@ function command(raises: boolean): HostFunction {
     const host = hostOf(lua, state, 'redis.call/pcall');
     const args = takeArguments(lua, state);
     if (args === null) return raises ? lua.raise(state) : 1;
-    const refused = host.call(args, reply);
-    lua.charge(host.callSteps);
-    if (refused !== null) {
-      pushCommandError(lua, state, refused);
-      return raises ? lua.raise(state) : 1;
+    try {
+      const refused = host.call(args, reply);
+      lua.charge(host.callSteps);
+      if (refused !== null || reply.isError()) {
+        pushCommandError(lua, state, refused ?? `-${String(reply.values[0])}`);
+        return raises ? lua.raise(state) : 1;
+      }
+      lua.charge(reply.length * WORD_STEPS + (reply.bytes >> 2));
+      pushReply(lua, state, reply, host.protocol);
+      return 1;
+    } finally {
+      reply.clear();
     }
-    if (reply.words[0] === WORD.error) {
-      pushCommandError(lua, state, `-${String(reply.values[0])}`);
-      return raises ? lua.raise(state) : 1;
-    }
-    lua.charge(reply.words.length * WORD_STEPS + (reply.bytes >> 2));
-    pushReply(lua, state, reply, host.protocol);
-    return 1;
   };
 }
 

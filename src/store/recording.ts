@@ -1,10 +1,10 @@
 /**
- * Replies as a list of words: the replies of commands to a script, and of a script to its client. Converting
- * a reply may fail in the middle, for example if the script's memory is full. So a reply is recorded
- * completely before it is used: a command has finished all its work, and a client gets the whole reply or an
- * error.
+ * Replies as a list of words: the replies of commands to a script, of a script to its client, and of a
+ * metered request. Each of these may be stopped in the middle of its reply. So a reply is recorded completely
+ * before it is used, and a client gets the whole reply or an error.
  */
-import type { ReplyWriter } from '../reply.ts';
+import { meter } from './base/meter.ts';
+import { byProtocol, type ProtocolReply, type ReplyWriter } from './reply.ts';
 
 export const WORD = {
   simple: 0,
@@ -24,33 +24,52 @@ export const WORD = {
   named: 14,
   verbatim: 15,
   bigNumber: 16,
+  both: 17,
 } as const;
 export type Word = (typeof WORD)[keyof typeof WORD];
-type WordValue = string | number | bigint | boolean | null;
+type WordValue = string | number | bigint | boolean | null | ProtocolReply;
+
+/** Memory of a word here, and of its header in the protocol. */
+const WORD_BYTES = 32;
+/** The client port copies shorter texts, and shares longer ones with the store. */
+const SHARED_FROM_BYTES: number = 64 * 1024;
+const SHARED_TEXT_BYTES = 256;
+/** Capacity that is kept between replies. */
+const WORDS_KEPT = 1024;
 
 export class Recording implements ReplyWriter {
   /** The protocol that the calling script has chosen. */
   protocol: 2 | 3 = 2;
-  readonly words: Word[] = [];
+  /** Number of words. The two arrays may be longer. */
+  length = 0;
+  words: Uint8Array = new Uint8Array(WORDS_KEPT);
   /**
    * The value of each word: a text, a number or a length. The format of a verbatim text precedes its text.
    */
-  readonly values: WordValue[] = [];
+  values: WordValue[] = [];
   /** Digits of the few doubles that are not written in their shortest form, by position among the words. */
   readonly digits: Map<number, string> = new Map();
   /** Total length of all texts. */
   bytes = 0;
 
-  /** Whether the reply is an error that begins with `text`. */
-  isError(text: string): boolean {
-    return this.words[0] === WORD.error && String(this.values[0]).startsWith(text);
+  /** Whether the reply at this position is an error that begins with `text`. */
+  isError(text = '', at = 0): boolean {
+    return at < this.length && this.words[at] === WORD.error && String(this.values[at]).startsWith(text);
   }
 
   clear(): void {
-    this.words.length = 0;
-    this.values.length = 0;
-    this.digits.clear();
+    this.truncate(0);
     this.bytes = 0;
+  }
+
+  /** Drops the words from position `length` on. */
+  truncate(length: number): void {
+    if (length === 0 && this.words.length > WORDS_KEPT) {
+      this.words = new Uint8Array(WORDS_KEPT);
+      this.values = [];
+    } else for (let at = length; at < this.length; at++) this.values[at] = null;
+    if (this.digits.size > 0) for (const at of this.digits.keys()) if (at >= length) this.digits.delete(at);
+    this.length = length;
   }
 
   ok(): void {
@@ -63,42 +82,42 @@ export class Recording implements ReplyWriter {
     this.#text(WORD.error, text);
   }
   integer(value: number | bigint): void {
-    this.#word(WORD.integer, value);
+    this.word(WORD.integer, value);
   }
   bulk(value: string | null): void {
-    if (value === null) this.#word(WORD.null, null);
+    if (value === null) this.word(WORD.null, null);
     else this.#text(WORD.bulk, value);
   }
   double(value: number, text?: string): void {
-    this.#word(WORD.double, value);
-    if (text !== undefined) this.digits.set(this.words.length - 1, text);
+    this.word(WORD.double, value);
+    if (text !== undefined) this.digits.set(this.length - 1, text);
   }
   boolean(value: boolean): void {
-    this.#word(WORD.boolean, value);
+    this.word(WORD.boolean, value);
   }
   nullArray(): void {
-    this.#word(WORD.nullArray, null);
+    this.word(WORD.nullArray, null);
   }
   array(length: number): void {
-    this.#word(WORD.array, length);
+    this.word(WORD.array, length);
   }
   map(pairs: number): void {
-    this.#word(WORD.map, pairs);
+    this.word(WORD.map, pairs);
   }
   set(length: number): void {
-    this.#word(WORD.set, length);
+    this.word(WORD.set, length);
   }
   pairs(length: number): void {
-    this.#word(WORD.pairs, length);
+    this.word(WORD.pairs, length);
   }
   pair(): void {
-    this.#word(WORD.pair, null);
+    this.word(WORD.pair, null);
   }
   names(length: number): void {
-    this.#word(WORD.names, length);
+    this.word(WORD.names, length);
   }
   named(): void {
-    this.#word(WORD.named, null);
+    this.word(WORD.named, null);
   }
   verbatim(format: string, text: string): void {
     this.#text(WORD.verbatim, `${format}:${text}`);
@@ -107,10 +126,10 @@ export class Recording implements ReplyWriter {
     this.#text(WORD.bigNumber, digits);
   }
 
-  /** Opens an aggregate whose length is set later. Returns its position. */
-  open(word: typeof WORD.array | typeof WORD.map | typeof WORD.set): number {
-    this.#word(word, 0);
-    return this.words.length - 1;
+  /** Adds an aggregate or an integer whose number is set later, by `close`. Returns its position. */
+  open(word: (typeof WORD)['array' | 'map' | 'set' | 'integer']): number {
+    this.word(word, 0);
+    return this.length - 1;
   }
 
   close(at: number, length: number): void {
@@ -119,20 +138,35 @@ export class Recording implements ReplyWriter {
 
   /** Writes the recorded replies. */
   replay(reply: ReplyWriter): void {
-    for (const [at, word] of this.words.entries()) {
+    for (let at = 0; at < this.length; at++) {
+      const word = this.words[at] as Word;
       if (word === WORD.double) reply.double(Number(this.values[at]), this.digits.get(at));
       else replayWord(word, this.values[at] ?? null, reply);
     }
   }
 
-  #word(word: Word, value: WordValue): void {
-    this.words.push(word);
-    this.values.push(value);
+  protected word(word: Word, value: WordValue): void {
+    meter.charge(WORD_BYTES);
+    if (this.length === this.words.length) {
+      const words = new Uint8Array(2 * this.length);
+      words.set(this.words);
+      this.words = words;
+    }
+    this.words[this.length] = word;
+    this.values[this.length++] = value;
   }
 
   #text(word: Word, text: string): void {
+    meter.charge(text.length < SHARED_FROM_BYTES ? text.length : SHARED_TEXT_BYTES);
     this.bytes += text.length;
-    this.#word(word, text);
+    this.word(word, text);
+  }
+}
+
+/** A reply for a client, whose protocol only the node of that client knows. */
+export class ReplyBuffer extends Recording {
+  both(write: ProtocolReply): void {
+    this.word(WORD.both, write);
   }
 }
 
@@ -173,5 +207,7 @@ function replayWord(word: Exclude<Word, typeof WORD.double>, value: WordValue, r
     }
     case WORD.bigNumber:
       return reply.bigNumber(String(value));
+    case WORD.both:
+      return byProtocol(reply, value as ProtocolReply);
   }
 }

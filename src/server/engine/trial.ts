@@ -1,0 +1,56 @@
+/**
+ * Protects a cluster whose upgrade to version 8 is not finalized. Its entries carry no allowance, so nothing
+ * can stop a request once it is in the log. The leader therefore runs such requests first and rolls them
+ * back. This is no guarantee: a trial sees the state before the writes that are in flight.
+ */
+import { type Allowance, isBounded } from '../../store/budget.ts';
+import type { Call } from '../../store/command.ts';
+import { selectedCommand } from '../../store/commands/databases.ts';
+import { FOR_USER, runsWritingScript } from '../../store/commands/on-behalf.ts';
+import { hasKeys } from '../../store/key-specs.ts';
+import { noReply } from '../../store/reply.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import type { Request } from './request.ts';
+
+export interface TrialResult {
+  /** The errors of the requests that must not be proposed. */
+  readonly errors: ReadonlyMap<Request, string>;
+  /** Bytes by which the others are expected to make the data grow. */
+  readonly growth: number;
+}
+
+/** `allowanceAfter`: returns what a request may take when the data have grown by this many bytes. */
+export function tryOut(
+  store: StateMachine,
+  requests: readonly Request[],
+  time: number,
+  allowanceAfter: (growth: number) => Allowance,
+): TrialResult {
+  const errors = new Map<Request, string>();
+  let growth = 0;
+  const room = allowanceAfter(0).dataBytes - store.bytes;
+  const tried = requests.filter((request) => callsOf(request).some((call) => isRisky(call, room)));
+  if (tried.length === 0) return { errors, growth };
+  store.tryOut(time, (grown) => {
+    for (const request of tried) {
+      const reply = { ...noReply, error: (text: string) => void errors.set(request, text) };
+      const writes = callsOf(request).filter(({ command }) => command.write || command === selectedCommand);
+      store.allowance = allowanceAfter(growth);
+      if (store.executeTransaction(writes, [], reply, undefined, request.database) === null)
+        growth += Math.max(0, grown());
+    }
+  });
+  return { errors, growth };
+}
+
+function callsOf(request: Request): readonly Call[] {
+  return request.kind === 'command' ? [request] : request.kind === 'transaction' ? request.calls : [];
+}
+
+function isRisky(call: Call, room: number): boolean {
+  const { command, args } = call;
+  if (runsWritingScript(call)) return true;
+  // Commands without keys take little, and some change state that can't be rolled back.
+  if (!command.write || !hasKeys(command) || command.name === FOR_USER.writing) return false;
+  return command.direct === 'checked' || !isBounded(command, args, room);
+}

@@ -1,0 +1,63 @@
+/**
+ * Counts the memory that the running request allocates, and stops the request when its budget is used up.
+ *
+ * Code calls {@link Meter.charge} before it allocates in proportion to the data or to a number in the
+ * request. A charge is an upper bound of the real memory. It must follow from the replicated state and the
+ * arguments alone, never from how this node stores, shares or caches a value: a write has to stop at the same
+ * point on every node. Charges decide what a log entry does, so change them only with the format of entries.
+ *
+ * There is one meter, because one request runs at a time. `budget.ts` turns it on; otherwise it allows all.
+ */
+
+/** The limit: of the request's memory, of the data, of a script's steps, or another of scripts. */
+export type StopReason = 'memory' | 'data' | 'steps' | 'script';
+
+/** Ends a request that has exceeded a limit. Commands and scripts can't catch it. Has no stack. */
+export class RequestStopped {
+  readonly reason: StopReason;
+  /** For `memory` and `data`: the request needs at least this many bytes more than it may take. */
+  readonly missingBytes: number;
+  /** For the other reasons: the error reply. */
+  readonly text: string;
+
+  constructor(reason: StopReason, missingBytes: number, text = '') {
+    this.reason = reason;
+    this.missingBytes = missingBytes;
+    this.text = text;
+  }
+}
+
+/** A reference in an array that grows, with the spare capacity and the copy that growing takes. */
+export const SLOT_BYTES = 24;
+/** A small object, or the header of a string. */
+export const OBJECT_BYTES = 56;
+/** An entry of a `Map` or a `Set` that grows. */
+export const MAP_ENTRY_BYTES = 136;
+
+class Meter {
+  /** Bytes that the request may still allocate. */
+  left: number = Infinity;
+  /** Size up to which the request may make the data grow, as `Databases.bytes` counts it. */
+  dataMax: number = Infinity;
+
+  charge(bytes: number): void {
+    if ((this.left -= bytes) < 0) throw new RequestStopped('memory', -this.left);
+  }
+
+  /** As `charge`, for memory that is garbage before anything else is allocated. */
+  require(bytes: number): void {
+    if (bytes > this.left) throw new RequestStopped('memory', bytes - this.left);
+  }
+
+  /** Stops the request if the data may not have this size. */
+  requireData(bytes: number): void {
+    if (bytes > this.dataMax) throw new RequestStopped('data', bytes - this.dataMax);
+  }
+
+  turnOff(): void {
+    this.left = Infinity;
+    this.dataMax = Infinity;
+  }
+}
+
+export const meter: Meter = new Meter();

@@ -1,0 +1,169 @@
+/**
+ * Runs a request within a budget of memory, so that it takes effect completely or not at all.
+ *
+ * ```
+ *   begin ──▶ commands: charged to the meter, changes in the undo log, reply in a buffer ──▶ commit
+ *                                └─ a limit is exceeded ──▶ rollBack: the reply is an error, "not applied"
+ * ```
+ *
+ * The budget of a write follows from the allowance in its log entry and from the replicated size of the data,
+ * so all nodes stop the same requests. Reads change nothing, and get their budget from the node that runs
+ * them.
+ */
+import { meter, RequestStopped } from './base/meter.ts';
+import type { DataCommand } from './command.ts';
+import type { Databases } from './keyspace/databases.ts';
+import { ReplyBuffer } from './recording.ts';
+import { noReply, type ReplyWriter } from './reply.ts';
+
+/** Budget of a request on a full node. */
+export const REQUEST_BYTES_MIN: number = 4 * 2 ** 20;
+/** Budget on a large node. Keeps arrays and maps below the sizes at which V8 ends the process. */
+export const REQUEST_BYTES_MAX: number = 2 * 2 ** 30;
+/** Data can take about this many times what `Databases.bytes` counts: small collections with deadlines do. */
+const UNDERCOUNT = 2;
+/** Upper bounds of what a bounded command adds: for each argument, and for a change of encoding. */
+const ARGUMENT_BYTES = 256;
+const CONVERSION_BYTES: number = 64 * 1024;
+
+const REMEDY = 'Do less in one request, delete keys, or give the nodes a larger --memory.';
+
+/** What the requests of a log entry may take. Both limits are absolute, so entries in flight share them. */
+export interface Allowance {
+  /** Size up to which keys and values may grow. */
+  readonly dataBytes: number;
+  /** Memory for the data, counted {@link UNDERCOUNT} times, and for the request that runs. */
+  readonly memoryBytes: number;
+}
+
+export const UNLIMITED: Allowance = { dataBytes: Infinity, memoryBytes: Infinity };
+
+/**
+ * `held`: size of the data. `pending`: bytes of accepted requests, which are in memory already and may become
+ * data. `ceiling`: size that both together must not exceed.
+ */
+export function allowanceFor(held: number, pending: number, ceiling: number): Allowance {
+  const free = Math.max(0, ceiling - held - pending);
+  return allowanceWith(held, Math.min(ceiling - held, pending + free / UNDERCOUNT), free);
+}
+
+/**
+ * Returns the allowance that lets data of the size `held` grow by `growth`, and a request allocate `memory`.
+ */
+export function allowanceWith(held: number, growth: number, memory: number): Allowance {
+  return { dataBytes: wholeBytes(held + growth), memoryBytes: wholeBytes(UNDERCOUNT * held + memory) };
+}
+
+/** Returns a number that a log entry can hold. */
+function wholeBytes(bytes: number): number {
+  return Math.floor(Math.max(0, Math.min(bytes, Number.MAX_SAFE_INTEGER)));
+}
+
+/** Returns the bytes that one request may allocate while the data have the size `held`. */
+export function requestBytes({ memoryBytes }: Allowance, held: number): number {
+  return Math.max(REQUEST_BYTES_MIN, Math.min(REQUEST_BYTES_MAX, memoryBytes - UNDERCOUNT * held));
+}
+
+/** Whether the command adds no more than its arguments show, and there are `room` bytes for that. */
+export function isBounded(command: DataCommand, args: readonly string[], room: number): boolean {
+  const { direct } = command;
+  if (direct === undefined || (direct === 'boundedWithoutCount' && args.length > 2)) return false;
+  let bytes = CONVERSION_BYTES;
+  for (let at = 1; at < args.length; at++) bytes += ARGUMENT_BYTES + (args[at] as string).length;
+  return bytes <= room || !command.flags.includes('denyoom');
+}
+
+/** The budget of the write that runs. */
+export class WriteBudget {
+  /** Null: writes are not metered, as in entries before format 8. */
+  allowance: Allowance | null = null;
+  /** Collects the reply while the undo log is open. */
+  readonly buffer: ReplyBuffer = new ReplyBuffer();
+  /** The whole budget of the request. */
+  bytes = 0;
+  #left = 0;
+  #dataMax = 0;
+
+  /** Begins a request. The caller opens the undo log, unless the request is direct. */
+  begin(allowance: Allowance, { bytes }: Databases): void {
+    this.bytes = this.#left = requestBytes(allowance, bytes);
+    this.#dataMax = Math.max(allowance.dataBytes, bytes);
+  }
+
+  /** Call before each command that writes. */
+  resume(): void {
+    meter.left = this.#left;
+    meter.dataMax = this.#dataMax;
+  }
+
+  /** Call after each such command. */
+  pause({ bytes }: Databases): void {
+    meter.requireData(bytes);
+    this.#left = meter.left;
+    meter.turnOff();
+  }
+
+  commit({ undo }: Databases, reply: ReplyWriter): void {
+    undo.commit();
+    if (reply !== noReply) this.buffer.replay(reply);
+    this.buffer.clear();
+  }
+
+  rollBack({ undo }: Databases): void {
+    meter.turnOff();
+    if (undo.isOpen) undo.rollBack();
+    this.buffer.clear();
+  }
+
+  /** Returns the error reply of a request that was stopped. */
+  errorOf({ reason, missingBytes, text }: RequestStopped): string {
+    if (reason === 'memory') return `${needsMore(this.bytes)}; not applied. ${REMEDY}`;
+    if (reason !== 'data') return text;
+    const size = Math.ceil(this.#dataMax + missingBytes);
+    return `OOM the request makes the data grow to ${size} bytes, and there is room for ${this.#dataMax}; not applied. ${REMEDY}`;
+  }
+}
+
+/**
+ * The budget of a read, or of all reads of a transaction. A read that exceeds it gets an error as its reply.
+ */
+export class ReadBudget {
+  readonly #buffer = new ReplyBuffer();
+  #bytes = 0;
+  #left = 0;
+  #into: ReplyBuffer | null = null;
+  #start = 0;
+
+  begin(bytes: number): void {
+    this.#bytes = this.#left = bytes;
+  }
+
+  /** Call before each read. Returns the writer for its reply. */
+  resume({ direct }: DataCommand, reply: ReplyWriter): ReplyWriter {
+    meter.left = this.#left;
+    if (reply instanceof ReplyBuffer) this.#into = reply;
+    else this.#into = direct !== undefined || this.#left === Infinity ? null : this.#buffer;
+    this.#start = this.#into?.length ?? 0;
+    return this.#into ?? reply;
+  }
+
+  finish(reply: ReplyWriter): void {
+    this.#left = meter.left;
+    meter.left = Infinity;
+    if (this.#into !== this.#buffer) return;
+    this.#buffer.replay(reply);
+    this.#buffer.clear();
+  }
+
+  /** Call with what the read has thrown. Throws it again, unless the meter has stopped the read. */
+  fail(error: unknown, reply: ReplyWriter): void {
+    meter.left = Infinity;
+    this.#into?.truncate(this.#start);
+    if (!(error instanceof RequestStopped)) throw error;
+    reply.error(`${needsMore(this.#bytes)}. Read less in one request, or give the node a larger --memory.`);
+  }
+}
+
+function needsMore(bytes: number): string {
+  return `OOM the request needs more than the ${bytes} bytes of memory that are free for it`;
+}

@@ -1,0 +1,94 @@
+/** Reports changes of keys: at once, or at the commit if the undo log is open. */
+import type { Shard } from '../slots/shard.ts';
+import type { Entry } from './entry.ts';
+import { STRING_BYTES_MAX } from './key-table.ts';
+import type { Changed, EventClass, StoreListener } from './listener.ts';
+import type { Notification, UndoLog } from './undo-log.ts';
+import { isString, type Value } from '../types/value.ts';
+
+/** Those who learn of changes. */
+export interface Audience {
+  /** Receives events about keys. Belongs to this node alone. */
+  readonly listener: StoreListener | null;
+  /** Blocking commands that wait inside the open entry, if any do. */
+  readonly waiting: { changed(key: string, database: number): void } | null;
+  readonly shard: Shard;
+  readonly undo: UndoLog;
+}
+
+/** See `StoreListener.changed`. */
+export function reportChange(
+  audience: Audience,
+  key: string,
+  entry: Entry | null | undefined,
+  database: number,
+): void {
+  if (!audience.undo.isOpen) return deliverChange(audience, key, entry, database);
+  const value = entry === null || entry === undefined ? entry : entry.value;
+  // A packed value exists twice until the commit: in its cell, and here.
+  const bytes =
+    value !== null && value !== undefined && isString(value) ? Math.min(value.length, STRING_BYTES_MAX) : 0;
+  audience.undo.defer(new DeferredChange(audience, key, value, database), bytes);
+}
+
+export function reportEvent(
+  audience: Audience,
+  type: EventClass,
+  event: string,
+  key: string,
+  database: number,
+): void {
+  if (audience.undo.isOpen) audience.undo.defer(new DeferredEvent(audience, type, event, key, database), 0);
+  else if (!audience.shard.hides(key)) audience.listener?.event(type, event, key, database);
+}
+
+function deliverChange(
+  { shard, waiting, listener }: Audience,
+  key: string,
+  entry: Changed | null | undefined,
+  database: number,
+): void {
+  if (shard.isMoving && shard.keyChanged(key, database, entry === null)) return;
+  waiting?.changed(key, database);
+  listener?.changed(key, entry, database);
+}
+
+class DeferredChange implements Notification {
+  readonly #audience: Audience;
+  readonly #key: string;
+  readonly value: Value | null | undefined;
+  readonly #database: number;
+
+  constructor(audience: Audience, key: string, value: Value | null | undefined, database: number) {
+    this.#audience = audience;
+    this.#key = key;
+    this.value = value;
+    this.#database = database;
+  }
+
+  deliver(): void {
+    const { value } = this;
+    const entry = value === null || value === undefined ? value : (this as Changed);
+    deliverChange(this.#audience, this.#key, entry, this.#database);
+  }
+}
+
+class DeferredEvent implements Notification {
+  readonly #audience: Audience;
+  readonly #type: EventClass;
+  readonly #event: string;
+  readonly #key: string;
+  readonly #database: number;
+
+  constructor(audience: Audience, type: EventClass, event: string, key: string, database: number) {
+    this.#audience = audience;
+    this.#type = type;
+    this.#event = event;
+    this.#key = key;
+    this.#database = database;
+  }
+
+  deliver(): void {
+    reportEvent(this.#audience, this.#type, this.#event, this.#key, this.#database);
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Makes a request revocable. While the log is open, each change first adds a step that restores the old
+ * state, and nothing is reported: events, messages and notes for other shards wait for the commit.
+ *
+ * A step for a key holds a fork of the old value, which takes O(1) and shares its memory with the new one. So
+ * the data types need no inverse operations.
+ */
+import { meter } from '../base/meter.ts';
+
+/** A step or a notification, with its place in the list. */
+const ITEM_BYTES = 112;
+
+export interface UndoStep {
+  undo(): void;
+}
+
+export interface Notification {
+  deliver(): void;
+}
+
+/** The counters of a store that a request changes. */
+interface Counters {
+  writeNumber: number;
+  bytes: number;
+  copiedBytes: number;
+}
+
+export class UndoLog {
+  isOpen = false;
+  /** Differs from request to request. */
+  serial = 0;
+  /** Number of the last write before the request. A key with a higher version has its step already. */
+  writeNumber = 0;
+  readonly #counters: Counters;
+  #bytes = 0;
+  #copiedBytes = 0;
+  #steps: UndoStep[] = [];
+  /** Each notification follows the number of its write. */
+  #notifications: (number | Notification)[] = [];
+
+  constructor(counters: Counters) {
+    this.#counters = counters;
+  }
+
+  open(): void {
+    this.isOpen = true;
+    this.serial++;
+    this.writeNumber = this.#counters.writeNumber;
+    this.#bytes = this.#counters.bytes;
+    this.#copiedBytes = this.#counters.copiedBytes;
+  }
+
+  /** Call before the change. `bytes`: memory that the step keeps alive besides itself. */
+  add(step: UndoStep, bytes: number): void {
+    this.#steps.push(step);
+    meter.charge(ITEM_BYTES + bytes);
+  }
+
+  /** Delivers the notification at the commit. `bytes`: as for `add`. */
+  defer(notification: Notification, bytes: number): void {
+    meter.charge(ITEM_BYTES + bytes);
+    this.#notifications.push(this.#counters.writeNumber, notification);
+  }
+
+  /**
+   * Calls `deliver` at the commit, or at once if the log is not open. Not charged, so any node may call it.
+   */
+  whenApplied(deliver: () => void): void {
+    if (this.isOpen) this.#notifications.push(this.#counters.writeNumber, { deliver });
+    else deliver();
+  }
+
+  /** Delivers the notifications in order. Listeners see the number of the write that caused each. */
+  commit(): void {
+    const counters = this.#counters;
+    const { writeNumber } = counters;
+    const notifications = this.#notifications;
+    this.#close();
+    for (let at = 0; at < notifications.length; at += 2) {
+      counters.writeNumber = notifications[at] as number;
+      (notifications[at + 1] as Notification).deliver();
+    }
+    counters.writeNumber = writeNumber;
+  }
+
+  rollBack(): void {
+    const steps = this.#steps;
+    this.#close();
+    for (let step = steps.pop(); step !== undefined; step = steps.pop()) step.undo();
+    this.#counters.writeNumber = this.writeNumber;
+    this.#counters.bytes = this.#bytes;
+    this.#counters.copiedBytes = this.#copiedBytes;
+  }
+
+  #close(): void {
+    this.isOpen = false;
+    if (this.#steps.length > 0) this.#steps = [];
+    if (this.#notifications.length > 0) this.#notifications = [];
+  }
+}
