@@ -5,6 +5,7 @@
  * ```
  * <target>/<cluster id>/<time>-<index>.backup         the state at one index          file.ts
  *                       <time>-<first>-<last>.log     committed entries               log-file.ts
+ *                       <entry>-<position>-<index>.skip   a skipped request           catalogue.ts
  *                       writer.json                   who writes, and how far it is
  * ```
  *
@@ -12,7 +13,7 @@
  * `writer.json` ever changes, and no data depend on it. `load.ts` turns files into a state, and `restore.ts`
  * a state into a data directory.
  */
-import { Catalogue, type Listed, listedAs, type Mark, nameOf } from './catalogue.ts';
+import { Catalogue, type Listed, listedAs, type Mark, nameOf, nameOfSkip, type Skip } from './catalogue.ts';
 import { BackupError } from './errors.ts';
 import { fieldsOf, isCount, type Pieces } from './file.ts';
 import { partIn, type ShardPart } from './shard-part.ts';
@@ -77,6 +78,10 @@ export class Archive {
 
   write(file: Listed, bytes: Pieces): Promise<void> {
     return this.#target.write(this.#folder + nameOf(file), bytes);
+  }
+
+  writeSkip(skip: Skip): Promise<void> {
+    return this.#target.write(this.#folder + nameOfSkip(skip), []);
   }
 
   /** Removes all but the newest `keep` backups and their log. */

@@ -2,6 +2,7 @@
  * Works out from the names of a cluster's files which moments can be restored, and which files are no longer
  * needed. Files of the log may overlap: equal indexes of one cluster are equal entries.
  */
+import type { RequestId } from '../store/skipping.ts';
 import type { Header } from './file.ts';
 
 /** The facts in the name of a file. */
@@ -17,6 +18,23 @@ export interface Chain extends Mark {
 }
 
 const NAME = /^(\d{4}-\d\d-\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)-(?:(\d{1,16})-)?(\d{1,16})\.(backup|log)$/;
+
+/** A skipped request. `index`: of the skip record, which comes later in the log. */
+export type Skip = RequestId & { readonly index: number };
+
+const SKIP_NAME = /^(\d{1,16})-(\d{1,16})-(\d{1,16})\.skip$/;
+
+/** `4711-3-4720.skip`. The file is empty: it lets a restore know of the skip before it reads the log. */
+export function nameOfSkip({ entry, position, index }: Skip): string {
+  return `${entry}-${position}-${index}.skip`;
+}
+
+function skipNamed(name: string): Skip | null {
+  const [, entry, position, index] = SKIP_NAME.exec(name) ?? [];
+  return index === undefined
+    ? null
+    : { entry: Number(entry), position: Number(position), index: Number(index) };
+}
 
 /** `2026-03-01T120000.000Z-4711.backup`, `2026-03-01T120010.000Z-4712-4800.log` */
 export function nameOf({ kind, first, last, time }: Listed): string {
@@ -40,13 +58,18 @@ export class Catalogue {
   /** Oldest first. */
   readonly backups: readonly Listed[];
   readonly logs: readonly Listed[];
+  readonly skips: readonly Skip[];
   readonly #mark: Mark | null;
 
   /** `mark`: the newest word of the writer. While nothing is written, it is newer than all files. */
   constructor(names: readonly string[], mark: Mark | null) {
     const files = names.flatMap((name) => listedAs(name) ?? []);
     files.sort((one, other) => one.first - other.first || one.last - other.last || one.time - other.time);
-    this.backups = files.filter(({ kind }) => kind === 'backup');
+    this.skips = names.flatMap((name) => skipNamed(name) ?? []);
+    // A backup between a request and its skip record comes from a node that had applied the request.
+    const hasDiverged = (last: number): boolean =>
+      this.skips.some(({ entry, index }) => entry <= last && last < index);
+    this.backups = files.filter(({ kind, last }) => kind === 'backup' && !hasDiverged(last));
     this.logs = files.filter(({ kind }) => kind === 'log');
     this.#mark = mark;
   }

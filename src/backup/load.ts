@@ -5,13 +5,13 @@ import { buffer } from 'node:stream/consumers';
 import { decodeSnapshotFile } from '../embedded/snapshot-file.ts';
 import { FitCheck } from '../memory/fit-check.ts';
 import { FormatError } from '../store/base/bytes.ts';
-import { timeOfBatch } from '../store/encoding/batch.ts';
+import { skipIn, timeOfBatch } from '../store/encoding/batch.ts';
 import { UnknownWriteError } from '../store/apply-batch.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { CorruptError } from '../wal/errors.ts';
 import { HEAD_MAGIC } from '../wal/snapshot-file.ts';
 import { Archive } from './archive.ts';
-import { type Listed, nameOf, timeText } from './catalogue.ts';
+import { type Listed, nameOf, nameOfSkip, type Skip, timeText } from './catalogue.ts';
 import { BackupError } from './errors.ts';
 import { decodeFile, type Header, type Pieces } from './file.ts';
 import { isUrl, openTarget } from './location.ts';
@@ -140,7 +140,7 @@ async function loadArchive(archive: Archive, until: number | null): Promise<Load
   for (const log of chain.logs) {
     const { header, batches } = await readEntries(archive.pathOf(log), await archive.read(log));
     demandSame(log, header);
-    replay(store, log.first, batches, until ?? Infinity);
+    replay(store, log.first, batches, until ?? Infinity, catalogue.skips);
     demandRoom(fit, archive.path, store);
     if (store.appliedIndex < log.last || log.time > (until ?? Infinity)) break;
   }
@@ -153,12 +153,28 @@ function replay(
   first: number,
   batches: readonly (Buffer | null)[],
   until: number,
+  skips: readonly Skip[],
 ): void {
   for (const batch of batches.slice(store.appliedIndex + 1 - first)) {
     if (batch === null) passEntry(store);
     else if (timeOfBatch(batch) > until) return;
-    else store.applyBatch(store.appliedIndex + 1, batch);
+    else applyWithSkips(store, batch, skips);
   }
+}
+
+function applyWithSkips(store: StateMachine, batch: Buffer, skips: readonly Skip[]): void {
+  const index = store.appliedIndex + 1;
+  const target = skipIn(batch);
+  if (target !== null && !skips.some((skip) => skip.index === index))
+    throw new BackupError(
+      `the log skips a request of entry ${target.entry}, but the file ${nameOfSkip({ ...target, index })} is missing beside it; create it empty`,
+    );
+  const skipped = skips.filter(({ entry }) => entry === index).map(({ position }) => position);
+  store.applyBatch(
+    index,
+    batch,
+    skipped.length === 0 ? undefined : (position) => !skipped.includes(position),
+  );
 }
 
 /** Applies an entry without writes. */

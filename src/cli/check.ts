@@ -1,4 +1,5 @@
 /** `kvorum check`: shows what a data directory holds, and what a start would do with it. Changes nothing. */
+import { type Crash, describeCrash, stuckIn } from '../wal/crash-marker.ts';
 import { inspectDirectory, type Content, type Decision, type Inspection } from '../wal/inspect.ts';
 import { WalError } from '../wal/wal.ts';
 import { columns } from './columns.ts';
@@ -12,6 +13,8 @@ export const EXIT_CODES: Readonly<Record<Decision, number>> = {
   refused: 2,
 };
 
+const STUCK_EXIT_CODE = 1;
+
 const VERDICTS: Readonly<Record<Decision, string>> = {
   sound: 'sound: a start changes nothing',
   repaired: 'would be repaired: a start mends it, and nothing that was acknowledged is lost',
@@ -24,13 +27,15 @@ const VERDICTS: Readonly<Record<Decision, string>> = {
 const NOT_SET_UP = 'no data: a start sets up a new node here';
 
 /**
- * Prints the report; the exit code is 0 for sound, 1 for repaired or recovering, 2 for refused or unreadable.
+ * Prints the report; the exit code is 0 for sound, 1 for repaired, recovering or stuck, 2 for refused or
+ * unreadable.
  */
 export async function check(directory: string, json: boolean): Promise<void> {
   try {
     const inspection = await inspectDirectory(directory);
-    process.exitCode = EXIT_CODES[inspection.decision];
-    say(json ? JSON.stringify(inspection, null, 2) : report(inspection));
+    const stuck = stuckIn(directory);
+    process.exitCode = Math.max(EXIT_CODES[inspection.decision], stuck === null ? 0 : STUCK_EXIT_CODE);
+    say(json ? JSON.stringify({ ...inspection, stuck }, null, 2) : report(inspection, stuck));
   } catch (error) {
     if (!(error instanceof WalError)) throw error;
     process.exitCode = EXIT_CODES.refused;
@@ -39,7 +44,7 @@ export async function check(directory: string, json: boolean): Promise<void> {
 }
 
 /** The report as lines of text. */
-export function report(inspection: Inspection): string {
+export function report(inspection: Inspection, stuck: Crash | null = null): string {
   const { directory, inUse, state, owner, decision, findings, remedy, content } = inspection;
   const lines = [`directory    ${directory}`];
   if (inUse)
@@ -56,7 +61,13 @@ export function report(inspection: Inspection): string {
   for (const { action, label, file, offset, text } of findings)
     lines.push(`  ${action} [${label}] ${file}${offset === 0 ? '' : ` at ${offset}`}`, `    ${text}`);
   const verdict = state === 'founded' ? VERDICTS[decision] : NOT_SET_UP;
-  lines.push('', `verdict      ${verdict}`);
+  const verdicts = stuck === null || decision !== 'sound' ? [verdict] : [];
+  if (stuck !== null)
+    verdicts.push(
+      `stuck: ${describeCrash(stuck)} has crashed the process twice, and is not applied again`,
+      'see "A request crashes a node" in docs/recovery.md',
+    );
+  lines.push('', `verdict      ${verdicts.join('\n             ')}`);
   if (remedy !== null) lines.push(`             ${remedy}`);
   return lines.join('\n');
 }

@@ -1,7 +1,13 @@
 /** `kvorum cluster …`: the membership API of a running cluster on the command line. */
 import type { ClusterView } from '../server/engine/status-view.ts';
 import { JOIN_PATH, type Waiting } from '../server/cluster/joining.ts';
-import { CHANGE_MS_MAX, CLUSTER_PATH, isAt, MEMBERS_PATH } from '../server/cluster/membership.ts';
+import {
+  CHANGE_MS_MAX,
+  CLUSTER_PATH,
+  isAt,
+  MEMBERS_PATH,
+  type StuckReply,
+} from '../server/cluster/membership.ts';
 import {
   askNode,
   errorOf,
@@ -9,6 +15,7 @@ import {
   type NodeAnswer,
   secretHeaders,
 } from '../server/cluster/node-request.ts';
+import { describeCrash } from '../wal/crash-marker.ts';
 import { CommandError } from './command-error.ts';
 import { readUrl } from './read-url.ts';
 import { say } from './visible.ts';
@@ -76,6 +83,22 @@ export async function transfer(target: Target, to: string | null): Promise<void>
 export async function finalize(target: Target): Promise<void> {
   const { clusterVersion } = (await ask(target, 'POST', `${CLUSTER_PATH}/finalize`, {})) as ClusterView;
   say(`the cluster has version ${clusterVersion}; only releases that know it can take part`);
+}
+
+/** `finalizes`: the operator agrees that the skip finalizes an upgrade. */
+export async function skip(target: Target, index: string, finalizes: boolean): Promise<void> {
+  if (!/^[1-9]\d{0,14}$/.test(index))
+    throw new CommandError(`<index>: "${index}" is not the index of an entry; kvorum status shows it`);
+  const body = { entry: Number(index), finalize: finalizes };
+  const { stuck, members } = (await ask(target, 'POST', `${CLUSTER_PATH}/skip`, body)) as StuckReply;
+  say(`one request of ${describeCrash(stuck)} is skipped; the nodes continue with the rest of the log`);
+  for (const { id, connected } of members)
+    if (!connected) say(`${id} is not connected; if it has applied the request, it discards that state`);
+}
+
+export async function retry(target: Target): Promise<void> {
+  const { node, stuck } = (await ask(target, 'POST', `${CLUSTER_PATH}/retry`, {})) as StuckReply;
+  say(`${node} applies ${describeCrash(stuck)} again; if it crashes, it restarts stuck`);
 }
 
 /** Returns the members in one line. */

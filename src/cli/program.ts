@@ -304,6 +304,19 @@ function clusterCommand(): Command {
     const { finalize } = await import('./cluster.ts');
     await finalize(targetOf(options));
   });
+  verb('skip', 'Drop the one request at which all nodes are stuck. The rest of the log is applied.')
+    .argument('<index>', 'the log entry, as kvorum status shows it')
+    .option('--finalize', 'also finalize an upgrade, if the skip needs the new version')
+    .action(async (index: string, options: TargetOptions & { finalize?: true }) => {
+      const { skip } = await import('./cluster.ts');
+      await skip(targetOf(options), index, options.finalize === true);
+    });
+  verb('retry', 'Make the stuck node at --url apply its entry once more.').action(
+    async (options: TargetOptions) => {
+      const { retry } = await import('./cluster.ts');
+      await retry(targetOf(options));
+    },
+  );
   return cluster;
 }
 

@@ -17,6 +17,8 @@
  *   machine has taken over the directory while this process was frozen; then the store accepts no more
  *   writes.
  * - `DAMAGED`: a file to read is damaged, or the directory is damaged in a way that a crash does not explain.
+ * - `STUCK`: a request in the log of the directory throws, or has crashed the process twice. The message
+ *   names it, and gives the value of the option `skipRequests` that drops it.
  * - `DISK`: the disk failed; `cause` has the reason. The store accepts no more writes: close it and open it
  *   again. If the disk is only full, the message says so; the write is kept in memory and goes to disk with
  *   the next write that finds space.
@@ -35,6 +37,7 @@ export type StoreErrorCode =
   | 'OVERFLOW'
   | 'LOCKED'
   | 'DAMAGED'
+  | 'STUCK'
   | 'DISK'
   | 'CLOSED';
 

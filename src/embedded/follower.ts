@@ -4,6 +4,7 @@ import { LogFollower } from '../wal/follow.ts';
 import { StoreError } from './errors.ts';
 import { Fit } from './fit.ts';
 import { holdsData, IDENTITY, openingRefusal } from './journal.ts';
+import { Replay } from './replay.ts';
 import { decodeAll } from './snapshot-file.ts';
 
 /** Code of the warning when a refresh in the background fails, because no caller receives its error. */
@@ -17,6 +18,7 @@ export class Follower {
   readonly #directory: string;
   readonly #machine: StateMachine;
   readonly #log: LogFollower;
+  readonly #skipRequests: readonly string[];
   /** The end of the last reading that was asked for. Never rejects. */
   #last: Promise<void> = Promise.resolve();
   /** The reading that has not begun yet. All callers until then share it. */
@@ -24,7 +26,8 @@ export class Follower {
   #pausedUntil = 0;
   #warned = false;
 
-  constructor(directory: string, machine: StateMachine) {
+  constructor(directory: string, machine: StateMachine, skipRequests: readonly string[] = []) {
+    this.#skipRequests = skipRequests;
     this.#directory = directory;
     this.#machine = machine;
     this.#log = new LogFollower(directory, IDENTITY);
@@ -68,6 +71,7 @@ export class Follower {
   async #read(): Promise<void> {
     let target = this.#machine;
     let fit = new Fit(this.#directory, target.bytes);
+    let replay: Replay | undefined;
     try {
       await this.#log.read({
         // The program reads the old state until the new one is complete.
@@ -77,7 +81,8 @@ export class Follower {
         },
         snapshot: (bytes, blocks) => decodeAll(target.beginRestore(), blocks, bytes, fit),
         batch: (entries) => {
-          for (const { index, payload } of entries) target.applyBatch(index, payload);
+          replay ??= new Replay(this.#directory, this.#skipRequests, null);
+          replay.apply(target, entries);
           if (target === this.#machine) this.onChanged();
           fit.demand(1, target.bytes);
         },

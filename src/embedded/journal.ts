@@ -22,7 +22,8 @@ import { type Identity, Wal, WalError, type WalOptions } from '../wal/wal.ts';
 import { StoreError } from './errors.ts';
 import { Fit } from './fit.ts';
 import type { Settings } from './options.ts';
-import { decodeAll, standingAt } from './snapshot-file.ts';
+import { Replay } from './replay.ts';
+import { decodeAll, slices, standingAt } from './snapshot-file.ts';
 
 export const IDENTITY: Omit<Identity, 'incarnation'> = {
   clusterId: 'embedded',
@@ -114,7 +115,7 @@ export class Journal {
           commit: wal.lastIndex,
         });
       journal = new Journal(wal, directory, settings, snapshot);
-      await journal.#replay(machine);
+      await journal.#replay(machine, settings);
       return journal;
     } catch (error) {
       await wal.close();
@@ -122,15 +123,25 @@ export class Journal {
     }
   }
 
-  async #replay(machine: StateMachine): Promise<void> {
+  async #replay(machine: StateMachine, { skipRequests, snapshotCompression }: Settings): Promise<void> {
+    const range = { applied: machine.appliedIndex, last: this.#wal.lastIndex };
+    const replay = new Replay(this.#directory, skipRequests, range);
+    await this.#replayLog(machine, replay).finally(() => replay.close());
+    if (!replay.hasSkipped) return;
+    // A snapshot beyond the end of the log replaces the log, even after a crash and for readers that have
+    // applied the request. So the skip needs no record.
+    machine.beginEntry(machine.appliedIndex + 1, machine.time);
+    machine.endEntry();
+    await this.replace(machine.appliedIndex, slices(machine.startSnapshot(), snapshotCompression));
+  }
+
+  async #replayLog(machine: StateMachine, replay: Replay): Promise<void> {
     const fit = new Fit(this.#directory, machine.bytes);
     let next = Math.max(machine.appliedIndex + 1, this.#wal.firstIndex);
     while (next <= this.#wal.lastIndex) {
       const entries = await this.#wal.read(asIndex(next), this.#wal.lastIndex, REPLAY_BYTES);
-      for (const { index, payload } of entries) {
-        machine.applyBatch(index, payload);
-        this.bytesSinceSnapshot += payload.length;
-      }
+      replay.apply(machine, entries);
+      for (const { payload } of entries) this.bytesSinceSnapshot += payload.length;
       next += entries.length;
       fit.demand(next / (this.#wal.lastIndex + 1), machine.bytes);
     }
@@ -301,11 +312,12 @@ export class Journal {
  */
 export async function readJournal(machine: StateMachine, directory: string): Promise<void> {
   const fit = new Fit(directory, 0);
+  const replay = new Replay(directory, [], null);
   try {
     await readDirectory(directory, IDENTITY, {
       snapshot: ({ bytes }, blocks) => decodeAll(machine.beginRestore(), blocks, bytes, fit),
-      entry: ({ index, payload }) => {
-        if (index > machine.appliedIndex) machine.applyBatch(index, payload);
+      entry: (entry) => {
+        if (entry.index > machine.appliedIndex) replay.apply(machine, [entry]);
         fit.demand(1, machine.bytes);
       },
     });

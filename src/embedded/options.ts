@@ -6,6 +6,7 @@ import { MAX_STRING_BYTES } from '../store/base/bytes.ts';
 import { isRecord } from './arguments.ts';
 import type { Compression } from './compression.ts';
 import { StoreError } from './errors.ts';
+import { REQUEST_ID } from './replay.ts';
 
 /**
  * The entry to evict when a new key does not fit into a full store: the least recently used (`lru`), the
@@ -142,6 +143,12 @@ export interface StoreOptions {
    */
   acceptLoss?: boolean | undefined;
   /**
+   * Ids of logged requests to drop, as an error with the code `STUCK` gives them. All other writes are kept.
+   * Once `open` has resolved, the requests are gone for good and the option can be removed; with `readOnly`
+   * they are only left out in memory. Default: none.
+   */
+  skipRequests?: readonly string[] | undefined;
+  /**
    * Called after an entry was evicted, with its key and the text of its value; null if the value was not a
    * string. An exception thrown by the function becomes an uncaught exception of the program.
    */
@@ -216,6 +223,7 @@ export function settingsOf(options: StoreOptions): Settings {
     timestamps: flag(options, 'timestamps', false),
     cleanupInterval: whole(options, 'cleanupInterval', 1, MS_MAX, 100),
     acceptLoss: flag(options, 'acceptLoss', false),
+    skipRequests: requestIds(options.skipRequests ?? []),
     onEvict: callback('onEvict', onEvict),
     onExpire: callback('onExpire', onExpire),
     onRemove: callback('onRemove', onRemove),
@@ -270,6 +278,11 @@ function flag(options: StoreOptions, name: keyof StoreOptions, fallback: boolean
   if (value === undefined) return fallback;
   if (typeof value !== 'boolean') throw invalid(name, show(value), 'true or false');
   return value;
+}
+
+function requestIds(ids: readonly string[]): readonly string[] {
+  if (Array.isArray(ids) && ids.every((id) => typeof id === 'string' && REQUEST_ID.test(id))) return [...ids];
+  throw invalid('skipRequests', show(ids), 'an array of the ids that an error with the code STUCK gives');
 }
 
 function callback<T>(name: string, value: T): T {

@@ -117,7 +117,7 @@ export async function open(directory?: string | StoreOptions): Promise<Store> {
   const heap = heapOfProgram();
   const machine = new StateMachine({ kind: 'heap', timed: settings.timestamps });
   if (settings.readOnly && settings.directory !== null) {
-    const follower = new Follower(settings.directory, machine);
+    const follower = new Follower(settings.directory, machine, settings.skipRequests);
     await follower.refresh();
     return new Store(settings, machine, null, heap, follower);
   }

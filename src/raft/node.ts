@@ -69,6 +69,7 @@ import {
   onUnreachable,
 } from './replication.ts';
 import {
+  onHeal,
   onInstallSnapshot,
   onInstallSnapshotReply,
   onSnapshotFetched,
@@ -154,6 +155,7 @@ export function openNode(options: NodeOptions, recovered: Recovered, now: number
     electionDeadline: now,
     commitIndex: asIndex(Math.max(applied, Math.min(recovered.commit, recovered.lastIndex))),
     appliedIndex: applied,
+    applyLimit: Infinity,
     durableIndex: recovered.lastIndex,
     persist: {
       sequence: 0,
@@ -211,6 +213,12 @@ function dispatch(node: Node, event: Event): void {
       break;
     case 'fitness':
       node.unfit = event.unfit;
+      break;
+    case 'applyLimit':
+      node.applyLimit = event.index;
+      break;
+    case 'heal':
+      onHeal(node, event.from, event.snapshot);
       break;
     case 'message':
       onMessage(node, event.from, event.message);
@@ -272,8 +280,9 @@ function settle(node: Node): void {
 }
 
 /** Entries that no follower lacks leave the cache early, while it is cheap to collect them. */
-function evict({ log, role, limits, appliedIndex, durableIndex }: Node): void {
-  let unneeded = Math.min(appliedIndex, durableIndex);
+function evict({ log, role, limits, appliedIndex, applyLimit, commitIndex, durableIndex }: Node): void {
+  // Entries that wait behind the apply limit would pile up. They are read from disk later.
+  let unneeded = Math.min(applyLimit < commitIndex ? commitIndex : appliedIndex, durableIndex);
   log.evict(asIndex(unneeded), limits.cacheBytes);
   if (role.name === 'leader')
     for (const { match } of role.progress.values()) unneeded = Math.min(unneeded, match);
@@ -525,7 +534,7 @@ function onPersisted(node: Node, sequence: number): void {
  */
 function applyCommitted(node: Node): void {
   if (node.restoring !== null || node.applyReading !== null) return;
-  const to = asIndex(Math.min(node.commitIndex, node.durableIndex));
+  const to = asIndex(Math.min(node.commitIndex, node.durableIndex, node.applyLimit));
   if (to <= node.appliedIndex) return;
   const from = asIndex(node.appliedIndex + 1);
   if (from < node.log.cacheFirst) {
@@ -556,7 +565,8 @@ function onLogRead(node: Node, id: number, entries: readonly Entry[]): void {
       first === node.appliedIndex + 1,
       () => `read ${String(first)} from disk, applied ${node.appliedIndex}`,
     );
-    apply(node, entries);
+    // The limit may have been lowered during the read.
+    if (first <= node.applyLimit) apply(node, entries.slice(0, node.applyLimit - node.appliedIndex));
   } else if (node.role.name === 'leader') {
     onLogReadForPeer(node, node.role, id, entries);
   }

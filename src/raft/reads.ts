@@ -129,6 +129,8 @@ export function releaseReads(node: Node): void {
   const waiting: ConfirmedRead[] = [];
   for (const read of node.confirmedReads) {
     if (read.index <= node.appliedIndex) ready.push(...read.ids);
+    else if (read.index > node.applyLimit)
+      node.effects.push({ type: 'readFailed', ids: read.ids, reason: 'notLeader' });
     else waiting.push(read);
   }
   node.confirmedReads = waiting;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Trio } from './testing/trio.ts';
+import { HEARTBEAT_MS, Trio } from './testing/trio.ts';
 import { asIndex, asNodeId, asTerm, EntryType, type Message, type SnapshotMeta } from './types.ts';
 
 function snapshotAt(trio: Trio, index: number, term: number): SnapshotMeta {
@@ -155,4 +155,25 @@ test('a write of the old log that ends after a snapshot has replaced it counts f
   trio.feed('c', { type: 'snapshotFetched', from: asNodeId('b'), snapshot });
   trio.releaseOne('c');
   expect(trio.node('c').durableIndex).toBe(1);
+});
+
+test('a node at its apply limit stores entries, fails reads, and heals without losing its log', () => {
+  const trio = new Trio();
+  trio.elect('a');
+  const limit = trio.node('c').log.lastIndex;
+  trio.pass(HEARTBEAT_MS);
+  trio.feed('c', { type: 'applyLimit', index: limit });
+  for (const value of ['x', 'y', 'z']) trio.propose('a', value);
+  trio.pass(HEARTBEAT_MS);
+  trio.feed('c', { type: 'read', id: 1 });
+  trio.settle();
+  expect(trio.node('c')).toMatchObject({ appliedIndex: limit, commitIndex: limit + 3 });
+  expect(trio.reported('c', 'readFailed')).toMatchObject([{ ids: [1] }]);
+
+  const from = asNodeId('b');
+  const snapshot = snapshotAt(trio, limit + 1, trio.node('a').term);
+  trio.feed('c', { type: 'heal', from, snapshot });
+  trio.feed('c', { type: 'snapshotFetched', from, snapshot });
+  expect(trio.node('c').log).toMatchObject({ snapshot, firstIndex: 1, lastIndex: limit + 3 });
+  expect(trio.node('c').restoring).toMatchObject({ snapshot });
 });

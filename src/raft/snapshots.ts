@@ -61,6 +61,19 @@ export function onInstallSnapshot(node: Node, from: NodeId, { snapshot }: Instal
   });
 }
 
+/** Fetches a snapshot for a node that has the entries up to it but can't apply them. */
+export function onHeal(node: Node, from: NodeId, snapshot: SnapshotMeta): void {
+  if (node.fetching !== null || !liftsApplyLimit(node, snapshot)) return;
+  node.fetching = { from, snapshot };
+  node.effects.push({ type: 'fetchSnapshot', from, snapshot });
+}
+
+/** Whether the snapshot takes the state machine past the apply limit, and the log can continue from it. */
+function liftsApplyLimit(node: Node, { index }: SnapshotMeta): boolean {
+  if (node.restoring !== null || index <= Math.max(node.applyLimit, node.appliedIndex)) return false;
+  return index <= Math.min(node.commitIndex, node.durableIndex);
+}
+
 /** Takes over a fetched snapshot. Its content is committed, even if the leader has changed. */
 export function onSnapshotFetched(node: Node, from: NodeId, snapshot: SnapshotMeta): void {
   const { fetching } = node;
@@ -69,6 +82,12 @@ export function onSnapshotFetched(node: Node, from: NodeId, snapshot: SnapshotMe
   if (snapshot.index > node.commitIndex) {
     if (node.log.termAt(snapshot.index) === snapshot.term) commitTo(node, snapshot.index);
     else replaceLog(node, snapshot);
+  }
+  if (liftsApplyLimit(node, snapshot)) {
+    // The log stays: this node has acknowledged the entries after the snapshot.
+    node.log.snapshot = snapshot;
+    node.applyReading = null;
+    node.restoring = { snapshot, durable: true };
   }
   if (from === node.leader) answerInstalled(node, from, node.commitIndex);
 }

@@ -283,6 +283,8 @@ export interface Node {
   commitIndex: Index;
   /** Entries up to here were handed to the state machine. */
   appliedIndex: Index;
+  /** No later entry is handed to the state machine. Infinity unless the driver sets a limit. */
+  applyLimit: number;
   /** Entries up to here are on this node's disk and are part of the log. */
   durableIndex: Index;
   readonly persist: PersistState;

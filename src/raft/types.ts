@@ -305,6 +305,8 @@ interface EventBase {
  *   out, so a leader rejects proposals.
  * - `fitness`: members that should not lead while another one can, because their disk, memory or clock is in
  *   trouble. May include this node. Holds until the next `fitness` event.
+ * - `applyLimit`: no entry after this index is handed out, and reads that need one fail. Infinity: no limit.
+ * - `heal`: fetch this member's snapshot, to get past the apply limit. The log must have its last entry.
  * - `message`: a message arrived from a peer.
  * - `persisted`: the disk work of the `persist` effect with this sequence number is durable.
  * - `propose`: append this batch; answered by `proposed` or `rejected` with the same id.
@@ -323,6 +325,8 @@ export type Event = EventBase &
   (
     | { readonly type: 'tick'; readonly diskLow: boolean }
     | { readonly type: 'fitness'; readonly unfit: ReadonlySet<NodeId> }
+    | { readonly type: 'applyLimit'; readonly index: number }
+    | { readonly type: 'heal'; readonly from: NodeId; readonly snapshot: SnapshotMeta }
     | { readonly type: 'message'; readonly from: NodeId; readonly message: Message }
     | { readonly type: 'persisted'; readonly sequence: number }
     | { readonly type: 'propose'; readonly id: number; readonly payload: Uint8Array }

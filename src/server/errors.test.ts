@@ -26,7 +26,7 @@ test('blanks are filled in', () => {
   expect(redirection(7, SELF, SELF.id)).toBeNull();
   expect(redirection(7, null, SELF.id)).toBeNull();
   expect(clusterDown()).toBe('CLUSTERDOWN The cluster is down: no leader known');
-  expect(clusterDown('removed')).toMatch(/^CLUSTERDOWN this node was removed/);
+  expect(clusterDown({ state: 'removed' })).toMatch(/^CLUSTERDOWN this node was removed/);
   expect(busy(42)).toMatch(/^BUSY 42 bytes /);
   expect(outcomeUnknown()).toMatch(/^UNKNOWN /);
 });

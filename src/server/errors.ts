@@ -22,6 +22,7 @@ export type ErrorName =
   | 'clusterDown'
   | 'removed'
   | 'joining'
+  | 'stuck'
   | 'loading'
   | 'busy'
   | 'diskFull'
@@ -65,6 +66,12 @@ export const ERRORS: Readonly<Record<ErrorName, ErrorReply>> = {
     message: 'this node is still joining the cluster; retry in a moment, or connect to another member',
     retryable: true,
     hint: 'retry, or ask another node; /health says what the node waits for',
+  },
+  stuck: {
+    code: 'CLUSTERDOWN',
+    message: 'this node is stuck at log entry {entry} and serves no data; kvorum status says what to do',
+    retryable: true,
+    hint: 'ask another node; if all are stuck, see docs/recovery.md',
   },
   loading: {
     code: 'LOADING',
@@ -187,8 +194,9 @@ export function moved(slot: number, leader: Pick<NodeAddress, 'host' | 'port'>):
   return errorText(ERRORS.moved, { slot, host: leader.host, port: leader.port });
 }
 
-/** Returns the error of a node in this state that knows no leader. */
-export function clusterDown(state: NodeStatus['state'] = 'member'): string {
+/** Returns the error of a node with this status that can neither serve nor redirect. */
+export function clusterDown({ state, stuck }: Partial<Pick<NodeStatus, 'state' | 'stuck'>> = {}): string {
+  if (stuck !== undefined) return errorText(ERRORS.stuck, { entry: stuck.entry });
   return errorText(state === 'removed' || state === 'joining' ? ERRORS[state] : ERRORS.clusterDown);
 }
 

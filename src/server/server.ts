@@ -10,6 +10,7 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
 import type { Logger } from 'pino';
+import { heapBytes } from '../memory/heap.ts';
 import { HeapRoom } from '../memory/heap-room.ts';
 import { collectWhenIdle } from '../memory/idle-collector.ts';
 import { memoryOfMachine } from '../memory/process-memory.ts';
@@ -28,7 +29,8 @@ import { FORMAT_MAX } from '../store/entry-format.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { type ClientAddress, Guard } from '../transport/identity.ts';
 import { Transport } from '../transport/transport.ts';
-import { claimDirectory, Wal, type WalOptions } from '../wal/wal.ts';
+import { markerFileIn } from '../wal/crash-marker.ts';
+import { claimDirectory, type OpenedWal, Wal, type WalOptions } from '../wal/wal.ts';
 import { Api } from './api/api.ts';
 import { addOpenApi } from './api/openapi.ts';
 import { hideKey } from './api/url.ts';
@@ -67,6 +69,8 @@ import { turnPagesAway } from './http/browser-guard.ts';
 import { COMPARE_BYTES_MAX, COMPARE_QUESTION } from './engine/replica-check.ts';
 import type { ShardSources } from './engine/status-view.ts';
 import { restoreStore } from './engine/snapshotter.ts';
+import { isSkipRecord } from './rescue/skip-records.ts';
+import { VERSION } from './version.ts';
 import { findRival } from './cluster/rival.ts';
 import { sharedSettings } from './health/shared-settings.ts';
 import { addShardRoutes } from './shards/routes.ts';
@@ -214,7 +218,7 @@ class Server {
       notes.beginsAt = beginning.configuration === null ? null : FORMAT_MAX;
       await notes.saved();
     }
-    const { wal, recovered } = await this.#openLog(beginning);
+    const { wal, recovered, selected } = await this.#openLog(beginning);
     const store = new StateMachine();
     this.#idleCollector = collectWhenIdle(store);
     this.#heap.packed = () => store.databases.packed;
@@ -226,6 +230,11 @@ class Server {
       store,
       founds: notes.beginsAt === FORMAT_MAX,
       notes,
+      crashes: {
+        file: markerFileIn(dataDir),
+        runtime: `kvorum ${VERSION}, Node ${process.version}, heap ${heapBytes()}`,
+        skipRecords: selected,
+      },
       downShards: () => downShards(this.#shards?.neighbours.all ?? []),
       shardsUnlike: () => this.#shards?.unlike() ?? [],
     });
@@ -568,19 +577,20 @@ class Server {
   }
 
   /** `beginning`: how the log begins in a new directory; `null` for a directory that is set up already. */
-  async #openLog(beginning: Beginning | null): Promise<{ wal: Wal; recovered: Recovered }> {
+  async #openLog(beginning: Beginning | null): Promise<OpenedWal> {
     const { id, dataDir, fsync, fsyncIntervalMs } = this.#config;
-    const { wal, recovered, notes } = await Wal.open({
+    const opened = await Wal.open({
       directory: dataDir,
       fsync,
       fsyncIntervalMs,
       identity: { clusterId: beginning?.clusterId ?? '', nodeId: id, group: GROUP },
       bootstrap: bootstrapOf(beginning?.configuration ?? null),
+      select: isSkipRecord,
       onFailure: this.#onFatal,
     });
-    this.#wal = wal;
-    for (const note of notes) this.#logger.warn(note);
-    return { wal, recovered };
+    this.#wal = opened.wal;
+    for (const note of opened.notes) this.#logger.warn(note);
+    return opened;
   }
 
   /**
@@ -604,7 +614,7 @@ class Server {
     transport: Transport,
     wal: Wal,
     recovered: Recovered,
-    parts: Pick<DriverOptions, 'store' | 'founds' | 'notes'> & ShardSources,
+    parts: Pick<DriverOptions, 'store' | 'founds' | 'notes' | 'crashes'> & ShardSources,
   ): Driver {
     const { id, databases, heartbeatMs, snapshotEntries, snapshotBytes, compareEveryMs, fsync } =
       this.#config;

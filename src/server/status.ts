@@ -1,6 +1,7 @@
 /** The status of a node and of its cluster. */
 import type { NodeId } from '../raft/types.ts';
 import type { ClientAddress } from '../transport/identity.ts';
+import type { RequestSummary } from '../wal/crash-marker.ts';
 
 /** The address of a node for clients. */
 export interface NodeAddress extends ClientAddress {
@@ -66,6 +67,8 @@ export interface NodeStatus {
   readonly fsync: 'always' | 'interval' | 'never';
   /** Whether the node may lack entries that it has acknowledged. It gives no vote until it has them again. */
   readonly recovering: boolean;
+  /** Missing unless the node has stopped applying entries. */
+  readonly stuck?: Stuck;
   /** Whether the node fetches or installs a snapshot from the leader. Its data is old until then. */
   readonly fetching: boolean;
   /** Whether the node's disk is nearly full. A leader refuses writes then. */
@@ -84,6 +87,17 @@ export interface NodeStatus {
   readonly backup?: BackupStatus | null;
   /** Current problems, the worst first. */
   readonly alarms: readonly Alarm[];
+}
+
+/** Why a node applies no more entries: see `rescue/rescue.ts`. */
+export interface Stuck {
+  /** `crashed`: the entry crashes this node. `diverged`: it has applied a request that was skipped later. */
+  readonly reason: 'crashed' | 'diverged';
+  readonly entry: number;
+  /** The request that crashes the node, if it is known. */
+  readonly request: RequestSummary | null;
+  /** A connected member from which the node can heal. */
+  readonly appliedBy: NodeId | null;
 }
 
 export interface TlsStatus {

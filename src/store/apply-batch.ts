@@ -7,6 +7,7 @@ import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from './entry-format.ts';
 import { prefetch, PREFETCHED_MAX } from './keyspace/prefetch.ts';
 import type { Once } from './replicated/exactly-once.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
+import { type LoggedRequest, type RequestFilter, SKIPPED } from './skipping.ts';
 import type { StateMachine } from './state-machine.ts';
 
 /** Thrown when a log entry names a write that this release does not have: a newer release wrote the log. */
@@ -20,7 +21,12 @@ export class UnknownWriteError extends Error {
   }
 }
 
-export function applyBatch(store: StateMachine, index: number, payload: Uint8Array): void {
+export function applyBatch(
+  store: StateMachine,
+  index: number,
+  payload: Uint8Array,
+  filter?: RequestFilter,
+): void {
   const { format, time, operations } = decodeBatch(payload);
   const runs = operations.map((operation) => resolve(operation, format));
   store.beginEntry(index, time, format);
@@ -31,10 +37,12 @@ export function applyBatch(store: StateMachine, index: number, payload: Uint8Arr
     if (run.kind === 'select') database = run.database;
     else if (run.kind === 'allowance') store.allowance = run;
     else if (run.kind === 'databases') store.databases.count = run.count;
+    else if (run.kind === 'skip') continue;
+    else if (filter !== undefined && !filter(at, operations[at] as LoggedRequest)) skip(store, run);
     else if (run.kind === 'expire') store.expire(run.keys, database);
     else if (run.kind === 'evict') store.evict(run.keys, database);
     else if (run.kind === 'put') store.put(run.key, run.value, run.expiresAt);
-    else if (run.kind === 'wait') wait(store, run.call, run.keys, database);
+    else if (run.kind === 'wait') wait(store, run, database, at, filter);
     else if (run.once === null) execute(store, run, noReply, database);
     else executeOnce(store, run, run.once, database);
     store.serveWaiting();
@@ -46,10 +54,24 @@ function executeOnce(store: StateMachine, run: ClientRun, once: Once, database: 
   store.executeOnce(once, run.keepsReply, noReply, (reply) => execute(store, run, reply, database));
 }
 
-function wait(store: StateMachine, { command, args }: Call, keys: readonly string[], database: number): void {
-  store.waitInEntry({ command, args, database, keys }, (each) =>
-    store.executeOrWait(command, each, noReply, database),
-  );
+/** A skipped idempotent write gets an outcome, so that its session continues and a retry does not run it. */
+function skip(store: StateMachine, run: Run): void {
+  if ('once' in run && run.once !== null)
+    store.executeOnce(run.once, true, noReply, (reply) => reply.error(SKIPPED));
+}
+
+function wait(
+  store: StateMachine,
+  { call: { command, args }, keys }: Extract<Run, { kind: 'wait' }>,
+  database: number,
+  position: number,
+  filter: RequestFilter | undefined,
+): void {
+  store.waitInEntry({ command, args, database, keys }, (each) => {
+    // Announced again, or a crash would be blamed on the write that woke this command.
+    filter?.(position, { kind: 'wait', keys, args });
+    return store.executeOrWait(command, each, noReply, database);
+  });
 }
 
 function execute(store: StateMachine, run: ClientRun, reply: ReplyWriter, database: number): void {
@@ -99,6 +121,7 @@ function resolve(operation: Operation, format: number): Run {
     case 'expire':
     case 'evict':
     case 'put':
+    case 'skip':
       return operation;
   }
 }

@@ -47,6 +47,7 @@ import { type WaitingCall, WaitingCalls } from './replicated/waiting-calls.ts';
 import { Meta } from './replicated/meta.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, ExactlyOnceTable } from './replicated/exactly-once.ts';
 import type { ReplyWriter } from './reply.ts';
+import type { RequestFilter } from './skipping.ts';
 import { ScriptBudget } from './scripts/budget.ts';
 import { SnapshotEncoder, type SnapshotPosition } from './encoding/snapshot.ts';
 import { type RestoredState, SnapshotDecoder } from './encoding/snapshot-decoder.ts';
@@ -504,10 +505,10 @@ export class StateMachine {
 
   /**
    * Applies an entry's payload as a follower does, without writing replies. Throws a `FormatError`
-   * (malformed) or an `UnknownWriteError` before anything is changed.
+   * (malformed) or an `UnknownWriteError` before anything is changed. `filter`: chooses requests to skip.
    */
-  applyBatch(index: number, payload: Uint8Array): void {
-    applyBatch(this, index, payload);
+  applyBatch(index: number, payload: Uint8Array, filter?: RequestFilter): void {
+    applyBatch(this, index, payload, filter);
   }
 
   // --- Reads -----------------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path';
 import { standingOf } from '../raft/configuration.ts';
-import { asIndex, asNodeId, type Configuration, type SnapshotMeta } from '../raft/types.ts';
+import { asIndex, asNodeId, type Configuration, type Entry, type SnapshotMeta } from '../raft/types.ts';
 import { corrupt, CorruptError, RECOVER_AGAIN } from './errors.ts';
 import { readHardState, type FoundHardState } from './hard-state.ts';
 import { readIdentity, type Identity, type Ownership } from './identity.ts';
@@ -67,7 +67,11 @@ export interface Leniency {
 export async function examine(
   storage: Storage,
   directory: string,
-  { acceptLoss = false, newCluster = false }: Leniency = {},
+  {
+    acceptLoss = false,
+    newCluster = false,
+    select,
+  }: Leniency & { readonly select?: (entry: Entry) => boolean } = {},
 ): Promise<Examination> {
   const report = new Report();
   const owners = await readIdentity(storage, directory);
@@ -76,7 +80,7 @@ export async function examine(
   judgeHardState(directory, hardState, report);
   const snapshots = await readSnapshots(storage, directory);
   const snapshot = snapshots.findLast(({ meta }) => meta !== null)?.meta ?? null;
-  const log = await replayLog(storage, directory, owners).catch((error: unknown) => {
+  const log = await replayLog(storage, directory, owners, select).catch((error: unknown) => {
     if (!(error instanceof CorruptError)) throw error;
     report.refuse('no log', directory, 0, error);
     return null;

@@ -5,7 +5,15 @@
  */
 import { join } from 'node:path';
 import { decodeConfiguration } from '../raft/configuration.ts';
-import { asIndex, asTerm, EntryType, InvariantError, type Configuration, type Index } from '../raft/types.ts';
+import {
+  asIndex,
+  asTerm,
+  type Entry,
+  EntryType,
+  InvariantError,
+  type Configuration,
+  type Index,
+} from '../raft/types.ts';
 import { corrupt, ioError } from './errors.ts';
 import type { Ownership } from './identity.ts';
 import { LogIndex } from './log-index.ts';
@@ -91,6 +99,8 @@ export interface ReplayedLog {
   readonly tail: LogTail;
   readonly ring: Ring;
   readonly configurations: readonly ConfigurationAt[];
+  /** The entries that `select` has chosen. */
+  readonly selected: readonly Entry[];
   /** Number of entries by type. */
   readonly entryTypes: ReadonlyMap<EntryType, number>;
   /** The highest commit index in any batch. */
@@ -105,9 +115,10 @@ export async function replayLog(
   storage: Storage,
   directory: string,
   owners: Ownership,
+  select?: (entry: Entry) => boolean,
 ): Promise<ReplayedLog> {
   try {
-    return await new Replay(storage, directory, owners).run();
+    return await new Replay(storage, directory, owners, select).run();
   } catch (error) {
     throw ioError('read the log in', directory, error);
   }
@@ -119,6 +130,8 @@ class Replay {
   readonly #owners: Ownership;
   #index = new LogIndex({ index: asIndex(0), term: asTerm(0) });
   #configurations: ConfigurationAt[] = [];
+  readonly #select: ((entry: Entry) => boolean) | undefined;
+  #selected: Entry[] = [];
   /** Types of all valid entries, in order. */
   #types: EntryType[] = [];
   #commit = asIndex(0);
@@ -127,7 +140,8 @@ class Replay {
   /** The segment that was read last. */
   #bytes: Buffer | undefined;
 
-  constructor(storage: Storage, directory: string, owners: Ownership) {
+  constructor(storage: Storage, directory: string, owners: Ownership, select?: (entry: Entry) => boolean) {
+    this.#select = select;
     this.#storage = storage;
     this.#directory = directory;
     this.#owners = owners;
@@ -155,6 +169,7 @@ class Replay {
         tail,
         ring,
         configurations: this.#configurations,
+        selected: this.#selected,
         entryTypes,
         commit: this.#commit,
       };
@@ -322,6 +337,7 @@ class Replay {
       this.#types.length = Math.max(0, index - this.#index.base.index);
       this.#index.truncate({ index, term });
       this.#configurations = this.#configurations.filter((configuration) => configuration.index <= index);
+      this.#selected = this.#selected.filter((entry) => entry.index <= index);
     }
     for (const { record, offset } of entries) {
       if (record.index !== this.#index.last + 1 || record.term < this.#index.lastTerm) {
@@ -329,6 +345,9 @@ class Replay {
       }
       this.#index.add(record.index, record.term, offset, record.payload.length);
       this.#types.push(record.type);
+      // Copied, because the payload is a view of the whole segment.
+      if (this.#select?.(record) === true)
+        this.#selected.push({ ...record, payload: Buffer.from(record.payload) });
       if (record.type === EntryType.configuration) {
         this.#configurations.push({
           index: record.index,

@@ -144,11 +144,20 @@ export interface WalOptions {
    * an incomplete attempt is refused.
    */
   readonly newCluster?: boolean;
+  /** Chooses entries that the caller needs before it replays the log. `open` returns them as `selected`. */
+  readonly select?: (entry: Entry) => boolean;
   /**
    * Called when a sync in the background has failed. The process must end. The next append would throw the
    * same error.
    */
   readonly onFailure?: (error: WalError) => void;
+}
+
+export interface OpenedWal {
+  readonly wal: Wal;
+  readonly recovered: Recovered;
+  readonly notes: readonly string[];
+  readonly selected: readonly Entry[];
 }
 
 /** The segment for new batches. */
@@ -243,9 +252,7 @@ export class Wal {
    * describes in words what was repaired or cut, for the log file. Rejects with a {@link WalError}; then
    * nothing is open.
    */
-  static async open(
-    options: WalOptions,
-  ): Promise<{ wal: Wal; recovered: Recovered; notes: readonly string[] }> {
+  static async open(options: WalOptions): Promise<OpenedWal> {
     const storage = options.storage ?? nodeStorage;
     const { directory } = options;
     segmentBytesOf(options);
@@ -271,7 +278,7 @@ export class Wal {
     storage: Storage,
     unlock: () => Promise<void>,
     undo: (() => Promise<void>)[],
-  ): Promise<{ wal: Wal; recovered: Recovered; notes: readonly string[] }> {
+  ): Promise<OpenedWal> {
     const { directory } = options;
     const notes: string[] = [];
     const claimed = await claim(storage, directory, options.identity);
@@ -342,7 +349,7 @@ export class Wal {
       configurations: log.configurations.filter((configuration) => configuration.index > index.base.index),
       commit: asIndex(Math.min(index.last, Math.max(log.commit, snapshot?.index ?? 0))),
     };
-    return { wal, recovered, notes };
+    return { wal, recovered, notes, selected: log.selected.filter((entry) => entry.index >= index.first) };
   }
 
   /** Index of the first entry on disk; last + 1 if there is none. */

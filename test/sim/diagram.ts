@@ -126,6 +126,8 @@ function eventWords(event: Event): string | null {
     case 'snapshotFetchFailed':
       return `could not fetch snapshot ${event.snapshot.index}`;
     case 'tick':
+    case 'applyLimit':
+    case 'heal':
     case 'message':
     case 'persisted':
     case 'propose':

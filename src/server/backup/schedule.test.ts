@@ -7,9 +7,10 @@ import { expect, onTestFinished, test } from 'vitest';
 import { DirectoryTarget } from '../../backup/directory-target.ts';
 import { load } from '../../backup/load.ts';
 import { asGroupId, asIndex, asNodeId, asTerm, type Entry, EntryType } from '../../raft/types.ts';
-import { BatchEncoder } from '../../store/encoding/batch.ts';
+import { BatchEncoder, encodeSkip } from '../../store/encoding/batch.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { systemClock } from '../clock.ts';
+import type { SkipRecord } from '../rescue/skip-records.ts';
 import { Copies } from './copies.ts';
 import { BackupSchedule } from './schedule.ts';
 import { WriterChoice } from './writer-choice.ts';
@@ -26,7 +27,15 @@ function node(root = directory(), clusterId = 'a'.repeat(32)) {
   const log: Entry[] = [];
   const [id, folder] = [asNodeId('n1'), join(root, clusterId)];
   let now = 0;
-  const driver = { leading: true, onlyVoter: true, appliedIndex: 0, durableIndex: 0, now: () => now };
+  const skipRecords: SkipRecord[] = [];
+  const driver = {
+    leading: true,
+    onlyVoter: true,
+    appliedIndex: 0,
+    durableIndex: 0,
+    now: () => now,
+    skipRecords,
+  };
   const wal = {
     identity: { clusterId, nodeId: id, group: asGroupId('main'), incarnation: '' },
     firstIndex: asIndex(1),
@@ -64,6 +73,14 @@ function node(root = directory(), clusterId = 'a'.repeat(32)) {
     schedule,
     write,
     round,
+    /** Skips the write of an entry that is already archived. */
+    skip: (entry: number): void => {
+      const [index, term, target] = [asIndex(++driver.durableIndex), asTerm(1), { entry, position: 0 }];
+      const payload = encodeSkip(target, store.time);
+      log.push({ index, term, type: EntryType.batch, payload });
+      store.applyBatch(++driver.appliedIndex, payload);
+      skipRecords.push({ ...target, index, term });
+    },
     /** A write and a round at each of the seconds. */
     live: async (...seconds: number[]): Promise<void> => {
       for (const second of seconds) {
@@ -90,6 +107,18 @@ test('every moment from the backup to the last round is restored, idle ones too,
   for (const second of [9, 31])
     await expect(at(second)).rejects.toThrow('from 1970-01-01T00:00:10.000Z to 1970-01-01T00:00:30.000Z');
   expect(schedule.status).toMatchObject({ lastBackupAt: 10_000, lastArchiveAt: 30_000, problem: null });
+});
+
+test('a skipped request is left out of moments before the skip, even if a backup includes it', async () => {
+  const { live, skip, round, at, files } = node();
+  await live(10, 20, 110);
+  expect([files('.backup').length, await at(110)]).toEqual([2, '110']);
+  skip(3);
+  await round(120);
+  expect(await Promise.all([110, null].map(at))).toEqual(['20', '20']);
+
+  rmSync(files('.skip')[0]!);
+  await expect(at(null)).rejects.toThrow('the file 3-0-4.skip is missing');
 });
 
 test('only committed entries are archived, and the last ones when the node stops', async () => {

@@ -48,7 +48,10 @@ const DISK_POLL_MS = 5;
 export interface ScheduleOptions {
   readonly config: Pick<Config, 'id' | 'backupEveryMs' | 'backupKeep' | 'backupLogEveryMs'>;
   readonly target: Target;
-  readonly driver: Pick<Driver, 'leading' | 'onlyVoter' | 'appliedIndex' | 'durableIndex' | 'now'>;
+  readonly driver: Pick<
+    Driver,
+    'leading' | 'onlyVoter' | 'appliedIndex' | 'durableIndex' | 'now' | 'skipRecords'
+  >;
   readonly wal: Pick<Wal, 'identity' | 'firstIndex' | 'read' | 'hold' | 'freeBytes'>;
   readonly copies: Copies;
   /** Returns this node's shard, if there are several. */
@@ -70,6 +73,8 @@ export class BackupSchedule {
   #backupTime = 0;
   /** Writer only. The entry behind which the log is to be copied; `null`: a backup must come first. */
   #cursor: number | null = null;
+  /** How many of the driver's skip records this process has archived. */
+  #skipsArchived = 0;
   #roundsToSurvey = 0;
   #roundsToRetry = 0;
   /** The backup under way, and its index once it has one. */
@@ -212,8 +217,15 @@ export class BackupSchedule {
    * note.
    */
   async #copyLog(goal: Mark): Promise<void> {
-    const { config, wal } = this.#options;
+    const { config, driver, wal } = this.#options;
     const isWriter = this.#writer === config.id;
+    // Before the log, so that a restore never finds a request without its skip.
+    for (const record of driver.skipRecords.slice(this.#skipsArchived)) {
+      await this.#archive.writeSkip(record);
+      this.#skipsArchived += 1;
+      // The skip may have made the newest backup unusable.
+      this.#roundsToSurvey = 0;
+    }
     while (this.#cursor !== null && this.#cursor < goal.last) {
       const first = asIndex(this.#cursor + 1);
       const to = asIndex(Math.min(goal.last, this.#cursor + LOG_FILE_ENTRIES));

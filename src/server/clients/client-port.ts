@@ -329,7 +329,7 @@ export class ClientPort implements ConnectionOwner, ShardClients {
   }
 
   clusterDown(slot?: number): string {
-    return this.shards?.downText(slot) ?? clusterDown(this.engine.status().state);
+    return this.shards?.downText(slot) ?? clusterDown(this.engine.status());
   }
 
   slotsChanged(): void {

@@ -76,6 +76,7 @@ function awaitsStart(connection: Connection, command: Command, args: readonly st
   if (!starting) return false;
   // The log may have more databases than the setting says.
   if (command.name === 'select') return !engine.caughtUp && Number(args[1]) >= engine.databases;
+  if (engine.isStuck === true) return false;
   return (
     comesEarly(connection, command, args) || (engine.caughtUp && engine.versionRises && !worksEarly(command))
   );
@@ -113,7 +114,7 @@ function refusalText(connection: Connection, command: Command, args: readonly st
   if (!identity.authenticated && !command.flags.includes('no_auth') && !port.users.open)
     return errorText(ERRORS.noAuth);
   if (comesEarly(connection, command, args))
-    return port.engine.leaderAddress() === null ? port.clusterDown() : loading();
+    return port.engine.leaderAddress() === null || port.engine.isStuck ? port.clusterDown() : loading();
   const denial = identity.checkRights(command, args, connection.transaction.open);
   if (denial !== null) return denial;
   return connection.onlyListens && !LISTENERS_COMMANDS.has(command.name)

@@ -9,10 +9,12 @@
  * POST   /v1/cluster/members/:id/promote   {replaces?}                                 make a learner a voter
  * POST   /v1/cluster/transfer              {to?}                                       transfer leadership
  * POST   /v1/cluster/finalize                                                          end an upgrade
+ * POST   /v1/cluster/skip                  {entry, finalize?}                          skip a request
+ * POST   /v1/cluster/retry                 apply the entry again at which this node is stuck
  * GET    /v1/digest                        a hash of this node's data, to compare it with the other nodes'
  * ```
  *
- * For upgrades see `upgrade.ts`.
+ * For upgrades see `upgrade.ts`, for stuck nodes `rescue/rescue.ts`.
  *
  * All routes but the first need the cluster secret if there is one, as the routes between nodes do: they
  * change something, or confirm a guess at the data. An error is `{error: {code, message}}`; the message says
@@ -40,7 +42,7 @@ import { abilitiesAt, lackOf } from './abilities.ts';
 import type { Driver } from '../engine/driver.ts';
 import type { MembershipOutcome } from '../engine/pending-changes.ts';
 import type { ClusterView } from '../engine/status-view.ts';
-import type { NodeStatus } from '../status.ts';
+import type { NodeStatus, Stuck } from '../status.ts';
 import { ID_PATTERN } from './founding.ts';
 import { askNode, lookAt, NoAnswer } from './node-request.ts';
 import { describeUpgrade } from '../health/upgrade.ts';
@@ -60,6 +62,9 @@ const FORWARDED = 'x-kvorum-forwarded';
 
 /** The answer of the routes below {@link CLUSTER_PATH} when they succeed. */
 export type ClusterReply = ClusterView;
+
+/** The response to a skip or a retry. `stuck`: the state of the node before. */
+export type StuckReply = ClusterView & { readonly stuck: Stuck };
 
 /** The HTTP status for each reason to reject a change. */
 const STATUS: Readonly<Record<MembershipRejection, number>> = {
@@ -215,6 +220,30 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
   app.post(`${path}/finalize`, { ...BODY_OPTIONAL, schema: { body: bodyOf({}) } }, (request, reply) =>
     atLeader(request, reply, options, finalize),
   );
+
+  app.post<{ Body: { entry: number; finalize?: boolean } }>(
+    `${path}/skip`,
+    {
+      schema: {
+        body: bodyOf({ entry: { type: 'integer', minimum: 1 }, finalize: { type: 'boolean' } }, ['entry']),
+      },
+    },
+    (request, reply) =>
+      atLeader(request, reply, options, (driver) =>
+        skip(driver, request.body.entry, request.body.finalize ?? false),
+      ),
+  );
+
+  app.post(`${path}/retry`, { ...BODY_OPTIONAL, schema: { body: bodyOf({}) } }, (request, reply) => {
+    const driver = knowing(request, reply, options);
+    if (driver === null) return reply;
+    const { id, stuck } = driver;
+    if (stuck?.reason !== 'crashed')
+      return send(reply, refusal(422, 'invalid', `no entry has crashed ${id}; give the URL of a stuck node`));
+    // Responds first, because the entry may crash the process again.
+    reply.raw.once('close', () => driver.retry());
+    return send(reply, { status: 200, body: { ...driver.clusterView(), stuck } satisfies StuckReply });
+  });
 }
 
 // --- At the leader -----------------------------------------------------------------------------------------
@@ -455,6 +484,13 @@ async function finalize(driver: Driver): Promise<Answer> {
   if (upgrade === null) return answerOf(driver, { ok: true });
   if (upgrade.waitsFor.length > 0) return refusal(409, 'unsafe', describeUpgrade(logFormat, upgrade));
   return answerOf(driver, await orLate(driver.finalizeUpgrade()));
+}
+
+async function skip(driver: Driver, entry: number, finalizes: boolean): Promise<Answer> {
+  const { stuck } = driver;
+  const outcome = await orLate(driver.skip(entry, finalizes));
+  if (!outcome.ok || stuck === null) return answerOf(driver, outcome);
+  return { status: 200, body: { ...driver.clusterView(), stuck } satisfies StuckReply };
 }
 
 async function view(

@@ -96,7 +96,7 @@ export function mapOf(connection: ClientConnection): [Group, ...Group[]] {
   shards?.crossSlot.askedForMap(connection);
   const groups = groupsOf(connection);
   const [{ hasLeader, size, nodes }] = groups;
-  if (!hasLeader && size !== 1 && nodes.every(({ self }) => self)) refuse(clusterDown(engine.status().state));
+  if (!hasLeader && size !== 1 && nodes.every(({ self }) => self)) refuse(clusterDown(engine.status()));
   if (shards?.neighbours.areAsked === false)
     refuse('CLUSTERDOWN this node has not heard from all shards yet; retry in a moment');
   return groups;

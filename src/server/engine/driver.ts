@@ -45,7 +45,11 @@ import { LeadershipLog } from '../health/leadership-log.ts';
 import { Members, type MembersOptions } from '../health/members.ts';
 import type { Told } from '../health/shared-settings.ts';
 import { ClusterVersion, type ClusterVersionOptions } from '../health/upgrade.ts';
-import type { NodeAddress, NodeStatus, SnapshotStatus, TlsStatus, Upgrade } from '../status.ts';
+import { Healing, type MemberReports } from '../rescue/healing.ts';
+import { type CrashHistory, Rescue } from '../rescue/rescue.ts';
+import { SKIP_PROPOSAL, SkipCommand } from '../rescue/skip-command.ts';
+import type { SkipRecord } from '../rescue/skip-records.ts';
+import type { NodeAddress, NodeStatus, SnapshotStatus, Stuck, TlsStatus, Upgrade } from '../status.ts';
 import { BlockedClients } from './blocked-clients.ts';
 import { DiskSpace } from './disk-space.ts';
 import type { Engine } from './engine.ts';
@@ -90,6 +94,8 @@ export interface DriverOptions
   readonly group: GroupId;
   readonly clusterId: string;
   readonly recovered: Recovered;
+  /** Without it, crash loops are not detected. */
+  readonly crashes?: CrashHistory;
   readonly tls?: { status(): TlsStatus } | null;
   readonly heartbeatMs: number;
   /** Missing: 1. */
@@ -127,6 +133,9 @@ export class Driver implements Engine {
   readonly #version: ClusterVersion;
   readonly #leadership: LeadershipLog;
   readonly #view: StatusView;
+  readonly #rescue: Rescue;
+  readonly #healing: Healing;
+  readonly #skipCommand: SkipCommand;
   readonly #changes = new PendingChanges();
   readonly #entryAges = new EntryAges();
   readonly #fitCheck: FitCheck;
@@ -134,6 +143,8 @@ export class Driver implements Engine {
   #stepping = false;
   #stopped = false;
   #diskBusy = false;
+  /** Whether the node was stuck after the last step. */
+  #isStuck: boolean;
   /** The newest write of the log; done when the disk is not busy. */
   #writing: Promise<void> = Promise.resolve();
   #catchUp: 'to ask' | 'asked' | 'done' = 'to ask';
@@ -152,6 +163,8 @@ export class Driver implements Engine {
     const electionMs = heartbeatMs * ELECTION_HEARTBEATS;
     this.#node = openNode({ id, heartbeatMs, electionMs, seed }, options.recovered, clock.monotonic());
     this.#recovering = this.#node.recovering;
+    this.#rescue = new Rescue(this.#node, logger, options.crashes);
+    this.#isStuck = this.#rescue.stuck !== null;
     this.#members = new Members(options, this.#node, peers);
     this.#version = new ClusterVersion(options, this.#members, peers);
     this.#leadership = new LeadershipLog(this.#node, logger);
@@ -168,6 +181,7 @@ export class Driver implements Engine {
       configuration: () => configurationOf(this.#node),
       isDiskLow: () => this.#diskSpace.low,
       isDiskStuck: () => isDiskStuck(this.#node),
+      isStuck: () => this.#isStuck,
     });
     this.blocked = new BlockedClients({ store, clock, events: this.events });
     this.activity = new Activity(clock);
@@ -183,13 +197,16 @@ export class Driver implements Engine {
       smallest: () => this.#members.smallestHeap.nodes,
       proposer: {
         time: () => this.#fitness.time(),
-        isLeading: () => this.leading,
+        isLeading: () => this.leading && !this.#isStuck,
         asksForReads: () => this.leading && !this.onlyVoter,
         entryFormat: () => this.#version.entryFormat,
         // While the disk is full, gathered requests are not kept waiting: the core turns them away.
         isDiskBusy: () => (this.#diskBusy || !this.#knowsUsers) && !this.#diskSpace.outage,
         isDiskFull: () => this.#diskSpace.outage,
-        propose: (batch, payload) => this.#step({ type: 'propose', id: batch, payload }),
+        propose: (batch, payload) => {
+          if (this.#isStuck) this.#requests.rejected(batch, 'notLeader');
+          else this.#step({ type: 'propose', id: batch, payload });
+        },
         read: (batch) => this.#step({ type: 'read', id: batch }),
       },
     });
@@ -207,11 +224,27 @@ export class Driver implements Engine {
       disk: this.#diskSpace,
       peers,
       snapshot: options.recovered.snapshot,
+      isAllowed: () => this.#rescue.records.allowSnapshot,
       onTaken: (snapshot, compactTo) => this.#step({ type: 'snapshotSaved', snapshot, compactTo }),
       onFailure: (error) => this.#fail(error),
       onDamaged: () => {
         if (this.leading) this.#requests.moveTimeOn();
       },
+    });
+    const shared = { node: this.#node, store, rescue: this.#rescue, reports: () => this.#memberReports() };
+    this.#healing = new Healing({
+      ...shared,
+      capacityBytes: () => options.heap?.bytes ?? Number.MAX_SAFE_INTEGER,
+      snapshotDataBytes: () => this.#snapshotter.dataBytes,
+      takeSnapshot: () => this.#background(this.takeSnapshot()),
+      fetchSnapshot: (from, snapshot) => this.#step({ type: 'heal', from, snapshot }),
+    });
+    this.#skipCommand = new SkipCommand({
+      ...shared,
+      healing: this.#healing,
+      version: this.#version,
+      propose: (payload) => this.#step({ type: 'propose', id: SKIP_PROPOSAL, payload }),
+      transfer: (to) => void this.transfer(to),
     });
     this.#view = new StatusView({
       options,
@@ -224,7 +257,10 @@ export class Driver implements Engine {
       diskSpace: this.#diskSpace,
       replicaCheck: this.#replicaCheck,
       requests: this.#requests,
+      stuck: () => this.stuck,
     });
+    // Queued, so that the limit is the first event of the core.
+    this.#queueApplyLimit();
   }
 
   #configureActivity(): void {
@@ -261,6 +297,7 @@ export class Driver implements Engine {
     this.#diskSpace.start();
     if (this.onlyVoter) this.#step({ type: 'campaign' });
     else this.#tick();
+    if (this.#isStuck) this.#logAlarms();
   }
 
   /**
@@ -353,6 +390,8 @@ export class Driver implements Engine {
     this.#snapshotter.stop();
     this.#diskSpace.stop();
     this.#changes.stop();
+    this.#skipCommand.stop();
+    this.#rescue.stop();
   }
 
   // --- From the transport ----------------------------------------------------------------------------------
@@ -363,11 +402,13 @@ export class Driver implements Engine {
 
   /** Returns what this node tells its peers about itself. */
   condition(): Uint8Array {
-    return this.#fitness.condition();
+    return this.#fitness.condition(this.#healing.report);
   }
 
   onCondition(from: NodeId, condition: Uint8Array): void {
     this.#fitness.heard(from, condition);
+    const report = this.#fitness.applyReportOf(from);
+    if (report !== undefined && !this.#stopped) this.#healing.onReport(from, report);
   }
 
   onPeerDown(peer: NodeId): void {
@@ -450,7 +491,9 @@ export class Driver implements Engine {
   /** Whether this leader has applied everything from before it led, changes of users included. */
   get #knowsUsers(): boolean {
     const { role, appliedIndex } = this.#node;
-    return role.name !== 'leader' || appliedIndex >= role.noopIndex;
+    if (role.name !== 'leader') return true;
+    // Until a skip record is applied, the entries before it may still be waiting.
+    return appliedIndex >= role.noopIndex && this.#rescue.records.pending.length === 0;
   }
 
   get caughtUp(): boolean {
@@ -555,6 +598,59 @@ export class Driver implements Engine {
     });
   }
 
+  // --- Crash loops -----------------------------------------------------------------------------------------
+
+  get isStuck(): boolean {
+    return this.#isStuck;
+  }
+
+  get stuck(): Stuck | null {
+    const { stuck } = this.#rescue;
+    return stuck && { ...stuck, appliedBy: this.#healing.source };
+  }
+
+  /** The skip records that this node has applied and that backups may still need. */
+  get skipRecords(): readonly SkipRecord[] {
+    return this.#rescue.records.applied;
+  }
+
+  /** Skips the request at which this node is stuck, on all members. Leader only. */
+  skip(entry: number, finalize: boolean): Promise<MembershipOutcome> {
+    return this.#stopped ? Promise.resolve(STOPPED) : this.#skipCommand.run(entry, finalize);
+  }
+
+  /** Applies the entry again that has crashed this node. Returns false if there is none. */
+  retry(): boolean {
+    if (this.#stopped || !this.#rescue.retry()) return false;
+    this.#tick();
+    return true;
+  }
+
+  #memberReports(): MemberReports {
+    const others = this.#members.all.filter(({ id }) => id !== this.id && this.#peers.connected(id));
+    return new Map(others.map(({ id }) => [id, this.#fitness.applyReportOf(id)]));
+  }
+
+  #updateRescue(): void {
+    const { clock } = this.#options;
+    this.#skipCommand.update();
+    const hasSkipped = this.#rescue.update();
+    this.#queueApplyLimit();
+    const wasStuck = this.#isStuck;
+    this.#isStuck = this.#rescue.stuck !== null;
+    if (hasSkipped) {
+      this.#snapshotter.dropLog();
+      if (!this.#stopped) this.#snapshotter.takeIfDue();
+    }
+    if (hasSkipped || this.#isStuck !== wasStuck) clock.soon(() => this.#requests.flush());
+    if (this.#isStuck !== wasStuck) this.#logAlarms();
+  }
+
+  #queueApplyLimit(): void {
+    const index = this.#rescue.applyLimit;
+    if (index !== this.#node.applyLimit) this.#events.unshift({ type: 'applyLimit', index });
+  }
+
   // --- For metrics -----------------------------------------------------------------------------------------
 
   /** Changes of leader that this node has seen, by reason. */
@@ -589,6 +685,7 @@ export class Driver implements Engine {
         const effects = step(this.#node, event);
         this.#options.onStepped?.(this.#node, event, effects);
         for (const effect of effects) this.#perform(effect, event);
+        if (this.#rescue.isActive) this.#updateRescue();
         if (this.#node.recovering !== this.#recovering) {
           // Logged at once: the recovery may be over before the next check, and the disk has lost something.
           this.#recovering = this.#node.recovering;
@@ -612,17 +709,16 @@ export class Driver implements Engine {
         this.#peers.send(effect.to, effect.message);
         break;
       case 'apply':
-        for (const entry of effect.entries) {
-          this.#apply(entry);
-          if (this.#catchUp !== 'done') this.#checkFit(entry.index);
-        }
+        this.#applyAll(effect.entries);
         if (!this.#stopped) this.#snapshotter.takeIfDue();
         break;
       case 'proposed':
-        this.#requests.proposed(effect.id, effect.index, effect.term);
+        if (effect.id === SKIP_PROPOSAL) this.#skipCommand.onProposal(effect);
+        else this.#requests.proposed(effect.id, effect.index, effect.term);
         break;
       case 'rejected':
-        this.#requests.rejected(effect.id, effect.reason);
+        if (effect.id === SKIP_PROPOSAL) this.#skipCommand.onProposal(effect);
+        else this.#requests.rejected(effect.id, effect.reason);
         break;
       case 'readReady':
         this.#requests.readsReady(effect.ids);
@@ -671,6 +767,7 @@ export class Driver implements Engine {
       return;
     }
     this.#diskBusy = true;
+    for (const entry of work.entries) this.#rescue.records.add(entry);
     const { clock } = this.#options;
     const [startedAt, waitedBefore] = [clock.monotonic(), clock.waited()];
     this.#writing =
@@ -729,9 +826,25 @@ export class Driver implements Engine {
 
   // --- State machine ---------------------------------------------------------------------------------------
 
+  #applyAll(entries: readonly Entry[]): void {
+    try {
+      for (const entry of entries) {
+        this.#apply(entry);
+        if (this.#catchUp !== 'done') this.#checkFit(entry.index);
+      }
+    } finally {
+      this.#rescue.idle(this.#options.store.appliedIndex);
+    }
+  }
+
   #apply(entry: Entry): void {
     if (entry.type === EntryType.batch) {
-      this.#requests.apply(entry);
+      try {
+        this.#requests.apply(entry, this.#rescue.filterFor(entry.index));
+      } catch (error) {
+        this.#rescue.threw(entry.index);
+        throw error;
+      }
     } else {
       const { store } = this.#options;
       store.beginEntry(entry.index, store.time);
@@ -765,7 +878,9 @@ export class Driver implements Engine {
   async #restoreSnapshot(snapshot: SnapshotMeta): Promise<void> {
     const restored = this.#snapshotter.restore(snapshot);
     this.#replicaCheck.restoring(restored);
+    this.#rescue.records.restoring();
     await restored;
+    this.#rescue.idle(snapshot.index);
     this.#replicaCheck.restored();
     this.#step({ type: 'snapshotRestored', index: snapshot.index });
     this.#requests.restored();
@@ -780,7 +895,7 @@ export class Driver implements Engine {
   }
 
   /** Runs work that nothing waits for here, but that must not fail. */
-  #background(work: Promise<void>): void {
+  #background(work: Promise<unknown>): void {
     work.catch((error: unknown) => this.#fail(error));
   }
 

@@ -27,6 +27,8 @@ export interface Engine {
    * reports the change.
    */
   readonly caughtUp: boolean;
+  /** Whether this node has stopped applying entries: see `rescue/rescue.ts`. */
+  readonly isStuck?: boolean;
   /** Returns the leader's client address, for MOVED; `null` if it is unknown. */
   leaderAddress(): NodeAddress | null;
   /**

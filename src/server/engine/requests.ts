@@ -47,6 +47,7 @@ import { prefetch, PREFETCHED_MAX } from '../../store/keyspace/prefetch.ts';
 import { LogTime } from '../../store/keyspace/log-time.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import { keepsReply } from '../../store/encoding/logged.ts';
+import type { RequestFilter } from '../../store/skipping.ts';
 import type { CallObserver, StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
 import { type BlockedClients, runOrWait } from './blocked-clients.ts';
@@ -339,12 +340,12 @@ export class Requests {
   }
 
   /** Runs a committed batch. Answers its clients if this node proposed it in its current leadership. */
-  apply(entry: Entry): void {
+  apply(entry: Entry, filter?: RequestFilter): void {
     const { durations } = this.#activity;
     const startedAt = this.#clock.monotonic();
     const own = this.#proposed[0];
     if (own === undefined || own.index !== entry.index || own.term !== entry.term) {
-      this.#store.applyBatch(entry.index, entry.payload);
+      this.#store.applyBatch(entry.index, entry.payload, filter);
     } else {
       this.#proposed.shift();
       durations.commit.add(startedAt - own.leftAt);

@@ -45,6 +45,8 @@ export interface SnapshotterOptions {
   readonly snapshotBytes: number;
   /** The snapshot that the store stands at; null for an empty store. */
   readonly snapshot: Pick<SnapshotMeta, 'index' | 'bytes'> | null;
+  /** Whether the current state may be saved. Missing: always. */
+  readonly isAllowed?: () => boolean;
   /** Called when a snapshot is on the disk, and the log may be compacted up to `compactTo`. */
   readonly onTaken: (snapshot: SnapshotMeta, compactTo: Index) => void;
   /** Called when a snapshot failed for another reason than a full disk: the node can't go on. */
@@ -69,8 +71,12 @@ export class Snapshotter {
   #roomNeeded = 0;
   /** The snapshot that this node took or restored last. */
   #last: Pick<SnapshotMeta, 'index' | 'bytes'>;
+  /** The size of the data in that snapshot, in memory. */
+  dataBytes: number;
   /** The last snapshot could not be read when another node asked for it, so a newer one is due. */
   #damaged = false;
+  /** A snapshot is due immediately, and the log before it is not kept. */
+  #dropsLog = false;
   /** The snapshot being taken; restoring another one aborts it. */
   #taking: Taking | null = null;
   /** Resolves to whether the newest snapshot that was begun is on the disk. */
@@ -85,6 +91,7 @@ export class Snapshotter {
   constructor(options: SnapshotterOptions) {
     this.#options = options;
     this.#last = options.snapshot ?? { index: asIndex(0), bytes: 0 };
+    this.dataBytes = options.store.bytes;
     this.#history.lastAt = Math.floor(options.clock.wall() / 1000);
   }
 
@@ -99,10 +106,15 @@ export class Snapshotter {
     this.#bytesUncovered += bytes;
   }
 
+  /** Makes a snapshot due that replaces the whole log, so that lagging members don't have to replay it. */
+  dropLog(): void {
+    this.#dropsLog = true;
+  }
+
   /** Takes a snapshot if one is due. */
   takeIfDue(): void {
     const freeBytes = this.#options.disk.freeBytesWhileLow;
-    if (!this.isDue(freeBytes)) return;
+    if (!this.isDue(freeBytes) || this.#options.isAllowed?.() === false) return;
     const state = this.#appliedState();
     // The snapshot will still be due at the next entry.
     if (state !== null) void this.take(state, freeBytes);
@@ -113,7 +125,7 @@ export class Snapshotter {
     if (this.#taking !== null) return this.#outcome;
     const { node, store, disk, clock } = this.#options;
     for (;;) {
-      if (this.#stopped || node.restoring !== null) return false;
+      if (this.#stopped || node.restoring !== null || this.#options.isAllowed?.() === false) return false;
       // Nothing has happened since the last snapshot.
       if (store.appliedIndex <= (node.log.snapshot?.index ?? 0)) return true;
       const state = this.#appliedState();
@@ -138,7 +150,7 @@ export class Snapshotter {
    */
   isDue(freeBytes: number | null): boolean {
     if (this.#taking?.aborted === false) return false;
-    if (this.#damaged && this.#options.store.appliedIndex > this.#last.index) return true;
+    if ((this.#damaged || this.#dropsLog) && this.#options.store.appliedIndex > this.#last.index) return true;
     if (freeBytes !== null && this.#makesRoom(freeBytes)) return true;
     const { snapshotEntries, snapshotBytes } = this.#options;
     // For a state larger than the limit, the limits grow with the state. So the disk writes at most as much
@@ -172,7 +184,9 @@ export class Snapshotter {
     // Should this snapshot fail, too, the next node that asks is the reason for another.
     this.#damaged = false;
     const uncovered = this.#bytesUncovered;
-    const keep = freeBytes !== null ? 0 : Math.floor(this.#entriesSince * KEPT_TAIL_SHARE);
+    const dataBytes = store.bytes;
+    const keep = freeBytes !== null || this.#dropsLog ? 0 : Math.floor(this.#entriesSince * KEPT_TAIL_SHARE);
+    this.#dropsLog = false;
     this.#entriesSince = 0;
     this.#bytesSince = 0;
     const startedAt = clock.monotonic();
@@ -200,6 +214,7 @@ export class Snapshotter {
     this.#history.taken += 1;
     this.#history.lastAt = Math.floor(clock.wall() / 1000);
     this.#last = snapshot;
+    this.dataBytes = dataBytes;
     this.#bytesUncovered -= uncovered;
     this.#roomNeeded = 0;
     this.#damaged = false;
@@ -243,6 +258,7 @@ export class Snapshotter {
     this.#bytesSince = 0;
     this.#bytesUncovered = 0;
     this.#last = snapshot;
+    this.dataBytes = store.bytes;
     this.#damaged = false;
     const { index, bytes } = snapshot;
     logger.info({ index, bytes, keys: store.size }, 'snapshot restored');

@@ -13,7 +13,7 @@ import type { Members } from '../health/members.ts';
 import type { DownShard } from '../health/other-shards.ts';
 import { differenceBetween, needsGivenPassword } from '../health/shared-settings.ts';
 import type { ClusterVersion } from '../health/upgrade.ts';
-import type { Alarm, MemberStatus, NodeStatus } from '../status.ts';
+import type { Alarm, MemberStatus, NodeStatus, Stuck } from '../status.ts';
 import type { DiskSpace } from './disk-space.ts';
 import type { DriverOptions, Peers } from './driver.ts';
 import { isDoubted } from './gate.ts';
@@ -52,6 +52,7 @@ export interface StatusSources {
   readonly diskSpace: DiskSpace;
   readonly replicaCheck: ReplicaCheck;
   readonly requests: Requests;
+  readonly stuck: () => Stuck | null;
 }
 
 export class StatusView {
@@ -165,6 +166,7 @@ export class StatusView {
     const { role, term, leader, log, commitIndex, appliedIndex, recovering } = node;
     const members = membersOf(log.configuration);
     const databases = databasesOf(store);
+    const stuck = this.#sources.stuck();
     return {
       id,
       clusterId,
@@ -185,6 +187,7 @@ export class StatusView {
       databases,
       fsync,
       recovering,
+      ...(stuck && { stuck }),
       fetching: node.fetching !== null || node.restoring !== null,
       diskLow: diskSpace.low,
       clockOffsetMs: Math.round(fitness.clockOffsetMs),

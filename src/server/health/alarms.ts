@@ -5,7 +5,8 @@
  */
 import type { NodeId } from '../../raft/types.ts';
 import type { Cause } from '../../transport/identity.ts';
-import type { Alarm, MemberStatus, NodeStatus } from '../status.ts';
+import { describeCrash } from '../../wal/crash-marker.ts';
+import type { Alarm, MemberStatus, NodeStatus, Stuck } from '../status.ts';
 import type { DownShard } from './other-shards.ts';
 import { describeUpgrade } from './upgrade.ts';
 import { VERSION } from '../version.ts';
@@ -101,6 +102,19 @@ const RULES: readonly Rule[] = [
         : null,
     remedy:
       'stop it, or add it under a new id with an empty data directory (kvorum serve --id <new id> --join <url>); with --id auto, empty the directory and restart it',
+  },
+  {
+    name: 'stuck',
+    level: 'error',
+    message: ({ status: { stuck } }) => {
+      if (stuck === undefined) return null;
+      const cause =
+        stuck.reason === 'crashed'
+          ? `${describeCrash(stuck)} has crashed this node twice`
+          : `this node has applied a request of entry ${stuck.entry} that an operator has skipped`;
+      return `${cause}, so it applies no more entries and serves no data`;
+    },
+    remedy: ({ status: { stuck } }) => (stuck === undefined ? '' : stuckRemedy(stuck)),
   },
   {
     name: 'no-leader',
@@ -447,4 +461,14 @@ function seconds(ms: number): string {
 export function sizeOf(bytes: number): string {
   const at = Math.min(SIZES.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
   return `${(bytes / 1024 ** at).toFixed(at === 0 ? 0 : 1)} ${SIZES[at]}`;
+}
+
+function stuckRemedy({ reason, entry, appliedBy }: Stuck): string {
+  if (appliedBy !== null)
+    return `wait: it heals from the snapshot of ${appliedBy}. If it does not, give it as much --memory as ${appliedBy} has`;
+  if (reason === 'diverged') return 'start all members: it heals from one that has skipped the request';
+  return (
+    'start all members: it heals from one that has applied the entry. If all are stuck, restart with more --memory, ' +
+    `or drop the request with kvorum cluster skip ${entry} (docs/recovery.md)`
+  );
 }

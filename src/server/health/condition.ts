@@ -10,6 +10,22 @@ export interface Condition {
   readonly trouble: string | null;
   /** The median time of a sync of the node's log, in ms. */
   readonly syncMs: number;
+  /** Older releases send none. */
+  readonly apply?: ApplyReport | undefined;
+}
+
+/** How far a node has applied the log: see `rescue/healing.ts`. */
+export interface ApplyReport {
+  readonly applied: number;
+  /** The newest snapshot that other nodes can fetch. `dataBytes`: its size in memory. */
+  readonly snapshot: Readonly<Record<'index' | 'bytes' | 'checksum' | 'dataBytes', number>> | null;
+  /** `needs`: the lowest index of a snapshot that heals the node. `capacityBytes`: the most data in it. */
+  readonly stuck: {
+    readonly reason: 'crashed' | 'diverged';
+    readonly entry: number;
+    readonly needs: number;
+    readonly capacityBytes: number;
+  } | null;
 }
 
 export function encodeCondition(condition: Condition): Uint8Array {
@@ -24,11 +40,21 @@ export function decodeCondition(bytes: Uint8Array): Condition | null {
   } catch {
     return null;
   }
-  const { time, trouble, syncMs } = (fields ?? {}) as Partial<Record<keyof Condition, unknown>>;
+  const { time, trouble, syncMs, apply } = (fields ?? {}) as Partial<Record<keyof Condition, unknown>>;
   if (typeof time !== 'number' || !Number.isSafeInteger(time) || time < 0) return null;
   return {
     time,
     trouble: typeof trouble === 'string' ? trouble : null,
     syncMs: typeof syncMs === 'number' && syncMs >= 0 ? syncMs : 0,
+    ...(isApplyReport(apply) && { apply }),
   };
+}
+
+function isApplyReport(value: unknown): value is ApplyReport {
+  const { applied, snapshot, stuck } = (value ?? {}) as Partial<ApplyReport>;
+  const numbers = [applied];
+  if (snapshot !== null)
+    numbers.push(snapshot?.index, snapshot?.bytes, snapshot?.checksum, snapshot?.dataBytes);
+  if (stuck !== null) numbers.push(stuck?.entry, stuck?.needs, stuck?.capacityBytes);
+  return numbers.every(Number.isFinite);
 }

@@ -18,16 +18,18 @@ let wall = T;
 let steady = 0;
 let diskLow = false;
 let diskStuck = false;
+let stuck = false;
 let fitness: Fitness;
 
 beforeEach(() => {
-  [wall, steady, diskLow, diskStuck] = [T, 0, false, false];
+  [wall, steady, diskLow, diskStuck, stuck] = [T, 0, false, false, false];
   fitness = new Fitness({
     self: n1,
     clock: { ...systemClock, wall: () => wall, monotonic: () => steady },
     configuration: () => configuration,
     isDiskLow: () => diskLow,
     isDiskStuck: () => diskStuck,
+    isStuck: () => stuck,
   });
 });
 
@@ -149,4 +151,11 @@ it('names who should not lead, and passes over what it does not understand', () 
   for (const bytes of ['', '{', 'null', '[]', '{"time":"soon"}', '{"time":-1}'])
     fitness.heard(n3, Buffer.from(bytes));
   expect(fitness.unfit()).toEqual(new Set([n1, n2]));
+});
+
+it('makes a stuck node yield to a member with a lesser trouble, but not to another stuck one', () => {
+  stuck = true;
+  hear(n2, { trouble: 'slow disk' });
+  hear(n3, { trouble: 'stuck' });
+  expect([...fitness.unfit()]).toEqual([n1, n3]);
 });

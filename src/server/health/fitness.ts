@@ -9,7 +9,7 @@
 import { quorumValue } from '../../raft/configuration.ts';
 import type { Configuration, NodeId } from '../../raft/types.ts';
 import type { Clock } from '../clock.ts';
-import { type Condition, decodeCondition, encodeCondition } from './condition.ts';
+import { type ApplyReport, type Condition, decodeCondition, encodeCondition } from './condition.ts';
 
 /** A clock that differs by more than this from those of a majority keeps its node from leading. */
 export const CLOCK_OFF_MS_MAX = 2000;
@@ -33,12 +33,16 @@ const SAMPLES = 8;
 const STEP_MS = 500;
 const STEP_LASTS_MS = 1500;
 
+/** The trouble of a node that applies no entries. */
+const STUCK = 'stuck';
+
 /** The last condition that a member has told. */
 interface Heard {
   /** The member's clock when it sent the condition, in ms since 1970. */
   readonly time: number;
   readonly trouble: string | null;
   readonly syncMs: number;
+  readonly apply: ApplyReport | undefined;
   /** How far the member's clock is ahead of the monotonic clock, less the message's way; newest last. */
   readonly ahead: readonly number[];
 }
@@ -50,6 +54,8 @@ export interface FitnessOptions {
   readonly isDiskLow: () => boolean;
   /** Whether a write hangs. */
   readonly isDiskStuck: () => boolean;
+  /** Whether this node has stopped applying entries. */
+  readonly isStuck?: () => boolean;
 }
 
 export class Fitness {
@@ -72,12 +78,12 @@ export class Fitness {
   heard(from: NodeId, bytes: Uint8Array): void {
     const condition = decodeCondition(bytes);
     if (condition === null) return;
-    const { time, trouble, syncMs } = condition;
+    const { time, trouble, syncMs, apply } = condition;
     const last = this.#heard.get(from);
     // A clock that shows less than before was set back: its earlier messages no longer say where it stands.
     const known = last !== undefined && time >= last.time ? last.ahead : [];
     const ahead = [...known, time - this.#options.clock.monotonic()].slice(-SAMPLES);
-    this.#heard.set(from, { time, trouble, syncMs, ahead });
+    this.#heard.set(from, { time, trouble, syncMs, apply, ahead });
     // Until now the member's clock has counted as the earliest one: what changes now is no step of a clock.
     if (last === undefined) this.#majority = null;
     this.update();
@@ -136,18 +142,25 @@ export class Fitness {
 
   /** Why this node should not lead; `null` if it may. */
   get trouble(): string | null {
+    if (this.#options.isStuck?.() === true) return STUCK;
     if (this.#options.isDiskLow()) return 'disk full';
     if (this.#options.isDiskStuck()) return 'disk stuck';
     if (Math.abs(this.clockOffsetMs) > CLOCK_OFF_MS_MAX) return 'clock off';
     return this.slowSyncs === null ? null : 'slow disk';
   }
 
+  /** Returns the last report of a member on what it has applied. */
+  applyReportOf(member: NodeId): ApplyReport | undefined {
+    return this.#heard.get(member)?.apply;
+  }
+
   /** Returns what the other members are told. */
-  condition(): Uint8Array {
+  condition(apply?: ApplyReport): Uint8Array {
     const condition: Condition = {
       time: this.#options.clock.wall(),
       trouble: this.trouble,
       syncMs: Math.round(this.#syncMs),
+      apply,
     };
     return encodeCondition(condition);
   }
@@ -155,8 +168,11 @@ export class Fitness {
   /** The members that should not lead as long as another one can. */
   unfit(): ReadonlySet<NodeId> {
     const unfit = new Set<NodeId>();
-    if (this.trouble !== null) unfit.add(this.#options.self);
-    for (const [id, { trouble }] of this.#heard) if (trouble !== null) unfit.add(id);
+    const own = this.trouble;
+    if (own !== null) unfit.add(this.#options.self);
+    // A stuck node serves nothing, so it yields to members with any other trouble too.
+    for (const [id, { trouble }] of this.#heard)
+      if (own === STUCK ? trouble === STUCK : trouble !== null) unfit.add(id);
     return unfit;
   }
 }

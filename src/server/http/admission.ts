@@ -29,6 +29,7 @@ export interface CommandTarget {
     Engine,
     | 'leading'
     | 'caughtUp'
+    | 'isStuck'
     | 'submit'
     | 'now'
     | 'activity'
@@ -74,6 +75,7 @@ export function turnStrangersAway({
     // With TLS strangers learn nothing about the cluster.
     if (node === null) return fail(reply, 503, 'CLUSTERDOWN', tls ? NOT_SERVING : waiting());
     const { engine } = node;
+    if (engine.isStuck === true && !tls) refuseWith(node, clusterDown(engine.status()));
     // A node that has not caught up knows only old users.
     if (!engine.caughtUp) await upToDate(engine);
     if (!engine.caughtUp) return fail(reply, 503, 'CLUSTERDOWN', NOT_CAUGHT_UP);
@@ -98,7 +100,7 @@ export async function callerOf(
   const node = target();
   if (node === null) throw new HttpError(503, 'CLUSTERDOWN', waiting());
   const { engine } = node;
-  if (fresh && !(await upToDate(engine))) refuseWith(node, clusterDown(engine.status().state));
+  if (fresh && !(await upToDate(engine))) refuseWith(node, clusterDown(engine.status()));
   const user = await admitted(users, request, reply, tls?.userOf(request.socket));
   return user === null ? null : { ...node, request, reply, users, user, database: databaseOf(request, node) };
 }

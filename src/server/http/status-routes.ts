@@ -44,11 +44,11 @@ export function waitingFor(stage: Stage): string {
 function healthOf(stage: Stage): { readonly code: 200 | 503; readonly body: object } {
   if (stage.name !== 'running')
     return { code: 503, body: { status: stage.name, message: waitingFor(stage) } };
-  const { role, leader, id, state, alarms } = stage.driver.status();
-  const removed = alarms.find(({ name }) => name === 'removed');
-  if (removed !== undefined) {
-    const message = `${removed.message}; ${removed.remedy}`;
-    return { code: 503, body: { status: state, id, message, alarms } };
+  const { role, leader, id, alarms } = stage.driver.status();
+  const outage = alarms.find(({ name }) => name === 'removed' || name === 'stuck');
+  if (outage !== undefined) {
+    const message = `${outage.message}; ${outage.remedy}`;
+    return { code: 503, body: { status: outage.name, id, message, alarms } };
   }
   if (leader === null) return { code: 503, body: { status: 'no leader', id, role, leader, alarms } };
   const status = alarms.some(({ level }) => level === 'error') ? 'degraded' : 'ok';

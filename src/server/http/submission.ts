@@ -158,7 +158,7 @@ class Submission implements Client, Asker {
     if (this.#forwarded) {
       const { engine, shards } = this.#caller;
       const { slot } = slotsOf(this.#request);
-      this.reply.error(shards?.downText(slot < 0 ? undefined : slot) ?? clusterDown(engine.status().state));
+      this.reply.error(shards?.downText(slot < 0 ? undefined : slot) ?? clusterDown(engine.status()));
       return;
     }
     this.#passedOn += 1;

@@ -74,6 +74,17 @@ export const METRICS: readonly Metric[] = [
       ]),
   },
   {
+    name: 'kvorum_stuck_entry',
+    type: 'gauge',
+    labels: ['command', 'key', 'user'],
+    help: 'Index of the log entry at which the node is stuck. Absent unless it is stuck.',
+    read: ({ status }) => {
+      if (status?.stuck === undefined) return undefined;
+      const { entry, request } = status.stuck;
+      return [[[request?.command ?? '', request?.key ?? '', request?.user ?? ''], entry]];
+    },
+  },
+  {
     name: 'kvorum_cluster_version',
     type: 'gauge',
     help: 'Version of the cluster. It rises when an upgrade is finalized.',

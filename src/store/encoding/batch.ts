@@ -17,6 +17,7 @@
  * databases   (kind 7) := count                   how many there are from now on
  * wait        (kind 8) := count  key*  arguments   a blocking command, see `StateMachine.waitInEntry`
  * allowance   (kind 9) := dataBytes  memoryBytes   for the requests behind it, see `budget.ts`
+ * skip       (kind 10) := entry  position         alone in its entry: an operator drops that earlier operation
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -33,7 +34,7 @@
  * | 5 | users of sessions; named commands that only answer; names that are free again |
  * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  * | 7 | the calls of `commands/shards.ts`; the setting `cross-slot-requests` |
- * | 8 | kind 9; requests are metered, and rolled back when they are stopped; the setting `script-step-limit` |
+ * | 8 | kinds 9, 10; requests are metered, and rolled back when stopped; the setting `script-step-limit` |
  *
  * Commands that only answer are `MOVE` before version 6, or `PING` in a transaction. A name is free again
  * when its write was refused as "not run".
@@ -58,6 +59,7 @@ import {
 import { withoutOwner } from '../commands/on-behalf.ts';
 import { refusedCommand } from '../commands/pure.ts';
 import type { Once } from '../replicated/exactly-once.ts';
+import type { RequestId } from '../skipping.ts';
 import { keepsReply } from './logged.ts';
 import { CompressedString } from '../types/compressed-string.ts';
 import { selectedCommand } from '../commands/databases.ts';
@@ -74,6 +76,7 @@ const KIND = {
   databases: 7,
   wait: 8,
   allowance: 9,
+  skip: 10,
 } as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40 } as const;
 const KIND_BITS = 0x0f;
@@ -96,6 +99,7 @@ export type Operation =
     }
   | { readonly kind: 'wait'; readonly keys: readonly string[]; readonly args: readonly string[] }
   | ({ readonly kind: 'allowance' } & Allowance)
+  | ({ readonly kind: 'skip' } & RequestId)
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
@@ -269,6 +273,30 @@ export function timeOfBatch(payload: Uint8Array): number {
   return reader.double('the time');
 }
 
+/** Returns the payload of a skip record. `time`: in ms since 1970. */
+export function encodeSkip({ entry, position }: RequestId, time: number): Uint8Array {
+  const header = Buffer.alloc(HEADER_BYTES);
+  header.writeUInt8(FORMAT_WITH_BUDGETS, 0);
+  header.writeDoubleLE(time, 1);
+  header.writeUInt32LE(1, 9);
+  const operation = new ByteWriter(HEADER_BYTES);
+  operation.byte(KIND.skip);
+  operation.varint(entry);
+  operation.varint(position);
+  return Buffer.concat([header, operation.view()]);
+}
+
+/** Returns the request that a skip record drops; `null` for any other batch, without decoding it. */
+export function skipIn(payload: Uint8Array): RequestId | null {
+  return payload[HEADER_BYTES] === KIND.skip
+    ? readSkip(new ByteReader(payload.subarray(HEADER_BYTES + 1)))
+    : null;
+}
+
+function readSkip(reader: ByteReader): RequestId {
+  return { entry: reader.varint('an entry'), position: reader.varint('a position') };
+}
+
 /** `known`: bits that are allowed in the head. */
 function readOperation(reader: ByteReader, known: number, format: number): Operation {
   const head = reader.byte('an operation');
@@ -307,6 +335,9 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
         dataBytes: reader.varint('an allowance'),
         memoryBytes: reader.varint('an allowance'),
       };
+    case KIND.skip:
+      if (head !== KIND.skip || format < FORMAT_WITH_BUDGETS) break;
+      return { kind: 'skip', ...readSkip(reader) };
     case KIND.put: {
       if (once !== null || all) break;
       const key = reader.string('a key');

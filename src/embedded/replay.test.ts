@@ -1,0 +1,89 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, expect, test, vi } from 'vitest';
+import { StateMachine } from '../store/state-machine.ts';
+import { CRASH_MARKER_FILE, markerFileIn } from '../wal/crash-marker.ts';
+import { open, type StoreOptions } from './index.ts';
+import { folder, opened, refused } from './testing/stores.ts';
+
+const KEYS = ['before', 'bad1', 'between', 'bad2', 'after'];
+
+afterEach(() => void vi.restoreAllMocks());
+
+/** Returns a directory whose log increments each of the keys, all in one entry. */
+async function written(): Promise<string> {
+  const directory = folder();
+  const store = await open({ directory, sync: 'never' });
+  for (const key of KEYS) store.execute(['INCR', key]);
+  await store.close();
+  return directory;
+}
+
+/** Calls `crash` whenever a command runs on a key that begins with "bad". */
+function crashOnBadKeys(crash: () => void): void {
+  const execute = Reflect.get(StateMachine.prototype, 'execute');
+  vi.spyOn(StateMachine.prototype, 'execute').mockImplementation(function (this: StateMachine, ...call) {
+    if (call[0].write && call[1][1]?.startsWith('bad') === true) crash();
+    return execute.apply(this, call);
+  });
+}
+
+function throwRangeError(): never {
+  throw new RangeError('too long');
+}
+
+/** Returns the value for `skipRequests` that the error of `open` suggests. */
+async function suggestion(options: StoreOptions, culprit: string): Promise<string[]> {
+  const error = (await open(options).catch((reason: unknown) => reason)) as Error;
+  expect(error).toEqual(refused(culprit, 'STUCK'));
+  return JSON.parse(error.message.split('skipRequests: ')[1]!) as string[];
+}
+
+test('open names each request that throws, and skipRequests drops only those, for readers too', async () => {
+  const directory = await written();
+  const reader = await opened({ directory, readOnly: true, refreshInterval: 0 });
+  crashOnBadKeys(throwRangeError);
+  await suggestion({ directory, readOnly: true }, '(INCR, key "bad1"');
+  const first = await suggestion({ directory }, '(INCR, key "bad1", user not recorded in the log) throws');
+  const both = await suggestion({ directory, skipRequests: first }, '(INCR, key "bad2"');
+  await (await open({ directory, skipRequests: both })).close();
+
+  const store = await opened({ directory });
+  await store.set('later', '1');
+  await reader.refresh();
+  for (const each of [store, reader])
+    expect(each.execute(['MGET', ...KEYS, 'later'])).toEqual(['1', null, '1', null, '1', '1']);
+});
+
+test('open reports a request that has killed the process twice, without running it', async () => {
+  const directory = await written();
+  // A killed process leaves the marker as it was when the request ran.
+  let marker = '';
+  crashOnBadKeys(() => {
+    marker = markerFileIn(directory).read();
+    throwRangeError();
+  });
+  for (let kills = 0; kills < 2; kills++) {
+    await suggestion({ directory }, 'throws');
+    writeFileSync(join(directory, CRASH_MARKER_FILE), marker);
+  }
+  vi.restoreAllMocks();
+  const skipRequests = await suggestion(
+    { directory },
+    'key "bad1", user not recorded in the log) has crashed',
+  );
+  const store = await opened({ directory, skipRequests });
+  expect(store.execute(['MGET', ...KEYS])).toEqual(['1', null, '1', '1', '1']);
+});
+
+test('an id from another log skips nothing, and a malformed one is rejected', async () => {
+  const directory = await written();
+  crashOnBadKeys(throwRangeError);
+  const [id = ''] = await suggestion({ directory }, 'bad1');
+  vi.restoreAllMocks();
+  await expect(open({ directory, skipRequests: ['1'] })).rejects.toEqual(
+    refused('skipRequests', 'INVALID_OPTION'),
+  );
+  const store = await opened({ directory, skipRequests: [`${id}0`] });
+  expect(store.get('bad1')).toBe('1');
+});

@@ -1,0 +1,175 @@
+/**
+ * The clients of the crash loop simulator. Each write increments a key of its own, so the final state shows
+ * how often it ran. Some writes crash every node that has too little memory.
+ */
+import type { Client, Request } from '../../../../src/server/engine/request.ts';
+import type { Stuck } from '../../../../src/server/status.ts';
+import type { Once } from '../../../../src/store/replicated/exactly-once.ts';
+import { SKIPPED } from '../../../../src/store/skipping.ts';
+import type { StateMachine } from '../../../../src/store/state-machine.ts';
+import { Recorder, type Reply } from '../../../../src/store/testing/harness.ts';
+import { check } from '../../failure.ts';
+import { callOf } from '../calls.ts';
+import { ask } from '../portrait.ts';
+import type { Host } from './host.ts';
+import type { CrashWorld } from './world.ts';
+
+const NOT_RUN = 'NOTRUN';
+
+interface Write {
+  readonly key: string;
+  /** The memory that a node needs to survive the write. */
+  readonly needs: number;
+  /** Each node is killed this often while it runs the write, as if from outside. */
+  readonly kills: number;
+  readonly crashed: Map<Host, number>;
+  /** Some node has run it, so it is committed. */
+  hasRun: boolean;
+  isAcknowledged: boolean;
+  skip: 'none' | 'unknown' | 'committed';
+}
+
+export class Workload {
+  /** How many more writes may crash nodes. */
+  badWrites = 0;
+  readonly #world: CrashWorld;
+  readonly #writes = new Map<string, Write>();
+  /** Requests without a reply, and the process that has each. */
+  readonly #open = new Set<{ readonly host: Host; readonly life: number }>();
+  #session: number | null = null;
+  #sequence = 1;
+  /** The write of the session that is retried until it has a reply. */
+  #sessionWrite: Write | null = null;
+
+  constructor(world: CrashWorld) {
+    this.#world = world;
+  }
+
+  get hasSession(): boolean {
+    return this.#session !== null;
+  }
+
+  /** Whether every request to a process that still runs has its reply, and so has the session. */
+  get isIdle(): boolean {
+    return this.#sessionWrite === null && [...this.#open].every(({ host, life }) => host.life !== life);
+  }
+
+  openSession(host: Host): void {
+    this.#submit(host, ['KVORUM.SESSION', 'OPEN'], null, (reply) => {
+      if (typeof reply === 'number') this.#session ??= reply;
+    });
+  }
+
+  /** Sends a read and a few writes that share an entry. */
+  send(host: Host): void {
+    const { random } = this.#world;
+    const badRate = random.chance(0.5) ? 0.5 : 0;
+    this.#submit(host, ['GET', 'k0'], null, () => {});
+    for (let left = random.below(4); left > 0; left--) {
+      const write = this.#newWrite(badRate);
+      this.#submit(host, ['INCR', write.key], null, (reply) => (write.isAcknowledged = reply === 1));
+    }
+    this.#sessionWrite ??= this.#newWrite(badRate);
+    this.retrySession(host);
+  }
+
+  retrySession(host: Host): void {
+    const [write, session, sequence] = [this.#sessionWrite, this.#session, this.#sequence];
+    if (write === null || session === null) return;
+    this.#submit(host, ['INCR', write.key], { kind: 'session', session, sequence }, (reply) => {
+      const error = reply instanceof Error ? reply.message : null;
+      if (error === NOT_RUN || error?.startsWith('UNKNOWN') === true || sequence !== this.#sequence) return;
+      if (reply !== 1 && error !== SKIPPED)
+        this.#world.fail('EO', `the session got ${error ?? 'a second run'}`);
+      if (error === SKIPPED) this.#world.reach('skipped session write is retried');
+      write.isAcknowledged = reply === 1;
+      this.#sessionWrite = null;
+      this.#sequence += 1;
+    });
+  }
+
+  /** Called when a node runs a write. Returns whether the node crashes. */
+  crashes(key: string, host: Host): boolean {
+    const write = this.#write(key);
+    const crashed = write.crashed.get(host) ?? 0;
+    write.hasRun = true;
+    if (write.needs <= host.memory && crashed >= write.kills) {
+      if (write.needs > 0) this.#world.survived(host);
+      return false;
+    }
+    write.crashed.set(host, crashed + 1);
+    return true;
+  }
+
+  /** Whether no attempt can succeed on this node. */
+  alwaysCrashes(key: string, host: Host): boolean {
+    return this.#write(key).needs > host.memory;
+  }
+
+  checkCulprit({ entry, request }: Stuck, host: Host): void {
+    if (request?.command !== 'INCR' || !this.#writes.get(request.key ?? '')?.crashed.has(host))
+      this.#world.fail('DC', `${host.id} blames ${JSON.stringify(request)} in entry ${entry}`);
+  }
+
+  skipped(key: string, outcome: 'unknown' | 'committed'): void {
+    const write = this.#write(key);
+    if (write.skip !== 'committed') write.skip = outcome;
+  }
+
+  /** Every committed write has run exactly once, except those that the operator has skipped. */
+  checkState(store: StateMachine): void {
+    for (const { key, hasRun, isAcknowledged, skip } of this.#writes.values()) {
+      const value = ask(store, 'GET', key);
+      const found = (): string => `${key} is ${JSON.stringify(value)}; skip: ${skip}`;
+      if (skip === 'committed') check(value === null, 'SM', found);
+      else if (skip === 'unknown') check(value === null || value === '1', 'EO', found);
+      else check(value === (hasRun || isAcknowledged ? '1' : null), 'DU', found);
+    }
+  }
+
+  #write(key: string): Write {
+    return this.#writes.get(key) as Write;
+  }
+
+  #newWrite(badRate: number): Write {
+    const { random } = this.#world;
+    const isBad = this.badWrites > 0 && random.chance(badRate);
+    if (isBad) this.badWrites -= 1;
+    const isKilled = isBad && random.chance(0.15);
+    const write: Write = {
+      key: `k${this.#writes.size}`,
+      needs: isBad && !isKilled ? random.pick([2, 2, 3, Infinity]) : 0,
+      kills: isKilled ? 3 : 0,
+      crashed: new Map(),
+      hasRun: false,
+      isAcknowledged: false,
+      skip: 'none',
+    };
+    this.#writes.set(write.key, write);
+    return write;
+  }
+
+  #submit(host: Host, args: readonly string[], once: Once | null, answered: (reply: Reply) => void): void {
+    const { driver, life } = host;
+    if (driver === null) return;
+    const open = { host, life };
+    const reply = new Recorder();
+    const client: Client = {
+      reply,
+      watched: () => {},
+      repeated: () => {},
+      refused: () => {
+        if (driver.isStuck) this.#world.reach('request rejected by a stuck node');
+        reply.error(NOT_RUN);
+      },
+      settled: () => {
+        this.#open.delete(open);
+        answered(reply.replies[0] ?? null);
+      },
+    };
+    const request: Request = { kind: 'command', client, once, ...callOf(args) };
+    this.#open.add(open);
+    driver.submit(request.command.write ? 'log' : 'read', request);
+    this.#world.disturb();
+  }
+}
