@@ -7,6 +7,7 @@ import {
   type Allowance,
   allowanceFor,
   allowanceWith,
+  dataMax,
   REQUEST_BYTES_MAX,
   requestBytes,
 } from '../store/budget.ts';
@@ -161,7 +162,7 @@ export function makeRoomToRepeat(
 ): Allowance {
   const { machine, heap } = parts;
   const memory = requestBytes(given, machine.bytes);
-  const data = Math.max(0, given.dataBytes - machine.bytes);
+  const data = dataMax(given, machine.bytes) - machine.bytes;
   const wanted = stop.reason === 'data' ? data + stop.missingBytes : 2 * memory + stop.missingBytes;
   // A script may grow without end, and must not empty a cache.
   const isHopeless = wanted > Math.min(REQUEST_BYTES_MAX, heap.knownLimit(machine.bytes));

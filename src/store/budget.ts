@@ -30,9 +30,12 @@ const REMEDY = 'Do less in one request, delete keys, or give the nodes a larger 
 
 /** What the requests of a log entry may take. Both limits are absolute, so entries in flight share them. */
 export interface Allowance {
-  /** Size up to which keys and values may grow. */
+  /** Size up to which keys and values may grow in any case. */
   readonly dataBytes: number;
-  /** Memory for the data, counted {@link UNDERCOUNT} times, and for the request that runs. */
+  /**
+   * Memory for the data, counted {@link UNDERCOUNT} times, and for what the running request allocates or
+   * adds.
+   */
   readonly memoryBytes: number;
 }
 
@@ -64,6 +67,11 @@ export function requestBytes({ memoryBytes }: Allowance, held: number): number {
   return Math.max(REQUEST_BYTES_MIN, Math.min(REQUEST_BYTES_MAX, memoryBytes - UNDERCOUNT * held));
 }
 
+/** Returns the size up to which one request may make the data grow from the size `held`. */
+export function dataMax({ dataBytes, memoryBytes }: Allowance, held: number): number {
+  return Math.max(held, dataBytes, held + (memoryBytes - UNDERCOUNT * held));
+}
+
 /** Whether the command adds no more than its arguments show, and there are `room` bytes for that. */
 export function isBounded(command: DataCommand, args: readonly string[], room: number): boolean {
   const { direct } = command;
@@ -87,7 +95,7 @@ export class WriteBudget {
   /** Begins a request. The caller opens the undo log, unless the request is direct. */
   begin(allowance: Allowance, { bytes }: Databases): void {
     this.bytes = this.#left = requestBytes(allowance, bytes);
-    this.#dataMax = Math.max(allowance.dataBytes, bytes);
+    this.#dataMax = dataMax(allowance, bytes);
   }
 
   /** Call before each command that writes. */

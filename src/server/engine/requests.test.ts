@@ -941,31 +941,35 @@ describe('when the heap has no more room', () => {
     expect(run(command(`SET c ${'x'.repeat(20_000)}`))).toEqual(['-OOM']);
   });
 
-  test('a batch is cut if those before it have taken its room', () => {
-    const fills = (at: number): Request => {
-      const args = ['EVAL', "redis.call('SETRANGE', KEYS[1], 4000000, 'x')", '1', `key:${at}`];
-      return { kind: 'command', client, command: dataCommandOf(args)!, args, once: null };
-    };
-    room = { bytes: 12_500_000, reserve: 0 };
-    expect(run(...Array.from({ length: 6 }, (_, at) => fills(at))).slice(4)).toEqual(['-OOM', '-OOM']);
-  });
-
-  test('what scripts write is seen before the next ones run', () => {
+  test.each([FORMAT_OF_ALL, FORMAT_MAX])('the scripts of a batch share the room, in format %i', (format) => {
     const fills = (at: number): Request => {
       const args = ['EVAL', "redis.call('SET', KEYS[1], string.rep('x', 1000000))", '1', `key:${at}`];
       return { kind: 'command', client, command: dataCommandOf(args)!, args, once: null };
     };
+    entryFormat = format;
     room = { bytes: 10_000_000, reserve: 2_000_000 };
-    client.replies.length = 0;
-    for (let at = 0; at < 100; at++) requests.submit('log', fills(at));
-    for (let turn = 0; turn < 200; turn++) {
-      requests.flush();
-      commit();
-    }
-    expect(client.replies).toHaveLength(100);
-    expect(client.replies.filter((reply) => reply === '-OOM').length).toBeGreaterThan(80);
-    expect(store.bytes).toBeGreaterThan(10_000_000);
-    expect(store.bytes).toBeLessThan(15_000_000);
+    let stored = 0;
+    for (let round = 0; round < 5; round++)
+      stored += run(...Array.from({ length: 20 }, (_, at) => fills(20 * round + at))).filter(
+        (reply) => reply !== '-OOM',
+      ).length;
+    expect(stored).toBe(11);
+    expect(store.size).toBe(11);
+    expect(log).toHaveLength(5);
+    const follower = new StateMachine();
+    log.forEach((payload, at) => follower.applyBatch(at + 1, payload));
+    expect(follower.digest()).toBe(store.digest());
+  });
+
+  test('before version 8 a request that fails its trial stays out of the log', () => {
+    entryFormat = FORMAT_OF_ALL;
+    room = { bytes: 10_000_000, reserve: 1_000_000 };
+    run(command(`RPUSH ids ${Array.from({ length: 2000 }, (_, at) => at).join(' ')}`));
+    expect(
+      run(command(`SORT ids ${'GET # '.repeat(1000)}STORE table`), command('SETRANGE far 20000000 x')),
+    ).toEqual(['-OOM', '-OOM']);
+    expect(decodeBatch(log.at(-1)!).operations).toEqual([]);
+    expect(run(command('SORT ids STORE table'), command('LLEN table'))).toEqual([':2000', ':2000']);
   });
 
   test('strings that a command makes longer count with their new length', () => {

@@ -34,6 +34,15 @@ export const OBJECT_BYTES = 56;
 /** An entry of a `Map` or a `Set` that grows. */
 export const MAP_ENTRY_BYTES = 136;
 
+/** Strings of these lengths leave up to a third of V8's pages unused. */
+const WASTEFUL_BYTES = { from: 16 * 1024, to: 132 * 1024, factor: 1.5 } as const;
+
+/** Returns the memory of a new string. */
+export function stringBytes(length: number): number {
+  const { from, to, factor } = WASTEFUL_BYTES;
+  return OBJECT_BYTES + (length < from || length > to ? length : Math.ceil(factor * length));
+}
+
 class Meter {
   /** Bytes that the request may still allocate. */
   left: number = Infinity;

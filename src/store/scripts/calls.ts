@@ -7,7 +7,7 @@ import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
 import type { Context, Wait } from '../context.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, hasNewOptions } from '../entry-format.ts';
-import { meter, OBJECT_BYTES, type RequestStopped } from '../base/meter.ts';
+import { meter, type RequestStopped, stringBytes } from '../base/meter.ts';
 import { STEP_LIMIT_DEFAULT, STEP_LIMIT_SETTING } from '../replicated/settings.ts';
 import { OLD_STEP_LIMIT } from './engine.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
@@ -223,7 +223,7 @@ export class ScriptCalls implements ScriptHost {
     this.#context.extraSteps = 0;
     const { left } = meter;
     // The data may keep the arguments, which were copied out of the interpreter.
-    for (let at = 1; at < args.length; at++) meter.charge(OBJECT_BYTES + (args[at] ?? '').length);
+    for (let at = 1; at < args.length; at++) meter.charge(stringBytes((args[at] ?? '').length));
     runCommand(command.name === 'select' ? SELECT : command, this.#context, args, reply);
     if (this.countsAll) this.#callSteps += this.#context.extraSteps;
     if (command.write) {

@@ -1,5 +1,6 @@
 /** Shared by the store's tests: replies as values, and a store that runs commands. */
 import { BatchEncoder } from '../encoding/batch.ts';
+import type { Allowance } from '../budget.ts';
 import type { Call } from '../command.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { StateMachine } from '../state-machine.ts';
@@ -96,6 +97,8 @@ export class Harness {
   readonly payloads: Uint8Array[] = [];
   /** Milliseconds since 1970. */
   now = 1_000_000;
+  /** Of the next entries. */
+  allowance: Allowance | null = null;
   readonly #batch = new BatchEncoder();
 
   /** `format`: of the entries. */
@@ -104,9 +107,15 @@ export class Harness {
   }
 
   run(...args: string[]): Reply {
-    const { command } = call(...args);
+    return this.runLong(args);
+  }
+
+  /** As `run`, for more arguments than a function can take. */
+  runLong(args: readonly string[]): Reply {
+    const { command } = call(...args.slice(0, 2));
     const recorder = new Recorder();
     if (command.write) {
+      this.#addAllowance();
       this.#batch.addCommand(args);
       this.#entry(() => this.store.execute(command, args, recorder));
     } else this.store.read(command, args, recorder, this.now);
@@ -115,6 +124,7 @@ export class Harness {
 
   transaction(calls: readonly Call[], watches: readonly { key: string; version: number }[] = []): Reply {
     const recorder = new Recorder();
+    this.#addAllowance();
     this.#batch.addTransaction(calls, watches);
     this.#entry(() => this.store.executeTransaction(calls, watches, recorder));
     return recorder.replies[0] ?? null;
@@ -137,9 +147,14 @@ export class Harness {
     return store;
   }
 
+  #addAllowance(): void {
+    if (this.allowance !== null) this.#batch.addAllowance(this.allowance);
+  }
+
   #entry(apply: () => void): void {
     const index = this.store.appliedIndex + 1;
     this.store.beginEntry(index, this.now, this.#batch.format);
+    this.store.allowance = this.allowance;
     apply();
     this.store.endEntry();
     this.payloads.push(this.#batch.finish(this.now));

@@ -1,0 +1,137 @@
+import { describe, expect, test } from 'vitest';
+import { allowanceFor, REQUEST_BYTES_MIN } from './budget.ts';
+import { directCommands } from './commands/direct.ts';
+import { FORMAT_MAX, FORMAT_WITH_SHARDS } from './entry-format.ts';
+import { dataCommands } from './table.ts';
+import { call, eventsOf, Harness, Recorder } from './testing/harness.ts';
+
+const MIB = 2 ** 20;
+const NOT_APPLIED = /^OOM the request .*; not applied\./;
+
+const numbers = (count: number): string[] => Array.from({ length: count }, (_, at) => String(at));
+const messageOf = (reply: unknown): string => (reply instanceof Error ? reply.message : `no error: ${reply}`);
+
+/** A store with a list, a sorted set and a hash, and 8 MiB that are free. */
+function smallStore(): Harness {
+  const harness = new Harness(FORMAT_MAX);
+  harness.run('RPUSH', 'ids', ...numbers(2000));
+  harness.run('ZADD', 'board', ...numbers(4000));
+  harness.run('HSET', 'form', 'field', 'x'.repeat(MIB));
+  harness.allowance = allowanceFor(harness.store.bytes, 0, harness.store.bytes + 8 * MIB);
+  return harness;
+}
+
+describe('a request that needs too much memory', () => {
+  test.each([
+    ['SORT with many patterns', ['SORT', 'ids', ...Array(2000).fill(['GET', '#']).flat(), 'STORE', 'table']],
+    ['the same without STORE', ['SORT', 'ids', ...Array(2000).fill(['GET', '#']).flat()]],
+    ['a large ZADD', ['ZADD', 'board', ...numbers(140_000)]],
+    ['SETRANGE far behind the end', ['SETRANGE', 'text', '100000000', 'x']],
+    ['SETBIT far behind the end', ['SETBIT', 'bits', '800000000', '1']],
+    ['a large Bloom filter', ['BF.RESERVE', 'seen', '0.001', '1000000000']],
+    [
+      'a script that sets keys',
+      ['EVAL', "for i = 1, 99 do redis.call('SET', i, string.rep('x', 1e6)) end", '0'],
+    ],
+    ['a script that copies', ['EVAL', "for i = 1, 99 do redis.call('COPY', 'form', i) end", '0']],
+    [
+      'a script that tries to catch the stop',
+      ['EVAL', "redis.call('DEL', 'ids') pcall(redis.pcall, 'SETRANGE', 'text', 1e8, 'x') return 1", '0'],
+    ],
+  ])('is not applied on any node: %s', (_, args) => {
+    const harness = smallStore();
+    const [before, events] = [harness.store.digest(), eventsOf(harness.store)];
+    expect(messageOf(harness.runLong(args))).toMatch(NOT_APPLIED);
+    expect(harness.store.digest()).toBe(before);
+    expect(harness.follower().digest()).toBe(before);
+    expect(events).toEqual([]);
+  });
+
+  test('fails as a whole if it is a transaction', () => {
+    const harness = smallStore();
+    const before = harness.store.digest();
+    const stores = numbers(40).map((at) => call('ZUNIONSTORE', `board:${at}`, '1', 'board'));
+    const reply = harness.transaction([call('FLUSHDB'), call('ZADD', 'board', ...numbers(4000)), ...stores]);
+    expect(messageOf(reply)).toMatch(NOT_APPLIED);
+    expect(harness.store.digest()).toBe(before);
+    expect(harness.transaction(stores.slice(0, 2))).toEqual([2000, 2000]);
+  });
+
+  test('can be sent again under the same idempotency key', () => {
+    const { store, allowance } = smallStore();
+    const { command, args } = call('SETRANGE', 'text', '100000000', 'x');
+    const recorder = new Recorder();
+    for (const each of [allowance, null]) {
+      store.beginEntry(store.appliedIndex + 1, 0, FORMAT_MAX);
+      store.allowance = each;
+      const once = { kind: 'key', key: 'name', fingerprint: '' } as const;
+      store.executeOnce(once, true, recorder, (reply) => store.execute(command, args, reply));
+      store.endEntry();
+    }
+    expect(recorder.replies).toEqual([expect.any(Error), 100_000_001]);
+  });
+});
+
+test('a read that needs too much gets an error instead of a part of its reply', () => {
+  const harness = smallStore();
+  harness.store.readBytes = REQUEST_BYTES_MIN;
+  expect(messageOf(harness.run('ZRANDMEMBER', 'board', '-1000000'))).toMatch(/^OOM .* Read less/);
+  expect(harness.run('ZRANDMEMBER', 'board', '-3')).toHaveLength(3);
+});
+
+test('such a read fails alone in a transaction, because followers do not run it', () => {
+  const harness = smallStore();
+  harness.store.readBytes = REQUEST_BYTES_MIN;
+  const calls = [call('SET', 'a', '1'), call('ZRANDMEMBER', 'board', '-1000000'), call('INCR', 'a')];
+  expect(harness.transaction(calls)).toEqual(['OK', expect.any(Error), 2]);
+  expect(harness.follower().digest()).toBe(harness.store.digest());
+});
+
+test('errors that Redis reports, too, leave earlier writes in place', () => {
+  const harness = smallStore();
+  expect(harness.transaction([call('SET', 'a', '1'), call('INCR', 'ids')])).toEqual([
+    'OK',
+    expect.any(Error),
+  ]);
+  expect(harness.run('EVAL', "redis.call('INCR', 'a') error('no')", '0')).toBeInstanceOf(Error);
+  expect(harness.run('GET', 'a')).toBe('2');
+});
+
+test('deletions run on a full node, however many keys they name', () => {
+  const harness = smallStore();
+  harness.allowance = allowanceFor(harness.store.bytes, 0, 0);
+  expect(messageOf(harness.run('SET', 'a', '1'))).toMatch(NOT_APPLIED);
+  expect(harness.runLong(['ZREM', 'board', ...numbers(100_000)])).toBe(2000);
+  expect(harness.run('EVAL', "return redis.call('DEL', 'ids', 'form')", '0')).toBe(2);
+});
+
+test('PUBLISH in a transaction replies with the number of receivers', () => {
+  const harness = smallStore();
+  eventsOf(harness.store, 3);
+  expect(harness.transaction([call('PUBLISH', 'news', 'a'), call('SET', 'a', '1')])).toEqual([3, 'OK']);
+});
+
+describe('script-step-limit', () => {
+  const SCRIPT = "redis.call('SET', 'a', '1') for i = 1, 1e6 do end return 1";
+
+  test('stops a script, which leaves nothing behind', () => {
+    const harness = new Harness(FORMAT_MAX);
+    expect(harness.run('CONFIG', 'SET', 'script-step-limit', '1000000')).toBe('OK');
+    const before = harness.store.digest();
+    expect(messageOf(harness.run('EVAL', SCRIPT, '0'))).toMatch(
+      /stopped after 1000000 steps, .*; not applied\. .* raise script-step-limit/,
+    );
+    expect(harness.follower().digest()).toBe(before);
+    harness.run('CONFIG', 'SET', 'script-step-limit', '100000000');
+    expect(harness.run('EVAL', SCRIPT, '0')).toBe(1);
+  });
+
+  test('is unknown in entries before format 8', () => {
+    const reply = new Harness(FORMAT_WITH_SHARDS).run('CONFIG', 'SET', 'script-step-limit', '1000000');
+    expect(messageOf(reply)).toMatch(/^ERR Unknown option/);
+  });
+});
+
+test('all direct commands exist', () => {
+  expect([...directCommands.keys()].filter((name) => !dataCommands.has(name))).toEqual([]);
+});
