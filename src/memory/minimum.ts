@@ -3,7 +3,8 @@
 const MIB: number = 2 ** 20;
 /** A full node with the smallest default heap has about 77 MiB of resident memory of its own. */
 const CONTAINER_BYTES_MIN: number = 96 * MIB;
-/** An empty node keeps about half of this alive. */
+/** Heap that a node keeps alive without data and clients. */
+export const EMPTY_NODE_BYTES: number = 20 * MIB;
 const HEAP_BYTES_MIN: number = 32 * MIB;
 
 /**

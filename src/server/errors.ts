@@ -25,6 +25,10 @@ export type ErrorName =
   | 'stuck'
   | 'loading'
   | 'busy'
+  | 'clientMemoryBusy'
+  | 'clientMemoryFull'
+  | 'requestTooLarge'
+  | 'noMemoryForConnection'
   | 'diskFull'
   | 'outOfMemory'
   | 'outcomeUnknown'
@@ -85,6 +89,33 @@ export const ERRORS: Readonly<Record<ErrorName, ErrorReply>> = {
       '{bytes} bytes of requests wait for their replies, and this request would exceed the limit; retry later',
     retryable: true,
     hint: 'send less at once, or find out why the log is slow',
+  },
+  clientMemoryBusy: {
+    code: 'BUSY',
+    message:
+      'requests and replies of other clients fill the memory for clients (maxmemory-clients is {bytes}); retry later',
+    retryable: true,
+    hint: 'send fewer large requests concurrently, or raise --memory',
+  },
+  clientMemoryFull: {
+    code: 'OOM',
+    message:
+      'no memory for {what}: connections, subscriptions, watchers and the like take {bytes} bytes on this node; release some, or raise --memory',
+    retryable: true,
+    hint: 'use fewer names, for example a pattern or a prefix, or spread the clients over more nodes',
+  },
+  requestTooLarge: {
+    code: 'OOM',
+    message:
+      'the request or transaction needs more than the {bytes} bytes of memory that this node has for one; split it, or raise --memory',
+    retryable: true,
+    hint: 'each argument takes about 40 bytes besides its own',
+  },
+  noMemoryForConnection: {
+    code: 'ERR',
+    message: 'max number of clients reached: this node has memory for {count} connections; raise --memory',
+    retryable: true,
+    hint: 'close idle connections or raise --memory',
   },
   diskFull: {
     code: 'OOM',

@@ -13,6 +13,7 @@ import type { Logger } from 'pino';
 import { heapBytes } from '../memory/heap.ts';
 import { HeapRoom } from '../memory/heap-room.ts';
 import { collectWhenIdle } from '../memory/idle-collector.ts';
+import { EMPTY_NODE_BYTES } from '../memory/minimum.ts';
 import { memoryOfMachine } from '../memory/process-memory.ts';
 import { encodeConfiguration, membersOf } from '../raft/configuration.ts';
 import {
@@ -221,6 +222,7 @@ class Server {
     const { wal, recovered, selected } = await this.#openLog(beginning);
     const store = new StateMachine();
     this.#idleCollector = collectWhenIdle(store);
+    this.#clientMemory.unusedByData = () => this.#heap.bytes - EMPTY_NODE_BYTES - store.bytes;
     this.#heap.packed = () => store.databases.packed;
     this.#heap.copied = () => store.databases.copiedBytes;
     if (recovered.snapshot !== null) await restoreStore(store, wal, recovered.snapshot, systemClock);
@@ -456,7 +458,7 @@ class Server {
     const waiting = (): string => waitingFor(this.#stage);
     const clients = clientsMax(this.#config.maxClients, this.#filesMax);
     const connectionsMax = httpConnectionsMax(clients, this.#filesMax);
-    limitConnections(this.#http, connectionsMax);
+    limitConnections(this.#http, connectionsMax, this.#clientMemory);
     const answers = new LongAnswers(countRequests(this.#http, this.#clientMemory), this.#clientMemory.max);
     keepHttpRules(this.#http);
     const tls = this.#tls;
@@ -479,7 +481,7 @@ class Server {
       waiting,
     };
     addCommandEndpoint(this.#http, forUsers);
-    const api = new Api(this.#http, forUsers, answers);
+    const api = new Api(this.#http, forUsers, answers, this.#clientMemory);
     addRoutes(this.#http, () => this.#stage);
     this.#metrics.addRoute(this.#http);
     addSnapshotRoute(this.#http, {

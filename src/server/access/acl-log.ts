@@ -2,8 +2,10 @@
  * ACL LOG: requests that this node has refused to users, newest first. Repeated refusals share one entry,
  * which counts them.
  */
+import { heapBytes } from '../../memory/heap.ts';
 import type { Denial } from '../../store/acl/rights.ts';
 import type { CommandSpec } from '../../store/command.ts';
+import { startOf } from '../resp/start-of.ts';
 
 /** Setting that limits the length of the log. */
 export const ACL_LOG_SETTING = 'acllog-max-len';
@@ -14,6 +16,9 @@ const COMPARED = 10;
 const GROUPED_MS = 60_000;
 /** Bytes that are kept of a name: keys may be long, and so may the user names that strangers send. */
 const NAME_BYTES_MAX = 1024;
+const CLIENT_BYTES_MAX = 2048;
+/** An entry takes up to 4 KiB, and the log at most a 64th of the heap, whatever `acllog-max-len` says. */
+const LENGTH_MAX: number = Math.floor(heapBytes() / 64 / 4096);
 
 export interface Refusal {
   readonly reason: Denial['reason'] | 'auth';
@@ -59,8 +64,8 @@ export class AclLog {
 
   /** `now`: ms of the monotonic clock. */
   add(refusal: Refusal, now: number): void {
-    const object = refusal.object.slice(0, NAME_BYTES_MAX);
-    const user = refusal.user.slice(0, NAME_BYTES_MAX);
+    const object = startOf(refusal.object, NAME_BYTES_MAX);
+    const user = startOf(refusal.user, NAME_BYTES_MAX);
     const same = this.#entries
       .slice(0, COMPARED)
       .find(
@@ -71,8 +76,9 @@ export class AclLog {
           entry.user === user &&
           now - entry.at <= GROUPED_MS,
       );
-    const entry = { ...refusal, object, user, count: (same?.count ?? 0) + 1, at: now };
-    const length = Number(this.#limit() ?? LENGTH_INITIAL);
+    const client = startOf(refusal.client, CLIENT_BYTES_MAX);
+    const entry = { ...refusal, object, user, client, count: (same?.count ?? 0) + 1, at: now };
+    const length = Math.min(LENGTH_MAX, Number(this.#limit() ?? LENGTH_INITIAL));
     this.#entries = [entry, ...this.#entries.filter((other) => other !== same)].slice(0, length);
   }
 

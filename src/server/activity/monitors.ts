@@ -4,10 +4,14 @@
  *
  * The unread output of a monitor is limited as that of a subscriber: a monitor that is too slow is closed.
  */
+import { heapBytes } from '../../memory/heap.ts';
 import type { CommandSpec } from '../../store/command.ts';
 import { quoted } from '../resp/quoted.ts';
 import { isSecret, REDACTED } from '../access/secrets.ts';
 import type { Subscriber } from '../pubsub/subscriptions.ts';
+
+/** Bytes of arguments that a line shows. Quoting takes many times as much memory. */
+const SHOWN_BYTES_MAX: number = Math.floor(heapBytes() / 512);
 
 export class Monitors {
   readonly #monitors = new Set<Pick<Subscriber, 'push'>>();
@@ -39,8 +43,22 @@ export class Monitors {
   ): void {
     // Redis flags EXEC and scripts as not shown here, but shows them at another place.
     if (flags.includes('admin')) return;
-    const words = args.map((arg, at) => quoted(isSecret(args, at) ? REDACTED : arg));
-    const line = `+${(now / 1000).toFixed(6)} [${database} ${from}] ${words.join(' ')}\r\n`;
-    for (const monitor of this.#monitors) monitor.push({ resp2: line, resp3: line });
+    const line = `+${(now / 1000).toFixed(6)} [${database} ${from}] ${shown(args).join(' ')}\r\n`;
+    const push = { resp2: line, resp3: line };
+    for (const monitor of this.#monitors) monitor.push(push, this.#monitors.size);
   }
+}
+
+function shown(args: readonly string[]): string[] {
+  const words: string[] = [];
+  let left = SHOWN_BYTES_MAX;
+  for (const [at, given] of args.entries()) {
+    if (left <= 0) return [...words, quoted(`... (${args.length - at} more arguments)`)];
+    const arg = isSecret(args, at) ? REDACTED : given;
+    words.push(
+      quoted(arg.length <= left ? arg : `${arg.slice(0, left)}... (${arg.length - left} more bytes)`),
+    );
+    left -= arg.length + 1;
+  }
+  return words;
 }

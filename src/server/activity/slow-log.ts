@@ -1,9 +1,13 @@
 /** SLOWLOG: commands that ran for longer than `slowlog-log-slower-than`, with their arguments. */
+import { heapBytes } from '../../memory/heap.ts';
 import { isSecret, REDACTED } from '../access/secrets.ts';
+import { startOf } from '../resp/start-of.ts';
 
 /** Arguments that are kept of a command, and bytes that are kept of an argument, as in Redis. */
 const ARGUMENTS_MAX = 32;
 const ARGUMENT_BYTES_MAX = 128;
+/** An entry takes up to 8 KiB, and the log at most a 64th of the heap, whatever `slowlog-max-len` says. */
+const LENGTH_MAX: number = Math.max(128, Math.floor(heapBytes() / 64 / 8192));
 
 export interface SlowCommand {
   readonly id: number;
@@ -22,7 +26,7 @@ export class SlowLog {
   #lengthMax = 0;
 
   set lengthMax(length: number) {
-    this.#lengthMax = length;
+    this.#lengthMax = Math.min(length, LENGTH_MAX);
     this.#entries.length = Math.min(this.#entries.length, length);
   }
 
@@ -39,7 +43,14 @@ export class SlowLog {
     const id = this.#nextId;
     this.#nextId += 1;
     const { remoteAddress: address = '', name = '' } = client;
-    this.#entries.unshift({ id, at, microseconds, args: shortened(args), address, name });
+    this.#entries.unshift({
+      id,
+      at,
+      microseconds,
+      args: shortened(args),
+      address,
+      name: startOf(name, ARGUMENT_BYTES_MAX),
+    });
     if (this.#entries.length > this.#lengthMax) this.#entries.pop();
   }
 
@@ -53,8 +64,7 @@ function shortened(args: readonly string[]): string[] {
   const texts = args.slice(0, kept).map((arg, at) => {
     if (isSecret(args, at)) return REDACTED;
     const left = arg.length - ARGUMENT_BYTES_MAX;
-    // A copy, because a slice would keep the whole argument in memory.
-    return left <= 0 ? arg : `${arg.slice(0, ARGUMENT_BYTES_MAX)}... (${left} more bytes)`;
+    return left <= 0 ? arg : `${startOf(arg, ARGUMENT_BYTES_MAX)}... (${left} more bytes)`;
   });
   if (kept < args.length) texts.push(`... (${args.length - kept} more arguments)`);
   return texts;

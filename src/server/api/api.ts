@@ -6,6 +6,7 @@
 import type { FastifyInstance } from 'fastify';
 import { heapBytes } from '../../memory/heap.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
+import type { ClientMemory } from '../clients/client-memory.ts';
 import type { Engine } from '../engine/engine.ts';
 import { callerOf, turnStrangersAway, upToDate, type UserRouteOptions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
@@ -38,10 +39,12 @@ const HEADERS = {
 export class Api {
   readonly #options: UserRouteOptions;
   readonly #answers: LongAnswers;
+  readonly #memory: ClientMemory;
   #services: Services | null = null;
 
   /** The app must have `hideKey` of `url.ts` as its `rewriteUrl`. */
-  constructor(app: FastifyInstance, options: UserRouteOptions, answers: LongAnswers) {
+  constructor(app: FastifyInstance, options: UserRouteOptions, answers: LongAnswers, memory: ClientMemory) {
+    this.#memory = memory;
     this.#options = options;
     this.#answers = answers;
     app.decorate('answerAboutKeys', (question: KeyQuestion) => {
@@ -82,7 +85,12 @@ export class Api {
       shared: new SharedItems(),
     };
     const answers = this.#answers;
-    this.#services = { ...keys, answers, streams: new Streams(keys, () => upToDate(engine), answers) };
+    this.#services = {
+      ...keys,
+      answers,
+      memory: this.#memory,
+      streams: new Streams(keys, () => upToDate(engine), answers),
+    };
   }
 
   #add(scope: FastifyInstance, routes: readonly Route[]): void {

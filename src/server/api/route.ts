@@ -1,6 +1,7 @@
 /** What the routes over keys have in common. */
 import type { FastifySchema, onSendHookHandler } from 'fastify';
 import { callOf } from '../../store/table.ts';
+import type { ClientMemory } from '../clients/client-memory.ts';
 import { type Caller, checkRights } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { LongAnswers } from '../http/long-answers.ts';
@@ -9,6 +10,7 @@ import type { Keys } from '../watch/watcher.ts';
 
 export interface Services extends Keys {
   readonly answers: LongAnswers;
+  readonly memory: ClientMemory;
   readonly streams: Streams;
 }
 

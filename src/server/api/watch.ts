@@ -1,6 +1,7 @@
 /** `GET /v1/watch`: changes as server-sent events. See `watch/watcher.ts` and `merged-watcher.ts`. */
 import type { ServerResponse } from 'node:http';
 import type { FastifyReply } from 'fastify';
+import type { ClientMemory } from '../clients/client-memory.ts';
 import { HttpError } from '../http/errors.ts';
 import { takeOver } from '../http/long-answers.ts';
 import { isEventId, momentOf, NO_MOMENT } from '../watch/event-id.ts';
@@ -12,6 +13,10 @@ import { mayRead, needKeys, needRight, type Route } from './route.ts';
 import { DATABASE, having, only, problems, text } from './schemas.ts';
 
 const EVENTS_TYPE = 'text/event-stream';
+/** Measured heap of an idle watcher, besides its connection and the text of its request. */
+const WATCHER_BYTES: number = 7 * 1024;
+/** With several shards a watcher also has connections to other nodes. */
+const MERGED_WATCHER_BYTES: number = 64 * 1024;
 
 interface Query extends Partial<Record<'key' | 'prefix' | 'after', string>> {
   readonly state: boolean;
@@ -79,6 +84,7 @@ export const watchRoute: Route = {
         `this node has ${watchersMax} watchers; ask another one, or watch a prefix in place of many keys`,
       );
     needKeys(services);
+    reserveMemory(services.memory, reply.raw, owners === null ? WATCHER_BYTES : MERGED_WATCHER_BYTES);
 
     const id = String(request.headers['last-event-id'] ?? '') || after || (state ? NO_MOMENT : null);
     if (id !== null && !isEventId(id))
@@ -123,6 +129,18 @@ export const watchRoute: Route = {
     return reply;
   },
 };
+
+/** Counts the watcher in the memory for clients until its response ends. Throws 503 if it does not fit. */
+function reserveMemory(memory: ClientMemory, response: ServerResponse, fixedBytes: number): void {
+  if (response.closed) return;
+  const { url = '', rawHeaders } = response.req;
+  // The URL is kept as sent and decoded.
+  const bytes = rawHeaders.reduce((sum, { length }) => sum + length, fixedBytes + 2 * url.length);
+  const error = memory.stateRejection(bytes, 'another watcher');
+  if (error !== null) throw new HttpError(503, 'BUSY', HttpError.of(error).message);
+  memory.countState(bytes);
+  response.once('close', () => memory.countState(-bytes));
+}
 
 function gone(id: string | null): HttpError {
   return new HttpError(

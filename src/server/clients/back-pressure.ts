@@ -3,13 +3,14 @@
  * connection also stops reading its socket, and TCP makes the client wait. So the constants below bound what
  * one client can make the node hold; `client-memory.ts` bounds what all clients together can.
  */
+import { heapBytes } from '../../memory/heap.ts';
 import type { RespWriter } from '../resp/writer.ts';
 import type { ReplicaWait } from './replica-wait.ts';
 
 /** Open requests of one connection. At this number, all are answered before the next one is parsed. */
 export const OPEN_REQUESTS_MAX = 8_192;
-/** Bytes that may arrive while requests are open. Beyond this, all are answered before more are parsed. */
-export const OPEN_BYTES_MAX: number = 8 * 1024 * 1024;
+/** Memory of the open requests of one connection. Beyond this, all are answered before more are parsed. */
+export const OPEN_BYTES_MAX: number = Math.min(8 * 1024 * 1024, heapBytes() / 48);
 /** Bytes that may arrive while nothing is parsed. Beyond this, the socket is no longer read. */
 export const UNPARSED_BYTES_MAX: number = 128 * 1024;
 /** Unfetched bytes of replies. Beyond this, nothing is parsed or read until the client has fetched all. */

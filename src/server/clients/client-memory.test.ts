@@ -29,6 +29,10 @@ class FakeClient implements Holder {
     memory.count(this);
   }
 
+  reject(): boolean {
+    return false;
+  }
+
   evict(): void {
     this.closed = true;
     this.heldBytes = 0;

@@ -1,15 +1,33 @@
 /**
- * Limits the memory that all clients of this node make it hold together, HTTP clients included: replies and
- * messages that they have not fetched, incomplete requests, and queued transactions. The limit is Redis's
- * `maxmemory-clients`. Without a limit the system would end the process for taking too much memory, and its
- * slow clients would go on to the next node.
+ * The memory budget for all clients of this node, HTTP clients included: Redis's `maxmemory-clients`. Without
+ * it V8 or the system would kill the process, and its clients would go on to the next node.
  *
- * Past the limit, long reads wait and replies leave in small pieces, so that clients which fetch their
- * replies are still served. Clients that have stood still for a while are then closed. Past twice the limit,
- * other clients are closed as well, first those that have held most for longest. The client that holds most
- * does not count in this, because one reply alone may be longer than the limit.
+ * | account | what | beyond the limit |
+ * |---|---|---|
+ * | buffers | unsent replies and messages, incomplete requests, queued transactions | see below |
+ * | state | connections, subscriptions, watchers, WATCH, blocking, tracking, names | rejected |
+ * | accepted requests | complete requests until their replies | large requests are rejected |
+ *
+ * State and requests may also borrow capacity that the data do not use. Writes cannot overcommit it, because
+ * `HeapRoom` measures everything that is alive.
+ *
+ * When buffers exceed the limit, long reads wait and replies leave in small chunks, so that clients which
+ * fetch their replies are still served. Stalled clients are then closed. Past twice the limit, incomplete
+ * requests are rejected and other clients are closed, first those that have held most for longest. The client
+ * that holds most does not count in this, because one reply alone may be longer than the limit.
  */
+import { ERRORS, errorText } from '../errors.ts';
 
+/** Requests and transactions up to this size are never rejected for their memory. */
+const SMALL_REQUEST_BYTES: number = 64 * 1024;
+/** Heap of an idle connection, measured. */
+export const CONNECTION_BYTES: number = 6 * 1024;
+/** Share of the limit that each port may always use for connections, so that operators are not locked out. */
+const CONNECTIONS_SHARE = 1 / 2;
+/** Share of the unused capacity that one request may borrow. The rest is for running it. */
+const REQUEST_SHARE = 2 / 3;
+/** Share of the limit, and of the unused capacity, for state that can be dropped at any time. */
+const CACHE_SHARE = 1 / 4;
 /** Clients that hold less than this are not counted: an idle connection keeps as much. */
 const LITTLE_BYTES = 4 * 1024;
 /** A client stands still if it moves nothing for this long. The slowest link moves 1 MiB in this time. */
@@ -37,6 +55,11 @@ export interface Holder {
   countedBytes: number;
   /** Says in words what most of the held bytes are. */
   readonly holds: string;
+  /**
+   * Drops the client's incomplete request or transaction, which gets `error` as its reply. Returns false if
+   * most of the held bytes are something else.
+   */
+  reject(error: string): boolean;
   /** Closes the client. `message`: the reason, for the log. */
   evict(message: string): void;
   /** Lets a read that was not admitted try again. `waited`: the read has waited for long. */
@@ -54,19 +77,84 @@ export class ClientMemory {
   readonly max: number;
   /** Clients closed since the start, or since CONFIG RESETSTAT. */
   evicted = 0;
+  /** Returns the bytes of heap that are meant for data and that the data do not use. */
+  unusedByData: () => number = () => 0;
   readonly #monotonic: () => number;
   readonly #holders = new Map<Holder, Movement>();
   readonly #waiting = new Set<Holder>();
+  /** The three accounts: buffers, state, and accepted requests. */
   #bytes = 0;
+  #stateBytes = 0;
+  #acceptedBytes = 0;
   /** Bytes of the client that held most at the last check. */
   #largest = 0;
   #lookAt: number;
+  #isMakingRoom = false;
 
   constructor(max: number = Infinity, monotonic: () => number = () => performance.now()) {
     this.max = max;
     this.#lookAt = 2 * max;
     this.#monotonic = monotonic;
   }
+
+  // --- State and requests ----------------------------------------------------------------------------------
+
+  /** Call when state is added, or removed with a negative number. */
+  countState(bytes: number): void {
+    this.#stateBytes += bytes;
+  }
+
+  /** Call when requests are complete, or answered with a negative number. */
+  countAccepted(bytes: number): void {
+    this.#acceptedBytes += bytes;
+  }
+
+  get stateBytes(): number {
+    return this.#stateBytes;
+  }
+
+  /** Returns the error if there is no memory for `bytes` of further state, which `what` names. */
+  stateRejection(bytes: number, what: string): string | null {
+    if (this.#fitsState(bytes)) return null;
+    return errorText(ERRORS.clientMemoryFull, { what, bytes: this.#stateBytes });
+  }
+
+  /** Whether a port that has `open` connections may have another one. */
+  admitsConnection(open: number): boolean {
+    return open * CONNECTION_BYTES < CONNECTIONS_SHARE * this.max || this.#fitsState(CONNECTION_BYTES);
+  }
+
+  /** Limit for state that its owner drops instead of rejecting requests. */
+  get cacheBytesMax(): number {
+    return CACHE_SHARE * (this.max + this.#spare);
+  }
+
+  /**
+   * Returns the error for a request or transaction that cannot grow to `bytes`, of which `heapBytes` are on
+   * the heap; otherwise `null`.
+   */
+  rejection(bytes: number, heapBytes: number): string | null {
+    if (bytes <= SMALL_REQUEST_BYTES) return null;
+    const spare = this.#spare;
+    const alone = Math.floor(this.max + REQUEST_SHARE * spare);
+    if (heapBytes > alone) return errorText(ERRORS.requestTooLarge, { bytes: alone });
+    return this.#acceptedBytes + heapBytes > alone + this.max ? this.#busy : null;
+  }
+
+  #fitsState(bytes: number): boolean {
+    return this.#stateBytes + bytes <= this.max + this.#spare;
+  }
+
+  /** Capacity that neither data nor state use. So state can borrow half of what the data leave. */
+  get #spare(): number {
+    return Math.max(0, this.unusedByData() - this.#stateBytes);
+  }
+
+  get #busy(): string {
+    return errorText(ERRORS.clientMemoryBusy, { bytes: this.max });
+  }
+
+  // --- Buffers ---------------------------------------------------------------------------------------------
 
   /** Whether clients hold more than the limit. */
   get crowded(): boolean {
@@ -100,8 +188,11 @@ export class ClientMemory {
     this.#retryReads(true);
   }
 
-  /** Closes clients when all together hold too much. */
+  /** Rejects requests and closes clients when all together hold too much. */
   #makeRoom(): void {
+    // These clients report their changes meanwhile.
+    if (this.#isMakingRoom) return;
+    this.#isMakingRoom = true;
     const now = this.#monotonic();
     const clients = Array.from(this.#holders, ([client, movement]) =>
       this.#lookAtOne(client, movement, now),
@@ -112,6 +203,11 @@ export class ClientMemory {
       clients.sort((a, b) => b.bytes * (b.stillMs + 1) - a.bytes * (a.stillMs + 1));
       for (const { client, bytes, stillMs } of clients) {
         if (all <= (stillMs >= STANDSTILL_MS ? this.max : 2 * this.max + this.#largest)) continue;
+        if (stillMs < STANDSTILL_MS && client.reject(this.#busy)) {
+          this.#recount(client, client.heldBytes);
+          all -= bytes - client.countedBytes;
+          continue;
+        }
         this.evicted += 1;
         client.evict(
           `closed: the node holds ${bytes} bytes of ${client.holds}, and ${all} bytes for all clients together; ` +
@@ -122,6 +218,7 @@ export class ClientMemory {
       }
     }
     this.#lookAt = this.#nextLook;
+    this.#isMakingRoom = false;
   }
 
   get #nextLook(): number {

@@ -149,7 +149,7 @@ export class ClientPort implements ConnectionOwner, ShardClients {
     this.forwarder = options.forwarder;
     this.shards = options.shards ?? null;
     if (this.shards !== null) this.shards.clients = this;
-    this.tracking = new Tracking(engine.events, this.connections);
+    this.tracking = new Tracking(engine.events, this.connections, this.memory);
     this.#listenToStore();
     this.#nodeId = engine.status().id;
     this.settings = { host, port, maxClients, maxRequestBytes, followerReads, unknownOutcome };
@@ -460,11 +460,13 @@ export class ClientPort implements ConnectionOwner, ShardClients {
       socket.destroy();
       return;
     }
-    if (this.connections.size >= this.settings.maxClients) {
+    const count = this.connections.size;
+    if (count >= this.settings.maxClients || !this.memory.admitsConnection(count)) {
+      const error = count >= this.settings.maxClients ? ERRORS.maxClients : ERRORS.noMemoryForConnection;
       this.statistics.rejectedConnections += 1;
       // Nothing is read from the socket: a rejected client must not cost anything more.
       socket.on('error', () => {});
-      socket.end(`-${errorText(ERRORS.maxClients)}\r\n`, () => socket.destroy());
+      socket.end(`-${errorText(error, { count })}\r\n`, () => socket.destroy());
       return;
     }
     socket.setKeepAlive(true, KEEPALIVE_MS, KEEPALIVE_MS / KEEPALIVE_PROBES, KEEPALIVE_PROBES);

@@ -22,6 +22,7 @@
  * | which number has a write in its session? | `write-numbers.ts` |
  */
 import type { Socket } from 'node:net';
+import { heapBytes } from '../../memory/heap.ts';
 import type { Denial } from '../../store/acl/rights.ts';
 import { type CommandSpec, type DataCommand, type Watch, runCommand } from '../../store/command.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
@@ -38,8 +39,8 @@ import { Output } from '../sockets/output.ts';
 import { readFrom } from '../sockets/raw-socket.ts';
 import type { WriteThreads } from '../sockets/write-threads.ts';
 import { BackPressure, NOTHING, UNPARSED_BYTES_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
-import type { Holder } from './client-memory.ts';
-import { dispatch, staysPostponed } from './dispatch.ts';
+import { CONNECTION_BYTES, type Holder } from './client-memory.ts';
+import { dispatch, rejectUnresolved, staysPostponed } from './dispatch.ts';
 import type { ByUser } from './by-user.ts';
 import { Identity } from './identity.ts';
 import { KeyWait } from './key-wait.ts';
@@ -52,7 +53,11 @@ import { WriteNumbers } from './write-numbers.ts';
  * Bytes of messages that a subscriber has not fetched. Beyond this the subscriber is closed, because nothing
  * can make publishers wait.
  */
-const UNSENT_MESSAGES_MAX: number = 32 * 1024 * 1024;
+const UNSENT_MESSAGES_MAX: number = Math.min(32 * 1024 * 1024, Math.floor(heapBytes() / 8));
+/** Heap that a message takes for each subscriber until it is written, besides its bytes. */
+const PUSH_BYTES = 16;
+/** State that a connection may always have, so that one client cannot make ordinary commands fail for all. */
+const OWN_STATE_BYTES = 4 * 1024;
 /** How long a closing connection still discards input, so that the client gets the last reply. */
 const LINGER_MS = 1_000;
 
@@ -99,6 +104,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     shards: new Set(),
   };
   subscriptionCount = 0;
+  subscriptionBytes = 0;
   /** Whether the port calls this connection at the end of this turn. */
   touched = false;
   countedBytes = 0;
@@ -124,6 +130,15 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   readonly #parser: RequestParser;
   /** Messages to be sent when the replies of this turn are written. */
   #pushes: Push[] | null = null;
+  /** Length of these messages, and this connection's share of their memory. */
+  #pushLength = 0;
+  #pushBytes = 0;
+  /** Length and number of receivers of the latest message. */
+  #lastPushLength = 0;
+  #receivers = 0;
+  /** What the memory budget has counted as state, and as accepted requests. */
+  #countedState = 0;
+  #countedAccepted = 0;
   /** Bytes that the socket was given. */
   #sentBytes = 0;
   /** The last byte was handed to the socket. */
@@ -144,17 +159,20 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.secure = 'encrypted' in socket;
     this.connectedAt = port.monotonic();
     this.activeAt = this.connectedAt;
-    this.#parser = new RequestParser(port.settings.maxRequestBytes);
+    this.#parser = new RequestParser(port.settings.maxRequestBytes, (bytes, onHeap) =>
+      port.memory.rejection(bytes, onHeap + this.transaction.heapBytes),
+    );
     this.transaction = new Transaction(port.settings.maxRequestBytes);
     this.readsHere = port.settings.followerReads;
     this.backPressure = new BackPressure(this.writer);
     this.identity = new Identity(this);
+    this.countMemory();
     readFrom(socket, (length, bytes) => this.#onData(bytes, length));
     socket.on('end', () => this.#onEnd());
     socket.on('drain', () => this.#onDrain());
     socket.on('close', () => {
       this.closed = true;
-      port.memory.count(this);
+      this.countMemory();
       this.keyWait.end(GONE);
     });
     // The socket itself closes a broken connection; there is nobody to tell.
@@ -251,7 +269,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   }
 
   get queuedBytes(): number {
-    return this.transaction.bytes;
+    return this.transaction.memoryBytes;
   }
 
   get inputBytes(): number {
@@ -311,8 +329,17 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.writeNumbers.resume(session, sequence);
   }
 
-  push(push: Push): void {
+  push(push: Push, receivers = 1): void {
+    if (this.closed) return;
+    // One message may be longer than the limit.
+    if (this.#pushLength > UNSENT_MESSAGES_MAX) return this.#closeSlowSubscriber();
+    const { length } = push.resp3;
     (this.#pushes ??= []).push(push);
+    this.#pushLength += length;
+    this.#pushBytes += PUSH_BYTES + Math.ceil(length / receivers);
+    this.#lastPushLength = length;
+    this.#receivers = receivers;
+    this.port.memory.count(this);
     this.port.touch(this);
   }
 
@@ -390,7 +417,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     this.#advance();
     this.#writePushes();
     this.#flush();
-    this.port.memory.count(this);
+    this.countMemory();
     if (this.closing || (this.inputEnded && !this.backPressure.stalled)) this.#finishIfIdle();
   }
 
@@ -433,14 +460,48 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
 
   // --- For the limit on the memory of all clients ----------------------------------------------------------
 
+  /** Brings all accounts of the memory budget up to date. */
+  countMemory(): void {
+    this.#countRequestsAndState();
+    this.port.memory.count(this);
+  }
+
+  #countRequestsAndState(): void {
+    const { pipeline, closed } = this;
+    const { memory } = this.port;
+    if (pipeline.idle && !this.backPressure.blocked) pipeline.openBytes = 0;
+    const state = closed ? 0 : CONNECTION_BYTES + this.#stateBytes;
+    // A blocked command counts as state.
+    const accepted = closed || this.keyWait.waiter !== null ? 0 : pipeline.openBytes;
+    memory.countState(state - this.#countedState);
+    memory.countAccepted(accepted - this.#countedAccepted);
+    this.#countedState = state;
+    this.#countedAccepted = accepted;
+  }
+
+  get #stateBytes(): number {
+    const names = this.name.length + this.libraryName.length + this.libraryVersion.length;
+    const waits = this.transaction.watchBytes + (this.keyWait.waiter?.bytes ?? 0);
+    return names + waits + this.subscriptionBytes + (this.tracker?.bytes ?? 0);
+  }
+
+  stateRejection(bytes: number, what: string): string | null {
+    if (bytes <= 0 || this.#stateBytes + bytes <= OWN_STATE_BYTES) return null;
+    this.#countRequestsAndState();
+    return this.port.memory.stateRejection(bytes, what);
+  }
+
   get heldBytes(): number {
     if (this.closed || this.noEvict) return 0;
-    return this.outputBytes - this.sharedBytes + this.inputBytes + this.queuedBytes;
+    return this.outputBytes - this.sharedBytes + this.#pushBytes + this.inputBytes + this.queuedBytes;
   }
 
   get sharedBytes(): number {
     // Replies that the leader has sent are held for this client alone.
-    return this.pipeline.lane === 'forward' || this.pipeline.lane === 'route' ? 0 : this.writer.sharedBytes;
+    if (this.pipeline.lane === 'forward' || this.pipeline.lane === 'route') return 0;
+    const { sharedBytes } = this.writer;
+    // Messages are not part of the data: their receivers share the cost.
+    return this.#receivers === 0 ? sharedBytes : sharedBytes - Math.ceil(sharedBytes / this.#receivers);
   }
 
   get progress(): number {
@@ -449,14 +510,24 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   }
 
   get holds(): string {
-    return this.outputBytes > this.inputBytes + this.queuedBytes
+    return this.outputBytes + this.#pushBytes > this.inputBytes + this.queuedBytes
       ? 'replies and messages that the client does not read'
       : 'a request or transaction that the client does not finish';
+  }
+
+  reject(error: string): boolean {
+    const { transaction } = this;
+    if (this.#parser.incompleteBytes + transaction.memoryBytes < this.heldBytes / 2) return false;
+    this.#parser.reject(error);
+    if (transaction.open && !transaction.failed) transaction.error = error;
+    transaction.fail();
+    return true;
   }
 
   evict(message: string): void {
     this.port.warn(this, message);
     this.closed = true;
+    this.#pushes = null;
     this.writer.drop();
     this.destroy();
   }
@@ -473,7 +544,6 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     if (this.closing) return;
     this.port.statistics.inputBytes += length;
     this.activeAt = this.port.monotonic();
-    this.pipeline.openBytes += length;
     this.#parser.push(bytes, length);
     if (this.backPressure.stalled) {
       this.#parser.release();
@@ -507,14 +577,20 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
       run();
       pipeline.endMute();
     }
+    this.#countRequestsAndState();
     while (this.#mayDispatch) {
       this.#parser.restricted = identity.isStranger;
       const args = backPressure.postponed ?? this.#parser.next();
       if (args === null) break;
-      if (backPressure.postponed === null) this.port.statistics.commands += 1;
+      if (backPressure.postponed === null) {
+        this.port.statistics.commands += 1;
+        pipeline.openBytes += this.#parser.memoryBytes;
+      }
       backPressure.postponed = null;
       if (pipeline.muted === 'next') pipeline.muted = 'this';
-      dispatch(this, args);
+      const { rejection } = this.#parser;
+      if (rejection === null) dispatch(this, args);
+      else rejectUnresolved(this, args, rejection);
       if (this.tracker !== null) this.#endCaching(args);
       pipeline.endMute();
       pipeline.limit();
@@ -524,6 +600,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
       this.closing = true;
     }
     pipeline.submit();
+    this.#countRequestsAndState();
     if (!this.#paused || backPressure.stalled) return;
     this.#paused = false;
     this.#socket.resume();
@@ -545,14 +622,21 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   // --- Output ----------------------------------------------------------------------------------------------
 
   #writePushes(): void {
-    if (this.#pushes === null) return;
+    if (this.#pushes === null) {
+      if (this.writer.length === 0) this.#receivers = 0;
+      return;
+    }
     const pushes = this.#pushes;
     this.#pushes = null;
+    this.#pushLength = 0;
+    this.#pushBytes = 0;
     const { protocol } = this;
     for (const push of pushes) this.writer.raw(protocol === 3 ? push.resp3 : push.resp2);
-    if (this.outputBytes <= UNSENT_MESSAGES_MAX) return;
-    this.port.warn(this, `more than ${UNSENT_MESSAGES_MAX} bytes of messages are unread: closed`);
-    this.destroy();
+    if (this.outputBytes - this.#lastPushLength > UNSENT_MESSAGES_MAX) this.#closeSlowSubscriber();
+  }
+
+  #closeSlowSubscriber(): void {
+    this.evict(`more than ${UNSENT_MESSAGES_MAX} bytes of messages are unread: closed`);
   }
 
   /** Hands the next replies to the socket. `all`: nothing follows. */

@@ -134,8 +134,8 @@ function rejectQueued(connection: Connection, command: Command): void {
   reject(connection, command, errorText(ERRORS.notInTransaction, { command: command.name }));
 }
 
-/** Refuses a request that names no command, or that has too few or too many arguments. */
-function rejectUnresolved(connection: Connection, args: readonly string[], text: string): void {
+/** Rejects a request that names no command, has the wrong number of arguments, or has lost them. */
+export function rejectUnresolved(connection: Connection, args: readonly string[], text: string): void {
   const { port, transaction } = connection;
   const name = args[0]?.toLowerCase();
   // First words of HTTP: a page can make a browser send commands to any local port, in a request's body.

@@ -5,7 +5,7 @@
  */
 import type { DataCommand, Watch } from '../../store/command.ts';
 import type { Wait } from '../../store/context.ts';
-import type { Ending, Waiter } from '../engine/blocked-clients.ts';
+import { type Ending, type Waiter, waiterBytes } from '../engine/blocked-clients.ts';
 import type { Request, Waits } from '../engine/request.ts';
 import { busy } from '../errors.ts';
 import { NOTHING } from './back-pressure.ts';
@@ -63,6 +63,8 @@ export class KeyWait {
       client.settled(1);
       return;
     }
+    const error = client.stateRejection(waiterBytes(wait), 'a blocked command');
+    if (error !== null) return this.#reject(error);
     const submit =
       client.pipeline.lane === 'read'
         ? null
@@ -79,10 +81,14 @@ export class KeyWait {
       anyLeader,
       elsewhere: (key) => wayToWait(client, key),
     });
-    if (this.waiter === null) {
-      client.reply.error(busy(engine.blocked.bytes));
-      client.settled(1);
-    } else if (this.#ending !== null) this.waiter.end(this.#ending);
+    client.countMemory();
+    if (this.waiter === null) this.#reject(busy(engine.blocked.bytes));
+    else if (this.#ending !== null) this.waiter.end(this.#ending);
+  }
+
+  #reject(error: string): void {
+    this.#connection.reply.error(error);
+    this.#connection.settled(1);
   }
 
   /** Ends the wait, even one that has yet to begin. */

@@ -10,7 +10,7 @@ import { NOTHING } from './back-pressure.ts';
 import type { Connection } from './connection.ts';
 import { slotRefusal } from './slots.ts';
 import { MixedTransaction } from './mixed-transaction.ts';
-import type { NodeCall } from './transaction.ts';
+import { type NodeCall, watchHeapBytes } from './transaction.ts';
 
 const OK = (reply: ReplyWriter): void => reply.ok();
 const QUEUED = (reply: ReplyWriter): void => reply.simple('QUEUED');
@@ -60,8 +60,12 @@ export function queueForNode(connection: Connection, command: LocalCommand, args
 }
 
 function answerQueued(connection: Connection, hasRoom: boolean): void {
-  if (hasRoom) connection.pipeline.answer(QUEUED);
-  else fail(connection, tooLarge(connection));
+  const { port, transaction, pipeline } = connection;
+  const error = hasRoom
+    ? port.memory.rejection(transaction.memoryBytes, transaction.heapBytes)
+    : tooLarge(connection);
+  if (error === null) pipeline.answer(QUEUED);
+  else fail(connection, error);
 }
 
 /** Answers with an error. An open transaction fails, as after every request that could not be queued. */
@@ -88,6 +92,10 @@ function watch(connection: Connection, keys: readonly string[]): void {
   if (!port.engine.leading && !pipeline.passesOn(false))
     return pipeline.answerError(port.redirection(keySlot(keys[0] ?? ''), connection));
   if (!transaction.canWatch(keys)) return pipeline.answerError(tooLarge(connection));
+  const bytes = watchHeapBytes(keys);
+  const error = connection.stateRejection(bytes, 'more watched keys');
+  if (error !== null) return pipeline.answerError(error);
+  transaction.requestedWatchBytes = bytes;
   pipeline.add(request, false);
   // The next request may be the EXEC that needs the answer.
   backPressure.held = NOTHING;
@@ -96,11 +104,11 @@ function watch(connection: Connection, keys: readonly string[]): void {
 function exec(connection: Connection): void {
   const { port, transaction, pipeline, identity, writeNumbers, database, nextDatabase } = connection;
   if (!transaction.open) return pipeline.answerError('ERR EXEC without MULTI');
-  const { failed } = transaction;
+  const { failed, error } = transaction;
   const { calls, nodeCalls, watches, writes } = transaction.end();
   const once = writes ? writeNumbers.next(identity.user.name) : null;
   const request: Request = { kind: 'transaction', client: connection, database, calls, watches, once };
-  if (failed) return pipeline.answerError(errorText(ERRORS.execAbort));
+  if (failed) return pipeline.answerError(error ?? errorText(ERRORS.execAbort));
   const refusal = slotRefusal(connection, 'exec', request);
   if (refusal !== null) return pipeline.answerError(refusal);
   const [key] = port.engine.leading || pipeline.passesOn(writes) ? [] : keysRead(request);

@@ -34,7 +34,7 @@ export class Pipeline {
   /** Requests submitted and not yet answered, and the lane that they are in. */
   open = 0;
   lane: Lane | 'forward' | 'route' = 'read';
-  /** Bytes that arrived since the last moment when nothing was open. */
+  /** Memory of the requests that were parsed since the last moment when all were answered. */
   openBytes = 0;
   /** Which replies are not sent. `this`: the reply to the current request, which is the only open one. */
   muted: 'none' | 'all' | 'next' | 'this' = 'none';
@@ -221,7 +221,6 @@ export class Pipeline {
       this.#handOn(requests);
       return;
     }
-    this.openBytes = 0;
     this.#behindWrites = null;
     this.#pastWrites = false;
     this.#readingSince = 0;

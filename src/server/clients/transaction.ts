@@ -1,9 +1,12 @@
 /** The state of a connection between MULTI and EXEC, and since WATCH. */
 import type { Call, Watch } from '../../store/command.ts';
 import type { LocalCommand } from '../commands/context.ts';
+import { argumentHeapBytes } from '../resp/parser.ts';
 
-/** Memory that a queued call or a watched key takes besides its bytes. */
+/** Memory that a queued call takes besides its arguments. A watched key counts as much towards `bytesMax`. */
 const OVERHEAD_BYTES = 96;
+/** Heap that a watched key takes besides its bytes, which are kept twice. */
+const WATCH_HEAP_BYTES = 192;
 
 /** A queued command that this node answers itself. */
 export interface NodeCall {
@@ -22,7 +25,20 @@ export interface Queued {
   readonly writes: boolean;
 }
 
+export function watchHeapBytes(keys: readonly string[]): number {
+  let bytes = 0;
+  for (const key of keys) bytes += WATCH_HEAP_BYTES + 2 * key.length;
+  return bytes;
+}
+
 export class Transaction {
+  /** Memory of the queued calls, and the part of it on the heap. */
+  memoryBytes = 0;
+  heapBytes = 0;
+  /** Heap for the keys of a WATCH that is not answered yet. */
+  requestedWatchBytes = 0;
+  /** The reply to EXEC, if the queued calls were dropped between two requests. */
+  error: string | null = null;
   /** The database of the last queued SELECT. */
   selected: number | null = null;
   readonly #bytesMax: number;
@@ -54,9 +70,10 @@ export class Transaction {
     return this.#calls === null ? -1 : this.#calls.length + this.#nodeCalls.length;
   }
 
-  /** Bytes of the queued calls. */
-  get bytes(): number {
-    return this.#bytes;
+  /** Heap of the watched keys. */
+  get watchBytes(): number {
+    const keyBytes = this.#watchedBytes - this.#watches.size * OVERHEAD_BYTES;
+    return this.#watches.size * WATCH_HEAP_BYTES + 2 * keyBytes + this.requestedWatchBytes;
   }
 
   /** Whether the transaction had a write, queued or refused. */
@@ -89,9 +106,15 @@ export class Transaction {
 
   #takes(args: readonly string[]): boolean {
     let bytes = OVERHEAD_BYTES;
-    for (const arg of args) bytes += arg.length;
+    let heapBytes = OVERHEAD_BYTES;
+    for (const { length } of args) {
+      bytes += length;
+      heapBytes += argumentHeapBytes(length);
+    }
     if (this.#bytes + bytes > this.#bytesMax) return false;
     this.#bytes += bytes;
+    this.memoryBytes += bytes + args.length * argumentHeapBytes(0);
+    this.heapBytes += heapBytes;
     return true;
   }
 
@@ -101,6 +124,8 @@ export class Transaction {
     this.#failed = true;
     this.#calls = [];
     this.#nodeCalls = [];
+    this.memoryBytes = 0;
+    this.heapBytes = 0;
   }
 
   /** Whether there is room to watch these keys too. */
@@ -111,6 +136,7 @@ export class Transaction {
   }
 
   watch(watches: readonly Watch[], database: number): void {
+    this.requestedWatchBytes = 0;
     for (const watch of watches) {
       const name = `${database} ${watch.key}`;
       // The first version counts: a key that is watched twice must not have changed since the first time.
@@ -123,6 +149,7 @@ export class Transaction {
   unwatch(): void {
     this.#watches.clear();
     this.#watchedBytes = 0;
+    this.requestedWatchBytes = 0;
   }
 
   /** Ends the transaction, watches included, and returns what it held. */
@@ -137,6 +164,9 @@ export class Transaction {
     this.selected = null;
     if (this.#nodeCalls.length > 0) this.#nodeCalls = [];
     this.#bytes = 0;
+    this.memoryBytes = 0;
+    this.heapBytes = 0;
+    this.error = null;
     this.#failed = false;
     this.#writes = false;
     this.unwatch();

@@ -3,7 +3,8 @@ import { NOT_AN_INTEGER, SYNTAX_ERROR, refuse } from '../../store/errors.ts';
 import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { ClientConnection } from './context.ts';
-import type { Tracker, TrackingOptions } from '../pubsub/tracking.ts';
+import { needMemory } from './need-memory.ts';
+import { prefixBytes, type Tracker, type TrackingOptions } from '../pubsub/tracking.ts';
 import type { SubcommandSpec } from './container.ts';
 
 const shared = {
@@ -66,6 +67,7 @@ function track(connection: ClientConnection, args: readonly string[], reply: Rep
         refuse(
           'ERR a proxy does not learn of changes in other shards; track keys with a cluster client, at nodes without --proxy',
         );
+      needMemory(connection, prefixBytes(wanted.prefixes), 'more prefixes');
       const refusal = refusalOf(tracker, wanted);
       if (refusal !== null) refuse(refusal);
       const { redirect, broadcast, optIn, optOut, noLoop, prefixes } = wanted;
@@ -143,8 +145,9 @@ function refusalOf(tracker: Tracker | null, wanted: Wanted): string | null {
 
 function collisionOf(existing: ReadonlySet<string>, prefixes: readonly string[]): string | null {
   const overlap = (one: string, other: string): boolean => one.startsWith(other) || other.startsWith(one);
+  const sorted = [...existing].sort();
   for (const [at, prefix] of prefixes.entries()) {
-    const old = [...existing].sort().find((each) => overlap(each, prefix));
+    const old = sorted.find((each) => overlap(each, prefix));
     if (old !== undefined)
       return `ERR Prefix '${prefix}' overlaps with an existing prefix '${old}'. Prefixes for a single client must not overlap.`;
     const other = prefixes.slice(at + 1).find((each) => overlap(each, prefix));

@@ -13,6 +13,7 @@ import type { LocalCommand, ClientConnection } from './context.ts';
 import { redirectOf, trackingSubcommands } from './client-tracking.ts';
 import { container } from './container.ts';
 import { announce, FILTER_USAGE, flagsOf, matching, isFilter } from './client-filters.ts';
+import { needMemory } from './need-memory.ts';
 import { notApplicableClientSubcommands } from './not-applicable.ts';
 
 export const PLAIN_NAME_ERROR = 'ERR Client names cannot contain spaces, newlines or special characters.';
@@ -61,6 +62,7 @@ export const clientCommands: readonly LocalCommand[] = [
         run(connection, args, reply) {
           const name = args[2] ?? '';
           if (!isPlainName(name)) refuse(PLAIN_NAME_ERROR);
+          needMemory(connection, name.length - connection.name.length, 'the name');
           connection.name = name;
           reply.ok();
         },
@@ -230,6 +232,7 @@ function setInfo(connection: ClientConnection, args: readonly string[], reply: R
   const attribute = option.toLowerCase();
   if (attribute !== 'lib-name' && attribute !== 'lib-ver') refuse(`ERR Unrecognized option '${option}'`);
   if (!isPlainName(value)) refuse(`ERR ${attribute} cannot contain spaces, newlines or special characters.`);
+  needMemory(connection, value.length, attribute);
   if (attribute === 'lib-name') connection.libraryName = value;
   else connection.libraryVersion = value;
   reply.ok();

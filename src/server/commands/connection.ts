@@ -161,6 +161,8 @@ function helloOptions(connection: ClientConnection, args: readonly string[]): st
     } else if (option === 'setname' && at + 1 < args.length) {
       const name = args[at + 1] ?? '';
       if (!isPlainName(name)) return PLAIN_NAME_ERROR;
+      const error = connection.stateRejection(name.length - connection.name.length, 'the name');
+      if (error !== null) return error;
       connection.name = name;
       at += 2;
     } else return `ERR Syntax error in HELLO option '${args[at] ?? ''}'`;

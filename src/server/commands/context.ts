@@ -69,6 +69,8 @@ export interface ClientConnection extends Subscriber {
   readonly closing: boolean;
   /** Whether the client waits: for a key, for replicas, or for the end of a pause. */
   readonly blocked: boolean;
+  /** Returns the error if there is no memory for `bytes` of further state, which `what` names. */
+  stateRejection(bytes: number, what: string): string | null;
   /** Ends the wait for a key or for replicas. Returns false if there is none. */
   unblock(ending: Ending): boolean;
   /** Logs the client in. Returns whether user and password are right. `command`: the one that asks. */

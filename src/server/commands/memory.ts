@@ -65,9 +65,11 @@ export function usedMemory(): number {
   return heapUsed + external;
 }
 
-/** Bytes of requests that are not yet run and of replies that are not yet fetched, for all clients. */
+/**
+ * Bytes of state, of requests that are not yet run and of replies that are not yet fetched, for all clients.
+ */
 export function clientBytes(port: PortContext): number {
-  let bytes = 0;
+  let bytes = port.memory.stateBytes;
   for (const { inputBytes, outputBytes, queuedBytes } of port.connections.values())
     bytes += inputBytes + outputBytes + queuedBytes;
   return bytes;

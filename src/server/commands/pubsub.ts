@@ -4,7 +4,8 @@ import type { ReplyWriter } from '../../store/reply.ts';
 import { ALL_KEYS } from '../../store/commands/positions.ts';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
-import type { Space } from '../pubsub/subscriptions.ts';
+import { needMemory } from './need-memory.ts';
+import { type Space, subscriptionBytes } from '../pubsub/subscriptions.ts';
 import { container, localCommands, type LocalSpec } from './container.ts';
 
 /** Returns the count in a confirmation: of channels and patterns together, or of shard channels. */
@@ -25,7 +26,11 @@ function subscribe(kind: string, space: Space): Pick<LocalSpec, 'fresh' | 'run'>
   return {
     fresh: () => true,
     run: (connection, args) => {
-      for (const name of args.slice(1)) {
+      const names = args.slice(1);
+      let bytes = 0;
+      for (const name of names) if (!connection.subscribed[space].has(name)) bytes += subscriptionBytes(name);
+      needMemory(connection, bytes, 'more subscriptions');
+      for (const name of names) {
         connection.port.subscriptions.subscribe(connection, space, name);
         confirm(connection, kind, space, name);
       }

@@ -52,6 +52,7 @@ import { type Client, type CommandRequest, type Request, tellUnknown, type Waits
 import { ERRORS, errorText } from '../errors.ts';
 import { awaitedBy, hasNews } from '../../store/replicated/waiting-calls.ts';
 import { type FeedVisitor, visitFeeds } from './feeds.ts';
+import { argumentHeapBytes } from '../resp/parser.ts';
 import { StandIn } from './stand-in.ts';
 import type { StoreEvents } from './store-events.ts';
 
@@ -62,7 +63,7 @@ export const BLOCKED_BYTES_MAX: number = 64 * 1024 * 1024;
  * a set, a timer.
  */
 const WAITER_OVERHEAD_BYTES = 512;
-const KEY_OVERHEAD_BYTES = 256;
+const KEY_OVERHEAD_BYTES = 512;
 /** Clients whose run was refused (disk full, or leadership handed over) are called again after this time. */
 const CALL_AGAIN_MS = 100;
 /** Longest time between two checks for idle entries: XCLAIM can make one idle without changing the key. */
@@ -477,10 +478,7 @@ export class Waiter extends StandIn implements Client, Waits {
     const group = groupOf(wait.retry);
     this.claimMs = group === null ? Infinity : streamsOf(wait.retry).claimMs;
     this.line = group === null ? command.group : `${command.group} ${group}`;
-    let bytes = WAITER_OVERHEAD_BYTES;
-    for (const key of wait.keys) bytes += KEY_OVERHEAD_BYTES + key.length;
-    for (const arg of wait.retry) bytes += arg.length;
-    this.bytes = bytes;
+    this.bytes = waiterBytes(wait);
   }
 
   /** Runs the command again, as the key may have something. Returns false if a run is under way already. */
@@ -666,4 +664,12 @@ function call(line: Line, key: string, count: number): void {
     if (left <= 0) return;
     if (waiter.call(key)) left -= 1;
   }
+}
+
+/** Estimated memory of a blocked command, in bytes. */
+export function waiterBytes({ keys, retry }: Wait): number {
+  let bytes = WAITER_OVERHEAD_BYTES;
+  for (const key of keys) bytes += KEY_OVERHEAD_BYTES + key.length;
+  for (const arg of retry) bytes += argumentHeapBytes(0) + arg.length;
+  return bytes;
 }

@@ -32,6 +32,7 @@
  * clock says. A follower can't cause such an entry. Its reads see the key as it was just before the deadline,
  * for as long as the log has the key. The same holds for a leader whose disk is full.
  */
+import { heapBytes } from '../../memory/heap.ts';
 import type { Entry, Rejection } from '../../raft/types.ts';
 import { BatchEncoder } from '../../store/encoding/batch.ts';
 import type { CommandSpec } from '../../store/command.ts';
@@ -81,7 +82,7 @@ import { changesShard } from '../../store/commands/shards.ts';
 import { Upkeep } from './upkeep.ts';
 
 /** Bytes of requests accepted and not answered. Beyond this, new requests are refused with -BUSY. */
-export const PENDING_BYTES_MAX: number = 64 * 1024 * 1024;
+export const PENDING_BYTES_MAX: number = Math.min(64 * 1024 * 1024, Math.floor(heapBytes() / 6));
 /** A batch is sealed before it grows beyond this; the rest waits for the next entry. */
 export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
 

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import fastify, { type FastifyInstance } from 'fastify';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { ClientMemory } from '../clients/client-memory.ts';
 import { limitConnections } from './connections.ts';
 
 const MAX = 3;
@@ -18,7 +19,7 @@ beforeEach(async () => {
   slowRequests = 0;
   const stream = { write: (line: string) => void warnings.push((JSON.parse(line) as { msg: string }).msg) };
   app = fastify({ logger: { level: 'warn', stream }, forceCloseConnections: true });
-  limitConnections(app, MAX);
+  limitConnections(app, MAX, new ClientMemory());
   const released = new Promise<void>((resolve) => (release = resolve));
   app.get('/health', () => 'ok');
   app.get('/raft/ask', () => 'ok');

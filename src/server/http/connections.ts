@@ -2,10 +2,11 @@
  * Limits the connections of the HTTP port. The process can open only a few files for them, and clients that
  * close nothing would take them all: then the other nodes could not connect, and writes would stop. So
  * connections of nodes are not limited. Of the others, the one that has been idle for longest is closed for
- * each new one.
+ * each new one. The same happens when the memory for clients is used up.
  */
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
+import { type ClientMemory, CONNECTION_BYTES } from '../clients/client-memory.ts';
 
 /** Prefix of the routes between nodes. */
 export const NODE_PATH = '/raft/';
@@ -19,9 +20,8 @@ interface Use {
 }
 
 /** `max`: connections of clients that are not nodes. Call before the routes are added. */
-export function limitConnections(app: FastifyInstance, max: number): void {
-  if (!Number.isFinite(max)) return;
-  const connections = new HttpConnections(max, (message) => app.log.warn(message));
+export function limitConnections(app: FastifyInstance, max: number, memory: ClientMemory): void {
+  const connections = new HttpConnections(max, memory, (message) => app.log.warn(message));
   app.server.on('connection', (socket: Socket) => connections.add(socket));
   app.addHook('onRequest', (request, reply, next) => {
     const { socket } = request.raw;
@@ -32,7 +32,8 @@ export function limitConnections(app: FastifyInstance, max: number): void {
       next();
       return;
     }
-    const message = `${max} connections are in use, and this node can't open files for more; try again later`;
+    const message =
+      'all connections are in use, and this node has no files or no memory for more; try again later';
     reply
       .code(503)
       .header('connection', 'close')
@@ -42,6 +43,7 @@ export function limitConnections(app: FastifyInstance, max: number): void {
 
 class HttpConnections {
   readonly #max: number;
+  readonly #memory: ClientMemory;
   readonly #warn: (message: string) => void;
   /** In order of last use. */
   readonly #uses = new Map<Socket, Use>();
@@ -49,7 +51,8 @@ class HttpConnections {
   #nodes = 0;
   #warnedAt = -Infinity;
 
-  constructor(max: number, warn: (message: string) => void) {
+  constructor(max: number, memory: ClientMemory, warn: (message: string) => void) {
+    this.#memory = memory;
     this.#max = max;
     this.#warn = warn;
   }
@@ -57,7 +60,11 @@ class HttpConnections {
   add(socket: Socket): void {
     if (this.#uses.has(socket) || socket.destroyed) return;
     this.#uses.set(socket, { requests: 0, byNode: false });
-    socket.once('close', () => this.#forget(socket));
+    this.#memory.countState(CONNECTION_BYTES);
+    socket.once('close', () => {
+      this.#forget(socket);
+      this.#memory.countState(-CONNECTION_BYTES);
+    });
     this.#makeRoom(socket);
   }
 
@@ -96,8 +103,9 @@ class HttpConnections {
    * `newest` is idle.
    */
   #makeRoom(newest: Socket): boolean {
-    if (this.#uses.size - this.#nodes <= this.#max) return true;
-    this.#tell();
+    const clients = this.#uses.size - this.#nodes;
+    if (clients <= this.#max && this.#memory.admitsConnection(clients - 1)) return true;
+    this.#tell(clients);
     for (const [socket, { requests, byNode }] of this.#uses) {
       if (requests > 0 || byNode || socket === newest) continue;
       this.#forget(socket);
@@ -108,7 +116,7 @@ class HttpConnections {
   }
 
   /** Logs which client has the most connections. */
-  #tell(): void {
+  #tell(clients: number): void {
     const now = performance.now();
     if (now - this.#warnedAt < LOG_EVERY_MS) return;
     this.#warnedAt = now;
@@ -116,10 +124,13 @@ class HttpConnections {
     for (const [{ remoteAddress = '?' }, { byNode }] of this.#uses)
       if (!byNode) counts.set(remoteAddress, (counts.get(remoteAddress) ?? 0) + 1);
     const [address, count] = [...counts].reduce((most, each) => (each[1] > most[1] ? each : most), ['?', 0]);
+    const [limit, remedy] =
+      clients > this.#max
+        ? [`files for ${this.#max}`, 'let the process open more files (ulimit -n, LimitNOFILE of systemd)']
+        : [`memory for ${clients - 1}`, 'raise --memory'];
     this.#warn(
-      `the HTTP port has files for ${this.#max} connections of clients, and ${count} are from ${address}: those that have been unused for ` +
-        'longest are closed for new ones. See that this client closes its connections, or let the process open more files (ulimit -n, ' +
-        'LimitNOFILE of systemd)',
+      `the HTTP port has ${limit} connections of clients, and ${count} are from ${address}: those that have been unused for ` +
+        `longest are closed for new ones. See that this client closes its connections, or ${remedy}`,
     );
   }
 }

@@ -10,13 +10,15 @@ const LENGTH = 6_000_000;
 
 let app: FastifyInstance;
 let memory: ClientMemory;
+let clockRate: number;
 let warnings: string[];
 let sockets: Socket[];
 
 beforeEach(async () => {
   warnings = [];
   sockets = [];
-  memory = new ClientMemory(MAX);
+  clockRate = 1;
+  memory = new ClientMemory(MAX, () => clockRate * performance.now());
   const stream = { write: (line: string) => void warnings.push((JSON.parse(line) as { msg: string }).msg) };
   app = fastify({ logger: { level: 'warn', stream }, forceCloseConnections: true, bodyLimit: 2 * LENGTH });
   countRequests(app, memory);
@@ -48,21 +50,47 @@ async function stall(count: number, text: string): Promise<number> {
   return memory.evicted;
 }
 
-test('requests that stand still are closed when they take too much together, and others are served', async () => {
-  const head = `POST /length HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: ${LENGTH + 4}\r\n\r\n`;
-  expect(await stall(8, `${head}["${'x'.repeat(LENGTH - 1000)}`)).toBeLessThan(8);
+test('concurrent uploads take turns', async () => {
+  const body = 'x'.repeat(LENGTH);
+  const send = async (): Promise<number> => (await fetch(url('/length'), { method: 'POST', body })).status;
+  expect(new Set(await Promise.all(Array.from({ length: 8 }, send)))).toEqual(new Set([200]));
+});
+
+test('uploads of unknown length get 503 after their end when they exceed the budget together', async () => {
+  const accepted: Socket[] = [];
+  app.server.on('connection', (socket: Socket) => accepted.push(socket));
+  const { port } = app.server.address() as AddressInfo;
+  const headers =
+    'Host: localhost\r\nConnection: close\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked';
+  const start = `POST /length HTTP/1.1\r\n${headers}\r\n\r\n${LENGTH.toString(16)}\r\n${'x'.repeat(LENGTH)}\r\n`;
+  sockets = Array.from({ length: 6 }, () => connect(port, '127.0.0.1'));
+  for (const socket of sockets) socket.write(start);
+  await expect.poll(() => accepted.filter(({ bytesRead }) => bytesRead === start.length).length).toBe(6);
+  for (const socket of sockets) socket.write('0\r\n\r\n');
+  const responses = await Promise.all(sockets.map((socket) => once(socket, 'data')));
+  expect(new Set(responses.map(([text]) => String(text).slice(9, 12)))).toEqual(new Set(['200', '503']));
+  expect(memory.evicted).toBe(0);
+});
+
+test('JSON that is too large to parse gets 413', async () => {
+  const body = JSON.stringify(['x'.repeat(MAX)]);
+  const headers = { 'content-type': 'application/json' };
+  expect((await fetch(url('/length'), { method: 'POST', headers, body })).status).toBe(413);
+});
+
+test('stalled uploads get 503 when they exceed the budget together', async () => {
+  const head = `POST /length HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: ${LENGTH}\r\n\r\n`;
+  clockRate = 1000;
+  const timer = setInterval(() => memory.look(), 20);
+  await stall(2, head + 'x'.repeat(LENGTH - 1)).finally(() => clearInterval(timer));
   expect(warnings[0]).toMatch(
     /^closed: the node holds \d+ bytes of a request that the client does not finish, and /,
   );
-  const answer = await fetch(url('/length'), {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify(['x'.repeat(100_000)]),
-  });
-  expect(await answer.json()).toEqual({ length: 100_000 });
+  const [response] = await Promise.race(sockets.map((socket) => once(socket.resume(), 'data')));
+  expect(String(response)).toMatch(/^HTTP\/1.1 503 /);
 });
 
-test('so are those that do not fetch their answers; what was fetched does not count', async () => {
+test('clients that do not fetch their responses are closed; what was fetched does not count', async () => {
   for (let at = 0; at < 10; at += 1) expect((await (await fetch(url('/long'))).text()).length).toBe(LENGTH);
   expect([memory.evicted, memory.crowded]).toEqual([0, false]);
   expect(await stall(12, 'GET /long HTTP/1.1\r\nHost: localhost\r\n\r\n')).toBeLessThan(12);

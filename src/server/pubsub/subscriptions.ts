@@ -28,8 +28,17 @@ export interface Subscriber {
   readonly subscribed: Readonly<Record<Space, Set<string>>>;
   /** The number of these names. Every request asks for it. */
   subscriptionCount: number;
-  /** Sends the message soon, never within this call. */
-  push(push: Push): void;
+  /** Their memory. */
+  subscriptionBytes: number;
+  /** Sends the message soon, never within this call. `receivers`: how many connections share its bytes. */
+  push(push: Push, receivers?: number): void;
+}
+
+/** Heap that a subscription takes besides its name, if it is the only one to that name. Measured. */
+const SUBSCRIPTION_BYTES = 384;
+
+export function subscriptionBytes(name: string): number {
+  return SUBSCRIPTION_BYTES + name.length;
 }
 
 /** Setting that selects the events which become messages. */
@@ -48,6 +57,7 @@ export class Subscriptions {
     if (own.has(name)) return false;
     own.add(name);
     subscriber.subscriptionCount += 1;
+    subscriber.subscriptionBytes += subscriptionBytes(name);
     const names = this.#spaces[space];
     const there = names.get(name);
     if (there === undefined) names.set(name, new Set([subscriber]));
@@ -59,6 +69,7 @@ export class Subscriptions {
   unsubscribe(subscriber: Subscriber, space: Space, name: string): boolean {
     if (!subscriber.subscribed[space].delete(name)) return false;
     subscriber.subscriptionCount -= 1;
+    subscriber.subscriptionBytes -= subscriptionBytes(name);
     const names = this.#spaces[space];
     const there = names.get(name);
     there?.delete(subscriber);
@@ -118,7 +129,7 @@ export class Subscriptions {
   #deliver(subscribers: ReadonlySet<Subscriber> | undefined, parts: readonly string[]): number {
     if (subscribers === undefined) return 0;
     const push = pushOf(parts);
-    for (const subscriber of subscribers) subscriber.push(push);
+    for (const subscriber of subscribers) subscriber.push(push, subscribers.size);
     return subscribers.size;
   }
 }

@@ -29,16 +29,31 @@
  * while there are such connections.
  */
 import { type DataCommand, keysOf, runCommand } from '../../store/command.ts';
+import type { ClientMemory } from '../clients/client-memory.ts';
 import type { Request } from '../engine/request.ts';
 import type { StoreEvents, StoreWatcher } from '../engine/store-events.ts';
 import { pushOf, type Push, type Subscriber } from './subscriptions.ts';
 
 /** RESP2 clients can't get invalidations on the connection that reads. Another connection gets them here. */
 const CHANNEL = '__redis__:invalidate';
-/** Bytes of remembered keys. With more, some keys are forgotten, and their clients get an invalidation. */
+/**
+ * Bytes of remembered keys, or less if the memory budget says so. With more, some keys are forgotten, and
+ * their clients get an invalidation.
+ */
 const TABLE_BYTES_MAX: number = 128 * 1024 * 1024;
-/** Approximate memory for remembering a key, beside its bytes. */
-const KEY_OVERHEAD_BYTES = 64;
+/**
+ * Measured heap: of a key besides its bytes, of a set of several clients, and of each client in such a set.
+ */
+const KEY_OVERHEAD_BYTES = 96;
+const SET_BYTES = 160;
+const ITEM_BYTES = 40;
+/** Measured heap of a tracker, and of a prefix besides its bytes. */
+const TRACKER_BYTES = 2048;
+const PREFIX_BYTES = 560;
+/** A full table shrinks to this share of its limit: each search for the oldest key skips all deleted ones. */
+const KEPT_SHARE = 63 / 64;
+/** Ended trackers stay in the table until they take this share of its limit. */
+const ENDED_SHARE = 1 / 4;
 
 /** Setting that limits the number of remembered keys. */
 export const TABLE_SETTING = 'tracking-table-max-keys';
@@ -63,11 +78,17 @@ export interface TrackingOptions {
   readonly noLoop: boolean;
 }
 
+export function prefixBytes(prefixes: readonly string[]): number {
+  return prefixes.reduce((sum, { length }) => sum + PREFIX_BYTES + length, 0);
+}
+
 type Role = 'read' | 'write' | 'both';
 
 /** The tracking of one connection. */
 export class Tracker {
   readonly prefixes: Set<string> = new Set();
+  /** Memory of the tracker and its prefixes. */
+  bytes: number = TRACKER_BYTES;
   options: TrackingOptions;
   /** Whether CLIENT CACHING was given for the next command. */
   caching = false;
@@ -180,7 +201,10 @@ export class Tracking {
 
   readonly #events: StoreEvents;
   readonly #readers: ReadonlyMap<number, Reader>;
+  readonly #memory: ClientMemory;
   readonly #trackers = new Set<Tracker>();
+  /** Memory of the ended trackers that the table may still refer to. */
+  #endedBytes = 0;
   /** Clients that may have a copy, by key; nearly always one. Some of them may have ended their tracking. */
   readonly #table = new Map<string, Tracker | Set<Tracker>>();
   #tableBytes = 0;
@@ -205,7 +229,8 @@ export class Tracking {
   };
 
   /** `readers`: all connections of this node. */
-  constructor(events: StoreEvents, readers: ReadonlyMap<number, Reader>) {
+  constructor(events: StoreEvents, readers: ReadonlyMap<number, Reader>, memory: ClientMemory) {
+    this.#memory = memory;
     this.#events = events;
     this.#readers = readers;
   }
@@ -245,6 +270,7 @@ export class Tracking {
     this.#unwatch ??= this.#events.watch(this.#watcher);
     if (!options.broadcast) return own;
     for (const prefix of prefixes.length === 0 ? [''] : prefixes) {
+      if (!own.prefixes.has(prefix)) own.bytes += prefixBytes([prefix]);
       own.prefixes.add(prefix);
       const broadcast = this.#prefixes.get(prefix);
       if (broadcast === undefined)
@@ -263,10 +289,36 @@ export class Tracking {
       broadcast?.trackers.delete(tracker);
       if (broadcast?.trackers.size === 0) this.#prefixes.delete(prefix);
     }
+    this.#endedBytes += tracker.bytes;
+    if (this.#endedBytes > ENDED_SHARE * this.#bytesMax) this.#forgetEnded();
     if (this.#trackers.size > 0) return;
     this.#unwatch?.();
     this.#unwatch = null;
     this.#forgetAll();
+  }
+
+  #forgetEnded(): void {
+    this.#endedBytes = 0;
+    for (const [key, known] of this.#table) {
+      if (known instanceof Tracker) {
+        if (known.reader === null) this.#invalidate(key, known);
+        continue;
+      }
+      const before = known.size;
+      for (const tracker of known) if (tracker.reader === null) known.delete(tracker);
+      this.#items -= before - known.size;
+      this.#count((known.size - before) * ITEM_BYTES);
+      if (known.size === 0) this.#invalidate(key, known);
+    }
+  }
+
+  get #bytesMax(): number {
+    return Math.min(TABLE_BYTES_MAX, this.#memory.cacheBytesMax);
+  }
+
+  #count(bytes: number): void {
+    this.#tableBytes += bytes;
+    this.#memory.countState(bytes);
   }
 
   /** Remembers that the connection of the tracker reads a key. */
@@ -276,12 +328,17 @@ export class Tracking {
     if (known === tracker) return;
     if (known === undefined) {
       this.#table.set(key, tracker);
-      this.#tableBytes += key.length + KEY_OVERHEAD_BYTES;
-    } else if (known instanceof Tracker) this.#table.set(key, new Set([known, tracker]));
-    else if (known.has(tracker)) return;
-    else known.add(tracker);
+      this.#count(key.length + KEY_OVERHEAD_BYTES);
+    } else if (known instanceof Tracker) {
+      this.#table.set(key, new Set([known, tracker]));
+      this.#count(SET_BYTES + 2 * ITEM_BYTES);
+    } else if (known.has(tracker)) return;
+    else {
+      known.add(tracker);
+      this.#count(ITEM_BYTES);
+    }
     this.#items += 1;
-    if (known === undefined) this.#makeRoom();
+    this.#makeRoom(key);
   }
 
   /**
@@ -296,13 +353,19 @@ export class Tracking {
   }
 
   /** Forgets the keys that have been remembered for longest while there are too many. */
-  #makeRoom(): void {
+  #makeRoom(newest: string): void {
+    const bytesMax = this.#bytesMax;
+    const target = this.#tableBytes > bytesMax ? KEPT_SHARE * bytesMax : bytesMax;
+    if (!this.#exceeds(target)) return;
     for (const [key, known] of this.#table) {
-      const tooMany = this.#keysMax > 0 && this.#table.size > this.#keysMax;
-      // Keeps the newest key, however long it is.
-      if ((!tooMany && this.#tableBytes <= TABLE_BYTES_MAX) || this.#table.size === 1) return;
-      this.#invalidate(key, known);
+      // Keeps the key that is being read, however long it is: the reply is not written yet.
+      if (key !== newest) this.#invalidate(key, known);
+      if (!this.#exceeds(target)) return;
     }
+  }
+
+  #exceeds(bytes: number): boolean {
+    return (this.#keysMax > 0 && this.#table.size > this.#keysMax) || this.#tableBytes > bytes;
   }
 
   #changed(key: string): void {
@@ -313,7 +376,8 @@ export class Tracking {
 
   #invalidate(key: string, known: Tracker | Set<Tracker>): void {
     this.#table.delete(key);
-    this.#tableBytes -= key.length + KEY_OVERHEAD_BYTES;
+    const setBytes = known instanceof Tracker ? 0 : SET_BYTES + known.size * ITEM_BYTES;
+    this.#count(-(key.length + KEY_OVERHEAD_BYTES + setBytes));
     this.#items -= known instanceof Tracker ? 1 : known.size;
     const keys = [key];
     for (const tracker of known instanceof Tracker ? [known] : known) {
@@ -330,7 +394,8 @@ export class Tracking {
 
   #forgetAll(): void {
     this.#table.clear();
-    this.#tableBytes = 0;
+    this.#count(-this.#tableBytes);
+    this.#endedBytes = 0;
     this.#items = 0;
   }
 
@@ -355,7 +420,7 @@ export class Tracking {
       if (broadcast === undefined || broadcast.changed.size === 0) continue;
       const { trackers, changed } = broadcast;
       const keys = [...changed.keys()].sort();
-      const all = new Messages(keys);
+      const all = new Messages(keys, trackers.size);
       for (const tracker of trackers) {
         const news = tracker.options.noLoop ? keys.filter((key) => changed.get(key) !== tracker) : keys;
         if (news.length > 0) this.#send(tracker, news.length === keys.length ? all : new Messages(news));
@@ -379,16 +444,18 @@ export class Tracking {
       tracker.redirectBroken = true;
       if (reader.protocol === 3) reader.push(redirectBroken(options.redirect));
     } else if (target.protocol === 3 || (options.redirect !== 0 && target.subscriptionCount > 0))
-      target.push(messages.push);
+      target.push(messages.push, messages.receivers);
   }
 }
 
 /** The invalidation of some keys, encoded when the first client needs it. */
 class Messages {
+  readonly receivers: number;
   readonly #keys: readonly string[] | null;
   #push: Push | null = null;
 
-  constructor(keys: readonly string[] | null) {
+  constructor(keys: readonly string[] | null, receivers = 1) {
+    this.receivers = receivers;
     this.#keys = keys;
   }
 

@@ -223,3 +223,21 @@ test('a name is never taken for another one that came before', () => {
   const requests = Array.from({ length: 5000 }, (_, at) => [(at % 2500).toString(36)]);
   expect(parse([requests.map(encode).join('')]).requests).toEqual(requests);
 });
+
+test.each([1, 7, 70_000, Infinity])('skips a request that has no memory, in chunks of %d bytes', (size) => {
+  const parser = new RequestParser(Infinity, (_bytes, heapBytes) => (heapBytes > 60_000 ? 'OOM no' : null));
+  const tiny = '$2\r\nab\r\n'.repeat(2000);
+  const long = `$40000\r\n${'x'.repeat(40_000)}\r\n`;
+  const bytes = Buffer.from(`*2002\r\n$3\r\nDEL\r\n${tiny}${long}PING\r\n*1\r\n$4\r\nTIME\r\n`);
+  const seen: unknown[] = [];
+  for (let at = 0; at < bytes.length; at += size) {
+    parser.push(bytes.subarray(at, at + size));
+    for (let args = parser.next(); args !== null; args = parser.next())
+      seen.push([parser.rejection, ...args]);
+  }
+  expect(seen).toEqual([
+    ['OOM no', 'DEL', 'ab'],
+    [null, 'PING'],
+    [null, 'TIME'],
+  ]);
+});

@@ -6,6 +6,9 @@
  * argument) is put before the next chunk. A long argument gathers in a buffer of its own, which grows with
  * the bytes that have arrived and not with the announced length.
  *
+ * A request for which the node has no memory is rejected: its arguments are dropped, its remaining bytes are
+ * skipped, and the connection stays usable.
+ *
  * Limits and error texts are those of Redis 7.0. After an error nothing more is read, and the connection must
  * close.
  */
@@ -24,6 +27,14 @@ export const ARGUMENTS_MAX: number = 2 ** 31 - 1;
 const ARGUMENTS_FREE: number = 1024 * 1024;
 /** Bytes that each further argument counts beside its own: even an empty argument takes memory. */
 const ARGUMENT_OVERHEAD_BYTES = 8;
+/** Heap that an argument takes besides its bytes: the header of a string, and a place in a growing array. */
+const ARGUMENT_HEAP_BYTES = 40;
+/** Node keeps strings of this length and longer outside of the heap. */
+const EXTERNAL_BYTES_MIN: number = 1024 * 1024;
+/** The memory of a request is checked each time that it has grown by this much. */
+const CHECK_EVERY_BYTES: number = 64 * 1024;
+/** A rejected request keeps its command and subcommand, up to this length. */
+const NAME_BYTES_MAX = 64;
 /** Bytes of one inline request. */
 export const INLINE_BYTES_MAX: number = 64 * 1024;
 /** Limits of a client that has not authenticated: as in Redis, enough for AUTH and HELLO. */
@@ -48,12 +59,23 @@ const INVALID = -3;
 const EMPTY: Buffer = Buffer.alloc(0);
 const NO_ARGUMENTS: string[] = [];
 
+/** Returns the bytes of heap that an argument of this length takes. */
+export function argumentHeapBytes(length: number): number {
+  return length < EXTERNAL_BYTES_MIN ? ARGUMENT_HEAP_BYTES + length : ARGUMENT_HEAP_BYTES;
+}
+
+/**
+ * Returns the error for a request that may not grow to `bytes` of memory, `heapBytes` of them on the heap.
+ */
+export type MemoryCheck = (bytes: number, heapBytes: number) => string | null;
+
 /** Splits the bytes of one connection into requests: `push` a chunk, then `next` until it is null. */
 export class RequestParser {
   /** True while the client has not authenticated but must: much smaller limits. */
   restricted = false;
 
   readonly #requestBytesMax: number;
+  readonly #check: MemoryCheck | null;
   #buffer: Buffer = EMPTY;
   #at = 0;
   /** Bytes from here on may be those of another connection. */
@@ -73,9 +95,15 @@ export class RequestParser {
   #long: Buffer | null = null;
   #longAt = 0;
   #error: string | null = null;
+  /** Memory of the current request with the argument that is arriving, and the part of it on the heap. */
+  #memoryBytes = 0;
+  #heapBytes = 0;
+  #checkAt = 0;
+  #rejection: string | null = null;
 
   /** `requestBytesMax`: bytes of all arguments of one request. */
-  constructor(requestBytesMax: number) {
+  constructor(requestBytesMax: number, check: MemoryCheck | null = null) {
+    this.#check = check;
     this.#requestBytesMax = requestBytesMax;
   }
 
@@ -86,8 +114,31 @@ export class RequestParser {
 
   /** Bytes of requests that have not arrived completely, or are not parsed yet. */
   get buffered(): number {
-    const finished = this.#missing === 0 ? 0 : this.#requestBytes - Math.max(0, this.#bulkLength);
-    return this.#end - this.#at + this.#longAt + finished;
+    return this.#end - this.#at + this.incompleteBytes;
+  }
+
+  /** Memory of the request that is arriving, which {@link reject} frees. */
+  get incompleteBytes(): number {
+    if (this.#missing === 0 || this.#rejection !== null) return 0;
+    return this.#memoryBytes - Math.max(0, this.#bulkLength) + this.#longAt;
+  }
+
+  /** Memory of the request that `next` has just returned. */
+  get memoryBytes(): number {
+    return this.#rejection === null ? this.#memoryBytes : 0;
+  }
+
+  /** The error for the request that `next` has just returned, if it was rejected. Only its name is left. */
+  get rejection(): string | null {
+    return this.#rejection;
+  }
+
+  /** Rejects the request that is arriving, if there is one. */
+  reject(error: string): void {
+    if (this.#missing === 0 || this.#rejection !== null) return;
+    this.#rejection = error;
+    this.#arguments = this.#arguments.slice(0, 2).map((arg) => (arg.length > NAME_BYTES_MAX ? '' : arg));
+    this.#long = null;
   }
 
   /** Whether a request has begun to arrive, and was not returned yet. */
@@ -162,6 +213,10 @@ export class RequestParser {
     this.#arguments = arrayFor(count);
     this.#arrived = 0;
     this.#requestBytes = 0;
+    this.#memoryBytes = 0;
+    this.#heapBytes = 0;
+    this.#checkAt = CHECK_EVERY_BYTES;
+    this.#rejection = null;
     return this.#takesBytes(Math.max(0, count - ARGUMENTS_FREE) * ARGUMENT_OVERHEAD_BYTES);
   }
 
@@ -170,7 +225,9 @@ export class RequestParser {
     if (this.#bulkLength < 0 && !this.#startArgument()) return false;
     const length = this.#bulkLength;
     const end = this.#at + length;
-    if (this.#long !== null) {
+    if (this.#rejection !== null) {
+      if (!this.#skipArgument()) return false;
+    } else if (this.#long !== null) {
       if (this.#longAt < length + 2) return false;
       this.#arguments[this.#arrived] = this.#long.latin1Slice(0, length);
       this.#long = null;
@@ -191,6 +248,15 @@ export class RequestParser {
     return true;
   }
 
+  /** Returns false while bytes of the argument are missing. `longAt` counts the skipped ones. */
+  #skipArgument(): boolean {
+    const left = this.#bulkLength + 2 - this.#longAt;
+    const skipped = Math.min(left, this.#end - this.#at);
+    this.#at += skipped;
+    this.#longAt = skipped === left ? 0 : this.#longAt + skipped;
+    return skipped === left;
+  }
+
   /** Reads `$<length>`. */
   #startArgument(): boolean {
     if (this.#at === this.#end) return false;
@@ -202,7 +268,16 @@ export class RequestParser {
     if (this.restricted && length > STRANGER_BULK_BYTES_MAX) return this.#fail('unauthenticated bulk length');
     if (!this.#takesBytes(length)) return false;
     this.#bulkLength = length;
+    this.#memoryBytes += ARGUMENT_HEAP_BYTES + length;
+    this.#heapBytes += argumentHeapBytes(length);
+    if (this.#memoryBytes > this.#checkAt) this.#checkMemory();
     return true;
+  }
+
+  #checkMemory(): void {
+    this.#checkAt = this.#memoryBytes + CHECK_EVERY_BYTES;
+    const error = this.#rejection ?? this.#check?.(this.#memoryBytes, this.#heapBytes) ?? null;
+    if (error !== null) this.reject(error);
   }
 
   #takesBytes(bytes: number): boolean {
@@ -254,6 +329,8 @@ export class RequestParser {
     }
     const withoutCr = line > this.#at && this.#buffer[line - 1] === CR ? line - 1 : line;
     const request = splitWords(this.#buffer.latin1Slice(this.#at, withoutCr));
+    this.#memoryBytes = withoutCr - this.#at + (request?.length ?? 0) * ARGUMENT_HEAP_BYTES;
+    this.#rejection = null;
     if (request === null) this.#fail('unbalanced quotes in request');
     this.#at = line + 1;
     this.#searched = 0;
