@@ -33,6 +33,8 @@ import type { Executor } from './value-reply.ts';
  */
 const BATCH_COMMANDS_MAX = 500;
 const BATCH_BYTES_MAX: number = 1024 * 1024;
+/** Memory that a key takes besides its name and value. */
+const KEY_BYTES = 128;
 /** Maximum number of omitted items to name. */
 const NAMED_MAX = 10;
 
@@ -43,6 +45,8 @@ export interface Abilities {
   readonly foreign?: boolean;
   /** Whether the target wants all keys of a request in one slot. */
   readonly bySlot?: boolean;
+  /** Bytes of data that the target has memory for, if that is known. */
+  readonly freeBytes?: number | null;
   /** Resolves to the reason why the target lacks this database; null if it has it. */
   lacks(database: number): Promise<string | null>;
 }
@@ -92,6 +96,8 @@ export interface Whole extends Source {
   readonly skipped: number;
   /** Whether any command for a database is taken. */
   readonly hasData: boolean;
+  /** Estimated memory of the data, if no command replaces or deletes any. */
+  readonly dataBytes: number;
   /** Incomplete bytes at the end that are left out. */
   readonly torn: number;
 }
@@ -164,10 +170,16 @@ export async function wholeOf(
 ): Promise<Whole> {
   const { format, parts } = source;
   const pass = new Pass(source, taking, abilities);
+  let dataBytes = 0;
+  let lastKey: string | undefined;
   for (const part of parts) {
     try {
       let read = 0;
-      for await (const _ of pass.commandsOf(part, true, advance)) {
+      for await (const { args } of pass.commandsOf(part, true, advance)) {
+        const [, key = ''] = args;
+        if (key !== lastKey) dataBytes += KEY_BYTES + key.length;
+        lastKey = key;
+        for (let at = 2; at < args.length; at++) dataBytes += args[at]?.length ?? 0;
         if (++read % BATCH_COMMANDS_MAX === 0) await new Promise(setImmediate);
         advance(0, 1);
       }
@@ -213,6 +225,7 @@ export async function wholeOf(
     empty,
     skipped,
     hasData: counts.size > 0,
+    dataBytes,
     torn: 0,
   };
 }

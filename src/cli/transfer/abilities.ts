@@ -19,11 +19,12 @@ const SUBCOMMANDS = 9;
 const FINALIZE = 'upgrade all nodes, then run kvorum cluster finalize';
 
 export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
-  const [table, info, limit, crossing] = await link.ask([
+  const [table, info, limit, crossing, memory] = await link.ask([
     ['COMMAND'],
     ['INFO', 'raft'],
     ['CONFIG', 'GET', 'proto-max-bulk-len'],
     ['CONFIG', 'GET', 'cross-slot-requests'],
+    ['INFO', 'memory'],
   ]);
   const arities = new Map(aritiesIn(table));
   const isKvorum = arities.has('kvorum.session');
@@ -41,6 +42,8 @@ export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
   return {
     foreign: !isKvorum,
     bySlot,
+    // A node knows only the memory of its own shard.
+    freeBytes: hasShards ? null : freeBytesIn(memory, isKvorum ? 'used_memory_dataset' : 'used_memory'),
     objection(args) {
       const unknown = arities.size === 0 ? ownObjection(args) : objectionBy(arities, args);
       if (unknown !== null) return unknown;
@@ -62,6 +65,13 @@ export async function abilitiesOf(link: ClusterLink): Promise<Abilities> {
       return `the target answers SELECT ${database} with "${reply.text}"${remedy}`;
     },
   };
+}
+
+/** Reads a reply to INFO memory. `used`: the field that `maxmemory` limits. Returns null without a limit. */
+function freeBytesIn(info: Reply | undefined, used: string): number | null {
+  if (typeof info !== 'string') return null;
+  const field = (name: string): number => Number(new RegExp(`^${name}:(\\d+)`, 'm').exec(info)?.[1] ?? 0);
+  return field('maxmemory') === 0 ? null : Math.max(0, field('maxmemory') - field(used));
 }
 
 /** Yields names and arities. The arity of a command that has subcommands is null. */

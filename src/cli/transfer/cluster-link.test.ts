@@ -199,3 +199,9 @@ test('a name and a password go out as UTF-8, as clients send them', async () => 
   onTestFinished(() => link.close());
   expect(asked.map((request) => Buffer.from(request, 'latin1').toString())).toEqual(['AUTH jürgen 密码']);
 });
+
+test('OOM is returned without a retry', async () => {
+  let attempts = 0;
+  const full = await node(() => (attempts++ === 0 ? '-OOM full\r\n' : '+OK\r\n'));
+  expect(await (await linkTo(full)).run([['SET', 'a', '1']])).toEqual([new ReplyError('OOM full')]);
+});

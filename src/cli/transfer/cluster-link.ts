@@ -16,14 +16,13 @@ import {
 import { bytesOf } from '../repl/words.ts';
 import { type Credentials, itemsOf, NodeLink, type Reply, ReplyError } from './node-link.ts';
 
-/** Error codes of commands that were not run and never will be. */
+/** Error codes of commands that were not run, and are worth a retry. `OOM` lasts until an operator acts. */
 export const REFUSALS: ReadonlySet<string> = new Set([
   'BUSY',
   'CLUSTERDOWN',
   'LOADING',
   'MASTERDOWN',
   'MOVED',
-  'OOM',
   'READONLY',
   'TRYAGAIN',
 ]);

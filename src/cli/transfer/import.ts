@@ -30,6 +30,8 @@ import { Progress } from './progress.ts';
 import { inAWord } from './system-error.ts';
 import type { Target } from './target.ts';
 
+const OOM_REMEDY = 'free memory or disk space on the target, or raise its maxmemory or --memory';
+
 export interface ImportOptions extends Taking {
   readonly format: ImportFormat | null;
   readonly text?: TextOptions;
@@ -48,6 +50,7 @@ export async function importFile(
     if (!hasDatabases(whole.format)) throw new CommandError(`${hint}; nothing was imported`);
     note(hint);
   }
+  warnIfTooLarge(file, whole);
   const target = await connect(whole.abilities);
   const steps = new Steps(target, whole.abilities.bySlot === true);
   const held = new HeldDeadlines(Date.now(), whole.abilities.bySlot);
@@ -83,6 +86,16 @@ export async function importFile(
   );
   if (empty > 0) say(`${empty} keys without elements were skipped, as Redis skips them`);
   if (leftOut.count > 0) say(`left out: ${listOf(leftOut)}`);
+}
+
+/** Only warns: the file may replace keys, and the target may be meant to evict some. */
+function warnIfTooLarge(file: string, { dataBytes, abilities: { freeBytes = null } }: Whole): void {
+  if (freeBytes === null || dataBytes <= freeBytes) return;
+  const size = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
+  note(
+    `warning: ${file} holds about ${size(dataBytes)} of data, and the target has memory for ${size(freeBytes)} more; ` +
+      'unless keys are replaced, the import will stop part-way or the target will evict keys',
+  );
 }
 
 async function check(
@@ -162,7 +175,8 @@ async function runBatch(steps: Steps, { part, commands }: Batch, before: number)
   if (!(reply instanceof ReplyError) || command === undefined) return;
   const { args, offset } = command;
   const others = replies.filter((other) => !(other instanceof ReplyError)).length;
+  const remedy = reply.code === 'OOM' ? ` (${OOM_REMEDY})` : '';
   throw new CommandError(
-    `${part.file} at ${await placeIn(part, offset)}: ${described(args)} was refused: ${Buffer.from(reply.text, 'latin1').toString()}; of the ${commands.length} commands from number ${before + 1} on, which are one step${steps.bySlot ? ' for each slot' : ''}, ${others} were run`,
+    `${part.file} at ${await placeIn(part, offset)}: ${described(args)} was refused: ${Buffer.from(reply.text, 'latin1').toString()}${remedy}; of the ${commands.length} commands from number ${before + 1} on, which are one step${steps.bySlot ? ' for each slot' : ''}, ${others} were run`,
   );
 }

@@ -10,6 +10,7 @@ import type { WriteStream } from 'node:tty';
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { MANIFEST, readSaid, SNAPSHOT } from '../../../test/formats/snapshot.ts';
+import { type Abilities, STORE_ABILITIES } from '../../embedded/load.ts';
 import { open } from '../../embedded/store.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
 import { program, run } from '../program.ts';
@@ -274,6 +275,19 @@ test('a step that is refused as a whole is no success', async () => {
   await expect(importFile(commands, options, async () => target)).rejects.toThrow(
     'c.resp at byte 0 (line 1): SET "a" was refused: EXECABORT Transaction discarded because of: OOM ü; of the 2 commands from number 1 on, which are one step, 0 were run; 0 commands were run before it',
   );
+});
+
+test('an import that does not fit warns before its first write, and names the remedy for OOM', async () => {
+  const commands = file('c.resp', `SET a ${'x'.repeat(1000)}\n`);
+  const run = async (): Promise<Reply[]> => {
+    expect(said.join()).toMatch(/^warning: .* and the target has memory for /);
+    return [new ReplyError('OOM full')];
+  };
+  const options = { format: null, database: null, lossy: false, tornEnd: false };
+  const inspect = async (): Promise<Abilities> => ({ ...STORE_ABILITIES, freeBytes: 1000 });
+  await expect(
+    importFile(commands, options, async () => ({ run, close: async () => {} }), inspect),
+  ).rejects.toThrow(/OOM full \(free memory/);
 });
 
 test('help says what a password is for', () => {
