@@ -55,5 +55,6 @@ test('watchers get 503 when their memory is used up, and new clients can still w
   while (rejected === undefined)
     rejected = (await Promise.all(Array.from({ length: 50 }, watch))).find((text) => !text.includes(' 200 '));
   expect(rejected).toMatch(/^HTTP\/1.1 503 /);
+  expect(await send(node.httpPort, 'GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n')).toContain(' 200 ');
   expect(await send(node.port, 'SET a 1\r\n')).toBe('+OK\r\n');
 });

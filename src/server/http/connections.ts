@@ -10,6 +10,7 @@ import { type ClientMemory, CONNECTION_BYTES } from '../clients/client-memory.ts
 
 /** Prefix of the routes between nodes. */
 export const NODE_PATH = '/raft/';
+const WATCH_PATH = '/v1/watch';
 const LOG_EVERY_MS = 60_000;
 
 interface Use {
@@ -28,7 +29,12 @@ export function limitConnections(app: FastifyInstance, max: number, memory: Clie
     // The port has a server for each address of localhost; all but the first are unknown before a request.
     connections.add(socket);
     if (connections.begin(socket, request.url.startsWith(NODE_PATH))) {
-      reply.raw.once('close', () => connections.end(socket, reply.raw.statusCode < 400));
+      const watchers = request.url.startsWith(WATCH_PATH) ? 1 : 0;
+      connections.watchers += watchers;
+      reply.raw.once('close', () => {
+        connections.watchers -= watchers;
+        connections.end(socket, reply.raw.statusCode < 400);
+      });
       next();
       return;
     }
@@ -42,6 +48,8 @@ export function limitConnections(app: FastifyInstance, max: number, memory: Clie
 }
 
 class HttpConnections {
+  /** Watchers are admitted by their own route, and must not use up the connections that a port always has. */
+  watchers = 0;
   readonly #max: number;
   readonly #memory: ClientMemory;
   readonly #warn: (message: string) => void;
@@ -104,7 +112,7 @@ class HttpConnections {
    */
   #makeRoom(newest: Socket): boolean {
     const clients = this.#uses.size - this.#nodes;
-    if (clients <= this.#max && this.#memory.admitsConnection(clients - 1)) return true;
+    if (clients <= this.#max && this.#memory.admitsConnection(clients - this.watchers - 1)) return true;
     this.#tell(clients);
     for (const [socket, { requests, byNode }] of this.#uses) {
       if (requests > 0 || byNode || socket === newest) continue;
