@@ -281,7 +281,7 @@ export class Writer {
       // A replay does not spend the steps of this script, so later scripts need another entry.
       this.#nextEntry(machine.time, hasMoreSteps ? FORMAT_WITH_BUDGETS : machine.format);
       if (hasMoreSteps) continue;
-      if (allowance === null || stop.reason === 'steps' || stop.reason === 'script') return false;
+      if (allowance === null || (stop.reason !== 'memory' && stop.reason !== 'data')) return false;
       allowance = makeRoomToRepeat(parts, { command, args }, allowance, stop);
     }
   }

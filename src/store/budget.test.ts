@@ -126,6 +126,18 @@ describe('script-step-limit', () => {
     expect(harness.run('EVAL', SCRIPT, '0')).toBe(1);
   });
 
+  test('the error of a stopped script is kept as the outcome of a named write', () => {
+    const harness = new Harness(FORMAT_MAX);
+    harness.run('CONFIG', 'SET', 'script-step-limit', '1000000');
+    const { store } = harness;
+    const { command, args } = call('EVAL', SCRIPT, '0');
+    const once = { kind: 'key', key: 'name', fingerprint: '' } as const;
+    const send = (): boolean =>
+      store.executeOnce(once, true, new Recorder(), (reply) => store.execute(command, args, reply));
+    store.beginEntry(store.appliedIndex + 1, 0, FORMAT_MAX);
+    expect([send(), send()]).toEqual([false, true]);
+  });
+
   test('is unknown in entries before format 8', () => {
     const reply = new Harness(FORMAT_WITH_SHARDS).run('CONFIG', 'SET', 'script-step-limit', '1000000');
     expect(messageOf(reply)).toMatch(/^ERR Unknown option/);

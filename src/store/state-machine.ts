@@ -328,8 +328,11 @@ export class StateMachine {
     this.#writeBudget.rollBack(this.#databases);
     if (!(error instanceof RequestStopped)) throw error;
     this.#ordinal = ordinal;
-    this.#written = written;
-    this.#writes.refusals += 1;
+    // To a client with a session, -ERR is the outcome of its write, while -OOM and -BUSY leave the number
+    // free.
+    const isOutcome = error.reason === 'steps' || error.reason === 'script';
+    this.#written = isOutcome ? written + 1 : written;
+    if (!isOutcome) this.#writes.refusals += 1;
     reply.error(this.#writeBudget.errorOf(error));
     return error;
   }

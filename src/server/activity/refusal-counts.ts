@@ -7,7 +7,7 @@ import { ERRORS, type ErrorReply } from '../errors.ts';
 /** The words count as well as the code: reasons share codes, and scripts may return errors with any code. */
 const REPLIES: Readonly<Record<string, readonly Pick<ErrorReply, 'code' | 'message'>[]>> = {
   redirected: [ERRORS.moved],
-  memory_full: [ERRORS.outOfMemory],
+  memory_full: [ERRORS.outOfMemory, { code: 'OOM', message: 'a larger --memory.' }],
   disk_full: [ERRORS.diskFull],
   busy: [ERRORS.busy],
   no_leader: [ERRORS.clusterDown],

@@ -9,8 +9,11 @@
  * There is one meter, because one request runs at a time. `budget.ts` turns it on; otherwise it allows all.
  */
 
-/** The limit: of the request's memory, of the data, of a script's steps, or another of scripts. */
-export type StopReason = 'memory' | 'data' | 'steps' | 'script';
+/**
+ * The limit that was exceeded: the request's `memory`, the size of all `data`, the `steps` of one script or
+ * of all scripts of the `entry`, or another limit of a `script`.
+ */
+export type StopReason = 'memory' | 'data' | 'steps' | 'entry' | 'script';
 
 /** Ends a request that has exceeded a limit. Commands and scripts can't catch it. Has no stack. */
 export class RequestStopped {

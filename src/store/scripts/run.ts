@@ -62,7 +62,7 @@ export function codeFor<Code>(
  * Returns the error for a script that the entry has no steps for. Stops a request that can be rolled back.
  */
 function entryFull({ isRevocable }: Context): string {
-  if (isRevocable) throw new RequestStopped('script', 0, ENTRY_FULL_NOT_APPLIED);
+  if (isRevocable) throw new RequestStopped('entry', 0, ENTRY_FULL_NOT_APPLIED);
   return ENTRY_FULL;
 }
 
