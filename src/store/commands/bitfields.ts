@@ -11,6 +11,7 @@ import type { Bytes } from '../types/bytes.ts';
 import { byteAt, isString, MAX_STRING_BYTES, plainOf, type PlainString } from '../types/value.ts';
 import { BAD_BIT_OFFSET, BITS_MAX } from './bitmaps.ts';
 import { commandsOf } from './rows.ts';
+import { meter, OBJECT_BYTES } from '../base/meter.ts';
 
 const BAD_TYPE =
   'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.';
@@ -52,6 +53,7 @@ function parseField(type: string, position: string): Field {
 
 /** Parses the operations behind the key. */
 function parseOperations(args: readonly string[]): Operation[] {
+  meter.require(OBJECT_BYTES * args.length);
   const operations: Operation[] = [];
   let overflow: Overflow = 'wrap';
   for (let at = 2; at < args.length; ) {

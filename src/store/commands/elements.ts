@@ -10,6 +10,7 @@ import { type Choices, chooseOne, REPEATS_MAX, writeChosen } from '../types/rand
 import { OptionReader } from './option-reader.ts';
 import { INVALID_CURSOR, NameFilter, parseCursor, parseScanOptions } from './scan-options.ts';
 import { hasNewOptions } from '../entry-format.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 const LONG_MAX = 2n ** 63n - 1n;
 
@@ -51,7 +52,9 @@ export function scanOf<C extends Collection, E>(
       bare = options.namesOnly;
       const names = new NameFilter(context, pattern);
       next = scan(collection, cursor, count, context.now, (element) => {
-        if (names.matches(nameOf(element))) found.push(element);
+        if (!names.matches(nameOf(element))) return;
+        meter.charge(SLOT_BYTES);
+        found.push(element);
       });
       if (names.error !== null) refuse(names.error);
     }

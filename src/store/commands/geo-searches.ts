@@ -17,6 +17,7 @@ import { storeMembers } from './sorted-set-ranges.ts';
 import { hasNewOptions } from '../entry-format.ts';
 import { type Polygon, polygonOf } from '../types/geo-polygon.ts';
 import { optionAmong } from './option-reader.ts';
+import { meter, OBJECT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -89,6 +90,7 @@ function parsePolygon(args: readonly string[], at: number, query: Query): number
   if (count > VERTICES_MAX)
     refuse(`ERR the polygon has ${count} vertices, and ${VERTICES_MAX} are allowed; simplify or divide it`);
   const vertices: Place[] = [];
+  meter.require(OBJECT_BYTES * args.length);
   for (let next = at + 1; next < end; next += 2)
     vertices.push(parsePlace(args[next] ?? '', args[next + 1] ?? ''));
   query.size = polygonOf(vertices);

@@ -8,6 +8,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { SortedSet } from '../types/sorted-set.ts';
 import { commandsOf } from './rows.ts';
 import { type Addition, addMembers, PLAIN } from './sorted-sets.ts';
+import { meter, OBJECT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -64,6 +65,7 @@ const runAdd: Run = (context, args, reply) => {
   }
   const count = args.length - at;
   if (count === 0 || count % 3 !== 0 || (options.onlyNew && options.onlyThere)) refuse(SYNTAX_ERROR);
+  meter.charge((2 * OBJECT_BYTES * count) / 3);
   const additions: Addition[] = [];
   for (; at < args.length; at += 3) {
     const place = parsePlace(args[at] ?? '', args[at + 1] ?? '');

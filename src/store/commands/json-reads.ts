@@ -34,6 +34,7 @@ import {
   writeResult,
   wrongKind,
 } from './json-call.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 /** Memory of a match of which only the value is kept. */
 const KEPT_BYTES = 16;
@@ -96,6 +97,8 @@ const runType: JsonRun = (call, reply) => {
   const document = call.read();
   const kinds = document === undefined ? null : valuesAt(call, document, path).map(kindOf);
   const result = path.legacy ? (kinds?.[0] ?? null) : kinds;
+  // This reply is written after the command has ended.
+  meter.charge(2 * SLOT_BYTES * (kinds?.length ?? 0));
   byProtocol(reply, (writer, protocol) => writeResult(writer, protocol === 3 ? [result] : result));
 };
 

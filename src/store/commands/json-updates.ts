@@ -28,6 +28,7 @@ import {
   writeResult,
   wrongKind,
 } from './json-call.ts';
+import { meter, OBJECT_BYTES } from '../base/meter.ts';
 
 /**
  * Changes the matches of this kind, and saves the document. `change` returns the new value and its result;
@@ -69,6 +70,8 @@ function calculating(operation: Operation): JsonRun {
     });
     // The limit of steps keeps this text below the limit of replies.
     const text = printJson(Array.isArray(result) ? arrayOf(result) : result, call.work);
+    // This reply is written after the command has ended.
+    meter.charge(OBJECT_BYTES * all.length);
     byProtocol(reply, (writer, protocol) => {
       if (protocol === 2) return writer.bulk(text);
       writer.array(all.length);

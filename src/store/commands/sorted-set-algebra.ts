@@ -86,6 +86,8 @@ function parseQuery(context: Context, form: Form, args: readonly string[]): Quer
   if (number === undefined) refuse(NOT_AN_INTEGER);
   if (number < 1) refuse(`ERR at least 1 input key is needed for '${form.name}' command`);
   if (number > args.length - at - 1) refuse(SYNTAX_ERROR);
+  // An input is an object with two closures.
+  meter.require(5 * OBJECT_BYTES * Number(number));
   const inputs: Input[] = [];
   for (const key of countedKeys(args, at)) {
     const input = inputOf(context.keyspace.get(key, context.now)?.value);

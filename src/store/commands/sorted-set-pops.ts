@@ -9,6 +9,7 @@ import { parseTimeout } from './timeout.ts';
 import { type Scored, SortedSet } from '../types/sorted-set.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -20,6 +21,7 @@ function pop(context: Context, { key, entry }: Held<SortedSet>, end: End, count:
   const { value: set } = entry;
   const taken = Math.min(count, set.size);
   const ranks = end === 'min' ? { from: 0, to: taken } : { from: set.size - taken, to: set.size };
+  meter.charge(SLOT_BYTES * taken);
   const members: Scored[] = [];
   if (end === 'min') set.visit(ranks, (member) => void members.push(member));
   else set.visitBackwards(ranks, (member) => void members.push(member));

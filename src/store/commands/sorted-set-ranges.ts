@@ -26,6 +26,7 @@ import {
 import { OptionReader } from './option-reader.ts';
 import { TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -205,6 +206,7 @@ const runRangeStore: Run = (context, args, reply) => {
   const members: Member[] = [];
   if (entry !== undefined) {
     const ranks = ranksOf(entry.value, query.range, query.part);
+    meter.charge(SLOT_BYTES * Math.max(0, ranks.to - ranks.from));
     entry.value.visit(ranks, (member) => void members.push(member));
   }
   reply.integer(storeMembers(context, target, members, 'zrangestore'));

@@ -10,6 +10,7 @@ import { randomOf, scanOf } from './elements.ts';
 import { commandsOf } from './rows.ts';
 import { scanOption } from './scan-options.ts';
 import { hasNewOptions } from '../entry-format.ts';
+import { meter, OBJECT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -146,6 +147,7 @@ function runAdd(increments: boolean): Run {
     if (count === 0 || count % 2 !== 0) refuse(SYNTAX_ERROR);
     const error = checkAddOptions(options, count / 2);
     if (error !== undefined) refuse(error);
+    meter.charge(OBJECT_BYTES * count);
     const additions: Addition[] = [];
     for (let at = end; at < args.length; at += 2) {
       const score = parseDouble(args[at] ?? '');

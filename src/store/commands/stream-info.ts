@@ -18,7 +18,7 @@ import type { StreamEntry } from '../types/stream-node.ts';
 import { Stream } from '../types/stream.ts';
 import { commandsOf } from './rows.ts';
 import { noSuchGroup } from './stream-arguments.ts';
-import { replyEntries, replyEntry, replyId } from './stream-replies.ts';
+import { collector, replyEntries, replyEntry, replyId } from './stream-replies.ts';
 
 type Run = DataCommand['run'];
 
@@ -95,7 +95,7 @@ const runStream: Run = (context, args, reply) => {
 
 function replyFull(stream: Stream, count: number, reply: ReplyWriter): void {
   const entries: StreamEntry[] = [];
-  stream.visit(ZERO_ID, MAX_ID, (entry) => entries.push(entry) !== count);
+  stream.visit(ZERO_ID, MAX_ID, collector(entries, count));
   reply.bulk('entries');
   replyEntries(reply, entries);
   reply.bulk('groups');

@@ -24,9 +24,10 @@ import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { INVALID_ID, noKeyOrGroup } from './stream-arguments.ts';
 import { seeConsumer } from './stream-groups.ts';
-import { replyEntries, replyEntry, replyId } from './stream-replies.ts';
+import { collector, replyEntries, replyEntry, replyId } from './stream-replies.ts';
 import { hasNewOptions } from '../entry-format.ts';
 import { payForElements } from '../scripts/costs.ts';
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
@@ -159,7 +160,7 @@ function newsOf(
 function entriesAfter(stream: Stream, after: StreamId, count: number): StreamEntry[] {
   const entries: StreamEntry[] = [];
   const from = nextId(after);
-  if (from !== undefined) stream.visit(from, MAX_ID, (entry) => entries.push(entry) !== count);
+  if (from !== undefined) stream.visit(from, MAX_ID, collector(entries, count));
   return entries;
 }
 
@@ -249,6 +250,7 @@ function idleEntries(
   group.visitByDelivery((pending) => {
     if (context.now - pending.deliveredAt < claimMs) return false;
     payForElements(context, 1);
+    meter.charge(OBJECT_BYTES + SLOT_BYTES);
     const entry = stream.get(pending.id);
     return entry === undefined || idle.push({ pending, entry }) !== count;
   });

@@ -2,6 +2,7 @@
 import type { ReplyWriter } from '../reply.ts';
 import { formatId, type StreamId } from '../types/stream-id.ts';
 import type { StreamEntry } from '../types/stream-node.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 export function replyId(reply: ReplyWriter, id: StreamId): void {
   reply.bulk(formatId(id));
@@ -26,4 +27,12 @@ export function replyEntries(reply: ReplyWriter, entries: readonly StreamEntry[]
 export function replyIds(reply: ReplyWriter, ids: readonly StreamId[]): void {
   reply.array(ids.length);
   for (const id of ids) replyId(reply, id);
+}
+
+/** Returns a visitor that adds entries to `entries` until there are `count`; 0: without a limit. */
+export function collector(entries: StreamEntry[], count: number): (entry: StreamEntry) => boolean {
+  return (entry) => {
+    meter.charge(SLOT_BYTES);
+    return entries.push(entry) !== count;
+  };
 }

@@ -26,7 +26,7 @@ import {
   parseRange,
   referencesOption,
 } from './stream-arguments.ts';
-import { replyEntries, replyId } from './stream-replies.ts';
+import { collector, replyEntries, replyId } from './stream-replies.ts';
 import { hasNewOptions } from '../entry-format.ts';
 import { trimWithGroups } from './stream-deletions.ts';
 
@@ -149,7 +149,7 @@ function runRange(backwards: boolean): Run {
     else if (count === 0) reply.nullArray();
     else {
       const entries: StreamEntry[] = [];
-      const take = (entry: StreamEntry): boolean => entries.push(entry) !== count;
+      const take = collector(entries, count ?? 0);
       if (backwards) stream.visitBackwards(range.from, range.to, take);
       else stream.visit(range.from, range.to, take);
       replyEntries(reply, entries);

@@ -3,6 +3,7 @@ import { ByteWriter } from '../base/bytes.ts';
 import type { Work } from './limits.ts';
 import { floatText } from './numbers.ts';
 import { Container, type Json, memoryOf } from './value.ts';
+import { meter } from '../base/meter.ts';
 
 /** The options of JSON.GET. */
 export interface Layout {
@@ -23,6 +24,7 @@ export function printJson(value: Json, work: Work, layout: Layout = COMPACT): st
   work.output(memoryOf(value));
   const printer = new Printer(work, layout);
   printer.value(value, 0);
+  meter.require(2 * printer.writer.length);
   return printer.writer.view().toString('latin1');
 }
 
@@ -68,7 +70,13 @@ class Printer {
   #blanks(text: string, times: number): void {
     if (text === '') return;
     this.#work.output(text.length * times);
+    this.#requireBuffer(text.length * times);
     this.writer.characters(text.repeat(times));
+  }
+
+  /** The buffer doubles as it grows. */
+  #requireBuffer(more: number): void {
+    meter.require(2 * (this.writer.length + more));
   }
 
   #string(text: string): void {
@@ -77,6 +85,7 @@ class Printer {
       const piece = text.slice(at, at + PIECE_BYTES);
       const escaped = NEEDS_ESCAPE.test(piece) ? JSON.stringify(piece).slice(1, -1) : piece;
       this.#work.output(escaped.length - piece.length);
+      this.#requireBuffer(escaped.length);
       this.writer.characters(escaped);
     }
     this.writer.characters('"');

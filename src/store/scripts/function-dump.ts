@@ -10,6 +10,7 @@ import { crc64 } from '../rdb/crc64.ts';
 import { FOOTER_BYTES, VERSION } from '../rdb/kinds.ts';
 import { DumpReader, readText, writeText } from '../rdb/primitives.ts';
 import { isIntact } from '../rdb/restore.ts';
+import { meter } from '../base/meter.ts';
 
 const LIBRARY = 245;
 const LIBRARY_BEFORE_7 = 246;
@@ -17,6 +18,8 @@ const LIBRARY_BEFORE_7 = 246;
 export function dumpLibraries(texts: Iterable<string>): string {
   const writer = new ByteWriter(1024);
   for (const text of texts) {
+    // The buffer doubles as it grows, and is then copied into a string.
+    meter.charge(3 * text.length);
     writer.byte(LIBRARY);
     writeText(writer, text);
   }

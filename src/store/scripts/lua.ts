@@ -27,7 +27,7 @@ import {
   type WasmMemory,
   type WasmTable,
 } from './webassembly.ts';
-import { meter } from '../base/meter.ts';
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 /** The address of a coroutine. */
 export type State = number;
@@ -261,6 +261,17 @@ export class Lua {
   /** Call this before joining more texts outside the interpreter. `bytes`: their size so far. */
   hold(bytes: number): void {
     if (bytes > HELD_BYTES_MAX) throw new ScriptStopped('memory');
+    this.require(bytes);
+  }
+
+  /** As `hold`, for texts that end up in a copy: `pieces` strings of `bytes` together. */
+  holdPieces(bytes: number, pieces: number): void {
+    this.hold(bytes);
+    this.require(2 * bytes + (OBJECT_BYTES + SLOT_BYTES) * pieces);
+  }
+
+  /** Stops a running script whose request has no room for these temporary bytes outside the interpreter. */
+  require(bytes: number): void {
     if (this.host !== null) meter.require(bytes);
   }
 
@@ -447,6 +458,7 @@ export class Lua {
   #text(at: number, length: number, byteSteps: number): string {
     if (length > SHORT_TEXT) {
       this.surcharge(length * byteSteps);
+      this.require(length);
       return this.#bytes.latin1Slice(at, at + length);
     }
     let text = '';

@@ -24,6 +24,7 @@ import { cosine } from '../base/trigonometry.ts';
 import type { Member, SortedSet } from './sorted-set.ts';
 import { Distance, lengthOf } from './geo-distances.ts';
 import { encloses, type Polygon } from './geo-polygon.ts';
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 /** The area to search. `unit`: metres per unit. */
 export type Shape =
@@ -63,7 +64,11 @@ export function search(set: SortedSet, shape: Shape, limit: number): Found[] {
     set.visit(ranks, (member) => {
       const place = placeOf(member.score);
       const distance = new Distance(shape.middle, place);
-      if (isInside(place, distance)) found.push({ member, place, distance });
+      if (isInside(place, distance)) {
+        // Three objects with their numbers.
+        meter.charge(4 * OBJECT_BYTES + SLOT_BYTES);
+        found.push({ member, place, distance });
+      }
       return !full();
     });
     if (at > 0) last = cell;

@@ -15,6 +15,7 @@ import {
 import { hashOf, MemberTable, type Named } from './member-table.ts';
 import { type Choices, choicesOf } from './random-choice.ts';
 import { Tree } from '../base/tree.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 /** Limits beyond which a hash is no listpack in Redis, and no small table here. */
 const LISTPACK_FIELDS_MAX = 512;
@@ -132,6 +133,7 @@ export class Hash implements Collection, Expiring {
   /** The fields at `now`, for random choices. O(fields) if some have expired and are not removed yet. */
   choices(now: number): Choices<Field> {
     if (this.dueCount(now) === 0) return this.#table;
+    meter.require(SLOT_BYTES * this.#table.size);
     const alive: Field[] = [];
     this.visit(now, (field) => void alive.push(field));
     return choicesOf(alive);

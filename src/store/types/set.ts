@@ -7,6 +7,7 @@ import { type Collection, COLLECTION_OVERHEAD_BYTES, ELEMENT_OVERHEAD_BYTES } fr
 import { parseInteger } from '../base/integer.ts';
 import { hashOf, MemberTable, type Named } from './member-table.ts';
 import { IntegerSet } from './integer-set.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 /** Larger sets of integers are hash tables in Redis, and tables here. */
 export const INTSET_MEMBERS_MAX = 512;
@@ -95,6 +96,7 @@ export class MemberSet implements Collection {
 
   /** Removes and returns `count` random members. The set must have that many. */
   take(count: number, random: () => number): string[] {
+    meter.charge(SLOT_BYTES * count);
     const taken: string[] = [];
     if (count < this.size * REBUILD_SHARE) {
       while (taken.length < count) {

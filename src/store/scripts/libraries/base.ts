@@ -128,7 +128,7 @@ const load: HostFunction = (lua, state) => {
     lua.charge(PIECE_STEPS + (piece.length >> 4));
     if (piece === '') return loaded(lua, state, pieces.join(''), name);
     length += piece.length;
-    lua.hold(length);
+    lua.holdPieces(length, pieces.length);
     pieces.push(piece);
   }
   api.lua_pushnil(state);
@@ -206,6 +206,8 @@ const rep: HostFunction = (lua, state) => {
   const length = times > 0 ? text.length * times : 0;
   if (length > SCRIPT_MEMORY_MAX) throw new ScriptStopped('memory');
   lua.charge(length / 16);
+  // Once outside the interpreter, and twice inside.
+  lua.require(3 * length);
   lua.pushString(state, length === 0 ? '' : text.repeat(times));
   return 1;
 };

@@ -2,6 +2,7 @@
 import type { HostFunction, Lua, State } from '../lua.ts';
 import { readNumber } from '../numbers.ts';
 import { readConfig, type CjsonConfig } from './cjson-config.ts';
+import { OBJECT_BYTES } from '../../base/meter.ts';
 
 /** Token names as in the original's messages. */
 type TokenType =
@@ -214,6 +215,7 @@ class Decoder {
   #readString(): void {
     const text = this.#text;
     let value = '';
+    let escapes = 0;
     this.#at++;
     for (;;) {
       PLAIN.lastIndex = this.#at;
@@ -225,6 +227,8 @@ class Decoder {
       if (character === '"') break;
       if (character === '\0') return this.#error('unexpected end of string');
       this.#lua.surcharge(ESCAPE_STEPS);
+      // Each escape adds two links to a chain of strings.
+      this.#lua.require(2 * OBJECT_BYTES * ++escapes);
       const escape = text[this.#at + 1] ?? '\0';
       if (escape === 'u') {
         const unescaped = this.#unicode();

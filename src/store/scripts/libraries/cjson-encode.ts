@@ -179,7 +179,7 @@ class Encoder {
   }
 
   #string(index: number): void {
-    this.#add(escapes.quote(this.#lua.string(this.#state, index)));
+    this.#add(escapes.quote(this.#lua, this.#lua.string(this.#state, index)));
   }
 
   #number(index: number): void {
@@ -196,7 +196,8 @@ class Encoder {
   #add(text: string): void {
     this.#lua.charge(1 + (text.length >> 4));
     this.#length += text.length;
-    this.#lua.hold(this.#length);
+    // Every second part is punctuation, which takes no string of its own.
+    this.#lua.holdPieces(this.#length, this.#parts.length >> 1);
     this.#parts.push(text);
   }
 

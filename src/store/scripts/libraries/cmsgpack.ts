@@ -1,5 +1,6 @@
 /** `cmsgpack`: MessagePack, in the dialect of antirez's lua-cmsgpack 0.4.0. */
 import { TYPE, type HostFunction, type Lua, type State } from '../lua.ts';
+import { OBJECT_BYTES, SLOT_BYTES } from '../../base/meter.ts';
 
 /** Tables nested deeper become nil, which also ends tables that contain themselves. */
 const NESTING_MAX = 16;
@@ -47,6 +48,11 @@ function packedNumber(value: number): string {
   return scratch.latin1Slice(0, short ? 5 : 9);
 }
 
+/** The memory of all values packed so far, and of their joined copy. */
+interface Held {
+  bytes: number;
+}
+
 function packedString(text: string): string {
   const { length } = text;
   if (length < 32) return String.fromCharCode(0xa0 | length) + text;
@@ -56,7 +62,7 @@ function packedString(text: string): string {
 }
 
 /** Packs the value on top and removes it from the stack. */
-function packValue(lua: Lua, state: State, level: number): string {
+function packValue(lua: Lua, state: State, level: number, held: Held): string {
   const { api } = lua;
   const type = api.lua_type(state, -1);
   let packed = '\xc0';
@@ -67,13 +73,14 @@ function packValue(lua: Lua, state: State, level: number): string {
     if (!Number.isNaN(value)) packed = packedNumber(value);
     else packed = `\xcb${lua.isNegativeNaN(state, -1) ? '\xff' : '\x7f'}\xf8\0\0\0\0\0\0`;
   }
-  if (type === TYPE.table && level < NESTING_MAX) packed = packTable(lua, state, level);
+  if (type === TYPE.table && level < NESTING_MAX) packed = packTable(lua, state, level, held);
+  else lua.require((held.bytes += 2 * packed.length + OBJECT_BYTES + SLOT_BYTES));
   lua.charge(VALUE_STEPS + (packed.length >> 4));
   api.lua_settop(state, -2);
   return packed;
 }
 
-function packTable(lua: Lua, state: State, level: number): string {
+function packTable(lua: Lua, state: State, level: number, held: Held): string {
   const { api } = lua;
   lua.checkStack(state, 3, 'in function table_is_an_array');
   const { keys, array } = countKeys(lua, state);
@@ -84,7 +91,7 @@ function packTable(lua: Lua, state: State, level: number): string {
     for (let at = 1; at <= length; at++) {
       api.lua_pushnumber(state, at);
       api.lua_gettable(state, -2);
-      parts.push(packValue(lua, state, level + 1));
+      parts.push(packValue(lua, state, level + 1, held));
     }
     return joined(lua, parts);
   }
@@ -92,7 +99,7 @@ function packTable(lua: Lua, state: State, level: number): string {
   api.lua_pushnil(state);
   while (api.lua_next(state, -2) !== 0) {
     api.lua_pushvalue(state, -2);
-    parts.push(packValue(lua, state, level + 1), packValue(lua, state, level + 1));
+    parts.push(packValue(lua, state, level + 1, held), packValue(lua, state, level + 1, held));
   }
   return joined(lua, parts);
 }
@@ -132,10 +139,11 @@ const pack: HostFunction = (lua, state) => {
   if (api.lua_checkstack(state, args) === 0)
     lua.failArgument(state, 0, 'Too many arguments for MessagePack pack.');
   const parts: string[] = [];
+  const held = { bytes: 0 };
   for (let arg = 1; arg <= args; arg++) {
     lua.checkStack(state, 1, 'in function mp_check');
     api.lua_pushvalue(state, arg);
-    parts.push(packValue(lua, state, 0));
+    parts.push(packValue(lua, state, 0, held));
   }
   lua.pushString(state, joined(lua, parts));
   return 1;

@@ -1,9 +1,11 @@
+/** Quotes strings for the libraries of scripts. */
+import type { Lua } from '../lua.ts';
+
 /** Escapes texts. A pattern with a function takes a hundred times as long if most bytes need an escape. */
 export class Escapes {
   /** Escapes by the code of the byte. */
   readonly #table: readonly (Uint8Array | undefined)[];
   readonly #any: RegExp;
-  readonly #longest: number;
 
   /** `any`: matches a byte that needs an escape. */
   constructor(any: RegExp, escape: (character: string) => string) {
@@ -12,14 +14,17 @@ export class Escapes {
       const character = String.fromCharCode(code);
       return any.test(character) ? Buffer.from(escape(character), 'latin1') : undefined;
     });
-    this.#longest = Math.max(...this.#table.map((bytes) => bytes?.length ?? 1));
   }
 
   /** Returns the escaped text in quotes. */
-  quote(text: string): string {
+  quote(lua: Lua, text: string): string {
     if (!this.#any.test(text)) return `"${text}"`;
+    let size = 0;
+    for (let at = 0; at < text.length; at++) size += this.#table[text.charCodeAt(at)]?.length ?? 1;
+    // The text and the result, each as a string and as a buffer.
+    lua.require(2 * (text.length + size));
     const from = Buffer.from(text, 'latin1');
-    const to = Buffer.allocUnsafe(from.length * this.#longest);
+    const to = Buffer.allocUnsafe(size);
     let length = 0;
     for (const code of from) {
       const escape = this.#table[code];

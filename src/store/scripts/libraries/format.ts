@@ -106,12 +106,13 @@ export const format: HostFunction = (lua, state) => {
   const text = lua.checkString(state, 1);
   let result = '';
   let arg = 1;
+  let items = 0;
   for (let at = 0; at < text.length; ) {
     const percent = text.indexOf('%', at);
     const end = percent === -1 ? text.length : percent;
     result += text.slice(at, end);
     lua.charge(ITEM_STEPS + ((end - at) >> 4));
-    lua.hold(result.length);
+    lua.holdPieces(result.length, ++items);
     at = end + 1;
     if (percent === -1) break;
     if (text[at] === '%') {
@@ -151,7 +152,7 @@ export const format: HostFunction = (lua, state) => {
       case 'q': {
         const value = lua.checkString(state, arg);
         lua.charge(value.length >> 2);
-        result += escapes.quote(value);
+        result += escapes.quote(lua, value);
         break;
       }
       case 's': {

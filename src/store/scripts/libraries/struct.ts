@@ -133,6 +133,7 @@ function floatBytes(value: number, size: 4 | 8, little: boolean, negativeNaN: bo
 const pack: HostFunction = (lua, state) => {
   const format = formatOf(lua, state);
   let result = '';
+  let items = 0;
   let arg = 2;
   // Like the original, adds a nil after the last argument.
   lua.api.lua_pushnil(state);
@@ -176,7 +177,7 @@ const pack: HostFunction = (lua, state) => {
         control(format, option);
     }
     lua.charge(ITEM_STEPS);
-    lua.hold(result.length);
+    lua.holdPieces(result.length, ++items);
   }
   lua.pushString(state, result);
   return 1;
