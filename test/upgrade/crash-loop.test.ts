@@ -142,6 +142,9 @@ test.each([1, 3])('kvorum cluster skip rescues %i nodes and keeps all other writ
   expect(await (await fetch(`${urlOf(node)}/metrics`)).text()).toMatch(
     new RegExp(`^kvorum_stuck_entry{.*command="SORT",key="ids",user=""} ${entry}$`, 'm'),
   );
+  const json = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' };
+  const overview = await fetch(`${urlOf(node)}/v1/console/overview`, json);
+  expect(await overview.text()).toContain(`entry ${entry} (SORT`);
   expect(cluster.logOf(node)).toContain(`entry ${entry} (SORT`);
   const stuck = expect.stringContaining(`-CLUSTERDOWN this node is stuck at log entry ${entry}`);
   for (const each of cluster.nodes)
