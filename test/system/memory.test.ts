@@ -205,7 +205,14 @@ test('clients that do not read or finish what they send do not cost the node its
   expect(most).toBeLessThan(400);
   expect(Number(/evicted_clients:(\d+)/.exec(await redis.info('stats'))?.[1])).toBeGreaterThan(10);
   expect(cluster.logOf(node!)).toMatch(/closed: the node holds \d+ bytes of replies and messages/);
-  expect(cluster.logOf(node!)).toMatch(/closed: the node holds \d+ bytes of a request/);
+  // Incomplete requests were dropped, and their clients learn that when they have sent the rest.
+  const replies: string[] = [];
+  for (const socket of sockets.slice(-12)) {
+    const reply = new Promise((resolve) => socket.once('close', resolve).once('data', resolve).resume());
+    socket.write(`${'u'.repeat(15_000_000)}\r\n`);
+    if (!socket.destroyed) replies.push(String(await reply));
+  }
+  expect(replies).toContainEqual(expect.stringMatching(/^-BUSY /));
 });
 
 test('values of inline commands take no more memory than others', async () => {

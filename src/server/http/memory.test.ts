@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import type { IncomingMessage } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import fastify, { type FastifyInstance } from 'fastify';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -51,9 +52,17 @@ async function stall(count: number, text: string): Promise<number> {
 }
 
 test('concurrent uploads take turns', async () => {
-  const body = 'x'.repeat(LENGTH);
-  const send = async (): Promise<number> => (await fetch(url('/length'), { method: 'POST', body })).status;
-  expect(new Set(await Promise.all(Array.from({ length: 8 }, send)))).toEqual(new Set([200]));
+  const requests: IncomingMessage[] = [];
+  app.server.on('request', (request: IncomingMessage) => requests.push(request));
+  const { port } = app.server.address() as AddressInfo;
+  const head = `POST /length HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: ${LENGTH}\r\n\r\n`;
+  sockets = Array.from({ length: 6 }, () => connect(port, '127.0.0.1'));
+  for (const socket of sockets) socket.write(head);
+  await expect.poll(() => requests.length).toBe(6);
+  expect(requests.filter(({ readableFlowing }) => readableFlowing === true)).toHaveLength(2);
+  for (const socket of sockets) socket.write('x'.repeat(LENGTH));
+  const responses = await Promise.all(sockets.map((socket) => once(socket, 'data')));
+  expect(new Set(responses.map(([text]) => String(text).slice(9, 12)))).toEqual(new Set(['200']));
 });
 
 test('uploads of unknown length get 503 after their end when they exceed the budget together', async () => {
