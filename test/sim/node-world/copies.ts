@@ -27,8 +27,8 @@ const COMMON =
   /\/src\/(raft|wal|memory)\/|\/src\/server\/version\.ts$|\/src\/store\/(scripts\/interpreter|json\/packages)\.ts$|\/test\/sim\/failure\.ts$/;
 
 /** Endless scripts are stopped after fewer steps, because they run on every node and in every replay. */
-const ENGINE = '/src/store/scripts/engine.ts';
-const STEPS = /(?<=_STEPS_MAX = )[\d_]+(?=;)/g;
+const LIMITS = /\/src\/store\/(scripts\/engine|replicated\/settings)\.ts$/;
+const STEPS = /(?<=(?:_STEPS_MAX|OLD_STEP_LIMIT|STEP_LIMIT_DEFAULT) = )[\d_]+(?=;)/g;
 const STEPS_MAX = '2_000_000';
 
 async function bundled(): Promise<{ readonly code: string; readonly imports: readonly string[] }> {
@@ -46,7 +46,7 @@ async function bundled(): Promise<{ readonly code: string; readonly imports: rea
         },
         transform(source, id) {
           const code = mutated(id, source);
-          return id.endsWith(ENGINE) ? code.replaceAll(STEPS, STEPS_MAX) : code;
+          return LIMITS.test(id) ? code.replaceAll(STEPS, STEPS_MAX) : code;
         },
       },
     ],
