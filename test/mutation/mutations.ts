@@ -601,10 +601,10 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'eviction-order',
     fault: 'followers evict after the commands of an entry, the leader before them',
-    file: 'store/state-machine.ts',
-    find: '    let database = 0;\n',
+    file: 'store/apply-batch.ts',
+    find: '  let database = 0;\n',
     replace:
-      "    let database = 0; runs.sort((a, b) => Number(a.kind === 'evict') - Number(b.kind === 'evict'));\n",
+      "  let database = 0; runs.sort((a, b) => Number(a.kind === 'evict') - Number(b.kind === 'evict'));\n",
     world: 'node',
   },
 

@@ -34,9 +34,9 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-hidden-events',
     fault: 'listeners hear of hidden keys',
-    file: 'store/keyspace/keyspace.ts',
-    find: 'if (!this.#common.shard.hides(key)) this',
-    replace: 'this',
+    file: 'store/keyspace/notifications.ts',
+    find: 'else if (!audience.shard.hides(key)) audience',
+    replace: 'else audience',
   },
   {
     name: 'shard-hidden-released',
@@ -100,7 +100,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-silent-changes',
     fault: 'a change without a new version is not copied',
     file: 'store/keyspace/keyspace.ts',
-    find: 'if (this.#common.shard.isMoving) this.#common.shard.keyChanged(key, this.database, false);',
+    find: 'if (shard.isMoving) undo.whenApplied(() => shard.keyChanged(key, database, false));',
     replace: '',
   },
   {

@@ -87,7 +87,7 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'log-read-as-written',
     fault: 'a node can’t read from the log what a leader writes into it for a session',
-    file: 'store/state-machine.ts',
+    file: 'store/apply-batch.ts',
     find: '  const command = loggedCommand(args, reads);',
     replace: '  const command = loggedCommand(args, false);',
     test: 'src/server/engine/requests.test.ts',
@@ -249,8 +249,8 @@ export const TESTED: readonly TestedMutation[] = [
     name: 'rights-when-run',
     fault: 'a write runs with the rights that its user had when it was sent',
     file: 'server/engine/requests.ts',
-    find: '      let allowed = permitted(request);',
-    replace: '      let allowed = request;',
+    find: '      const allowed = permitted(request);',
+    replace: '      const allowed = request;',
     test: 'src/server/engine/requests.test.ts',
     title: 'what comes behind a change of users',
   },
@@ -387,7 +387,7 @@ export const TESTED: readonly TestedMutation[] = [
     name: 'skipped-reply-ends',
     fault: 'a connection waits for ever when CLIENT REPLY follows on CLIENT REPLY SKIP',
     file: 'server/clients/connection.ts',
-    find: "      if (pipeline.muted === 'next') pipeline.muted = 'this';\n      dispatch(this, args);\n",
+    find: "      if (pipeline.muted === 'next') pipeline.muted = 'this';\n      const { rejection } = this.#parser;\n      if (rejection === null) dispatch(this, args);\n      else rejectUnresolved(this, args, rejection);\n",
     replace:
       "      if (pipeline.muted === 'next') {\n        pipeline.muted = 'this';\n        backPressure.held = NOTHING;\n      }\n      dispatch(this, args);\n      if (pipeline.muted === 'this' && pipeline.idle) backPressure.held = null;\n",
     test: 'src/server/commands/client.test.ts',
