@@ -9,7 +9,9 @@ const MIB = 2 ** 20;
 const NOT_APPLIED = /^OOM the request .*; not applied\./;
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, at) => String(at));
-const messageOf = (reply: unknown): string => (reply instanceof Error ? reply.message : `no error: ${reply}`);
+const PATTERNS = numbers(2000).flatMap(() => ['GET', '#']);
+const messageOf = (reply: unknown): string =>
+  reply instanceof Error ? reply.message : `no error: ${String(reply)}`;
 
 /** A store with a list, a sorted set and a hash, and 8 MiB that are free. */
 function smallStore(): Harness {
@@ -23,8 +25,8 @@ function smallStore(): Harness {
 
 describe('a request that needs too much memory', () => {
   test.each([
-    ['SORT with many patterns', ['SORT', 'ids', ...Array(2000).fill(['GET', '#']).flat(), 'STORE', 'table']],
-    ['the same without STORE', ['SORT', 'ids', ...Array(2000).fill(['GET', '#']).flat()]],
+    ['SORT with many patterns', ['SORT', 'ids', ...PATTERNS, 'STORE', 'table']],
+    ['the same without STORE', ['SORT', 'ids', ...PATTERNS]],
     ['a large ZADD', ['ZADD', 'board', ...numbers(140_000)]],
     ['SETRANGE far behind the end', ['SETRANGE', 'text', '100000000', 'x']],
     ['SETBIT far behind the end', ['SETBIT', 'bits', '800000000', '1']],

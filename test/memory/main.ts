@@ -4,6 +4,7 @@
  *
  *   npm run test:memory -- [--minutes 5] [--nodes 3] [--memory 256mb] [--seed 1] [--round 1] [--verbose]
  *
+ * `--report-resident` only reports the peak of resident memory, which small nodes exceed: see docs/memory.md.
  * Without `--memory`, the nodes have default settings. `--round` starts at the round that a failure names.
  */
 import { parseArgs } from 'node:util';
@@ -17,6 +18,7 @@ const { values } = parseArgs({
     memory: { type: 'string' },
     seed: { type: 'string', default: '1' },
     round: { type: 'string', default: '1' },
+    'report-resident': { type: 'boolean', default: false },
     verbose: { type: 'boolean', default: false },
   },
 });
@@ -34,6 +36,7 @@ try {
     seed: numberOption('seed', values.seed),
     nodes: numberOption('nodes', values.nodes),
     memoryBytes: values.memory === undefined ? null : bytesOf(values.memory),
+    limitsResident: !values['report-resident'],
     firstRound: numberOption('round', values.round),
     isOver: () => performance.now() > end,
     verbose: values.verbose,

@@ -28,10 +28,11 @@ export class Nodes {
   }
 
   /** `memoryBytes`: of each node; null for the default. */
-  static async start(count: number, memoryBytes: number | null): Promise<Nodes> {
+  static async start(count: number, memoryBytes: number | null, limitsResident: boolean): Promise<Nodes> {
     const args = ['--fsync', 'never', '--heartbeat', '500', '--cluster-secret', SECRET];
     if (memoryBytes !== null) args.push('--memory', String(memoryBytes));
-    const nodes = new Nodes(await Cluster.start(count, args), memoryBytes ?? totalmem() / 2);
+    const limit = limitsResident ? (memoryBytes ?? totalmem() / 2) : Infinity;
+    const nodes = new Nodes(await Cluster.start(count, args), limit);
     await nodes.#findLeader();
     return nodes;
   }

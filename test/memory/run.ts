@@ -20,6 +20,8 @@ export interface Options {
   readonly nodes: number;
   /** Of each node; null for the default. */
   readonly memoryBytes: number | null;
+  /** Whether a node fails when its resident memory exceeds that. */
+  readonly limitsResident: boolean;
   readonly firstRound: number;
   readonly isOver: () => boolean;
   /** Report each request, not only each round. */
@@ -55,7 +57,7 @@ const PREPARE: readonly Request[] = [
 
 /** Rejects with a report if a check fails. The directories and logs of the nodes are kept then. */
 export async function run(options: Options): Promise<void> {
-  const nodes = await Nodes.start(options.nodes, options.memoryBytes);
+  const nodes = await Nodes.start(options.nodes, options.memoryBytes, options.limitsResident);
   const search = new Search(nodes, options);
   try {
     await search.run();

@@ -80,7 +80,8 @@ class Observed {
     store.listener = {
       changed(key, entry, database) {
         const value = entry?.value;
-        const shown = value === undefined ? String(entry) : typeof value === 'string' ? value : typeOf(value);
+        const shown =
+          value === undefined ? entry === null : typeof value === 'string' ? value : typeOf(value);
         // Watchers are not sent long strings, whose form differs between nodes.
         hear(
           'changed',
