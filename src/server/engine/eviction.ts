@@ -14,7 +14,14 @@
  * `store/budget.ts`.
  */
 import type { HeapRoom } from '../../memory/heap-room.ts';
-import { type Allowance, allowanceFor, REQUEST_BYTES_MIN } from '../../store/budget.ts';
+import {
+  type Allowance,
+  allowanceFor,
+  REQUEST_BYTES_MAX,
+  REQUEST_BYTES_MIN,
+  requestBytes,
+  UNLIMITED,
+} from '../../store/budget.ts';
 import { runsWritingScript } from '../../store/commands/on-behalf.ts';
 import { settingRefused } from '../../store/commands/settings.ts';
 import { evictionPolicy, excessBytes, mayEvict } from '../../store/replicated/memory.ts';
@@ -89,6 +96,15 @@ export class Eviction {
     const { store, heap, pendingBytes } = this.#options;
     if (heap === null) return null;
     return allowanceFor(store.bytes, pendingBytes(), this.#heapLimit + heap.reserve - expected);
+  }
+
+  /**
+   * Bytes that a read may allocate. Even an overfull node grants the reserve, so that its keys can be listed.
+   */
+  get readBytes(): number {
+    const { store, heap } = this.#options;
+    const reserve = Math.min(heap?.reserve ?? 0, REQUEST_BYTES_MAX);
+    return Math.floor(Math.max(reserve, requestBytes(this.allowance() ?? UNLIMITED, store.bytes)));
   }
 
   /** Returns the error for a request of `bytes` that there is no memory for; otherwise `null`. */

@@ -75,7 +75,7 @@ import {
 import { busy, diskFull } from '../errors.ts';
 import { Eviction, type Room } from './eviction.ts';
 import { tryOut } from './trial.ts';
-import { requestBytes, UNLIMITED } from '../../store/budget.ts';
+import { UNLIMITED } from '../../store/budget.ts';
 import { EntryWaits } from './entry-waits.ts';
 import { ELSEWHERE, judge } from './gate.ts';
 import { changesShard } from '../../store/commands/shards.ts';
@@ -791,7 +791,7 @@ export class Requests {
   /** Runs the requests of the batch, and counts them. */
   #run(batch: Batch, run: (request: Request) => boolean): void {
     const activity = this.#activity;
-    this.#store.readBytes = requestBytes(this.#eviction.allowance() ?? UNLIMITED, this.#store.bytes);
+    this.#store.readBytes = this.#eviction.readBytes;
     activity.begin();
     this.#answer(batch, (request, at) => {
       if (at % PREFETCHED_MAX === 0)
