@@ -3,7 +3,7 @@
  * with an id. The option `skipRequests` takes that id. The id includes a checksum of the entry, so an option
  * that is left in the code can't match a request of another history.
  */
-import { crc32 } from 'node:zlib';
+import * as zlib from 'node:zlib';
 import { heapBytes } from '../memory/heap.ts';
 import type { Entry } from '../raft/types.ts';
 import { FORMAT_MAX } from '../store/entry-format.ts';
@@ -100,5 +100,5 @@ export class Replay {
 }
 
 function idOf({ index, payload }: Entry, position: number): string {
-  return `${index}-${position}-${crc32(payload).toString(16)}`;
+  return `${index}-${position}-${zlib.crc32(payload).toString(16)}`;
 }
