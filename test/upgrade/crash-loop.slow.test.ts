@@ -125,6 +125,9 @@ test.each([1, 3])('kvorum cluster skip rescues %i nodes and keeps all other writ
   const archive = join(folder, 'archive');
   const cluster = await crashLoop(size, ['--backup-to', archive, '--backup-log-every', '1s']);
   const entry = await allStuck(cluster);
+  const backups = async (): Promise<string[]> =>
+    (await readdir(archive, { recursive: true })).filter((name) => name.endsWith('.backup')).sort();
+  const beforeSkip = await backups();
   const node = cluster.nodes.at(-1)!;
   const url = ['--url', urlOf(node)];
 
@@ -166,10 +169,9 @@ test.each([1, 3])('kvorum cluster skip rescues %i nodes and keeps all other writ
   expect(await kvorum('backup', file, ...url, ...SECRET)).toMatchObject({ code: 0 });
   await expectRestores(file);
 
-  // The only scheduled backup is from before the crash, so this restore replays the skipped request's entry.
+  // All scheduled backups are from before the skip, so this restore replays the skipped request's entry.
   for (const each of cluster.nodes) await cluster.kill(each, 'SIGTERM');
-  const names = await readdir(archive, { recursive: true });
-  expect(names.filter((name) => name.endsWith('.backup'))).toHaveLength(1);
+  expect(await backups()).toEqual(beforeSkip);
   await expectRestores(archive);
 
   await allReady(cluster);
