@@ -77,6 +77,22 @@ describe('the lock of a directory', () => {
     await release();
   });
 
+  test('is a socket of the worker itself under node:cluster', async () => {
+    const program = join(directory, 'program.mjs');
+    const data = join(directory, 'data');
+    mkdirSync(data);
+    writeFileSync(
+      program,
+      `import cluster from 'node:cluster';
+      import { lockDirectory } from ${JSON.stringify(join(import.meta.dirname, 'lock.ts'))};
+      if (cluster.isPrimary) cluster.fork();
+      else await lockDirectory(${JSON.stringify(data)}).then(() => process.kill(process.pid, 'SIGKILL'));`,
+    );
+    await once(spawn(process.execPath, [program], { stdio: 'inherit' }), 'exit');
+    // A lease would make the next worker wait until it has expired.
+    expect(readdirSync(data)).toEqual(['lock-1']);
+  });
+
   test('never goes to two of many that start at once', async () => {
     for (let round = 0; round < 20; round += 1) {
       const results = await Promise.allSettled(Array.from({ length: 6 }, () => lockDirectory(directory)));

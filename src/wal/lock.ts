@@ -216,7 +216,8 @@ function bind(path: string): Promise<Server | 'taken' | null> {
     server.once('error', (error: NodeJS.ErrnoException) => {
       resolve(error.code === 'EADDRINUSE' ? 'taken' : null);
     });
-    server.listen(path, () => {
+    // Otherwise the primary process of node:cluster would listen for its worker, and outlive it.
+    server.listen({ path, exclusive: true }, () => {
       server.unref();
       resolve(server);
     });

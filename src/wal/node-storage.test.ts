@@ -94,8 +94,14 @@ test('a directory that the file system cannot sync is passed over; any other fai
     sync.mockRejectedValue(Object.assign(new Error(code), { code }));
     await nodeStorage.syncDirectory(directory);
   }
-  sync.mockRejectedValue(Object.assign(new Error('EIO'), { code: 'EIO' }));
-  await expect(nodeStorage.syncDirectory(directory)).rejects.toMatchObject({ code: 'EIO' });
+  for (const code of ['EIO', 'EPERM']) {
+    sync.mockRejectedValue(Object.assign(new Error(code), { code }));
+    await expect(nodeStorage.syncDirectory(directory)).rejects.toMatchObject({ code });
+  }
+  // On Windows, every sync of a directory fails with EPERM.
+  const platform = vi.spyOn(process, 'platform', 'get').mockReturnValue('win32');
+  onTestFinished(() => platform.mockRestore());
+  await nodeStorage.syncDirectory(directory);
 });
 
 test('the log works on the real disk: rotates, refuses a second opener, and is all there afterwards', async () => {

@@ -125,6 +125,8 @@ function withoutFirst(buffers: readonly Uint8Array[], bytes: number): Uint8Array
 const NO_DIRECTORY_SYNC: ReadonlySet<unknown> = new Set(['EINVAL', 'EBADF']);
 
 async function syncDirectory(path: string): Promise<void> {
+  // Windows can't sync a directory handle. Elsewhere its error code, EPERM, is a real failure.
+  if (process.platform === 'win32') return;
   const handle = await open(path, 'r');
   try {
     await handle.sync().catch((error: NodeJS.ErrnoException) => {
