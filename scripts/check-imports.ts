@@ -38,7 +38,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
   },
   wal: { imports: [], typesOf: ['raft'] },
   transport: { imports: [], typesOf: ['raft'] },
-  server: { imports: ['raft', 'store', 'memory', 'wal', 'transport', 'backup'], typesOf: [] },
+  server: { imports: ['raft', 'store', 'formats', 'memory', 'wal', 'transport', 'backup'], typesOf: [] },
   embedded: { imports: ['store', 'memory', 'wal', 'formats'], typesOf: ['raft'] },
   backup: { imports: ['store', 'memory', 'wal', 'formats', 'embedded'], typesOf: ['raft'] },
   client: { imports: [], typesOf: [] },

@@ -18,7 +18,15 @@ wrong setting ends the process with exit code 1 and one line that names the sett
 `;
 
 const TAIL = `
-Sizes are bytes, or bytes with a unit of 1024: \`64kb\`, \`64mb\`, \`1gb\`. Durations have a unit: \`90s\`, \`15m\`, \`1h\`, \`7d\`.
+| kind of value | forms, in any letter case |
+|---|---|
+| size | bytes; units of 1024: \`64kb\`, \`1.5gb\`, \`512Mi\`, \`2GiB\`; units of 1000, as in Redis and Kubernetes: \`500m\`, \`1g\` |
+| duration | a whole number with a unit: \`90s\`, \`15m\`, \`1h\`, \`7d\` |
+| switch | the bare flag; in a variable \`true\`, \`yes\`, \`on\`, \`1\` or \`false\`, \`no\`, \`off\`, \`0\` |
+
+Some loaders of environment files, such as \`docker run --env-file\`, pass on quotes, trailing spaces, comments or the carriage returns
+of Windows. The node rejects such a value and names the cause. It also rejects a path that is a URL, begins with \`~\` or contains an
+unexpanded variable. A file or directory that already exists is accepted under any name.
 
 The log names every other variable that begins with \`KVORUM_\`, because it may be a misspelt one. Those that Kubernetes sets for a
 Service called \`kvorum\` or \`kvorum-…\` (\`KVORUM_PORT=tcp://…\` and others) are passed over.
@@ -56,13 +64,16 @@ Data may fill about half of it. A key counts as 128 bytes, its name and its valu
 
 ## Secrets
 
-A secret or password has up to 512 printable ASCII characters and no spaces.
+A secret or password has up to 512 printable ASCII characters and no spaces. Generate each with \`openssl rand -hex 24\`. The log and
+\`kvorum doctor\` warn about one that has fewer than 16 characters, or quotes around it, which count as part of it.
 
 The process list shows command lines, so give secrets through the environment or through a file:
 ${Object.values(SETTINGS)
   .filter(({ secret }) => secret === true)
   .map((setting) => `\`${variableOf(setting)}_FILE\``)
   .join(' and ')} name files that hold the secret, as container platforms provide them.
+A file may be UTF-8 or UTF-16; a byte order mark and white space around the secret are ignored. A secret that looks wrapped, as
+\`base64\` wraps long output, is rejected: put it on one line.
 
 **Change the cluster secret without an outage** in two rounds. In each, restart one node after the other, and go on to the next when
 \`kvorum status\` shows all of them without a complaint:

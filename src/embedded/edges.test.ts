@@ -133,6 +133,24 @@ test('a path that is no directory of a store says what it is', async () => {
   );
 });
 
+test.each([
+  ['redis://127.0.0.1:6380', 'connect to a cluster with a Redis client'],
+  ['localhost:6380', 'is an address'],
+  ['file:///var/lib/data', 'fileURLToPath'],
+  [':memory:', 'open() makes a store in memory'],
+  ['~/data', 'only a shell expands'],
+  ['data\r', 'carriage return'],
+  ['"data"', 'quotes'],
+])('open(%j) is rejected instead of creating such a directory', async (directory, cause) => {
+  await expect(open(directory)).rejects.toEqual(refused(cause, 'INVALID_OPTION'));
+});
+
+test('an existing directory opens under any name', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'kvorum-\r-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  await (await open(directory)).close();
+});
+
 test('entries expire on time where the clock of the machine is set back', async () => {
   await store.set('before', 'x', { ttl: 20 });
   const clock = Date.now;

@@ -2,6 +2,8 @@
  * Options of a store. Every option is checked before anything is opened. An error names the option, its value
  * and the expected values.
  */
+import { existsSync } from 'node:fs';
+import { isAddress, pathMistake } from '../formats/typing-mistakes.ts';
 import { MAX_STRING_BYTES } from '../store/base/bytes.ts';
 import { isRecord } from './arguments.ts';
 import type { Compression } from './compression.ts';
@@ -188,8 +190,7 @@ export function settingsOf(options: StoreOptions): Settings {
       'undefined',
       'a path; for a store in memory leave the option out, or add persistence: "none"',
     );
-  if (directory !== null && (typeof directory !== 'string' || directory === ''))
-    throw invalid('directory', show(directory), 'a path');
+  if (directory !== null) checkDirectory(directory);
   const persistence = choice(
     options,
     'persistence',
@@ -241,6 +242,26 @@ export function settingsOf(options: StoreOptions): Settings {
 
 /** The names of all options. */
 const NAMES: readonly string[] = Object.keys(settingsOf({}));
+
+/**
+ * Rejects a path that would silently create a store in the wrong place. An unusual name is accepted if it
+ * exists.
+ */
+function checkDirectory(directory: unknown): void {
+  if (typeof directory !== 'string' || directory === '')
+    throw invalid('directory', show(directory), 'a path');
+  const mistake = directoryMistake(directory);
+  if (mistake !== null && !existsSync(directory))
+    throw new StoreError('INVALID_OPTION', `option directory: ${show(directory)} ${mistake}`);
+}
+
+function directoryMistake(directory: string): string | null {
+  if (directory === ':memory:') return 'would be a directory on disk; open() makes a store in memory';
+  if (/^file:\//i.test(directory)) return 'is a URL; convert it with fileURLToPath() of node:url';
+  if (isAddress(directory))
+    return 'is an address, but open() takes a local directory; connect to a cluster with a Redis client, or watch it with kvorum/client';
+  return pathMistake(directory);
+}
 
 function choice<const T extends string>(
   options: StoreOptions,

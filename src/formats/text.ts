@@ -3,7 +3,8 @@ import { type Cursor, UnreadableFile } from './input.ts';
 
 export const LF = 0x0a;
 export const CR = 0x0d;
-const MARK = Buffer.of(0xef, 0xbb, 0xbf);
+/** The byte order mark in UTF-8. */
+export const MARK: Buffer = Buffer.of(0xef, 0xbb, 0xbf);
 /** Bytes that are decoded at once. An error is located no closer than this. */
 const DECODED_BYTES = 64 * 1024;
 

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -27,6 +27,20 @@ const refusal = (flags: Flags, environment: Record<string, string> = {}): string
   }
   throw new Error('expected a ConfigError');
 };
+
+const STRONG = { password: 'p'.repeat(16), clusterSecret: 's'.repeat(16) };
+
+function tempFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'kvorum-config-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  return folder;
+}
+
+function secretFile(content: string | Buffer): string {
+  const file = join(tempFolder(), 'secret');
+  writeFileSync(file, content);
+  return file;
+}
 
 const THREE = 'n1=http://127.0.0.1:7001,n2=http://127.0.0.1:7002,n3=http://127.0.0.1:7003';
 
@@ -100,8 +114,8 @@ describe('where a value comes from', () => {
     expect(readConfig({ insecure: true }, {}).insecure).toBe(true);
     expect(readConfig({}, { KVORUM_INSECURE: '1' }).insecure).toBe(true);
     expect(readConfig({}, { KVORUM_INSECURE: 'false' }).insecure).toBe(false);
-    expect(refusal({}, { KVORUM_INSECURE: 'yes' })).toContain(
-      'KVORUM_INSECURE: "yes" is neither true nor false',
+    expect(refusal({}, { KVORUM_INSECURE: 'maybe' })).toContain(
+      'KVORUM_INSECURE: "maybe" is neither true nor false',
     );
   });
 
@@ -112,29 +126,23 @@ describe('where a value comes from', () => {
   });
 
   test('a secret may come from a file, without the line end', () => {
-    const folder = mkdtempSync(join(tmpdir(), 'kvorum-config-'));
-    onTestFinished(() => rmSync(folder, { recursive: true }));
-    const file = join(folder, 'password');
-    writeFileSync(file, 'open-sesame\n');
+    const file = secretFile('open-sesame\n');
     expect(readConfig({}, { KVORUM_PASSWORD_FILE: file }).password).toBe('open-sesame');
     expect(refusal({}, { KVORUM_PASSWORD_FILE: file, KVORUM_PASSWORD: 'other' })).toContain('both set');
-    expect(refusal({}, { KVORUM_PASSWORD_FILE: join(folder, 'missing') })).toContain("can't be read");
+    expect(refusal({}, { KVORUM_PASSWORD_FILE: `${file}-missing` })).toContain("can't be read");
   });
 
   test('a cluster has one secret, or two while it is being changed', () => {
-    const folder = mkdtempSync(join(tmpdir(), 'kvorum-config-'));
-    onTestFinished(() => rmSync(folder, { recursive: true }));
-    const file = join(folder, 'secret');
-    writeFileSync(file, 'old\r\nnew\n');
+    const file = secretFile('old\r\nnew\n');
     expect(readConfig({}, { KVORUM_CLUSTER_SECRET_FILE: file }).clusterSecret).toBe('old new');
-    const both = readConfig({ clusterSecret: 'old new', password: 'p' }, {});
-    expect(both.clusterSecret).toBe('old new');
+    const both = readConfig({ ...STRONG, clusterSecret: 'the-previous-secret the-following-secret' }, {});
+    expect(both.clusterSecret).toBe('the-previous-secret the-following-secret');
     expect(warningsOf(both)).toEqual([expect.stringContaining('when every node has the new one')]);
     const refused = refusal({ clusterSecret: 'correct horse battery' });
     expect(refused).toBe(
       '--cluster-secret: the value given has 3 words; a secret has no spaces, and there can be two at a time',
     );
-    expect(refusal({ clusterSecret: 'old ' })).toContain('is not usable as a secret');
+    expect(refusal({ clusterSecret: 'old ' })).toContain('begins or ends with a space');
   });
 });
 
@@ -190,6 +198,128 @@ describe('one value', () => {
     const message = refusal({ password: 'has a space' });
     expect(message).toContain('--password: the value given is not usable as a secret');
     expect(message).not.toContain('has a space');
+  });
+});
+
+describe('values as people type and save them', () => {
+  test.each([
+    ['512Mi', 512 * 2 ** 20],
+    ['2GiB', 2 ** 31],
+    ['1.5gb', 1.5 * 2 ** 30],
+    ['512 MB', 512 * 2 ** 20],
+    ['1tb', 2 ** 40],
+    ['1g', 1e9],
+    ['1.1G', 1.1e9],
+    ['200000000b', 2e8],
+  ])('the size %s is %d bytes', (memory, bytes) => {
+    expect(readConfig({ memory }, {}).memory).toBe(bytes);
+  });
+
+  test.each(['1,5gb', '200000000.5', '1.gb', 'gb', '1gbb', '-1gb'])('the size %s is rejected', (memory) => {
+    expect(refusal({ memory })).toContain('is not a usable size');
+  });
+
+  test('switches and choices match in any letter case', () => {
+    const environment = { KVORUM_PROXY: 'TRUE', KVORUM_INSECURE: 'No', KVORUM_LOG_LEVEL: 'WARN' };
+    expect(readConfig({}, environment)).toMatchObject({ proxy: true, insecure: false, logLevel: 'warn' });
+  });
+
+  describe.each([
+    ['KVORUM_DATA_DIR', '/missing/data'],
+    ['KVORUM_BACKUP_TO', '/missing/backups'],
+    ['KVORUM_BACKUP_TO', 's3://bucket/prefix'],
+    ['KVORUM_TLS_CA', '/missing/ca.pem'],
+    ['KVORUM_PASSWORD_FILE', '/missing/password'],
+    ['KVORUM_HOST', '127.0.0.1'],
+    ['KVORUM_ANNOUNCE', 'a:1'],
+    ['KVORUM_PORT', '6380'],
+    ['KVORUM_PROXY', 'true'],
+  ])('%s=%s', (variable, value) => {
+    test.each([
+      [`${value}\r`, 'carriage return'],
+      [`${value} `, 'ends with a space'],
+      [`${value}\u00a0`, 'ends with a space'],
+      [`${value}\t`, 'a tab'],
+      [`"${value}"`, 'quotes'],
+      [`'${value}'`, 'quotes'],
+      [`“${value}”`, 'quotes'],
+      [`${value} # see docs/tls.md`, 'comment'],
+    ])('%j is rejected with its cause', (text, cause) => {
+      expect(refusal({}, { [variable]: text })).toMatch(new RegExp(`^${variable}: .*${cause}`));
+    });
+  });
+
+  test.each([
+    ['~/data', 'only a shell expands'],
+    ['$HOME/data', 'not expanded'],
+    ['/data/$(POD_NAME)', 'not expanded'],
+    ['s3://bucket/data', 'is an address'],
+    ['localhost:6380', 'is an address'],
+  ])('the path %s is rejected', (dataDir, cause) => {
+    expect(refusal({ dataDir })).toContain(cause);
+  });
+
+  test.each(['/missing/my data (2)', '/missing/build #7/data', "/missing/ann's", 'data~', 'C:\\data'])(
+    'the path %s is accepted',
+    (dataDir) => {
+      expect(readConfig({ dataDir }, {}).dataDir).toBe(dataDir);
+    },
+  );
+
+  test('an existing directory is accepted under any name', () => {
+    const dataDir = join(tempFolder(), 'data\r');
+    mkdirSync(dataDir);
+    expect(readConfig({ dataDir }, {}).dataDir).toBe(dataDir);
+  });
+
+  test('a variable with stray characters in its name is rejected instead of ignored', () => {
+    expect(refusal({}, { '\ufeffKVORUM_DATA_DIR': '/data' })).toMatch(/^KVORUM_DATA_DIR: .*byte order mark/);
+    expect(refusal({}, { 'KVORUM_PASSWORD_FILE ': '/p' })).toMatch(/^KVORUM_PASSWORD_FILE: .*a space/);
+  });
+
+  test('a secret file may have a byte order mark, UTF-16 and blank lines', () => {
+    const text = '\ufeffsesame \r\n\r\n';
+    const wide = (of: string): Buffer => Buffer.from(of, 'utf16le');
+    for (const content of [text, wide(text), wide(text).swap16(), wide('sesame'), '\nsesame'])
+      expect(readConfig({}, { KVORUM_PASSWORD_FILE: secretFile(content) }).password).toBe('sesame');
+    expect(refusal({}, { KVORUM_PASSWORD_FILE: secretFile('\n') })).toContain('is empty');
+  });
+
+  test.each([
+    ['openssl', `${'Zy+9'.repeat(16)}\nQQ==`],
+    ['openssl, with a long tail', `${'Zy+9'.repeat(16)}\r\n${'Zy+9'.repeat(5)}QQ==`],
+    ['openssl, in three lines', `${'Zy+9'.repeat(16)}\n${'Zy+9'.repeat(16)}\nQQ==`],
+    ['base64', `${'Zy+9'.repeat(19)}\n${'Zy+9'.repeat(15)}`],
+    ['xxd', `${'0f'.repeat(30)}\n${'0f'.repeat(10)}`],
+    ['an editor', `${'x-'.repeat(36)}\nx-x`],
+  ])('a secret that was wrapped by %s is rejected', (_, text) => {
+    expect(refusal({}, { KVORUM_CLUSTER_SECRET_FILE: secretFile(`${text}\n`) })).toContain('line break');
+    expect(refusal({ clusterSecret: text })).toContain('line break');
+    expect(refusal({ password: text })).toMatch(/line break|carriage return/);
+  });
+
+  test.each([
+    ['0f'.repeat(32), '1e'.repeat(32)],
+    ['0f'.repeat(32), '1e'.repeat(24)],
+    ['Zy+9'.repeat(16), 'Yx/8'.repeat(16)],
+    ['old', 'Yx/8'.repeat(16)],
+  ])('the secrets %s and %s may have a line each', (old, next) => {
+    expect(readConfig({ clusterSecret: `${old}\n${next}` }, {}).clusterSecret).toBe(`${old} ${next}`);
+  });
+
+  test('a comment does not become a second secret', () => {
+    expect(refusal({ clusterSecret: `${STRONG.clusterSecret} #production` })).toContain('comment');
+  });
+
+  test.each<[Flags, string]>([
+    [{ password: 'p'.repeat(15) }, '--password: a secret of fewer than 16 characters'],
+    [{ clusterSecret: 's'.repeat(15) }, '--cluster-secret: a secret of fewer than 16 characters'],
+    [{ clusterSecret: `${STRONG.clusterSecret} s` }, '--cluster-secret: a secret of fewer than 16'],
+    [{ password: `"${STRONG.password}"` }, '--password: the quotes around the value are part of the secret'],
+  ])('%o draws a warning', (flags, warning) => {
+    expect(warningsOf(readConfig({ ...STRONG, ...flags }, {}))).toContainEqual(
+      expect.stringContaining(warning),
+    );
   });
 });
 
@@ -307,6 +437,7 @@ describe('settings together', () => {
 describe('variables that no setting has', () => {
   test.each([
     ['KVORUM_PROT', 'did you mean KVORUM_PORT?'],
+    ['kvorum_data_dir', 'did you mean KVORUM_DATA_DIR?'],
     ['KVORUM_DATADIR', 'did you mean KVORUM_DATA_DIR?'],
     ['KVORUM_PASSWORT_FILE', 'did you mean KVORUM_PASSWORD_FILE?'],
     // Neither KVORUM_INSECURE nor KVORUM_PASSWORD_FILE would help.
@@ -349,18 +480,18 @@ describe('warnings', () => {
     expect(warningsOf(open)).toEqual([
       '--insecure: anyone who reaches 0.0.0.0 can read and write, because there is no cluster-secret and no password',
     ]);
-    const guarded = readConfig({ host: '0.0.0.0', insecure: true, password: 'p', clusterSecret: 's' }, {});
+    const guarded = readConfig({ host: '0.0.0.0', insecure: true, ...STRONG }, {});
     expect(warningsOf(guarded)).toEqual([]);
   });
 
   test('on loopback, one secret without the other is named: each guards one port', () => {
-    expect(warningsOf(readConfig({ password: 'p' }, {}))).toEqual([
+    expect(warningsOf(readConfig({ password: STRONG.password }, {}))).toEqual([
       expect.stringContaining('anyone who reaches 127.0.0.1:7380 can join the cluster and read everything'),
     ]);
-    expect(warningsOf(readConfig({ clusterSecret: 's' }, {}))).toEqual([
+    expect(warningsOf(readConfig({ clusterSecret: STRONG.clusterSecret }, {}))).toEqual([
       expect.stringContaining('anyone who reaches 127.0.0.1:6380 can read and write'),
     ]);
-    expect(warningsOf(readConfig({ password: 'p', clusterSecret: 's' }, {}))).toEqual([]);
+    expect(warningsOf(readConfig(STRONG, {}))).toEqual([]);
   });
 
   test.each<[string, Flags]>([

@@ -6,16 +6,18 @@
  * A flag wins over a variable, and a variable over the default. A secret may also be read from a file, named
  * by the variable with `_FILE` behind it, because containers hand secrets over as files.
  */
-import { readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 
-import { isTarget, NO_TARGET } from '../backup/location.ts';
+import { isTarget, isUrl, NO_TARGET } from '../backup/location.ts';
+import { isAddress, pathMistake, settingMistake } from '../formats/typing-mistakes.ts';
 import { heapBytes } from '../memory/heap.ts';
 import { memoryThere } from '../memory/process-memory.ts';
 import { isValidId } from '../raft/configuration.ts';
 import { type MemberAddress, type NodeId, asNodeId } from '../raft/types.ts';
 import { CommonSubsequence } from '../store/base/common-subsequence.ts';
 import { DATABASES_MAX } from '../store/entry-format.ts';
+import { isWrapped, readSecretFile, SECRET_CHARS_ADVISED, secretWarnings } from './access/secret-text.ts';
 
 /** The settings of a node, read and checked by {@link readConfig}. */
 export interface Config {
@@ -179,7 +181,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description:
       'Directory for the log and the snapshots. It is created if missing. Only one node can use it at a time.',
     default: './data',
-    read: nonEmpty,
+    read: readPath,
   },
   peers: {
     flag: 'peers',
@@ -278,10 +280,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description:
       'Directory or s3://bucket/prefix for scheduled backups and the log between them. Of the nodes that share a place, one writes. S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
     defaultNote: 'none',
-    read: (text) => {
-      if (!isTarget(text)) throw new Refusal(NO_TARGET);
-      return text;
-    },
+    read: readBackupTarget,
   },
   backupEveryMs: {
     flag: 'backup-every',
@@ -375,21 +374,21 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description:
       'PEM file with the certificate of this node, followed by any intermediate CAs. Turns TLS on for clients, the HTTP API and the other nodes. The three TLS files are read again when they change.',
     defaultNote: 'none',
-    read: nonEmpty,
+    read: readPath,
   },
   tlsKey: {
     flag: 'tls-key',
     argument: '<file>',
     description: 'PEM file with the private key of --tls-cert, without a passphrase.',
     defaultNote: 'none',
-    read: nonEmpty,
+    read: readPath,
   },
   tlsCa: {
     flag: 'tls-ca',
     argument: '<file>',
     description: 'PEM file with the CAs that sign the certificates of nodes and clients.',
     defaultNote: 'none',
-    read: nonEmpty,
+    read: readPath,
   },
   tlsPort: {
     flag: 'tls-port',
@@ -591,6 +590,8 @@ export function warningsOf(config: Config): string[] {
       '--cluster-secret: the node accepts two secrets; when every node has the new one, restart all nodes with the new one alone',
     );
   }
+  for (const name of ['clusterSecret', 'password'] as const)
+    warnings.push(...secretWarnings(SETTINGS[name].flag, config[name]));
   const { httpUrl, join, peers } = config;
   const urls = [httpUrl, join === 'wait' ? null : join, ...(peers ?? []).map(({ url }) => url)];
   const hidden = urls.map((url) => url && hiddenFrom(url, config)).find(Boolean);
@@ -637,9 +638,9 @@ export function unknownVariables(environment: Readonly<Record<string, string | u
     return setting.secret === true ? [variable, `${variable}_FILE`] : [variable];
   });
   return Object.entries(environment).flatMap(([name, text = '']) => {
-    if (!name.startsWith(VARIABLE_PREFIX) || known.includes(name)) return [];
+    if (!name.toUpperCase().startsWith(VARIABLE_PREFIX) || known.includes(name)) return [];
     if (text === '' || isSetByKubernetes(name, text)) return [];
-    const similar = mostSimilar(name, known);
+    const similar = mostSimilar(name.toUpperCase(), known);
     const remedy = similar === null ? 'see docs/configuration.md' : `did you mean ${similar}?`;
     return [`${name} is no setting and is ignored; ${remedy}`];
   });
@@ -695,7 +696,7 @@ export function readFlag<Value>(flag: string, text: string, read: (text: string)
     return read(text);
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;
-    throw new ConfigError(`${flag}: ${JSON.stringify(text)} ${error.message}`);
+    throw new ConfigError(`${flag}: ${JSON.stringify(text)} ${settingMistake(text) ?? error.message}`);
   }
 }
 
@@ -711,12 +712,12 @@ function readSetting<Value>(
   const found =
     given ?? (setting.default === undefined ? null : { from: 'the default', text: setting.default });
   if (found === null) return null;
+  if (setting.secret !== true) return readFlag(found.from, found.text, setting.read);
   try {
     return setting.read(found.text);
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;
-    const shown = setting.secret === true ? 'the value given' : JSON.stringify(found.text);
-    throw new ConfigError(`${found.from}: ${shown} ${error.message}`);
+    throw new ConfigError(`${found.from}: the value given ${error.message}`);
   }
 }
 
@@ -729,16 +730,51 @@ function fromEnvironment(
   environment: Readonly<Record<string, string | undefined>>,
 ): { from: string; text: string } | null {
   const variable = variableOf(setting);
-  const given = environment[variable] ?? '';
+  const given = variableIn(environment, variable);
   const text = isSetByKubernetes(variable, given) ? '' : given;
-  const file = setting.secret === true ? (environment[`${variable}_FILE`] ?? '') : '';
+  const file = setting.secret === true ? variableIn(environment, `${variable}_FILE`) : '';
   if (file === '') return text === '' ? null : { from: variable, text };
   if (text !== '') throw new ConfigError(`${variable} and ${variable}_FILE are both set; keep one of them`);
+  const from = `${variable}_FILE`;
+  readFlag(from, file, readPath);
   try {
-    return { from: `${variable}_FILE`, text: readFileSync(file, 'utf8').trimEnd() };
+    return { from, text: readSecretFile(file).trim() };
   } catch (error) {
-    throw new ConfigError(`${variable}_FILE: ${JSON.stringify(file)} can't be read (${String(error)})`);
+    throw new ConfigError(`${from}: ${JSON.stringify(file)} can't be read (${String(error)})`);
   }
+}
+
+/** Returns the value of a variable; the empty string if it is not set. */
+function variableIn(environment: Readonly<Record<string, string | undefined>>, variable: string): string {
+  const text = environment[variable];
+  if (text !== undefined) return text;
+  // Some loaders keep the byte order mark of an environment file, or a space before "=", in the name.
+  const garbled = Object.keys(environment).find((name) => name.trim() === variable);
+  if (garbled === undefined) return '';
+  throw new ConfigError(`${variable}: the name of the variable ${settingMistake(garbled)}`);
+}
+
+/** Rejects a text that a lenient reader would accept with its stray characters. */
+function rejectMistake(text: string): void {
+  const mistake = settingMistake(text);
+  if (mistake !== null) throw new Refusal(mistake);
+}
+
+/** Reads the path of a file or directory. An unusual name is accepted if it exists. */
+export function readPath(text: string): string {
+  if (text === '') throw new Refusal('is empty; give a value');
+  const mistake = isAddress(text)
+    ? 'is an address; use a path on this machine'
+    : (settingMistake(text) ?? pathMistake(text));
+  if (mistake !== null && !existsSync(text)) throw new Refusal(mistake);
+  return text;
+}
+
+function readBackupTarget(text: string): string {
+  if (!isTarget(text)) throw new Refusal(NO_TARGET);
+  if (!isUrl(text)) return readPath(text);
+  rejectMistake(text);
+  return text;
 }
 
 function readId(text: string): NodeId {
@@ -747,6 +783,7 @@ function readId(text: string): NodeId {
 }
 
 function readHost(text: string): string {
+  rejectMistake(text);
   // URL's parser knows which names and addresses are possible, IPv6 included.
   if (text === '' || text.includes('/') || !URL.canParse(`http://${inUrl(text)}:1`)) {
     throw new Refusal('is not an address; use for example 127.0.0.1, 0.0.0.0, ::1 or a host name');
@@ -756,6 +793,7 @@ function readHost(text: string): string {
 
 function readHostPort(text: string): HostPort {
   const match = /^(?:\[([0-9A-Fa-f:.]+)\]|([^\s:/[\]]+)):(\d{1,5})$/.exec(text);
+  rejectMistake(text);
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
   if (host === undefined || port < 1 || port > PORT_MAX) {
@@ -813,34 +851,37 @@ function readOrigin(text: string): string | null {
 function readSecret(text: string): string {
   // Secrets are sent in an HTTP header, where other characters are not allowed or not safe.
   if (!/^[\x21-\x7e]+$/.test(text) || text.length > SECRET_CHARS_MAX) {
+    if (text === '') throw new Refusal('is empty; generate a secret with: openssl rand -hex 24');
     throw new Refusal(
-      `is not usable as a secret; use 1 to ${SECRET_CHARS_MAX} printable ASCII characters, no spaces`,
+      settingMistake(text) ??
+        `is not usable as a secret; use 1 to ${SECRET_CHARS_MAX} printable ASCII characters, no spaces`,
     );
   }
   return text;
 }
 
 function readClusterSecret(text: string): string {
+  if (isWrapped(text))
+    throw new Refusal(
+      'has a line break in what looks like one long secret; remove the line break, or separate two secrets with a space',
+    );
   const secrets = text.split(/\s+/);
+  const isComment = (word: string): boolean => word.startsWith('#') && word.length < SECRET_CHARS_ADVISED;
+  if (secrets.includes('') || secrets.slice(1).some(isComment)) rejectMistake(text);
   if (secrets.length > 2)
     throw new Refusal(`has ${secrets.length} words; a secret has no spaces, and there can be two at a time`);
   return secrets.map(readSecret).join(' ');
 }
 
 function readSwitch(text: string): boolean {
-  if (text === 'true' || text === '1') return true;
-  if (text === 'false' || text === '0') return false;
-  throw new Refusal('is neither true nor false; use true, 1, false or 0');
-}
-
-function nonEmpty(text: string): string {
-  if (text === '') throw new Refusal('is empty; give a value');
-  return text;
+  if (/^(?:true|yes|on|1)$/i.test(text)) return true;
+  if (/^(?:false|no|off|0)$/i.test(text)) return false;
+  throw new Refusal('is neither true nor false; use true, yes, on or 1, or false, no, off or 0');
 }
 
 function oneOf<Text extends string>(choices: readonly Text[]): (text: string) => Text {
   return (text) => {
-    const choice = choices.find((known) => known === text);
+    const choice = choices.find((known) => known === text.toLowerCase());
     if (choice === undefined) throw new Refusal(`is not known; use one of ${choices.join(', ')}`);
     return choice;
   };
@@ -854,17 +895,17 @@ export function wholeNumber(min: number, max: number): (text: string) => number 
   };
 }
 
-const UNITS: Readonly<Record<string, number>> = { '': 1, kb: 2 ** 10, mb: 2 ** 20, gb: 2 ** 30 };
+const SIZE = /^(\d{1,15}(?:\.\d{1,9}(?= ?[kmgt]))?) ?(?:b|([kmgt])(b|ib?)?)?$/i;
 
-/** Bytes, with the units of Redis's configuration: 1kb is 1024. */
+/** Bytes, with the units of Redis and Kubernetes: 1kb and 1Ki are 1024, and 1k is 1000. */
 export function size(min: number, max: number): (text: string) => number {
   return (text) => {
-    const match = /^(\d{1,15})(|kb|mb|gb)$/i.exec(text);
-    const unit = UNITS[match?.[2]?.toLowerCase() ?? ''] ?? 1;
-    const value = match === null ? -1 : Number(match[1]) * unit;
+    const [, number = '-1', prefix = ' ', binary] = SIZE.exec(text) ?? [];
+    const unit = (binary === undefined ? 1000 : 1024) ** ' kmgt'.indexOf(prefix.toLowerCase());
+    const value = Math.round(Number(number) * unit);
     if (value < min || value > max) {
       throw new Refusal(
-        `is not a usable size; use ${sizeText(min)} to ${sizeText(max)}: bytes, or a number with kb, mb or gb`,
+        `is not a usable size; use ${sizeText(min)} to ${sizeText(max)}: bytes, or a number with kb, mb, gb (units of 1024) or k, m, g (units of 1000)`,
       );
     }
     return value;

@@ -1,9 +1,9 @@
 /** `kvorum repl`: runs commands that are typed, piped or given at once, on a server or over a file. */
-import { readFileSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 
+import { readSecretFile } from '../../server/access/secret-text.ts';
 import { readOne } from '../../server/config.ts';
 import { CommandError } from '../command-error.ts';
 import { type Address, addressOf } from '../address.ts';
@@ -129,7 +129,7 @@ async function converse(
 function passwordOf(file: string | null): string | null {
   if (file === null) return process.env['KVORUM_PASSWORD'] ?? readOne('password', undefined, process.env);
   try {
-    return readFileSync(file, 'utf8').replace(/\r?\n$/, '');
+    return readSecretFile(file).replace(/[\r\n]+$/, '');
   } catch (error) {
     throw new CommandError(`--password-file: ${error instanceof Error ? error.message : String(error)}`);
   }

@@ -1,0 +1,40 @@
+/** Checks the text of the cluster secret and the password, and reads it from files. */
+import { readFileSync } from 'node:fs';
+import { encodingIn } from '../../formats/text.ts';
+
+/** A shorter secret draws a warning. */
+export const SECRET_CHARS_ADVISED = 16;
+/** The narrowest width at which tools wrap random text. */
+const WRAP_CHARS_MIN = 60;
+/** A full line of `xxd -p`, of `openssl base64` and of `base64`. `openssl rand -hex` does not wrap. */
+const FULL_LINE = /^(?:[\da-f]{60}|(?![\da-f]+$)(?:[a-z\d+/]{64}|[a-z\d+/]{76}))$/i;
+
+/** Returns the text of a file in UTF-8 or UTF-16, without its byte order mark. */
+export function readSecretFile(file: string): string {
+  const bytes = readFileSync(file);
+  return new TextDecoder(encodingIn(bytes) ?? 'utf-8').decode(bytes);
+}
+
+/** Whether the lines of a text look like one long secret that was wrapped, rather than one secret each. */
+export function isWrapped(text: string): boolean {
+  const [first = '', second = '', third] = text.split(/\s*[\r\n]\s*/, 3);
+  if (first.length < WRAP_CHARS_MIN || second === '') return false;
+  if (third !== undefined || second.length < SECRET_CHARS_ADVISED) return true;
+  return FULL_LINE.test(first) && second.length < first.length && /^[a-z\d+/]+=*$/i.test(second);
+}
+
+/** Returns warnings about a setting that holds one secret, or two with a space between them. */
+export function secretWarnings(flag: string, text: string | null): string[] {
+  if (text === null) return [];
+  const warnings: string[] = [];
+  if (text.split(' ').some((secret) => secret.length < SECRET_CHARS_ADVISED))
+    warnings.push(
+      `--${flag}: a secret of fewer than ${SECRET_CHARS_ADVISED} characters can be guessed; generate one with: openssl rand -hex 24`,
+    );
+  // Not an error, because the other nodes and the clients may already use the secret with its quotes.
+  if (/^(["']).*\1$/.test(text))
+    warnings.push(
+      `--${flag}: the quotes around the value are part of the secret; if that is not intended, change the secret`,
+    );
+  return warnings;
+}
