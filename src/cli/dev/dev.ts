@@ -6,7 +6,14 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { memoryOfMachine } from '../../memory/process-memory.ts';
 import { lookAt } from '../../server/cluster/node-request.ts';
-import { HTTP_PORT_OFFSET, MEMORY_BYTES_MIN, PEERS_MAX, PORT_MAX } from '../../server/config.ts';
+import {
+  HTTP_PORT_OFFSET,
+  MEMORY_BYTES_MIN,
+  PEERS_MAX,
+  PORT_MAX,
+  readFlag,
+  readPath,
+} from '../../server/config.ts';
 import { type LogRecord, logText } from '../../server/log-text.ts';
 import { columns } from '../columns.ts';
 import { CommandError } from '../command-error.ts';
@@ -42,6 +49,7 @@ export async function dev(flags: DevFlags, settings: readonly string[]): Promise
     throw new CommandError(
       `${taken} can't be the same for all nodes; kvorum dev sets it, by --port and --data-dir before the --`,
     );
+  readFlag('--data-dir', flags.dataDir, readPath);
   const places = placesOf(flags);
   for (const { port } of places) for (const each of [port, port + HTTP_PORT_OFFSET]) await checkFree(each);
   await claim(flags, places);
