@@ -161,6 +161,12 @@ test.each<[string, unknown, Record<string, string>, number, string]>([
   expect(await run('EXISTS', 'bad')).toBe(0);
 });
 
+test('commands may have numbers as arguments, alone and in a transaction', async () => {
+  expect(await run('INCRBY', 'number', 2)).toBe(2);
+  const body = { if: [{ key: 'unset', version: 0 }], then: [['INCRBYFLOAT', 'number', 0.5]] };
+  expect((await transact(body)).json).toMatchObject({ succeeded: true, results: ['2.5'] });
+});
+
 describe('a list', () => {
   async function keysOf(
     query: string,

@@ -101,12 +101,12 @@ export class Api {
       request.query = queryOf(request);
       next();
     });
-    for (const { serve, ...route } of routes)
+    for (const { serve, numberArguments = false, ...route } of routes)
       scope.route({
         ...route,
         bodyLimit: options.maxRequestBytes,
         exposeHeadRoute: false,
-        config: { ownGuard: true, problems: true },
+        config: { ownGuard: true, problems: true, numberArguments },
         handler: async (request, reply) => {
           const { consistency } = request.query as { consistency?: string };
           const caller = await callerOf(options, request, reply, consistency !== 'stale');

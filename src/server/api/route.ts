@@ -18,6 +18,8 @@ export interface Route {
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'DELETE' | 'POST';
   readonly url: string;
   readonly schema: FastifySchema;
+  /** Whether the body holds commands, whose arguments may be numbers. */
+  readonly numberArguments?: boolean;
   readonly onSend?: onSendHookHandler;
   /** Called after validation and a read round. Resolves to the body, or to the reply if that is sent. */
   readonly serve: (caller: Caller, services: Services) => Promise<unknown>;

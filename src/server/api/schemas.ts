@@ -33,12 +33,17 @@ export function having(properties: Fields, required: readonly string[] = Object.
   return { type: 'object', properties, required };
 }
 
+const BASE64 = only({ base64: { type: 'string' } }, ['base64']);
 export const BYTES: Schema = {
   description: 'Text, which stands for its UTF-8, or any bytes as base64.',
-  anyOf: [{ type: 'string' }, only({ base64: { type: 'string' } }, ['base64'])],
+  anyOf: [{ type: 'string' }, BASE64],
 };
 export const COMMAND: Schema = {
-  ...listOf(BYTES),
+  ...listOf({
+    description:
+      'Text, which stands for its UTF-8; any bytes as base64; or a number, exactly as it is written.',
+    anyOf: [{ type: 'string' }, BASE64, { type: 'number' }],
+  }),
   minItems: 1,
   description: 'A Redis command and its arguments.',
 };

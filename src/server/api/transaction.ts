@@ -59,6 +59,7 @@ function some(items: Schema, description: string, example: unknown): Schema {
 export const transactionRoute: Route = {
   method: 'POST',
   url: '/v1/transaction',
+  numberArguments: true,
   schema: {
     operationId: 'runTransaction',
     summary: 'Run commands if conditions hold, and others if not',

@@ -5,6 +5,7 @@ import { noReply } from '../../store/reply.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import type { CommandTarget } from './admission.ts';
 import { answerErrors } from './errors.ts';
+import { takeJson } from './json-body.ts';
 import { addCommandEndpoint } from './command-endpoint.ts';
 import type { Request } from '../engine/request.ts';
 import { JsonReply } from './json-reply.ts';
@@ -21,6 +22,7 @@ let users: Users;
 function start(password: string | null = null): void {
   app = fastify();
   answerErrors(app);
+  takeJson(app);
   users = new Users(password, catalogue);
   users.attach(engine);
   addCommandEndpoint(app, {
@@ -131,6 +133,16 @@ describe('a command', () => {
     ])
       expect(await post(wrong), JSON.stringify(wrong)).toMatchObject({ status: 400, body: {} });
     expect((await post(['SET', 'a', 'x'.repeat(1000)])).status).toBe(413);
+  });
+
+  test('may have numbers as arguments, which keep their spelling', async () => {
+    const numbers = ['9007199254740993', '1.50', '-0', '1E+2'];
+    expect((await post(`["RPUSH", "l",${numbers.join(' ,\n')}, "\\",1,[2]", 7]`)).body).toEqual({
+      result: 6,
+    });
+    expect((await post(['LRANGE', 'l', 0, -1])).body).toEqual({ result: [...numbers, '",1,[2]', '7'] });
+    for (const invalid of ['01', '1.', 'true', 'null', '[1]'])
+      expect((await post(`["SET", "a", ${invalid}]`)).status).toBe(400);
   });
 
   test('that changes settings or users is looked at first, and then goes into the log', async () => {

@@ -1,6 +1,7 @@
 /**
  * `POST /v1/command`: runs one command over HTTP, on any node. The body is a JSON array, the command and its
- * arguments: strings, or `{"base64": "…"}` for bytes that are not text. The answer is `{"result": …}`.
+ * arguments: strings, numbers, or `{"base64": "…"}` for bytes that are not text. The answer is `{"result":
+ * …}`.
  *
  * A page of another site can't send such requests for its visitor: a browser asks for consent before it posts
  * JSON to another site, and a node never gives consent.
@@ -25,14 +26,14 @@ import { type Json, JsonReply } from './json-reply.ts';
 import { idempotencyKeyOf, resultOf, show, submitCommand } from './submission.ts';
 
 const NO_ARGUMENTS =
-  'the body must be a JSON array: the command and its arguments, each a string or {"base64": "…"}';
+  'the body must be a JSON array: the command and its arguments, each a string, a number or {"base64": "…"}';
 
 export function addCommandEndpoint(app: FastifyInstance, options: UserRouteOptions): void {
   options.users.refusals.logTo(app.log);
   void app.register((scope, _options, done) => {
     scope.removeContentTypeParser(['text/plain']);
     scope.addHook('onRequest', turnStrangersAway(options));
-    const route = { bodyLimit: options.maxRequestBytes, config: { ownGuard: true } };
+    const route = { bodyLimit: options.maxRequestBytes, config: { ownGuard: true, numberArguments: true } };
     scope.post('/v1/command', route, async (request, reply) => {
       const { body } = request;
       if (!Array.isArray(body) || body.length === 0) throw new HttpError(400, 'ERR', NO_ARGUMENTS);

@@ -8,11 +8,19 @@ import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { heapBytes } from '../../memory/heap.ts';
 import { HttpError } from './errors.ts';
 
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** Whether numbers in arrays are command arguments, which the route receives as strings. */
+    readonly numberArguments?: boolean;
+  }
+}
+
 /** Parsed, a value takes many times its text: three bytes make an object. */
 const JSON_VALUES_MAX = Math.floor(heapBytes() / 512);
 /** Shorter bodies are not counted. */
 const LONG_BYTES = 16 * 1024;
 const [QUOTE, BACKSLASH, COMMA, BRACKET, BRACE] = Buffer.from('"\\,[{');
+const NUMBER_ITEM = /[ \t\r\n]*(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?)(?=[ \t\r\n]*[,\]])/y;
 
 export function takeJson(app: FastifyInstance): void {
   const parse = app.getDefaultJsonParser('error', 'error');
@@ -25,7 +33,9 @@ export function takeJson(app: FastifyInstance): void {
     if (refusal !== null) return done(refusal, undefined);
     if (count > 0) counts.set(request, count);
     open += count;
-    void parse(request, body.toString('utf8'), done);
+    const text = body.toString('utf8');
+    const { numberArguments = false } = request.routeOptions.config;
+    void parse(request, numberArguments ? quoteNumberItems(text) : text, done);
   });
   // Runs for errors, too, and when the client has gone.
   app.addHook('onSend', (request, _reply, _payload, next) => {
@@ -63,4 +73,25 @@ function countValues(json: Buffer): number {
     else if (!inString && (byte === COMMA || byte === BRACKET || byte === BRACE)) count++;
   }
   return count;
+}
+
+/**
+ * Puts the numbers in arrays into quotes, so that they keep their spelling. `JSON.parse` would round
+ * 9007199254740993 and shorten 1.50.
+ */
+function quoteNumberItems(json: string): string {
+  let [quoted, copied, inString] = ['', 0, false];
+  for (let at = 0; at < json.length; at++) {
+    const code = json.charCodeAt(at);
+    if (code === QUOTE) inString = !inString;
+    else if (code === BACKSLASH) at++;
+    else if (!inString && (code === COMMA || code === BRACKET)) {
+      NUMBER_ITEM.lastIndex = at + 1;
+      const number = NUMBER_ITEM.exec(json)?.[1];
+      if (number === undefined) continue;
+      quoted += `${json.slice(copied, at + 1)}"${number}"`;
+      copied = NUMBER_ITEM.lastIndex;
+    }
+  }
+  return quoted + json.slice(copied);
 }
