@@ -344,6 +344,16 @@ function importCommand(): Command {
     .option('--value <name>', 'csv, jsonl: the column or member with the value')
     .option('--no-header', 'csv: the first row holds data; columns are named 1, 2, and so on')
     .option('--delimiter <character>', 'csv: a character, or tab (default: found in the first row)')
+    .addOption(
+      new Option(
+        '--quotes <meaning>',
+        'csv: whether quotes enclose cells or are ordinary text (default: csv, unless that is ambiguous)',
+      ).choices(['csv', 'text']),
+    )
+    .option(
+      '--unescape-formulas',
+      "csv: remove the apostrophe of cells like '=1+1 (default: only in files that kvorum exported)",
+    )
     .option('--lossy', "skip what can't be imported, and list it")
     .option(
       '--torn-end',
@@ -369,6 +379,8 @@ function exportCommand(): Command {
     .addOption(userOption())
     .addOption(passwordOption())
     .option('--db <number>', 'only this database, as database 0 (default: all in rdb and resp, otherwise 0)')
+    .option('--key <name>', 'csv: write hashes instead of strings, with their keys in a column of this name')
+    .option('--delimiter <character>', 'csv: "," ";" "|" or tab (default: tab for .tsv, otherwise ",")')
     .option('--lossy', "skip what the format can't express, and list it")
     .action(async (file: string, options: ExportFlags) => {
       const { exportFrom } = await import('./transfer/verbs.ts');
@@ -392,7 +404,7 @@ export interface ImportFlags extends CredentialFlags, TextOptions {
   readonly tornEnd?: true;
 }
 
-export interface ExportFlags extends CredentialFlags {
+export interface ExportFlags extends CredentialFlags, Pick<TextOptions, 'key' | 'delimiter'> {
   readonly format?: Format;
   readonly from?: string;
   readonly db?: string;

@@ -4,7 +4,7 @@ import type { Stats } from 'node:fs';
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { encoderOf } from '../formats/formats.ts';
-import { type Encoder, type Entry, type Format, Unrepresentable } from '../formats/format.ts';
+import { delimiterNamed, type Encoder, type Entry, type Format, Unrepresentable } from '../formats/format.ts';
 import { rdbEncoder } from '../formats/rdb/encoder.ts';
 import { VERSION, VERSION_DEADLINES } from '../store/rdb/kinds.ts';
 import type { FrozenKey } from '../store/keyspace/view.ts';
@@ -92,7 +92,9 @@ export async function exportFile(
   checkFormat(format);
   const libraries = [...machine.meta.entries('libraries').values()];
   const encoder =
-    format === 'rdb' ? rdbEncoder(Date.now(), rdbVersionOf(machine)) : encoderOf(format, Date.now());
+    format === 'rdb'
+      ? rdbEncoder(Date.now(), rdbVersionOf(machine))
+      : encoderOf(format, Date.now(), { delimiter: delimiterNamed(file) });
   const frozen = machine.freeze();
   try {
     const sink = await FileSink.open(file);

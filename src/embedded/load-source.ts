@@ -7,6 +7,7 @@ import { readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import {
   FORMATS,
+  formatNamed,
   IMPORT_FORMATS,
   type ImportFormat,
   otherSort,
@@ -24,8 +25,6 @@ import { toText } from './text.ts';
 
 const CHUNK_BYTES: number = 256 * 1024;
 const MANIFEST_BYTES_MAX: number = 1024 * 1024;
-const TABLE_NAME = /\.[ct]sv$/i;
-const RECORDS_NAME = /\.(?:jsonl|ndjson)$/i;
 const BINARY: ReadonlySet<ImportFormat | null> = new Set(['rdb', 'binary', 'kvsp', 'kvlg'] as const);
 
 export interface Part {
@@ -59,7 +58,7 @@ export async function sourceOf(
   const part = await partOf(file, text.encoding);
   const start = await withInput(part, (input) => input.peek(MANIFEST_BYTES_MAX));
   const manifest =
-    (given ?? 'resp') === 'resp' && !TABLE_NAME.test(file) && isManifest(start.subarray(0, 4096));
+    (given ?? 'resp') === 'resp' && formatNamed(file) !== 'csv' && isManifest(start.subarray(0, 4096));
   const format = manifest ? 'resp' : await formatOf(part, start, given, text);
   checkOptions(file, format, text);
   const source = { file: name, format, text, isManifest: manifest };
@@ -78,11 +77,13 @@ export async function sourceOf(
 function checkOptions(
   file: string,
   format: ImportFormat,
-  { key, value, header, delimiter }: TextOptions,
+  { key, value, header, delimiter, quotes, unescapeFormulas }: TextOptions,
 ): void {
   if (format === 'csv') return;
   if ((header ?? delimiter) !== undefined)
     throw invalid(`${file} is read as ${format}; --no-header and --delimiter need --format csv`);
+  if ((quotes ?? unescapeFormulas) !== undefined)
+    throw invalid(`${file} is read as ${format}; --quotes and --unescape-formulas need --format csv`);
   if (format !== 'jsonl' && (key ?? value) !== undefined)
     throw invalid(`${file} is read as ${format}; --key and --value need --format csv or jsonl`);
 }
@@ -101,7 +102,8 @@ async function formatOf(
   text: TextOptions,
 ): Promise<ImportFormat> {
   const { file } = part;
-  const named = TABLE_NAME.test(file) ? 'csv' : RECORDS_NAME.test(file) ? 'jsonl' : null;
+  const ending = formatNamed(file);
+  const named = ending === 'csv' || ending === 'jsonl' ? ending : null;
   const found = recognise(start);
   // A file of JSON that begins with a comment is best refused by its own reader.
   const format =

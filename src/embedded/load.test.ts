@@ -355,9 +355,31 @@ describe('text', () => {
     ['a.csv', 'key,value\n" "," "\n"",""\n  ,\n', {}, { ' ': ' ' }],
     ['a.tsv', 'key\tvalue\n""\t""\n"\t"\t\n', {}, { '\t': '' }],
     ['a.csv', 'a;"1,5"\nb;007', { header: false }, { a: '1,5', b: '007' }],
+    ['a.tsv', 'key\tvalue\na\t"x\nb\t12"\n"c"\t""', { quotes: 'text' }, { a: '"x', b: '12"', '"c"': '""' }],
+    ['a.tsv', 'key\tvalue\na\t"x\nb\t12"\n', { quotes: 'csv' }, { a: 'x\nb\t12' }],
+    ['a.tsv', '"key"\t"value"\na\t"x\nb\t12"\n', {}, { a: 'x\nb\t12' }],
+    ['a.csv', '"a,5" disk', { header: false, quotes: 'text' }, { '"a': '5" disk' }],
+    ['a.csv', '\ufeffa,1\r\n\ufeffb,2\n\ufeff"c",3\r\ufeff', { header: false }, { a: '1', b: '2', c: '3' }],
+    ['a.tsv', 'a\t"1\n\ufeff"\n\ufeff"b"\t2', { header: false }, { a: '1\n\ufeff', b: '2' }],
+    ['a.csv', "key,value\na,'=1\nb,'x", {}, { a: "'=1", b: "'x" }],
+    ['a.csv', `"key","value"\n"a","'=1"`, {}, { a: "'=1" }],
+    ['a.csv', "key,value\na,'=1\nb,'x", { unescapeFormulas: true }, { a: '=1', b: "'x" }],
     ['a.csv', 'a;1,5;x', { header: false, delimiter: ';', key: '3', value: '2' }, { x: '1,5' }],
   ])('%s %j with %j', async (name, text, options, strings) => {
     expect((await load(file(text, name), options)).strings()).toEqual(strings);
+  });
+
+  test.each([
+    ['a, 1', 'begins or ends with a space'],
+    ['a\u00a0,1', 'begins or ends with a space'],
+    ["a,'=1", '--unescape-formulas'],
+    ['a,"x\nb,12"', 'may have joined several rows'],
+    ['Total,3', 'looks like a total'],
+  ])('the row %j is imported with a warning', async (row, warning) => {
+    const start = 'key,value\n" x ","1\n2"\nsum,à\n';
+    expect((await check(file(`${start}y,1`, 'a.csv'))).warnings.size).toBe(0);
+    const { warnings } = await check(file(start + row, 'a.csv'));
+    expect([...warnings]).toEqual([[expect.stringContaining(warning), Buffer.byteLength(start)]]);
   });
 
   test('rows become hashes', async () => {
@@ -378,6 +400,11 @@ describe('text', () => {
     ['a.csv', 'key,value\na,5" disk\nb,2\n', '(line 2): a quote in a cell'],
     ['a.csv', 'key,value\n\ufeffkey,value', 'header a second time'],
     ['a.tsv', 'key\tvalue\na\t"x\nb\t5" disk\n', '(line 2): text behind a closing quote'],
+    ['a.tsv', 'key\tvalue\na\t"x\nb\ty\nc\t12"\n', '(line 2): a quoted cell contains line breaks'],
+    ['a.tsv', 'a\t"x\nb\t12"\n', '--quotes text', { header: false }],
+    ['a.csv', 'a,1\n\ufeff\ufeffb,2', '(line 2): two byte order marks', { header: false }],
+    ['a.csv', 'key,"value"\n"a","1"\n\ufeffkey,"value"\n', 'header a second time'],
+    ['a.jsonl', '["a", 1]', 'need --format csv', { quotes: 'text' }],
     ['a.csv', 'PK\x03\x04', 'workbook'],
     ['a.csv', '', 'it is empty'],
     ['a.json', '{"key": "a", "value": 1}', 'one record or two keys'],

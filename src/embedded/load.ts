@@ -92,6 +92,8 @@ export interface Whole extends Source {
   /** Number of keys without elements, which are skipped. */
   readonly empty: number;
   readonly leftOut: LeftOut;
+  /** Warnings about the content, each with the offset at which it first applies. */
+  readonly warnings: ReadonlyMap<string, number>;
   /** Number of commands for other databases. */
   readonly skipped: number;
   /** Whether any command for a database is taken. */
@@ -221,6 +223,7 @@ export async function wholeOf(
     taking,
     abilities,
     leftOut,
+    warnings: pass.warnings,
     appendOnly,
     empty,
     skipped,
@@ -256,6 +259,7 @@ async function checkDatabases(
 class Pass {
   readonly databases: DatabaseChoice;
   readonly leftOut: LeftOut = { named: [], count: 0 };
+  readonly warnings = new Map<string, number>();
   appendOnly: boolean;
   empty = 0;
   readonly #source: Source;
@@ -289,6 +293,7 @@ class Pass {
         noteLeftOut(this.leftOut, what);
       },
       onExtra: (what) => noteLeftOut(this.leftOut, what),
+      warn: (warning, offset) => void this.warnings.set(warning, this.warnings.get(warning) ?? offset),
       onEmpty: () => void this.empty++,
       onAppendOnly: () => void (this.appendOnly = true),
     };

@@ -6,31 +6,52 @@
  */
 import { isUtf8 } from 'node:buffer';
 import type { CsvError } from 'csv-parse';
-import { listed, quoted, type ReadCommand, type TextOptions } from './format.ts';
+import {
+  DELIMITERS,
+  exportedHeader,
+  inQuotes,
+  isEscapedFormula,
+  isNamed,
+  ROW_BYTES_MAX,
+} from './csv-export.ts';
+import { listed, quoted, type ReadCommand, type Reading, type TextOptions } from './format.ts';
 import type { Input } from './input.ts';
-import { NOT_UTF8, skipMark, utf8Of } from './text.ts';
+import { MARK, NOT_UTF8, skipMark, utf8Of } from './text.ts';
 
-const DELIMITERS = [',', ';', '\t', '|'];
 const FIRST_ROW_BYTES: number = 1024 * 1024;
-/** Keeps a quote that is never closed from taking the whole file into memory. */
-const ROW_BYTES_MAX: number = 64 * 1024 * 1024;
+const LINE_ENDS = ['\r\n', '\n', '\r'];
+const MARK_TEXT = MARK.toString('latin1');
 const PARSING = {
   encoding: 'latin1' as const,
-  record_delimiter: ['\r\n', '\n', '\r'],
+  // Files that were concatenated have byte order marks at the start of rows.
+  record_delimiter: [...LINE_ENDS.map((end) => end + MARK_TEXT), ...LINE_ENDS],
   relax_column_count: true,
 };
 
-const QUOTING = 'put the whole cell in quotes, and double the quotes in it';
+const QUOTES_AS_TEXT = 'kvorum import --quotes text reads quotes as ordinary characters';
+const QUOTING = `put the whole cell in quotes, and double the quotes in it; or ${QUOTES_AS_TEXT}`;
 const BEHIND_QUOTE = `text behind a closing quote; ${QUOTING}`;
 const REASONS: Readonly<Record<string, string>> = {
-  CSV_QUOTE_NOT_CLOSED: 'a quote of this row is never closed',
+  CSV_QUOTE_NOT_CLOSED: `a quote of this row is never closed; close it, or ${QUOTES_AS_TEXT}`,
   CSV_MAX_RECORD_SIZE: `a row of more than ${ROW_BYTES_MAX} bytes, or a quote that is never closed`,
   INVALID_OPENING_QUOTE: `a quote in a cell that does not begin with one; ${QUOTING}`,
   CSV_INVALID_CLOSING_QUOTE: BEHIND_QUOTE,
 };
 
+const SWALLOWED_ROWS = `a quoted cell contains line breaks and delimiters, so a stray quote may have joined several rows; ${QUOTES_AS_TEXT}, and --quotes csv accepts the cell`;
+const WARNINGS = {
+  spaces: 'a cell begins or ends with a space, which is stored with it',
+  apostrophe:
+    'a cell has an apostrophe in front of a formula, which is stored with it; --unescape-formulas removes it',
+  total: 'the last row looks like a total, and is imported like the others',
+};
+const OUTER_SPACE = /^(?: |\xc2\xa0)|(?: |\xc2\xa0)$/;
+const TOTAL = /^(?:(?:grand )?totals?|sum):?$/i;
+
 interface Row {
   readonly cells: readonly string[];
+  /** The row as it is written. */
+  readonly raw: string;
   readonly offset: number;
 }
 
@@ -47,20 +68,83 @@ interface Columns {
   readonly value: number | null;
 }
 
-export async function* readCsv(input: Input, options: TextOptions): AsyncGenerator<ReadCommand> {
+/** What the first row and the options say about the rest of the file. */
+interface Table extends Columns {
+  readonly delimiter: string;
+  /** Whether kvorum exported the file. */
+  readonly exported: boolean;
+  /** Whether it is certain what a quote at the start of a cell means. */
+  readonly knowsQuoting: boolean;
+  readonly unescapes: boolean;
+}
+
+export async function* readCsv(input: Input, reading: Reading): AsyncGenerator<ReadCommand> {
   if (await input.atEnd()) return;
   await input.read(skipMark);
-  let columns: Columns | null = null;
-  for await (const row of rowsOf(input, await delimiterOf(input, options))) {
-    const { cells, offset } = row;
+  const delimiter = await delimiterOf(input, reading);
+  let table: Table | null = null;
+  let last: Row | null = null;
+  for await (const row of rowsOf(input, delimiter, reading)) {
+    const { cells, raw, offset } = row;
     const refuse = (reason: string): never => input.refuse(reason, offset);
-    if (columns === null) {
-      columns = columnsOf(cells, options, refuse);
-      if (options.header !== false) continue;
-    } else if (options.header !== false && columns.names.every((name, at) => isNamed(cells[at] ?? '', name)))
+    const isHeader = table === null && reading.header !== false;
+    table ??= tableOf(row, delimiter, reading, refuse);
+    if (raw.startsWith(MARK_TEXT)) refuse('two byte order marks in a row; remove them');
+    if (!table.knowsQuoting && delimiter === '\t' && cells.some((cell) => mayHoldRows(cell, delimiter)))
+      refuse(SWALLOWED_ROWS);
+    if (isHeader) continue;
+    if (reading.header !== false && repeatsHeader(row, table))
       refuse('the header a second time; remove this row');
-    for (const args of commandsFor(cells, columns, refuse)) yield { args, database: 0, offset };
+    if (reading.check) for (const warning of warningsAbout(row, table)) reading.warn?.(warning, offset);
+    const values = table.unescapes ? cells.map(unescapeFormula) : cells;
+    for (const args of commandsFor(values, table, refuse)) yield { args, database: 0, offset };
+    last = row;
   }
+  if (last !== null && table?.exported === false && TOTAL.test(last.cells[table.key] ?? ''))
+    reading.warn?.(WARNINGS.total, last.offset);
+}
+
+function tableOf(
+  { cells, raw }: Row,
+  delimiter: string,
+  options: TextOptions,
+  refuse: (reason: string) => never,
+): Table {
+  const hasHeader = options.header !== false;
+  const exported = hasHeader && cells.length > 1 && raw.startsWith(exportedHeader(cells, utf8Of(delimiter)));
+  const quotesNames = hasHeader && cells.some((cell) => !/[\r\n]/.test(cell) && raw.includes(inQuotes(cell)));
+  const unescapes = exported || options.unescapeFormulas === true;
+  return {
+    ...columnsOf(unescapes ? cells.map(unescapeFormula) : cells, options, refuse),
+    delimiter,
+    exported,
+    knowsQuoting: exported || quotesNames || options.quotes !== undefined,
+    unescapes,
+  };
+}
+
+function unescapeFormula(cell: string): string {
+  return isEscapedFormula(cell) ? cell.slice(1) : cell;
+}
+
+function mayHoldRows(cell: string, delimiter: string): boolean {
+  return cell.includes(delimiter) && /[\r\n]/.test(cell);
+}
+
+function repeatsHeader({ cells, raw }: Row, { names, exported }: Table): boolean {
+  // In an export, only rows of data begin with a quote.
+  return !(exported && raw.startsWith('"')) && names.every((name, at) => isNamed(cells[at] ?? '', name));
+}
+
+/** Yields what is valid and stored exactly, but often not what the author meant. */
+function* warningsAbout({ cells, raw }: Row, table: Table): Generator<string> {
+  const { names, key, value, delimiter } = table;
+  const stored = value === null ? cells : [cells[key] ?? '', cells[value] ?? ''];
+  if (stored.some((cell) => OUTER_SPACE.test(cell) && !raw.includes(inQuotes(cell)))) yield WARNINGS.spaces;
+  if (!table.unescapes && stored.some(isEscapedFormula)) yield WARNINGS.apostrophe;
+  if (table.knowsQuoting || !cells.some((cell) => mayHoldRows(cell, delimiter))) return;
+  const lines = raw.trimEnd().split(/[\r\n]+/);
+  if (lines.every((line) => line.split(delimiter).length === names.length)) yield SWALLOWED_ROWS;
 }
 
 function isBlank(cell: string): boolean {
@@ -72,13 +156,13 @@ function isEmpty(cell: string, row: string): boolean {
   return cell === '' || (isBlank(cell) && !row.includes(`"${cell}"`));
 }
 
-function isNamed(cell: string, name: string): boolean {
-  const plain = (bytes: string): string => Buffer.from(bytes, 'latin1').toString().trim().toLowerCase();
-  return plain(cell) === plain(name);
+function parsingOf({ quotes }: TextOptions): typeof PARSING & { readonly quote: string | false } {
+  return { ...PARSING, quote: quotes === 'text' ? false : '"' };
 }
 
 /** Reads Excel's line `sep=;` if there is one. Otherwise looks at the first row. */
-async function delimiterOf(input: Input, { delimiter, header, key = 'key' }: TextOptions): Promise<string> {
+async function delimiterOf(input: Input, options: TextOptions): Promise<string> {
+  const { delimiter, header, key = 'key' } = options;
   const start = await input.peek(FIRST_ROW_BYTES);
   const [line, named] = /^"?sep=([\t -~])"?(?=[\r\n])/i.exec(start.toString('latin1', 0, 8)) ?? [];
   if (line !== undefined) await input.read((cursor) => cursor.view(line.length, 'a line'));
@@ -92,7 +176,7 @@ async function delimiterOf(input: Input, { delimiter, header, key = 'key' }: Tex
         relax_quotes: header !== false || each === '\t',
         skip_records_with_empty_values: true,
       };
-      const [cells = []] = parse(start, { ...PARSING, ...first, delimiter: each });
+      const [cells = []] = parse(start, { ...parsingOf(options), ...first, delimiter: each });
       return cells.length > 1 ? [{ each, cells }] : [];
     } catch {
       return [];
@@ -110,15 +194,15 @@ async function delimiterOf(input: Input, { delimiter, header, key = 'key' }: Tex
 }
 
 /** Yields the rows that are not empty. */
-async function* rowsOf(input: Input, delimiter: string): AsyncGenerator<Row> {
+async function* rowsOf(input: Input, delimiter: string, options: TextOptions): AsyncGenerator<Row> {
   const { parse } = await import('csv-parse');
   const base = input.offset;
   let offset = base;
   const parsed: (Parsed & { readonly offset: number })[] = [];
   // Most programs that write tabs quote nothing.
-  const relaxed = delimiter === '\t';
+  const relaxed = delimiter === '\t' && options.quotes !== 'text';
   const parser = parse({
-    ...PARSING,
+    ...parsingOf(options),
     delimiter: Buffer.from(delimiter),
     relax_quotes: relaxed,
     raw: true,
@@ -137,7 +221,7 @@ async function* rowsOf(input: Input, delimiter: string): AsyncGenerator<Row> {
       const { record: cells, raw } = row;
       if (!cells.every((cell) => isUtf8(Buffer.from(cell, 'latin1')))) input.refuse(NOT_UTF8, row.offset);
       if (relaxed && cells.some((cell) => isGarbled(cell, raw))) input.refuse(BEHIND_QUOTE, row.offset);
-      if (!cells.every((cell) => isEmpty(cell, raw))) yield { cells, offset: row.offset };
+      if (!cells.every((cell) => isEmpty(cell, raw))) yield { cells, raw, offset: row.offset };
     }
     if (error instanceof Error) input.refuse(REASONS[(error as CsvError).code] ?? error.message, offset);
   }
@@ -148,7 +232,7 @@ async function* rowsOf(input: Input, delimiter: string): AsyncGenerator<Row> {
 
 /** Whether a cell with text behind its closing quote has lost quotes, or swallowed other cells. */
 function isGarbled(cell: string, row: string): boolean {
-  if (!cell.startsWith('"') || row.includes(`"${cell.replaceAll('"', '""')}"`)) return false;
+  if (!cell.startsWith('"') || row.includes(inQuotes(cell))) return false;
   return /[\t\r\n]/.test(cell) || !row.includes(cell);
 }
 

@@ -21,23 +21,15 @@
 
 /**
  * A format of files: `json` (`{version, timestamp, data}`), `binary` (magic 0x4B56DB), `kvsp` (a snapshot),
- * `kvlg` (a log), Redis's snapshots (`rdb`), and commands as clients send them (`resp`), which Redis's
- * append-only files are, too.
+ * `kvlg` (a log), `rdb` (Redis's snapshots), `resp` (commands as clients send them, and Redis's append-only
+ * files), `jsonl` (JSON Lines) and `csv` (written with tabs if the file's name ends in `.tsv`).
  */
-export type Format = 'json' | 'binary' | 'kvsp' | 'kvlg' | 'rdb' | 'resp';
-export const FORMATS: readonly Format[] = ['json', 'binary', 'kvsp', 'kvlg', 'rdb', 'resp'];
+export type Format = 'json' | 'binary' | 'kvsp' | 'kvlg' | 'rdb' | 'resp' | 'jsonl' | 'csv';
+export const FORMATS: readonly Format[] = ['json', 'binary', 'kvsp', 'kvlg', 'rdb', 'resp', 'jsonl', 'csv'];
 
-/**
- * A format that can be read. Beyond those that can be written: `object` (a plain JSON object), `jsonl` (JSON
- * records, one a line or in an array) and `csv`.
- */
-export type ImportFormat = Format | 'object' | 'jsonl' | 'csv';
-export const IMPORT_FORMATS: readonly ImportFormat[] = [...FORMATS, 'object', 'jsonl', 'csv'];
-
-/** Returns the format if files can be written in it, otherwise null. */
-export function writable(format: ImportFormat): Format | null {
-  return FORMATS.find((each) => each === format) ?? null;
-}
+/** A format that can be read: those that can be written, and `object` (a plain JSON object). */
+export type ImportFormat = Format | 'object';
+export const IMPORT_FORMATS: readonly ImportFormat[] = [...FORMATS, 'object'];
 
 export function hasDatabases(format: ImportFormat): boolean {
   return format === 'rdb' || format === 'resp';
@@ -53,6 +45,10 @@ export interface TextOptions {
   /** False: the first row of a table holds data, and columns are named 1, 2, and so on. */
   readonly header?: boolean;
   readonly delimiter?: string;
+  /** Whether quotes enclose cells or are ordinary characters. Default: `csv`, unless that is ambiguous. */
+  readonly quotes?: 'csv' | 'text';
+  /** Whether to remove the apostrophe in front of cells that look like formulas. Default: only in exports. */
+  readonly unescapeFormulas?: boolean;
 }
 
 /** A command to run, and its offset in the file. */
@@ -73,6 +69,8 @@ export interface Reading extends TextOptions {
   readonly leaveOut: (what: string, offset: number) => void;
   /** Called for content beside the data, which is skipped. */
   readonly onExtra?: (what: string) => void;
+  /** Called for content that is imported, but may not be what its author meant. */
+  readonly warn?: (warning: string, offset: number) => void;
   /** Called for a key without elements, which is skipped. */
   readonly onEmpty?: () => void;
   /** Called when the file turns out to be the append-only file of a server. */
@@ -168,12 +166,17 @@ export function otherSort(start: Buffer): string | null {
 }
 
 /** Other endings that people give files. */
-const ENDINGS: Readonly<Record<string, Format>> = { aof: 'resp', txt: 'resp' };
+const ENDINGS: Readonly<Record<string, Format>> = { aof: 'resp', txt: 'resp', tsv: 'csv', ndjson: 'jsonl' };
 
 /** Returns the format that the ending of a file's name stands for; null if there is none. */
 export function formatNamed(file: string): Format | null {
   const ending = /\.([^./\\]+)$/.exec(file)?.[1]?.toLowerCase() ?? '';
   return FORMATS.find((format) => format === ending) ?? ENDINGS[ending] ?? null;
+}
+
+/** Returns the delimiter for a table that is written to this file. */
+export function delimiterNamed(file: string): string {
+  return /\.tsv$/i.test(file) ? '\t' : ',';
 }
 
 /** Returns the first names for a message. */

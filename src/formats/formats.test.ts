@@ -382,24 +382,27 @@ describe('resp', () => {
 
 // --- What can't be written, what can't be read -------------------------------------------------------------
 
-test.each(['json', 'binary', 'kvsp', 'kvlg'] as const)('%s refuses what it has no words for', (format) => {
-  const refused = (entry: Entry): string => {
-    try {
-      encoderOf(format, NOW).entry(entry);
-    } catch (error) {
-      if (error instanceof Unrepresentable) return error.message;
-    }
-    throw new Error('was written');
-  };
-  const list = readSaid().find(({ key }) => key === 'a list of 1')!;
-  expect(refused({ kind: 'dump', ...list })).toBe('"a list of 1", which is a list');
-  expect(refused({ kind: 'string', key: 'a', value: '', expiresAt: 5 })).toBe('"a", which expires');
-  expect(refused({ kind: 'library', code: '' })).toBe('a library of functions');
-  if (format === 'json')
-    expect(refused({ kind: 'string', key: 'a', value: '\xff', expiresAt: null })).toBe(
-      '"a", which has bytes that are no UTF-8',
-    );
-});
+test.each(['json', 'jsonl', 'csv', 'binary', 'kvsp', 'kvlg'] as const)(
+  '%s refuses what it has no words for',
+  (format) => {
+    const refused = (entry: Entry): string => {
+      try {
+        encoderOf(format, NOW).entry(entry);
+      } catch (error) {
+        if (error instanceof Unrepresentable) return error.message;
+      }
+      throw new Error('was written');
+    };
+    const list = readSaid().find(({ key }) => key === 'a list of 1')!;
+    expect(refused({ kind: 'dump', ...list })).toBe('"a list of 1", which is a list');
+    expect(refused({ kind: 'string', key: 'a', value: '', expiresAt: 5 })).toBe('"a", which expires');
+    expect(refused({ kind: 'library', code: '' })).toBe('a library of functions');
+    if (format === 'json')
+      expect(refused({ kind: 'string', key: 'a', value: '\xff', expiresAt: null })).toBe(
+        '"a", which has bytes that are no UTF-8',
+      );
+  },
+);
 
 test.each<[Format, string | Buffer, number, string, string]>([
   ['kvsp', 'KVSX', 0, 'the magic number KVSP', '4b 56 53 58 ("KVSX")'],
@@ -505,7 +508,10 @@ test('a record that never ends is given up', async () => {
 });
 
 describe('fuzz', () => {
+  const records = strings({ a: '1', '=b': latin1('"ü",\r\n') });
   const files: Record<Format, Buffer[]> = {
+    jsonl: [encode('jsonl', records)],
+    csv: [encode('csv', records)],
     json: [golden('seed.json')],
     binary: [golden('seed.binary'), littleEndianBinary()],
     kvsp: [golden('seed.kvsp')],
@@ -561,7 +567,10 @@ describe('fuzz', () => {
     );
   });
 
-  test.each(FORMATS)('%s: cut off anywhere, it is refused, or a log that ends there', async (format) => {
+  // A table or a list of records has no mark at its end.
+  const ended = FORMATS.filter((format) => format !== 'csv' && format !== 'jsonl');
+
+  test.each(ended)('%s: cut off anywhere, it is refused, or a log that ends there', async (format) => {
     for (const file of files[format]) {
       const whole = (await read(format, file)).commands.map(({ args }) => args);
       for (let size = 0; size < file.length; size += Math.ceil(file.length / 500)) {

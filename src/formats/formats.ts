@@ -1,10 +1,11 @@
 /** All formats by their names. */
 import { readCsv } from './csv.ts';
+import { csvEncoder } from './csv-export.ts';
 import { binaryEncoder, logEncoder, readBinary, readLog, readSnapshot, snapshotEncoder } from './entries.ts';
-import type { Encoder, Format, ImportFormat, ReadCommand, Reading } from './format.ts';
+import type { Encoder, Format, ImportFormat, ReadCommand, Reading, TextOptions } from './format.ts';
 import type { Input } from './input.ts';
 import { jsonEncoder, readJson, readObject } from './json.ts';
-import { readJsonLines } from './json-lines.ts';
+import { jsonLinesEncoder, readJsonLines } from './json-lines.ts';
 import { rdbEncoder } from './rdb/encoder.ts';
 import { isSnapshot } from './rdb/parts.ts';
 import { readResp, respEncoder } from './resp.ts';
@@ -39,8 +40,8 @@ export async function* readFormat(
   }
 }
 
-/** `now`: ms since 1970; most formats say when they were written. */
-export function encoderOf(format: Format, now: number): Encoder {
+/** `now`: ms since 1970; most formats say when they were written. `table`: options for `csv`. */
+export function encoderOf(format: Format, now: number, table: TextOptions = {}): Encoder {
   switch (format) {
     case 'json':
       return jsonEncoder(now);
@@ -54,6 +55,10 @@ export function encoderOf(format: Format, now: number): Encoder {
       return rdbEncoder(now);
     case 'resp':
       return respEncoder();
+    case 'jsonl':
+      return jsonLinesEncoder();
+    case 'csv':
+      return csvEncoder(table);
     default:
       return format satisfies never;
   }

@@ -2,8 +2,10 @@
  * JSON records, one a line or all in an array: `{"key": …, "value": …}` or `[key, value]`. Other objects need
  * the name of the member that is the key. The value is then a named member, or the whole record.
  */
-import { listed, quoted, type ReadCommand, type TextOptions } from './format.ts';
+import { plainOf } from './entries.ts';
+import { type Encoder, listed, quoted, type ReadCommand, type TextOptions } from './format.ts';
 import { Cursor, type Input } from './input.ts';
+import { literal } from './json.ts';
 import {
   expectEnd,
   itemsOf,
@@ -83,4 +85,17 @@ function readRecord(
         offset,
       );
   return [key, member('value')];
+}
+
+/** Writes a line `{"key":…,"value":…}` for each string. */
+export function jsonLinesEncoder(): Encoder {
+  const nothing = Buffer.alloc(0);
+  return {
+    head: nothing,
+    entry(entry) {
+      const { key, value } = plainOf(entry);
+      return Buffer.from(`{"key":${literal(key, key)},"value":${literal(value, key)}}\n`, 'latin1');
+    },
+    end: () => ({ tail: nothing, head: null }),
+  };
 }

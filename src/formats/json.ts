@@ -132,7 +132,7 @@ const SHORT: Readonly<Record<string, string>> = {
 };
 
 /** Returns a byte string as JSON, in the bytes of its UTF-8. `of`: the key that the string belongs to. */
-function literal(text: string, of: string): string {
+export function literal(text: string, of: string): string {
   if (!isUtf8(Buffer.from(text, 'latin1')))
     throw new Unrepresentable(`${quoted(of)}, which has bytes that are no UTF-8`);
   return `"${text.replace(ESCAPED, (found) => SHORT[found] ?? `\\u00${found.charCodeAt(0).toString(16).padStart(2, '0')}`)}"`;

@@ -11,7 +11,7 @@ import { StoreError } from '../../embedded/errors.ts';
 import { listOf, wholeOf } from '../../embedded/load.ts';
 import { type Source, sourceOf } from '../../embedded/load-source.ts';
 import { open, type Store } from '../../embedded/store.ts';
-import { type Format, formatNamed, Unrepresentable, writable } from '../../formats/format.ts';
+import { type Format, formatNamed, Unrepresentable } from '../../formats/format.ts';
 import { CommandError } from '../command-error.ts';
 import type { Described } from '../../server/commands/hints.ts';
 import type { Reply } from './reply.ts';
@@ -67,12 +67,7 @@ export class FileTarget implements Target {
       const store = await open();
       if (source === null) return new FileTarget(file, formatNamed(file) ?? 'json', store, intervalMs);
       await store.load(file, source.format);
-      const target = new FileTarget(
-        file,
-        source.isManifest ? null : writable(source.format),
-        store,
-        intervalMs,
-      );
+      const target = new FileTarget(file, savedFormat(source), store, intervalMs);
       const extra = source.format === 'json' ? listOf((await wholeOf(source)).leftOut) : '';
       if (extra !== '')
         target.#loss = `${file} is only read, because saving would lose ${extra}; remove that to change the file`;
@@ -173,6 +168,11 @@ export class FileTarget implements Target {
       throw asCommandError(error, (message) => `${message}${remedy}`);
     }
   }
+}
+
+/** Returns null for a file that is only read, because saving would not keep its layout. */
+function savedFormat({ format, isManifest }: Source): Format | null {
+  return isManifest || format === 'object' || format === 'jsonl' || format === 'csv' ? null : format;
 }
 
 /** Returns null if the file is missing or empty. */

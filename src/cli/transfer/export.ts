@@ -5,7 +5,13 @@
  */
 import { FileSink, type Sink, writeEntries } from '../../embedded/export.ts';
 import { type LeftOut, listOf, noteLeftOut } from '../../embedded/load.ts';
-import { type Encoder, type Entry, type Format, hasDatabases } from '../../formats/format.ts';
+import {
+  type Encoder,
+  type Entry,
+  type Format,
+  hasDatabases,
+  type TextOptions,
+} from '../../formats/format.ts';
 import { encoderOf } from '../../formats/formats.ts';
 import { rdbEncoder, versionOfAll } from '../../formats/rdb/encoder.ts';
 import { portable } from '../../formats/rdb/values.ts';
@@ -24,6 +30,8 @@ export interface ExportOptions {
   readonly lossy: boolean;
   /** The only database to export, which becomes database 0 of the file; null: all that the format holds. */
   readonly database: number | null;
+  /** Options for `csv`. */
+  readonly table?: TextOptions;
 }
 
 export async function exportFile(origin: Origin, file: string, options: ExportOptions): Promise<void> {
@@ -40,7 +48,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
   const encoder =
     format === 'rdb' && file === STANDARD
       ? await streamingEncoder(origin, only)
-      : encoderOf(format, Date.now());
+      : encoderOf(format, Date.now(), options.table);
   const sink = file === STANDARD ? new StandardOutput() : await fileSink(file);
   const leftOut: LeftOut = { named: [], count: 0 };
   const leaveOut = (what: string, remedy = ''): void => {
@@ -53,8 +61,10 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
   let written: number;
   try {
     const entries = counting(entriesOf(origin, only, leaveOut), progress);
+    const forHashes =
+      format === 'csv' && options.table?.key === undefined ? '--key <name> for a table of hashes, ' : '';
     written = await writeEntries(sink, encoder, entries, ({ message }) =>
-      leaveOut(message, '--format rdb or resp, or '),
+      leaveOut(message, `${forHashes}--format rdb or resp, or `),
     );
   } catch (error) {
     throw inAWord(error);

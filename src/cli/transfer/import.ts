@@ -113,6 +113,10 @@ async function check(
       note(
         `${whole.parts.at(-1)?.file}: the last ${whole.torn} bytes are cut off in the middle, and left out`,
       );
+    const [part] = whole.parts;
+    if (part !== undefined)
+      for (const [warning, offset] of whole.warnings)
+        note(`warning: ${file}, first at ${await placeIn(part, offset)}: ${warning}`);
     return whole;
   } catch (error) {
     if (error instanceof StoreError)

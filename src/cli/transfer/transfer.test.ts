@@ -122,6 +122,48 @@ test('the seeds’ formats; what they have no words for is refused, or left out 
   }
 });
 
+test.each(['a.csv', 'a.tsv', 'a.jsonl', 'a.ndjson'])(
+  'strings in %s are imported again unchanged',
+  async (name) => {
+    const data = { key: 'value', '=1+1': "'@x", ' ': '', lines: '"a\r\nb\tc', zoë: '-5' };
+    await kvorum('import', file('in.json', JSON.stringify(data)), '--into', store);
+    expect(await kvorum('export', join(folder, name), '--from', store)).toContain('5 entries were written');
+    rmSync(store, { recursive: true });
+    expect(await kvorum('import', join(folder, name), '--into', store)).toMatch(
+      /^\S+ \(\w+\): 5 commands were run$/,
+    );
+    expect(await contents()).toEqual(data);
+    expect(read(name).includes('key\t"value"')).toBe(name === 'a.tsv');
+  },
+);
+
+test('hashes with the same fields are exported as a table', async () => {
+  const out = join(folder, 'out.csv');
+  await kvorum('import', file('in.csv', 'id,=name\n7,+49 30\n'), '--key', 'id', '--into', store);
+  expect(await kvorum('export', out, '--from', store)).toContain('--key <name> for a table of hashes');
+  await kvorum('export', out, '--from', store, '--key', 'id', '--delimiter', ';');
+  expect(read('out.csv')).toBe(`\xef\xbb\xbfid;"'=name"\r\n"7";"'+49 30"\r\n`);
+  rmSync(store, { recursive: true });
+  await kvorum('import', out, '--key', 'id', '--into', store);
+  const opened = await open(store);
+  expect(opened.execute(['HGET', '7', '=name'])).toBe('+49 30');
+  opened.execute(['HSET', '8', 'other', 'x']);
+  await opened.close();
+  expect(await kvorum('export', out, '--from', store, '--key', 'id')).toContain('fields are not the columns');
+  expect(await kvorum('export', out, '--from', store, '--key', '=a')).toContain('not a valid column name');
+  expect(await kvorum('export', out, '--from', store, '--delimiter', ':')).toContain('is not supported');
+});
+
+test('a table is imported with its options, and warnings name their line', async () => {
+  const table = file('a.tsv', `key\tvalue\na\t"x \nb\t'=12"\n`);
+  expect(await kvorum('import', table, '--into', store)).toContain('--quotes text');
+  expect(await kvorum('import', table, '--into', store, '--quotes', 'text', '--unescape-formulas')).toContain(
+    'warning: a.tsv, first at byte 10 (line 2): a cell begins or ends with a space',
+  );
+  expect(await contents()).toEqual({ a: '"x ', b: '=12"' });
+  expect(await kvorum('import', table, '--into', 'localhost:6380')).toContain('is an address');
+});
+
 test.each([
   ['a snapshot', 'dump.rdb', SNAPSHOT],
   ['a log', 'log.kvlg', join(import.meta.dirname, '../../../test/fixtures/formats/deleted.kvlg')],
@@ -202,7 +244,7 @@ test.each([
 
 test('the first bytes say the format, or that there is none', async () => {
   expect(await kvorum('import', file('a', '\x00\x01'), '--into', store)).toBe(
-    'kvorum: a: no format begins like this (0001); give its format, one of json, binary, kvsp, kvlg, rdb, resp, object, jsonl, csv; nothing was imported',
+    'kvorum: a: no format begins like this (0001); give its format, one of json, binary, kvsp, kvlg, rdb, resp, jsonl, csv, object; nothing was imported',
   );
 });
 

@@ -1,6 +1,8 @@
 /** `kvorum import` and `kvorum export`: turns their flags into options, and starts the work. */
-import { FORMATS, type Format, formatNamed, type TextOptions } from '../../formats/format.ts';
+import { DELIMITERS } from '../../formats/csv-export.ts';
+import { delimiterNamed, FORMATS, type Format, formatNamed, type TextOptions } from '../../formats/format.ts';
 import { FileError } from '../../formats/input.ts';
+import { readFlag, readPath } from '../../server/config.ts';
 import { addressOf, ConnectionLost } from '../address.ts';
 import { CommandError } from '../command-error.ts';
 import type { ExportFlags, ImportFlags } from '../program.ts';
@@ -20,6 +22,7 @@ export async function importInto(file: string, flags: ImportFlags, credentials: 
   const { into, toDb } = flags;
   if (into !== undefined && flags.to !== undefined)
     throw new CommandError('--into is a directory and --to a cluster: give one of them');
+  if (into !== undefined) readFlag('--into', into, readPath);
   const to = addressOf(flags.to ?? DEFAULT_CLIENT_ADDRESS, DEFAULT_HOST);
   if (to === null)
     throw new CommandError(
@@ -59,8 +62,16 @@ export async function importInto(file: string, flags: ImportFlags, credentials: 
   }
 }
 
-function textOf({ encoding, key, value, header, delimiter }: ImportFlags): TextOptions {
-  const character = delimiter === 'tab' || delimiter === '\\t' ? '\t' : delimiter;
+function textOf({
+  encoding,
+  key,
+  value,
+  header,
+  delimiter,
+  quotes,
+  unescapeFormulas,
+}: ImportFlags): TextOptions {
+  const character = characterOf(delimiter);
   if (character !== undefined && !/^[^"\r\n]$/u.test(character))
     throw new CommandError(`--delimiter: "${delimiter}" is no delimiter; use one character, or tab`);
   return {
@@ -69,11 +80,34 @@ function textOf({ encoding, key, value, header, delimiter }: ImportFlags): TextO
     ...(value !== undefined && { value }),
     ...(header === false && { header }),
     ...(character !== undefined && { delimiter: character }),
+    ...(quotes !== undefined && { quotes }),
+    ...(unescapeFormulas !== undefined && { unescapeFormulas }),
   };
+}
+
+function characterOf(delimiter: string | undefined): string | undefined {
+  return delimiter === 'tab' || delimiter === '\\t' ? '\t' : delimiter;
+}
+
+function tableOf(file: string, format: Format, { key, delimiter }: ExportFlags): TextOptions {
+  if (format !== 'csv' && (key ?? delimiter) !== undefined)
+    throw new CommandError(`${file} is written as ${format}; --key and --delimiter need --format csv`);
+  const character = characterOf(delimiter) ?? delimiterNamed(file);
+  if (!DELIMITERS.includes(character))
+    throw new CommandError(
+      `--delimiter: "${delimiter}" is not supported for exports; use "," ";" "|" or tab`,
+    );
+  // This name is written without quotes.
+  if (key !== undefined && !/^[\p{L}_][\p{L}\p{N}_.-]*$/u.test(key))
+    throw new CommandError(
+      `--key: "${key}" is not a valid column name; use a letter, then letters, digits, "_", "." or "-"`,
+    );
+  return { delimiter: character, ...(key !== undefined && { key }) };
 }
 
 export async function exportFrom(file: string, flags: ExportFlags, credentials: Credentials): Promise<void> {
   const format = flags.format ?? formatOf(file);
+  const table = tableOf(file, format, flags);
   const from = flags.from ?? DEFAULT_CLIENT_ADDRESS;
   const database = databaseOf(flags.db);
   if (database === 'all')
@@ -87,7 +121,7 @@ export async function exportFrom(file: string, flags: ExportFlags, credentials: 
       source instanceof ClusterLink
         ? await serverOrigin(source, opened)
         : await quietOrigin((requests) => source.read(requests));
-    await exportFile(origin, file, { format, lossy: flags.lossy ?? false, database });
+    await exportFile(origin, file, { format, lossy: flags.lossy ?? false, database, table });
   } catch (error) {
     if (!(error instanceof ConnectionLost || error instanceof FileError)) throw error;
     throw new CommandError(`${error.message}; the export was given up`, { cause: error });
