@@ -85,15 +85,19 @@ async function downloadShards(
   for (let attempt = 1; ; attempt++) {
     const unfinished = await mkdtemp(`${resolve(path)}.part-`);
     try {
-      const fetching = (await shardsAt(given, options)).map(async ({ name, urls }) => {
+      const shards = await shardsAt(given, options);
+      const fetching = shards.map(async ({ name, urls }) => {
         const file = `${encodeURIComponent(name)}.backup`;
         const sources = await sourcesOf(urls, given, options);
         return { file, ...(await fetchInto(join(unfinished, file), sources, { ...options, shard: name })) };
       });
-      await Promise.allSettled(fetching);
-      const files = await Promise.all(fetching);
+      const results = await Promise.allSettled(fetching);
+      const files = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
       // Of two shards with the same slot, kvorum shard recover takes the later owner.
       const { missing } = coverOf(files.map(({ header }) => header.shard?.slots ?? ''));
+      const failed = shards.filter((_, at) => results[at]?.status === 'rejected');
+      // A shard that is down is not needed if the others own all slots.
+      if (missing !== '' || failed.some(({ state }) => state !== 'unreachable')) await Promise.all(fetching);
       if (missing === '') {
         const list = files.map(({ file, header }) => ({
           file,
@@ -104,6 +108,8 @@ async function downloadShards(
         await rename(unfinished, path);
         await nodeStorage.syncDirectory(dirname(unfinished));
         for (const { file, said } of files) note(`${join(path, file)}: ${said}`);
+        for (const { name } of failed)
+          note(`${path}: left out the shard ${name}, which is down and owns no slots`);
         return note(`${path}: all ${files.length} shards, each of one moment of its own`);
       }
       if (attempt === ATTEMPTS_MAX)
