@@ -43,6 +43,8 @@ export type ErrorName =
   | 'slotArrives'
   | 'shardRestored'
   | 'commonInTransaction'
+  | 'allShardsInTransaction'
+  | 'shardsMissed'
   | 'shardsLate'
   | 'shardsUnflushed';
 
@@ -200,6 +202,18 @@ export const ERRORS: Readonly<Record<ErrorName, ErrorReply>> = {
     message: "'{command}' changes all shards; send it outside of a transaction",
     retryable: true,
     hint: 'a transaction runs in one shard',
+  },
+  allShardsInTransaction: {
+    code: 'ERR',
+    message: "'{command}' covers all shards, and a transaction runs in one; send it outside of a transaction",
+    retryable: true,
+    hint: 'nothing of the transaction was run',
+  },
+  shardsMissed: {
+    code: 'UNKNOWN',
+    message: 'outcome: the command has not reached {shards}; retry when they are back',
+    retryable: false,
+    hint: 'the other shards have run it',
   },
   shardsLate: {
     code: 'UNKNOWN',

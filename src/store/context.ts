@@ -8,7 +8,7 @@ import type { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import { ScriptBudget } from './scripts/budget.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { Random } from './base/random.ts';
-import { FORMAT_OF_ALL } from './entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS } from './entry-format.ts';
 import { ReplyBuffer, WORD } from './recording.ts';
 import type { ReplyWriter } from './reply.ts';
 
@@ -108,10 +108,15 @@ export class StoreContext implements Context {
       const step = this.meta.undoStep(table, key, value === null, undo.serial);
       undo.add({ undo: step }, 0);
     }
+    const changesUserList =
+      table === 'users' &&
+      this.format >= FORMAT_WITH_BUDGETS &&
+      (value === null || this.meta.get(table, key) === undefined);
     if (value === null) this.meta.delete(table, key);
     else this.meta.set(table, key, value);
     undo.whenApplied(() => {
       shard.metaChanged(table, key, value === null);
+      if (changesUserList) shard.userListChanged(key, value !== null);
       listener?.metaChanged(table, key);
     });
   }

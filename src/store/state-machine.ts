@@ -702,6 +702,11 @@ export class StateMachine {
     return found;
   }
 
+  /** Returns the sessions that have written in this shard since the last call. */
+  takeUsedSessions(): number[] {
+    return this.#once.takeUsed();
+  }
+
   /** Returns the next chunk of the slots that leave. Only between entries. */
   readChunk(reader: ChunkReader, departure: Departure, position: Position): string {
     invariant(this.#entry === 0, `a chunk is read inside entry ${this.#entry}`);

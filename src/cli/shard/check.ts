@@ -1,8 +1,14 @@
 /** `kvorum shard check`: the requests and clients that would break with several shards. */
-import type { CrossSlotKind, Redirected } from '../../server/shards/cross-slot.ts';
+import type {
+  CrossSlotKind,
+  Redirected,
+  RequestKind,
+  UnsupportedKind,
+} from '../../server/shards/cross-slot.ts';
 import type { NodeCheck } from '../../server/shards/operator.ts';
 import { SHARDS_PATH } from '../../server/shards/routes.ts';
 import type { ShardsStatus } from '../../server/shards/status.ts';
+import type { Unsupported } from '../../server/shards/unsupported.ts';
 import { ask, type Target } from '../cluster.ts';
 import { columns } from '../columns.ts';
 import { HEALTH } from '../status.ts';
@@ -10,11 +16,27 @@ import type { ShardFlags } from './commands.ts';
 import { shardsOf } from './follow.ts';
 import { counted, print } from './text.ts';
 
+const UNSUPPORTED: Readonly<Record<Unsupported, readonly [problem: string, repair: string]>> = {
+  undeclaredKey: ['in a script without declared keys', 'Pass the keys of each script as KEYS, not as ARGV.'],
+  inScript: ['in a script', 'Send commands that cover all keys outside of scripts.'],
+  inTransaction: ['in a transaction', 'Send commands that concern all shards outside of transactions.'],
+  swap: ['swaps databases', 'Replace SWAPDB, for example by a key that names the current database.'],
+  atProxy: [
+    'at a proxy',
+    'Send CLIENT TRACKING to nodes without --proxy, with a cluster client; replace redis-cli --rdb by kvorum export.',
+  ],
+  notifications: [
+    'to keyspace notifications',
+    'Subscribe to keyspace notifications at one node of each shard.',
+  ],
+};
+
 /** The reports of all nodes, added up. */
 export interface Findings {
   /** May exceed the sum of `crossSlot`: a node keeps only the last kinds. */
   readonly total: number;
   readonly crossSlot: readonly CrossSlotKind[];
+  readonly unsupported: readonly UnsupportedKind[];
   /** Clients whose host has asked no node for the map of slots. */
   readonly plainClients: readonly Redirected[];
   readonly silent: readonly Pick<NodeCheck, 'shard' | 'id'>[];
@@ -26,29 +48,34 @@ export async function check(target: Target, flags: ShardFlags): Promise<void> {
   const status = await shardsOf(target);
   const next = nextSteps(findings, status);
   print(flags, { ...findings, next }, [...linesOf(findings), 'What to do:', ...indented(next)]);
-  if (findings.total + findings.plainClients.length + findings.silent.length > 0)
-    process.exitCode = HEALTH.warning;
+  const { total, unsupported, plainClients, silent } = findings;
+  if (total + unsupported.length + plainClients.length + silent.length > 0) process.exitCode = HEALTH.warning;
+}
+
+/** Adds up the kinds that several nodes report, and returns the most frequent first. */
+function merged<Kind extends RequestKind & { readonly reason?: string }>(kinds: readonly Kind[]): Kind[] {
+  const groups = Map.groupBy(kinds, ({ command, reason, user, library, host }) =>
+    JSON.stringify([command, reason, user, library, host]),
+  );
+  return Array.from(groups.values(), (same) =>
+    same.reduce((one, other) => ({
+      ...(other.lastAt > one.lastAt ? other : one),
+      count: one.count + other.count,
+    })),
+  ).sort((one, other) => other.count - one.count);
 }
 
 export function findingsOf(nodes: readonly NodeCheck[]): Findings {
   const reports = nodes.flatMap(({ report }) => report ?? []);
   const askers = new Set(reports.flatMap((report) => report.askers));
-  const kinds = Map.groupBy(
-    reports.flatMap((report) => report.kinds),
-    ({ command, user, library, host }) => JSON.stringify([command, user, library, host]),
-  );
   const clients = Map.groupBy(
     reports.flatMap((report) => report.redirected).filter(({ host }) => !askers.has(host)),
     ({ host, library }) => `${host} ${library}`,
   );
   return {
     total: reports.reduce((sum, { total }) => sum + total, 0),
-    crossSlot: Array.from(kinds.values(), (same) =>
-      same.reduce((one, other) => ({
-        ...(other.lastAt > one.lastAt ? other : one),
-        count: one.count + other.count,
-      })),
-    ).sort((one, other) => other.count - one.count),
+    crossSlot: merged(reports.flatMap((report) => report.kinds)),
+    unsupported: merged(reports.flatMap((report) => report.unsupported ?? [])),
     plainClients: Array.from(clients.values(), (same) =>
       same.reduce((one, other) => ({ ...one, connections: one.connections + other.connections })),
     ),
@@ -56,7 +83,13 @@ export function findingsOf(nodes: readonly NodeCheck[]): Findings {
   };
 }
 
-export function linesOf({ total, crossSlot, plainClients, silent }: Findings): string[] {
+const KIND_COLUMNS = ['COUNT', 'COMMAND', 'USER', 'LIBRARY', 'HOST', 'LAST'];
+
+function cellsOf({ count, command, user, library, host, lastAt }: RequestKind): string[] {
+  return [`${count}`, command, user, library, host, new Date(lastAt).toISOString().replace(/\.\d+/, '')];
+}
+
+export function linesOf({ total, crossSlot, unsupported, plainClients, silent }: Findings): string[] {
   const table = (head: readonly string[], rows: readonly string[][]): string[] =>
     rows.length === 0 ? [] : indented(columns([head, ...rows.map((row) => row.map((cell) => cell || '-'))]));
   const unlisted = total - crossSlot.reduce((sum, { count }) => sum + count, 0);
@@ -64,19 +97,17 @@ export function linesOf({ total, crossSlot, plainClients, silent }: Findings): s
   return [
     `Requests with keys of several slots, since each node started: ${total}`,
     ...table(
-      ['COUNT', 'COMMAND', 'USER', 'LIBRARY', 'HOST', 'LAST', 'KEYS'],
-      crossSlot.map(({ count, command, user, library, host, lastAt, keys }) => [
-        `${count}`,
-        command,
-        user,
-        library,
-        host,
-        new Date(lastAt).toISOString().replace(/\.\d+/, ''),
-        keys.map(keyText).join(' '),
-      ]),
+      [...KIND_COLUMNS, 'KEYS'],
+      crossSlot.map((kind) => [...cellsOf(kind), kind.keys.map(keyText).join(' ')]),
     ),
     ...indented(
       unlisted > 0 ? [`and ${counted(unlisted, 'older request')} of kinds that were forgotten`] : [],
+    ),
+    '',
+    `Other requests that several shards don't support: ${unsupported.reduce((sum, { count }) => sum + count, 0)}`,
+    ...table(
+      [...KIND_COLUMNS, 'PROBLEM'],
+      unsupported.map((kind) => [...cellsOf(kind), UNSUPPORTED[kind.reason][0]]),
     ),
     '',
     `Connected clients that have never asked for the map of slots: ${plainClients.reduce((sum, each) => sum + each.connections, 0)}`,
@@ -95,13 +126,14 @@ export function linesOf({ total, crossSlot, plainClients, silent }: Findings): s
 }
 
 export function nextSteps(
-  { total, plainClients, silent }: Findings,
+  { total, unsupported, plainClients, silent }: Findings,
   { shards, obstacle }: Pick<ShardsStatus, 'shards' | 'obstacle'>,
 ): string[] {
   const repairs = [
     silent.length > 0 && 'Start or upgrade the silent nodes, and check again.',
     total > 0 &&
       'Give the keys of each such request one hash tag, as in {user:1}:name and {user:1}:cart, or send one request for each key. Counts fall only at a restart: watch LAST.',
+    ...new Set(unsupported.map(({ reason }) => UNSUPPORTED[reason][1])),
     plainClients.length > 0 &&
       "Clients without the map may not follow redirects. Use their library's cluster mode, or start the nodes with --proxy.",
   ].filter((text) => text !== false);

@@ -11,7 +11,7 @@ import { ERRORS, errorText, loading } from '../errors.ts';
 import type { Connection } from './connection.ts';
 import { worksEarly } from './early.ts';
 import { abort, fail, queue, queueForNode, runTransactionCommand } from './multi.ts';
-import { awaitsSlot, channelRefusal, crossesSlots } from './slots.ts';
+import { awaitsSlot, channelRefusal, countUnsupported, crossesSlots } from './slots.ts';
 import { CROSS_SLOT, hasOneKey } from '../../store/slots/keys.ts';
 import { select } from './select.ts';
 
@@ -201,6 +201,7 @@ function local(connection: Connection, command: LocalCommand, args: readonly str
   if (queued && command.alone === true) return rejectQueued(connection, command);
   const elsewhere = command.name === 'ssubscribe' ? channelRefusal(connection, args.slice(1)) : null;
   if (elsewhere !== null) return reject(connection, command, elsewhere);
+  countUnsupported(connection, command.name, args);
   connection.show(command, args);
   if (queued) return queueForNode(connection, command, args);
   const run = (): void => connection.runLocal(command, args);

@@ -10,6 +10,7 @@ import type { Command, PortContext } from '../commands/context.ts';
 import { slotsOf } from '../engine/gate.ts';
 import type { Request } from '../engine/request.ts';
 import { moved } from '../errors.ts';
+import { unsupportedAtProxy } from '../shards/unsupported.ts';
 import { portFor } from '../status.ts';
 import type { Connection } from './connection.ts';
 
@@ -43,7 +44,16 @@ export function crossesSlots(connection: Connection, command: DataCommand, args:
   const { shards } = connection.port;
   // EXEC counts for all commands of its transaction.
   if (shards === null || (connection.transaction.open && !shards.isStrict)) return false;
+  if (command.name === 'swapdb' && !connection.transaction.open)
+    shards.crossSlot.countUnsupported(command.name, 'swap', connection, connection.port.engine.now());
   return shards.crosses(command.name, connection, finder.reset().addCall(command, args));
+}
+
+/** Counts a command that this node answers itself, if `kvorum shard check` reports it. */
+export function countUnsupported(connection: Connection, name: string, args: readonly string[]): void {
+  const { proxy, shards, engine } = connection.port;
+  const reason = proxy ? unsupportedAtProxy(name, args) : null;
+  if (reason !== null) shards?.crossSlot.countUnsupported(name, reason, connection, engine.now());
 }
 
 /** Returns the error for a WATCH or an EXEC that this shard does not take. */
@@ -53,6 +63,7 @@ export function slotRefusal(
   request: Request,
 ): string | null {
   const { port } = connection;
+  port.shards?.crossSlot.inspect(request, connection, port.proxy, port.engine);
   const slots = slotsOf(request);
   if (port.shards?.crosses(name, connection, slots) === true) return CROSS_SLOT;
   return isForeign(port, slots.slot) ? port.redirection(slots.slot, connection) : null;

@@ -16,6 +16,8 @@ import type { ClientConnection, LocalCommand } from './context.ts';
 const MARK_CHARS = 40;
 const ONLY_RDB =
   'kvorum has no replicas of Redis; to copy data, use redis-cli --rdb (6.2 or newer), kvorum backup or kvorum export';
+const ONE_SHARD =
+  'ERR SYNC at a proxy would return only one of the shards; use kvorum export or kvorum backup';
 const NOT_ALL_KEYS = "NOPERM 'sync' hands out all keys, and this user may not read all; it needs ~* or %R~*";
 
 /** The options of REPLCONF that count, by connection. */
@@ -66,10 +68,14 @@ function replconf(connection: ClientConnection, args: readonly string[], reply: 
 }
 
 function sync(connection: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
-  const { eof = false, rdbOnly = false, functionsOnly = false } = wishes.get(connection) ?? {};
+  const { eof = false, rdbOnly = false, functionsOnly = false, slots = false } = wishes.get(connection) ?? {};
+  const { proxy, shards, engine } = connection.port;
+  const expectsAllKeys = proxy && !functionsOnly && !slots;
+  if (expectsAllKeys) shards?.crossSlot.countUnsupported('sync', 'atProxy', connection, engine.now());
   const copies = connection.port.copies();
   if (!eof || !rdbOnly || copies === null) reply.error(`ERR SYNC is not supported for replicas: ${ONLY_RDB}`);
   else if (!mayCopy(connection)) reply.error(NOT_ALL_KEYS);
+  else if (expectsAllKeys && shards?.areSeveral === true) reply.error(ONE_SHARD);
   else connection.later(send(connection, copies, !functionsOnly));
 }
 

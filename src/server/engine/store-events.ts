@@ -27,6 +27,7 @@ export class StoreEvents implements StoreNews {
     metaChanged: [],
     refused: [],
     restored: [],
+    scriptNeedsOneShard: [],
     shardChanged: [],
     swapped: [],
   };
@@ -89,6 +90,10 @@ export class StoreEvents implements StoreNews {
 
   crossedSlots(first: string, other: string): void {
     for (const watcher of this.#watchers.crossedSlots) watcher.crossedSlots(first, other);
+  }
+
+  scriptNeedsOneShard(command: string, reason: 'undeclaredKey' | 'inScript'): void {
+    for (const watcher of this.#watchers.scriptNeedsOneShard) watcher.scriptNeedsOneShard(command, reason);
   }
 
   restored(): void {

@@ -106,6 +106,7 @@ class Submission implements Client, Asker {
     const { engine, shards } = this.#caller;
     for (let left = VERSION_WAIT_MS; left > 0 && this.#awaitsVersion; left -= VERSION_CHECK_MS)
       await sleep(VERSION_CHECK_MS);
+    shards?.crossSlot.inspect(this.#request, this, true, engine);
     if (
       shards?.crosses(
         this.#request.kind === 'command' ? this.#request.command.name : 'exec',

@@ -2,6 +2,7 @@
  * Users, settings, functions and the list of shards are written in the log of the first shard. Every other
  * shard takes them into its own log, so it logs users in and serves them while the first one is down.
  */
+import { DEFAULT_USER } from '../../store/acl/rules.ts';
 import type { MetaTable } from '../../store/replicated/meta.ts';
 import { sha1 } from '../../store/scripts/sha1.ts';
 import type { Common } from '../../store/slots/membership.ts';
@@ -9,6 +10,7 @@ import { COMMON_TABLES } from '../../store/slots/shard.ts';
 import type { Neighbours } from './neighbours.ts';
 import { viewOf } from './news.ts';
 import { change, orNull, ShardError, type ShardNode, sleep } from './node.ts';
+import type { Outages } from './outages.ts';
 import type { Question } from './questions.ts';
 
 /** How long a change of the common tables waits for a shard. */
@@ -18,11 +20,13 @@ const RETRY_MS = 10;
 export class CommonTables {
   readonly #node: ShardNode;
   readonly #neighbours: Neighbours;
+  readonly #outages: Outages;
   #upkeep: Promise<unknown> | null = null;
 
-  constructor(node: ShardNode, neighbours: Neighbours) {
+  constructor(node: ShardNode, neighbours: Neighbours, outages: Outages) {
     this.#node = node;
     this.#neighbours = neighbours;
+    this.#outages = outages;
   }
 
   get #version(): number {
@@ -78,6 +82,11 @@ export class CommonTables {
       throw new ShardError('TRYAGAIN this node does not have the common tables yet');
     const theirs = new Map(known.map(([table, key, hash]) => [`${table} ${key}`, hash]));
     const { meta } = this.#node.store;
+    // A user who was deleted and created again is another user: the old one's connections and sessions end.
+    const created = (state.usersCreatedAt ?? []).filter(([name, at]) => at > from && name !== DEFAULT_USER);
+    const replaced = created.flatMap(([name]) =>
+      theirs.delete(`users ${name}`) ? [['users', name, null] as const] : [],
+    );
     const gone = known.flatMap(([name, key]) => {
       const table = COMMON_TABLES.find((each) => each === name);
       return table === undefined || meta.get(table, key) !== undefined ? [] : [[table, key, null] as const];
@@ -86,7 +95,7 @@ export class CommonTables {
       ([table, key, text]) => theirs.get(`${table} ${key}`) !== sha1(text),
     );
     const { commonVersion, usersDeletedAt, shards } = state;
-    return { from, commonVersion, usersDeletedAt, shards, texts: [...gone, ...changed] };
+    return { from, commonVersion, usersDeletedAt, shards, texts: [...gone, ...replaced, ...changed] };
   }
 
   /** Resolves when this shard has the version. */
@@ -107,19 +116,26 @@ export class CommonTables {
   async spread(): Promise<string[]> {
     const { store, clock } = this.#node;
     const until = clock.monotonic() + SYNC_MS_MAX;
-    const insist = async <Result>(ask: (ms: number) => Promise<Result>): Promise<Result | null> => {
-      for (; clock.monotonic() < until; await sleep(this.#node, RETRY_MS)) {
+    const insist = async <Result>(
+      name: string,
+      ask: (ms: number) => Promise<Result>,
+    ): Promise<Result | null> => {
+      for (; clock.monotonic() < until && !this.#outages.isLasting(name); await sleep(this.#node, RETRY_MS)) {
         const answer = await orNull(ask(until - clock.monotonic()));
         if (answer !== null) return answer;
       }
       return null;
     };
-    const report = await insist((ms) => this.#neighbours.ask(this.#first, { type: 'report' }, { ms }));
+    const report = await insist(this.#first, (ms) =>
+      this.#neighbours.ask(this.#first, { type: 'report' }, { ms }),
+    );
     const shards = (report?.result.state ?? store.shard.state)?.shards.slice(1).map(({ name }) => name) ?? [];
     if (report === null) return shards;
     const version = report.result.view.commonVersion;
     const answers = await Promise.all(
-      shards.map((name) => insist((ms) => this.#neighbours.ask(name, { type: 'sync', version }, { ms }))),
+      shards.map((name) =>
+        insist(name, (ms) => this.#neighbours.ask(name, { type: 'sync', version }, { ms })),
+      ),
     );
     return shards.filter((_name, at) => answers[at] === null);
   }

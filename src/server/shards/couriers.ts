@@ -2,28 +2,42 @@
 import { asNodeId } from '../../raft/types.ts';
 import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
+import { callOf } from '../../store/table.ts';
 import { isInCharge } from '../engine/engine.ts';
-import { isWrite, type Request } from '../engine/request.ts';
-import { Forwarder, LEADER_WAIT_MS } from '../forwarding/follower.ts';
+import { type Client, isWrite, type Request } from '../engine/request.ts';
+import { Forwarder } from '../forwarding/follower.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../forwarding/leader.ts';
 import type { Neighbour, Neighbours } from './neighbours.ts';
 import { ShardError, type ShardNode } from './node.ts';
+import type { Outages } from './outages.ts';
 import { askNodeOfShard } from './questions.ts';
 import { Relay, type Relayed } from './relay.ts';
+import { type Scalars, scalarsOf } from './replies.ts';
 
 /** Pauses before a request is sent again, unless the map changes earlier. They double up to the second. */
 const RETRY_MS_MIN = 2;
 const RETRY_MS_MAX = 100;
 
+/** The client of this node's own requests. It has all permissions. */
+export const NODE_CLIENT: Client = {
+  reply: noReply,
+  settled() {},
+  watched() {},
+  repeated() {},
+  refused() {},
+};
+
 export class Couriers {
   readonly #node: ShardNode;
   readonly #neighbours: Neighbours;
+  readonly #outages: Outages;
   readonly #forwarders = new WeakMap<Neighbour, Forwarder>();
   #stopped = false;
 
-  constructor(node: ShardNode, neighbours: Neighbours) {
+  constructor(node: ShardNode, neighbours: Neighbours, outages: Outages) {
     this.#node = node;
     this.#neighbours = neighbours;
+    this.#outages = outages;
   }
 
   stop(): void {
@@ -40,8 +54,7 @@ export class Couriers {
     shardOf: () => string,
     buffer: ReplyWriter | null = null,
   ): Promise<Relayed> {
-    const { clock } = this.#node;
-    const until = clock.monotonic() + LEADER_WAIT_MS;
+    const since = this.#node.clock.monotonic();
     for (
       let [ms, tried] = [RETRY_MS_MIN, requests];
       ;
@@ -54,7 +67,8 @@ export class Couriers {
         const { answered, left } = await new Relay(client, buffer).run(tried, submit);
         if (left < tried.length) return { answered, left: left + requests.length - tried.length };
       }
-      if (this.#stopped || clock.monotonic() >= until) return { answered: 0, left: requests.length };
+      if (this.#stopped || !this.#outages.allowsRetry(shardOf(), since))
+        return { answered: 0, left: requests.length };
       if (shardOf() === shard) await this.#neighbours.changed.next(ms);
     }
   }
@@ -65,10 +79,17 @@ export class Couriers {
     return (await this.run([request], shardOf, buffer)).left === 0 ? buffer : null;
   }
 
+  /** Runs a command of this node. Resolves to its reply or its error; null if it was not run. */
+  async call(shard: string, args: readonly string[]): Promise<Scalars | string | null> {
+    const request: Request = { kind: 'command', client: NODE_CLIENT, ...callOf(args), once: null };
+    const kept = await this.fetch(request, () => shard);
+    return kept && scalarsOf(kept);
+  }
+
   #wayTo(name: string, requests: readonly Request[]): ((request: Request) => void) | null {
-    const { engine, store, forwarder } = this.#node;
+    const { engine, forwarder } = this.#node;
     const neighbour = this.#neighbours.get(name);
-    if (this.#stopped || (neighbour === undefined && name !== store.shard.name)) return null;
+    if (this.#stopped || this.#outages.isDown(name)) return null;
     if (neighbour === undefined && isInCharge(engine)) {
       const lane = requests.some(isWrite) ? 'log' : 'read';
       return (request) => engine.submit(lane, request);
@@ -92,7 +113,8 @@ export class Couriers {
         submit() {},
         leaderAddress: () => {
           const url = this.#neighbours.leaderOf(name)?.url;
-          return url === undefined ? null : { id: asNodeId(url) };
+          // Without a leader the forwarder stops waiting for a reply.
+          return url === undefined || this.#outages.isLasting(name) ? null : { id: asNodeId(url) };
         },
         get logFormat() {
           return node.engine.logFormat;

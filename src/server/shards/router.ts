@@ -3,47 +3,49 @@
  * clients come here only with what concerns all shards.
  *
  * The requests of a client take effect in their order. Those for one shard leave together, and the next shard
- * gets its turn when they are answered. Reads in a row go to all their shards at once.
+ * gets its turn when they are answered. Consecutive reads may run concurrently: see `parallel-reads.ts`.
  */
-import { ByteReader } from '../../store/base/bytes.ts';
-import { type ReplyEncoder, writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { isDoubted, slotsOf } from '../engine/gate.ts';
-import { type Client, type CommandRequest, isWrite, type Request } from '../engine/request.ts';
-import { replyTooLong } from '../errors.ts';
-import { FORWARDED_REPLY_BYTES_MAX, LONG_ANSWER_BYTES } from '../forwarding/leader.ts';
+import type { Client, Request } from '../engine/request.ts';
+import { ERRORS, errorText } from '../errors.ts';
+import { LONG_ANSWER_BYTES } from '../forwarding/leader.ts';
 import type { Couriers } from './couriers.ts';
 import type { Neighbours } from './neighbours.ts';
 import { type ShardNode, sleep } from './node.ts';
+import type { Outages } from './outages.ts';
+import { isVersionedRead, PARALLEL_ROUND_TRIPS, readInParallel } from './parallel-reads.ts';
+import { pass } from './replies.ts';
+import type { ScriptCopier } from './script-copier.ts';
+import type { Spreads } from './spreads.ts';
+import { needsAllShards } from './unsupported.ts';
 
 /** Reads that are under way at once: their replies wait here for their turn. */
 const READS_MAX = 64;
 
-/** Answers a request that concerns several shards. Resolves to false if it was not run. */
-export type Spread = (request: CommandRequest) => Promise<boolean>;
-
 interface Line {
   readonly requests: Request[];
-  /** Whether commands over all keys mean those of all shards. */
+  /** Whether the client takes the cluster for one server. */
   readonly isWhole: boolean;
+  /** The number of requests that must be answered before reads run concurrently again. */
+  serial: number;
+}
+
+export interface RouterParts {
+  readonly neighbours: Neighbours;
+  readonly outages: Outages;
+  readonly couriers: Couriers;
+  readonly spreads: Spreads;
+  readonly scripts: ScriptCopier;
 }
 
 export class Router {
   readonly #node: ShardNode;
-  readonly #neighbours: Neighbours;
-  readonly #couriers: Couriers;
-  readonly #spreadOf: (request: CommandRequest, isWhole: boolean) => Spread | undefined;
+  readonly #parts: RouterParts;
   readonly #lines = new Map<Client, Line>();
 
-  constructor(
-    node: ShardNode,
-    neighbours: Neighbours,
-    couriers: Couriers,
-    spreadOf: (request: CommandRequest, isWhole: boolean) => Spread | undefined,
-  ) {
+  constructor(node: ShardNode, parts: RouterParts) {
     this.#node = node;
-    this.#neighbours = neighbours;
-    this.#couriers = couriers;
-    this.#spreadOf = spreadOf;
+    this.#parts = parts;
   }
 
   /** Takes a request. The answer comes later, never within this call. */
@@ -51,7 +53,7 @@ export class Router {
     const { client } = request;
     const known = this.#lines.get(client);
     if (known !== undefined) return void known.requests.push(request);
-    const line = { requests: [request], isWhole };
+    const line = { requests: [request], isWhole, serial: 0 };
     this.#lines.set(client, line);
     this.#serve(client, line).catch(this.#node.onFatal);
   }
@@ -60,47 +62,51 @@ export class Router {
     await sleep(this.#node, 0);
     while (line.requests.length > 0) {
       const answered = await this.#next(client, line);
+      line.serial -= answered;
       if (answered > 0) client.settled(answered);
     }
     this.#lines.delete(client);
   }
 
-  #shardOf(request: Request): string {
+  readonly #shardOf = (request: Request): string => {
     const { shard } = this.#node.store;
     const { slot } = slotsOf(request);
     if (slot >= 0 && shard.hasOthers && !isDoubted(shard, this.#node.clusterId))
-      return this.#neighbours.ownerOf(slot);
+      return this.#parts.neighbours.ownerOf(slot);
     // One log gives all subscribers one order.
     const isMessage = request.kind === 'command' && request.command.name === 'publish';
     return (isMessage ? shard.state?.shards[0]?.name : undefined) ?? shard.name;
-  }
+  };
 
   /** Takes the first requests off the line. Resolves to the number of those that are answered. */
-  async #next(client: Client, { requests, isWhole }: Line): Promise<number> {
+  async #next(client: Client, line: Line): Promise<number> {
+    const { couriers, spreads, scripts } = this.#parts;
+    const { requests, isWhole } = line;
     const first = requests[0] as Request;
-    const spreadOf = (request: Request): Spread | undefined =>
-      request.kind === 'command' ? this.#spreadOf(request, isWhole) : undefined;
-    const spread = spreadOf(first);
+    const spread = first.kind === 'command' ? spreads.of(first, isWhole) : undefined;
     if (first.kind === 'text' || (spread !== undefined && first.kind === 'command')) {
       if (first.kind === 'text') first.write(client.reply);
       else if ((await spread?.(first)) === false) client.refused(first);
       return requests.splice(0, 1).length;
     }
-    const runOf = (belongs: (request: Request, at: number) => boolean): Request[] => {
-      const end = requests.findIndex(
-        (request, at) => request.kind === 'text' || spreadOf(request) !== undefined || !belongs(request, at),
-      );
-      return requests.slice(0, end === -1 ? undefined : end);
-    };
+    const reads = this.#parallelReads(line);
+    if (reads.length > 0) return this.#read(client, line, reads);
     const shard = this.#shardOf(first);
-    const together = runOf((request) => this.#shardOf(request) === shard);
-    const reads = runOf(
+    const needsScripts = (request: Request): boolean =>
+      isWhole && scripts.unchecked(request, shard).length > 0;
+    const error =
+      this.#rejection(first, isWhole) ?? (needsScripts(first) ? await scripts.provide(first, shard) : null);
+    if (error !== null) {
+      client.reply.error(error);
+      return requests.splice(0, 1).length;
+    }
+    const together = this.#prefix(
+      line,
       (request, at) =>
-        at < READS_MAX && request.kind === 'command' && request.waits === undefined && !isWrite(request),
+        at === 0 ||
+        (this.#shardOf(request) === shard && !needsScripts(request) && !this.#rejection(request, isWhole)),
     );
-    if (reads.length > Math.min(1, together.length) && reads.length >= Math.min(READS_MAX, together.length))
-      return this.#read(client, requests, reads.length);
-    const { answered, left } = await this.#couriers.run(together, () => this.#shardOf(first));
+    const { answered, left } = await couriers.run(together, () => this.#shardOf(first));
     if (left < together.length) {
       requests.splice(0, together.length - left);
       return answered;
@@ -109,29 +115,45 @@ export class Router {
     return left;
   }
 
-  async #read(client: Client, requests: Request[], count: number): Promise<number> {
-    const reads = requests.slice(0, count);
-    const replies = await Promise.all(
-      reads.map((read) => this.#couriers.fetch(read, () => this.#shardOf(read))),
+  /** Returns the error for a transaction that would cover only one shard; null for other requests. */
+  #rejection(request: Request, isWhole: boolean): string | null {
+    if (request.kind !== 'transaction' || !isWhole || !this.#node.store.shard.hasOthers) return null;
+    const command = request.calls.find(needsAllShards)?.command.name;
+    return command === undefined ? null : errorText(ERRORS.allShardsInTransaction, { command });
+  }
+
+  /** Returns the first requests that each go to one shard and satisfy the condition. */
+  #prefix({ requests, isWhole }: Line, belongs: (request: Request, at: number) => boolean): Request[] {
+    const end = requests.findIndex(
+      (request, at) =>
+        request.kind === 'text' ||
+        (request.kind === 'command' && this.#parts.spreads.of(request, isWhole) !== undefined) ||
+        !belongs(request, at),
     );
-    requests.splice(0, count);
-    let bytes = 0;
-    reads.forEach((read, at) => {
-      const reply = replies[at] ?? null;
-      if (reply === null) client.refused(read);
-      else pass(reply, client);
-      bytes += reply?.length ?? 0;
-    });
-    if (bytes < LONG_ANSWER_BYTES || client.takeBack === undefined) return count;
+    return requests.slice(0, end === -1 ? undefined : end);
+  }
+
+  /** Returns the first reads if it saves round trips to run them concurrently, and otherwise none. */
+  #parallelReads(line: Line): Request[] {
+    if (line.serial > 0 || line.requests.length <= PARALLEL_ROUND_TRIPS) return [];
+    const reads = this.#prefix(line, (request, at) => at < READS_MAX && isVersionedRead(request));
+    const visits = reads.map(this.#shardOf).filter((shard, at, shards) => shard !== shards[at - 1]);
+    const isWorthwhile = visits.length > PARALLEL_ROUND_TRIPS;
+    return isWorthwhile && !visits.some((shard) => this.#parts.outages.isDown(shard)) ? reads : [];
+  }
+
+  async #read(client: Client, line: Line, reads: readonly Request[]): Promise<number> {
+    const { requests } = line;
+    const replies = await readInParallel(this.#parts.couriers, reads, this.#shardOf);
+    // Keys that keep changing would fail every further attempt.
+    line.serial = reads.length;
+    requests.splice(0, replies.length);
+    for (const reply of replies) pass(reply, client);
+    const bytes = replies.reduce((sum, { length }) => sum + length, 0);
+    if (bytes < LONG_ANSWER_BYTES || client.takeBack === undefined) return replies.length;
     // The client sends the rest again when its peer has fetched these replies.
     const rest = requests.splice(0);
     client.takeBack(rest);
-    return count + rest.length;
+    return replies.length + rest.length;
   }
-}
-
-/** Writes a reply that was kept to its client. */
-export function pass(kept: ReplyEncoder, { reply }: Client): void {
-  if (kept.overflowed) reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX));
-  else writeEncodedReply(new ByteReader(kept.view()), reply);
 }

@@ -10,6 +10,7 @@
  * | how do slots move? | `mover.ts`, `chunk-source.ts` |
  * | how do all shards get the same users? | `common.ts` |
  * | what does a proxy do? | `router.ts`, `couriers.ts`, `spreads.ts`, `remote-keys.ts` |
+ * | how do scripts and sessions reach all shards? | `script-copier.ts`, `sessions.ts` |
  * | how does the HTTP API read, list and watch? | `key-questions.ts`, `../api/owners.ts` |
  * | what can an operator ask for? | `operator.ts`, `plan.ts`, `routes.ts` |
  */
@@ -34,10 +35,14 @@ import { Mover } from './mover.ts';
 import { Neighbours } from './neighbours.ts';
 import { NewsSource, viewOf } from './news.ts';
 import { change, orNull, readRound, ShardError, type ShardNode, sleep } from './node.ts';
+import { Outages } from './outages.ts';
 import { decodeMessage, encodeMessage, type Message, type Question, type Report } from './questions.ts';
 import { wasLeftOut } from './recovery.ts';
 import { RemoteKeys } from './remote-keys.ts';
 import { Router } from './router.ts';
+import { ScriptCopier } from './script-copier.ts';
+import { Sessions } from './sessions.ts';
+import { SlotOwners } from './slot-owners.ts';
 import { Spreads } from './spreads.ts';
 
 const LOOK_EVERY_MS = 50;
@@ -68,6 +73,8 @@ export class Shards {
   clients: ShardClients | null = null;
   /** Whether there are other shards. Kept here, because every request asks. */
   areSeveral = false;
+  readonly #outages: Outages;
+  readonly #sessions: Sessions;
   readonly #news: NewsSource;
   readonly #mover: Mover;
   readonly #chunks: ChunkSource;
@@ -87,12 +94,14 @@ export class Shards {
       messages: (messages) => this.clients?.deliver(messages),
     });
     const { neighbours } = this;
-    this.common = new CommonTables(node, neighbours);
-    this.couriers = new Couriers(node, neighbours);
-    const spreads = new Spreads(node, neighbours, this.couriers, this.common);
-    this.router = new Router(node, neighbours, this.couriers, (request, isWhole) =>
-      spreads.of(request, isWhole),
-    );
+    const outages = (this.#outages = new Outages(node, neighbours));
+    const common = (this.common = new CommonTables(node, neighbours, outages));
+    const couriers = (this.couriers = new Couriers(node, neighbours, outages));
+    const owners = new SlotOwners(node, neighbours, couriers, outages);
+    const scripts = new ScriptCopier(node, couriers, owners);
+    const sessions = (this.#sessions = new Sessions(node, neighbours, couriers, outages, owners));
+    const spreads = new Spreads(node, { outages, couriers, owners, common, sessions, scripts });
+    this.router = new Router(node, { neighbours, outages, couriers, spreads, scripts });
     this.remoteKeys = new RemoteKeys(node, neighbours);
     this.#news = new NewsSource(node);
     this.#mover = new Mover(node, neighbours);
@@ -103,6 +112,9 @@ export class Shards {
       crossedSlots: (first, other) => {
         // Every node runs the script.
         if (node.engine.leading) this.crossSlot.count('script', {}, { first, other }, node.engine.now());
+      },
+      scriptNeedsOneShard: (command, reason) => {
+        if (node.engine.leading) this.crossSlot.countUnsupported(command, reason, {}, node.engine.now());
       },
     });
     this.#update();
@@ -175,6 +187,8 @@ export class Shards {
     this.#mover.wake();
     this.clients?.slotsChanged();
     this.#endLooking ??= node.clock.every(LOOK_EVERY_MS, () => {
+      this.#outages.check();
+      this.#sessions.check();
       this.#news.look();
       this.common.look();
       this.#mover.wake();

@@ -1,46 +1,31 @@
 /** Commands that concern more than one shard. */
 import { changesCommon } from '../../store/command.ts';
-import { ByteReader } from '../../store/base/bytes.ts';
 import { fnv1a } from '../../store/base/fnv.ts';
-import { slotsCommand } from '../../store/commands/shards.ts';
-import { type ReplyEncoder, writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
+import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { SHARD_COUNT, shardOf } from '../../store/keyspace/entry-table.ts';
-import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import { coversOnce, type Ranges } from '../../store/slots/ranges.ts';
+import type { ReplyWriter } from '../../store/reply.ts';
+import { coversAllKeys } from '../../store/slots/all-keys.ts';
+import { ALL_SLOTS, joined, without } from '../../store/slots/ranges.ts';
 import type { CommandRequest, Request } from '../engine/request.ts';
-import { ERRORS, errorText, replyTooLong } from '../errors.ts';
-import { LEADER_WAIT_MS } from '../forwarding/follower.ts';
-import { FORWARDED_REPLY_BYTES_MAX } from '../forwarding/leader.ts';
+import { ERRORS, errorText } from '../errors.ts';
 import type { CommonTables } from './common.ts';
 import type { Couriers } from './couriers.ts';
-import type { Neighbours } from './neighbours.ts';
 import { orNull, readRound, type ShardNode } from './node.ts';
-import { pass, type Spread } from './router.ts';
+import type { Outages } from './outages.ts';
+import { pass, type Scalars, scalarsOf } from './replies.ts';
+import type { ScriptCopier } from './script-copier.ts';
+import type { Sessions } from './sessions.ts';
+import type { OwnerReplies, SlotOwners } from './slot-owners.ts';
 
-/** A shard that does not learn of a new session in this time answers its writes with -NOSESSION. */
-const SESSION_MS_MAX = 2000;
-const HANDOVER_CHECK_MS = 10;
+/** Answers a request that concerns several shards. Resolves to false if it was not run. */
+export type Spread = (request: CommandRequest) => Promise<boolean>;
 
-/** The texts and numbers of a reply, without its arrays. */
-type Scalars = readonly (string | number | null)[];
+/** Not -UNKNOWN, after which clients would retry under the same name forever. */
+const FLUSH_INCOMPLETE =
+  'ERR this flush has run, but may have missed some slots; send it with a new idempotency key or sequence number';
 
 /** Makes one reply of those of all shards. */
 type Combine = (replies: readonly Scalars[], reply: ReplyWriter) => void;
-
-/** Returns the scalars of a reply, or its first error. */
-function scalarsOf(kept: ReplyEncoder): Scalars | string {
-  if (kept.overflowed) return replyTooLong(FORWARDED_REPLY_BYTES_MAX);
-  const scalars: (string | number | null)[] = [];
-  const errors: string[] = [];
-  writeEncodedReply(new ByteReader(kept.view()), {
-    ...noReply,
-    unread: false,
-    bulk: (value) => void scalars.push(value),
-    integer: (value) => void scalars.push(Number(value)),
-    error: (text) => void errors.push(text),
-  });
-  return errors[0] ?? scalars;
-}
 
 function replyKeys(keys: Scalars, reply: ReplyWriter): void {
   reply.array(keys.length);
@@ -61,7 +46,7 @@ const combineScans: Combine = (replies, reply) => {
   );
 };
 
-const OVER_ALL_KEYS: Readonly<Record<string, Combine>> = {
+const COMBINE_READS: Readonly<Record<string, Combine>> = {
   dbsize: (replies, reply) => reply.integer(replies.reduce((sum, [size]) => sum + Number(size), 0)),
   keys: (replies, reply) => replyKeys(replies.flat(), reply),
   scan: combineScans,
@@ -70,8 +55,6 @@ const OVER_ALL_KEYS: Readonly<Record<string, Combine>> = {
     const keys = replies.flat().filter((key) => typeof key === 'string');
     reply.bulk(keys[Math.floor(Math.random() * keys.length)] ?? null);
   },
-  flushall: (_replies, reply) => reply.ok(),
-  flushdb: (_replies, reply) => reply.ok(),
 };
 
 const AT_ALL_SHARDS: ReadonlySet<string> = new Set([
@@ -89,48 +72,52 @@ export function concernsAll(request: Request): boolean {
   return anywhere === true || ofUser === true || name === 'clusterscan';
 }
 
+export interface SpreadParts {
+  readonly outages: Outages;
+  readonly couriers: Couriers;
+  readonly owners: SlotOwners;
+  readonly common: CommonTables;
+  readonly sessions: Sessions;
+  readonly scripts: ScriptCopier;
+}
+
+function coversAllSlots({ slots }: OwnerReplies): boolean {
+  return without(ALL_SLOTS, joined(slots)).length === 0;
+}
+
 export class Spreads {
   readonly #node: ShardNode;
-  readonly #neighbours: Neighbours;
-  readonly #couriers: Couriers;
-  readonly #common: CommonTables;
+  readonly #parts: SpreadParts;
 
-  constructor(node: ShardNode, neighbours: Neighbours, couriers: Couriers, common: CommonTables) {
+  constructor(node: ShardNode, parts: SpreadParts) {
     this.#node = node;
-    this.#neighbours = neighbours;
-    this.#couriers = couriers;
-    this.#common = common;
+    this.#parts = parts;
   }
 
   /** `isWhole`: whether the client takes the cluster for one server. */
-  of(request: CommandRequest, isWhole: boolean): Spread | undefined {
-    const { name, keys } = request.command;
-    if (name === 'clusterscan' || (isWhole && Object.hasOwn(OVER_ALL_KEYS, name))) return this.#overAllKeys;
+  of({ command }: CommandRequest, isWhole: boolean): Spread | undefined {
+    const { name, keys, write } = command;
+    if (name === 'clusterscan' || (isWhole && coversAllKeys(command)))
+      return write ? this.#flush : this.#readAllKeys;
     if (keys.first !== 0) return undefined;
-    if (changesCommon(request.command)) return (asked) => this.#changeCommon(asked, isWhole);
-    if (name === 'kvorum.session|open') return this.#openSession;
-    return AT_ALL_SHARDS.has(name) ? this.#atAllShards : undefined;
-  }
-
-  get #names(): string[] {
-    const { state, name } = this.#node.store.shard;
-    return state?.shards.map((each) => each.name) ?? [name];
-  }
-
-  #atFirst(request: Request): Promise<ReplyEncoder | null> {
-    return this.#couriers.fetch(request, () => this.#names[0] ?? '');
+    if (changesCommon(command)) return (request) => this.#changeCommon(request, isWhole);
+    if (name === 'kvorum.session|open') return (request) => this.#parts.sessions.open(request);
+    // A proxy copies scripts on demand.
+    if (isWhole && name === 'script|exists') return undefined;
+    return AT_ALL_SHARDS.has(name) ? (request) => this.#atAllShards(request, isWhole) : undefined;
   }
 
   /** From the answer on, a password that was removed is refused everywhere. */
   async #changeCommon(request: CommandRequest, isWhole: boolean): Promise<boolean> {
-    const kept = await this.#atFirst(request);
+    const { couriers, owners, common } = this.#parts;
+    const kept = await couriers.fetch(request, () => owners.first);
     if (kept === null) return false;
     const { reply } = request.client;
     // A cluster client sends these to every shard, and all but the first find the work done.
     const error = kept.failed && !isWhole ? scalarsOf(kept) : null;
     const isDeleted = error === 'ERR Library not found';
     const [, loaded] = (typeof error === 'string' && /^ERR Library '(.*)' already exists$/.exec(error)) || [];
-    const late = kept.failed && !isDeleted && loaded === undefined ? [] : await this.#common.spread();
+    const late = kept.failed && !isDeleted && loaded === undefined ? [] : await common.spread();
     if (loaded !== undefined) await orNull(readRound(this.#node));
     if (late.length > 0) reply.error(errorText(ERRORS.shardsLate, { shards: late.join(', ') }));
     else if (isDeleted) reply.ok();
@@ -140,69 +127,65 @@ export class Spreads {
     return true;
   }
 
-  readonly #openSession: Spread = async (request) => {
-    const kept = await this.#atFirst(request);
-    if (kept === null) return false;
-    const [id] = kept.failed ? [] : scalarsOf(kept);
-    if (typeof id === 'number') {
-      const change = { type: 'session', id, owner: request.client.userName ?? 'default' } as const;
-      const tell = (name: string): Promise<unknown> =>
-        orNull(this.#neighbours.ask(name, { type: 'change', change }, { ms: SESSION_MS_MAX }));
-      await Promise.all(this.#names.slice(1).map(tell));
-    }
-    pass(kept, request.client);
-    return true;
-  };
-
-  readonly #atAllShards: Spread = async (request) => {
-    const replies = await Promise.all(this.#names.map((name) => this.#couriers.fetch(request, () => name)));
-    if (!replies.every((kept) => kept !== null)) return false;
+  /** Shards without slots are left out while they are down. */
+  async #atAllShards(request: CommandRequest, isWhole: boolean): Promise<boolean> {
+    const { couriers, owners, outages, scripts } = this.#parts;
     const { client, command } = request;
+    const names = owners.namesWithSpares;
+    // A proxy copies the script to the shards that have missed it.
+    const isOneEnough = isWhole && command.name === 'script|load';
+    if (!isOneEnough && names.some((name) => outages.isLasting(name))) return false;
+    const kept = await Promise.all(names.map((name) => couriers.fetch(request, () => name)));
+    if (command.name === 'script|flush') scripts.reset();
+    const replies = kept.filter((each) => each !== null);
+    const missing = owners.names.filter((name) => kept[names.indexOf(name)] === null);
+    if (replies.length === 0 || (missing.length > 0 && !command.write)) return false;
     const all = replies.map(scalarsOf);
-    const failed = replies.find((kept) => kept.failed);
-    if (command.name === 'script|exists' && failed === undefined) {
+    const failed = replies.find((each) => each.failed);
+    if (missing.length > 0 && !isOneEnough && failed === undefined)
+      client.reply.error(errorText(ERRORS.shardsMissed, { shards: missing.join(', ') }));
+    else if (command.name === 'script|exists' && failed === undefined) {
       client.reply.array(request.args.length - 2);
       request.args
         .slice(2)
         .forEach((_sha, at) => client.reply.integer(all.every((each) => each[at] === 1) ? 1 : 0));
-      return true;
+    } else {
+      // Of a session, the shard that has seen its highest number.
+      const nextOf = (each: ReplyEncoder): number => Number(all[replies.indexOf(each)]?.[3] ?? 0);
+      pass(failed ?? replies.reduce((best, each) => (nextOf(each) > nextOf(best) ? each : best)), client);
     }
-    // Of a session, the shard that has seen its highest number.
-    const nextOf = (kept: ReplyEncoder): number => Number(all[replies.indexOf(kept)]?.[3] ?? 0);
-    pass(failed ?? replies.reduce((best, kept) => (nextOf(kept) > nextOf(best) ? kept : best)), client);
+    return true;
+  }
+
+  readonly #readAllKeys: Spread = async (request) => {
+    const { client, command, args } = request;
+    const result = await this.#parts.owners.read([{ command, args }], request);
+    if (result === null) return false;
+    if (result.errors[0] !== undefined) client.reply.error(result.errors[0]);
+    else COMBINE_READS[command.name]?.(result.replies, client.reply);
     return true;
   };
 
   /**
-   * Each shard also names the slots that it has at that moment. The replies count if these cover each slot
-   * once.
+   * Begins only when all slots are available, and succeeds only when the replies cover all slots. A shard
+   * that knows the name of an idempotent flush repeats the first reply, with the slots that were flushed
+   * then. That may be the reply of another shard, because migrations copy names.
    */
-  readonly #overAllKeys: Spread = async ({ client, command, args, once, database = 0 }) => {
-    const { clock } = this.#node;
-    const calls = [
-      { command: slotsCommand, args: [slotsCommand.name, ...(command.name === 'dbsize' ? ['counted'] : [])] },
-      { command, args },
-    ];
-    const request: Request = { kind: 'transaction', client, database, calls, watches: [], once };
-    for (const until = clock.monotonic() + LEADER_WAIT_MS; clock.monotonic() < until; ) {
-      const kept = await Promise.all(this.#names.map((name) => this.#couriers.fetch(request, () => name)));
-      if (!kept.every((each) => each !== null)) break;
-      const replies = kept.map(scalarsOf);
-      const error = replies.find((each) => typeof each === 'string');
-      const all = replies.filter((each) => typeof each !== 'string');
-      const slots = all.flatMap(([text]) => JSON.parse(String(text)) as Ranges);
-      // A named write would only repeat its first answers.
-      const isWhole = once !== null || coversOnce(slots);
-      if (error !== undefined) client.reply.error(error);
-      else if (isWhole)
-        OVER_ALL_KEYS[command.name]?.(
-          all.map((scalars) => scalars.slice(1)),
-          client.reply,
-        );
-      if (error !== undefined || isWhole) return true;
-      await this.#neighbours.changed.next(HANDOVER_CHECK_MS);
-    }
-    if (command.write) client.reply.error(errorText(ERRORS.shardsUnflushed));
-    return command.write;
+  readonly #flush: Spread = async (request) => {
+    const { owners } = this.#parts;
+    const { client, command, args, once } = request;
+    if ((await owners.read([])) === null) return false;
+    const result = await owners.repeat(
+      () => owners.run([{ command, args }], request),
+      (each) => once !== null || each.errors.length > 0 || coversAllSlots(each),
+    );
+    const [error] = result?.errors ?? [];
+    if (result !== null && error === undefined && coversAllSlots(result)) client.reply.ok();
+    else if (result !== null && (error === undefined || error.startsWith('APPLIED')))
+      client.reply.error(FLUSH_INCOMPLETE);
+    else if (error !== undefined && (result?.replies.length === 0 || /^(?:NOSESSION|KEYREUSED)/.test(error)))
+      client.reply.error(error);
+    else client.reply.error(errorText(ERRORS.shardsUnflushed));
+    return true;
   };
 }

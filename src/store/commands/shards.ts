@@ -9,7 +9,7 @@
  */
 import type { Call, DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../entry-format.ts';
 import { refuse } from '../errors.ts';
 import { begin, cancel, open, take, told } from '../slots/arrivals.ts';
 import { type Attempt, departureOf, end, offer, type Outcome, release, sweep } from '../slots/departures.ts';
@@ -35,6 +35,8 @@ export type ShardChange =
   | { readonly type: 'common'; readonly common: Common }
   | { readonly type: 'recover'; readonly recovered: Recovered }
   | { readonly type: 'session'; readonly id: number; readonly owner: string }
+  /** Since format 8. */
+  | { readonly type: 'sessionsUsed'; readonly ids: readonly number[] }
   | { readonly type: 'freeze'; readonly epoch: number }
   | { readonly type: 'retire' | 'begin' | 'take' }
   | { readonly type: 'sweep'; readonly keys?: number }
@@ -49,7 +51,7 @@ export type ShardChange =
   | { readonly type: 'end'; readonly of: Attempt; readonly outcome: Outcome };
 
 /** Changes that are many, and that leave the slots, the users and the list of shards alone. */
-const ROUTINE = /^\{"type":"(?:take|sweep|copied|session)"/;
+const ROUTINE = /^\{"type":"(?:take|sweep|copied|session|sessionsUsed)"/;
 
 function apply(context: Context, change: ShardChange, chunk: string): unknown {
   const { databases } = context;
@@ -72,6 +74,8 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
       databases.writeNumber = Math.max(databases.writeNumber, change.id);
       if (context.once.facts(change.id, null) === null) context.once.open(change.id, change.owner);
       return shard.note('session', String(change.id));
+    case 'sessionsUsed':
+      return context.format >= FORMAT_WITH_BUDGETS ? context.once.touch(change.ids) : undefined;
     case 'open':
       return open(context, state, change.move);
     case 'begin':

@@ -7,9 +7,9 @@ import { type Call, type DataCommand, isKnownAt } from '../command.ts';
 import { conditionCalls } from '../commands/conditions.ts';
 import { FOR_USER } from '../commands/on-behalf.ts';
 import { keylessCalls, refusedCommand } from '../commands/pure.ts';
-import { shardCalls } from '../commands/shards.ts';
+import { shardCalls, slotsCommand } from '../commands/shards.ts';
 import { formatOfSettings } from '../commands/settings.ts';
-import { FORMAT_WITH_USERS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
@@ -78,5 +78,6 @@ function isSameEverywhere(command: DataCommand, format: number): boolean {
   const keyless = keylessCalls.has(command.name) || withOneDatabase.has(command.name);
   // Older releases can't run commands without keys, and found keys only by their position.
   if (format < FORMAT_WITH_USERS) return command.keys.first > 0 && !keyless;
+  if (command === slotsCommand) return format >= FORMAT_WITH_BUDGETS;
   return keyless || hasKeys(command) || command.name === FOR_USER.reading;
 }

@@ -42,6 +42,8 @@ export interface StoreListener {
   shardChanged?(): void;
   /** A script has used these keys of two slots, which only a cluster of one shard allows. */
   crossedSlots?(first: string, other: string): void;
+  /** A script has run a command in a way that only a cluster of one shard supports. */
+  scriptNeedsOneShard?(command: string, reason: 'undeclaredKey' | 'inScript'): void;
   /** A snapshot has replaced the whole state. */
   restored(): void;
 }

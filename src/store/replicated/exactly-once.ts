@@ -94,6 +94,8 @@ export class ExactlyOnceTable {
   readonly #sessions = new LruTable<number, Session>(SESSIONS_MAX, ONCE_TABLE_BYTES_MAX);
   readonly #keys = new LruTable<string, Keyed>(KEYS_MAX, ONCE_TABLE_BYTES_MAX);
   readonly #taken = new LruTable<string, Keyed>(TAKEN_KEYS_MAX, ONCE_TABLE_BYTES_MAX);
+  /** In a shard: the sessions that were used since {@link takeUsed}. Not part of the state. */
+  readonly #used = new Set<number>();
 
   get sessions(): number {
     return this.#sessions.size;
@@ -170,6 +172,7 @@ export class ExactlyOnceTable {
     const session = this.#sessionOf(id, user);
     if (session === null) return refusal(unknownSession(id));
     this.#sessions.use(id);
+    if (gaps && this.#used.size < SESSIONS_MAX) this.#used.add(id);
     session.owner ??= user;
     const { last, replies } = session;
     if (sequence === last + 1) return RUN;
@@ -187,7 +190,18 @@ export class ExactlyOnceTable {
     return known.reply === NOT_KEPT ? refusal(replyNotKept()) : { kind: 'repeat', reply: known.reply };
   }
 
-  // --- Moves of slots --------------------------------------------------------------------------------------
+  // --- Other shards ----------------------------------------------------------------------------------------
+
+  takeUsed(): number[] {
+    const ids = [...this.#used];
+    this.#used.clear();
+    return ids;
+  }
+
+  /** Marks sessions that another shard has used as the most recently used ones. */
+  touch(ids: readonly number[]): void {
+    for (const id of ids) this.#sessions.use(id);
+  }
 
   sessionIds(): number[] {
     return Array.from(this.#sessions, ([id]) => id);

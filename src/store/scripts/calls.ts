@@ -13,7 +13,8 @@ import { OLD_STEP_LIMIT } from './engine.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
-import { SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
+import { coversAllKeys } from '../slots/all-keys.ts';
+import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
 import { stepsOf } from './costs.ts';
 import type { ScriptHost } from './host.ts';
 import { RedisRandom } from './random.ts';
@@ -44,6 +45,7 @@ const NOT_ALLOWED = 'This Redis command is not allowed from script';
 const READ_ONLY = 'Write commands are not allowed from read-only scripts.';
 const OTHER_SLOT = 'Script attempted to access keys that do not hash to the same slot';
 const OTHER_SHARD = 'Script attempted to access a non local key in a cluster node';
+const ALL_SHARDS = 'covers all shards, and a script runs in one; send it outside of a script';
 /** Memory that one script may add as JSON in entries of formats 6 and 7, which have no meter. */
 const JSON_BYTES_MAX: number = 8 * 2 ** 20;
 const TOO_MUCH_JSON = `-ERR a script may add ${JSON_BYTES_MAX} bytes of memory as JSON; send the command outside of a script`;
@@ -277,12 +279,19 @@ export class ScriptCalls implements ScriptHost {
 
   /** A script keeps to the slot of its keys. Without keys, its first call with a key decides. */
   #slotRefusal(command: DataCommand, args: readonly string[]): string | null {
-    const { databases, meta } = this.#context;
+    const { databases, meta, format } = this.#context;
     const { slot: before } = this.#slots;
+    if (coversAllKeys(command) || command.name === 'swapdb') {
+      databases.listener?.scriptNeedsOneShard?.(command.name, 'inScript');
+      if (databases.shard.hasOthers && format >= FORMAT_WITH_BUDGETS)
+        return `'${command.name}' ${ALL_SHARDS}`;
+    }
     // Only where that is allowed, and it is reported once.
     if (before === SEVERAL_SLOTS && !databases.shard.isStrict(meta)) return null;
     const { slot, first, other } = this.#slots.addCall(command, args);
     if (slot === SEVERAL_SLOTS) databases.listener?.crossedSlots?.(first, other);
+    else if (before === NO_SLOT && slot >= 0)
+      databases.listener?.scriptNeedsOneShard?.(command.name, 'undeclaredKey');
     const refused =
       slot === SEVERAL_SLOTS ? databases.shard.isStrict(meta) : slot >= 0 && !databases.shard.owns(slot);
     if (!refused) return null;

@@ -138,6 +138,14 @@ export class Shard {
     if (table === 'users' && isDeleted) state.usersDeletedAt = state.commonVersion;
   }
 
+  /** Call after {@link metaChanged} when a user was created or deleted. */
+  userListChanged(name: string, exists: boolean): void {
+    const { state } = this;
+    if (state === null || !this.isFirst) return;
+    const others = (state.usersCreatedAt ?? []).filter(([each]) => each !== name);
+    state.usersCreatedAt = exists ? [...others, [name, state.commonVersion]] : others;
+  }
+
   /** Gives up the move whose keys are hidden here, if there is one. */
   drop(ending: NonNullable<Arrival['ending']>): void {
     const arrival = this.receiving;

@@ -100,6 +100,8 @@ export interface ShardState {
   commonVersion: number;
   /** The version that last deleted a user. */
   usersDeletedAt: number;
+  /** First shard only, since format 8: the version that created each user. */
+  usersCreatedAt?: readonly (readonly [name: string, version: number])[];
   /** The shard is being removed, and takes no slots. */
   isRetired: boolean;
   /** A session was removed to make room, so a missing one may have written here. */

@@ -25,8 +25,6 @@ const HELD_MS_MAX = {
   proxy: 10_000 + 2000,
   /** What concerns all shards waits 5 s more for the others. */
   spread: 5000,
-  /** If nothing comes back: 30 s for its own question, or for the one before. */
-  silence: 30_000,
 };
 /** Errors that promise that nothing was done. */
 const NOT_RUN = /^(?:OOM|BUSY|TRYAGAIN|UNBLOCKED)\b|non local key/;
@@ -127,11 +125,11 @@ async function awaitSlot(world: World, node: SimNode, ask: Ask): Promise<void> {
   }
 }
 
-function heldMsMax({ plan }: World, way: Way, request: Request): number {
+function heldMsMax(way: Way, request: Request): number {
   if (request.kind === 'command' && request.waits !== undefined) return Infinity;
   if (way !== 'proxy') return HELD_MS_MAX.leader;
-  const { proxy, spread, silence } = HELD_MS_MAX;
-  return proxy + (slotsOf(request).slot < 0 ? spread : 0) + (plan.outage === 'silent' ? silence : 0);
+  const { proxy, spread } = HELD_MS_MAX;
+  return proxy + (slotsOf(request).slot < 0 ? spread : 0);
 }
 
 /** Submits requests as one pipeline. `slot`: that of the last one. */
@@ -149,9 +147,9 @@ export function callAt(
     // The time of a request begins when those before it are answered.
     const settled = (count: number): void => {
       const [request, ms] = [requests[asks.length - open]!, Math.round(world.time.now - since)];
-      const msMax = heldMsMax(world, way, request);
+      const msMax = heldMsMax(way, request);
       world.check(ms <= msMax, () => `GO: ${node.url} holds a request for ${ms} ms, beyond ${msMax}`);
-      if (ms >= 5000 && msMax < Infinity) world.count(`request held for ${ms < 30_000 ? 5 : 30} s or more`);
+      if (ms >= 5000 && msMax < Infinity) world.count('request held for 5 s or more');
       since = world.time.now;
       if ((open -= count) === 0) end();
     };

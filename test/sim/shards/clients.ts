@@ -17,6 +17,7 @@ import {
   type Way,
 } from './caller.ts';
 import { Ledger, TOKEN_BYTES } from './ledger.ts';
+import { Order } from './order.ts';
 import type { World } from './world.ts';
 
 /** Hash tags: one in each quarter of the slots. */
@@ -25,6 +26,8 @@ export const TAGS: readonly string[] = ['{b}', '{c}', '{d}', '{a}'];
 const FLUSHED = 1;
 const APPEND = "return redis.call('append', KEYS[1] or ARGV[2], ARGV[1])";
 const REDIRECTS_IN_PEACE = 2;
+/** A proxy notices within this time that a silent shard is back. Until then it rejects requests for it. */
+const RECOVERY_NOTICED_MS = 2200;
 const LONG = 'x'.repeat(70_000);
 
 /** `@name` is a key, `#` a small number and `~` a time to live in ms. */
@@ -60,6 +63,7 @@ export const ACTIONS = [
   'named',
   'read',
   'pipeline',
+  'reads',
   'swap',
   'flag',
   'churn',
@@ -77,6 +81,7 @@ export class Clients {
   /** One for each tag. A void one is replaced. */
   readonly #ledgers: Ledger[];
   readonly #void: Ledger[] = [];
+  readonly #order: Order;
   readonly #queue: string;
   readonly #pushed: string[] = [];
   readonly #popped = new Set<string>();
@@ -87,6 +92,7 @@ export class Clients {
   constructor(world: World) {
     this.#world = world;
     this.#ledgers = TAGS.map((tag, at) => new Ledger(world, `${tag}log`, at % 2 === 0 ? 0 : 2));
+    this.#order = new Order(world);
     this.#queue = `${world.random.pick(TAGS)}queue`;
     for (const tag of TAGS) for (const name of NAMES) world.oracle.keys.add(tag + name);
   }
@@ -122,7 +128,8 @@ export class Clients {
         append: () => this.#append(ledger, way),
         named: () => this.#appendOnce(ledger, way, name),
         read: () => this.#read(ledger, way),
-        pipeline: () => this.#pipeline(),
+        pipeline: () => this.#pipeline(5, 0.6),
+        reads: () => this.#pipeline(16, 0),
         swap: () => this.#appendIfUnchanged(ledger, way),
         flag: () => this.#watchFlag(way),
         churn: () => Promise.all([1, 2, 3].map(() => call(world, way, this.#churning(random.pick(TAGS))))),
@@ -142,6 +149,11 @@ export class Clients {
   async runUntil(isOver: () => boolean): Promise<void> {
     const name = (key: string): Once => ({ kind: 'key', key, fingerprint: 'f' });
     while (!isOver()) await this.#appendOnce(this.#world.random.pick(this.#ledgers), 'redirects', name);
+  }
+
+  /** Call when a shard commits a change of a key. */
+  changed(key: string, database: number, value: unknown): void {
+    if (key.includes('log') && typeof value === 'string') this.#order.committed(key, database, value.length);
   }
 
   /** The keys of these slots may be gone, in one database or in all. */
@@ -183,11 +195,13 @@ export class Clients {
   /** Call at rest: every way must lead to the keys now. */
   async finish(): Promise<void> {
     const world = this.#world;
+    if (world.plan.outage !== null) await world.time.sleep(RECOVERY_NOTICED_MS);
     for (const ledger of [...this.#ledgers, ...this.#void.filter(({ length }) => length > 0)]) {
       const outcome = await call(world, 'proxy', command(['get', ledger.key], ledger.database));
       world.check(outcome.kind === 'reply', () => `MP: ${ledger.key} can't be read in peace`);
       ledger.finish(textOf(outcome));
     }
+    this.#order.finish();
     const nodes = world.knownGroups().flatMap((group) => group.nodes);
     await Promise.all(
       nodes.map(async (node) => {
@@ -311,24 +325,39 @@ export class Clients {
   }
 
   /** Each request must see what those before it did. */
-  async #pipeline(): Promise<void> {
+  async #pipeline(length: number, writeShare: number): Promise<void> {
     const { random } = this.#world;
     const two = [random.pick(this.#ledgers), random.pick(this.#ledgers)];
-    const steps = Array.from({ length: 5 }, () => ({
+    const steps = Array.from({ length }, () => ({
       ledger: random.pick(two),
-      token: random.chance(0.6) ? this.#token() : null,
+      token: random.chance(writeShare) ? this.#token() : null,
     }));
     const lengths = new Map(two.map((ledger) => [ledger, ledger.length]));
     const asks = steps.map(({ ledger: { key, database }, token }) =>
       command(token === null ? ['get', key] : ['append', key, token], database),
     );
-    const { outcomes } = await callAt(this.#world, this.#world.anyNode(), 'proxy', asks);
+    const sent = callAt(this.#world, this.#world.anyNode(), 'proxy', asks);
+    // Only concurrent writes reveal the order of reads.
+    const writers = writeShare > 0 ? [] : two.map((ledger) => this.#appendSome(ledger));
+    const [{ outcomes }] = await Promise.all([sent, ...writers]);
+    this.#order.record(
+      steps.flatMap(({ ledger, token }, at) => {
+        const outcome = outcomes[at]!;
+        if (outcome.kind !== 'reply') return [];
+        const isWrite = token !== null;
+        return { ledger, isWrite, length: isWrite ? Number(outcome.reply) : textOf(outcome).length };
+      }),
+    );
     steps.forEach(({ ledger, token }, at) => {
       const [outcome, before] = [outcomes[at]!, lengths.get(ledger)!];
       if (token !== null) ledger.wrote(token, before, this.#endOf(outcome));
       else if (outcome.kind === 'reply') ledger.read(before, textOf(outcome));
       if (token !== null && outcome.kind === 'reply') lengths.set(ledger, Number(outcome.reply));
     });
+  }
+
+  async #appendSome(ledger: Ledger): Promise<void> {
+    for (let left = this.#world.random.below(4); left > 0; left--) await this.#append(ledger, 'redirects');
   }
 
   /** WATCH, a while, and EXEC. `meanwhile` runs right after WATCH. Resolves to null if WATCH has failed. */

@@ -151,8 +151,9 @@ export class Oracle {
     const sees = (key: string): void =>
       world.check(witness.shard.owns(keySlot(key)), () => `HD: listeners of ${name} hear of ${key}`);
     witness.listener = {
-      changed: (key, _entry, database) => {
+      changed: (key, entry, database) => {
         sees(key);
+        world.clients.changed(key, database, entry?.value);
         if (database === 0) this.changes.set(key, (this.changes.get(key) ?? 0) + 1);
       },
       event: (_type, event, key) => {

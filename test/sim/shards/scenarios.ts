@@ -115,7 +115,12 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
     'held for a slot up to the limit',
     'request held for 5 s or more',
   ],
-  ['silence-in-the-handover', { outage: 'silent' }, 'request held for 30 s or more'],
+  ['silence-in-the-handover', { outage: 'silent' }, 'request held for 5 s or more'],
+  [
+    'pipelines-keep-their-order',
+    { actions: ['append', 'pipeline', 'reads'] },
+    'reads in order across shards',
+  ],
   ['scripts-move', { actions: ['script'] }, 'eval after a move', 'evalsha after a move'],
   [
     'subscribers-stay',

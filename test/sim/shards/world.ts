@@ -7,6 +7,7 @@
  * | OO | at most one shard owns a slot, at rest exactly one | `oracle.ts` |
  * | MV | a key arrives as it left, with version and deadline; time never runs back | `oracle.ts` |
  * | LZ, DU, EO | linearizable; no acknowledged write is lost; named writes run once | `ledger.ts` |
+ * | OR | the pipelined requests of a connection take effect in order, across shards | `order.ts` |
  * | WA | EXEC notices every change since WATCH | `clients.ts` |
  * | HD | nobody sees a hidden key, and all of them go in the end | `oracle.ts`, `clients.ts` |
  * | CO | an acknowledged change of users is in all shards | `admin.ts` |

@@ -1,0 +1,66 @@
+/**
+ * Tracks how long each shard has been unavailable. Requests wait for a shard for as long as an election may
+ * take, counted from the start of the outage. After that they fail immediately, so they don't hold up the
+ * requests for other shards that follow them on a connection.
+ */
+import { LEADER_WAIT_MS } from '../forwarding/follower.ts';
+import type { Neighbours } from './neighbours.ts';
+import type { ShardNode } from './node.ts';
+
+export class Outages {
+  readonly #node: ShardNode;
+  readonly #neighbours: Neighbours;
+  /** By shard, in ms of the monotonic clock. */
+  #downSince = new Map<string, number>();
+  /**
+   * By shard: when a request last timed out although the shard had a leader, as in a stuck cutover, and the
+   * slot map at that time.
+   */
+  readonly #timeouts = new Map<string, { readonly at: number; readonly map: string }>();
+
+  constructor(node: ShardNode, neighbours: Neighbours) {
+    this.#node = node;
+    this.#neighbours = neighbours;
+  }
+
+  /** Call often. */
+  check(): void {
+    const { store, clock } = this.#node;
+    const down = (store.shard.state?.shards ?? []).filter(({ name }) => this.#lacksLeader(name));
+    if (down.length + this.#downSince.size === 0) return;
+    const now = clock.monotonic();
+    this.#downSince = new Map(down.map(({ name }) => [name, this.#downSince.get(name) ?? now]));
+  }
+
+  /** Whether this node can reach no leader of the shard. */
+  isDown(shard: string): boolean {
+    // This node's status is too costly to read for every request.
+    if (shard === this.#node.store.shard.name && !this.#downSince.has(shard)) return false;
+    return this.#lacksLeader(shard);
+  }
+
+  /** Whether the shard has been down for longer than an election takes. */
+  isLasting(shard: string): boolean {
+    const since = this.#downSince.get(shard) ?? Infinity;
+    return this.#node.clock.monotonic() >= since + LEADER_WAIT_MS && this.isDown(shard);
+  }
+
+  /** Whether to retry a request that the shard has not accepted. `since`: the time of the first attempt. */
+  allowsRetry(shard: string, since: number): boolean {
+    const now = this.#node.clock.monotonic();
+    if (this.isDown(shard)) return now < since + LEADER_WAIT_MS && !this.isLasting(shard);
+    const map = (): string => JSON.stringify(this.#neighbours.map);
+    const last = this.#timeouts.get(shard);
+    const isStuck = last !== undefined && now < last.at + LEADER_WAIT_MS && last.map === map();
+    if (now < since + LEADER_WAIT_MS && !isStuck) return true;
+    this.#timeouts.set(shard, { at: now, map: map() });
+    return false;
+  }
+
+  #lacksLeader(shard: string): boolean {
+    const { store, engine } = this.#node;
+    if (shard === store.shard.name) return !engine.leading && engine.status().leader === null;
+    const neighbour = this.#neighbours.get(shard);
+    return neighbour?.problem !== null || (neighbour.view?.leader ?? null) === null;
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Runs a command in every shard that owns slots. Each shard also reports the slots that it owns at that point
+ * in its log, so the caller can tell whether a migration has made the replies incomplete. A shard without
+ * slots holds no visible key, and may be down.
+ */
+import type { Call } from '../../store/command.ts';
+import { slotsCommand } from '../../store/commands/shards.ts';
+import { coversOnce, type Ranges } from '../../store/slots/ranges.ts';
+import type { CommandRequest, Request } from '../engine/request.ts';
+import { LEADER_WAIT_MS } from '../forwarding/follower.ts';
+import { type Couriers, NODE_CLIENT } from './couriers.ts';
+import type { Neighbours } from './neighbours.ts';
+import type { ShardNode } from './node.ts';
+import type { Outages } from './outages.ts';
+import { type Scalars, scalarsOf } from './replies.ts';
+
+const CUTOVER_CHECK_MS = 10;
+
+export interface OwnerReplies {
+  readonly replies: readonly Scalars[];
+  /** The slots of the shards in `replies`. */
+  readonly slots: Ranges;
+  readonly errors: readonly string[];
+  /** Whether a shard has not accepted the request. */
+  readonly isIncomplete: boolean;
+}
+
+type Origin = Pick<CommandRequest, 'client' | 'database' | 'once'>;
+const THIS_NODE: Origin = { client: NODE_CLIENT, once: null };
+
+export class SlotOwners {
+  readonly #node: ShardNode;
+  readonly #neighbours: Neighbours;
+  readonly #couriers: Couriers;
+  readonly #outages: Outages;
+
+  constructor(node: ShardNode, neighbours: Neighbours, couriers: Couriers, outages: Outages) {
+    this.#node = node;
+    this.#neighbours = neighbours;
+    this.#couriers = couriers;
+    this.#outages = outages;
+  }
+
+  /** The shard that keeps the common tables and opens sessions. */
+  get first(): string {
+    const { state, name } = this.#node.store.shard;
+    return state?.shards[0]?.name ?? name;
+  }
+
+  get names(): string[] {
+    const { shard } = this.#node.store;
+    return shard.hasOthers ? [...new Set(this.#neighbours.map.map(({ owner }) => owner))] : [shard.name];
+  }
+
+  /** The owners, and the shards without slots that are up. */
+  get namesWithSpares(): string[] {
+    const listed = this.#node.store.shard.state?.shards.map(({ name }) => name) ?? [];
+    return [...new Set([...listed.filter((name) => !this.#outages.isDown(name)), ...this.names])];
+  }
+
+  /** Runs the calls once in each owner, as a transaction. */
+  async run(calls: readonly Call[], origin: Origin = THIS_NODE): Promise<OwnerReplies> {
+    const { client, database = 0, once } = origin;
+    const args = [slotsCommand.name, ...(calls[0]?.command.name === 'dbsize' ? ['counted'] : [])];
+    const all = [{ command: slotsCommand, args }, ...calls];
+    const request: Request = { kind: 'transaction', client, database, calls: all, watches: [], once };
+    const kept = await Promise.all(this.names.map((name) => this.#couriers.fetch(request, () => name)));
+    const results = kept.filter((each) => each !== null).map(scalarsOf);
+    const replies = results.filter((each) => typeof each !== 'string');
+    return {
+      replies: replies.map((scalars) => scalars.slice(1)),
+      slots: replies.flatMap(([text]) => JSON.parse(String(text)) as Ranges),
+      errors: results.filter((each) => typeof each === 'string'),
+      isIncomplete: results.length < kept.length,
+    };
+  }
+
+  /** Repeats a read until it fails or its replies cover each slot once. Null: some slots are unavailable. */
+  read(calls: readonly Call[], origin: Origin = THIS_NODE): Promise<OwnerReplies | null> {
+    return this.repeat(
+      () => this.run(calls, origin),
+      ({ errors, slots }) => errors.length > 0 || coversOnce(slots),
+    );
+  }
+
+  /** Resolves to the first final result; null if a shard is unavailable, or after a timeout. */
+  async repeat(
+    attempt: () => Promise<OwnerReplies>,
+    isFinal: (result: OwnerReplies) => boolean,
+  ): Promise<OwnerReplies | null> {
+    const { clock } = this.#node;
+    for (const until = clock.monotonic() + LEADER_WAIT_MS; clock.monotonic() < until; ) {
+      const result = await attempt();
+      if (result.isIncomplete) break;
+      if (isFinal(result)) return result;
+      await this.#neighbours.changed.next(CUTOVER_CHECK_MS);
+    }
+    return null;
+  }
+}

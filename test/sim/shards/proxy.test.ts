@@ -1,0 +1,267 @@
+/** A proxy behaves like one server. All times are virtual. */
+import { describe, expect, test } from 'vitest';
+import { NODE_CLIENT } from '../../../src/server/shards/couriers.ts';
+import { noReply } from '../../../src/store/reply.ts';
+import { SESSIONS_MAX } from '../../../src/store/replicated/exactly-once.ts';
+import { sha1 } from '../../../src/store/scripts/sha1.ts';
+import { callOf } from '../../../src/store/table.ts';
+import { type Ask, command, transaction } from './caller.ts';
+import { HIGH, LOW, tell, tellSharded, UPPER_HALF } from './scripted.ts';
+
+const OUTAGE_KNOWN_MS = 5500;
+const SCRIPT = "return redis.call('incr', KEYS[1])";
+const SHA = sha1(SCRIPT);
+
+const error = (text: string): unknown => expect.stringMatching(new RegExp(`^-.*${text}`));
+const times = <Item>(count: number, ...items: Item[]): Item[] => Array<Item[]>(count).fill(items).flat();
+const multi = (...calls: string[]): Ask =>
+  transaction(
+    calls.map((call) => callOf(call.split(' '))),
+    [],
+  );
+const inSession = (session: unknown, sequence: number, text: string): Ask =>
+  command(text.split(' '), 0, { kind: 'session', session: Number(session), sequence, user: 'default' });
+
+describe('pipelined reads', () => {
+  test.for([1, 8])('never return a new flag and then old data, in %i pairs', (pairs) =>
+    tellSharded(2, async (story) => {
+      await story.send('main', `set ${LOW}data 0`, `set ${HIGH}flag 0`);
+      const state = { isWriting: true };
+      const write = async (): Promise<void> => {
+        for (let n = 1; n <= 60; n++) await story.send('s2', `set ${LOW}data ${n}`, `set ${HIGH}flag ${n}`);
+        state.isWriting = false;
+      };
+      const read = async (): Promise<void> => {
+        while (state.isWriting) {
+          const seen = await story.send('main', ...times(pairs, `get ${HIGH}flag`, `get ${LOW}data`));
+          for (let at = 0; at < seen.length; at += 2)
+            expect(Number(seen[at + 1])).toBeGreaterThanOrEqual(Number(seen[at]));
+        }
+      };
+      await Promise.all([write(), read(), read(), read()]);
+    }),
+  );
+
+  test('share their round trips while their keys do not change', () =>
+    tellSharded(2, async (story) => {
+      const pair = [`get ${HIGH}a`, `get ${LOW}b`];
+      await story.send('main', `set ${HIGH}a 1`, `set ${LOW}b 2`);
+      const [replies, ms] = await story.timed(story.send('main', ...times(32, ...pair)));
+      expect(replies).toEqual(times(32, '1', '2'));
+      expect(ms).toBeLessThan(60);
+    }));
+});
+
+describe('a shard that is down', () => {
+  const mixed = times(4, `set ${HIGH}a 1`, `set ${LOW}b 1`, `get ${HIGH}a`, `get ${LOW}b`);
+  const outcomes = times(4, '-refused', 'OK', '-refused', '1');
+
+  test('delays a pipeline once, and not at all when the outage has lasted', () =>
+    tellSharded(2, async (story) => {
+      const restarted = story.stop('s2', 8000);
+      await story.sleep(100);
+      const [first, firstMs] = await story.timed(story.send('main', ...mixed));
+      const [second, secondMs] = await story.timed(story.send('main', ...mixed));
+      expect([first, second]).toEqual([outcomes, outcomes]);
+      expect([firstMs < OUTAGE_KNOWN_MS, secondMs < 200]).toEqual([true, true]);
+      await restarted();
+      story.stop('s2', 1000);
+      await story.sleep(100);
+      expect(await story.send('main', `set ${HIGH}a 1`)).toEqual(['OK']);
+    }));
+
+  test('delays a pipeline once if it falls silent during a request', () =>
+    tellSharded(2, async (story) => {
+      story.world.network.silent.add(story.group('s2'));
+      const [replies, ms] = await story.timed(story.send('main', ...mixed));
+      expect(replies).toEqual([error('UNKNOWN'), ...outcomes.slice(1)]);
+      expect(ms).toBeLessThan(9000);
+    }));
+
+  test('delays a pipeline once if it leaves a cutover stuck', () =>
+    tellSharded(3, async (story) => {
+      await story.beginMove(UPPER_HALF, 's3');
+      const source = story.group('s2');
+      while (!source.witness.shard.state?.departure?.epoch) await story.sleep(0.1);
+      // The proxy hears of the release, and the target never gets the last chunk.
+      story.world.network.cut.add(story.group('s3'));
+      await story.sleep(1500);
+      story.stop('s2', 60_000);
+      story.world.network.cut.clear();
+      await story.sleep(1000);
+      const [replies, ms] = await story.timed(story.send('main', ...mixed));
+      expect(replies).toEqual(outcomes);
+      expect(ms).toBeLessThan(OUTAGE_KNOWN_MS);
+    }));
+
+  test('affects no request if it owns no slots', () =>
+    tellSharded(3, async (story) => {
+      await story.send('main', `set ${LOW}a 1`, `set ${HIGH}b 1`);
+      story.stop('s3', 60_000);
+      const [replies, ms] = await story.timed(
+        story.send(
+          'main',
+          'dbsize',
+          'scan 0 count 100000',
+          'flushall',
+          'keys *',
+          'script flush',
+          'kvorum.session open',
+        ),
+      );
+      expect(replies).toEqual([
+        2,
+        ['0', expect.arrayContaining([`${LOW}a`, `${HIGH}b`])],
+        'OK',
+        [],
+        'OK',
+        expect.any(Number),
+      ]);
+      expect(ms).toBeLessThan(500);
+    }));
+});
+
+describe('scripts', () => {
+  const transfer = multi(`decr ${HIGH}from`, `evalsha ${SHA} 1 ${HIGH}to`);
+
+  test('that ran in one shard are known in all, at every proxy, until they are flushed', () =>
+    tellSharded(2, async (story) => {
+      const evaluate = ['eval', SCRIPT, '1', `${LOW}n`];
+      for (const round of [1, 2]) {
+        expect(await story.send('main', evaluate, `get ${HIGH}x`, transfer, 'script flush')).toEqual([
+          round,
+          null,
+          [-round, round],
+          'OK',
+        ]);
+      }
+      expect(await story.send('s2', `evalsha ${SHA} 1 ${HIGH}to`)).toEqual([error('NOSCRIPT')]);
+      await story.send('main', evaluate);
+      expect(await story.send('s2', `script exists ${SHA} ${sha1('other')}`)).toEqual([[1, 0]]);
+    }));
+
+  test('reach a shard that was down during SCRIPT LOAD', () =>
+    tellSharded(2, async (story) => {
+      const restarted = story.stop('s2', 7000);
+      await story.sleep(OUTAGE_KNOWN_MS);
+      expect(await story.send('main', ['script', 'load', SCRIPT])).toEqual([SHA]);
+      await restarted();
+      expect(await story.send('main', transfer)).toEqual([[-1, 1]]);
+    }));
+
+  test('that may be in a shard that is down reject their whole transaction', () =>
+    tellSharded(2, async (story) => {
+      await story.send('s2', ['eval', SCRIPT, '1', `${LOW}n`]);
+      story.stop('main', 60_000);
+      expect(await story.send('s2', transfer, `evalsha ${SHA} 1 ${HIGH}to`, `get ${HIGH}from`)).toEqual([
+        error('CLUSTERDOWN.* main '),
+        error('NOSCRIPT'),
+        null,
+      ]);
+    }));
+});
+
+test('commands over all keys are rejected in transactions and scripts', () =>
+  tellSharded(2, async (story) => {
+    const script = (name: string): string[] => ['eval', `return redis.call('${name}')`, '0'];
+    const requests = [
+      multi(`del ${LOW}a`, 'flushdb'),
+      multi('keys *'),
+      multi('script flush'),
+      script('flushall'),
+      script('dbsize'),
+    ];
+    expect(await story.send('main', `set ${LOW}a 1`, ...requests, `get ${LOW}a`)).toEqual([
+      'OK',
+      ...requests.map(() => error('covers all shards')),
+      '1',
+    ]);
+  }));
+
+describe('an idempotent flush', () => {
+  const flush = command(['flushall'], 0, { kind: 'key', key: 'flush', fingerprint: 'f' });
+
+  test('removes nothing while a shard is down, and runs once afterwards', () =>
+    tellSharded(2, async (story) => {
+      await story.send('main', `set ${LOW}a 1`, `set ${HIGH}b 1`);
+      const restarted = story.stop('s2', 6000);
+      expect(await story.send('main', flush, `get ${LOW}a`)).toEqual(['-refused', '1']);
+      await restarted();
+      await story.move([[0, 9]], 's2');
+      expect(await story.send('main', flush, 'dbsize', `set ${HIGH}b 1`, flush, 'dbsize')).toEqual([
+        'OK',
+        0,
+        'OK',
+        'OK',
+        1,
+      ]);
+    }));
+
+  test.for([false, true])(
+    'that has missed a shard succeeds only if it leaves no key; migration: %s',
+    (migrates) =>
+      tellSharded(2, async (story) => {
+        await story.send('main', `set ${HIGH}b 1`);
+        story.group('s2').isDiskFull = true;
+        expect(await story.send('main', flush)).toEqual([error('UNKNOWN')]);
+        story.group('s2').isDiskFull = false;
+        if (migrates) await story.move([[0, 9]], 's2');
+        expect(await story.send('main', flush, 'dbsize')).toEqual(
+          migrates ? [error('new idempotency key'), 1] : ['OK', 0],
+        );
+      }),
+  );
+});
+
+test.for(['on', 'off'])(
+  'a user who is deleted and created again (%s) is a new user in a shard that was cut off',
+  (rule) =>
+    tellSharded(2, async (story) => {
+      await story.send('main', 'acl setuser shop on', 'acl setuser other on');
+      const { accounts } = story.node('s2');
+      const users = ['shop', 'other'].map((name) => accounts.get(name));
+      story.world.network.cut.add(story.group('s2'));
+      await story.send('main', 'acl deluser shop', `acl setuser shop ${rule}`, 'acl setuser other +get');
+      story.world.network.cut.clear();
+      await story.sleep(500);
+      expect(users.map((user) => accounts.current(user)?.name)).toEqual([undefined, 'other']);
+      expect(accounts.get('shop')?.rules.enabled).toBe(rule === 'on');
+    }),
+);
+
+describe('sessions', () => {
+  test('are opened in all shards or in none', () =>
+    tellSharded(2, async (story) => {
+      const restarted = story.stop('s2', 7000);
+      expect(await story.send('main', 'kvorum.session open')).toEqual(['-refused']);
+      await restarted();
+      story.stop('s2', 1000);
+      const [id] = await story.send('main', 'kvorum.session open');
+      expect(
+        await story.send('main', inSession(id, 1, `incr ${LOW}n`), inSession(id, 2, `incr ${HIGH}n`)),
+      ).toEqual([1, 1]);
+    }));
+
+  test('that write to one shard are not evicted from another', () =>
+    tell(2, async (story) => {
+      const open = (count: number): string[] => times(count, 'kvorum.session open');
+      const opened: unknown[] = [];
+      const reply = { ...noReply, integer: (id: unknown) => void opened.push(id) };
+      const request = command(['kvorum.session', 'open'])({ ...NODE_CLIENT, reply }, story.node('main'));
+      for (let left = SESSIONS_MAX; left > 0; left--) story.node('main').submit('log', { ...request });
+      while (opened.length < SESSIONS_MAX) await story.sleep(10);
+      await story.addShards();
+      await story.move(UPPER_HALF, 's2');
+      const [inMain, inSecond, idle] = opened;
+      await story.send('main', inSession(inSecond, 1, `incr ${HIGH}n`));
+      await story.sleep(1200);
+      await story.send('main', inSession(inMain, 1, `incr ${LOW}n`), ...open(3));
+      await story.move([[16_000, 16_000]], 'main');
+      const writes = [
+        inSession(inMain, 2, `incr ${HIGH}n`),
+        inSession(inSecond, 2, `incr ${LOW}n`),
+        inSession(idle, 1, `incr ${LOW}n`),
+      ];
+      expect(await story.send('main', ...writes)).toEqual([2, 2, error('NOSESSION')]);
+    }));
+});

@@ -1,0 +1,115 @@
+/** Runs a fixed story in the simulator, in virtual time: shards of one node each, without random faults. */
+import { Operator } from '../../../src/server/shards/operator.ts';
+import type { Ranges } from '../../../src/store/slots/ranges.ts';
+import { Recorder } from '../../../src/store/testing/harness.ts';
+import type { Client } from '../../../src/server/engine/request.ts';
+import { type Ask, command } from './caller.ts';
+import type { Group } from './group.ts';
+import type { SimNode } from './node.ts';
+import { World } from './world.ts';
+
+/** Hash tags in the lower and the upper half of the slots. */
+export const LOW = '{b}';
+export const HIGH = '{a}';
+export const UPPER_HALF: Ranges = [[8192, 16_383]];
+
+export class Story {
+  readonly world: World;
+
+  constructor(world: World) {
+    this.world = world;
+  }
+
+  group(name: string): Group {
+    return this.world.groups.find((each) => each.name === name)!;
+  }
+
+  node(name: string): SimNode {
+    return this.group(name).nodes[0]!;
+  }
+
+  sleep(ms: number): Promise<void> {
+    return this.world.time.sleep(ms);
+  }
+
+  /** Sends a pipeline to a proxy. An error becomes its text after a minus, and a refusal `-refused`. */
+  send(shard: string, ...requests: readonly (string | readonly string[] | Ask)[]): Promise<unknown[]> {
+    const node = this.node(shard);
+    const recorder = new Recorder();
+    let open = requests.length;
+    return new Promise((resolve) => {
+      const client: Client = {
+        reply: recorder,
+        userName: 'default',
+        settled: (count) => {
+          if ((open -= count) > 0) return;
+          resolve(recorder.replies.map((reply) => (reply instanceof Error ? `-${reply.message}` : reply)));
+        },
+        watched() {},
+        repeated() {},
+        refused: () => recorder.error('refused'),
+      };
+      for (const request of requests) {
+        const ask =
+          typeof request === 'function'
+            ? request
+            : command(typeof request === 'string' ? request.split(' ') : request);
+        node.shards.router.submit(ask(client, node), true);
+      }
+    });
+  }
+
+  /** Resolves to the replies, and the virtual time that they took in ms. */
+  async timed(replies: Promise<unknown[]>): Promise<[unknown[], number]> {
+    const began = this.world.time.now;
+    return [await replies, this.world.time.now - began];
+  }
+
+  async beginMove(slots: Ranges, to: string): Promise<void> {
+    await new Operator(this.node('main').shards).move([{ slots, to }], {});
+  }
+
+  async move(slots: Ranges, to: string): Promise<void> {
+    await this.beginMove(slots, to);
+    await this.world.until(() => (this.group(to).witness.shard.state?.arrivals[0] ? 'the migration' : null));
+    await this.sleep(200);
+  }
+
+  /** Stops a shard, and returns a function that resolves when it is back. */
+  stop(name: string, ms: number): () => Promise<void> {
+    const until = this.world.time.now + ms;
+    this.group(name).crash(this.node(name), ms);
+    return () => this.sleep(until + 500 - this.world.time.now);
+  }
+
+  async addShards(): Promise<void> {
+    await this.world.admin.forbidCrossSlot();
+    for (const group of this.world.groups.slice(1)) await this.world.admin.add(group);
+    await this.sleep(200);
+  }
+}
+
+/** `play` begins with separate clusters `main`, `s2`, and so on. */
+export async function tell(shards: number, play: (story: Story) => Promise<void>): Promise<void> {
+  const calm = { faults: [], steps: [], outage: null, isUpgraded: false, hasDisaster: false };
+  const world = new World(1, { ...calm, shards, nodes: 1, chunkBytes: 250_000 });
+  let isOver = false;
+  const played = world.time
+    .sleep(120)
+    .then(() => play(new Story(world)))
+    .finally(() => (isOver = true));
+  const run = world.time.run(() => {
+    if (world.time.now > 120_000) throw new Error('the story has not ended in two minutes of virtual time');
+    return isOver;
+  });
+  await Promise.all([played, run]);
+}
+
+/** As {@link tell}, with all shards added and the upper half of the slots in `s2`. */
+export function tellSharded(shards: number, play: (story: Story) => Promise<void>): Promise<void> {
+  return tell(shards, async (story) => {
+    await story.addShards();
+    await story.move(UPPER_HALF, 's2');
+    await play(story);
+  });
+}
