@@ -14,6 +14,18 @@ groups:
           summary: 'No node of {{ $labels.cluster }} reports a leader: no writes and no reads.'
           description: Start the voters that are down, or repair the network between them; kvorum status names them.
 
+      - alert: KvorumNoTargets
+        # The other rules need a target. With service discovery, a pod that is gone or pending is none.
+        expr: |
+          count by (cluster) (count_over_time(up{job="kvorum"}[1d])) unless count by (cluster) (up{job="kvorum"})
+            or on () absent(up{job="kvorum"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Prometheus discovers no node of {{ or $labels.cluster "any kvorum cluster" }}.'
+          description: Start the nodes, or repair the service discovery; silence this for a day after retiring a cluster.
+
       - alert: KvorumWritesRefused
         expr: sum by (cluster, reason) (rate(kvorum_refused_requests_total{reason=~"memory_full|disk_full|busy"}[1m])) > 0
         for: 2m
@@ -98,6 +110,15 @@ groups:
           summary: '{{ $labels.instance }} of {{ $labels.cluster }} stands still {{ $value | humanizePercentage }} of the time.'
           description: Look for long commands with SLOWLOG GET; if there are none, check the CPU limit and swapping.
 
+      - alert: KvorumBackupOverdue
+        expr: max by (cluster) (kvorum_alarm{alarm="backup-overdue"}) == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'A scheduled backup of {{ $labels.cluster }}, or the archive of its log, is overdue.'
+          description: Run kvorum status for the age and the errors, and kvorum doctor to try --backup-to.
+
       - alert: KvorumMoveFailed
         expr: max by (cluster) (increase(kvorum_shard_moves_ended_total{outcome="failed"}[15m])) > 0
         for: 1m
@@ -121,7 +142,7 @@ groups:
 
       - alert: KvorumAlarm
         # Every alarm that the rules above do not cover.
-        expr: kvorum_alarm{alarm!~"no-leader|memory-nearly-full|memory-full|member-silent|member-behind"} == 1
+        expr: kvorum_alarm{alarm!~"no-leader|memory-nearly-full|memory-full|member-silent|member-behind|backup-overdue"} == 1
         for: 2m
         labels:
           severity: '{{ if eq $labels.level "error" }}critical{{ else }}warning{{ end }}'

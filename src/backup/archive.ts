@@ -14,7 +14,7 @@
  * a state into a data directory.
  */
 import { Catalogue, type Listed, listedAs, type Mark, nameOf, nameOfSkip, type Skip } from './catalogue.ts';
-import { BackupError } from './errors.ts';
+import { BackupError, ColdStorageError } from './errors.ts';
 import { fieldsOf, isCount, type Pieces } from './file.ts';
 import { partIn, type ShardPart } from './shard-part.ts';
 import type { Target } from './target.ts';
@@ -67,7 +67,7 @@ export class Archive {
   async catalogue(): Promise<Catalogue> {
     // The note first: it must not speak of files that came after the listing.
     const note = await this.readNote();
-    return new Catalogue(await this.#target.list(this.#folder), note);
+    return Catalogue.of(await this.#target.list(this.#folder), note);
   }
 
   async read(file: Listed): Promise<Pieces> {
@@ -84,17 +84,20 @@ export class Archive {
     return this.#target.write(this.#folder + nameOfSkip(skip), []);
   }
 
-  /** Removes all but the newest `keep` backups and their log. */
-  async prune(keep: number): Promise<void> {
-    for (const file of (await this.catalogue()).outdated(keep))
-      await this.#target.remove(this.#folder + nameOf(file));
+  /** Removes all but the newest `keep` backups of the catalogue, and their log. */
+  async prune(catalogue: Catalogue, keep: number): Promise<void> {
+    for (const file of catalogue.outdated(keep)) await this.#target.remove(this.#folder + nameOf(file));
     await this.#target.tidy(this.#folder);
   }
 
-  /** Returns `null` if the note is missing or damaged. */
+  /** Returns `null` if the note is missing, corrupt or in cold storage. */
   async readNote(): Promise<WriterNote | null> {
+    const pieces = await this.#target.read(this.#folder + NOTE).catch((error: unknown) => {
+      if (error instanceof ColdStorageError) return null;
+      throw error;
+    });
     let json = Buffer.alloc(0);
-    for await (const piece of (await this.#target.read(this.#folder + NOTE)) ?? []) {
+    for await (const piece of pieces ?? []) {
       json = Buffer.concat([json, piece]);
       if (json.length > NOTE_BYTES_MAX) return null;
     }

@@ -2,6 +2,7 @@
  * Works out from the names of a cluster's files which moments can be restored, and which files are no longer
  * needed. Files of the log may overlap: equal indexes of one cluster are equal entries.
  */
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { RequestId } from '../store/skipping.ts';
 import type { Header } from './file.ts';
 
@@ -54,6 +55,9 @@ export function timeText(time: number): string {
   return new Date(time).toISOString();
 }
 
+/** Names that are parsed in one turn of the event loop, in about 4 ms. */
+const NAMES_PER_TURN = 1000;
+
 export class Catalogue {
   /** Oldest first. */
   readonly backups: readonly Listed[];
@@ -61,11 +65,23 @@ export class Catalogue {
   readonly skips: readonly Skip[];
   readonly #mark: Mark | null;
 
-  /** `mark`: the newest word of the writer. While nothing is written, it is newer than all files. */
-  constructor(names: readonly string[], mark: Mark | null) {
-    const files = names.flatMap((name) => listedAs(name) ?? []);
+  /** `mark`: the writer's last report. While nothing is written, it is newer than all files. */
+  static async of(names: readonly string[], mark: Mark | null): Promise<Catalogue> {
+    const files: Listed[] = [];
+    const skips: Skip[] = [];
+    for (let at = 0; at < names.length; at += NAMES_PER_TURN) {
+      const some = names.slice(at, at + NAMES_PER_TURN);
+      files.push(...some.flatMap((name) => listedAs(name) ?? []));
+      skips.push(...some.flatMap((name) => skipNamed(name) ?? []));
+      await nextTurn();
+    }
+    return new Catalogue(files, skips, mark);
+  }
+
+  private constructor(files: Listed[], skips: readonly Skip[], mark: Mark | null) {
+    // Listings are ordered by name, and so by time: the sort is nearly linear.
     files.sort((one, other) => one.first - other.first || one.last - other.last || one.time - other.time);
-    this.skips = names.flatMap((name) => skipNamed(name) ?? []);
+    this.skips = skips;
     // A backup between a request and its skip record comes from a node that had applied the request.
     const hasDiverged = (last: number): boolean =>
       this.skips.some(({ entry, index }) => entry <= last && last < index);

@@ -11,6 +11,7 @@ import type { Target } from './target.ts';
 const ABANDONED_MS = 3_600_000;
 
 export class DirectoryTarget implements Target {
+  readonly overwriteIntervalMs: number = 0;
   readonly #root: string;
 
   constructor(root: string) {
@@ -53,6 +54,10 @@ export class DirectoryTarget implements Target {
       const found = await stat(this.pathOf(folder + name)).catch(nullIfMissing);
       if (found !== null && Date.now() - found.mtimeMs > ABANDONED_MS) await this.remove(folder + name);
     }
+  }
+
+  keepsRemovedFiles(): Promise<boolean> {
+    return Promise.resolve(false);
   }
 
   close(): void {}

@@ -3,6 +3,12 @@ export class BackupError extends Error {
   override readonly name = 'BackupError';
 }
 
+/** The target did not respond, even to retries. That says nothing about the file. */
+export class OutageError extends BackupError {}
+
+/** The file exists, but its storage class does not allow reading it. */
+export class ColdStorageError extends BackupError {}
+
 /** Returns the text of any error. A failed connection to a name with several addresses has only a code. */
 export function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);

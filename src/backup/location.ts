@@ -22,7 +22,7 @@ export async function openTarget(location: string, environment: Environment): Pr
     const { DirectoryTarget } = await import('./directory-target.ts');
     return new DirectoryTarget(location);
   }
-  const { S3Target } = await import('./s3-target.ts');
+  const { S3Target } = await import('./s3/s3-target.ts');
   const folders = path.split('/').filter((folder) => folder !== '');
   return new S3Target(bucket, folders.map((folder) => `${folder}/`).join(''), environment);
 }

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { type Disk, type Finding, judgeDisk } from '../server/health/machine.ts';
+import type { Finding } from '../server/health/finding.ts';
+import { type Disk, judgeDisk } from '../server/health/machine.ts';
 import { type Examined, judgeClock, judgeCluster } from './doctor.ts';
 
 const GIB = 2 ** 30;

@@ -5,12 +5,14 @@ import { dirname, resolve } from 'node:path';
 import { askNode, errorOf, secretHeaders } from '../server/cluster/node-request.ts';
 import { type Config, hostOf, type HostPort, isLoopback } from '../server/config.ts';
 import { sizeOf } from '../server/health/alarms.ts';
-import { examineMachine, type Finding, finding } from '../server/health/machine.ts';
+import { type Finding, finding } from '../server/health/finding.ts';
+import { examineMachine } from '../server/health/machine.ts';
 import { DOCTOR_PATH, type Examination } from '../server/http/doctor-route.ts';
 import { nameOf } from './address.ts';
 import { troublesOf } from './alarms.ts';
 import type { Target } from './cluster.ts';
 import { columns } from './columns.ts';
+import { exit } from './exit.ts';
 import { sayOtherShards } from './shard/others.ts';
 import { askInTurn, HEALTH, type NodeReport } from './status.ts';
 import { say } from './visible.ts';
@@ -42,6 +44,9 @@ export async function doctorOfMachine(config: Config, json: boolean): Promise<vo
   let dataDir = resolve(config.dataDir);
   while (!existsSync(dataDir)) dataDir = dirname(dataDir);
   print(about(dataDir, await examineMachine({ ...config, dataDir }, 0)), json);
+  // A probe of a hung --backup-to would keep the process alive.
+  await new Promise((flushed) => process.stdout.write('', flushed));
+  exit(Number(process.exitCode));
 }
 
 export async function doctorOfCluster({ urls, secret }: Target, json: boolean): Promise<void> {

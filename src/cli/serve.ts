@@ -7,6 +7,7 @@ import { type Config, type HostPort, unknownVariables, warningsOf } from '../ser
 import { newLogger } from '../server/log.ts';
 import { startServer } from '../server/server.ts';
 import { VERSION } from '../server/version.ts';
+import { exit } from './exit.ts';
 import { notifySystemd } from './systemd.ts';
 import { note } from './visible.ts';
 
@@ -24,7 +25,7 @@ export async function serve(given: Config): Promise<void> {
     // The log on disk is all that counts, and it is valid at any moment: stopping here is safe, going on is
     // not.
     log.fatal({ err: error }, `stopping after an unexpected failure: ${error.message}`);
-    process.exit(1);
+    exit(1);
   });
   for (const warning of [...unknownVariables(process.env), ...warningsOf(config)]) log.warn(warning);
 
@@ -80,7 +81,7 @@ function fail(log: Logger, error: unknown): never {
 
 function end(log: Logger, code: number): never {
   log.flush();
-  process.exit(code);
+  exit(code);
 }
 
 /**

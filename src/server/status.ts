@@ -134,6 +134,8 @@ export interface BackupStatus {
   /** The moment of the newest backup, and the one that the archived log reaches, in ms since 1970. */
   readonly lastBackupAt: number | null;
   readonly lastArchiveAt: number | null;
+  /** Whether a backup or the archive is overdue, with its age; otherwise `null`. */
+  readonly overdue: string | null;
   /** Why the last attempt of this node has failed; `null` if it has not. */
   readonly problem: string | null;
 }

@@ -109,7 +109,7 @@ describe.runIf(canRun())('Prometheus', () => {
 
   test('promtool accepts the configuration, the rules and the metrics', async () => {
     const checked = await run('promtool', ['check', 'config', 'deploy/prometheus/prometheus.yml']);
-    expect(checked).toContain('SUCCESS: 12 rules found');
+    expect(checked).toContain('SUCCESS: 14 rules found');
     await ask(trio, 'SET', 'b', '1');
     for (const node of trio.nodes) {
       const input = await metricsOf(node);
@@ -125,7 +125,10 @@ describe.runIf(canRun())('Prometheus', () => {
       return Number(/reason="handover"\} (\d+)/.exec(await metricsOf(trio.nodes[0]!))?.[1]) >= 3;
     });
     await prometheus.sees('min_over_time(kvorum_leader_changes_total{reason="handover"}[5s]) >= 3');
-    expect(await prometheus.query('count_over_time(ALERTS{alertstate="firing"}[1h])')).toEqual([]);
+    // With the shortened durations, KvorumNoTargets may fire before the first scrape.
+    const fired = 'count_over_time(ALERTS{alertstate="firing", alertname!="KvorumNoTargets"}[1h])';
+    expect(await prometheus.query(fired)).toEqual([]);
+    expect(await prometheus.alerts({ alertname: 'KvorumNoTargets' })).toEqual([]);
     // Former leaders report no lag.
     await prometheus.sees('count(kvorum_peer_lag_entries) == 2');
   });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { load, withTarget } from '../../src/backup/load.ts';
-import { PART_BYTES } from '../../src/backup/s3-target.ts';
+import { PART_BYTES } from '../../src/backup/s3/s3-target.ts';
 import { answered, until, urlOf } from '../integration/cluster.ts';
 import { present } from '../integration/tools.ts';
 import { archived, clientOf, folder, kvorum, restored, started } from './backups.ts';

@@ -1,6 +1,6 @@
 /** Backups of real nodes under load, and the clusters that are made of them. */
 import { randomBytes, randomInt } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import type { Redis } from 'ioredis';
@@ -187,6 +187,20 @@ test('files, pipes and snapshots are restored; damage and used directories are r
   await client.save();
   const snapshot = readdirSync(node.directory).find((name) => name.endsWith('.snap'))!;
   expect((await load(join(node.directory, snapshot), null, {})).store.peek('key')).toBe('value');
+});
+
+test('a node exits with 0 while a file operation in --backup-to hangs', async () => {
+  const target = folder();
+  const cluster = await started(1, ['--backup-to', target, '--backup-log-every', '1s']);
+  const node = await archived(cluster);
+  await cluster.kill(node);
+  // Opening a pipe without a writer blocks like a dead network mount.
+  const note = join(target, readdirSync(target)[0]!, 'writer.json');
+  rmSync(note);
+  await run('mkfifo', [note]);
+  await cluster.launch(node);
+  await answered(() => clientOf(node).set('key', 'value'));
+  expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
 });
 
 test('a snapshot of the library becomes a cluster', async () => {

@@ -3,7 +3,7 @@ import { execFile, spawn } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import type { Finding } from '../../src/server/health/machine.ts';
+import type { Finding } from '../../src/server/health/finding.ts';
 import { Cluster, MAIN, until, urlOf } from '../integration/cluster.ts';
 import { voters } from '../integration/members.ts';
 import { hasTool } from '../integration/tools.ts';

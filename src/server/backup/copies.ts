@@ -42,7 +42,7 @@ export interface Copy {
 }
 
 /** Reads a copy, which ends when the promise settles. */
-export type Reader = (copy: Copy) => Promise<void>;
+export type Reader<T = void> = (copy: Copy) => Promise<T>;
 
 /** A copy was not begun. Another node, or this one later, may give one. */
 export class CopyRefused extends Error {
@@ -80,7 +80,7 @@ export class Copies {
     return this.#counted(() => this.scheduledBackup(read));
   }
 
-  scheduledBackup(read: Reader): Promise<void> {
+  scheduledBackup<T>(read: Reader<T>): Promise<T> {
     return this.#copy(freezeState, (copy) => read({ ...copy, pieces: encodeFile(copy.header, copy.pieces) }));
   }
 
@@ -116,7 +116,7 @@ export class Copies {
     }
   }
 
-  async #copy(freeze: (store: StateMachine) => Frozen, read: Reader): Promise<void> {
+  async #copy<T>(freeze: (store: StateMachine) => Frozen, read: Reader<T>): Promise<T> {
     const { store, clusterId, clock, now, upToDate } = this.#options;
     const askedAt = now();
     if (!(await upToDate()) || store.isEmptied)
@@ -149,7 +149,7 @@ export class Copies {
       frozen.close();
     });
     try {
-      await read({ header, pieces: this.#paced(frozen, use, signal), signal });
+      return await read({ header, pieces: this.#paced(frozen, use, signal), signal });
     } catch (error) {
       throw signal.aborted ? (signal.reason as Error) : error;
     } finally {

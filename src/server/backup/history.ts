@@ -5,6 +5,7 @@
  */
 import type { Archive } from '../../backup/archive.ts';
 import type { Catalogue, Listed } from '../../backup/catalogue.ts';
+import { messageOf, OutageError } from '../../backup/errors.ts';
 import { readEntries, timeOfEntries } from '../../backup/log-file.ts';
 import { asIndex, type Entry, EntryType } from '../../raft/types.ts';
 import type { Wal } from '../../wal/wal.ts';
@@ -18,25 +19,31 @@ interface Own {
   readonly wal: Pick<Wal, 'firstIndex' | 'read'>;
 }
 
+/** `unreadable`: the newest log file can't be compared, and a restore would fail at it. */
+export type History = 'same' | 'other' | { readonly unreadable: string };
+
 /**
- * Whether the newest files contradict this node's log. Needs a read round after the listing. Entries that are
- * compacted can't be compared; the archive then goes on with a backup, behind a gap.
+ * Compares the newest files with this node's log. Needs a ReadIndex round after the listing. Compacted
+ * entries can't be compared; the archive then continues with a backup, after a gap.
  */
-export async function isOtherHistory(archive: Archive, catalogue: Catalogue, own: Own): Promise<boolean> {
+export async function compareHistory(archive: Archive, catalogue: Catalogue, own: Own): Promise<History> {
   const [backup, log] = [catalogue.backups.at(-1), catalogue.logs.at(-1)];
-  if (Math.max(catalogue.last, backup?.last ?? 0) > own.driver.appliedIndex) return true;
-  if (backup !== undefined && timeOfEntries(await ownEnd(backup, own)) > backup.time) return true;
-  if (log === undefined) return false;
+  if (Math.max(catalogue.last, backup?.last ?? 0) > own.driver.appliedIndex) return 'other';
+  if (backup !== undefined && timeOfEntries(await ownEnd(backup, own)) > backup.time) return 'other';
+  if (log === undefined) return 'same';
   const ours = await ownEnd(log, own);
-  const pieces: Uint8Array[] = [];
-  for await (const piece of await archive.read(log)) pieces.push(piece);
-  // A damaged file proves nothing, and must not keep new backups from being written.
-  const file = await readEntries(archive.pathOf(log), pieces).catch(() => null);
-  if (file === null) return false;
-  return ours.some(({ index, type, payload }) => {
-    const batch = file.batches[index - log.first] ?? null;
-    return batch === null ? type === EntryType.batch : !batch.equals(payload);
-  });
+  try {
+    const { batches } = await readEntries(archive.pathOf(log), await archive.read(log));
+    const differs = ours.some(({ index, type, payload }) => {
+      const batch = batches[index - log.first] ?? null;
+      return batch === null ? type === EntryType.batch : !batch.equals(payload);
+    });
+    return differs ? 'other' : 'same';
+  } catch (error) {
+    if (error instanceof OutageError) throw error;
+    // A file that is corrupt or unreadable proves nothing, and must not prevent new backups.
+    return log.last > (backup?.last ?? 0) ? { unreadable: messageOf(error) } : 'same';
+  }
 }
 
 /** Returns this node's entries at the end of a file, as far as its disk has them. */

@@ -2,9 +2,11 @@
 import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { DirectoryTarget } from '../../backup/directory-target.ts';
+import { OutageError } from '../../backup/errors.ts';
 import { load } from '../../backup/load.ts';
 import { asGroupId, asIndex, asNodeId, asTerm, type Entry, EntryType } from '../../raft/types.ts';
 import { BatchEncoder, encodeSkip } from '../../store/encoding/batch.ts';
@@ -45,9 +47,10 @@ function node(root = directory(), clusterId = 'a'.repeat(32)) {
     freeBytes: async () => 0,
   };
   const upToDate = (): Promise<boolean> => Promise.resolve(driver.leading);
+  const target = new DirectoryTarget(root);
   const schedule = new BackupSchedule({
     config: { id, backupEveryMs: 100_000, backupKeep: 2, backupLogEveryMs: 1000 },
-    target: new DirectoryTarget(root),
+    target,
     copies: new Copies({ store, clusterId, clock: systemClock, now: driver.now, upToDate }),
     logger: pino({ level: 'silent' }),
     driver,
@@ -69,6 +72,8 @@ function node(root = directory(), clusterId = 'a'.repeat(32)) {
   return {
     root,
     folder,
+    target,
+    driver,
     wal,
     schedule,
     write,
@@ -208,6 +213,85 @@ test.each([
   rmSync(folder, { recursive: true });
   await live(301, 302);
   expect([await at(null), schedule.status.problem]).toEqual(['302', null]);
+});
+
+test('the archive is overdue when it stands still without an error, until it moves again', async () => {
+  const { live, round, driver, schedule } = node();
+  await live(10);
+  driver.leading = false;
+  await round(80);
+  expect(schedule.status.overdue).toBeNull();
+  await round(81);
+  expect(schedule.status).toMatchObject({
+    problem: null,
+    overdue: 'the writes of the last 71 s are not archived',
+  });
+  driver.leading = true;
+  await round(82);
+  expect(schedule.status.overdue).toBeNull();
+});
+
+test('a backup that the target loses does not count, prunes nothing, and becomes overdue', async () => {
+  const { live, target, files, schedule } = node();
+  await live(10);
+  const write = target.write.bind(target);
+  vi.spyOn(target, 'write').mockImplementation(async (name, content) => {
+    if (!name.endsWith('.backup')) await write(name, content);
+  });
+  await live(110, 230);
+  expect(schedule.status).toMatchObject({
+    lastBackupAt: 10_000,
+    problem: expect.stringContaining('is not among the backups'),
+    overdue: null,
+  });
+  await live(231);
+  expect(schedule.status.overdue).toContain('the newest backup is 221 s old');
+  expect(files('.backup')).toHaveLength(1);
+});
+
+test('a target that accepts everything and stores nothing fails at once, and is overdue later', async () => {
+  const { live, target, schedule } = node();
+  vi.spyOn(target, 'write').mockResolvedValue();
+  await live(10, 13);
+  expect(schedule.status).toMatchObject({ problem: expect.stringContaining('not read back'), overdue: null });
+  await live(71);
+  expect(schedule.status.overdue).toContain('no backup is known');
+});
+
+test.each([
+  ['is unreadable brings one new backup', new Error('EACCES'), 2, null],
+  ['meets an outage is not taken as compared', new OutageError('outage'), 1, 'outage'],
+])('a newest log file that %s', async (_, error, backups, problem) => {
+  const old = node();
+  await old.live(10, 20);
+  const { write, round, target, files, schedule } = node(old.root);
+  for (const second of [10, 20]) write(second);
+  const read = target.read.bind(target);
+  vi.spyOn(target, 'read').mockImplementation((name) =>
+    name.endsWith('.log') ? Promise.reject(error) : read(name),
+  );
+  for (const second of [30, 31, 32]) await round(second);
+  expect([files('.backup').length, schedule.status.problem]).toEqual([backups, problem]);
+});
+
+test('the note is written once for many log files, and never sooner than the target allows', async () => {
+  const { live, write, round, target, wal } = node();
+  vi.useFakeTimers({ toFake: ['performance'] });
+  onTestFinished(() => void vi.useRealTimers());
+  await live(10);
+  const writes = vi.spyOn(target, 'write');
+  const endings = (): unknown[] => writes.mock.calls.map(([name]) => name.split('.').at(-1));
+  const { read } = wal;
+  wal.read = (from) => read(from, from);
+  Object.assign(target, { overwriteIntervalMs: 5 });
+  for (const second of [11, 12, 13]) write(second);
+  const running = round(20);
+  // `expect.poll` would advance the fake clock.
+  while (writes.mock.settledResults[2]?.type !== 'fulfilled') await sleep(1);
+  expect(endings()).toEqual(['log', 'log', 'log']);
+  vi.advanceTimersByTime(5);
+  await running;
+  expect(endings()).toEqual(['log', 'log', 'log', 'json']);
 });
 
 test('a follower takes over from a silent writer, before the leader does', () => {

@@ -6,7 +6,8 @@
  * archive, so any node goes on where another has stopped. A gap is filled from the log if this node still has
  * the entries; otherwise a backup is due at once.
  *
- * Nothing that serves clients waits for the target. A failure becomes the alarm `backup-failing`.
+ * Nothing that serves clients waits for the target. An error becomes the alarm `backup-failing`, and a
+ * missing result the alarm `backup-overdue`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -22,8 +23,9 @@ import type { Wal } from '../../wal/wal.ts';
 import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
 import type { BackupStatus } from '../status.ts';
-import { type Copies, CopyRefused } from './copies.ts';
-import { isOtherHistory } from './history.ts';
+import { type Copies, type Copy, CopyRefused } from './copies.ts';
+import { compareHistory } from './history.ts';
+import { overdueOf } from './overdue.ts';
 import { WriterChoice } from './writer-choice.ts';
 
 /** Limits of one file of the log. Its entries are read and checked at once, in a few milliseconds. */
@@ -66,6 +68,7 @@ export class BackupSchedule {
   readonly #archive: Archive;
   readonly #choice: WriterChoice;
   readonly #stopping = new AbortController();
+  readonly #startedAt: number;
   #rounds: Promise<void> = Promise.resolve();
   #writer: string | null = null;
   /** How far the archive reaches, and the moment of its newest backup. */
@@ -77,6 +80,10 @@ export class BackupSchedule {
   #skipsArchived = 0;
   #roundsToSurvey = 0;
   #roundsToRetry = 0;
+  /** Whether the newest log file is unreadable, so that only a new backup makes the present restorable. */
+  #needsBackup = false;
+  /** When this node last finished writing the note, by the monotonic clock. */
+  #noteWrittenAt = -Infinity;
   /** The backup under way, and its index once it has one. */
   #backup: Promise<void> | null = null;
   #backupIndex: number | null = null;
@@ -87,17 +94,21 @@ export class BackupSchedule {
 
   constructor(options: ScheduleOptions) {
     this.#options = options;
+    this.#startedAt = options.driver.now();
     this.#archive = new Archive(options.target, options.wal.identity.clusterId);
     this.#choice = new WriterChoice(options.config.id, options.config.backupLogEveryMs);
   }
 
   get status(): BackupStatus {
     const hangs = this.#movedAt !== null && performance.now() - this.#movedAt > HANG_MS;
+    const { config, driver } = this.#options;
+    const [backupAt, archiveAt] = [this.#backupTime, this.#reached.time];
     return {
       writer: this.#writer,
-      everyMs: this.#options.config.backupEveryMs,
-      lastBackupAt: this.#backupTime || null,
-      lastArchiveAt: this.#reached.time || null,
+      everyMs: config.backupEveryMs,
+      lastBackupAt: backupAt || null,
+      lastArchiveAt: archiveAt || null,
+      overdue: overdueOf({ now: driver.now(), startedAt: this.#startedAt, backupAt, archiveAt }, config),
       problem: hangs ? `no progress for ${HANG_MS / 1000} s` : (this.#roundProblem ?? this.#backupProblem),
     };
   }
@@ -119,7 +130,7 @@ export class BackupSchedule {
       if (this.#writer !== config.id) {
         const catalogue = await this.#archive.catalogue();
         // Also true of an archive that is further than this node.
-        if (await isOtherHistory(this.#archive, catalogue, this.#options)) return;
+        if ((await compareHistory(this.#archive, catalogue, this.#options)) === 'other') return;
         this.#cursor = catalogue.chains().at(-1)?.last ?? null;
       }
       await this.#copyLog({ last: Math.min(driver.appliedIndex, driver.durableIndex), time: 0 });
@@ -165,9 +176,17 @@ export class BackupSchedule {
       this.#roundsToSurvey = 0;
       this.#backupProblem = null;
     }
-    if (part === 'claim') await this.#writeNote();
+    if (part === 'claim') await this.#claim();
     if (part === 'write' || (part === 'claim' && driver.onlyVoter)) await this.#write(goal);
     this.#roundProblem = null;
+  }
+
+  async #claim(): Promise<void> {
+    await this.#writeNote();
+    if (!this.#stopping.signal.aborted && (await this.#archive.readNote()) === null)
+      throw new BackupError(
+        `${this.#archive.path}: a file is not read back as it was written; check that --backup-to and AWS_ENDPOINT_URL lead to the storage itself`,
+      );
   }
 
   async #write(goal: Mark): Promise<void> {
@@ -175,7 +194,8 @@ export class BackupSchedule {
     this.#writer = config.id;
     if (this.#roundsToSurvey-- <= 0 && !(await this.#survey())) return;
     // Also due if the newest backup is dated far ahead, by a clock that was wrong.
-    const due = this.#cursor === null || Math.abs(goal.time - this.#backupTime) >= config.backupEveryMs;
+    const isOld = Math.abs(goal.time - this.#backupTime) >= config.backupEveryMs;
+    const due = isOld || this.#cursor === null || this.#needsBackup;
     if (this.#roundsToRetry-- <= 0 && due) this.#backup ??= this.#backUp();
     // A follower may apply entries before its disk has them. Until then the disk may hold replaced ones.
     while (driver.durableIndex < goal.last)
@@ -192,12 +212,15 @@ export class BackupSchedule {
     const hadBackup = this.#backup !== null;
     const catalogue = await this.#archive.catalogue();
     if (!(await this.#options.upToDate())) return false;
-    if (await isOtherHistory(this.#archive, catalogue, this.#options)) {
+    const history = await compareHistory(this.#archive, catalogue, this.#options);
+    if (history === 'other') {
       this.#cursor = null;
       throw new BackupError(
         `${this.#archive.path}: holds writes that this cluster lacks, so the cluster has gone back in time, or a copy of it writes there; move that folder away`,
       );
     }
+    this.#needsBackup = history !== 'same' && !hadBackup;
+    if (history !== 'same') this.#options.logger.warn(`a new backup is needed: ${history.unreadable}`);
     const chains = catalogue.chains();
     const chain = chains.find(({ last }) => last + 1 >= this.#options.wal.firstIndex);
     if (hadBackup && chain === undefined) return true;
@@ -240,7 +263,9 @@ export class BackupSchedule {
       await this.#archive.write(header, encodeFile(header, encodeEntries(entries)));
       this.#cursor = last;
       this.#reach(header);
-      if (isWriter && last < goal.last) await this.#writeNote();
+      // During a long copy the other nodes must see that the writer is alive.
+      const isNoteDue = performance.now() - this.#noteWrittenAt >= config.backupLogEveryMs;
+      if (isWriter && last < goal.last && isNoteDue) await this.#writeNote();
       this.#movedAt = performance.now();
     }
     if (this.#cursor !== null && this.#cursor >= goal.last) this.#reach(goal);
@@ -251,9 +276,16 @@ export class BackupSchedule {
     this.#reached = { last: Math.max(last, this.#reached.last), time: Math.max(time, this.#reached.time) };
   }
 
-  #writeNote(): Promise<void> {
+  /** Waits until the target accepts another write of the note. A node that stops skips the note instead. */
+  async #writeNote(): Promise<void> {
     const { id: node, backupLogEveryMs: everyMs } = this.#options.config;
-    return this.#archive.writeNote({
+    const { signal } = this.#stopping;
+    const allowedAt = this.#noteWrittenAt + this.#options.target.overwriteIntervalMs;
+    while (performance.now() < allowedAt) {
+      if (signal.aborted) return;
+      await sleep(Math.ceil(allowedAt - performance.now()), undefined, { signal }).catch(() => {});
+    }
+    await this.#archive.writeNote({
       node,
       everyMs,
       writtenAt: Date.now(),
@@ -261,30 +293,44 @@ export class BackupSchedule {
       ...this.#reached,
       shard: this.#options.shard?.(),
     });
+    this.#noteWrittenAt = performance.now();
   }
 
   async #backUp(): Promise<void> {
     const { config, copies, logger } = this.#options;
+    let retryRounds = RETRY_ROUNDS;
     try {
-      await copies.scheduledBackup(async ({ header, pieces, signal }) => {
-        this.#backupIndex = header.last;
-        // A write that hangs reports nothing itself.
-        const givenUp = (): void => void (this.#backupProblem = messageOf(signal.reason));
-        signal.addEventListener('abort', givenUp);
-        await this.#archive.write(header, pieces).finally(() => signal.removeEventListener('abort', givenUp));
-        this.#backupTime = header.time;
-        this.#cursor ??= header.last;
-        logger.info({ index: header.last, file: this.#archive.pathOf(header) }, 'backup written');
-      });
-      await this.#archive.prune(config.backupKeep);
+      const header = await copies.scheduledBackup((copy) => this.#upload(copy));
+      // A backup counts, and older ones are removed, only if a restore would find it.
+      const catalogue = await this.#archive.catalogue();
+      const file = this.#archive.pathOf(header);
+      if (!catalogue.backups.some(({ last, time }) => last === header.last && time === header.time)) {
+        // Each attempt may leave a file that is never pruned. A skip also hides a backup, but only once.
+        if (this.#backupProblem !== null) retryRounds = SURVEY_ROUNDS;
+        throw new BackupError(`${file}: was written, but is not among the backups that the target lists`);
+      }
+      this.#backupTime = header.time;
+      this.#cursor ??= header.last;
+      this.#needsBackup = false;
+      logger.info({ index: header.last, file }, 'backup written');
+      await this.#archive.prune(catalogue, config.backupKeep);
       this.#backupProblem = null;
     } catch (error) {
       // A missing leader has an alarm of its own.
       if (!(error instanceof CopyRefused)) this.#backupProblem = messageOf(error);
-      this.#roundsToRetry = RETRY_ROUNDS;
+      this.#roundsToRetry = retryRounds;
     }
     this.#backup = null;
     this.#backupIndex = null;
+  }
+
+  async #upload({ header, pieces, signal }: Copy): Promise<Header> {
+    this.#backupIndex = header.last;
+    // A write that hangs reports nothing itself.
+    const givenUp = (): void => void (this.#backupProblem = messageOf(signal.reason));
+    signal.addEventListener('abort', givenUp);
+    await this.#archive.write(header, pieces).finally(() => signal.removeEventListener('abort', givenUp));
+    return header;
   }
 
   /**

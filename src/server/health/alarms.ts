@@ -241,6 +241,13 @@ const RULES: readonly Rule[] = [
       'check that this node can reach, read and write the place in --backup-to, and that there is space; the node tries again by itself',
   },
   {
+    name: 'backup-overdue',
+    level: 'warning',
+    message: ({ status: { backup } }) => backup?.overdue ?? null,
+    remedy:
+      'check the other alarms of all nodes, and try --backup-to with kvorum doctor; if backups take too long, raise --backup-every',
+  },
+  {
     name: 'clock-off',
     level: 'warning',
     message: ({ status: { clockOffsetMs: offset } }) =>

@@ -8,29 +8,8 @@ import { nodeStorage } from '../../wal/node-storage.ts';
 import { clientsMax, openFilesMax } from '../clients/open-files.ts';
 import { type Config, warningsOf } from '../config.ts';
 import { sizeOf } from './alarms.ts';
-
-export interface Finding {
-  readonly topic:
-    | 'disk'
-    | 'memory'
-    | 'files'
-    | 'clock'
-    | 'network'
-    | 'settings'
-    | 'addresses'
-    | 'versions'
-    | 'members'
-    | 'alarms';
-  readonly level: 'ok' | 'warning' | 'error';
-  readonly message: string;
-  /** Only where the level is not `ok`. */
-  readonly remedy?: string;
-}
-
-/** Returns a finding that is a warning if `bad`. */
-export function finding(topic: Finding['topic'], message: string, bad: boolean, remedy: string): Finding {
-  return bad ? { topic, level: 'warning', message, remedy } : { topic, level: 'ok', message };
-}
+import { examineBackupTarget } from './backup-target.ts';
+import { type Finding, finding } from './finding.ts';
 
 export interface Disk {
   /** Times of syncs, in rising order. */
@@ -85,6 +64,7 @@ export async function examineMachine(config: Config, dataBytes: number): Promise
       'raise the limit (ulimit -n, LimitNOFILE of systemd), or lower --max-clients',
     ),
     ...warningsOf(config).map((message): Finding => ({ topic: 'settings', level: 'warning', message })),
+    ...(config.backupTo === null ? [] : await examineBackupTarget(config.backupTo, process.env)),
   ];
 }
 

@@ -10,7 +10,8 @@ import { knowing, type MembershipOptions } from '../cluster/membership.ts';
 import { lookAt } from '../cluster/node-request.ts';
 import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
-import { examineMachine, type Finding, finding } from '../health/machine.ts';
+import { type Finding, finding } from '../health/finding.ts';
+import { examineMachine } from '../health/machine.ts';
 import type { MemberStatus } from '../status.ts';
 
 export const DOCTOR_PATH = '/v1/doctor';

@@ -1,0 +1,17 @@
+import { expect, test } from 'vitest';
+import { Catalogue, nameOf } from './catalogue.ts';
+
+test('a long listing is parsed over many turns of the event loop', async () => {
+  const names = Array.from({ length: 10_000 }, (_, at) =>
+    nameOf({ kind: 'log', first: at, last: at, time: at }),
+  );
+  let turns = 0;
+  let counter = setImmediate(function count() {
+    turns += 1;
+    counter = setImmediate(count);
+  });
+  const { logs } = await Catalogue.of(names, null);
+  clearImmediate(counter);
+  expect(logs).toHaveLength(names.length);
+  expect(turns).toBeGreaterThanOrEqual(9);
+});

@@ -1,0 +1,58 @@
+/**
+ * Retries requests to S3 with exponential backoff. A server that has been responding gets about half a
+ * minute, so that a short outage does not discard a long upload or restore. One that has never responded, or
+ * has already used up its retries, gets two: a mistyped endpoint is reported quickly.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { BackupError } from '../errors.ts';
+
+/** The second delay passes the limit of one write per second and object that some servers have. */
+export const RETRY_DELAYS_MS: readonly number[] = [250, 1000, 2000, 4000, 8000, 16_000];
+const RETRIES_WHILE_DOWN = 2;
+/** No retry starts later than this after the first attempt. */
+const RETRY_MS_MAX = 90_000;
+
+/** Errors with a 4xx status that another attempt may not get. The SDK corrects a skewed clock itself. */
+const TRANSIENT_CODES = new Set(['RequestTimeout', 'RequestTimeTooSkewed', 'BadDigest', 'ExpiredToken']);
+const TRANSIENT_STATUSES = new Set([408, 429, 500, 502, 503, 504]);
+
+export function isTransient(error: unknown): boolean {
+  if (error instanceof BackupError || !(error instanceof Error)) return false;
+  const status = (error as { $metadata?: { httpStatusCode?: number } }).$metadata?.httpStatusCode;
+  // Without an error status, the connection or the body has failed.
+  if (status === undefined || status < 300) return true;
+  return TRANSIENT_STATUSES.has(status) || TRANSIENT_CODES.has(error.name);
+}
+
+export class Retries {
+  readonly #delaysMs: readonly number[];
+  readonly #signal: AbortSignal;
+  #isUp = false;
+
+  /** `signal` ends all waits. */
+  constructor(delaysMs: readonly number[], signal: AbortSignal) {
+    this.#delaysMs = delaysMs;
+    this.#signal = signal;
+  }
+
+  /** Rejects with the error of the last attempt. */
+  async run<T>(attempt: () => Promise<T>): Promise<T> {
+    const delaysMs = this.#delaysMs.slice(0, this.#isUp ? Infinity : RETRIES_WHILE_DOWN);
+    const deadline = performance.now() + RETRY_MS_MAX;
+    for (;;) {
+      try {
+        const result = await attempt();
+        this.#isUp = true;
+        return result;
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        const delayMs = delaysMs.shift();
+        if (delayMs === undefined || performance.now() + delayMs > deadline) {
+          this.#isUp = false;
+          throw error;
+        }
+        await sleep(delayMs, undefined, { signal: this.#signal });
+      }
+    }
+  }
+}

@@ -1,0 +1,157 @@
+/** The S3 target against the documented behaviour and the faults of object stores. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { Archive } from '../archive.ts';
+import { OutageError } from '../errors.ts';
+import type { Environment } from '../target.ts';
+import { Bucket, type Call, md5Of, reject, respondWithListing } from '../testing/bucket.ts';
+import { RETRY_DELAYS_MS } from './retries.ts';
+import { PART_BYTES, S3Target } from './s3-target.ts';
+
+async function start(variables: Environment = {}): Promise<{ bucket: Bucket; target: S3Target }> {
+  const bucket = await Bucket.start();
+  const noDelays = RETRY_DELAYS_MS.map(() => 0);
+  const target = new S3Target('bucket', '', { ...bucket.environment, ...variables }, noDelays);
+  onTestFinished(() => target.close());
+  return { bucket, target };
+}
+
+async function textOf(target: S3Target, name: string, onChunk = (): void => {}): Promise<string> {
+  let text = '';
+  for await (const chunk of (await target.read(name))!) {
+    text += Buffer.from(chunk).toString();
+    onChunk();
+  }
+  return text;
+}
+
+/** Responds to the next requests with these faults, one each. */
+function inTurn(...faults: (((call: Call) => boolean) | null)[]): (call: Call) => boolean {
+  return (call) => faults.shift()?.(call) ?? false;
+}
+
+const slowDown = (call: Call): boolean => reject(call, 503, 'SlowDown');
+const hangUp = ({ response }: Call): boolean => Boolean(response.destroy());
+
+test('objects and parts carry the Content-MD5 that Object Lock requires', async () => {
+  const { bucket, target } = await start();
+  bucket.intercept = (call) =>
+    call.method === 'PUT' &&
+    call.headers['content-md5'] !== md5Of(call.body) &&
+    reject(call, 400, 'InvalidRequest');
+  await target.write('empty', []);
+  await target.write('large', [Buffer.alloc(PART_BYTES + 1, 'abc')]);
+  expect([...bucket.objects.values()].map(({ length }) => length)).toEqual([0, PART_BYTES + 1]);
+});
+
+test('a multipart upload survives a series of transient errors, and repeats no finished part', async () => {
+  const { bucket, target } = await start();
+  const tooMany = (call: Call): boolean => reject(call, 429, 'TooManyRequests');
+  const failsLate = (call: Call): boolean => reject(call, 200, 'InternalError');
+  bucket.intercept = inTurn(null, null, slowDown, hangUp, tooMany, slowDown, slowDown, null, failsLate);
+  const content = Buffer.alloc(PART_BYTES + 1, 'abc');
+  await target.write('large', [content]);
+  expect(bucket.objects.get('large')?.equals(content)).toBe(true);
+  expect(bucket.calls.filter(({ query }) => query.get('partNumber') === '1')).toHaveLength(1);
+});
+
+test('only a server that was responding gets all retries, and a permanent error gets none', async () => {
+  const { bucket, target } = await start();
+  const attempts = async (fault: (call: Call) => boolean): Promise<[number, boolean]> => {
+    bucket.calls.length = 0;
+    bucket.intercept = fault;
+    const error = await target.list('').catch((thrown: unknown) => thrown);
+    return [bucket.calls.length, error instanceof OutageError];
+  };
+  expect(await attempts(slowDown)).toEqual([3, true]);
+  expect(await attempts(() => false)).toEqual([1, false]);
+  expect(await attempts((call) => reject(call, 403, 'AccessDenied'))).toEqual([1, false]);
+  expect(await attempts(slowDown)).toEqual([7, true]);
+  expect(await attempts(slowDown)).toEqual([3, true]);
+});
+
+test.each([
+  ['honours', true],
+  ['ignores', false],
+])('a download resumes after each of many breaks if the server %s Range', async (_, honoursRange) => {
+  const { bucket, target } = await start();
+  const text = 'abcdefghijkl';
+  let sent = 0;
+  bucket.intercept = ({ response }) => {
+    const from = honoursRange ? sent : 0;
+    const range = from === 0 ? {} : { 'content-range': `bytes ${from}-11/12` };
+    response.writeHead(from === 0 ? 200 : 206, { etag: '"1"', 'content-length': 12 - from, ...range });
+    response.write(text.slice(from, ++sent));
+    return true;
+  };
+  expect(await textOf(target, 'file', () => bucket.calls.at(-1)!.response.destroy())).toBe(text);
+  expect(bucket.calls.map(({ headers }) => headers.range).slice(0, 2)).toEqual([undefined, 'bytes=1-']);
+});
+
+test('a download does not resume in an object that was replaced', async () => {
+  const { bucket, target } = await start();
+  bucket.objects.set('file', Buffer.from('new'));
+  bucket.intercept = inTurn(({ response }) => {
+    response.writeHead(200, { etag: '"old"', 'content-length': 3 }).write('o');
+    return true;
+  });
+  await expect(textOf(target, 'file', () => bucket.calls[0]!.response.destroy())).rejects.toThrow(
+    'was replaced during the download',
+  );
+});
+
+test.each(['NextContinuationToken', 'NextMarker', 'Nothing'])(
+  'a truncated listing with %s is continued',
+  async (field) => {
+    const { bucket, target } = await start();
+    const parameter = field === 'NextContinuationToken' ? 'continuation-token' : 'marker';
+    bucket.intercept = (call) => {
+      const rest = ['a/', 'b', 'c', 'd/', 'e'].filter((key) => key > (call.query.get(parameter) ?? ''));
+      const more = `<IsTruncated>${rest.length > 2}</IsTruncated><${field}>${rest[1]}</${field}>`;
+      return respondWithListing(call, rest.slice(0, 2), more);
+    };
+    expect((await target.list('')).sort()).toEqual(['a', 'b', 'c', 'd', 'e']);
+  },
+);
+
+test.each([[[]], [['a']]])('a truncated listing that repeats %j is an error', async (keys) => {
+  const { bucket, target } = await start();
+  bucket.intercept = (call) => respondWithListing(call, keys, '<IsTruncated>true</IsTruncated>');
+  await expect(target.list('')).rejects.toThrow('truncates the listing');
+});
+
+test('an object in cold storage is named as such, and a writer.json there counts as missing', async () => {
+  const { bucket, target } = await start();
+  bucket.intercept = (call) => reject(call, 403, 'InvalidObjectState');
+  await expect(target.read('file')).rejects.toThrow('restore the object from cold storage');
+  expect(await new Archive(target, null).readNote()).toBeNull();
+});
+
+test('a credentials file is read again when it changes, and an incomplete one is ignored', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'kvorum-credentials-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, 'credentials');
+  const { bucket, target } = await start({
+    AWS_ACCESS_KEY_ID: '',
+    AWS_SHARED_CREDENTIALS_FILE: file,
+    AWS_PROFILE: 'shop',
+  });
+  const profile = (name: string, id: string): string =>
+    `[${name}]\r\naws_access_key_id = ${id}\r\n# a comment\r\naws_secret_access_key=s\r\naws_session_token = ${id}==\r\n`;
+  const signerWith = async (text: string): Promise<unknown[]> => {
+    writeFileSync(file, text);
+    await target.list('');
+    const { headers } = bucket.calls.at(-1)!;
+    return [/Credential=(\w+)/.exec(headers.authorization!)![1], headers['x-amz-security-token']];
+  };
+  await expect(target.list('')).rejects.toThrow(/AWS_SHARED_CREDENTIALS_FILE.*ENOENT/);
+  await expect(signerWith(profile('default', 'other'))).rejects.toThrow('has no profile [shop]');
+  expect(await signerWith(`\ufeff${profile('shop', 'one')}${profile('default', 'other')}`)).toEqual([
+    'one',
+    'one==',
+  ]);
+  expect(await signerWith('[shop]\n')).toEqual(['one', 'one==']);
+  expect(await signerWith(profile('shop', 'two'))).toEqual(['two', 'two==']);
+});

@@ -1,0 +1,51 @@
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { Bucket, type Call, reject, respond, respondWithListing } from '../../backup/testing/bucket.ts';
+import { examineBackupTarget } from './backup-target.ts';
+
+async function findingsWith(intercept: (call: Call) => boolean): Promise<string[]> {
+  const bucket = await Bucket.start();
+  bucket.intercept = intercept;
+  const findings = await examineBackupTarget('s3://bucket/shop', bucket.environment);
+  return findings.map(({ level, message }) => `${level}: ${message}`);
+}
+
+test('a directory is tried without creating it or leaving a file', async () => {
+  const root = mkdtempSync(join(tmpdir(), 'kvorum-doctor-'));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  expect(await examineBackupTarget(join(root, 'new/backups'), {})).toMatchObject([{ level: 'ok' }]);
+  expect(readdirSync(root)).toEqual([]);
+  writeFileSync(join(root, 'file'), '');
+  expect(await examineBackupTarget(join(root, 'file/backups'), {})).toMatchObject([{ level: 'error' }]);
+});
+
+test.each<[string, (call: Call) => boolean]>([
+  ['AccessDenied', (call) => call.method === 'DELETE' && reject(call, 403, 'AccessDenied')],
+  ['not read back', (call) => respond(call, 'html', 'Welcome')],
+  ['missing from the listing', (call) => call.key === '' && respondWithListing(call, [])],
+])('a bucket that does not work is an error: %s', async (reason, intercept) => {
+  expect(await findingsWith(intercept)).toEqual([expect.stringMatching(`^error: .*${reason}`)]);
+});
+
+const expiry = (prefix: string) => (call: Call) =>
+  respond(
+    call,
+    'LifecycleConfiguration',
+    `<Rule><Status>Enabled</Status><Filter><Prefix>${prefix}</Prefix></Filter><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>`,
+  );
+
+test.each<[string, (call: Call) => boolean, string[]]>([
+  ['no lifecycle rule', (call) => reject(call, 404, 'NoSuchLifecycleConfiguration'), ['^warning.*frees no']],
+  ['a rule for another prefix', expiry('other/'), ['^warning.*frees no']],
+  ['a rule for old versions', expiry('shop/'), []],
+  ['rules that may not be read', (call) => reject(call, 403, 'AccessDenied'), ['^ok.*not checked']],
+])('a versioned bucket is judged by its lifecycle: %s', async (_, lifecycle, expected) => {
+  const findings = await findingsWith((call) =>
+    call.query.has('versioning')
+      ? respond(call, 'VersioningConfiguration', '<Status>Enabled</Status>')
+      : call.query.has('lifecycle') && lifecycle(call),
+  );
+  expect(findings).toEqual(['^ok', ...expected].map((pattern) => expect.stringMatching(pattern)));
+});

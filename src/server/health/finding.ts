@@ -1,0 +1,25 @@
+/** One line of `kvorum doctor`. */
+
+export interface Finding {
+  readonly topic:
+    | 'disk'
+    | 'memory'
+    | 'files'
+    | 'clock'
+    | 'backups'
+    | 'network'
+    | 'settings'
+    | 'addresses'
+    | 'versions'
+    | 'members'
+    | 'alarms';
+  readonly level: 'ok' | 'warning' | 'error';
+  readonly message: string;
+  /** Only where the level is not `ok`. */
+  readonly remedy?: string;
+}
+
+/** Returns a finding that is a warning if `bad`. */
+export function finding(topic: Finding['topic'], message: string, bad: boolean, remedy: string): Finding {
+  return bad ? { topic, level: 'warning', message, remedy } : { topic, level: 'ok', message };
+}
