@@ -510,7 +510,7 @@ class Server {
       waiting,
       questionBytesMax: 2 * questionBytesMax(maxRequestBytes),
     });
-    addDoctorRoute(this.#http, membership, this.#config);
+    addDoctorRoute(this.#http, membership, this.#config, tls);
     this.#console.addRoutes(this.#http, {
       ...forUsers,
       transport,

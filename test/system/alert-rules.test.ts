@@ -30,7 +30,13 @@ describe.runIf(hasTool('promtool'))('alert rules', () => {
       eval_time: '20m',
       exp_samples: firing.map((labels) => ({ labels: `{${labels},severity="critical"}`, value: 1 })),
     };
-    const input = Object.entries(series).map(([name, values]) => ({ series: name, values }));
+    const leaders = Object.fromEntries(
+      ['a', 'b'].map((name) => [`kvorum_has_leader{cluster="${name}"}`, THERE]),
+    );
+    const input = Object.entries({ ...leaders, ...series }).map(([name, values]) => ({
+      series: name,
+      values,
+    }));
     const tests = [{ interval: '1m', input_series: input, promql_expr_test: [check] }];
     const file = join(folder(), 'test.json');
     writeFileSync(file, JSON.stringify({ rule_files: [resolve('deploy/prometheus/alerts.yml')], tests }));

@@ -13,6 +13,7 @@ import type { Driver } from '../engine/driver.ts';
 import { type Finding, finding } from '../health/finding.ts';
 import { examineMachine } from '../health/machine.ts';
 import type { MemberStatus } from '../status.ts';
+import type { NodeTls } from '../tls/node-tls.ts';
 
 export const DOCTOR_PATH = '/v1/doctor';
 
@@ -30,26 +31,41 @@ export interface Examination {
 /** The fastest of so many requests is the round trip: the first one also opens a connection. */
 const ROUND_TRIPS = 3;
 
-export function addDoctorRoute(app: FastifyInstance, options: MembershipOptions, config: Config): void {
+export function addDoctorRoute(
+  app: FastifyInstance,
+  options: MembershipOptions,
+  config: Config,
+  tls: NodeTls | null,
+): void {
   // Requests at the same time share one examination, so that they can't keep the disk from the log.
   let underWay: Promise<Examination> | null = null;
   app.get(DOCTOR_PATH, async (request, reply) => {
     const driver = knowing(request, reply, options);
     if (driver === null) return reply;
-    underWay ??= examine(driver, config).finally(() => {
+    underWay ??= examine(driver, config, tls).finally(() => {
       underWay = null;
     });
     return underWay;
   });
 }
 
-async function examine(driver: Driver, config: Config): Promise<Examination> {
+async function examine(driver: Driver, config: Config, tls: NodeTls | null): Promise<Examination> {
   const memory = config.memory ?? memoryOfMachine();
   const others = driver.status().members.filter(({ self }) => !self);
   const findings = [
     ...(await examineMachine(config, driver.dataBytes)),
     ...(await Promise.all(others.map((member) => examineLink(member, config)))),
   ];
+  const rejected = tls?.clientProblem ?? null;
+  if (rejected !== null)
+    findings.push(
+      finding(
+        'addresses',
+        `clients that follow redirects reject this node: ${rejected}`,
+        true,
+        'correct the certificate or --announce',
+      ),
+    );
   const machine = await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => hostname());
   return { findings, machine: machine.trim(), machineMemory: totalmem(), memory, now: Date.now() };
 }

@@ -1,16 +1,17 @@
-/** A node's certificate, key and CAs, checked together by a handshake of the node with itself. */
+/** A node's certificate, key and CAs, checked in both roles by a handshake of the node with itself. */
 import { constants, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import {
   connect,
+  createServer,
   type DetailedPeerCertificate,
   type SecureContext,
   type SecureContextOptions,
-  TLSSocket,
+  type TLSSocket,
 } from 'node:tls';
 import { isForNode } from '../../transport/certificate.ts';
-import { distrust } from '../../transport/handshake.ts';
+import { distrust, NOT_FOR_NODE } from '../../transport/handshake.ts';
 import { ConfigError } from '../config.ts';
 import { certificatesIn, contextOf, pairIn, type TlsFile, trustIn } from './files.ts';
 
@@ -23,9 +24,11 @@ export interface Credentials {
   readonly certificate: X509Certificate;
   /** The certificate that expires first, of the node's own and the CAs above it. */
   readonly firstToExpire: X509Certificate;
+  /** Why other nodes would not accept the certificate as that of a node; `null` if they would. */
+  readonly peerProblem: string | null;
 }
 
-/** Rejects with a {@link ConfigError} unless a node with the same CAs would trust the certificate now. */
+/** Rejects with a {@link ConfigError} unless a client with the same CAs would trust the certificate now. */
 export async function credentialsIn(files: TlsFiles): Promise<Credentials> {
   const { cert, key, ca } = files;
   const options: SecureContextOptions = {
@@ -41,11 +44,11 @@ export async function credentialsIn(files: TlsFiles): Promise<Credentials> {
     throw new ConfigError(`${cert.name} has expired at ${date}; renew it, or correct the clock`);
   }
   const context = contextOf(options);
-  const chain = await verifiedChain(context).catch((error: NodeJS.ErrnoException) => {
-    throw new ConfigError(`${cert.name} ${distrust(error.code ?? error.message)}`);
-  });
-  if (isForNode(certificate) && chain.some((link) => link.keyUsage !== undefined && !isForNode(link)))
-    throw new ConfigError(`${cert.name} has a CA whose extendedKeyUsage lacks clientAuth; use another CA`);
+  const { chain, clientError } = await shakeOwnHands(options, context).catch(
+    (error: NodeJS.ErrnoException) => {
+      throw new ConfigError(`${cert.name} ${distrust(error.code ?? error.message)}`);
+    },
+  );
   // OpenSSL prefers the copy of a CA in --tls-ca to the one behind the certificate.
   const trusted = certificatesIn(ca).sort((a, b) => +b.validToDate - +a.validToDate);
   const used = chain.map(
@@ -53,30 +56,60 @@ export async function credentialsIn(files: TlsFiles): Promise<Credentials> {
       trusted.find((one) => one.subject === link.subject && one.publicKey.equals(link.publicKey)) ?? link,
   );
   const firstToExpire = used.reduce((a, b) => (b.validToDate < a.validToDate ? b : a), certificate);
-  return { files, options, context, certificate, firstToExpire };
+  const peerProblem = peerProblemOf(certificate, chain, clientError);
+  return { files, options, context, certificate, firstToExpire, peerProblem };
 }
 
-/** Returns the certificate and its CAs. Node lets OpenSSL verify a chain only in a handshake. */
-async function verifiedChain(secureContext: SecureContext): Promise<X509Certificate[]> {
+function peerProblemOf(
+  certificate: X509Certificate,
+  chain: readonly X509Certificate[],
+  clientError: string | null,
+): string | null {
+  if (!isForNode(certificate)) return NOT_FOR_NODE;
+  if (clientError === null) return null;
+  if (chain.some((link) => link.keyUsage !== undefined && !isForNode(link)))
+    return 'has a CA whose extendedKeyUsage lacks clientAuth; use another CA';
+  return `is rejected when this node connects to another (${clientError}); issue one with keyUsage=digitalSignature, and without nsCertType`;
+}
+
+/**
+ * Node lets OpenSSL verify a chain only in a handshake. Rejects if the certificate fails in the server role.
+ * `chain`: the certificate and its CAs. `clientError`: why it fails in the client role.
+ */
+async function shakeOwnHands(
+  options: SecureContextOptions,
+  secureContext: SecureContext,
+): Promise<{ chain: X509Certificate[]; clientError: string | null }> {
   const [near, far] = duplexPair();
-  const server = new TLSSocket(far, { isServer: true, secureContext });
+  // The settings of `acceptor.ts` and of `shakeHands`.
+  const server = createServer({ ...options, requestCert: true, rejectUnauthorized: false });
   const client = connect({
     socket: near,
     secureContext,
     rejectUnauthorized: true,
     checkServerIdentity: () => undefined,
   });
-  server.on('error', (error: Error) => client.destroy(error));
+  const accepted = new Promise<string | null>((resolve) => {
+    server.on('secureConnection', (socket: TLSSocket) => {
+      socket.on('error', () => {});
+      resolve(socket.authorized ? null : String(socket.authorizationError));
+    });
+    server.on('tlsClientError', (error: NodeJS.ErrnoException) => {
+      client.destroy(error);
+      resolve(error.code ?? error.message);
+    });
+  });
   client.on('error', () => {});
+  server.emit('connection', far);
   try {
     await once(client, 'secureConnect');
     const chain = new Set<DetailedPeerCertificate>();
     // A root is its own issuer.
     let link: DetailedPeerCertificate | undefined = client.getPeerCertificate(true);
     for (; link !== undefined && !chain.has(link); link = link.issuerCertificate) chain.add(link);
-    return Array.from(chain, ({ raw }) => new X509Certificate(raw));
+    return { chain: Array.from(chain, ({ raw }) => new X509Certificate(raw)), clientError: await accepted };
   } finally {
     client.destroy();
-    server.destroy();
+    far.destroy();
   }
 }

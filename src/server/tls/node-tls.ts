@@ -17,9 +17,8 @@
 import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
-import { certificateOf, isForNode, isValidFor, wrongName } from '../../transport/certificate.ts';
+import { certificateOf, isValidFor, wrongName } from '../../transport/certificate.ts';
 import { dialWith } from '../../transport/dial.ts';
-import { NOT_FOR_NODE } from '../../transport/handshake.ts';
 import { Refusals } from '../access/refusals.ts';
 import { systemClock } from '../clock.ts';
 import { type Config, ConfigError, hostOf } from '../config.ts';
@@ -42,6 +41,8 @@ export class NodeTls {
   readonly refusals: Refusals = new Refusals(systemClock);
   readonly #read: () => Promise<TlsFiles>;
   readonly #logger: Logger;
+  /** The host that clients are redirected to. */
+  readonly #clientHost: string;
   readonly #plain = new Set<Socket>();
   #credentials: Credentials;
   /** The files at the last look, or why they could not be read. */
@@ -52,6 +53,7 @@ export class NodeTls {
   private constructor(config: Config, logger: Logger, read: () => Promise<TlsFiles>, first: Credentials) {
     this.allowPlain = config.tlsAllowPlain;
     this.namesUsers = config.tlsCertUsers;
+    this.#clientHost = config.announce?.host ?? config.host;
     this.#read = read;
     this.#logger = logger;
     this.#credentials = first;
@@ -69,10 +71,14 @@ export class NodeTls {
       ca: await readTlsFile('--tls-ca', tlsCa),
     });
     const credentials = await credentialsIn(await read());
-    const [lack] = lacksOf(credentials, httpUrl === null ? host : hostOf(httpUrl)).filter(Boolean);
+    const [lack] = peerProblemsOf(credentials, httpUrl === null ? host : hostOf(httpUrl)).filter(Boolean);
     if (lack && (join !== null || (peers?.length ?? 1) > 1)) throw new ConfigError(lack);
     if (lack) logger.warn(`other nodes would refuse this one: ${lack}`);
-    return new NodeTls(config, logger, read, credentials);
+    const tls = new NodeTls(config, logger, read, credentials);
+    const { clientProblem } = tls;
+    if (clientProblem !== null)
+      logger.warn(`clients that follow redirects would reject this node: ${clientProblem}`);
+    return tls;
   }
 
   /** Makes this process dial with TLS, and follows the files. `url` returns where peers reach this node. */
@@ -94,6 +100,11 @@ export class NodeTls {
     return this.#credentials;
   }
 
+  /** Why clients reject the certificate in use at the address that they are redirected to; or `null`. */
+  get clientProblem(): string | null {
+    return nameProblemOf(this.#credentials, this.#clientHost);
+  }
+
   /**
    * Takes changed files into use when two looks in a row have found the same: half a list of CAs is a valid
    * file, too. Refused files are tried again, because a certificate may become valid. Never rejects.
@@ -107,12 +118,22 @@ export class NodeTls {
     else this.#problem = await this.#take(seen, host).catch(messageOf);
   }
 
-  /** Returns why the files are refused, or `null`. A node alone may go on lacking what only peers need. */
+  /**
+   * Returns why the files are rejected, or `null`. They may only have problems that the present ones have.
+   */
   async #take(files: TlsFiles, host: string): Promise<string | null> {
     const next = await credentialsIn(files);
-    const had = lacksOf(this.#credentials, host);
-    const lack = lacksOf(next, host).find((text, at) => text !== null && had[at] === null);
-    if (lack) return lack;
+    const problemsOf = (credentials: Credentials): (string | null)[] => [
+      ...peerProblemsOf(credentials, host),
+      nameProblemOf(credentials, this.#clientHost),
+    ];
+    const had = problemsOf(this.#credentials);
+    const problem = problemsOf(next).find((text, at) => text !== null && had[at] === null);
+    if (problem) return problem;
+    // The node can't know which other names clients use.
+    const kept = namesOf(next);
+    const dropped = namesOf(this.#credentials).filter((name) => !kept.includes(name));
+    if (dropped.length > 0) this.#logger.warn(`the new certificate no longer names ${dropped.join(', ')}`);
     this.#credentials = next;
     this.#logCertificate('the changed TLS files are in use');
     return null;
@@ -160,13 +181,22 @@ export class NodeTls {
   }
 }
 
-/** Returns what peers would miss in the certificate: its usages, and its name. `null` where all is well. */
-function lacksOf({ certificate, files }: Credentials, host: string): (string | null)[] {
-  const named = host === '0.0.0.0' || host === '::' || isValidFor(certificate, host);
+/** Returns why peers would reject the certificate, by its usages and by its name; `null` for no problem. */
+function peerProblemsOf(credentials: Credentials, host: string): (string | null)[] {
+  const { files, peerProblem } = credentials;
   return [
-    isForNode(certificate) ? null : `${files.cert.name} ${NOT_FOR_NODE}`,
-    named ? null : `${files.cert.name} ${wrongName(certificate, host)}`,
+    peerProblem === null ? null : `${files.cert.name} ${peerProblem}`,
+    nameProblemOf(credentials, host),
   ];
+}
+
+function nameProblemOf({ certificate, files }: Credentials, host: string): string | null {
+  const isNamed = host === '0.0.0.0' || host === '::' || isValidFor(certificate, host);
+  return isNamed ? null : `${files.cert.name} ${wrongName(certificate, host)}`;
+}
+
+function namesOf({ certificate }: Credentials): string[] {
+  return certificate.subjectAltName?.split(', ') ?? [];
 }
 
 function messageOf(error: unknown): string {

@@ -60,6 +60,8 @@ describe.runIf(hasTool('openssl'))('TLS files', () => {
     ],
     ['cert is not made for a node', () => issue(root, ca, 'n1', [...AS_CLIENT, LOOPBACK])],
     ['extendedKeyUsage=serverAuth,clientAuth', () => issue(root, ca, 'n1', [LOOPBACK])],
+    ['keyUsage=digitalSignature', () => issue(root, ca, 'n1', [...AS_NODE, 'keyUsage=keyEncipherment'])],
+    ['without nsCertType', () => issue(root, ca, 'n1', [...AS_NODE, 'nsCertType=server'])],
     [
       'has a CA whose extendedKeyUsage lacks clientAuth',
       () => {
@@ -94,6 +96,23 @@ describe.runIf(hasTool('openssl'))('TLS files', () => {
     const first = async (files: Files): Promise<string> => (await open(files)).status().expiresFirst;
     expect(await first({ cert: node.cert + ca.cert, ca: short })).toBe('ca');
     expect(await first({ cert: node.cert + short, ca: short + ca.cert })).not.toBe('ca');
+  });
+
+  test.for<[string, readonly string[]]>([
+    [
+      'is rejected when this node connects to another',
+      [NODE_USAGE, `${LOOPBACK},DNS:store.test`, 'nsCertType=server'],
+    ],
+    ['not for store.test', AS_NODE],
+  ])('a renewed certificate is not loaded: %s', async ([problem, extensions]) => {
+    const first = issue(root, ca, 'n1', [NODE_USAGE, `${LOOPBACK},DNS:store.test`]);
+    const tls = await open(first, { join: 'wait', announce: 'store.test:6380' });
+    const { serial } = tls.status();
+    for (const [name, content] of Object.entries(issue(root, ca, 'n1', extensions)))
+      writeFileSync(join(directory, name), content as string);
+    for (let look = 0; look < 2; look += 1) await tls.look('127.0.0.1');
+    expect(tls.status()).toMatchObject({ serial, problem: expect.stringContaining(problem) });
+    expect(tls.clientProblem).toBeNull();
   });
 
   test('the last good files stay in use until all new ones are there', async () => {

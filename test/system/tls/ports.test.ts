@@ -17,6 +17,7 @@ import { HANDSHAKE_MS_MAX, HANDSHAKES_MIN } from '../../../src/server/tls/accept
 import { until } from '../../integration/cluster.ts';
 import { hasTool, run } from '../../integration/tools.ts';
 import { kvorum } from '../backups.ts';
+import { freePort } from '../../support/ports.ts';
 import { AS_CA, AS_CLIENT, AS_NODE, issue, LOOPBACK, NODE_USAGE, type Pair, saved } from './certificates.ts';
 import { basic, http, resp, type Trust } from './wire.ts';
 
@@ -131,7 +132,7 @@ describe.runIf(hasTool('openssl'))('a node with TLS', () => {
     await kvorum('backup', join(root, 'one.backup'), ...target);
     await kvorum('backup', 'verify', join(root, 'one.backup'));
     await expect(kvorum('doctor', ...target)).rejects.toMatchObject({
-      stdout: expect.stringContaining('a sync takes'),
+      stdout: expect.stringMatching(/a sync takes.*can be written, read/s),
     });
     await until('the times of backup and certificate', async () => {
       const { text } = await http(`${url}/metrics`, ann);
@@ -140,6 +141,19 @@ describe.runIf(hasTool('openssl'))('a node with TLS', () => {
     const [, ...check] = JSON.parse(/^ +CMD (.*)/m.exec(readFileSync('Dockerfile', 'utf8'))![1]!) as string[];
     const variables = ['KVORUM_HOST=127.0.0.1', `KVORUM_HTTP_PORT=${httpPort}`, 'HEALTH_PATH=/readyz'];
     await run('env', [...variables, process.execPath, ...check]);
+  });
+
+  test('doctor reports an announced name that the certificate does not have', async () => {
+    const files = saved(root, {
+      ...issue(root, ca, 'n1', [NODE_USAGE, 'subjectAltName=IP:127.0.0.1']),
+      ca: ca.cert,
+    });
+    const own = await freePort();
+    const paths = { tlsCert: `${files}/cert`, tlsKey: `${files}/key` };
+    await start({ ...paths, clusterSecret: 'secret', port: `${own}`, announce: `localhost:${own}` });
+    await expect(
+      kvorum('doctor', '--url', url, '--tls-ca', `${files}/ca`, '--cluster-secret', 'secret'),
+    ).rejects.toMatchObject({ stdout: expect.stringMatching(/WARNING.*not for localhost/) });
   });
 
   test('a client is neither node nor operator, even without a cluster secret', async () => {
