@@ -48,6 +48,8 @@ spec:
   serviceName: kvorum-nodes
   # No pod becomes ready alone.
   podManagementPolicy: Parallel
+  # Run rollout.sh after a change. With Parallel, a RollingUpdate stops a pod even while another one is down.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   # A new pod has a new address. DNS caches get time to forget the old one before the next pod stops.
   minReadySeconds: 30
   selector:

@@ -1,0 +1,128 @@
+/** Rollouts of the manifest under the real controllers of Kubernetes. Each test continues the one before. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { text } from 'node:stream/consumers';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { until } from '../integration/cluster.ts';
+import { hasTool } from '../integration/tools.ts';
+import { CONTROL_PLANE_TOOLS, ControlPlane } from './control-plane.ts';
+
+const MANIFEST = readFileSync('deploy/kubernetes/kvorum.yaml', 'utf8').replace(
+  /minReadySeconds: \d+/,
+  'minReadySeconds: 1',
+);
+const NAMESPACE = ['--namespace', 'shop'];
+const PODS = ['kvorum-0', 'kvorum-1', 'kvorum-2'];
+
+let plane: ControlPlane;
+
+const kubectl = (...args: string[]): Promise<string> => plane.kubectl([...NAMESPACE, ...args]);
+const field = (resource: string, path: string): Promise<string> =>
+  kubectl('get', resource, '-o', `jsonpath={${path}}`);
+
+/** Resolves when the controller has acted on the manifest. */
+async function apply(tag: string, manifest = MANIFEST): Promise<void> {
+  await plane.kubectl([...NAMESPACE, 'apply', '-f', '-'], manifest.replace('kvorum:local', `kvorum:${tag}`));
+  const generation = await field('statefulset/kvorum', '.metadata.generation');
+  await kubectl(
+    'wait',
+    'statefulset/kvorum',
+    `--for=jsonpath={.status.observedGeneration}=${generation}`,
+    '--timeout=90s',
+  );
+}
+
+/** Waits until the pods have the images with these tags. */
+function podsHave(...tags: string[]): Promise<void> {
+  const images = tags.map((tag) => `kvorum:${tag}`).join(' ');
+  return until(images, async () => (await field('pods', '.items[*].spec.containers[0].image')) === images);
+}
+
+/** Reports what a kubelet would. */
+async function setReady(pod: string, isReady: boolean): Promise<void> {
+  const lastTransitionTime = new Date().toISOString();
+  const conditions = [{ type: 'Ready', status: isReady ? 'True' : 'False', lastTransitionTime }];
+  const patch = JSON.stringify({ status: { phase: 'Running', conditions } });
+  await kubectl('patch', 'pod', pod, '--subresource=status', '-p', patch);
+}
+
+async function rollout(timeoutS: number): Promise<{ code: unknown; output: string }> {
+  const env = { ...plane.environment, ROLLOUT_TIMEOUT: `${timeoutS}` };
+  const child = spawn('deploy/kubernetes/rollout.sh', NAMESPACE, { env });
+  onTestFinished(() => void child.kill());
+  const [output, errors] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'exit')]);
+  return { code: child.exitCode, output: output + errors };
+}
+
+describe.runIf(CONTROL_PLANE_TOOLS.every(hasTool))('a rollout', () => {
+  beforeAll(async () => {
+    plane = new ControlPlane();
+    await plane.start();
+    await plane.kubectl(['create', 'namespace', 'shop']);
+    // As installed by a release whose manifest had the default strategy.
+    await apply('1', MANIFEST.replace(/^ {2}updateStrategy:.*\n/m, ''));
+    await podsHave('1', '1', '1');
+    for (const pod of PODS) await setReady(pod, true);
+  }, 240_000);
+  afterAll(() => plane.stop());
+
+  test('the manifest is valid for a new installation', async () => {
+    expect(await plane.kubectl(['apply', '--dry-run=server', '-f', '-'], MANIFEST)).toContain(
+      'statefulset.apps/kvorum created',
+    );
+  });
+
+  test('replaces a pod that is down first, and no other while it stays down', async () => {
+    await setReady('kvorum-0', false);
+    await apply('2');
+    expect(await field('pods', '.items[*].spec.containers[0].image')).toBe('kvorum:1 kvorum:1 kvorum:1');
+    await kubectl('wait', 'pdb/kvorum', '--for=jsonpath={.status.currentHealthy}=2', '--timeout=90s');
+    const { code, output } = await rollout(2);
+    expect([code, output.match(/^replacing .*/gm)]).toEqual([1, ['replacing kvorum-0']]);
+    await podsHave('2', '1', '1');
+  });
+
+  test('does not replace one of two pods that are down, which may still vote', async () => {
+    await setReady('kvorum-1', false);
+    await kubectl('wait', 'pdb/kvorum', '--for=jsonpath={.status.currentHealthy}=1', '--timeout=90s');
+    expect(await rollout(0)).toEqual({ code: 1, output: expect.stringContaining('disruption budget') });
+    await podsHave('2', '1', '1');
+  });
+
+  test('stops at a new pod that does not become ready', async () => {
+    for (const pod of PODS) await setReady(pod, true);
+    await kubectl(
+      'wait',
+      'statefulset/kvorum',
+      '--for=jsonpath={.status.availableReplicas}=3',
+      '--timeout=90s',
+    );
+    await kubectl('wait', 'pdb/kvorum', '--for=jsonpath={.status.disruptionsAllowed}=1', '--timeout=90s');
+    // A real pod takes seconds to stop. If the budget's controller misses that, it waits for two minutes.
+    await kubectl('patch', 'pod', 'kvorum-2', '-p', '{"metadata":{"finalizers":["example.com/stopping"]}}');
+    expect((await rollout(1)).output.match(/^replacing .*/gm)).toEqual(['replacing kvorum-2']);
+    await until('the budget', async () => (await field('pdb/kvorum', '.status.disruptedPods')) === '');
+    await kubectl('patch', 'pod', 'kvorum-2', '-p', '{"metadata":{"finalizers":null}}');
+    await podsHave('2', '1', '2');
+    expect(await rollout(1)).toEqual({
+      code: 1,
+      output: expect.stringMatching(/^waiting: not ready: kvorum-2\n/),
+    });
+    await podsHave('2', '1', '2');
+  });
+
+  test('is undone one pod at a time', async () => {
+    await kubectl('rollout', 'undo', 'statefulset/kvorum');
+    const running = rollout(90);
+    await podsHave('2', '1', '1');
+    await setReady('kvorum-2', true);
+    await podsHave('1', '1', '1');
+    await setReady('kvorum-0', true);
+    const { code, output } = await running;
+    expect([code, output.match(/^replacing .*/gm)]).toEqual([
+      0,
+      ['replacing kvorum-2', 'replacing kvorum-0'],
+    ]);
+  });
+});
