@@ -49,6 +49,16 @@ describe('a request that needs too much memory', () => {
     expect(events).toEqual([]);
   });
 
+  test('is a library that takes too much memory to load, whether or not the node has it in its cache', () => {
+    const library = `#!lua name=large
+      local numbers = {}
+      redis.register_function('count', function() return #numbers end)
+      for i = 1, 600000 do numbers[i] = i end`;
+    expect(messageOf(smallStore().run('FUNCTION', 'LOAD', library))).toMatch(NOT_APPLIED);
+    expect(new Harness(FORMAT_MAX).run('FUNCTION', 'LOAD', library)).toBe('large');
+    expect(messageOf(smallStore().run('FUNCTION', 'LOAD', library))).toMatch(NOT_APPLIED);
+  });
+
   test('fails as a whole if it is a transaction', () => {
     const harness = smallStore();
     const before = harness.store.digest();

@@ -27,7 +27,7 @@ const LIBRARIES_BYTES_MAX: number = 64 * 1024 * 1024;
 
 type Run = DataCommand['run'];
 
-const load = (code: string): Prepared<LoadedLibrary> => engine.library(code);
+const load = (code: string): Prepared<LoadedLibrary> => engine.library(code, true);
 
 function runFcall(finder: CommandFinder, readOnly: boolean): Run {
   return (context, args, reply) => {

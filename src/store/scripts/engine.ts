@@ -28,7 +28,7 @@ import {
 import { errorLine, recordResult } from './lua-to-reply.ts';
 import type { Recording } from '../recording.ts';
 import { wasm } from './webassembly.ts';
-import { RequestStopped } from '../base/meter.ts';
+import { meter, RequestStopped } from '../base/meter.ts';
 
 /** Limit of steps for one script in entries before format 8. Later ones follow `script-step-limit`. */
 export const OLD_STEP_LIMIT = 100_000_000;
@@ -56,6 +56,8 @@ export interface Prepared<Code> {
   readonly stopped: boolean;
   /** Memory that the code takes in the cache. */
   readonly bytes: number;
+  /** Memory that preparing the code takes beyond that of a new interpreter. */
+  readonly peakBytes: number;
 }
 
 /** One run of a script or of a function of a library. */
@@ -79,20 +81,29 @@ class ScriptEngine {
   readonly #scripts = new LruTable<string, Prepared<CompiledScript>>(IMAGES_MAX, IMAGE_BYTES_MAX);
   readonly #libraries = new LruTable<string, Prepared<LoadedLibrary>>(IMAGES_MAX, IMAGE_BYTES_MAX);
 
-  /** Compiles a script. `code` must not have a shebang. */
+  /** Compiles a script within the budget of the request. `code` must not have a shebang. */
   script(code: string): Prepared<CompiledScript> {
     const kept = this.#scripts.use(code);
-    if (kept !== undefined) return kept;
+    if (kept !== undefined) {
+      meter.require(kept.peakBytes);
+      return kept;
+    }
     const compiled = this.#compile(code);
     this.#scripts.add(code, compiled, compiled.bytes);
     return compiled;
   }
 
-  /** Loads a library. `code` must not have a shebang. */
-  library(code: string): Prepared<LoadedLibrary> {
+  /**
+   * Loads a library. `code` must not have a shebang. `isMetered`: whether the budget of the request applies,
+   * which is only right where every node makes the same call.
+   */
+  library(code: string, isMetered: boolean): Prepared<LoadedLibrary> {
     const kept = this.#libraries.use(code);
-    if (kept !== undefined) return kept;
-    const loaded = this.#load(code);
+    if (kept !== undefined) {
+      if (isMetered) meter.require(kept.peakBytes);
+      return kept;
+    }
+    const loaded = this.#load(code, isMetered);
     this.#libraries.add(code, loaded, loaded.bytes);
     return loaded;
   }
@@ -159,19 +170,19 @@ class ScriptEngine {
   #compile(code: string): Prepared<CompiledScript> {
     const { script } = this.#baseImages();
     const lua = this.#machine();
-    return this.#guarded(lua, (): CompiledScript => {
+    return this.#guarded(lua, true, (): CompiledScript => {
       lua.restore(script, LOAD_STEPS_MAX);
       if (lua.load(lua.state, code, '@user_script')) return { kind: 'ready', image: lua.image() };
       return { kind: 'failed', error: lua.string(lua.state, -1) };
     });
   }
 
-  #load(code: string): Prepared<LoadedLibrary> {
+  #load(code: string, isMetered: boolean): Prepared<LoadedLibrary> {
     const { library } = this.#baseImages();
     const lua = this.#machine();
     const { api, state } = lua;
     const functions: RegisteredFunction[] = [];
-    return this.#guarded(lua, (): LoadedLibrary => {
+    return this.#guarded(lua, isMetered, (): LoadedLibrary => {
       lua.restore(library, LOAD_STEPS_MAX);
       if (!lua.load(state, code, '@user_function'))
         return { kind: 'failed', error: `Error compiling function: ${lua.string(state, -1)}` };
@@ -188,13 +199,20 @@ class ScriptEngine {
   /** Prepares code. If a limit stops the preparation, the result is an error. */
   #guarded<Code extends CompiledScript | LoadedLibrary>(
     lua: Lua,
+    isMetered: boolean,
     prepare: () => Code,
   ): Prepared<Code | FailedCode> {
     let code: Code | FailedCode;
+    let peakBytes = 0;
+    lua.onGrowth = (bytes) => {
+      // The image is a copy of the interpreter's memory.
+      peakBytes += 2 * bytes;
+      if (isMetered) meter.require(peakBytes);
+    };
     try {
       code = prepare();
     } catch (error) {
-      const reason = stopReason(lua, error);
+      const reason = error instanceof RequestStopped ? null : stopReason(lua, error);
       if (reason === null) throw error;
       const text = `the code ${why(reason, OLD_STEP_LIMIT)}`;
       code = {
@@ -207,7 +225,7 @@ class ScriptEngine {
     } finally {
       this.#leave(lua);
     }
-    return { code, steps: LOAD_STEPS_MAX - lua.fuel, stopped: lua.fuel < 0, bytes: bytesOf(code) };
+    return { code, steps: LOAD_STEPS_MAX - lua.fuel, stopped: lua.fuel < 0, bytes: bytesOf(code), peakBytes };
   }
 
   #machine(): Lua {
@@ -219,6 +237,7 @@ class ScriptEngine {
   #leave(lua: Lua): void {
     lua.host = null;
     lua.library = null;
+    lua.onGrowth = null;
     lua.countsAll = false;
     if (lua.grown) this.#lua = null;
   }

@@ -69,7 +69,8 @@ export function functionIndex(meta: Meta): FunctionIndex {
   for (const [name, text] of meta.entries('libraries')) {
     const before = known?.index.libraries.get(name);
     // An unchanged library has the same functions as before.
-    const library = before?.text === text ? before : loadLibrary(text, (code) => engine.library(code).code);
+    const library =
+      before?.text === text ? before : loadLibrary(text, (code) => engine.library(code, false).code);
     if (typeof library !== 'string') index.set(library.name, library);
   }
   indexes.set(meta, { changes, index });

@@ -240,6 +240,8 @@ export class Lua {
 
   /** See {@link ScriptHost.countsAll}. */
   countsAll = false;
+  /** Called before the memory grows while code is compiled or a library is loaded. May throw. */
+  onGrowth: ((bytes: number) => void) | null = null;
 
   /** Remaining steps. */
   get fuel(): number {
@@ -552,8 +554,9 @@ export class Lua {
 
   #resize(bytes: number): number {
     if (bytes > this.#heapStart + SCRIPT_MEMORY_MAX) throw new ScriptStopped('memory');
-    // Compiling is not charged, because it is skipped on a node that has the code in its cache.
-    if (this.host !== null) meter.charge(Math.max(0, bytes - this.#bytes.length));
+    const growth = Math.max(0, bytes - this.#bytes.length);
+    if (this.host !== null) meter.charge(growth);
+    else this.onGrowth?.(growth);
     this.#grow(bytes);
     return 1;
   }
