@@ -23,10 +23,15 @@ export class FitCheck {
   #countedThen: number;
   /** The same at the last look. */
   #lookedAt: number;
+  readonly #release: (() => void) | undefined;
 
-  /** `counted`: size of the data so far, by their own count. */
-  constructor(counted: number) {
+  /**
+   * `counted`: size of the data so far, by their own count. `release`: frees memory that the data don't need,
+   * before they are declared too large.
+   */
+  constructor(counted: number, release?: () => void) {
     watchCollections();
+    this.#release = release;
     this.#countedThen = counted;
     this.#lookedAt = counted;
   }
@@ -46,8 +51,11 @@ export class FitCheck {
     if (this.#hasRoom(lastCollected().aliveBytes + grown, pages + young * PAGES_PER_BYTE)) return null;
     // These figures may be old, or include garbage. Only a collection shows what is alive.
     collect();
-    // And only one that moves objects together shows how many pages they need.
-    if (!this.#hasRoom(0, heapUse().pages)) collect('shrink');
+    if (!this.#hasRoom(lastCollected().aliveBytes + packed, heapUse().pages)) {
+      this.#release?.();
+      // Only a collection that moves objects together shows how many pages they need.
+      collect('shrink');
+    }
     this.#countedThen = counted;
     const [aliveBytes, pageBytes] = [lastCollected().aliveBytes + packed, heapUse().pages];
     if (this.#hasRoom(aliveBytes, pageBytes)) return null;

@@ -79,3 +79,17 @@ test('deleted data leave all their capacity to new data, while traffic fills the
   };
   expect([30, 0, 30, 0, 30].map(limitAt)).toEqual([50, 50, 50, 50, 50]);
 });
+
+test('old values must be dropped once more than the reserve is deleted, or the heap is nearly exhausted', () => {
+  Object.assign(heap, { count: 1, aliveBytes: 95 * MIB });
+  const holdsTooMuch = new HeapRoom().watchOldValues(50 * MIB);
+  expect([holdsTooMuch(60 * MIB), holdsTooMuch(41 * MIB), holdsTooMuch(39 * MIB)]).toEqual([
+    false,
+    false,
+    true,
+  ]);
+  Object.assign(heap, { count: 2, aliveBytes: 85 * MIB });
+  expect(holdsTooMuch(50 * MIB)).toBe(false);
+  Object.assign(heap, { count: 3, aliveBytes: 95 * MIB });
+  expect(holdsTooMuch(50 * MIB)).toBe(true);
+});

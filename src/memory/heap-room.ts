@@ -30,6 +30,7 @@ import {
   PAGES_PER_BYTE,
   watchCollections,
 } from './heap.ts';
+import { EMPTY_NODE_BYTES } from './minimum.ts';
 
 const MIB: number = 2 ** 20;
 /**
@@ -69,7 +70,7 @@ const SHORT_PAUSE_BYTES: number = 16 * MIB;
  */
 const GROWN_SHARE = 1 / 50;
 /** Heap that is alive without any data, at least. */
-const EMPTY_BYTES = { node: 20 * MIB, program: 8 * MIB } as const;
+const EMPTY_BYTES = { node: EMPTY_NODE_BYTES, program: 8 * MIB } as const;
 const NOTHING_PACKED = { counted: 0, allocated: 0, used: 0 };
 
 export class HeapRoom {
@@ -126,6 +127,18 @@ export class HeapRoom {
   /** Whether no pages were left for the reserve at the last measure. */
   get outOfPages(): boolean {
     return this.#pages >= this.#heap * PAGES_RESERVE_UP_TO;
+  }
+
+  /**
+   * Call when a snapshot or digest starts, with the size of the data. Returns a function that takes the
+   * current size, and tells whether that work must start over. It keeps deleted values alive, and a leader
+   * that knows nothing of it would fill their memory again.
+   */
+  watchOldValues(countedThen: number): (counted: number) => boolean {
+    const { count } = lastCollected();
+    return (counted) =>
+      countedThen - counted > this.reserve ||
+      (lastCollected().count !== count && lastCollected().aliveBytes > this.#heap * USED_MAX);
   }
 
   /** Bytes that all clients together may make a server hold. */

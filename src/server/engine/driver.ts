@@ -157,7 +157,10 @@ export class Driver implements Engine {
   constructor(options: DriverOptions, peers: Peers) {
     this.#options = options;
     this.#peers = peers;
-    this.#fitCheck = new FitCheck(options.store.bytes);
+    this.#fitCheck = new FitCheck(options.store.bytes, () => {
+      this.#replicaCheck.dropOldValues();
+      this.#snapshotter.dropOldValues();
+    });
     this.events = new StoreEvents(options.store);
     const { id, heartbeatMs, seed, clock, store, logger } = options;
     const electionMs = heartbeatMs * ELECTION_HEARTBEATS;
@@ -215,6 +218,7 @@ export class Driver implements Engine {
       store,
       clock,
       logger,
+      heap: options.heap,
       leader: () => this.#node.leader,
       ...(options.compare ?? { everyMs: 0, ask: () => Promise.reject(new Error('nobody is asked')) }),
     });

@@ -162,3 +162,28 @@ test('without a leader a member waits for one, and it asks nobody when it leads 
   waits = null;
   await answered(2);
 });
+
+test('a requested digest starts again when most of the data are deleted', async () => {
+  const store = new StateMachine();
+  const check = new ReplicaCheck({
+    self: asNodeId('n1'),
+    store,
+    heap: { reserve: 1e6, watchOldValues: (then) => (now) => now < then / 2 },
+    clock: systemClock,
+    logger: pino({ level: 'silent' }),
+    everyMs: 0,
+    leader: () => null,
+    ask: () => Promise.reject(new Error('not expected')),
+  });
+  const apply = (...args: string[]): void => {
+    store.beginEntry(store.appliedIndex + 1, 1);
+    store.execute(dataCommandOf(args)!, args, noReply);
+    store.endEntry();
+    check.applied();
+  };
+  for (const key of ['a', 'b', 'c']) apply('SET', key, 'x'.repeat(1e6));
+  const digest = check.digest();
+  await new Promise(setImmediate);
+  apply('FLUSHALL');
+  expect(await digest).toEqual({ index: 4, digest: store.digest() });
+});

@@ -19,6 +19,8 @@ import { asNodeId } from '../../raft/types.ts';
 import { ByteReader, ByteWriter } from '../../store/base/bytes.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
+import type { HeapRoom } from '../../memory/heap-room.ts';
+import type { Digest } from '../../store/encoding/digest.ts';
 
 /** The name of the question between nodes. A digest that is computed in another way needs another name. */
 export const COMPARE_QUESTION = 'compare';
@@ -44,7 +46,8 @@ const ANSWER = { unknown: 0, same: 1, different: 2 } as const;
 
 export interface ReplicaCheckOptions {
   readonly self: NodeId;
-  readonly store: Pick<StateMachine, 'time' | 'appliedIndex' | 'startDigest'>;
+  readonly store: Pick<StateMachine, 'time' | 'appliedIndex' | 'bytes' | 'startDigest'>;
+  readonly heap?: Pick<HeapRoom, 'watchOldValues' | 'reserve'> | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   /** The period in ms of the log's time, the same on all nodes; 0 for never. */
@@ -64,6 +67,8 @@ export class ReplicaCheck {
   readonly #options: ReplicaCheckOptions;
   readonly #own: StateDigest[] = [];
   readonly #differing = new Set<NodeId>();
+  /** The digests in progress, each with its test for holding too many old values. */
+  readonly #running = new Map<Digest, ((dataBytes: number) => boolean) | undefined>();
   #period: number;
   /** The entry with which the last comparison began. */
   #comparedAt = 0;
@@ -86,6 +91,9 @@ export class ReplicaCheck {
 
   /** Called when an entry was applied. */
   applied(): void {
+    if (this.#running.size > 0)
+      for (const [work, holdsTooMuch] of this.#running)
+        if (holdsTooMuch?.(this.#options.store.bytes) === true) this.#cancel(work);
     const period = this.#periodNow();
     if (period === this.#period) return;
     this.#period = period;
@@ -105,6 +113,16 @@ export class ReplicaCheck {
     const { everyMs, store } = this.#options;
     if (everyMs === 0 || store.appliedIndex <= this.#comparedAt) return false;
     return Math.floor(now / everyMs) > this.#period;
+  }
+
+  /** Cancels the digests in progress, which keep old values alive. A requested digest starts again. */
+  dropOldValues(): void {
+    for (const work of this.#running.keys()) this.#cancel(work);
+  }
+
+  #cancel(work: Digest): void {
+    work.cancel();
+    this.#running.delete(work);
   }
 
   /** Called when a snapshot begins to replace the state, which must not be held any longer. */
@@ -175,21 +193,25 @@ export class ReplicaCheck {
     }
   }
 
-  /** `pace`: length of the pauses, in times of the work. Null when given up or a snapshot is restored. */
+  /** `pace`: length of the pauses, in times of the work. Null when cancelled or a snapshot is restored. */
   async #workOut(pace: number, givenUp: () => boolean): Promise<StateDigest | null> {
-    const { store, clock } = this.#options;
+    const { store, heap, clock } = this.#options;
     const index = store.appliedIndex;
     const work = store.startDigest();
     const restored = this.#restored;
-    while (!givenUp() && this.#restored === restored) {
-      const startedAt = clock.monotonic();
-      const digest = work.step();
-      if (digest !== null) return { index, digest };
-      const hurries = work.images > IMAGES_MAX;
-      await this.#pause(hurries ? 0 : (clock.monotonic() - startedAt) * pace);
+    this.#running.set(work, heap?.watchOldValues(store.bytes));
+    try {
+      while (!givenUp() && this.#restored === restored && this.#running.has(work)) {
+        const startedAt = clock.monotonic();
+        const digest = work.step();
+        if (digest !== null) return { index, digest };
+        const hurries = work.images > IMAGES_MAX || work.heldBytes > (heap?.reserve ?? Infinity) / 2;
+        await this.#pause(hurries ? 0 : (clock.monotonic() - startedAt) * pace);
+      }
+      return null;
+    } finally {
+      this.#cancel(work);
     }
-    work.cancel();
-    return null;
   }
 
   /**

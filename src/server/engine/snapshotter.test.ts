@@ -262,3 +262,43 @@ async function* blocksOf(store: StateMachine): AsyncGenerator<Uint8Array, void, 
   const encoder = store.startSnapshot();
   for (let block = encoder.next(1e6); block !== null; block = encoder.next(1e6)) yield Buffer.from(block);
 }
+
+test('a snapshot starts again with the current state when most of the data are deleted', async () => {
+  const store = new StateMachine();
+  const node = {
+    log: { snapshot: null, termAt: () => state.term, configurationAt: () => state },
+    appliedIndex: 0,
+    restoring: null,
+  };
+  const files: { index: number; outcome: string }[] = [];
+  const createSnapshot = async ({ index }: SnapshotMeta): Promise<unknown> => {
+    const file = { index, outcome: 'open' };
+    files.push(file);
+    return {
+      write: () => Promise.resolve(),
+      abort: async () => void (file.outcome = 'removed'),
+      finish: async () => Object.assign(file, { outcome: 'finished' }),
+    };
+  };
+  const snapshotter = snapshotterWith({
+    store,
+    wal: { createSnapshot } as unknown as Wal,
+    node: node as unknown as SnapshotterOptions['node'],
+    heap: { watchOldValues: (then) => (now) => now < then / 2 },
+  });
+  const apply = (...args: string[]): void => {
+    store.beginEntry(++node.appliedIndex, 1);
+    store.execute(dataCommands.get(args[0]!)!, args, noReply);
+    store.endEntry();
+    snapshotter.applied(10);
+  };
+  apply('set', 'large', 'x'.repeat(1e6));
+  const taken = snapshotter.takeNow();
+  apply('set', 'small', 'x');
+  apply('del', 'large');
+  expect(await taken).toBe(true);
+  expect(files).toEqual([
+    { index: 1, outcome: 'removed' },
+    { index: 3, outcome: 'finished' },
+  ]);
+});

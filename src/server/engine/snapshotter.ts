@@ -14,6 +14,7 @@ import type { Clock } from '../clock.ts';
 import type { SnapshotStatus } from '../status.ts';
 import type { DiskSpace } from './disk-space.ts';
 import { refuseTooMuch } from './too-much-data.ts';
+import type { HeapRoom } from '../../memory/heap-room.ts';
 
 /** Bytes of a slice. At about 250 MB/s, encoding the smallest holds the event loop for a quarter of a ms. */
 const SLICE_BYTES_MIN = 64 * 1024;
@@ -38,6 +39,7 @@ export interface SnapshotterOptions {
   readonly node: Pick<Node, 'log' | 'appliedIndex' | 'restoring'>;
   readonly disk: Pick<DiskSpace, 'freeBytesWhileLow'>;
   readonly peers: Pick<Transport, 'fetchSnapshot'>;
+  readonly heap?: Pick<HeapRoom, 'watchOldValues'>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Entries and bytes of entries after which a snapshot is due. */
@@ -58,7 +60,10 @@ export interface SnapshotterOptions {
 /** A snapshot on its way to the disk. */
 interface Taking {
   readonly encoder: SnapshotEncoder;
+  readonly holdsTooMuch: ((dataBytes: number) => boolean) | undefined;
   aborted: boolean;
+  /** It was aborted to free its old values, and starts again with the current state. */
+  restarts: boolean;
 }
 
 export class Snapshotter {
@@ -104,6 +109,14 @@ export class Snapshotter {
     this.#entriesSince += 1;
     this.#bytesSince += bytes;
     this.#bytesUncovered += bytes;
+    if (this.#taking?.holdsTooMuch?.(this.#options.store.bytes) === true) this.dropOldValues();
+  }
+
+  /** Restarts the snapshot in progress, if any, so that it no longer keeps old values alive. */
+  dropOldValues(): void {
+    if (this.#taking === null || this.#taking.aborted || this.#taking.encoder.hasEnded) return;
+    this.#abortTaking();
+    this.#taking.restarts = true;
   }
 
   /** Makes a snapshot due that replaces the whole log, so that lagging members don't have to replay it. */
@@ -122,9 +135,9 @@ export class Snapshotter {
 
   /** Takes a snapshot now, or waits for the one under way. Resolves to whether the snapshot is on disk. */
   async takeNow(): Promise<boolean> {
-    if (this.#taking !== null) return this.#outcome;
     const { node, store, disk, clock } = this.#options;
     for (;;) {
+      if (this.#taking !== null) return this.#outcome;
       if (this.#stopped || node.restoring !== null || this.#options.isAllowed?.() === false) return false;
       // Nothing has happened since the last snapshot.
       if (store.appliedIndex <= (node.log.snapshot?.index ?? 0)) return true;
@@ -178,14 +191,16 @@ export class Snapshotter {
   }
 
   async #take(state: AppliedState, freeBytes: number | null): Promise<boolean> {
-    const { store, wal, clock, logger, onTaken } = this.#options;
-    const taking: Taking = { encoder: store.startSnapshot(), aborted: false };
+    const { store, wal, heap, clock, logger, onTaken } = this.#options;
+    const holdsTooMuch = heap?.watchOldValues(store.bytes);
+    const taking: Taking = { encoder: store.startSnapshot(), holdsTooMuch, aborted: false, restarts: false };
     this.#taking = taking;
     // Should this snapshot fail, too, the next node that asks is the reason for another.
     this.#damaged = false;
     const uncovered = this.#bytesUncovered;
     const dataBytes = store.bytes;
     const keep = freeBytes !== null || this.#dropsLog ? 0 : Math.floor(this.#entriesSince * KEPT_TAIL_SHARE);
+    const dropsLog = this.#dropsLog;
     this.#dropsLog = false;
     this.#entriesSince = 0;
     this.#bytesSince = 0;
@@ -206,6 +221,10 @@ export class Snapshotter {
     } finally {
       taking.encoder.cancel();
       if (this.#taking === taking) this.#taking = null;
+    }
+    if (taking.restarts) {
+      this.#dropsLog ||= dropsLog;
+      return this.takeNow();
     }
     const ms = clock.monotonic() - startedAt;
     this.#history.lastOk = snapshot !== null;

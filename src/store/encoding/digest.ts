@@ -96,8 +96,14 @@ export class Digest {
     return this.#keys.images;
   }
 
+  /** Estimated memory that only the digest keeps alive. */
+  get heldBytes(): number {
+    return this.#keys.heldBytes;
+  }
+
   /** Ends the digest early. */
   cancel(): void {
+    this.#rest = null;
     this.#keys.close();
   }
 

@@ -146,6 +146,10 @@ export class SnapshotEncoder {
     return this.#keys.heldBytes;
   }
 
+  get hasEnded(): boolean {
+    return this.#state === 'ended';
+  }
+
   /** Number of images held, of keys that changed ahead of the encoder. */
   get images(): number {
     return this.#keys.images;
