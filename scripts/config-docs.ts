@@ -45,7 +45,7 @@ Data may fill about half of it. A key counts as 128 bytes, its name and its valu
 
 - **The smallest node counts for all.** Voters tell each other their limits. Beyond the smallest limit the leader refuses writes that
   need memory with \`-OOM\`, or evicts keys where \`maxmemory-policy\` says so.
-- A small node can [exceed \`--memory\`](memory.md#resident-memory) under large requests.
+- It limits [the node's own resident memory](memory.md#resident-memory), without the pages of Node's executable.
 - \`INFO memory\` shows the limit as \`maxmemory\`, and \`kvorum status\` warns from 80 % on.
 - Nodes that share a machine need a \`--memory\` each, together no more than the machine has. The log warns when \`--memory\` is more
   than the machine or container has, because the system would end the node before any write is refused.

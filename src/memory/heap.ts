@@ -28,8 +28,11 @@ export interface Collected {
   readonly aliveBytes: number;
 }
 
+type GarbageCollector = (options?: object) => void;
+
 let collected: Collected = { count: 0, aliveBytes: 0 };
 let observer: PerformanceObserver | null = null;
+let exposedGc: GarbageCollector | null = null;
 
 /** Bytes that V8 allows for the old generation, where data live. */
 export function heapBytes(): number {
@@ -88,17 +91,28 @@ export function collectSoon(): void {
 
 /** Collects all garbage now. The program is held up meanwhile. `shrink`: free pages are given back, too. */
 export function collect(pages: 'keep' | 'shrink' = 'keep'): void {
-  const exposed = nodeFlag('--expose-gc') !== undefined;
-  // V8 reads the flag when a context is made. The program itself gets no `gc`.
-  if (!exposed) setFlagsFromString('--expose-gc');
-  const gc = runInNewContext('gc') as (options?: object) => void;
-  if (!exposed) setFlagsFromString('--no-expose-gc');
+  const gc = garbageCollector();
   const detected = nodeFlag(`--no-${STORM_FLAG}`) === undefined;
   if (detected) setFlagsFromString(`--no-${STORM_FLAG}`);
   if (pages === 'keep') gc();
   else gc({ type: 'major', execution: 'sync', flavor: 'last-resort' });
   if (detected) setFlagsFromString(`--${STORM_FLAG}`);
   collected = { count: collected.count + 1, aliveBytes: heapUse().used };
+}
+
+/** Collects young garbage now, which takes about a millisecond. */
+export function collectYoung(): void {
+  garbageCollector()({ type: 'minor' });
+}
+
+function garbageCollector(): GarbageCollector {
+  if (exposedGc !== null) return exposedGc;
+  const exposed = nodeFlag('--expose-gc') !== undefined;
+  // V8 reads the flag when a context is made. The program itself gets no `gc`.
+  if (!exposed) setFlagsFromString('--expose-gc');
+  exposedGc = runInNewContext('gc') as GarbageCollector;
+  if (!exposed) setFlagsFromString('--no-expose-gc');
+  return exposedGc;
 }
 
 /** Whether an observed entry is a full collection. Node's types lack the `detail` of such entries. */

@@ -1,4 +1,5 @@
 /** Division of a node's memory: the limit of the process, and the part of it for V8's heap. */
+import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 
 const MIB: number = 2 ** 20;
@@ -46,6 +47,20 @@ export function memoryThere(): number {
   // 0, or more than there is, where nothing limits the process.
   const container = process.constrainedMemory();
   return container > 0 && container < machine ? container : machine;
+}
+
+/**
+ * Returns the resident memory of this process without mapped files, such as Node's executable: the system
+ * shares their pages between processes, and evicts them when memory is short. Only Linux reports them.
+ */
+export function privateBytes(): number {
+  try {
+    const [, kib] = /^RssAnon:\s*(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1')) ?? [];
+    if (kib !== undefined) return Number(kib) * 1024;
+  } catch {
+    // Not Linux, or no free file descriptor.
+  }
+  return process.memoryUsage.rss();
 }
 
 /** The flags with which a process of Node stays within `memory` bytes. */

@@ -14,7 +14,7 @@ import { heapBytes } from '../memory/heap.ts';
 import { HeapRoom } from '../memory/heap-room.ts';
 import { collectWhenIdle } from '../memory/idle-collector.ts';
 import { EMPTY_NODE_BYTES } from '../memory/minimum.ts';
-import { memoryOfMachine } from '../memory/process-memory.ts';
+import { defaultMemory, memoryOfMachine } from '../memory/process-memory.ts';
 import { encodeConfiguration, membersOf } from '../raft/configuration.ts';
 import {
   asGroupId,
@@ -82,6 +82,8 @@ import { Users } from './access/users.ts';
 import { addGate } from './http/gate.ts';
 import { listenWithTls } from './tls/https.ts';
 import { NodeTls } from './tls/node-tls.ts';
+import { allocating, limitGarbage } from '../memory/garbage.ts';
+import { meter } from '../store/base/meter.ts';
 
 /** The one replicated log of this release. */
 const GROUP = asGroupId('main');
@@ -222,6 +224,8 @@ class Server {
     const { wal, recovered, selected } = await this.#openLog(beginning);
     const store = new StateMachine();
     this.#idleCollector = collectWhenIdle(store);
+    limitGarbage(this.#config.memory ?? defaultMemory(heapBytes()));
+    meter.beforeLarge = allocating;
     this.#clientMemory.unusedByData = () => this.#heap.bytes - EMPTY_NODE_BYTES - store.bytes;
     this.#heap.packed = () => store.databases.packed;
     this.#heap.copied = () => store.databases.copiedBytes;

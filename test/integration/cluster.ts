@@ -300,7 +300,7 @@ export function urlOf({ httpPort }: Pick<NodeProcess, 'httpPort'>): string {
 /**
  * Returns the memory of a running node in MiB: the current value (`VmRSS`) or the maximum so far (`VmHWM`).
  */
-export function memoryOf({ process }: NodeProcess, which: 'VmRSS' | 'VmHWM'): number {
+export function memoryOf({ process }: NodeProcess, which: 'VmRSS' | 'VmHWM' | 'RssFile'): number {
   const status = readFileSync(`/proc/${process?.pid}/status`, 'latin1');
   return Math.round(Number(new RegExp(`${which}:\\s+(\\d+)`).exec(status)?.[1]) / 1024);
 }

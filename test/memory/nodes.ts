@@ -18,8 +18,11 @@ export class Nodes {
   readonly #cluster: Cluster;
   readonly #memoryBytes: number;
   #leader: NodeProcess;
-  /** The highest resident memory of any node so far. */
+  /** The highest resident memory of any node so far, without and with the pages of Node's executable. */
   peakMib = 0;
+  peakWithFilesMib = 0;
+  /** By process id: the peak that was last seen. */
+  readonly #peaks = new Map<number | undefined, number>();
 
   private constructor(cluster: Cluster, memoryBytes: number) {
     this.#cluster = cluster;
@@ -69,13 +72,18 @@ export class Nodes {
   /** Throws if a node has exited, or has ever exceeded its memory. */
   check(): void {
     for (const node of this.all) {
-      const peakMib = hasExited(node) ? NaN : memoryOf(node, 'VmHWM');
+      const withFilesMib = hasExited(node) ? NaN : memoryOf(node, 'VmHWM');
       // A process that is exiting has no memory figures.
-      if (Number.isNaN(peakMib))
+      if (Number.isNaN(withFilesMib))
         throw new Error(
           `${node.id} has exited; its log ends with\n${this.#cluster.logOf(node).slice(-3000)}`,
         );
+      // Linux keeps only the peak of the sum. Mapped files are subtracted as they are right after a new peak.
+      if (this.#peaks.get(node.process?.pid) === withFilesMib) continue;
+      this.#peaks.set(node.process?.pid, withFilesMib);
+      const peakMib = withFilesMib - memoryOf(node, 'RssFile');
       this.peakMib = Math.max(this.peakMib, peakMib);
+      this.peakWithFilesMib = Math.max(this.peakWithFilesMib, withFilesMib);
       if (peakMib * MIB > this.#memoryBytes)
         throw new Error(`${node.id} used ${peakMib} MiB, more than its ${this.#memoryBytes / MIB} MiB`);
     }

@@ -94,7 +94,9 @@ class Search {
     this.#stage = 'the last restarts';
     for (const from of ['log', 'snapshot'] as const)
       for (const node of nodes.all) await nodes.restart(node, from);
-    console.log(`seed ${seed}: ${this.#cases} cases passed, at most ${nodes.peakMib} MiB resident`);
+    console.log(
+      `seed ${seed}: ${this.#cases} cases passed, at most ${nodes.peakMib} MiB resident, ${nodes.peakWithFilesMib} with Node's executable`,
+    );
     console.log(`slowest, with ${Math.round(this.#slowest.ms)} ms: ${this.#slowest.description}`);
   }
 

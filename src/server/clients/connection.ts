@@ -48,6 +48,7 @@ import { Pipeline } from './pipeline.ts';
 import { endReplicaWait, type ReplicaWait, waitForReplicas } from './replica-wait.ts';
 import { Transaction } from './transaction.ts';
 import { WriteNumbers } from './write-numbers.ts';
+import { allocating } from '../../memory/garbage.ts';
 
 /**
  * Bytes of messages that a subscriber has not fetched. Beyond this the subscriber is closed, because nothing
@@ -541,6 +542,7 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   // --- Input -----------------------------------------------------------------------------------------------
 
   #onData(bytes: Buffer, length: number): void {
+    allocating(length);
     if (this.closing) return;
     this.port.statistics.inputBytes += length;
     this.activeAt = this.port.monotonic();
@@ -656,7 +658,10 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
     const piece = this.port.memory.crowded ? this.#socket.writableHighWaterMark : UNSENT_BYTES_SOFT;
     const before = writer.length;
     if (writer.short && this.#output.direct) writer.moveTo(this.#output);
-    else this.#output.write(writer.take(all ? Infinity : piece));
+    else {
+      allocating(Math.min(before, piece));
+      this.#output.write(writer.take(all ? Infinity : piece));
+    }
     const bytes = before - writer.length;
     this.port.statistics.outputBytes += bytes;
     this.#sentBytes += bytes;

@@ -62,6 +62,7 @@ import { Snapshotter, type SnapshotterOptions } from './snapshotter.ts';
 import { type ClusterView, StatusView } from './status-view.ts';
 import { StoreEvents } from './store-events.ts';
 import { refuseTooMuch } from './too-much-data.ts';
+import { allocating } from '../../memory/garbage.ts';
 
 /** Ticks per heartbeat: how finely timeouts are noticed. */
 const TICKS_PER_HEARTBEAT = 5;
@@ -69,6 +70,8 @@ const TICKS_PER_HEARTBEAT = 5;
 const EXPIRE_EVERY_MS = 100;
 /** How often alarms that have begun or ended are logged. */
 const ALARMS_EVERY_MS = 1000;
+/** An entry is received, written to the log and decoded, each time into new memory. */
+const ENTRY_COPIES = 3;
 /** Election timeouts are this many heartbeats, up to twice as many. */
 export const ELECTION_HEARTBEATS = 10;
 
@@ -842,6 +845,7 @@ export class Driver implements Engine {
   }
 
   #apply(entry: Entry): void {
+    allocating(ENTRY_COPIES * entry.payload.length);
     if (entry.type === EntryType.batch) {
       try {
         this.#requests.apply(entry, this.#rescue.filterFor(entry.index));

@@ -13,6 +13,7 @@ import type { FastifyInstance } from 'fastify';
 import type { ClientMemory, Holder } from '../clients/client-memory.ts';
 import { NODE_PATH } from './connections.ts';
 import { HttpError } from './errors.ts';
+import { allocating } from '../../memory/garbage.ts';
 
 /** Shorter requests and answers are not counted. */
 const LONG_BYTES: number = 16 * 1024;
@@ -136,6 +137,7 @@ export class HttpClient implements Holder {
     let heapPerByte = request.headers['content-type']?.includes('json') === true ? HEAP_PER_JSON_BYTE : 0;
     this.#receiving = request;
     request.on('data', (chunk: Buffer) => {
+      allocating(chunk.length);
       if (this.#receiving === null) return;
       if (heapPerByte === HEAP_PER_JSON_BYTE && !isAscii(chunk)) heapPerByte *= 2;
       const bytes = this.heldBytes + chunk.length;

@@ -37,6 +37,8 @@ export const OBJECT_BYTES = 56;
 /** An entry of a `Map` or a `Set` that grows. */
 export const MAP_ENTRY_BYTES = 136;
 
+const LARGE_BYTES = 64 * 1024;
+
 /** Strings of these lengths leave up to a third of V8's pages unused. */
 const WASTEFUL_BYTES = { from: 16 * 1024, to: 132 * 1024, factor: 1.5 } as const;
 
@@ -51,14 +53,18 @@ class Meter {
   left: number = Infinity;
   /** Size up to which the request may make the data grow, as `Databases.bytes` counts it. */
   dataMax: number = Infinity;
+  /** Called before a large allocation, so that the host can collect garbage. Must not use the store. */
+  beforeLarge: (bytes: number) => void = () => undefined;
 
   charge(bytes: number): void {
     if ((this.left -= bytes) < 0) throw new RequestStopped('memory', -this.left);
+    if (bytes >= LARGE_BYTES) this.beforeLarge(bytes);
   }
 
   /** As `charge`, for memory that is garbage before anything else is allocated. */
   require(bytes: number): void {
     if (bytes > this.left) throw new RequestStopped('memory', bytes - this.left);
+    if (bytes >= LARGE_BYTES) this.beforeLarge(bytes);
   }
 
   /** Stops the request if the data may not have this size. */

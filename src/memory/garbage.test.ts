@@ -1,0 +1,56 @@
+import { expect, test, vi } from 'vitest';
+import { GarbageLimit } from './garbage.ts';
+
+const MIB = 2 ** 20;
+
+/**
+ * Passes a gigabyte of buffers through a process with 256 MiB that has `liveMib` of data. Like glibc, its
+ * allocator reuses freed memory and never returns it. `promoted`: only a full collection frees the buffers.
+ */
+function passBuffers(liveMib: number, promoted: boolean): Record<'peakMib' | 'full', number> {
+  const seen = { peakMib: liveMib, full: 0 };
+  let garbageMib = 0;
+  const limit = new GarbageLimit(256 * MIB, {
+    privateBytes: () => seen.peakMib * MIB,
+    outsideBytes: () => garbageMib * MIB,
+    collectYoung: () => {
+      if (!promoted) garbageMib = 0;
+    },
+    collect: () => {
+      seen.full++;
+      garbageMib = 0;
+    },
+  });
+  for (let mib = 0; mib < 1024; mib++) {
+    limit.allocating(MIB);
+    seen.peakMib = Math.max(seen.peakMib, liveMib + ++garbageMib);
+  }
+  return seen;
+}
+
+test('frees short-lived buffers without a full collection', () => {
+  const { peakMib, full } = passBuffers(150, false);
+  expect(peakMib).toBeLessThan(175);
+  expect(full).toBe(0);
+});
+
+test('keeps the process within its memory when buffers outlive young collections', () => {
+  expect(passBuffers(150, true).peakMib).toBeLessThan(245);
+});
+
+test('collects at most once per 10 MiB when the live data alone are near the limit', () => {
+  expect(passBuffers(250, true).full).toBeLessThan(103);
+});
+
+test('leaves garbage to V8 while half of the memory is free', () => {
+  let outside = 0;
+  const collect = vi.fn<() => void>();
+  const limit = new GarbageLimit(256 * MIB, {
+    privateBytes: () => 100 * MIB,
+    outsideBytes: () => outside,
+    collectYoung: collect,
+    collect,
+  });
+  for (; outside < 100 * MIB; outside += MIB) limit.allocating(MIB);
+  expect(collect).not.toHaveBeenCalled();
+});
