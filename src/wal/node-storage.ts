@@ -3,8 +3,9 @@
  * a disk.
  */
 import { randomBytes } from 'node:crypto';
-import { mkdir, open, readdir, rename, stat, statfs, unlink, type FileHandle } from 'node:fs/promises';
+import { mkdir, open, readdir, rename, stat, unlink, type FileHandle } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
+import { spaceOf } from './file-system-space.ts';
 import type { Lease } from './lease.ts';
 import { leaseOver, lockDirectory } from './lock.ts';
 import type { OpenMode, Storage, StorageFile } from './storage.ts';
@@ -32,11 +33,7 @@ export const nodeStorage: Storage = {
   },
   syncDirectory,
   async freeBytes(directory) {
-    const { blocks, bavail, frsize, bsize } = await statfs(directory);
-    // File systems without a limit of their own report no blocks: ramfs, or tmpfs without a size.
-    if (blocks === 0) return Number.MAX_SAFE_INTEGER;
-    // POSIX counts blocks in `frsize`. `bsize` is the best size of a transfer, up to 256 times as much.
-    return bavail * (frsize || bsize);
+    return (await spaceOf(directory))?.freeBytes ?? Number.MAX_SAFE_INTEGER;
   },
   lock: (directory, onLost) => lockDirectory(directory, onLost),
   every(periodMs, task) {

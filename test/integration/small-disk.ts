@@ -26,9 +26,9 @@ export async function fill(node: NodeProcess, left: number): Promise<void> {
   // After its start a node takes space in the background.
   const prepared = join(node.directory, PREPARED_NAME);
   await until('the next segment', () => statSync(prepared, { throwIfNoEntry: false })?.size === 16 * MiB);
-  const { bavail, frsize } = statfsSync(node.directory);
+  const { bavail, bsize } = statfsSync(node.directory);
   try {
-    writeFileSync(join(node.directory, 'filler'), Buffer.alloc(Math.max(0, bavail * frsize - left), 1));
+    writeFileSync(join(node.directory, 'filler'), Buffer.alloc(Math.max(0, bavail * bsize - left), 1));
   } catch (error) {
     // The node may have written its notes meanwhile. The disk is full all the same.
     if (left > 0 || (error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;

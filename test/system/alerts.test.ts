@@ -187,8 +187,8 @@ describe.runIf(canRun())('Prometheus', () => {
 
     test('runs out of disk space', { concurrent: false }, async () => {
       const { directory } = solo.nodes[0]!;
-      const { bavail, frsize } = statfsSync(directory);
-      writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * frsize - 100 * MiB));
+      const { bavail, bsize } = statfsSync(directory);
+      writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize - 100 * MiB));
       expect(await fires('KvorumDiskFilling', { cluster })).toContain('has 100MiB');
       writeFileSync(join(directory, 'more'), Buffer.alloc(60 * MiB));
       await fires('KvorumWritesRefused', { cluster, reason: 'disk_full' });

@@ -15,6 +15,7 @@ import { ClientMemory } from './client-memory.ts';
 import { KEEPALIVE_SECONDS } from '../commands/config.ts';
 import type { UnknownOutcome } from '../config.ts';
 import { usedMemory } from '../commands/memory.ts';
+import { keepAlive } from '../sockets/keep-alive.ts';
 import { ByUser } from './by-user.ts';
 import { Connection, type ConnectionOwner } from './connection.ts';
 import type { Engine } from '../engine/engine.ts';
@@ -38,12 +39,6 @@ import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 
 /** Connections that may wait to be accepted. */
 const BACKLOG = 511;
-/**
- * An idle connection is probed after `tcp-keepalive` seconds, then as often as Redis does it within the same
- * time again.
- */
-const KEEPALIVE_MS: number = KEEPALIVE_SECONDS * 1000;
-const KEEPALIVE_PROBES = 3;
 /** How often WAIT looks at the progress of the other nodes. */
 const POLL_MS = 5;
 /** How often rates and memory are looked at. */
@@ -469,7 +464,7 @@ export class ClientPort implements ConnectionOwner, ShardClients {
       socket.end(`-${errorText(error, { count })}\r\n`, () => socket.destroy());
       return;
     }
-    socket.setKeepAlive(true, KEEPALIVE_MS, KEEPALIVE_MS / KEEPALIVE_PROBES, KEEPALIVE_PROBES);
+    keepAlive(socket, KEEPALIVE_SECONDS * 1000);
     const connection = new Connection(this, socket, this.#nextId);
     this.#nextId += 1;
     this.connections.set(connection.id, connection);

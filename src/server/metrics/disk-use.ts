@@ -1,6 +1,7 @@
 /** Sizes of the files in the data directory, and of their file system. */
-import { readdir, stat, statfs } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import { extname, join } from 'node:path';
+import { spaceOf } from '../../wal/file-system-space.ts';
 import type { Clock } from '../clock.ts';
 
 /** Longest wait for the disk. Metrics must be served while a disk hangs. */
@@ -26,12 +27,10 @@ export async function diskUseOf(directory: string): Promise<DiskUse> {
     }
     return sum;
   };
-  const { blocks, bavail, frsize, bsize } = await statfs(directory);
-  const blockBytes = frsize || bsize;
   return {
     logBytes: await bytesOf('.log'),
     snapshotBytes: await bytesOf('.snap'),
-    ...(blocks > 0 && { sizeBytes: blocks * blockBytes, freeBytes: bavail * blockBytes }),
+    ...(await spaceOf(directory)),
   };
 }
 
