@@ -1,4 +1,5 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { meter } from './base/meter.ts';
 import { allowanceFor, REQUEST_BYTES_MIN } from './budget.ts';
 import { directCommands } from './commands/direct.ts';
 import { FORMAT_MAX, FORMAT_WITH_SHARDS } from './entry-format.ts';
@@ -158,4 +159,15 @@ describe('script-step-limit', () => {
 
 test('all direct commands exist', () => {
   expect([...directCommands.keys()].filter((name) => !dataCommands.has(name))).toEqual([]);
+});
+
+test('the host is told of a large allocation once, not at each step of building a result', () => {
+  const beforeLarge = vi.spyOn(meter, 'beforeLarge');
+  onTestFinished(() => beforeLarge.mockRestore());
+  const script = "local t = {'text'} for i = 1, 13 do t = {t, t} end return cjson.encode(t)";
+  expect(smallStore().run('EVAL', script, '0')).toHaveLength(90_109);
+  expect(beforeLarge.mock.calls.length).toBeLessThan(5);
+  beforeLarge.mockClear();
+  new Harness(FORMAT_MAX).run('BF.RESERVE', 'seen', '0.01', '1000000');
+  expect(beforeLarge).toHaveBeenCalled();
 });

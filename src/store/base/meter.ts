@@ -53,7 +53,10 @@ class Meter {
   left: number = Infinity;
   /** Size up to which the request may make the data grow, as `Databases.bytes` counts it. */
   dataMax: number = Infinity;
-  /** Called before a large allocation, so that the host can collect garbage. Must not use the store. */
+  /**
+   * Called for a large charge, so that the host can collect garbage. Must not use the store. Not called by
+   * `require`, whose callers repeat a growing total millions of times.
+   */
   beforeLarge: (bytes: number) => void = () => undefined;
 
   charge(bytes: number): void {
@@ -64,7 +67,6 @@ class Meter {
   /** As `charge`, for memory that is garbage before anything else is allocated. */
   require(bytes: number): void {
     if (bytes > this.left) throw new RequestStopped('memory', bytes - this.left);
-    if (bytes >= LARGE_BYTES) this.beforeLarge(bytes);
   }
 
   /** Stops the request if the data may not have this size. */
