@@ -168,6 +168,8 @@ test('the host is told of a large allocation once, not at each step of building 
   expect(smallStore().run('EVAL', script, '0')).toHaveLength(90_109);
   expect(beforeLarge.mock.calls.length).toBeLessThan(5);
   beforeLarge.mockClear();
-  new Harness(FORMAT_MAX).run('BF.RESERVE', 'seen', '0.01', '1000000');
+  const harness = smallStore();
+  harness.run('SETBIT', 'bits', '8000000', '1');
+  harness.run('GET', 'bits');
   expect(beforeLarge).toHaveBeenCalled();
 });
