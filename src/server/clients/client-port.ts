@@ -24,6 +24,7 @@ import { LEADER_WAIT_MS } from '../forwarding/follower.ts';
 import type { CommandTable, PortContext, PortSettings, PortStatistics } from '../commands/context.ts';
 import { NOTIFY_SETTING, Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
+import { awaitsChanges, Isolation } from './isolation.ts';
 import { pollReplicas } from './replica-wait.ts';
 import { TABLE_SETTING, Tracking } from '../pubsub/tracking.ts';
 import type { Users } from '../access/users.ts';
@@ -107,6 +108,7 @@ export class ClientPort implements ConnectionOwner, ShardClients {
   readonly #acceptor: Acceptor | null;
   /** The bound port for TLS alone. */
   #tlsPort: number | null = null;
+  readonly #isolation = new Isolation();
   #nextId = 1;
   #touched: Connection[] = [];
   #polled = new Set<Connection>();
@@ -426,7 +428,19 @@ export class ClientPort implements ConnectionOwner, ShardClients {
     this.threads.end();
   };
 
+  #disconnectIfIsolated(): void {
+    const reason = this.#isolation.check(this.engine.status(), this.monotonic());
+    const waiting = reason === null ? [] : [...this.connections.values()].filter(awaitsChanges);
+    if (waiting.length === 0) return;
+    this.#options.logger.warn(
+      { connections: waiting.length },
+      `closing the connections of subscribers, blocked clients and tracking clients: this node ${reason}`,
+    );
+    for (const connection of waiting) connection.quit();
+  }
+
   #sample(): void {
+    this.#disconnectIfIsolated();
     this.memory.look();
     const { statistics } = this;
     const { commands, inputBytes, outputBytes } = statistics;

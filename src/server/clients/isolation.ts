@@ -1,0 +1,27 @@
+/**
+ * Detects that this node no longer receives the cluster's changes. Subscribers, blocked clients and tracking
+ * clients would wait for them forever while PING still works, so the client port disconnects them. HTTP
+ * watchers detect this by themselves: see `watch/streams.ts`.
+ */
+import type { NodeStatus } from '../status.ts';
+import type { Connection } from './connection.ts';
+
+/** How long the alarm for a missing leader may last. The alarm itself waits for two election timeouts. */
+export const LEADERLESS_MS_MAX = 10_000;
+
+export class Isolation {
+  #leaderlessSince: number | null = null;
+
+  /** Call regularly. Returns why no changes arrive; null if they do, or soon may. `now`: monotonic, in ms. */
+  check({ state, stuck, alarms }: NodeStatus, now: number): string | null {
+    const isLeaderless = alarms.some(({ name }) => name === 'no-leader' || name === 'no-data-yet');
+    this.#leaderlessSince = isLeaderless ? (this.#leaderlessSince ?? now) : null;
+    if (state === 'removed') return 'was removed from the cluster';
+    if (stuck !== undefined) return 'is stuck at an entry';
+    return now - (this.#leaderlessSince ?? now) >= LEADERLESS_MS_MAX ? 'has no leader' : null;
+  }
+}
+
+export function awaitsChanges({ listens, tracker, keyWait, closing }: Connection): boolean {
+  return !closing && (listens || tracker !== null || keyWait.waiter !== null);
+}
