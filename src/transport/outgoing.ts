@@ -44,7 +44,12 @@ export class OutgoingStream {
     response.socket?.setTimeout(0);
     // Neither a length nor chunks: the body ends with the connection, and a frame costs no second framing.
     response.removeHeader('transfer-encoding');
-    response.writeHead(200, { ...headers, 'content-type': 'application/octet-stream' });
+    // The last header keeps a reverse proxy such as nginx from holding frames back.
+    response.writeHead(200, {
+      ...headers,
+      'content-type': 'application/octet-stream',
+      'x-accel-buffering': 'no',
+    });
     response.write(linkHeartbeat());
   }
 

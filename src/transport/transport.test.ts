@@ -306,6 +306,14 @@ test('a stream opened anew by the same peer replaces the one it has', async () =
   await connected([n1, n2]);
 });
 
+test.for(['control', 'bulk'])('the %s stream tells reverse proxies not to buffer it', async (lane) => {
+  const [n1, n2] = await pair();
+  const headers = headersOf('n2', { 'x-kvorum-url': n2.url });
+  const response = await request(`${n1.url}/raft/v1/main/stream/${lane}`, { headers });
+  await response.body.dump({ limit: 1024 * 1024 }).catch(() => {});
+  expect(response.headers['x-accel-buffering']).toBe('no');
+});
+
 test('a member that leaves is turned away as removed, and knows it from then on', async () => {
   const [n1, n2] = await pair();
   n1.transport.setPeers([n1.member], [n2.id]);
