@@ -68,7 +68,9 @@ describe('a key', () => {
     const tag = (await ask('PUT /v1/kv/e', 'v')).headers.etag!;
     expect(await status('GET /v1/kv/e', undefined, { 'if-none-match': `"x", W/${tag}` })).toBe(304);
     expect(await status('GET /v1/kv/e', undefined, { 'if-match': '"x"' })).toBe(412);
-    expect(await status('DELETE /v1/kv/e', undefined, { 'if-match': `W/${tag}` })).toBe(412);
+    expect(await status('DELETE /v1/kv/e', undefined, { 'if-match': `"x", W/${tag}` })).toBe(412);
+    const weak = await ask('DELETE /v1/kv/e', undefined, { 'if-match': `W/${tag}` });
+    expect([weak.status, JSON.stringify(weak.json)]).toEqual([400, expect.stringContaining('weak ETag')]);
     expect(await status('DELETE /v1/kv/e', undefined, { 'if-match': `"x", ${tag}` })).toBe(204);
     for (const wanted of ['*', '"0"'])
       expect(await status('PUT /v1/kv/e', 'v', { 'if-match': wanted })).toBe(412);

@@ -33,6 +33,13 @@ export function preconditionOf(
       'invalid',
       `${name}: ${header} is neither * nor an ETag with its quotes, such as "17"`,
     );
+  // A 412 would look like a lost race, and the client would retry forever.
+  if (matches && tags.every(([, weak]) => weak !== undefined))
+    throw new HttpError(
+      400,
+      'invalid',
+      `${name}: ${header} is a weak ETag, which never matches; remove the W/ that a compressing proxy has added`,
+    );
   const operands = tags
     .filter(([, weak]) => weak === undefined || !matches)
     .map(([, , tag = '']) => tag)
