@@ -14,11 +14,11 @@ import {
   readFlag,
   readPath,
 } from '../../server/config.ts';
-import { type LogRecord, logText } from '../../server/log-text.ts';
 import { columns } from '../columns.ts';
 import { CommandError } from '../command-error.ts';
 import { heapFlagGiven } from '../own-process.ts';
 import { say } from '../visible.ts';
+import { DevLog, ERROR, INFO } from './dev-log.ts';
 import { DevNode, type Place } from './dev-node.ts';
 import { joinShards } from './join-shards.ts';
 
@@ -33,7 +33,6 @@ const REFUSED_MS_MAX = 30_000;
 /** Written when the shards are joined. From then on their slots are the user's business. */
 const JOINED_FILE = 'joined.txt';
 const OWN_FLAGS = /^--(id|port|http-port|http-url|announce|tls-port|data-dir|peers|join)(=|$)/;
-const [INFO, ERROR] = [30, 50];
 
 export interface DevFlags {
   readonly nodes: string;
@@ -72,8 +71,7 @@ class DevCluster {
   readonly #directory: string;
   readonly #settings: readonly string[];
   readonly #stopping = new AbortController();
-  /** While all nodes start or stop they miss each other, which is not worth reading. */
-  #quiet = true;
+  readonly #log = new DevLog((text) => process.stdout.write(text));
 
   constructor(nodes: readonly DevNode[], directory: string, settings: readonly string[]) {
     this.#settings = settings;
@@ -90,7 +88,7 @@ class DevCluster {
   }
 
   #stop(): void {
-    this.#quiet = true;
+    this.#log.phase = 'stopping';
     this.#stopping.abort();
     for (const node of this.#nodes) node.stop();
   }
@@ -103,7 +101,7 @@ class DevCluster {
   async #keepRunning(node: DevNode): Promise<void> {
     const { id } = node.place;
     do {
-      const running = node.run((record) => this.#log(record));
+      const running = node.run((record) => this.#log.add(record));
       this.#tell(INFO, `${id} starts as process ${node.pid}`);
       const end = await running;
       if (this.#stopping.signal.aborted) return;
@@ -138,7 +136,7 @@ class DevCluster {
         return this.#stop();
       }
       if (joined !== true) continue;
-      this.#quiet = false;
+      this.#log.phase = 'running';
       return say(greeting(this.#nodes, leader, leaders));
     }
   }
@@ -159,11 +157,7 @@ class DevCluster {
   }
 
   #tell(level: number, msg: string): void {
-    this.#log({ level, time: Date.now(), node: '--', msg });
-  }
-
-  #log(record: LogRecord): void {
-    if (!this.#quiet || record.level >= ERROR) process.stdout.write(logText(record));
+    this.#log.add({ level, time: Date.now(), node: '--', msg });
   }
 }
 

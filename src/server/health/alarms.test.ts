@@ -97,6 +97,15 @@ test('without a majority neither writes nor reads go on; a short election is no 
   ).toEqual(['no-leader error: 2 of 3 voters answer (n3 not): no writes and no reads']);
 });
 
+test('recover is suggested only when no majority answers', () => {
+  const remedy = (...connected: boolean[]): string => {
+    const members = connected.map((each, at) => member(`n${at + 1}`, { connected: each }));
+    return remedies(facts({ leaderlessMs: 2000 }, { role: 'follower', leader: null, members }));
+  };
+  expect(remedy(true, true, false)).not.toMatch('recover');
+  expect(remedy(true, true, false, false)).toMatch('recover');
+});
+
 test('two of four voters are no majority', () => {
   const silent = { connected: false };
   const members = [member('n1'), member('n2'), member('n3', silent), member('n4', silent)];

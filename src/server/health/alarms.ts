@@ -131,9 +131,11 @@ const RULES: readonly Rule[] = [
     remedy: ({ status }) => {
       const places = silentVoters(status).map(({ id, url }) => `${id} at ${url}`);
       if (places.length === 0) return 'give all nodes a longer --heartbeat';
+      const hasMajority = 2 * places.length < votersOf(status).length;
       return (
         `start the voters that do not answer, or repair the network between them. This node looks for ${places.join(', ')}: if one has ` +
-        'moved, restart this node with its new address in --peers. If a majority is lost for ever, see kvorum recover --help'
+        'moved, restart this node with its new address in --peers' +
+        (hasMajority ? '' : '. If a majority is lost for ever, see kvorum recover --help')
       );
     },
   },

@@ -1,0 +1,27 @@
+/** The one log of `kvorum dev`. While all nodes start or stop they miss each other, which is not a fault. */
+import { type LogRecord, logText } from '../../server/log-text.ts';
+
+export const INFO = 30;
+export const ERROR = 50;
+/** Alarms that a slow start raises. Their remedies are for a cluster that has lost nodes. */
+const START_ALARMS: ReadonlySet<unknown> = new Set(['no-leader', 'shard-unreachable']);
+const STILL_STARTING = 'Still starting: waiting for all nodes, and for the election of a leader …\n';
+
+export class DevLog {
+  phase: 'starting' | 'running' | 'stopping' = 'starting';
+  readonly #write: (text: string) => void;
+  #hasReportedDelay = false;
+
+  constructor(write: (text: string) => void) {
+    this.#write = write;
+  }
+
+  add(record: LogRecord): void {
+    if (this.phase !== 'running' && record.level < ERROR) return;
+    if (this.phase === 'running' || !START_ALARMS.has(record['alarm'])) this.#write(logText(record));
+    else if (this.phase === 'starting' && !this.#hasReportedDelay) {
+      this.#hasReportedDelay = true;
+      this.#write(STILL_STARTING);
+    }
+  }
+}
