@@ -326,8 +326,10 @@ export class Clients {
 
   /** Each request must see what those before it did. */
   async #pipeline(length: number, writeShare: number): Promise<void> {
-    const { random } = this.#world;
-    const two = [random.pick(this.#ledgers), random.pick(this.#ledgers)];
+    const { random, oracle } = this.#world;
+    const one = random.pick(this.#ledgers);
+    const apart = this.#ledgers.filter(({ key }) => oracle.ownerOf(key) !== oracle.ownerOf(one.key));
+    const two = [one, random.pick(apart.length > 0 && writeShare === 0 ? apart : this.#ledgers)];
     const steps = Array.from({ length }, () => ({
       ledger: random.pick(two),
       token: random.chance(writeShare) ? this.#token() : null,
@@ -338,7 +340,7 @@ export class Clients {
     );
     const sent = callAt(this.#world, this.#world.anyNode(), 'proxy', asks);
     // Only concurrent writes reveal the order of reads.
-    const writers = writeShare > 0 ? [] : two.map((ledger) => this.#appendSome(ledger));
+    const writers = writeShare > 0 || apart.length === 0 ? [] : two.map((ledger) => this.#appendSome(ledger));
     const [{ outcomes }] = await Promise.all([sent, ...writers]);
     this.#order.record(
       steps.flatMap(({ ledger, token }, at) => {
@@ -356,8 +358,17 @@ export class Clients {
     });
   }
 
-  async #appendSome(ledger: Ledger): Promise<void> {
-    for (let left = this.#world.random.below(4); left > 0; left--) await this.#append(ledger, 'redirects');
+  /** Writes at the ledger's leader at short intervals, for about as long as a pipeline of reads takes. */
+  #appendSome(ledger: Ledger): Promise<unknown> {
+    const world = this.#world;
+    const append = async (): Promise<void> => {
+      await world.time.sleep(world.random.spread(3, 20));
+      const [token, { key, database, length }] = [this.#token(), ledger];
+      const leader = world.oracle.ownerOf(key)?.leader ?? world.anyNode();
+      const outcome = await call(world, 'direct', command(['append', key, token], database), leader);
+      ledger.wrote(token, length, this.#endOf(outcome));
+    };
+    return Promise.all(Array.from({ length: 6 }, append));
   }
 
   /** WATCH, a while, and EXEC. `meanwhile` runs right after WATCH. Resolves to null if WATCH has failed. */
