@@ -10,8 +10,8 @@ import { join } from 'node:path';
 import { slices } from '../embedded/snapshot-file.ts';
 import { asGroupId, asIndex, asTerm, type MemberAddress } from '../raft/types.ts';
 import type { StateMachine } from '../store/state-machine.ts';
+import { CLUSTER_ID_BYTES, successorId } from '../wal/cluster-id.ts';
 import { isMissing } from '../wal/errors.ts';
-import { CLUSTER_ID_BYTES } from '../wal/new-cluster.ts';
 import { Wal } from '../wal/wal.ts';
 import { BackupError } from './errors.ts';
 import { passEntry } from './load.ts';
@@ -24,14 +24,15 @@ export async function demandEmpty(directory: string): Promise<void> {
   if ((await contentOf(directory)).length > 0) throw notEmpty(directory);
 }
 
-/** Resolves to the id of the new cluster, whose only voter is `node`. */
+/** Resolves to the id of the new cluster, whose only voter is `node`. `original`: the id in the backup. */
 export async function restoreInto(
   directory: string,
   store: StateMachine,
   node: MemberAddress,
+  original: string | null = null,
 ): Promise<string> {
   await demandEmpty(directory);
-  const clusterId = randomBytes(CLUSTER_ID_BYTES).toString('hex');
+  const clusterId = successorId(original, randomBytes(CLUSTER_ID_BYTES));
   const { wal } = await Wal.open({
     directory,
     fsync: 'always',

@@ -80,11 +80,6 @@ export async function transfer(target: Target, to: string | null): Promise<void>
   say(to === null ? 'another node leads now' : `${to} leads now`);
 }
 
-export async function finalize(target: Target): Promise<void> {
-  const { clusterVersion } = (await ask(target, 'POST', `${CLUSTER_PATH}/finalize`, {})) as ClusterView;
-  say(`the cluster has version ${clusterVersion}; only releases that know it can take part`);
-}
-
 /** `finalizes`: the operator agrees that the skip finalizes an upgrade. */
 export async function skip(target: Target, index: string, finalizes: boolean): Promise<void> {
   if (!/^[1-9]\d{0,14}$/.test(index))

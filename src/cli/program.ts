@@ -299,11 +299,13 @@ function clusterCommand(): Command {
   );
   verb(
     'finalize',
-    'Finish an upgrade of all nodes. After that, no node can return to the previous release.',
-  ).action(async (options: TargetOptions) => {
-    const { finalize } = await import('./cluster.ts');
-    await finalize(targetOf(options));
-  });
+    'Finish an upgrade of all nodes of all shards. After that, no node can return to the previous release.',
+  )
+    .option('--this-shard', 'of several shards, finalize only the one at --url')
+    .action(async (options: TargetOptions & { thisShard?: true }) => {
+      const { finalize } = await import('./shard/finalize.ts');
+      await finalize(targetOf(options), options.thisShard === true);
+    });
   verb('skip', 'Drop the one request at which all nodes are stuck. The rest of the log is applied.')
     .argument('<index>', 'the log entry, as kvorum status shows it')
     .option('--finalize', 'also finalize an upgrade, if the skip needs the new version')

@@ -242,6 +242,7 @@ class Server {
         skipRecords: selected,
       },
       downShards: () => downShards(this.#shards?.neighbours.all ?? []),
+      awaitsShards: () => this.#shards?.fence.isChecking() === true,
       shardsUnlike: () => this.#shards?.unlike() ?? [],
     });
     this.#users.attach(driver);

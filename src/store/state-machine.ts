@@ -501,9 +501,14 @@ export class StateMachine {
     const keyspace = this.#databases.at(database);
     for (const key of keys) {
       this.#databases.writeNumber++;
-      // The key may have left and come back since it was chosen.
-      if (!this.shard.hides(key) && keyspace.delete(key)) keyspace.notify('e', 'evicted', key);
+      if (this.#isEvictable(key, this.#writes.format) && keyspace.delete(key))
+        keyspace.notify('e', 'evicted', key);
     }
+  }
+
+  /** Older formats cannot report the eviction of a hidden key: see `slots/withheld-events.ts`. */
+  #isEvictable(key: string, format: number): boolean {
+    return format >= FORMAT_WITH_BUDGETS || !this.shard.hides(key);
   }
 
   /**
@@ -689,7 +694,7 @@ export class StateMachine {
     for (let left = count; left > 0; left--) {
       const keyspace = this.#databases.pick(from === 'all' ? 'size' : from, random());
       const entry = keyspace.sample(from, random);
-      if (entry === undefined || this.shard.hides(entry.key)) continue;
+      if (entry === undefined || !this.#isEvictable(entry.key, this.format)) continue;
       found.push({
         database: keyspace.database,
         key: entry.key,

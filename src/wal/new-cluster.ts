@@ -19,6 +19,7 @@
 import { join } from 'node:path';
 import { encodeConfiguration, membersOf } from '../raft/configuration.ts';
 import { asIndex, asNodeId, asTerm, type Configuration, EntryType, type NodeId } from '../raft/types.ts';
+import { CLUSTER_ID_BYTES, successorId } from './cluster-id.ts';
 import { ioError, WalError } from './errors.ts';
 import { examine, type Examination } from './examine.ts';
 import { newIncarnation, writeIdentity, type Identity } from './identity.ts';
@@ -27,8 +28,6 @@ import { cutEnd } from './repair.ts';
 import { claim } from './setup.ts';
 import type { Storage } from './storage.ts';
 import { SEGMENT_BYTES_DEFAULT, Wal } from './wal.ts';
-
-export const CLUSTER_ID_BYTES = 16;
 
 /** The parameters of a new cluster. */
 export interface NewClusterPlan {
@@ -103,7 +102,7 @@ async function moveIdentity(
     const examination = await examine(storage, directory, { newCluster: true });
     const configuration = checkPossible(directory, nodeId, examination);
     const { identity: old, former } = examination.owners;
-    const clusterId = storage.random(CLUSTER_ID_BYTES).toString('hex');
+    const clusterId = successorId(old.clusterId, storage.random(CLUSTER_ID_BYTES));
     const identity = { clusterId, nodeId, group: old.group, incarnation: newIncarnation(storage) };
     await writeIdentity(storage, directory, { identity, former: [...former, old] });
     // A claim beside the old identity is left over from the set-up.

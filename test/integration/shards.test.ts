@@ -240,10 +240,10 @@ describe('nodes that redirect', () => {
     expect(await sharded.move(slotOf('hot'), 's2')).toMatchObject([{ phase: 'done' }]);
   });
 
-  test('a move waits for room, and neither evicts nor refuses what the new owner has', async () => {
+  test('a move waits for memory if nothing may be evicted, and the target takes writes', async () => {
     const { shards } = await sharded.status();
     const limit = String(Math.round(1.05 * shards[1]!.bytes));
-    await call(main, 'CONFIG', 'SET', 'maxmemory', limit, 'maxmemory-policy', 'allkeys-lru');
+    await call(main, 'CONFIG', 'SET', 'maxmemory', limit, 'maxmemory-policy', 'noeviction');
     const opened = await sharded.ask<{ moves: { id: string }[] }>('POST', '/move', {
       slots: slotOf('a'),
       to: 's2',

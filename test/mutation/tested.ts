@@ -515,11 +515,11 @@ export const TESTED: readonly TestedMutation[] = [
   // --- Shards ----------------------------------------------------------------------------------------------
   {
     name: 'shard-eviction',
-    fault: 'hidden keys are evicted',
+    fault: 'an entry of format 7 evicts hidden keys',
     file: 'store/state-machine.ts',
-    find: '!this.shard.hides(key) && keyspace.delete(key)',
+    find: 'this.#isEvictable(key, this.#writes.format) && keyspace.delete(key)',
     replace: 'keyspace.delete(key)',
-    test: 'src/store/slots/shard.test.ts',
+    test: 'src/store/slots/migration.test.ts',
     title: 'eviction spares hidden keys',
   },
   {
@@ -598,8 +598,8 @@ export const TESTED: readonly TestedMutation[] = [
     name: 'shard-source-behind',
     fault: 'a node that is behind overwrites copied changes with old values',
     file: 'server/shards/chunk-source.ts',
-    find: 'if (store.shard.changes.last < position.change) return behind;',
-    replace: '',
+    find: 'return position.change <= this.#node.store.shard.changes.last;',
+    replace: 'return true;',
     test: 'src/server/shards/chunk-source.test.ts',
     title: 'a node that is behind puts no old value',
   },

@@ -1,8 +1,9 @@
 /** A rolling upgrade from release 0.4.0, with slots migrating between nodes of both releases. */
 import { expect, onTestFinished, test } from 'vitest';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../../src/store/entry-format.ts';
-import { Cluster, MAIN, until } from '../integration/cluster.ts';
+import { Cluster, MAIN, until, urlOf } from '../integration/cluster.ts';
 import { call, send, Sharded } from '../integration/sharded.ts';
+import { kvorum } from '../system/backups.ts';
 import { ReleaseBefore } from './release.ts';
 import { finalize, restart } from './run.ts';
 
@@ -31,7 +32,9 @@ test('shards of release 0.4.0 migrate slots during a rolling upgrade, and keep a
   expect(await sharded.move('0-8191', 's2')).toMatchObject([{ phase: 'done' }]);
   await expect.poll(() => call(upgraded, 'DBSIZE')).toBe(KEYS);
 
+  const finalizeAll = (): Promise<string> => kvorum('cluster', 'finalize', '--url', urlOf(upgraded));
   for (const cluster of [first, second]) {
+    await expect(finalizeAll()).rejects.toThrow(/no shard is finalized.*s2: it runs an older release/s);
     for (const node of cluster.nodes.filter(({ main }) => main !== MAIN)) {
       await restart(cluster, node, MAIN);
       await cluster.converged();
@@ -49,7 +52,7 @@ test('shards of release 0.4.0 migrate slots during a rolling upgrade, and keep a
   expect(await sharded.move('1024-2047', 'main')).toMatchObject([{ phase: 'done' }]);
   expect(await sharded.move('8192-9215', 's2')).toMatchObject([{ phase: 'done' }]);
   expect(await versions()).toEqual([FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS]);
-  await finalize(second);
+  expect(await finalizeAll()).toMatch(/shard main has version 8.*shard s2 has version 8/s);
   expect(await sharded.move('2048-4095', 'main')).toMatchObject([{ phase: 'done' }]);
   expect(await versions()).toEqual([FORMAT_WITH_BUDGETS, FORMAT_WITH_BUDGETS]);
   await expect

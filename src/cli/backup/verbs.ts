@@ -23,7 +23,7 @@ export async function restore(
   await demandEmpty(directory);
   const loaded = await load(source, until, process.env);
   const content = described(loaded);
-  const clusterId = await restoreInto(directory, loaded.store, node);
+  const clusterId = await restoreInto(directory, loaded.store, node, loaded.clusterId);
   const { id, url } = node;
   const lines = [
     `${directory} is node ${id} of the new cluster ${clusterId}`,

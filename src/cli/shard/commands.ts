@@ -28,7 +28,10 @@ export function shardCommand(): Command {
       .option('--json', 'print JSON instead of text');
   const moving = (text: string, description: string): Command =>
     verb(text, description)
-      .option('--max-pause <ms>', 'how long a handover should hold requests for its slots (default: 200)')
+      .option(
+        '--max-pause <ms>',
+        'how long a cutover may hold requests for its slots (default: 200, and up to 4000 for large keys that keep changing)',
+      )
       .option('--rate <size>', 'bytes that each move copies in a second, such as 20mb (default: no limit)');
   const noWait = ['--no-wait', 'queue the moves, and exit at once'] as const;
 

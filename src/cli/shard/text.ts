@@ -22,9 +22,8 @@ export function counted(count: number, noun: string): string {
 export function shardTable(shards: readonly ShardStatus[]): string[] {
   const row = (shard: ShardStatus): string[] => {
     const { name, leader, slotCount, keys, bytes, slots, urls } = shard;
-    const figures = [leader ?? '-', `${slotCount}`, `${keys}`, sizeOf(bytes), briefly(slots)];
-    const known = figures.map((cell) => (shard.state === 'unreachable' ? '-' : cell));
-    return [name, shard.state, ...known, urls.join()];
+    const contents = shard.state === 'unreachable' ? ['-', '-'] : [`${keys}`, sizeOf(bytes)];
+    return [name, shard.state, leader ?? '-', `${slotCount}`, ...contents, briefly(slots), urls.join()];
   };
   const head = ['SHARD', 'STATE', 'LEADER', 'SLOTS', 'KEYS', 'SIZE', 'RANGES', 'NODES'];
   return columns([head, ...shards.map(row)]);
@@ -45,7 +44,7 @@ function troubleOf(shard: ShardStatus): { readonly message: string; readonly rem
       remedy: `start its nodes at ${urls.join()}; if all have new addresses, run kvorum shard add ${name} <new url>`,
     },
     restored: {
-      message: `the shard ${name} was restored, and serves no key`,
+      message: `the shard ${name} was restored or is out of date, and serves no key`,
       remedy: 'run kvorum shard recover with one node of each shard',
     },
     removed: {

@@ -10,7 +10,7 @@ import { columns } from '../columns.ts';
 import { CommandError } from '../command-error.ts';
 import { readUrl } from '../read-url.ts';
 import { HEALTH } from '../status.ts';
-import { say } from '../visible.ts';
+import { note, say } from '../visible.ts';
 import type { ShardFlags } from './commands.ts';
 import { follow, type Opened, shardsOf } from './follow.ts';
 import { counted, moveLine, planTable, print, shardTable, troubleLines } from './text.ts';
@@ -21,8 +21,6 @@ const BYTES_PER_SECOND_MAX: number = 100 * 2 ** 30;
 const ENDED_MOVES_SHOWN = 5;
 
 interface Recovered extends Pick<Recovery, 'omitted' | 'isCommonOutdated'> {
-  /** Missing in the response of release 0.4.0. */
-  readonly foreign?: readonly string[];
   readonly shards: readonly { readonly name: string; readonly slots: string }[];
   readonly lost: string;
   readonly outdated: string;
@@ -61,7 +59,9 @@ export async function remove(target: Target, name: string, flags: ShardFlags): P
   const body = { empty: [readName(name)], ...paceOf(flags) };
   const { shards } = await shardsOf(target);
   // The cluster refuses to remove the first shard, so its slots must stay.
-  const hasSlots = shards.slice(1).some((shard) => shard.name === name && shard.slotCount > 0);
+  const hasSlots = shards
+    .slice(1)
+    .some((shard) => shard.name === name && shard.state !== 'unreachable' && shard.slotCount > 0);
   const opened = hasSlots ? (await post<{ moves: Opened[] }>(target, '/rebalance', body)).moves : [];
   const moves = await carryOut(target, opened, flags);
   if (moves.some(({ phase }) => phase !== 'done')) {
@@ -96,22 +96,32 @@ export async function cancel(target: Target, id: string | undefined, flags: Shar
   if (id === '') throw new CommandError('the id is empty; leave it out to cancel all moves');
   const answer = await post<{ cancelled: number }>(target, '/cancel', id === undefined ? {} : { id });
   const { cancelled } = answer;
-  const { shards } = await shardsOf(target);
+  const { shards, moves } = await shardsOf(target);
   const silent = shards.filter(({ state }) => state === 'unreachable').map(({ name }) => name);
   if (cancelled === 0 && id !== undefined && silent.length === 0)
     throw new CommandError(`no move that can be cancelled has the id ${id}; see kvorum shard status`);
   print(flags, answer, [`${counted(cancelled, 'move')} cancelled`]);
-  if (silent.length > 0 && (id === undefined || cancelled === 0))
-    throw new CommandError(
-      `no answer from ${silent.join(', ')}: moves to there are not cancelled; run the command again later`,
-    );
+  if (silent.length === 0 || (id !== undefined && cancelled > 0)) return;
+  const stalled = moves.filter(
+    (each) => each.endedAt === 0 && silent.includes(each.to) && each.id.startsWith(id ?? ''),
+  );
+  const problems = [
+    ...stalled.map((each) =>
+      each.phase === 'copying'
+        ? `${each.from} can cancel its move to ${each.to} only after kvorum cluster finalize`
+        : `only ${each.to} knows whether it has accepted the slots of ${each.from}; start it, or run kvorum shard recover`,
+    ),
+    `no answer from ${silent.join(', ')}: moves that are queued there are not cancelled; run the command again later`,
+  ].join('\n');
+  if (cancelled === 0 || stalled.length > 0) throw new CommandError(problems);
+  note(problems);
 }
 
 export async function recover(target: Target, nodeUrls: readonly string[], flags: ShardFlags): Promise<void> {
   const urls = nodeUrls.map((url) => readUrl('<node-url>', url));
   const accept = flags.yesIAcceptDataLoss === true;
   const found = await post<Recovered>(target, '/recover', { urls, accept });
-  const { shards, lost, outdated, omitted, foreign = [], isCommonOutdated } = found;
+  const { shards, lost, outdated, omitted, isCommonOutdated } = found;
   const rows = shards.map(({ name, slots }) => [name, `${countOfSlots(slots)}`, slots]);
   print(flags, { ...found, recovered: accept }, [
     ...columns([['SHARD', 'SLOTS', 'RANGES'], ...rows]),
@@ -127,10 +137,6 @@ export async function recover(target: Target, nodeUrls: readonly string[], flags
           'OUTDATED: users, settings and functions go back to those of the first shard; deleted users may return',
         ]
       : []),
-    ...foreign.map(
-      (name) =>
-        `FOREIGN: ${name} and the first shard know no shard in common; check that both are of one cluster`,
-    ),
     ...(omitted.length === 0 ? [] : [`LEFT OUT, and must not serve the same clients: ${omitted.join(', ')}`]),
     'A restored shard lacks the writes after its backup.',
     ...(accept ? ['The shards are one cluster now.'] : []),

@@ -2,6 +2,7 @@
 import type { FastifySchema, onSendHookHandler } from 'fastify';
 import { callOf } from '../../store/table.ts';
 import type { ClientMemory } from '../clients/client-memory.ts';
+import { ERRORS, errorText } from '../errors.ts';
 import { type Caller, checkRights } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { LongAnswers } from '../http/long-answers.ts';
@@ -38,6 +39,7 @@ export function mayRead({ user, database }: Caller, key: string): boolean {
 
 /** Call before reading the store, after the last `await`. */
 export function needKeys({ store }: Keys): void {
+  if (store.shard.isFenced) throw HttpError.of(errorText(ERRORS.shardRestored));
   if (store.isEmptied)
     throw new HttpError(
       503,

@@ -59,7 +59,7 @@ import { ReplicaCheck, type ReplicaCheckOptions, type StateDigest } from './repl
 import type { Client, Lane, Request } from './request.ts';
 import { Requests } from './requests.ts';
 import { Snapshotter, type SnapshotterOptions } from './snapshotter.ts';
-import { type ClusterView, StatusView } from './status-view.ts';
+import { type ClusterView, StatusView, type ShardSources } from './status-view.ts';
 import { StoreEvents } from './store-events.ts';
 import { refuseTooMuch } from './too-much-data.ts';
 import { allocating } from '../../memory/garbage.ts';
@@ -124,7 +124,7 @@ export class Driver implements Engine {
   readonly events: StoreEvents;
   readonly blocked: BlockedClients;
   readonly activity: Activity;
-  readonly #options: DriverOptions;
+  readonly #options: DriverOptions & ShardSources;
   readonly #node: Node;
   readonly #peers: Peers;
   readonly #requests: Requests;
@@ -343,8 +343,8 @@ export class Driver implements Engine {
     if (this.#catchUp !== 'to ask' || this.#node.leader === null) return;
     this.#catchUp = 'asked';
     const write = (): void => {
-      this.#catchUp = 'done';
-      this.events.caughtUp();
+      this.#catchUp = this.#options.awaitsShards?.() === true ? 'to ask' : 'done';
+      if (this.caughtUp) this.events.caughtUp();
     };
     const refused = (): void => {
       this.#catchUp = 'to ask';

@@ -27,12 +27,20 @@ export function slotsOf(request: Request): SlotFinder {
   return finder;
 }
 
-/** Whether the state comes from a backup or a recovery, and may own slots that it has given away since. */
-export function isDoubted({ hasOthers, state }: Shard, clusterId: string): boolean {
+/** Whether the state is or may be an old copy, which owns slots that it has given away since. */
+export function isDoubted(shard: Shard, clusterId: string): boolean {
+  return shard.isFenced || isFrozen(shard, clusterId);
+}
+
+/** Whether the replicated state itself says so: after a restore, a recovery or a `freeze` entry. */
+export function isFrozen({ hasOthers, state }: Shard, clusterId: string): boolean {
   return hasOthers && state?.clusterId !== clusterId;
 }
 
-/** Only for a strict shard. Returns null if the request may run, or else an error or {@link ELSEWHERE}. */
+/**
+ * Only for a strict or fenced shard. Returns null if the request may run, or else an error or {@link
+ * ELSEWHERE}.
+ */
 export function judge(
   { shard }: StateMachine,
   clusterId: string,
@@ -40,9 +48,9 @@ export function judge(
 ): string | typeof ELSEWHERE | null {
   if (request.kind === 'text') return null;
   const { slot } = slotsOf(request);
-  if (slot === SEVERAL_SLOTS) return CROSS_SLOT;
   if (isDoubted(shard, clusterId) && (slot !== NO_SLOT || callsOf(request).some(isScript)))
     return errorText(ERRORS.shardRestored);
+  if (slot === SEVERAL_SLOTS) return CROSS_SLOT;
   if (slot !== NO_SLOT && !shard.owns(slot)) return ELSEWHERE;
   if (!shard.hasOthers || (request.kind === 'command' && (shard.isFirst || slot !== NO_SLOT))) return null;
   const common = callsOf(request).find(({ command }) => changesCommon(command));

@@ -571,7 +571,7 @@ export class Requests {
   /** Sorts out the requests that this shard must not run. */
   #passGate(batch: Batch): void {
     const store = this.#store;
-    if (!store.shard.isStrict(store.meta)) return;
+    if (!store.shard.isStrict(store.meta) && !store.shard.isFenced) return;
     for (const [at, request] of batch.requests.entries()) {
       const { order } = request.client;
       const verdict = judge(store, this.#clusterId, request);

@@ -38,6 +38,8 @@ export interface ClusterView
 export interface ShardSources {
   readonly downShards?: () => readonly DownShard[];
   readonly shardsUnlike?: () => readonly string[];
+  /** Whether this node, which has just started, still checks its slots with the other shards. */
+  readonly awaitsShards?: () => boolean;
 }
 
 /** The parts of a node that the status is made from. */
@@ -248,7 +250,8 @@ export class StatusView {
 }
 
 export function databasesOf(store: StateMachine): NonNullable<NodeStatus['databases']> {
-  return store.databases.all.flatMap(({ database, visible, expiring }) =>
-    visible === 0 ? [] : [{ database, keys: visible, keysWithExpiry: Math.min(visible, expiring) }],
-  );
+  return store.databases.all.flatMap(({ database, visible, expiring }) => {
+    const shown = Math.max(0, expiring - store.shard.hiddenIn(database, 'expiring'));
+    return visible === 0 ? [] : [{ database, keys: visible, keysWithExpiry: Math.min(visible, shown) }];
+  });
 }

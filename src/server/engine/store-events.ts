@@ -62,8 +62,8 @@ export class StoreEvents implements StoreNews {
     for (const watcher of this.#watchers.cleared) watcher.cleared(database);
   }
 
-  swapped(database: number): void {
-    for (const watcher of this.#watchers.swapped) watcher.swapped(database);
+  swapped(database: number, hasNext?: boolean): void {
+    for (const watcher of this.#watchers.swapped) watcher.swapped(database, hasNext);
   }
 
   event(type: EventClass, event: string, key: string, database: number): void {

@@ -207,7 +207,7 @@ const RULES: readonly Rule[] = [
     level: 'error',
     message: ({ isRestoredShard }) =>
       isRestoredShard
-        ? 'this shard was restored or recovered, and may have given slots away since: it serves no key'
+        ? 'this shard was restored or recovered, or is an old copy, and may have given slots away since: it serves no key'
         : null,
     remedy: 'when all shards run, give kvorum shard recover the URL of one node of each (docs/shards.md)',
   },

@@ -219,7 +219,7 @@ export class Tracking {
   readonly #watcher: StoreWatcher = {
     changed: (key) => this.#changed(key),
     cleared: () => this.#clearedAll(),
-    swapped: () => this.#clearedAll(),
+    swapped: (_database, hasNext) => hasNext === true || this.#clearedAll(),
     restored: () => this.#clearedAll(),
     event: (type, event, key) => {
       // The client's own write has met something that had expired, which is news to the client.

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { ATTEMPT, MOVE, Moving } from '../../store/testing/moving.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import { ATTEMPT, change, MOVE, Moving } from '../../store/testing/moving.ts';
 import type { CommandRequest, Lane } from '../engine/request.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { ChunkSource } from './chunk-source.ts';
@@ -7,20 +8,30 @@ import type { ShardNode } from './node.ts';
 
 const CHUNK_BYTES = 200;
 
+/** A node that takes its store for all that is committed. */
+function sourceOf(store: StateMachine): ChunkSource {
+  const submit = (_lane: Lane, { client }: CommandRequest): void => client.settled(1);
+  const engine = { events: new StoreEvents(store), pendingBytes: 0, now: () => 0, submit };
+  const node = { store, engine, clusterId: 'a', newId: () => 'node', chunkBytes: CHUNK_BYTES };
+  return new ChunkSource(node as unknown as ShardNode, () => false);
+}
+
+test('the copy starts again if an old copy of the target asks for changes that are forgotten', async () => {
+  const move = new Moving({}, CHUNK_BYTES);
+  move.catchUp();
+  const position = move.position!;
+  move.from.run('set', 'key', 'value');
+  move.catchUp();
+  change(move.from, { type: 'copied', of: ATTEMPT, change: move.position!.change });
+  const question = { type: 'chunk', of: ATTEMPT, move: MOVE, position, releaseBytes: null } as const;
+  expect((await sourceOf(move.from.store).answer(question)).result.outcome).toBe('again');
+});
+
 test('a node that is behind puts no old value in place of a copied change', async () => {
   const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);
   const move = new Moving(Object.fromEntries(keys.map((key) => [key, 'old'])), CHUNK_BYTES);
   const store = move.from.follower();
-  const engine = { events: new StoreEvents(store), pendingBytes: 0, now: () => 0 };
-  const behind = new ChunkSource(
-    {
-      store,
-      engine,
-      newId: () => 'behind',
-      chunkBytes: CHUNK_BYTES,
-    } as ShardNode,
-    () => false,
-  );
+  const behind = sourceOf(store);
   for (const key of keys) move.from.run('set', key, 'new');
   // The leader brings changes, and the other node is asked whenever the walk goes on.
   for (let position = move.position!; position.cursor !== null; position = move.position!) {
@@ -47,7 +58,7 @@ test.each([
     request.client.reply.bulk('false');
   };
   const engine = { events: new StoreEvents(store), now: () => 0, leading: true, successor: null, submit };
-  const node = { store, engine, newId: () => 'leader', clock: { monotonic: () => now.ms } };
+  const node = { store, engine, clusterId: 'a', newId: () => 'leader', clock: { monotonic: () => now.ms } };
   const source = new ChunkSource(node as unknown as ShardNode, () => now.isOpen);
   const question = {
     type: 'chunk',

@@ -2,11 +2,14 @@
 import { backlogOf, CHUNK_BYTES, ChunkReader } from '../../store/slots/chunk-reader.ts';
 import { departureOf, type Objection } from '../../store/slots/departures.ts';
 import type { Departure } from '../../store/slots/state.ts';
-import { change, orNull, type ShardNode } from './node.ts';
+import { isDoubted } from '../engine/gate.ts';
+import { change, orNull, readRound, type ShardNode } from './node.ts';
 import { type Answer, type ChunkAnswer, NO_BYTES, type Question } from './questions.ts';
 
 /** How long a release waits for a moment between pipelines. */
 const PIPELINES_MS_MAX = 1000;
+
+type Refusal = Exclude<ChunkAnswer, { outcome: 'chunk' }>;
 
 export class ChunkSource {
   readonly #node: ShardNode;
@@ -29,28 +32,58 @@ export class ChunkSource {
     const { store, engine } = node;
     const { of, move, position, releaseBytes } = question;
     const without = (result: ChunkAnswer): Answer<'chunk'> => ({ result, bytes: NO_BYTES });
-    if (this.#departure(question) === null) {
-      const objection = (await change(node, { type: 'offer', of, move })) as Objection;
-      if (objection !== null) return without(objection);
-    }
+    if (isDoubted(store.shard, node.clusterId))
+      return without({ outcome: 'wait', reason: `kvorum shard recover at ${move.from}` });
+    const objection = this.#canContinue(question) ? null : await this.#prepare(question);
+    if (objection !== null) return without(objection);
     const backlog = backlogOf(store.databases, position.change, Math.max(releaseBytes ?? 0, CHUNK_BYTES));
     if (releaseBytes !== null && backlog.bytes <= releaseBytes && this.#mayRelease(this.#departure(question)))
       await change(node, { type: 'release', of, change: position.change, bytesMax: releaseBytes });
     const departure = this.#departure(question);
     const behind = without({ outcome: 'wait', reason: `a node of ${move.from} to catch up` });
-    if (departure === null || store.isEmptied) return behind;
+    if (departure === null || store.isEmptied || !this.#canContinue(question)) return behind;
     if (departure.spoiled !== null) return without({ outcome: 'again', reason: departure.spoiled });
-    // The walk would put old values in place of changes that are copied already, and that never come again.
-    if (store.shard.changes.last < position.change) return behind;
     const isReleased = departure.epoch !== 0;
     const isBusy = engine.pendingBytes > 0;
     const bytes = Buffer.from(store.readChunk(this.#reader, departure, position), 'latin1');
     if (!isReleased) this.#forgetCopied(question);
     const commonVersion = store.shard.state?.commonVersion ?? 0;
     return {
-      result: { outcome: 'chunk', isReleased, backlog, now: engine.now(), commonVersion, isBusy },
+      result: {
+        outcome: 'chunk',
+        isReleased,
+        backlog,
+        lastChange: store.shard.changes.last,
+        now: engine.now(),
+        commonVersion,
+        isBusy,
+      },
       bytes,
     };
+  }
+
+  /** Whether this node has all changes after the target's position, and all that the target has copied. */
+  #canContinue(question: Question<'chunk'>): boolean {
+    const { move, position } = question;
+    const departure = this.#departure(question);
+    if (departure?.move.id !== move.id || position.change < (departure.copied ?? 0)) return false;
+    // The walk would put old values in place of changes that are copied already, and that never come again.
+    return position.change <= this.#node.store.shard.changes.last;
+  }
+
+  /** Offers the slots, or lets this node catch up. Returns why the copy cannot continue. */
+  async #prepare(question: Question<'chunk'>): Promise<Refusal | null> {
+    const node = this.#node;
+    const { of, move, position } = question;
+    const objection =
+      position.chunks === 0 ? ((await change(node, { type: 'offer', of, move })) as Objection) : null;
+    if (objection?.outcome === 'wait' || (objection === null && this.#canContinue(question)))
+      return objection;
+    await readRound(node);
+    if (this.#canContinue(question)) return null;
+    const ended = node.store.shard.state?.history.find((each) => each.move.id === move.id);
+    if (ended?.outcome === 'cancelled') return { outcome: 'cancelled', reason: '' };
+    return objection ?? { outcome: 'again', reason: 'one of the shards has lost a part of its log' };
   }
 
   #departure({ of }: Question<'chunk'>): Departure | null {

@@ -11,29 +11,27 @@
  *  end       ◀──── accepted, or dropped ───── told
  * ```
  */
+import { evictionPolicy } from '../../store/replicated/memory.ts';
 import { mayBegin } from '../../store/slots/arrivals.ts';
 import { CHUNK_BYTES } from '../../store/slots/chunk-reader.ts';
 import type { Outcome } from '../../store/slots/departures.ts';
 import { rangesText } from '../../store/slots/ranges.ts';
-import { keySlot } from '../../store/slots/slot.ts';
 import type { Arrival, ShardState } from '../../store/slots/state.ts';
 import { isDoubted } from '../engine/gate.ts';
 import { quoted } from '../resp/quoted.ts';
 import type { Neighbours } from './neighbours.ts';
-import { change, problemOf, type ShardNode, sleep } from './node.ts';
+import { change, problemOf, readRound, type ShardNode, sleep } from './node.ts';
+import { BLOCKED_MS_MAX, PauseBudget } from './pause-budget.ts';
 import type { ChunkAnswer } from './questions.ts';
 
-export const PAUSE_MS_DEFAULT = 200;
-/** A cautious estimate of how much data is handed over in a ms. */
-const BYTES_PER_PAUSE_MS = 20_000;
-/**
- * So many times the handover waits for a rest that fits into one chunk. Then the limit of the pause counts.
- */
-const PATIENT_ROUNDS = 16;
 /** The new owner's log goes on from the old owner's time, so its keys would expire early by as much. */
 const CLOCKS_APART_MS_MAX = 1000;
-/** The rest is left to the new owner's clients. Copied keys would push out its own, or refuse its writes. */
+/**
+ * Share of the memory that keys may take which cannot be evicted. The rest is left to the target's clients.
+ */
 const MEMORY_SHARE_MAX = 0.9;
+/** How far the copy may get ahead of eviction. */
+const EVICTION_LAG_BYTES = 4 * CHUNK_BYTES;
 const NO_ROOM = 'memory on the new owner';
 /** Requests wait while an entry of the sweep is applied: some ms. */
 const SWEPT_KEYS = 1024;
@@ -53,7 +51,7 @@ export class Mover {
   #stopped = false;
   /** Whether the last step has committed an entry here and found the old owner ready. */
   #mayRelease = false;
-  #rounds = 0;
+  #budget: { readonly attempt: number; readonly pause: PauseBudget } | null = null;
   #releaseAskedAt = 0;
   #pauseMs = 0;
   /** The last key that the log has named as too large and too busy for a handover. */
@@ -113,7 +111,7 @@ export class Mover {
   #step(state: ShardState, arrival: Arrival): Promise<unknown> {
     if (arrival.phase === 'accepted' || arrival.phase === 'dropped') return this.#tell(arrival);
     if (arrival.phase !== 'queued') return this.#copy(arrival);
-    [this.#rounds, this.#pauseMs, this.#releaseAskedAt, this.#mayRelease] = [0, 0, 0, false];
+    [this.#pauseMs, this.#releaseAskedAt, this.#mayRelease] = [0, 0, false];
     if (!mayBegin(state)) return this.#wait('old keys to be removed', RETRY_MS);
     return change(this.#node, { type: 'begin' });
   }
@@ -131,17 +129,21 @@ export class Mover {
       change(node, { type: 'drop', attempt, ending });
     if (this.#neighbours.get(move.from) === undefined)
       return drop({ outcome: 'failed', reason: `the shard ${move.from} was removed` });
-    if (arrival.phase === 'copying' && node.store.bytes > MEMORY_SHARE_MAX * node.engine.memoryLimit)
-      return this.#wait(NO_ROOM, WAIT_MS);
-    const pauseBytes = move.pauseMsMax * BYTES_PER_PAUSE_MS;
-    const bytesMax = this.#rounds < PATIENT_ROUNDS ? Math.min(pauseBytes, CHUNK_BYTES) : pauseBytes;
-    const releaseBytes = this.#mayRelease ? bytesMax : null;
+    if (arrival.phase === 'copying' && !this.#hasMemoryFor(arrival)) return this.#wait(NO_ROOM, WAIT_MS);
+    if (this.#budget?.attempt !== attempt) this.#budget = { attempt, pause: new PauseBudget(move) };
+    const { pause } = this.#budget;
+    const releaseBytes = this.#mayRelease ? pause.bytes : null;
     const [startedAt, sentAt] = [clock.monotonic(), node.engine.now()];
     this.#mayRelease = false;
     const question = { type: 'chunk', of: { to: clusterId, attempt }, move, position, releaseBytes } as const;
     const { result, bytes } = await this.#neighbours.ask(move.from, question, { ms: CHUNK_MS_MAX });
     if (result.outcome === 'wait') return this.#wait(result.reason, WAIT_MS);
-    if (result.outcome !== 'chunk') return drop({ outcome: result.outcome, reason: result.reason });
+    if (result.outcome !== 'chunk') {
+      // A leader that lags behind its log has asked for an old position.
+      await readRound(node);
+      const isCurrent = node.store.shard.receiving?.position.chunks === position.chunks;
+      return isCurrent && drop({ outcome: result.outcome, reason: result.reason });
+    }
     const obstacle = this.#obstacleOf(result, sentAt);
     if (result.isReleased) this.#releaseAskedAt ||= startedAt;
     await change(node, { type: 'take' }, Buffer.from(bytes).toString('latin1'), !result.isReleased);
@@ -152,24 +154,36 @@ export class Mover {
     if (obstacle !== null) return this.#wait(obstacle, WAIT_MS);
     if (arrival.phase === 'copying') await change(node, { type: 'close', attempt });
     const isInside = arrival.position.inside !== null;
-    const isTooMuch = this.#rounds++ > PATIENT_ROUNDS && result.backlog.bytes > pauseBytes;
-    if (isTooMuch) this.#tellBacklog(result.backlog, pauseBytes);
-    // To copy such a key again and again would only fill the log.
-    if (isTooMuch && !isInside && result.backlog.largest.bytes > pauseBytes) return sleep(node, STUCK_MS);
-    if (isTooMuch || isInside) await rest();
+    pause.update(result, arrival.position.change, clock.monotonic());
+    if (pause.hasFailed(clock.monotonic())) {
+      const reason = `waited ${BLOCKED_MS_MAX / 1000} s for ${pause.obstacle}; ${pause.remedy}`;
+      return drop({ outcome: 'failed', reason });
+    }
+    if (pause.isExceeded) this.#reportBacklog(pause);
+    if (pause.oversized !== null && !isInside) return sleep(node, STUCK_MS);
+    if (pause.isExceeded || isInside) await rest();
     this.#mayRelease = arrival.phase === 'closing';
     return undefined;
   }
 
-  #tellBacklog({ largest: { key, bytes } }: Chunk['backlog'], pauseBytes: number): void {
-    const remedy = `or cancel, and move with --max-pause ${2 * Math.ceil(Math.max(bytes, pauseBytes) / BYTES_PER_PAUSE_MS)}`;
-    this.waitsFor = `keys that keep changing to be fewer than ${pauseBytes} bytes; ${remedy}`;
-    if (bytes <= pauseBytes) return;
-    // The status needs no password, so only the log names the key.
-    this.waitsFor = `a key of ${bytes} bytes in slot ${keySlot(key)} to rest; ${remedy}`;
-    if (key !== this.#busyKey)
-      this.#node.logger.warn(`a move waits for the key ${quoted(key)} to rest; ${remedy}`);
-    this.#busyKey = key;
+  /** Older formats cannot evict copied keys, which would displace all others. */
+  #hasMemoryFor({ format }: Arrival): boolean {
+    const { store, engine } = this.#node;
+    const policy = format === undefined ? 'noeviction' : evictionPolicy(store.meta);
+    const evictable =
+      policy === 'noeviction' ? 0 : policy.startsWith('allkeys') ? store.size : store.expiring;
+    const fixedBytes = store.bytes * (1 - evictable / Math.max(1, store.size));
+    const limit = engine.memoryLimit;
+    return fixedBytes <= MEMORY_SHARE_MAX * limit && store.bytes <= limit + EVICTION_LAG_BYTES;
+  }
+
+  #reportBacklog({ obstacle, oversized, remedy }: PauseBudget): void {
+    this.waitsFor = `${obstacle}; or cancel, and ${remedy}`;
+    if (oversized === null || oversized.key === this.#busyKey) return;
+    this.#busyKey = oversized.key;
+    this.#node.logger.warn(
+      `a move waits for the key ${quoted(oversized.key)} to rest; or cancel, and ${remedy}`,
+    );
   }
 
   /** `sentAt`: the time of the cluster here when the question left. */
@@ -194,7 +208,7 @@ export class Mover {
       await sleep(this.#node, Math.min(WAIT_MS, until - clock.monotonic()));
   }
 
-  async #tell({ move, attempt, ending, retries, keys, bytes }: Arrival): Promise<void> {
+  async #tell({ move, attempt, ending, retries, keys, expiring, bytes }: Arrival): Promise<void> {
     const { clusterId, logger } = this.#node;
     const pauseMs = Math.round(10 * this.#pauseMs) / 10;
     const outcome: Outcome = {
@@ -208,7 +222,7 @@ export class Mover {
     if (this.#neighbours.get(move.from) !== undefined)
       await this.#neighbours.ask(move.from, {
         type: 'change',
-        change: { type: 'end', of: { to: clusterId, attempt }, outcome },
+        change: { type: 'end', of: { to: clusterId, attempt }, outcome, ...(expiring && { expiring }) },
       });
     await change(this.#node, { type: 'told', attempt, pauseMs });
     this.waitsFor = null;

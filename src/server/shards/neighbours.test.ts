@@ -12,8 +12,8 @@ test('a shard keeps its name while a node of it, still replaying its log, calls 
   const { from } = new Moving({}, 1000);
   change(from, { type: 'relist', clusterId: 'b', urls: ['http://other'] });
   const node = { store: from.store, clusterId: 'a', clock, send };
-  const watcher = { wantsSharded: () => false, changed() {} };
-  const neighbours = new Neighbours(node as unknown as ShardNode, watcher as NeighbourWatcher);
+  const watcher = { wantsSharded: () => false, changed() {}, claimed() {} };
+  const neighbours = new Neighbours(node as unknown as ShardNode, watcher as unknown as NeighbourWatcher);
   neighbours.update();
   await expect.poll(() => neighbours.get('other')?.view).toMatchObject({ term: 1 });
   expect(neighbours.get('other')?.view?.name).toBe('other');

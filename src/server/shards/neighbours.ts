@@ -12,10 +12,12 @@ import {
   type Answer,
   type Asking,
   askNodeOfShard,
+  type Claims,
   type Message,
   type News,
   type Question,
   type Questions,
+  ReplacedError,
   type View,
 } from './questions.ts';
 
@@ -43,6 +45,8 @@ export interface NeighbourWatcher {
   /** Answers a question to this node's own shard. */
   answer(question: Uint8Array): Promise<Uint8Array>;
   changed(): void;
+  /** Another shard has reported its map. */
+  claimed(claims: Claims): void;
   /** Null if some were missed. */
   messages(messages: readonly Message[] | null): void;
 }
@@ -178,7 +182,7 @@ export class Neighbours {
     const { clock, logger } = this.#node;
     // Not in the middle of the entry that has named the shard.
     await sleep(this.#node, 0);
-    for (let stamp = 0; this.#byName.get(name) === neighbour; ) {
+    for (let [stamp, sendsClaims] = [0, true]; this.#byName.get(name) === neighbour; ) {
       const url = this.#urlOf(neighbour);
       try {
         const question = {
@@ -186,6 +190,7 @@ export class Neighbours {
           stamp,
           after: neighbour.index,
           sharded: this.#watcher.wantsSharded(),
+          ...(sendsClaims && this.#claimsFor(neighbour.record)),
         } as const;
         const { result } = await askNodeOfShard(this.#node, { url, clusterId }, question, {
           ms: 2 * NEWS_MS,
@@ -193,12 +198,17 @@ export class Neighbours {
         // After a recovery another question follows the shard, and would bring the messages again.
         if (this.#byName.get(name) !== neighbour) return;
         stamp = result.stamp;
+        // The node may have restarted from an old copy if it has changed or failed.
+        sendsClaims = result.view !== null;
         this.#heard(neighbour, result);
         // A node without a leader may be cut off from its shard.
         if (result.view?.leader !== null) continue;
         stamp = 0;
       } catch (error) {
         const problem = problemOf(error);
+        sendsClaims = true;
+        if (error instanceof ReplacedError && this.#byName.get(name) === neighbour)
+          this.#watcher.claimed({ map: error.map });
         if (neighbour.problem === null) logger.info(`no news from the shard ${name}: ${problem}`);
         neighbour.problem = problem;
         this.changed.come();
@@ -206,6 +216,14 @@ export class Neighbours {
       neighbour.failedAt.set(url, clock.monotonic());
       await sleep(this.#node, RETRY_MS);
     }
+  }
+
+  /** A shard that was removed has no say any more. */
+  #claimsFor({ name, clusterId }: ShardRecord): { readonly claims: Claims } | null {
+    const { state } = this.#node.store.shard;
+    if (state === null || state.isRetired) return null;
+    const accepted = [state.cutovers?.[clusterId] ?? []].flat();
+    return { claims: { map: state.map, accepted, listing: { name, shards: state.shards } } };
   }
 
   #heard(neighbour: Neighbour, { view, index, messages }: News): void {
@@ -224,6 +242,7 @@ export class Neighbours {
     };
     this.#map = null;
     this.changed.come();
+    this.#watcher.claimed({ map: view.map });
     this.#watcher.changed();
   }
 }

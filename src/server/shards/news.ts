@@ -6,8 +6,7 @@
  */
 import { heapBytes } from '../../memory/heap.ts';
 import { fnv1a } from '../../store/base/fnv.ts';
-import { FIRST_SHARD } from '../../store/slots/state.ts';
-import { ALL_SLOTS } from '../../store/slots/ranges.ts';
+import { FIRST_MAP } from '../../store/slots/state.ts';
 import type { ClientAddress } from '../../transport/identity.ts';
 import { Occasion, type ShardNode } from './node.ts';
 import type { Message, News, Question, View } from './questions.ts';
@@ -37,7 +36,7 @@ export function viewOf({ engine, settings, store: { shard } }: ShardNode): View 
       connected,
     })),
     settings: settings?.() ?? [],
-    map: shard.state?.map ?? [{ owner: FIRST_SHARD, epoch: 0, slots: ALL_SLOTS }],
+    map: shard.state?.map ?? FIRST_MAP,
     commonVersion: shard.state?.commonVersion ?? 0,
   };
 }

@@ -16,6 +16,7 @@ import type { NodeStatus } from '../status.ts';
 export interface ShardNode {
   readonly engine: Pick<
     Engine,
+    | 'caughtUp'
     | 'leading'
     | 'successor'
     | 'submit'

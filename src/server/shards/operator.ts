@@ -5,17 +5,19 @@
 import type { ShardChange } from '../../store/commands/shards.ts';
 import { FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
 import { objectionToMoves } from '../../store/slots/arrivals.ts';
-import { ALL_SLOTS, joined, rangesText, shared, without } from '../../store/slots/ranges.ts';
+import { NOTHING_COPIED } from '../../store/slots/departures.ts';
+import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../../store/slots/ranges.ts';
 import { SLOTS } from '../../store/slots/slot.ts';
 import { highestEpoch, slotsOf } from '../../store/slots/slot-map.ts';
-import type { Move, ShardRecord } from '../../store/slots/state.ts';
+import type { Departure, Move, ShardRecord } from '../../store/slots/state.ts';
 import { REFUSALS } from '../../transport/identity.ts';
+import { areOfOneLineage } from '../../wal/cluster-id.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { differenceOfShards, NEEDED_OF_SHARDS, needsGivenPassword } from '../health/shared-settings.ts';
 import type { CrossSlotReport } from './cross-slot.ts';
-import { PAUSE_MS_DEFAULT } from './mover.ts';
 import { viewOf } from './news.ts';
 import { orNull, problemOf, readRound, ShardError, sleep } from './node.ts';
+import { PAUSE_MS_DEFAULT, PAUSE_MS_LIMIT_DEFAULT } from './pause-budget.ts';
 import { type Holding, planMoves, type PlannedMove } from './plan.ts';
 import { askNodeOfShard, type Report } from './questions.ts';
 import { type Found, mistakeIn, type Recovery, recoveryOf } from './recovery.ts';
@@ -32,7 +34,12 @@ export const WEIGHTS_MS_MAX = 120_000;
 /** A shard's report, or why there is none. */
 export type Standing = { readonly name: string; readonly urls: readonly string[] } & (
   | { readonly report: Report; readonly problem: null }
-  | { readonly report: null; readonly problem: string }
+  | {
+      readonly report: null;
+      readonly problem: string;
+      /** As far as this node knows. */
+      readonly slots: Ranges;
+    }
 );
 
 export interface Pace {
@@ -73,6 +80,7 @@ export class Operator {
             urls,
             report: null,
             problem: this.#shards.isDoubted ? NOT_ASKED : problemOf(error),
+            slots: slotsOf(neighbours.map, name),
           }),
         ),
       ),
@@ -128,7 +136,12 @@ export class Operator {
             `ERR a node of ${which} is known as ${at}, where no other node reaches it; see kvorum cluster move`,
           );
     }
-    const difference = differenceOfShards(report.view, { ...added.view, name }, true, NEEDED_OF_SHARDS);
+    const difference = differenceOfShards(
+      report.view,
+      { ...added.view, name },
+      this.needsGivenPassword,
+      NEEDED_OF_SHARDS,
+    );
     if (difference !== null) fail(`ERR ${difference}; start the new nodes with the same settings`);
     if (same === undefined && report.obstacle !== null) fail(`ERR ${report.obstacle}`);
     if (same === undefined && report.view.map.some(({ owner }) => owner === name) && name !== own.name)
@@ -178,12 +191,12 @@ export class Operator {
       const slots = joined([...without(ALL_SLOTS, joined(owned)), ...offered]);
       if (slots.length > 0)
         fail(
-          `ERR the shard ${name} does not answer, and may own or be taking the slots ${rangesText(slots)}; start it and ask again, or if it is lost for good, run kvorum shard recover with the others`,
+          `ERR the shard ${name} does not answer, and may own or be taking the slots ${rangesText(slots)}; start it and ask again, end a move to it with kvorum shard cancel, or if it is lost for good, run kvorum shard recover with the others`,
         );
     };
     check(standings);
     const of = { to: clusterId, attempt: LAST_ATTEMPT };
-    const outcome = { outcome: 'failed', reason: '', retries: 0, keys: [], bytes: 0, pauseMs: 0 } as const;
+    const outcome = { ...NOTHING_COPIED, outcome: 'failed' } as const;
     for (const other of others) await this.#change(other, { type: 'end', of, outcome });
     check(await this.standings());
     return clusterId;
@@ -225,14 +238,15 @@ export class Operator {
 
   async open(
     planned: readonly Pick<Move, 'from' | 'to' | 'slots'>[],
-    { pauseMsMax = PAUSE_MS_DEFAULT, bytesPerSecond = 0 }: Pace,
+    { pauseMsMax, bytesPerSecond = 0 }: Pace,
   ): Promise<Move[]> {
     const moves = planned.map(({ from, to, slots }) => ({
       id: this.#shards.node.newId(),
       from,
       to,
       slots,
-      pauseMsMax,
+      pauseMsMax: pauseMsMax ?? PAUSE_MS_DEFAULT,
+      pauseMsLimit: pauseMsMax ?? PAUSE_MS_LIMIT_DEFAULT,
       bytesPerSecond,
     }));
     for (const move of moves) await this.#change(move.to, { type: 'open', move });
@@ -242,11 +256,16 @@ export class Operator {
   /** Cancels the moves that `chosen` picks and that are not handed over yet. Resolves to their number. */
   async cancel(chosen: (move: Move) => boolean): Promise<number> {
     const cancelled: Move[] = [];
+    const standings = await this.standings();
     // The last one first, or each would begin when the one before it is cancelled.
-    for (const { name, report } of await this.standings())
+    for (const { name, report } of standings)
       for (const { move } of report?.state?.arrivals.toReversed() ?? [])
         if (chosen(move) && (await this.#change(name, { type: 'cancel', id: move.id })) === 1)
           cancelled.push(move);
+    let withdrawn = 0;
+    for (const { move } of abandonedDepartures(standings))
+      if (chosen(move) && (await this.#change(move.from, { type: 'withdraw', id: move.id })) === true)
+        withdrawn++;
     // Their slots can move again only when the old owner knows, which may be down.
     const { node, neighbours } = this.#shards;
     const until = node.clock.monotonic() + REPORT_MS_MAX;
@@ -257,7 +276,7 @@ export class Operator {
         if (!moves.some(({ id }) => id === ending)) break;
         await sleep(node, ENDING_LOOK_MS);
       }
-    return cancelled.length;
+    return cancelled.length + withdrawn;
   }
 
   /** Makes one cluster of the shards at these URLs. Without `accepted` it only tells what that would mean. */
@@ -285,7 +304,7 @@ export class Operator {
       commonVersion: highest(({ view }) => view.commonVersion) + 1,
       time: highest(({ time }) => time),
       writeNumber: highest(({ writeNumber }) => writeNumber),
-      attempts: Object.fromEntries(reports.map(({ clusterId, state }) => [clusterId, state?.attempts ?? 0])),
+      attempts: Object.fromEntries(reports.map((each) => [each.clusterId, lastAttemptOf(each, reports)])),
     };
     for (const { url, report } of frozen)
       await this.#changeAt(url, report, { type: 'recover', recovered: { ...all, name: report.view.name } });
@@ -302,12 +321,20 @@ export class Operator {
     const named = new Set(found.map(({ report }) => report.clusterId));
     const omitted = found
       .flatMap(({ report }) => report.state?.shards ?? [])
-      .filter(({ name }) => !found.some(({ report }) => report.view.name === name));
+      .filter(({ clusterId }) => !named.has(clusterId));
+    // A restored shard at the address of its original is in contact with the shards of that one.
+    const isNamed = ({ clusterId, urls }: ShardRecord): boolean =>
+      named.has(clusterId) ||
+      found.some(
+        ({ report }) =>
+          areOfOneLineage(report.clusterId, clusterId) &&
+          recordOf(report).urls.some((url) => urls.includes(url)),
+      );
     const ask = async (record: ShardRecord): Promise<void> => {
       const state = (await this.#anyOf(record))?.state;
-      if (state?.isRetired === false && state.shards.some(({ clusterId }) => named.has(clusterId)))
+      if (state?.isRetired === false && state.shards.some(isNamed))
         fail(
-          `ERR the shard ${record.name} is running at ${record.urls.join()}; name one of its nodes too, or stop them all to give up its keys`,
+          `ERR the shard ${record.name} is running at ${record.urls.join()}; name one of its nodes, or stop them all to give up its keys`,
         );
     };
     await Promise.all([...new Map(omitted.map((each) => [each.clusterId, each])).values()].map(ask));
@@ -369,6 +396,23 @@ export function isBarred(report: Report | undefined, clusterId: string): boolean
   return (
     state?.ended[clusterId] === LAST_ATTEMPT && !state.shards.some((each) => each.clusterId === clusterId)
   );
+}
+
+/** Returns the migrations whose targets do not answer, or are old copies that know nothing of them. */
+export function abandonedDepartures(standings: readonly Standing[]): Departure[] {
+  const states = standings.flatMap(({ report }) => report?.state ?? []);
+  const isKnown = ({ move }: Departure): boolean =>
+    states.some(({ arrivals }) => arrivals.some((each) => each.move.id === move.id));
+  return states.flatMap(({ departure }) => (departure === null || isKnown(departure) ? [] : departure));
+}
+
+/** An old copy of a directory has forgotten attempts that other shards remember. */
+function lastAttemptOf({ clusterId, state }: Report, reports: readonly Report[]): number {
+  const seen = reports.flatMap((each) => {
+    const { ended = {}, departure = null } = each.state ?? {};
+    return [ended[clusterId] ?? 0, departure?.move.to === state?.name ? (departure?.attempt ?? 0) : 0];
+  });
+  return Math.max(state?.attempts ?? 0, ...seen.filter((attempt) => attempt !== LAST_ATTEMPT));
 }
 
 function refuseBarred(first: Report | undefined, url: string, { clusterId, view }: Report): void {

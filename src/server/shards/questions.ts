@@ -38,6 +38,25 @@ export interface View {
   readonly commonVersion: number;
 }
 
+/** What a shard's log says about the owners of slots: see `fence.ts`. */
+export interface Claims {
+  readonly map: SlotMap;
+  /** Slots that the receiver has accepted from the sender. */
+  readonly accepted?: SlotMap;
+  /** The sender's list of shards, and the receiver's name in it. */
+  readonly listing?: Pick<ShardState, 'name' | 'shards'>;
+}
+
+/** The node belongs to a group that has replaced the one that was asked. */
+export class ReplacedError extends ShardError {
+  readonly map: SlotMap;
+
+  constructor(message: string, map: SlotMap) {
+    super(message, false);
+    this.map = map;
+  }
+}
+
 export type Message = readonly [channel: string, message: string, sharded: boolean];
 
 export interface News {
@@ -64,14 +83,18 @@ export interface Report {
   readonly waitsFor: string | null;
   /** Why no shard can be added. */
   readonly obstacle: string | null;
+  /** See `Shard.isFenced`. Missing from release 0.4.0. */
+  readonly isFenced?: boolean;
 }
 
 export type ChunkAnswer =
-  | { readonly outcome: 'wait' | 'failed' | 'again'; readonly reason: string }
+  | { readonly outcome: 'wait' | 'failed' | 'cancelled' | 'again'; readonly reason: string }
   | {
       readonly outcome: 'chunk';
       readonly isReleased: boolean;
       readonly backlog: Backlog;
+      /** The number of the last change. Missing from release 0.4.0. */
+      readonly lastChange?: number;
       /** The time of the cluster there, in ms since 1970. */
       readonly now: number;
       readonly commonVersion: number;
@@ -81,7 +104,7 @@ export type ChunkAnswer =
 /** By type: the fields of the question, and the answer. */
 export interface Questions {
   /** Waits for a view with another stamp, or for messages behind the entry `after`. */
-  news: [{ stamp: number; after: number | null; sharded: boolean }, News];
+  news: [{ stamp: number; after: number | null; sharded: boolean; claims?: Claims }, News];
   report: [object, Report];
   change: [{ change: ShardChange }, unknown];
   /** The bytes are those of `forwarding/codec.ts`. */
@@ -161,7 +184,12 @@ export async function askNodeOfShard<Type extends keyof Questions>(
     })
     .finally(cancel);
   const answer = decodeMessage(message);
-  const { result, error, reached } = answer.fields as Answer<Type> & { error?: string; reached?: boolean };
-  if (error !== undefined) throw new ShardError(error, reached);
+  const { result, error, reached, map } = answer.fields as Answer<Type> & {
+    error?: string;
+    reached?: boolean;
+    map?: SlotMap;
+  };
+  if (error !== undefined)
+    throw map === undefined ? new ShardError(error, reached) : new ReplacedError(error, map);
   return { result, bytes: answer.bytes };
 }

@@ -4,9 +4,11 @@ import { merged, type SlotMap, slotsOf } from '../../store/slots/slot-map.ts';
 import { newState } from '../../store/slots/state.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { call, Recorder } from '../../store/testing/harness.ts';
+import { successorId } from '../../wal/cluster-id.ts';
 import { judge } from '../engine/gate.ts';
+import type { Request } from '../engine/request.ts';
 import type { Report } from './questions.ts';
-import { recoveryOf } from './recovery.ts';
+import { type Found, mistakeIn, recoveryOf } from './recovery.ts';
 
 const MOVED: Ranges = [[0, 99]];
 const BEFORE: SlotMap = [{ owner: 'main', epoch: 0, slots: ALL_SLOTS }];
@@ -40,13 +42,46 @@ test.each([
   expect(merged([...AFTER, ...recovery.map])).toEqual(recovery.map);
 });
 
-test('a shard of another cluster is named', () => {
-  const reports = Object.entries({ main: 'a', s2: 'b', s3: 'a' }).map(([name, cluster]) => {
-    const each = report(name, BEFORE);
-    each.state!.shards = [{ name: 'main', clusterId: cluster, urls: [] }];
-    return each;
-  });
-  expect(recoveryOf(reports).foreign).toEqual(['s2']);
+const idOf = (original: string | null, byte: number): string => successorId(original, Buffer.alloc(16, byte));
+/**
+ * The groups `main` and `s2` of a cluster, of a restored and recovered copy of it, and of another cluster.
+ */
+const LIVE = [idOf(null, 1), idOf(null, 2)] as const;
+const CLONE = [idOf(LIVE[0], 3), idOf(LIVE[1], 4)] as const;
+const OTHER = [idOf(null, 5), idOf(null, 6)] as const;
+
+/** `groups`: those that the shard lists; null for an unsharded cluster. */
+function found(name: string, clusterId: string, groups: readonly string[] | null, keys = 1): Found {
+  const epochs = groups === CLONE ? 1_000_000 : 0;
+  const map = groups === null ? BEFORE : AFTER.map((claim) => ({ ...claim, epoch: claim.epoch + epochs }));
+  const { view, state } = report(name, map);
+  state!.shards = (groups ?? []).map((id, at) => ({
+    name: at === 0 ? 'main' : 's2',
+    clusterId: id,
+    urls: [],
+  }));
+  return { url: name, report: { view, state: groups && state, clusterId, keys } as Report };
+}
+
+test.each([
+  ['two running shards', found('main', LIVE[0], LIVE), found('s2', LIVE[1], LIVE), true],
+  ['backups of both shards', found('main', CLONE[0], LIVE), found('s2', CLONE[1], LIVE), true],
+  [
+    'a backup from before a recovery',
+    found('main', CLONE[0], CLONE),
+    found('s2', idOf(LIVE[1], 7), LIVE),
+    true,
+  ],
+  ['a backup from before the second shard', found('main', CLONE[0], null), found('s2', LIVE[1], LIVE), true],
+  ['an empty cluster', found('main', OTHER[0], null, 0), found('s2', LIVE[1], LIVE), true],
+  ['a shard of another cluster', found('main', LIVE[0], LIVE), found('s2', OTHER[1], OTHER), false],
+  ['an unrelated cluster with keys', found('main', OTHER[0], null), found('s2', LIVE[1], LIVE), false],
+  ['a shard of a clone', found('main', LIVE[0], LIVE), found('s2', CLONE[1], CLONE), false],
+  ['a backup of a clone', found('main', LIVE[0], LIVE), found('s2', idOf(CLONE[1], 7), CLONE), false],
+  ['the unsharded original of a clone', found('main', LIVE[0], null), found('s2', CLONE[1], CLONE), false],
+])('whether a recovery takes %s', (_title, main, second, isTaken) => {
+  const mistakes = [main, second].flatMap((each) => mistakeIn([main, second], each) ?? []);
+  expect(mistakes).toEqual(isTaken ? [] : [expect.stringContaining('another cluster')]);
 });
 
 test('a copy in another group serves no key', () => {
@@ -58,4 +93,11 @@ test('a copy in another group serves no key', () => {
   const request = { kind: 'command', client, ...call('get', 'key'), once: null } as const;
   expect(judge(store, 'main', request)).toBeNull();
   expect(judge(store, 'restored', request)).toEqual(expect.stringContaining('recover'));
+});
+
+test('a fenced cluster of one shard serves no key', () => {
+  const store = new StateMachine();
+  store.shard.isFenced = true;
+  const request = { kind: 'command', ...call('mget', 'a', 'b'), once: null } as Request;
+  expect(judge(store, 'main', request)).toEqual(expect.stringContaining('recover'));
 });

@@ -3,6 +3,7 @@
  */
 import { ALL_SLOTS, joined, type Ranges, shared, without } from '../../store/slots/ranges.ts';
 import { type Claim, highestEpoch, merged, type SlotMap, slotsOf } from '../../store/slots/slot-map.ts';
+import { areOfOneLineage, canSucceed } from '../../wal/cluster-id.ts';
 import type { Report } from './questions.ts';
 
 /** A recovery raises the epochs above all that a shard which is missing can have reached. */
@@ -16,8 +17,6 @@ export interface Recovery {
   readonly outdated: Ranges;
   /** The shards that were listed, and are no longer. */
   readonly omitted: readonly string[];
-  /** The shards that know none of the groups that the first one knows: they may be of another cluster. */
-  readonly foreign: readonly string[];
   /** Whether others have newer users, settings or functions than the first shard, whose tables count. */
   readonly isCommonOutdated: boolean;
 }
@@ -34,6 +33,9 @@ export function mistakeIn(found: readonly Found[], { url, report }: Found): stri
   const twin = found.find((each) => each.report.view.name === view.name);
   if (twin?.report !== report)
     return `both ${twin?.url} and ${url} lead to a shard ${view.name}; give one node of each shard, and no new cluster`;
+  const [first = twin] = found;
+  if (!areOfOneCluster(first.report, report))
+    return `${url} is a node of another cluster than ${first.url}, and one would remove keys of the other; check the URLs. To combine two clusters, export one and import it into the other`;
   const listsIt = ({ state }: Report): boolean =>
     state?.shards.some((each) => each.clusterId === clusterId) === true;
   return listsIt(report) &&
@@ -42,7 +44,7 @@ export function mistakeIn(found: readonly Found[], { url, report }: Found): stri
     : null;
 }
 
-export function recoveryOf(reports: readonly Pick<Report, 'view' | 'state' | 'clusterId'>[]): Recovery {
+export function recoveryOf(reports: readonly Pick<Report, 'view' | 'state'>[]): Recovery {
   const held = merged(reports.flatMap(claimsOf));
   const newest = merged(reports.flatMap(({ view }) => view.map));
   const lost = without(ALL_SLOTS, joined(held.flatMap(({ slots }) => slots)));
@@ -65,24 +67,32 @@ export function recoveryOf(reports: readonly Pick<Report, 'view' | 'state' | 'cl
     lost,
     outdated: joined(outdated),
     omitted: [...new Set(listed)].filter((name) => !names.includes(name)),
-    foreign: foreignAmong(reports),
     isCommonOutdated: reports.some(({ view }) => view.commonVersion > (reports[0]?.view.commonVersion ?? 0)),
   };
 }
 
-function foreignAmong(reports: readonly Pick<Report, 'view' | 'state' | 'clusterId'>[]): string[] {
-  const [first = [], ...others] = reports.map(({ state, clusterId }) =>
-    state === null ? [] : [clusterId, ...state.shards.map((each) => each.clusterId)],
-  );
-  // A backup from before the second shard names no group.
-  if (first.length === 0) return [];
-  return reports
-    .slice(1)
-    .flatMap(({ view }, at) => (first.some((id) => others[at]?.includes(id)) ? [] : view.name));
+/**
+ * A cluster is identified by its groups. Shards of one cluster list some group in common, or one is an older
+ * backup of the groups that the other lists. A cluster that was restored for a test and recovered has groups
+ * of its own, so it is another cluster than its original.
+ */
+function areOfOneCluster(one: Report, other: Report): boolean {
+  const [older, newer] =
+    highestEpoch(one.view.map) <= highestEpoch(other.view.map) ? [one, other] : [other, one];
+  const idsOf = ({ clusterId, state }: Report): string[] => [
+    clusterId,
+    ...(state?.shards.map((each) => each.clusterId) ?? []),
+  ];
+  if (idsOf(older).some((id) => idsOf(newer).includes(id))) return true;
+  const [unsharded, sharded] = one.state === null ? [one, other] : [other, one];
+  if (unsharded.state === null)
+    return unsharded.keys === 0 || idsOf(sharded).some((id) => canSucceed(unsharded.clusterId, id));
+  const isRestored = idsOf(older).lastIndexOf(older.clusterId) === 0;
+  return isRestored && idsOf(newer).some((id) => areOfOneLineage(older.clusterId, id));
 }
 
 /** Whether the newer map shows that a recovery has given slots of this shard to another. */
-export function wasLeftOut({ name, map }: Pick<Report['view'], 'name' | 'map'>, newer: SlotMap): boolean {
+function wasLeftOut({ name, map }: Pick<Report['view'], 'name' | 'map'>, newer: SlotMap): boolean {
   const since = highestEpoch(map) + RECOVERY_EPOCHS / 2;
   return newer.some(
     ({ owner, epoch, slots }) =>

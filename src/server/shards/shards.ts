@@ -7,7 +7,8 @@
  * | what is in a shard's log? | `store/slots/` |
  * | may this shard run the request? | `../engine/gate.ts` |
  * | who owns a slot, and who leads there? | `neighbours.ts`, `news.ts` |
- * | how do slots move? | `mover.ts`, `chunk-source.ts` |
+ * | is this shard an old copy? | `fence.ts` |
+ * | how do slots move? | `mover.ts`, `chunk-source.ts`, `pause-budget.ts` |
  * | how do all shards get the same users? | `common.ts` |
  * | what does a proxy do? | `router.ts`, `couriers.ts`, `spreads.ts`, `remote-keys.ts` |
  * | how do scripts and sessions reach all shards? | `script-copier.ts`, `sessions.ts` |
@@ -19,8 +20,8 @@ import { obstacleToShards } from '../../store/slots/membership.ts';
 import { contains } from '../../store/slots/ranges.ts';
 import type { Shard } from '../../store/slots/shard.ts';
 import { keySlot, SLOTS } from '../../store/slots/slot.ts';
-import { highestEpoch } from '../../store/slots/slot-map.ts';
 import { SEVERAL_SLOTS, type SlotFinder } from '../../store/slots/keys.ts';
+import { areOfOneLineage } from '../../wal/cluster-id.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { isDoubted } from '../engine/gate.ts';
 import { runForwarded } from '../forwarding/leader.ts';
@@ -30,14 +31,14 @@ import { ChunkSource } from './chunk-source.ts';
 import { CommonTables } from './common.ts';
 import { Couriers } from './couriers.ts';
 import { CrossSlotCounts, type Sender } from './cross-slot.ts';
+import { Fence } from './fence.ts';
 import type { KeyAnswerer } from './key-questions.ts';
 import { Mover } from './mover.ts';
 import { Neighbours } from './neighbours.ts';
 import { NewsSource, viewOf } from './news.ts';
-import { change, orNull, readRound, ShardError, type ShardNode, sleep } from './node.ts';
+import { change, readRound, ShardError, type ShardNode, sleep } from './node.ts';
 import { Outages } from './outages.ts';
 import { decodeMessage, encodeMessage, type Message, type Question, type Report } from './questions.ts';
-import { wasLeftOut } from './recovery.ts';
 import { RemoteKeys } from './remote-keys.ts';
 import { Router } from './router.ts';
 import { ScriptCopier } from './script-copier.ts';
@@ -46,6 +47,8 @@ import { SlotOwners } from './slot-owners.ts';
 import { Spreads } from './spreads.ts';
 
 const LOOK_EVERY_MS = 50;
+const OTHER_GROUP =
+  'CLUSTERDOWN the node belongs to another group than the shard; after a restore run kvorum shard recover';
 /** Keys that are weighed in one turn. */
 const WEIGHED_KEYS = 8192;
 
@@ -65,6 +68,7 @@ export interface ShardClients {
 export class Shards {
   readonly node: ShardNode;
   readonly neighbours: Neighbours;
+  readonly fence: Fence;
   readonly common: CommonTables;
   readonly couriers: Couriers;
   readonly router: Router;
@@ -79,7 +83,6 @@ export class Shards {
   readonly #mover: Mover;
   readonly #chunks: ChunkSource;
   #endLooking: (() => void) | null = null;
-  #isFreezing = false;
   #stopped = false;
 
   constructor(node: ShardNode) {
@@ -91,9 +94,11 @@ export class Shards {
         this.common.look();
         this.clients?.slotsChanged();
       },
+      claimed: (claims) => this.fence.receive(claims),
       messages: (messages) => this.clients?.deliver(messages),
     });
     const { neighbours } = this;
+    this.fence = new Fence(node, neighbours, () => this.#update());
     const outages = (this.#outages = new Outages(node, neighbours));
     const common = (this.common = new CommonTables(node, neighbours, outages));
     const couriers = (this.couriers = new Couriers(node, neighbours, outages));
@@ -108,7 +113,10 @@ export class Shards {
     this.#chunks = new ChunkSource(node, () => this.clients?.arePipelinesOpen() === true);
     node.engine.events.watch({
       shardChanged: () => this.#update(),
-      restored: () => this.#update(),
+      restored: () => {
+        this.#update();
+        this.fence.receive({ map: neighbours.map });
+      },
       crossedSlots: (first, other) => {
         // Every node runs the script.
         if (node.engine.leading) this.crossSlot.count('script', {}, { first, other }, node.engine.now());
@@ -174,6 +182,7 @@ export class Shards {
     this.#stopped = true;
     this.#endLooking?.();
     this.#mover.stop();
+    this.fence.stop();
     this.couriers.stop();
     this.neighbours.stop();
   }
@@ -192,22 +201,7 @@ export class Shards {
       this.#news.look();
       this.common.look();
       this.#mover.wake();
-      this.#stopIfLeftOut();
     });
-  }
-
-  /** A shard that was down during a recovery would be a second owner of its slots. */
-  #stopIfLeftOut(): void {
-    const { node, own } = this;
-    if (own.state === null || !node.engine.leading || this.#isFreezing || this.isDoubted) return;
-    if (!wasLeftOut(own.state, this.neighbours.map)) return;
-    this.#isFreezing = true;
-    node.logger.warn(
-      'kvorum shard recover has left out this shard and given its slots away; it stops serving',
-    );
-    orNull(change(node, { type: 'freeze', epoch: highestEpoch(own.state.map) }))
-      .finally(() => (this.#isFreezing = false))
-      .catch(node.onFatal);
   }
 
   /** Answers a node of another shard, or an operator's node: see `questions.ts`. */
@@ -216,11 +210,16 @@ export class Shards {
       const { fields, bytes } = decodeMessage(message);
       const { to, question } = fields as { readonly to: string | null; readonly question: Question };
       if (this.#stopped) throw new ShardError('CLUSTERDOWN the node is shutting down', false);
-      if (to !== null && to !== this.node.clusterId)
-        throw new ShardError(
-          'CLUSTERDOWN the node belongs to another group than the shard; after a restore run kvorum shard recover',
-          false,
-        );
+      const isRelated = to !== null && areOfOneLineage(to, this.node.clusterId);
+      const claims = isRelated && question.type === 'news' ? question.claims : undefined;
+      if (claims !== undefined) this.fence.receive(claims);
+      if (to !== null && to !== this.node.clusterId) {
+        // If a recovery has put this group in the place of the other, it may have left out the asking shard.
+        const map = claims === undefined || this.isDoubted ? undefined : this.own.state?.map;
+        return encodeMessage({ error: OTHER_GROUP, reached: false, map });
+      }
+      if (!this.node.engine.caughtUp && (question.type === 'forward' || question.type === 'chunk'))
+        throw new ShardError('CLUSTERDOWN the node is starting', false);
       if (question.type === 'forward')
         return encodeMessage({ result: null }, await this.#runForwarded(bytes));
       if (question.type === 'keys' && aboutKeys !== undefined) {
@@ -284,6 +283,7 @@ export class Shards {
       time: store.time,
       waitsFor: this.#mover.waitsFor,
       obstacle: obstacleToShards(store),
+      isFenced: this.own.isFenced,
     };
   }
 

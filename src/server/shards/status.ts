@@ -1,9 +1,9 @@
 /** The shards and their moves as operators see them: the answer of `GET /v1/shards`. */
 import { SHARD_COUNT } from '../../store/keyspace/entry-table.ts';
-import { countOf, parseRanges, rangesText, without } from '../../store/slots/ranges.ts';
+import { countOf, joined, parseRanges, type Ranges, rangesText, without } from '../../store/slots/ranges.ts';
 import type { Arrival, Departure, EndedMove, Move } from '../../store/slots/state.ts';
 import { differenceOfShards } from '../health/shared-settings.ts';
-import { holdingOf, isBarred, type Standing } from './operator.ts';
+import { abandonedDepartures, holdingOf, isBarred, type Standing } from './operator.ts';
 import type { Report } from './questions.ts';
 
 export interface ShardStatus {
@@ -57,19 +57,24 @@ const PHASES = {
 /** `passwordCounts`: see `needsGivenPassword`. */
 export function statusOf(standings: readonly Standing[], passwordCounts = true): ShardsStatus {
   const reports = standings.flatMap(({ report }) => report ?? []);
+  const isSilent = (shard: string): boolean =>
+    standings.some(({ name, report }) => name === shard && report === null);
+  // The source also records failed attempts that the target repeats.
   const ended = reports.flatMap(
-    ({ state, view }) => state?.history.filter(({ move }) => move.to === view.name) ?? [],
+    ({ state, view }) =>
+      state?.history.filter(
+        ({ move, outcome }) => move.to === view.name || (isSilent(move.to) && outcome === 'cancelled'),
+      ) ?? [],
   );
   const open = reports.flatMap(
     ({ state, waitsFor }) =>
       state?.arrivals.map((arrival, at) => ofArrival(arrival, at === 0 ? waitsFor : null)) ?? [],
   );
   // Only the new owner knows how far a move is.
-  const stalled = reports
-    .flatMap(({ state }) => state?.departure ?? [])
-    .filter(({ move }) => standings.some(({ name, report }) => name === move.to && report === null));
+  const stalled = abandonedDepartures(standings).filter(({ move }) => isSilent(move.to));
+  const owned = joined(standings.flatMap(holdingOf).flatMap(({ slots }) => slots));
   return {
-    shards: standings.map((standing) => ofShard(standing, reports[0], passwordCounts)),
+    shards: standings.map((standing) => ofShard(standing, reports[0], owned, passwordCounts)),
     moves: [
       ...ended.sort((one, other) => one.endedAt - other.endedAt).map(ofEnded),
       ...open,
@@ -84,10 +89,15 @@ export function countOfSlots(slots: string, others = ''): number {
   return countOf(without(parseRanges(slots) ?? [], parseRanges(others) ?? []));
 }
 
-/** `first`: of the first shard that answers. */
-function ofShard(standing: Standing, first: Report | undefined, passwordCounts: boolean): ShardStatus {
+/** `first`: of the first shard that answers. `owned`: the slots of all that answer. */
+function ofShard(
+  standing: Standing,
+  first: Report | undefined,
+  owned: Ranges,
+  passwordCounts: boolean,
+): ShardStatus {
   const { name, report, problem } = standing;
-  const slots = holdingOf(standing)[0]?.slots ?? [];
+  const slots = report === null ? without(standing.slots, owned) : (holdingOf(standing)[0]?.slots ?? []);
   return {
     name,
     state: report === null ? 'unreachable' : stateOf(report, first),
@@ -102,7 +112,8 @@ function ofShard(standing: Standing, first: Report | undefined, passwordCounts: 
   };
 }
 
-function stateOf({ state, clusterId }: Report, first: Report | undefined): ShardStatus['state'] {
+function stateOf({ state, clusterId, isFenced }: Report, first: Report | undefined): ShardStatus['state'] {
+  if (isFenced === true) return 'restored';
   if (state === null || state.shards.length === 1) return 'ok';
   if (state.clusterId !== clusterId) return 'restored';
   return state.isRetired || isBarred(first, clusterId) ? 'removed' : 'ok';

@@ -64,8 +64,10 @@ function collectKeys(
   type: string | null,
   found: string[],
 ): void {
+  const { table } = context.keyspace;
+  if (context.databases.shard.hidesBucket(table, shard, table.sizeOf(shard))) return;
   const matches: string[] = [];
-  for (const entry of context.keyspace.table.entriesOf(shard)) {
+  for (const entry of table.entriesOf(shard)) {
     const { key } = entry;
     if (isExpired(entry, context.now) || context.databases.shard.hides(key)) continue;
     if (type !== null && scannedType(context, entry.type) !== type) continue;

@@ -12,10 +12,20 @@ import type { Context } from '../context.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../entry-format.ts';
 import { refuse } from '../errors.ts';
 import { begin, cancel, open, take, told } from '../slots/arrivals.ts';
-import { type Attempt, departureOf, end, offer, type Outcome, release, sweep } from '../slots/departures.ts';
+import {
+  type Attempt,
+  copied,
+  end,
+  offer,
+  type Outcome,
+  release,
+  sweep,
+  withdraw,
+} from '../slots/departures.ts';
 import {
   add,
   type Common,
+  fence,
   freeze,
   join,
   recover,
@@ -27,7 +37,7 @@ import {
 import { type Arrival, type Move, type ShardRecord } from '../slots/state.ts';
 import { NO_KEYS } from './positions.ts';
 
-/** Part of entries of format 7. */
+/** Part of entries of format 7; `fence` and `withdraw` of format 8. */
 export type ShardChange =
   | { readonly type: 'add'; readonly own: ShardRecord; readonly added: ShardRecord }
   | { readonly type: 'join'; readonly first: ShardRecord; readonly own: ShardRecord }
@@ -38,6 +48,13 @@ export type ShardChange =
   /** Since format 8. */
   | { readonly type: 'sessionsUsed'; readonly ids: readonly number[] }
   | { readonly type: 'freeze'; readonly epoch: number }
+  | {
+      readonly type: 'fence';
+      readonly epoch: number;
+      readonly name: string;
+      readonly shards: readonly ShardRecord[];
+    }
+  | { readonly type: 'withdraw'; readonly id: string }
   | { readonly type: 'retire' | 'begin' | 'take' }
   | { readonly type: 'sweep'; readonly keys?: number }
   | { readonly type: 'open'; readonly move: Move }
@@ -48,7 +65,12 @@ export type ShardChange =
   | { readonly type: 'offer'; readonly of: Attempt; readonly move: Move }
   | { readonly type: 'copied'; readonly of: Attempt; readonly change: number }
   | { readonly type: 'release'; readonly of: Attempt; readonly change: number; readonly bytesMax: number }
-  | { readonly type: 'end'; readonly of: Attempt; readonly outcome: Outcome };
+  | {
+      readonly type: 'end';
+      readonly of: Attempt;
+      readonly outcome: Outcome;
+      readonly expiring?: readonly number[];
+    };
 
 /** Changes that are many, and that leave the slots, the users and the list of shards alone. */
 const ROUTINE = /^\{"type":"(?:take|sweep|copied|session|sessionsUsed)"/;
@@ -59,6 +81,7 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
   if (change.type === 'add') return add(context, change.own, change.added);
   if (change.type === 'join') return join(context, change.first, change.own);
   if (change.type === 'recover') return recover(context, change.recovered);
+  if (change.type === 'fence') return fence(context, change);
   const state = shard.state ?? refuse('ERR this cluster is no shard of a larger one');
   if (change.type === 'freeze') return freeze(state, change.epoch);
   if (state.clusterId === '') refuse('TRYAGAIN the shard is being recovered');
@@ -94,11 +117,13 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
     case 'offer':
       return offer(context, state, change.of, change.move);
     case 'copied':
-      return departureOf(state, change.of) === null ? undefined : shard.changes.forgetUpTo(change.change);
+      return copied(context, state, change.of, change.change);
+    case 'withdraw':
+      return withdraw(context, state, change.id);
     case 'release':
       return release(context, state, change.of, change.change, change.bytesMax);
     case 'end':
-      return end(context, state, change.of, change.outcome);
+      return end(context, state, change.of, change.outcome, change.expiring);
     case 'sweep':
       return sweep(databases, state, change.keys);
   }
@@ -111,7 +136,8 @@ const runChange: DataCommand['run'] = (context, [, text = '', chunk = ''], reply
   shard.update();
   // To listeners the keys that come or go with their slots look like a database that was exchanged.
   const hasMoved = JSON.stringify(shard.slots) !== before;
-  if (hasMoved) for (let database = 0; database < count; database++) listener?.swapped?.(database);
+  if (hasMoved)
+    for (let database = 0; database < count; database++) listener?.swapped?.(database, database < count - 1);
   if (hasMoved || !ROUTINE.test(text)) listener?.shardChanged?.();
   reply.bulk(JSON.stringify(result ?? null));
 };

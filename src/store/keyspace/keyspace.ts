@@ -14,6 +14,7 @@ import type { EventClass } from './listener.ts';
 import { type Audience, reportChange, reportEvent } from './notifications.ts';
 import type { UndoStep } from './undo-log.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
+import { afterFlush } from '../slots/flush.ts';
 import { bytesOf, type Value } from '../types/value.ts';
 
 /**
@@ -321,7 +322,7 @@ export class Keyspace {
     if (silently) {
       const { shard, undo } = this.#common;
       const { database } = this;
-      if (shard.isMoving) undo.whenApplied(() => shard.keyChanged(key, database, false));
+      if (shard.isMoving) undo.whenApplied(() => shard.keyChanged(key, database));
       return;
     }
     this.#written(entry);
@@ -361,6 +362,8 @@ export class Keyspace {
     this.#leave(entry);
     const at = shardOf(hash);
     this.#removals[at] = Math.max(this.#removals[at] ?? 0, entry.version);
+    const { shard } = this.#common;
+    if (shard.hides(key)) shard.hiddenRemoved(key, this.database, entry.expiresAt !== 0, this.#table, at);
     this.#table.delete(entry, hash);
     this.#leaveParts(key);
     this.#size--;
@@ -375,16 +378,16 @@ export class Keyspace {
     // As if every key had just been written. Finding the highest version would mean a look at every key.
     for (let shard = 0; shard < SHARD_COUNT; shard++)
       if (this.#table.sizeOf(shard) > 0) this.#removals[shard] = this.writeNumber;
+    const { table, size } = this;
     this.#table = this.newTable();
     this.#partDeadlines = new Deadlines();
     this.#partTimers = new Map();
-    const hadKeys = this.#size > 0;
     this.#size = 0;
     this.#count(-this.#bytes);
     this.#changing = [];
     const { database } = this;
     this.#common.undo.whenApplied(() => {
-      if (hadKeys) this.#common.shard.cleared(database);
+      if (size > 0) afterFlush(this.#common.shard, this, table, size);
       this.#common.listener?.cleared(database);
     });
   }
@@ -433,8 +436,10 @@ export class Keyspace {
   /** Puts a key of another shard in place, with the version that it has there. */
   adopt(key: string, value: Value, expiresAt: number, version: number, usage: number): void {
     this.delete(key);
-    for (const view of this.#views) view.beforeAdopt(key, fnv1a(key));
+    const hash = fnv1a(key);
+    for (const view of this.#views) view.beforeAdopt(key, hash);
     this.restore(key, value, expiresAt, version, usage);
+    this.#common.shard.hiddenAdded(this.#table, shardOf(hash));
   }
 
   /** Gives all missing keys a new version: another shard may have removed any of them. */

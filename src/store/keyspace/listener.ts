@@ -25,8 +25,8 @@ export interface StoreListener {
   changed(key: string, entry: Changed | null | undefined, database: number): void;
   /** All keys of the database were removed. */
   cleared(database: number): void;
-  /** The database now holds the keys of another one. */
-  swapped?(database: number): void;
+  /** The database now holds the keys of another one. `hasNext`: the same is reported for another one next. */
+  swapped?(database: number, hasNext?: boolean): void;
   /** A keyspace event, as Redis names it. */
   event(type: EventClass, event: string, key: string, database: number): void;
   /** A message was published. Returns the number of clients of this node that receive it. */

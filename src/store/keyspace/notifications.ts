@@ -40,6 +40,7 @@ export function reportEvent(
 ): void {
   if (audience.undo.isOpen) audience.undo.defer(new DeferredEvent(audience, type, event, key, database), 0);
   else if (!audience.shard.hides(key)) audience.listener?.event(type, event, key, database);
+  else audience.shard.withhold(key, database, event);
 }
 
 function deliverChange(
@@ -48,7 +49,7 @@ function deliverChange(
   entry: Changed | null | undefined,
   database: number,
 ): void {
-  if (shard.isMoving && shard.keyChanged(key, database, entry === null)) return;
+  if (shard.isMoving && shard.keyChanged(key, database)) return;
   waiting?.changed(key, database);
   listener?.changed(key, entry, database);
 }

@@ -9,6 +9,7 @@
  */
 import { ByteReader } from '../base/bytes.ts';
 import type { Context } from '../context.ts';
+import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
 import { refuse } from '../errors.ts';
 import { rememberScript } from '../replicated/scripts.ts';
 import type { Value } from '../types/value.ts';
@@ -17,6 +18,7 @@ import { type Head, Incoming, ITEM, readHead } from './items.ts';
 import { rangesText, shared } from './ranges.ts';
 import { merged } from './slot-map.ts';
 import { addTo, type Arrival, type EndedMove, FIRST_POSITION, type Move, type ShardState } from './state.ts';
+import { countRemoved, deliver } from './withheld-events.ts';
 
 const QUEUED_MOVES_MAX = 1024;
 const RETRIES_MAX = 5;
@@ -55,7 +57,7 @@ export function mayBegin({ arrivals: [arrival], sweep, departure }: ShardState):
   return departure === null || shared(departure.move.slots, arrival.move.slots).length === 0;
 }
 
-export function begin({ databases: { shard }, now }: Context, state: ShardState): void {
+export function begin({ databases: { shard }, now, format }: Context, state: ShardState): void {
   const [arrival] = state.arrivals;
   if (arrival === undefined || !mayBegin(state)) return;
   if (shared(arrival.move.slots, shard.slots).length > 0) {
@@ -65,6 +67,7 @@ export function begin({ databases: { shard }, now }: Context, state: ShardState)
   arrival.phase = 'copying';
   arrival.attempt = ++state.attempts;
   arrival.startedAt = now;
+  if (format >= FORMAT_WITH_BUDGETS) [arrival.format, arrival.expiring] = [format, []];
 }
 
 /** Cancels the moves that have not been accepted; all, or the one with this id. Returns their number. */
@@ -128,6 +131,7 @@ export function take(context: Context, state: ShardState, chunk: string): boolea
   // Versions go on rising, so a WATCH or an ETag of the old owner compares rightly here.
   databases.writeNumber = Math.max(databases.writeNumber, header.writeNumber + 1);
   while (items.remaining > 0) takeItem(context, state, arrival, items.bytes('an item'));
+  for (const [database, key, name] of header.events ?? []) databases.shard.withhold(key, database, name);
   if (header.next.inside === null) databases.shard.incoming = new Incoming();
   arrival.position = header.next;
   arrival.bytes += chunk.length;
@@ -142,7 +146,9 @@ function takeItem(context: Context, state: ShardState, arrival: Arrival, item: U
   const put = ({ head, value }: { readonly head: Head; readonly value: Value }): void => {
     const usage = databases.usage.of(head.idleSeconds, head.frequency);
     databases.at(head.database).adopt(head.key, value, head.expiresAt, head.version, usage);
+    databases.shard.withheld.forget(head.database, head.key);
     addTo(arrival.keys, head.database, 1);
+    if (head.expiresAt !== 0 && arrival.expiring !== undefined) addTo(arrival.expiring, head.database, 1);
   };
   if (reader.peek() === ITEM.begin || reader.peek() === ITEM.part)
     return databases.shard.incoming.add(reader.characters(reader.remaining, 'a part'));
@@ -151,8 +157,11 @@ function takeItem(context: Context, state: ShardState, arrival: Arrival, item: U
       return put({ head: readHead(reader), value: reader.string('a value') });
     case ITEM.end:
       return put(databases.shard.incoming.end());
-    case ITEM.removed:
-      return void databases.at(reader.varint('a database')).delete(reader.string('a key'));
+    case ITEM.removed: {
+      const [database, key] = [reader.varint('a database'), reader.string('a key')];
+      databases.shard.withheld.forget(database, key);
+      return void databases.at(database).delete(key);
+    }
     case ITEM.session:
       // A session that is missing may have written here before it was forgotten.
       return databases.shard.note(
@@ -173,6 +182,11 @@ function accept({ databases, once }: Context, state: ShardState, arrival: Arriva
   state.map = merged([...state.map, { owner: state.name, epoch: handover.epoch, slots: arrival.move.slots }]);
   state.time = Math.max(state.time, handover.time);
   for (const database of handover.databases) databases.at(database).raiseRemovals();
+  const events = databases.shard.withheld.take(arrival.move.slots);
+  // The source gets the number of keys that it has released.
+  countRemoved(arrival, events, 1);
+  databases.shard.update();
+  deliver(databases, events);
   if (handover.sessions === null) return;
   // The old owner can't tell which writes of the other sessions it has run.
   once.keepSessions(new Set(handover.sessions));

@@ -33,6 +33,15 @@ export class Changes {
     this.last = Math.max(this.last, number);
   }
 
+  has(subject: Subject, name: string): boolean {
+    return this.#numbers.has(`${subject} ${name}`);
+  }
+
+  delete(subject: Subject, name: string): void {
+    const text = `${subject} ${name}`;
+    if (this.#numbers.delete(text)) this.bytes -= text.length + NAME_OVERHEAD_BYTES;
+  }
+
   forgetUpTo(last: number): void {
     for (const [text, number] of this.#numbers) {
       if (number > last) return;

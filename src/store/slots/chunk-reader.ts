@@ -18,6 +18,7 @@ import { type Head, ITEM, itemsOf, PART_BYTES, writeHead } from './items.ts';
 import { flagsOf } from './ranges.ts';
 import { keySlot } from './slot.ts';
 import type { Cursor, Departure, Position } from './state.ts';
+import type { WithheldEvent } from './withheld-events.ts';
 
 /** A chunk ends at this size, or after a look at so many keys: some ms to read, and as many to apply. */
 export const CHUNK_BYTES: number = 256 * 1024;
@@ -60,6 +61,12 @@ function headOf(databases: Databases, database: number, entry: Entry): Head {
 
 type Progress = Pick<Position, 'cursor' | 'change'>;
 
+interface Rest {
+  readonly items: Iterator<string>;
+  readonly behind: Progress;
+  readonly events: readonly WithheldEvent[];
+}
+
 export class ChunkReader {
   readonly #nonce: string;
   readonly #chunkBytes: number;
@@ -67,8 +74,9 @@ export class ChunkReader {
   readonly #item = new ByteWriter(1024);
   #cost = 0;
   #reads = 0;
+  #events: WithheldEvent[] = [];
   /** The rest of a value that a chunk had no room for, and the progress behind that value. */
-  #rest: { readonly items: Iterator<string>; readonly behind: Progress } | null = null;
+  #rest: Rest | null = null;
   #restName = '';
 
   /** `nonce`: differs from that of every other reader. */
@@ -87,6 +95,7 @@ export class ChunkReader {
     const { changes } = databases.shard;
     this.#writer.truncate(0);
     this.#cost = 0;
+    this.#events = [];
     // Another reader, or this one in an answer that was lost: the value begins again.
     if (position.inside !== this.#restName) this.#rest = null;
     let progress: Progress = this.#goOn() ?? position;
@@ -107,7 +116,9 @@ export class ChunkReader {
       inside: this.#rest === null ? null : this.#restName,
     };
     const handover = isLast ? handoverOf(source, epoch) : null;
-    return encodeChunk({ attempt, next, writeNumber: databases.writeNumber, handover }, this.#writer.view());
+    const header = { attempt, next, writeNumber: databases.writeNumber, handover };
+    const events = this.#events;
+    return encodeChunk(events.length === 0 ? header : { ...header, events }, this.#writer.view());
   }
 
   get #isFull(): boolean {
@@ -157,6 +168,7 @@ export class ChunkReader {
     if (typeof subject === 'number') {
       const entry = databases.at(subject).peek(name);
       if (entry !== undefined) return this.#addKey(databases, subject, entry, behind);
+      this.#events.push(...databases.shard.withheld.of(subject, name));
       item.byte(ITEM.removed);
       item.varint(subject);
       item.string(name);
@@ -178,9 +190,10 @@ export class ChunkReader {
 
   #addKey(databases: Databases, database: number, entry: Entry, behind: Progress): boolean {
     const [head, { value }] = [headOf(databases, database, entry), entry];
+    const events = databases.shard.withheld.of(database, head.key);
     if (typeof value !== 'string' || value.length > PART_BYTES) {
       this.#cost += KEY_COST_BYTES;
-      this.#rest = { items: itemsOf(head, forkOf(value)), behind };
+      this.#rest = { items: itemsOf(head, forkOf(value)), behind, events };
       return this.#goOn() !== null;
     }
     this.#item.truncate(0);
@@ -200,12 +213,13 @@ export class ChunkReader {
   /** Adds parts of the value that has begun. Returns the progress behind the value when it has ended. */
   #goOn(): Progress | null {
     if (this.#rest === null) return null;
-    const { items, behind } = this.#rest;
+    const { items, behind, events } = this.#rest;
     for (let item = items.next(); item.done !== true; item = items.next()) {
       this.#writer.string(item.value);
       if (this.#writer.length >= this.#chunkBytes) return null;
     }
     this.#writer.string(String.fromCharCode(ITEM.end));
+    this.#events.push(...events);
     this.#rest = null;
     return behind;
   }

@@ -7,6 +7,7 @@
  */
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { Position } from './state.ts';
+import type { WithheldEvent } from './withheld-events.ts';
 
 /** What the new owner needs to know besides the keys, when nothing is left to copy. */
 export interface Handover {
@@ -26,6 +27,8 @@ export interface ChunkHeader {
   /** No version in the chunk is higher. */
   readonly writeNumber: number;
   readonly handover: Handover | null;
+  /** What the source has withheld for the keys that end in the chunk. Release 0.4.0 ignores it. */
+  readonly events?: readonly WithheldEvent[];
 }
 
 export function encodeChunk(header: ChunkHeader, items: Uint8Array): string {

@@ -7,6 +7,7 @@
  * ```
  */
 import type { Context } from '../context.ts';
+import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import { SHARD_COUNT } from '../keyspace/entry-table.ts';
 import { remember } from './arrivals.ts';
@@ -15,7 +16,8 @@ import { backlogOf } from './chunk-reader.ts';
 import { flagsOf, joined, rangesText, without } from './ranges.ts';
 import { keySlot } from './slot.ts';
 import { merged, nextEpoch } from './slot-map.ts';
-import type { Departure, EndedMove, Move, ShardState } from './state.ts';
+import type { Departure, EndedMove, KeyCounts, Move, ShardState } from './state.ts';
+import { countRemoved, deliver } from './withheld-events.ts';
 
 /** An entry of the sweep that names no number looks at about so many keys. */
 const SWEPT_KEYS = 4096;
@@ -35,7 +37,7 @@ export function departureOf({ departure, shards }: ShardState, { to, attempt }: 
 }
 
 export function offer(context: Context, state: ShardState, asked: Attempt, move: Move): Objection {
-  const { databases, once, meta, now } = context;
+  const { databases, once, meta, now, format } = context;
   const { shard } = databases;
   if (departureOf(state, asked) !== null) return null;
   if (asked.attempt <= (state.ended[asked.to] ?? 0))
@@ -48,6 +50,7 @@ export function offer(context: Context, state: ShardState, asked: Attempt, move:
   if (missing.length > 0)
     return { outcome: 'failed', reason: `${state.name} does not own the slots ${rangesText(missing)}` };
   state.departure = { move, attempt: asked.attempt, startedAt: now, epoch: 0, spoiled: null };
+  if (format >= FORMAT_WITH_BUDGETS) state.departure.format = format;
   shard.update();
   for (const id of once.sessionIds()) shard.note('session', String(id));
   for (const key of once.keyNames()) shard.note('name', key);
@@ -77,21 +80,70 @@ export interface Outcome extends Pick<EndedMove, 'outcome' | 'reason' | 'retries
   readonly keys: readonly number[];
 }
 
+/** The outcome of an attempt that the source ends itself. */
+export const NOTHING_COPIED: Omit<Outcome, 'outcome'> = {
+  reason: '',
+  retries: 0,
+  keys: [],
+  bytes: 0,
+  pauseMs: 0,
+};
+
+/** The target has the changes up to this number in its log. */
+export function copied(
+  { databases: { shard } }: Context,
+  state: ShardState,
+  asked: Attempt,
+  change: number,
+): void {
+  const departure = departureOf(state, asked);
+  if (departure === null) return;
+  shard.changes.forgetUpTo(change);
+  if (departure.format !== undefined) departure.copied = Math.max(departure.copied ?? 0, change);
+}
+
+/**
+ * Cancels the migration with this id without its target, which is safe until the slots are released. Returns
+ * whether it has.
+ */
+export function withdraw(context: Context, state: ShardState, id: string): boolean {
+  const { departure, shards } = state;
+  const to = shards.find(({ name }) => name === departure?.move.to)?.clusterId;
+  if (context.format < FORMAT_WITH_BUDGETS || to === undefined) return false;
+  if (departure?.move.id !== id || departure.epoch !== 0) return false;
+  end(context, state, { to, attempt: departure.attempt }, { ...NOTHING_COPIED, outcome: 'cancelled' });
+  return true;
+}
+
+/** `expiring`: how many of the outcome's keys have an expiry time, if the target has counted them. */
 export function end(
-  { databases: { shard }, now }: Context,
+  { databases, now, format }: Context,
   state: ShardState,
   asked: Attempt,
   outcome: Outcome,
+  expiring: readonly number[] = [],
 ): void {
+  const { shard } = databases;
   state.ended[asked.to] = Math.max(state.ended[asked.to] ?? 0, asked.attempt);
   const departure = departureOf(state, asked);
   if (departure === null) return;
   const { move, epoch, startedAt } = departure;
   state.departure = null;
   shard.changes = new Changes();
-  if (outcome.outcome === 'done') shard.sweepAgain(outcome.keys);
-  else if (epoch !== 0)
+  const events = shard.withheld.take(move.slots);
+  if (outcome.outcome === 'done') {
+    const left: KeyCounts = { keys: [...outcome.keys] };
+    if (format >= FORMAT_WITH_BUDGETS) {
+      left.expiring = [...expiring];
+      state.cutovers = { ...state.cutovers, [asked.to]: { owner: move.to, epoch, slots: move.slots } };
+    }
+    countRemoved(left, events, -1);
+    shard.sweepAgain(left);
+  } else if (epoch !== 0) {
     state.map = merged([...state.map, { owner: state.name, epoch: epoch + 1, slots: move.slots }]);
+    shard.update();
+    deliver(databases, events);
+  }
   const keys = outcome.keys.reduce((sum, count) => sum + count, 0);
   remember(state, { ...outcome, move, keys, createdAt: startedAt, startedAt, endedAt: now });
 }

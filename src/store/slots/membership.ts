@@ -1,5 +1,6 @@
 /** What the entries do that add, remove and recover shards, and that bring the common tables. */
 import type { Context } from '../context.ts';
+import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
 import { refuse } from '../errors.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import { SHARD_COUNT } from '../keyspace/entry-table.ts';
@@ -10,7 +11,8 @@ import { ALL_SLOTS, flagsOf, type Ranges, rangesText, without } from './ranges.t
 import { CROSS_SLOT_SETTING } from './shard.ts';
 import { keySlot } from './slot.ts';
 import { highestEpoch, type SlotMap, slotsOf } from './slot-map.ts';
-import { newState, type ShardRecord, type ShardState } from './state.ts';
+import { addTo, type KeyCounts, newState, type ShardRecord, type ShardState } from './state.ts';
+import { deliver, WithheldEvents } from './withheld-events.ts';
 
 /** Every node keeps a question open at each other shard. */
 export const SHARDS_MAX = 64;
@@ -67,6 +69,7 @@ export function join({ databases }: Context, first: ShardRecord, own: ShardRecor
     [first, own],
     [{ owner: first.name, epoch: 0, slots: ALL_SLOTS }],
   );
+  databases.shard.isFenced = false;
 }
 
 export function retire({ databases: { shard } }: Context, state: ShardState): void {
@@ -129,8 +132,23 @@ export function freeze(state: ShardState, epoch: number): void {
   state.clusterId = '';
 }
 
+/**
+ * As {@link freeze}, for a copy from a time when the cluster had one shard. It becomes the shard `name` among
+ * the `shards` that another shard lists.
+ */
+export function fence(
+  { databases: { shard }, format }: Context,
+  { name, shards, epoch }: Pick<ShardState, 'name' | 'shards'> & { readonly epoch: number },
+): void {
+  if (format < FORMAT_WITH_BUDGETS) return;
+  const map = [{ owner: shards[0]?.name ?? name, epoch: 0, slots: ALL_SLOTS }];
+  const state = (shard.state ??= newState(name, '', shards, map));
+  freeze(state, epoch);
+  if (!shard.hasOthers) state.shards = shards;
+}
+
 /** Ends all moves, and takes the operator's word for the owners of the slots. */
-export function recover({ databases }: Context, recovered: Recovered): void {
+export function recover({ databases, format }: Context, recovered: Recovered): void {
   const { name, shards, map, commonVersion, time, attempts } = recovered;
   const { shard } = databases;
   const own = shards.find((each) => each.name === name) ?? refuse(`ERR ${name} is not among the shards`);
@@ -139,6 +157,8 @@ export function recover({ databases }: Context, recovered: Recovered): void {
     removeRemnants(databases, without(slotsOf(map, name), shard.countedSlots));
   }
   const before = shard.state ?? newState(name, '', [], []);
+  const mayHide = shard.isMoving || without(shard.slots, slotsOf(map, name)).length > 0;
+  const events = shard.withheld.take(shard.released?.move.slots ?? []);
   shard.state = {
     ...newState(name, own.clusterId, shards, map),
     // Versions and attempts go on rising: questions from before may still be under way.
@@ -155,7 +175,26 @@ export function recover({ databases }: Context, recovered: Recovered): void {
   shard.changes = new Changes();
   shard.incoming = new Incoming();
   databases.writeNumber = Math.max(databases.writeNumber, recovered.writeNumber);
-  shard.sweepAgain([]);
+  shard.withheld = new WithheldEvents();
+  shard.isFenced = false;
+  shard.sweepAgain({ keys: [] });
+  if (format < FORMAT_WITH_BUDGETS) return;
+  // An old copy of the directory has forgotten attempts that the other shards remember.
+  shard.state.attempts = Math.max(before.attempts, attempts?.[own.clusterId] ?? 0);
+  if (mayHide) shard.sweepAgain(countHidden(databases));
+  deliver(databases, events);
+}
+
+function countHidden({ all, shard }: Databases): KeyCounts {
+  const counts: Required<KeyCounts> = { keys: [], expiring: [] };
+  for (const { table, database } of all)
+    for (let bucket = 0; bucket < SHARD_COUNT; bucket++)
+      for (const { key, expiresAt } of table.entriesOf(bucket)) {
+        if (!shard.hides(key)) continue;
+        addTo(counts.keys, database, 1);
+        if (expiresAt !== 0) addTo(counts.expiring, database, 1);
+      }
+  return counts;
 }
 
 /** Lost slots begin empty. An unfinished copy or sweep has left some of their keys, which may be outdated. */

@@ -50,7 +50,7 @@ test('a late offer does not begin a move again', () => {
 test('the sweep of an earlier move spares released keys, which may come back', () => {
   const move = moving();
   const { from } = move;
-  from.store.shard.sweepAgain([]);
+  from.store.shard.sweepAgain({ keys: [] });
   move.release();
   change(from, { type: 'sweep' });
   change(from, { type: 'end', of: ATTEMPT, outcome: OUTCOME });
@@ -84,17 +84,6 @@ test.each([
   change(move[side], { type: 'sweep' });
   expect(move[side].run('exists', 'one')).toBe(size / 2);
   expect(move[side].run('dbsize')).toBe(size);
-});
-
-test('eviction spares hidden keys', () => {
-  const move = moving();
-  const { store } = move.to;
-  while (store.size === 0) move.take();
-  expect(store.sampleKeys('all', 5, () => 0.5)).toEqual([]);
-  store.beginEntry(store.appliedIndex + 1, store.time, FORMAT_MAX);
-  store.evict(['long']);
-  store.endEntry();
-  expect(store.size).toBe(1);
 });
 
 test('a write of a session that was copied already is not run again at the new owner', () => {

@@ -6,20 +6,29 @@
  * command sees them, and no listener hears of them.
  */
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
+import { SHARD_COUNT } from '../keyspace/entry-table.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { Changes, CHANGES_BYTES_MAX, type Subject } from './changes.ts';
 import { Incoming } from './items.ts';
-import { ALL_SLOTS, contains, flagsOf, joined, type Ranges } from './ranges.ts';
+import { ALL_SLOTS, contains, flagsOf, joined, type Ranges, without } from './ranges.ts';
 import { keySlot } from './slot.ts';
 import { slotsOf } from './slot-map.ts';
-import { addTo, type Arrival, FIRST_CURSOR, FIRST_SHARD, type ShardState } from './state.ts';
+import {
+  addTo,
+  type Arrival,
+  type Departure,
+  FIRST_CURSOR,
+  FIRST_SHARD,
+  type KeyCounts,
+  type ShardState,
+} from './state.ts';
+import { WithheldEvents } from './withheld-events.ts';
 
 /** The tables that all shards have alike. */
 export const COMMON_TABLES: readonly MetaTable[] = ['settings', 'libraries', 'users'];
 export const CROSS_SLOT_SETTING = 'cross-slot-requests';
 
-const FLUSHED = 'keys were flushed during the copy';
-const RECORD = { state: 0, changes: 1, item: 2 } as const;
+const RECORD = { state: 0, changes: 1, item: 2, events: 3 } as const;
 const RECORD_BYTES = 64 * 1024;
 
 export class Shard {
@@ -29,6 +38,16 @@ export class Shard {
   isMoving = false;
   changes: Changes = new Changes();
   incoming: Incoming = new Incoming();
+  withheld: WithheldEvents = new WithheldEvents();
+  /**
+   * This node has learned that the state is an old copy, and serves no key. Not replicated: it takes effect
+   * before the log records it, and in clusters whose format cannot.
+   */
+  isFenced = false;
+  /**
+   * By table and bucket: a lower bound of the number of hidden keys. Not replicated, and only saves time.
+   */
+  #hiddenByBucket = new WeakMap<object, Uint32Array>();
   #slots: Ranges = ALL_SLOTS;
   #owned: Uint8Array | null = null;
   /** The slots whose changes are noted. */
@@ -65,6 +84,12 @@ export class Shard {
     return arrival?.phase === 'copying' || arrival?.phase === 'closing' ? arrival : null;
   }
 
+  /** The migration from this shard, once its slots are released. */
+  get released(): Departure | null {
+    const departure = this.state?.departure ?? null;
+    return departure?.epoch === 0 ? null : departure;
+  }
+
   /** Whether all keys of a request must be in one slot. */
   isStrict(meta: Meta): boolean {
     return this.hasOthers || meta.get('settings', CROSS_SLOT_SETTING) === 'no';
@@ -79,9 +104,15 @@ export class Shard {
     return this.#hasHidden && !this.owns(keySlot(key));
   }
 
-  /** The number of hidden keys. Too high for a while if keys of a move expire. */
-  hiddenIn(database: number): number {
-    return (this.receiving?.keys[database] ?? 0) + (this.state?.sweep?.keys[database] ?? 0);
+  /** The number of hidden keys, or of those with an expiry time. See {@link countedSlots}. */
+  hiddenIn(database: number, which: keyof KeyCounts = 'keys'): number {
+    return (this.receiving?.[which]?.[database] ?? 0) + (this.state?.sweep?.[which]?.[database] ?? 0);
+  }
+
+  /** Whether the `size` keys in a bucket of the table are known to be hidden. */
+  hidesBucket(table: object, bucket: number, size: number): boolean {
+    if (!this.#hasHidden) return false;
+    return this.#slots.length === 0 || this.#hiddenByBucket.get(table)?.[bucket] === size;
   }
 
   /** Derives what is asked with every request from the state. */
@@ -89,7 +120,9 @@ export class Shard {
     const { state } = this;
     if (state === null) return;
     const { departure } = state;
-    this.#slots = slotsOf(state.map, state.name);
+    const slots = slotsOf(state.map, state.name);
+    if (without(slots, this.#slots).length > 0) this.#hiddenByBucket = new WeakMap();
+    this.#slots = slots;
     this.#owned = flagsOf(this.#slots);
     const isNoted = departure !== null && departure.epoch === 0 && departure.spoiled === null;
     this.#leaving = isNoted ? flagsOf(departure.move.slots) : null;
@@ -100,33 +133,57 @@ export class Shard {
   // --- What happens in the store ---------------------------------------------------------------------------
 
   /** Called for every change of a key while {@link isMoving}. Returns whether the key is hidden. */
-  keyChanged(key: string, database: number, isRemoved: boolean): boolean {
+  keyChanged(key: string, database: number): boolean {
     const slot = keySlot(key);
-    if (this.owns(slot)) {
-      if (this.#leaving?.[slot] === 1) this.note(database, key);
-      return false;
-    }
-    if (!isRemoved) return true;
-    const arrival = this.receiving;
-    const counts =
-      arrival !== null && contains(arrival.move.slots, slot) ? arrival : (this.state?.sweep ?? null);
-    if (counts !== null) addTo(counts.keys, database, -1);
-    return true;
+    if (!this.owns(slot)) return true;
+    if (this.#leaving?.[slot] === 1) this.noteKey(database, key);
+    return false;
   }
 
-  /** Notes a change for the shard that copies slots of this one. */
+  /** Called when a hidden key is added to a bucket of the table. */
+  hiddenAdded(table: object, bucket: number): void {
+    const counts = this.#hiddenByBucket.get(table) ?? new Uint32Array(SHARD_COUNT);
+    this.#hiddenByBucket.set(table, counts);
+    counts[bucket] = (counts[bucket] ?? 0) + 1;
+  }
+
+  /** Called when a hidden key is removed from a bucket of the table. */
+  hiddenRemoved(key: string, database: number, isExpiring: boolean, table: object, bucket: number): void {
+    const buckets = this.#hiddenByBucket.get(table);
+    if (buckets !== undefined) buckets[bucket] = Math.max(0, (buckets[bucket] ?? 0) - 1);
+    const side = this.#sideOf(key);
+    // Released keys are counted when their migration ends.
+    if (side === this.released && side?.format !== undefined) return;
+    const counts = side !== null && side === this.receiving ? this.receiving : (this.state?.sweep ?? null);
+    if (counts === null) return;
+    addTo(counts.keys, database, -1);
+    if (isExpiring && counts.expiring !== undefined) addTo(counts.expiring, database, -1);
+  }
+
+  /** Called for an event of a hidden key. */
+  withhold(key: string, database: number, event: string): void {
+    if (this.#sideOf(key)?.format !== undefined) this.withheld.add(database, key, event);
+  }
+
+  /** Returns the migration that needs a hidden key. */
+  #sideOf(key: string): Arrival | Departure | null {
+    const slot = keySlot(key);
+    return [this.receiving, this.released].find((side) => contains(side?.move.slots ?? [], slot)) ?? null;
+  }
+
+  /** Notes a change for the shard that copies slots of this one, until they are released. */
   note(subject: Subject, name: string): void {
-    if (this.#leaving === null) return;
-    this.changes.note(subject, name);
-    if (this.changes.bytes > CHANGES_BYTES_MAX) this.#spoil('the slots change faster than they are copied');
+    if (this.#leaving !== null) this.#record(subject, name);
   }
 
-  /** Called when all keys of a database are removed, the hidden ones too. */
-  cleared(database: number): void {
-    if (this.state === null) return;
-    this.#spoil(FLUSHED);
-    this.drop({ outcome: 'again', reason: FLUSHED });
-    if (this.state.sweep !== null) addTo(this.state.sweep.keys, database, -Infinity);
+  /** Notes a change of a key in the slots that leave, even after their release. */
+  noteKey(database: number, key: string): void {
+    if (this.state?.departure?.spoiled === null) this.#record(database, key);
+  }
+
+  #record(subject: Subject, name: string): void {
+    this.changes.note(subject, name);
+    if (this.changes.bytes > CHANGES_BYTES_MAX) this.spoil('the slots change faster than they are copied');
   }
 
   metaChanged(table: MetaTable, key: string, isDeleted: boolean): void {
@@ -153,19 +210,22 @@ export class Shard {
     arrival.phase = 'dropped';
     arrival.ending = ending;
     this.incoming = new Incoming();
-    this.sweepAgain(arrival.keys);
+    this.withheld.take(arrival.move.slots);
+    this.sweepAgain(arrival);
   }
 
-  /** Begins to remove hidden keys that no move needs. `keys`: how many more there are, by database. */
-  sweepAgain(keys: readonly number[]): void {
+  /** Begins to remove hidden keys that no move needs. `more`: how many more there are. */
+  sweepAgain(more: KeyCounts): void {
     if (this.state === null) return;
-    const counts = this.state.sweep?.keys ?? [];
-    keys.forEach((count, database) => addTo(counts, database, count));
-    this.state.sweep = { cursor: FIRST_CURSOR, keys: counts };
+    const sweep = (this.state.sweep ??= { cursor: FIRST_CURSOR, keys: [] });
+    sweep.cursor = FIRST_CURSOR;
+    more.keys.forEach((count, database) => addTo(sweep.keys, database, count));
+    more.expiring?.forEach((count, database) => addTo((sweep.expiring ??= []), database, count));
     this.update();
   }
 
-  #spoil(reason: string): void {
+  /** Makes the target start the copy of the slots that leave again. */
+  spoil(reason: string): void {
     const departure = this.state?.departure ?? null;
     if (departure === null) return;
     departure.spoiled ??= reason;
@@ -188,13 +248,17 @@ export class Shard {
     begin(RECORD.state);
     writer.string(JSON.stringify(this.state));
     writer.varint(this.changes.last);
-    begin(RECORD.changes);
-    for (const { number, subject, name } of this.changes.after(0)) {
-      if (writer.length > RECORD_BYTES) begin(RECORD.changes);
-      writer.varint(number);
-      writer.string(JSON.stringify(subject));
-      writer.string(name);
-    }
+    const list = (type: number, changes: Changes): void => {
+      begin(type);
+      for (const { number, subject, name } of changes.after(0)) {
+        if (writer.length > RECORD_BYTES) begin(type);
+        writer.varint(number);
+        writer.string(JSON.stringify(subject));
+        writer.string(name);
+      }
+    };
+    list(RECORD.changes, this.changes);
+    if (this.withheld.list.bytes > 0) list(RECORD.events, this.withheld.list);
     begin(RECORD.item);
     return [...bodies, ...this.incoming.items.map((item) => String.fromCharCode(RECORD.item) + item)];
   }
@@ -208,10 +272,12 @@ export class Shard {
       this.update();
     } else if (type === RECORD.item)
       this.incoming.add(reader.characters(reader.remaining, 'a part of a value'));
-    else
+    else {
+      const changes = type === RECORD.events ? this.withheld.list : this.changes;
       while (reader.remaining > 0) {
         const number = reader.varint('a change');
-        this.changes.note(JSON.parse(reader.string('a subject')) as Subject, reader.string('a name'), number);
+        changes.note(JSON.parse(reader.string('a subject')) as Subject, reader.string('a name'), number);
       }
+    }
   }
 }

@@ -1,9 +1,12 @@
 /** What a shard's log says about slots and moves. Plain data: snapshots hold it as JSON. */
-import type { Ranges } from './ranges.ts';
-import type { SlotMap } from './slot-map.ts';
+import { ALL_SLOTS, type Ranges } from './ranges.ts';
+import type { Claim, SlotMap } from './slot-map.ts';
 
 /** The name of the shard that a cluster begins as. */
 export const FIRST_SHARD = 'main';
+
+/** The map of a cluster that never had a second shard. */
+export const FIRST_MAP: SlotMap = [{ owner: FIRST_SHARD, epoch: 0, slots: ALL_SLOTS }];
 
 export interface ShardRecord {
   readonly name: string;
@@ -44,12 +47,30 @@ export interface Move {
   readonly to: string;
   readonly slots: Ranges;
   readonly pauseMsMax: number;
+  /** How far `pauseMsMax` may be raised for keys that keep changing. Missing: not at all. */
+  readonly pauseMsLimit?: number;
   /** 0: no limit. */
   readonly bytesPerSecond: number;
 }
 
+/** Numbers of hidden keys, by database. */
+export interface KeyCounts {
+  keys: number[];
+  /** Those with an expiry time. Counted from format 8 on. */
+  expiring?: number[];
+}
+
+/** One shard's side of a migration. */
+interface Side {
+  /**
+   * The format of the entry that started it; missing before 8. From 8 on a migration survives flushes, and
+   * withholds the events of hidden keys.
+   */
+  format?: number;
+}
+
 /** A move to this shard. `closing`: the old owner may have released the slots. */
-export interface Arrival {
+export interface Arrival extends Side, KeyCounts {
   readonly move: Move;
   readonly createdAt: number;
   phase: 'queued' | 'copying' | 'closing' | 'accepted' | 'dropped';
@@ -58,15 +79,13 @@ export interface Arrival {
   retries: number;
   startedAt: number;
   position: Position;
-  /** The keys that have arrived, by database. */
-  keys: number[];
   bytes: number;
   /** Why the attempt was dropped. */
   ending: { readonly outcome: 'cancelled' | 'failed' | 'again'; readonly reason: string } | null;
 }
 
 /** The move from this shard. */
-export interface Departure {
+export interface Departure extends Side {
   readonly move: Move;
   readonly attempt: number;
   readonly startedAt: number;
@@ -74,6 +93,8 @@ export interface Departure {
   epoch: number;
   /** Why the copy can't be completed. */
   spoiled: string | null;
+  /** The changes up to this number are forgotten, because the target has them. From format 8 on. */
+  copied?: number;
 }
 
 export interface EndedMove {
@@ -115,8 +136,10 @@ export interface ShardState {
   /** By the id of a shard's group: its last attempt that has ended. Late offers are refused by it. */
   readonly ended: Record<string, number>;
   /** Where the removal of the keys of other shards goes on, and their number by database. */
-  sweep: { cursor: Cursor; readonly keys: number[] } | null;
+  sweep: (KeyCounts & { cursor: Cursor }) | null;
   history: readonly EndedMove[];
+  /** By the id of a shard's group: the last slots that it has accepted from here. From format 8 on. */
+  cutovers?: Readonly<Record<string, Claim>>;
 }
 
 export function newState(

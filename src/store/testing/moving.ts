@@ -2,7 +2,7 @@
 import { callOfChange, type ShardChange } from '../commands/shards.ts';
 import { FORMAT_MAX } from '../entry-format.ts';
 import { ChunkReader } from '../slots/chunk-reader.ts';
-import type { Attempt } from '../slots/departures.ts';
+import { type Attempt, NOTHING_COPIED } from '../slots/departures.ts';
 import { ALL_SLOTS } from '../slots/ranges.ts';
 import type { Move, Position } from '../slots/state.ts';
 import { Harness } from './harness.ts';
@@ -25,13 +25,13 @@ export function change(at: Harness, wanted: ShardChange, chunk?: string): void {
 }
 
 export class Moving {
-  readonly from: Harness = new Harness(FORMAT_MAX);
-  readonly to: Harness = new Harness(FORMAT_MAX);
+  readonly from: Harness;
+  readonly to: Harness;
   readonly #reader: ChunkReader;
 
   /** All slots are on offer, with these strings in them. */
-  constructor(strings: Readonly<Record<string, string>>, chunkBytes: number) {
-    const { from, to } = this;
+  constructor(strings: Readonly<Record<string, string>>, chunkBytes: number, format: number = FORMAT_MAX) {
+    const [from, to] = ([this.from, this.to] = [new Harness(format), new Harness(format)]);
     this.#reader = new ChunkReader('reader', chunkBytes);
     from.run('config', 'set', 'cross-slot-requests', 'no');
     for (const [key, value] of Object.entries(strings)) from.run('set', key, value);
@@ -57,6 +57,18 @@ export class Moving {
 
   take(chunk: string = this.read()): void {
     change(this.to, { type: 'take' }, chunk);
+  }
+
+  /** Copies all keys and changes so far. */
+  catchUp(): void {
+    do this.take();
+    while (this.position?.cursor !== null || this.position.change < this.from.store.shard.changes.last);
+  }
+
+  /** Tells the source the outcome. */
+  end(outcome: 'done' | 'cancelled' = 'done'): void {
+    const { keys = [], expiring = [] } = this.to.store.shard.state?.arrivals[0] ?? {};
+    change(this.from, { type: 'end', of: ATTEMPT, outcome: { ...NOTHING_COPIED, outcome, keys }, expiring });
   }
 
   release(): void {

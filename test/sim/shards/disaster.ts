@@ -1,41 +1,82 @@
-/** A shard is lost for good and comes back from an old copy. An operator runs `shard recover`. */
+/**
+ * A shard is lost for good and comes back from an old copy: a backup, which starts a new group, or its data
+ * directories, which keep the group's id. The copy may predate all shards. An operator runs `shard recover`.
+ *
+ * Until then only the probes here reach the copy, because its own slots have lost writes in any case.
+ */
+import { isFrozen } from '../../../src/server/engine/gate.ts';
+import { contains, type Ranges, shared } from '../../../src/store/slots/ranges.ts';
+import { keySlot } from '../../../src/store/slots/slot.ts';
+import type { SlotMap } from '../../../src/store/slots/slot-map.ts';
 import { snapshotOf } from '../../../src/store/testing/harness.ts';
-import { call, command, type Way } from './caller.ts';
+import { callAt, command } from './caller.ts';
 import { TAGS } from './clients.ts';
 import { Group } from './group.ts';
+import type { SimNode, Snapshot } from './node.ts';
 import type { World } from './world.ts';
 
-export async function loseAndRecover(world: World): Promise<void> {
-  const { random, time, groups, oracle } = world;
+export const COPIES = ['backup', 'directory', 'unsharded backup', 'unsharded directory'] as const;
+export type Copy = (typeof COPIES)[number];
+
+/** In peace a copy with slots of another shard stops within this time. */
+const FENCE_MS_MAX = 3000;
+
+/** `unsharded`: a snapshot of each group from before the first `shard add`. */
+export async function loseAndRecover(world: World, unsharded: readonly Snapshot[]): Promise<void> {
+  const { random, time, groups, oracle, plan } = world;
   const at = random.below(groups.length);
   const lost = groups[at]!;
   await world.pause(random.spread(10, 300));
   await time.sleep(random.spread(1, 60));
-  const copy = snapshotOf(lost.witness);
+  const copy = plan.copy.startsWith('unsharded') ? unsharded[at]! : snapshotOf(lost.witness);
   await time.sleep(random.spread(30, 500));
-  world.note(`${lost.name} is lost, and restored`);
+  world.note(`${lost.name} is lost, and comes back from its ${plan.copy}`);
   lost.end();
-  const group = (groups[at] = new Group(world, lost.name, lost.urls.length, { lost, copy }));
+  const origin = { lost, copy, keepsId: plan.copy.endsWith('directory') };
+  const group = (groups[at] = new Group(world, lost.name, lost.urls.length, origin));
   oracle.replace(lost, group);
-  await time.sleep(random.spread(20, 200));
-  await Promise.all(
-    TAGS.map(async (tag) => {
-      const ask = command(
-        random.pick([
-          ['exists', `${tag}log`],
-          ['del', `${tag}flag`],
-        ]),
-      );
-      const { kind } = await call(
-        world,
-        random.pick<Way>(['direct', 'proxy']),
-        ask,
-        random.pick(group.nodes),
-      );
-      world.check(kind !== 'reply', () => `FR: ${group.name} serves ${tag} from an old copy`);
-    }),
+  const owners = groups.flatMap(({ name, witness: { shard } }) =>
+    name === group.name ? [] : shard.state!.map.filter(({ owner }) => owner === name),
   );
+  const isContested = (): boolean =>
+    !isFrozen(group.witness.shard, group.clusterId) &&
+    owners.some(({ slots }) => shared(slots, group.witness.shard.slots).length > 0);
+  if (isContested()) world.count(`${plan.copy} claims slots of another shard`);
+  // Half of the operators come before the copy has noticed anything.
+  const isAwaited = random.chance(0.5) ? isContested : () => false;
+  world.disturb(0);
+  for (const until = time.now + random.spread(20, 200); time.now < until || isAwaited(); ) {
+    await probe(world, random.pick(group.nodes), owners);
+    await time.sleep(random.spread(1, 40));
+    world.check(
+      !isContested() || world.peaceMs < FENCE_MS_MAX,
+      () => `OO: the copy of ${group.name} goes on`,
+    );
+  }
   await recover(world);
+}
+
+/**
+ * A node must serve no key of a slot whose newer owner it has heard of. `owners`: at the time of the loss.
+ */
+async function probe(world: World, node: SimNode, owners: SlotMap): Promise<void> {
+  const { group, heard, shards } = node;
+  const tag = world.random.pick(TAGS);
+  const claimOf = (map: SlotMap): { readonly epoch: number; readonly slots: Ranges } | undefined =>
+    map.find(({ slots }) => contains(slots, keySlot(tag)));
+  const [owner, own] = [claimOf(owners), claimOf(group.witness.shard.state?.map ?? [])];
+  const hasHeard = owner !== undefined && (claimOf(heard)?.epoch ?? 0) >= Math.max(1, owner.epoch);
+  const isSuperseded = hasHeard && (own?.epoch ?? 0) < owner.epoch && !shards.fence.isChecking();
+  if (!isSuperseded && !isFrozen(group.witness.shard, group.clusterId)) return;
+  const ask = command([world.random.pick(['exists', 'del']), `${tag}flag`]);
+  group.admitsClients = true;
+  const called = callAt(world, node, 'direct', [ask]);
+  group.admitsClients = false;
+  const { kind } = (await called).outcomes[0]!;
+  world.count('old copy probed');
+  // The slot may have moved to the copy meanwhile.
+  const isOwner = (claimOf(group.witness.shard.state?.map ?? [])?.epoch ?? 0) > (owner?.epoch ?? Infinity);
+  world.check(kind !== 'reply' || isOwner, () => `FR: ${node.url} serves ${tag} from an old copy`);
 }
 
 /** Repeats the command until it is answered. */

@@ -2,9 +2,11 @@
  * The log of one shard, as Raft promises it: committed entries never change, and a new leader has all of them
  * and any first part of the others. Raft itself is simulated in the folder above.
  */
+import { createHash } from 'node:crypto';
 import { asIndex, asTerm, type Entry, EntryType } from '../../../src/raft/types.ts';
 import { StateMachine } from '../../../src/store/state-machine.ts';
 import { restored } from '../../../src/store/testing/harness.ts';
+import { successorId } from '../../../src/wal/cluster-id.ts';
 import { SimNode, type Snapshot } from './node.ts';
 import { checkReadable } from './upgrade.ts';
 import type { World } from './world.ts';
@@ -13,6 +15,8 @@ import type { World } from './world.ts';
 interface Origin {
   readonly lost: Group;
   readonly copy: Snapshot;
+  /** True for a copy of the data directories, false for a backup. */
+  readonly keepsId: boolean;
 }
 
 export class Group {
@@ -31,6 +35,8 @@ export class Group {
   leader: SimNode | null = null;
   isDiskFull = false;
   isGone = false;
+  /** False for an old copy until it is recovered. */
+  admitsClients: boolean;
   clockOffsetMs: number;
   readonly #world: World;
   #uncommitted: Entry[] = [];
@@ -38,7 +44,12 @@ export class Group {
   constructor(world: World, name: string, size: number, origin?: Origin) {
     this.#world = world;
     this.name = name;
-    this.clusterId = origin === undefined ? `id-${name}` : `restored-${name}`;
+    const id = createHash('md5')
+      .update(`${name} ${origin === undefined}`)
+      .digest();
+    this.clusterId =
+      origin?.keepsId === true ? origin.lost.clusterId : successorId(origin?.lost.clusterId ?? null, id);
+    this.admitsClients = origin === undefined;
     this.urls = Array.from({ length: size }, (_, at) => `http://${name}-${at}`);
     this.old = new Set(world.plan.isUpgraded && origin === undefined ? this.urls : []);
     this.witness = origin === undefined ? new StateMachine() : restored(origin.copy);

@@ -84,6 +84,7 @@ export class Nemesis {
     const type = text.includes('"handover":{') ? 'accept' : /\{"type":"(\w+)"/.exec(text)?.[1];
     if (type === undefined) return;
     world.note(`${group.name} has ${moment} ${type}`);
+    if (type === 'withdraw' && moment === 'committed') world.count('move withdrawn');
     const isDropped = group.witness.shard.state?.arrivals[0]?.phase === 'dropped';
     if (type === 'accept' && moment === 'committed' && isDropped) world.count('last chunk after a drop');
     if (type === 'release' && plan.outage !== null) world.time.after(0, () => this.#beginOutage(group));

@@ -18,6 +18,7 @@ import { Occasion, type ShardNode } from '../../../src/server/shards/node.ts';
 import { Shards } from '../../../src/server/shards/shards.ts';
 import type { MemberStatus } from '../../../src/server/status.ts';
 import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../../src/store/entry-format.ts';
+import { merged, type SlotMap } from '../../../src/store/slots/slot-map.ts';
 import { StateMachine } from '../../../src/store/state-machine.ts';
 import { restored, snapshotOf } from '../../../src/store/testing/harness.ts';
 import type { Group } from './group.ts';
@@ -25,6 +26,7 @@ import type { World } from './world.ts';
 
 export const DATABASES = 3;
 const EXPIRE_EVERY_MS = 100;
+const START_CHECK_MS = 10;
 const BLOCK_BYTES = 16 * 1024;
 
 const FORMAT_BEFORE = FORMAT_WITH_SHARDS - 1;
@@ -37,9 +39,8 @@ export class SimNode {
   /** The node applies nothing before this time. */
   stalledUntil = 0;
   readonly successor = null;
-  readonly caughtUp = true;
-  /** The client port takes no request before this entry is applied. */
-  readonly servesFrom: number;
+  /** What other shards have claimed to this process. */
+  heard: SlotMap = [];
   readonly url: string;
   readonly group: Group;
   /** Whether the process is of the release before. */
@@ -61,6 +62,7 @@ export class SimNode {
   readonly #clock: Clock;
   readonly #requests: Requests;
   readonly #members: readonly MemberStatus[];
+  #hasStarted = false;
   #term = 0;
   #leader: SimNode | null = null;
   #firstOfTerm = 0;
@@ -75,7 +77,6 @@ export class SimNode {
     this.url = url;
     this.isOld = group.old.has(url);
     this.startedFrom = snapshot;
-    this.servesFrom = group.committed.length;
     this.#members = group.urls.map(memberAt);
     const store = (this.store = snapshot === null ? new StateMachine() : restored(snapshot));
     const clock = (this.#clock = world.time.clockOf(this, () => group.clockOffsetMs));
@@ -117,7 +118,14 @@ export class SimNode {
       users: this.accounts,
       clusterId: group.clusterId,
       clock,
-      logger: { info() {}, warn() {} },
+      logger: {
+        info() {},
+        warn: (text: unknown) =>
+          world.check(
+            world.oracle.hasLostShard || !this.store.shard.isFenced,
+            () => `FR: ${url}: ${String(text)}`,
+          ),
+      },
       newId: () => world.newId(),
       send: (to, question, signal) => world.network.send(this, to, question, signal),
       onFatal: (error) => world.fail(error),
@@ -135,6 +143,32 @@ export class SimNode {
       restored: () => world.subscribers.hear(this, null),
     });
     clock.every(EXPIRE_EVERY_MS, () => this.#requests.expire());
+    this.#watchFence();
+    this.#startAt(group.committed.length);
+  }
+
+  get caughtUp(): boolean {
+    return this.#hasStarted && this.group.admitsClients;
+  }
+
+  /** The client port takes no request before this entry is applied. */
+  get servesFrom(): number {
+    return this.caughtUp ? 0 : Infinity;
+  }
+
+  #startAt(index: number): void {
+    this.#hasStarted = this.appliedIndex >= index && !this.shards.fence.isChecking();
+    if (!this.#hasStarted) this.#clock.after(START_CHECK_MS, () => this.#startAt(index));
+  }
+
+  #watchFence(): void {
+    const { fence } = this.shards;
+    const receive = fence.receive.bind(fence);
+    fence.receive = (claims) => {
+      this.heard = merged([...this.heard, ...claims.map]);
+      receive(claims);
+    };
+    this.events.watch({ restored: () => (this.heard = []) });
   }
 
   /** Resolves to null when the process ends first. */

@@ -16,6 +16,7 @@ import {
 } from '../../../src/store/slots/ranges.ts';
 import { COMMON_TABLES } from '../../../src/store/slots/shard.ts';
 import { keySlot, SLOTS } from '../../../src/store/slots/slot.ts';
+import { highestEpoch } from '../../../src/store/slots/slot-map.ts';
 import type { Group } from './group.ts';
 import { applyTo, DATABASES, type SimNode } from './node.ts';
 import type { World } from './world.ts';
@@ -31,7 +32,9 @@ interface Left {
 
 /** In peace all nodes know all owners and leaders after this time: a question for news may be lost. */
 const MAP_MS_MAX = 3000;
+const RECOVERED_EPOCH_MIN = 1_000_000;
 const NO_SLOTS: Ranges = [];
+const REMOVALS = new Set(['del', 'expired', 'evicted', 'rename_from', 'move_from']);
 const NO_HEAD = { database: 0, key: '', version: 0, expiresAt: 0, idleSeconds: 0, frequency: 0 };
 
 export class Oracle {
@@ -46,6 +49,10 @@ export class Oracle {
   readonly #slots = new Map<Group, Ranges>();
   /** The slots whose keys it has in full: it owns them, or has released them in a move under way. */
   readonly #held = new Map<Group, Ranges>();
+  /** `database key` of the keys whose removal no event has reported. */
+  readonly #alive = new Set<string>();
+  /** The databases that were flushed, which removes keys without events. */
+  readonly #flushed = new Set<number>();
 
   constructor(world: World) {
     this.#world = world;
@@ -56,6 +63,7 @@ export class Oracle {
     if (witness.listener === null) this.#listen(group);
     applyTo(witness, entry);
     const { state } = witness.shard;
+    if (witness.shard.withheld.list.bytes > 0) this.#world.count('event withheld');
     if (state?.sweep && state.arrivals[0]?.phase === 'queued') this.#world.count('slots wait for the sweep');
     this.#look(group);
   }
@@ -86,7 +94,8 @@ export class Oracle {
         return `${name} has not ended its moves: ${JSON.stringify({ ...state, history: undefined })}`;
       }
       for (const node of nodes) {
-        if (!node.isAlive || node.appliedIndex < witness.appliedIndex) return `${node.url} is behind`;
+        if (!node.isAlive || !node.caughtUp || node.appliedIndex < witness.appliedIndex)
+          return `${node.url} is behind`;
         if (state === null || state.isRetired || !node.shards.areSeveral || !this.isListed(name)) continue;
         const lack = this.#lackOf(node);
         if (lack === null) continue;
@@ -127,6 +136,11 @@ export class Oracle {
     const world = this.#world;
     const owned = countOf([...this.#slots.values()].flat());
     world.check(owned === SLOTS, () => `OO: only ${owned} slots have an owner`);
+    for (const name of this.hasLostShard ? [] : this.#alive) {
+      const [database, key] = [Number.parseInt(name), name.slice(name.indexOf(' ') + 1)];
+      const isThere = this.ownerOf(key)?.witness.stored(key, database) !== undefined;
+      world.check(isThere || this.#flushed.has(database), () => `EX: ${name} is gone without an event`);
+    }
     const common = ({ meta }: Group['witness']): string =>
       COMMON_TABLES.flatMap((table) => [...meta.entries(table)].map(String).sort()).join();
     for (const { name, witness, nodes } of world.groups) {
@@ -154,18 +168,28 @@ export class Oracle {
       changed: (key, entry, database) => {
         sees(key);
         world.clients.changed(key, database, entry?.value);
+        // A removal is judged by the event that follows it.
+        if (entry !== null) this.#alive.add(`${database} ${key}`);
         if (database === 0) this.changes.set(key, (this.changes.get(key) ?? 0) + 1);
       },
-      event: (_type, event, key) => {
+      event: (_type, event, key, database) => {
         sees(key);
+        if (REMOVALS.has(event) && witness.stored(key, database) === undefined) {
+          const wasAlive = this.#alive.delete(`${database} ${key}`);
+          if (event === 'expired' && !wasAlive && !this.#flushed.has(database) && !this.hasLostShard)
+            world.fail(`EX: ${key} of database ${database} expires twice`);
+        }
+        const left = this.#left[database]!.get(key);
+        if (event === 'evicted' && left !== undefined) left.isFlushed = true;
         if (witness.shard.isMoving && (event === 'evicted' || event === 'expired'))
           world.count(`${event} in a move`);
       },
       cleared: (database) => {
         const { state } = witness.shard;
+        this.#flushed.add(database);
         const flush = database === 1 ? 'flush' : 'flushall';
         if (state?.departure) world.count(`${flush} at the old owner`);
-        if (state?.arrivals[0]?.ending?.reason.includes('flushed')) world.count(`${flush} at the new owner`);
+        if (witness.shard.receiving !== null) world.count(`${flush} at the new owner`);
         world.clients.wiped(this.#held.get(group) ?? [], database);
         for (const left of this.#left[database]!.values()) left.isFlushed ||= left.from === group;
       },
@@ -182,15 +206,17 @@ export class Oracle {
     const world = this.#world;
     const { shard } = group.witness;
     // A cluster that has not joined yet has slots of its own.
-    if (shard.state === null && group.name !== 'main') return;
+    if (shard.state === null && group.name !== 'main' && group.admitsClients) return;
     const before = this.#slots.get(group);
-    const served = isDoubted(shard, group.clusterId) ? NO_SLOTS : shard.slots;
-    if (before === served) return;
+    const isRecovered = highestEpoch(shard.state?.map ?? []) >= RECOVERED_EPOCH_MIN;
+    const served =
+      isDoubted(shard, group.clusterId) || !(group.admitsClients || isRecovered) ? NO_SLOTS : shard.slots;
+    group.admitsClients ||= isRecovered;
     this.#slots.set(group, served);
     const held = this.#held.get(group) ?? [];
     const departure = shard.state?.departure;
     this.#held.set(group, departure?.epoch ? joined([...shard.slots, ...departure.move.slots]) : shard.slots);
-    if (before === undefined) return;
+    if (before === undefined || before === served) return;
     const [gone, come] = [without(before, served), without(served, before)];
     if (gone.length + come.length === 0) return;
     world.note(`${group.name} owns ${rangesText(served)}`);

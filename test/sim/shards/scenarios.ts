@@ -1,4 +1,5 @@
 /** The named dangers: a plan that leads into each, and the situations that show that a run has met it. */
+import { COPIES } from './disaster.ts';
 import type { Step } from './nemesis.ts';
 import type { Plan } from './world.ts';
 
@@ -62,6 +63,7 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
     { faults: ['clock'], steps: ['begin'], actions: ['churn'] },
     ...around('begin'),
     'expired in a move',
+    'event withheld',
     'accepted from a later time',
   ],
   ['group-read-while-moving', { actions: ['churn'], churn: 'xclaim' }, 'group read in a move'],
@@ -88,12 +90,26 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
   ],
   [
     'forced-recovery-with-an-old-copy',
-    { hasDisaster: true, faults: ['crash'], steps: ['recover'] },
+    { hasDisaster: true, copy: 'backup', faults: ['crash'], steps: ['recover'] },
     ...around('recover'),
     'old copy has slots that have left',
     'recovered with lost slots',
     'recovery interrupted',
     'late question of a recovery',
+  ],
+  ...COPIES.slice(1).map(
+    (copy) =>
+      [
+        `old-${copy.replace(' ', '-')}`,
+        { hasDisaster: true, copy },
+        `${copy} claims slots of another shard`,
+        'old copy probed',
+      ] as const,
+  ),
+  [
+    'cancel-without-the-target',
+    { faults: ['down', 'cancel'], orders: ['move', 'cancel'], steps: ['take'] },
+    'move withdrawn',
   ],
   [
     'upgrade-node-by-node',

@@ -14,15 +14,17 @@
  * | RE | replicas are equal, however they were restored | `oracle.ts` |
  * | GO | no request is held beyond its limit, whatever fails; in peace all moves end | `caller.ts`, here |
  * | MP | in peace all nodes soon have one map, and two redirects suffice | `oracle.ts`, `clients.ts` |
+ * | EX | a key that expires causes one event, in whichever shard | `oracle.ts` |
  * | FL | what FLUSHALL has taken never comes back | `ledger.ts` |
  * | PS | a subscriber hears each message once and in order, or is closed | `subscribers.ts` |
  * | UP | no entry of shards is written while a member can't read it | `upgrade.ts` |
- * | FR | an old copy serves no key; a lost slot begins empty | `disaster.ts`, `oracle.ts` |
+ * | FR | an old copy stops, and no other shard does; a lost slot begins empty | `disaster.ts`, `oracle.ts` |
  */
+import { snapshotOf } from '../../../src/store/testing/harness.ts';
 import { Random } from '../random.ts';
 import { Admin, type Order, ORDERS } from './admin.ts';
 import { type Action, ACTIONS, Clients, RARE_ACTIONS } from './clients.ts';
-import { loseAndRecover } from './disaster.ts';
+import { COPIES, type Copy, loseAndRecover } from './disaster.ts';
 import { Group } from './group.ts';
 import { type Fault, FAULTS, Nemesis, type Outage, type Step, STEPS } from './nemesis.ts';
 import { Network } from './network.ts';
@@ -59,12 +61,13 @@ export interface Plan {
   readonly isUpgraded: boolean;
   /** Whether a shard is lost, and comes back from an old copy. */
   readonly hasDisaster: boolean;
+  readonly copy: Copy;
 }
 
 function planOf(random: Random): Plan {
   const some = <Item>(items: readonly Item[], share: number): Item[] =>
     items.filter(() => random.chance(share));
-  const hasDisaster = random.chance(0.08);
+  const hasDisaster = random.chance(0.2);
   // The operator of a recovery knows which shards there are, and the oracle takes no eviction for a loss.
   const fits = (item: Order | Fault): boolean => !hasDisaster || !['add', 'remove', 'memory'].includes(item);
   return {
@@ -81,6 +84,7 @@ function planOf(random: Random): Plan {
     outage: random.chance(0.02) ? random.pick<Outage>(['down', 'down', 'cut', 'cut', 'silent']) : null,
     isUpgraded: random.chance(0.05),
     hasDisaster,
+    copy: random.pick(COPIES),
   };
 }
 
@@ -220,6 +224,7 @@ export class World {
       const upgrades = Promise.all(groups.map((group) => upgrade(this, group))).then(() => (isOver = true));
       await Promise.all([upgrades, clients.runUntil(() => isOver)]);
     }
+    const unsharded = plan.hasDisaster ? groups.map(({ witness }) => snapshotOf(witness)) : [];
     while (!(await admin.forbidCrossSlot())) await time.sleep(10);
     for (const group of groups.slice(1, plan.orders.includes('add') ? 2 : 3))
       for (; !oracle.isListed(group.name); await time.sleep(1)) await admin.add(group);
@@ -230,7 +235,7 @@ export class World {
       ...sessions.map((session) => clients.run(session)),
       admin.run(),
       admin.run(),
-      ...(plan.hasDisaster ? [loseAndRecover(this)] : []),
+      ...(plan.hasDisaster ? [loseAndRecover(this, unsharded)] : []),
     ]);
     this.start(actors);
     await time.sleep(STORM_MS);

@@ -1,0 +1,53 @@
+/** `kvorum cluster finalize`: ends an upgrade in all shards. */
+import { CLUSTER_PATH } from '../../server/cluster/membership.ts';
+import type { ClusterView } from '../../server/engine/status-view.ts';
+import { describeUpgrade } from '../../server/health/upgrade.ts';
+import { NOT_ASKED } from '../../server/shards/operator.ts';
+import type { ShardStatus } from '../../server/shards/status.ts';
+import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
+import { ask, type Target } from '../cluster.ts';
+import { CommandError } from '../command-error.ts';
+import { say } from '../visible.ts';
+import { shardsOf } from './follow.ts';
+
+/** Changes nothing unless every shard is ready. `isOneShard`: only the shard of the target. */
+export async function finalize(target: Target, isOneShard: boolean): Promise<void> {
+  const shards = isOneShard ? [] : await shardsAt(target);
+  if (shards.length <= 1) return say(await finalizeAt(target, 'the cluster'));
+  const obstacles = (await Promise.all(shards.map((shard) => obstacleOf(target, shard)))).flat();
+  if (obstacles.length > 0)
+    throw new CommandError(
+      [
+        'no shard is finalized, because not all are ready:',
+        ...obstacles,
+        'Start and upgrade their nodes, or finalize only the shard at --url with --this-shard.',
+      ].join('\n'),
+    );
+  for (const { name, urls } of shards) say(await finalizeAt({ ...target, urls }, `the shard ${name}`));
+}
+
+/** Returns none for a restored shard, which lists the cluster that it was copied from. */
+async function shardsAt(target: Target): Promise<readonly ShardStatus[]> {
+  const { clusterVersion } = (await ask(target, 'GET', CLUSTER_PATH)) as Partial<ClusterView>;
+  if ((clusterVersion ?? 0) < FORMAT_WITH_SHARDS) return [];
+  const { shards } = await shardsOf(target);
+  return shards.some(({ problem }) => problem === NOT_ASKED) ? [] : shards;
+}
+
+async function obstacleOf(target: Target, { name, urls, problem }: ShardStatus): Promise<string[]> {
+  // Another cluster may have taken its addresses.
+  if (problem !== null) return [`  ${name}: ${problem}`];
+  try {
+    const { clusterVersion, upgrade } = (await ask({ ...target, urls }, 'GET', CLUSTER_PATH)) as ClusterView;
+    if (upgrade === null) return clusterVersion < FORMAT_MAX ? [`  ${name}: it runs an older release`] : [];
+    return upgrade.waitsFor.length === 0 ? [] : [`  ${name}: ${describeUpgrade(clusterVersion, upgrade)}`];
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    return [`  ${name}: no response from ${urls.join()}`];
+  }
+}
+
+async function finalizeAt(target: Target, what: string): Promise<string> {
+  const { clusterVersion } = (await ask(target, 'POST', `${CLUSTER_PATH}/finalize`, {})) as ClusterView;
+  return `${what} has version ${clusterVersion}; only releases that know it can take part`;
+}

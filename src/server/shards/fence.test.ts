@@ -1,0 +1,35 @@
+import { expect, test } from 'vitest';
+import type { Ranges } from '../../store/slots/ranges.ts';
+import { merged, type SlotMap } from '../../store/slots/slot-map.ts';
+import { FIRST_MAP, newState } from '../../store/slots/state.ts';
+import { isOutdated } from './fence.ts';
+
+const SLOTS: Ranges = [[0, 99]];
+const mapOf = (owner: string, epoch: number): SlotMap =>
+  merged([...FIRST_MAP, { owner, epoch, slots: SLOTS }]);
+
+test.each([
+  ['the same map', 's2', mapOf('s2', 1), mapOf('s2', 1), false],
+  ['an older map', 's2', mapOf('s2', 2), mapOf('s3', 1), false],
+  ['a cutover between two other shards', 'main', mapOf('s2', 1), mapOf('s3', 2), false],
+  ['slots that are released to it', 's2', FIRST_MAP, mapOf('s2', 1), false],
+  ['a newer owner of its slots', 'main', FIRST_MAP, mapOf('s2', 1), true],
+  ['a newer shard of its name', 's2', mapOf('s2', 1), mapOf('s2', 1_000_001), true],
+  ['another owner in the same epoch', 's2', mapOf('s2', 1), mapOf('s3', 1), true],
+])('whether a shard is outdated by %s', (_title, name, own, map, expected) => {
+  expect(isOutdated(newState(name, name, [], own), { map })).toBe(expected);
+});
+
+test('a shard is outdated if it lacks slots that it has accepted, but not if it has passed them on', () => {
+  const claims = { map: [], accepted: [{ owner: 's2', epoch: 1, slots: SLOTS }] };
+  const maps = [FIRST_MAP, mapOf('s2', 1), mapOf('s3', 2)];
+  expect(maps.map((map) => isOutdated(newState('s2', 's2', [], map), claims))).toEqual([true, false, false]);
+});
+
+test.each([
+  ['main', FIRST_MAP, false],
+  ['main', mapOf('s2', 1), true],
+  ['s2', FIRST_MAP, true],
+])('whether an unsharded copy of %s is outdated, case %#', (name, map, expected) => {
+  expect(isOutdated(null, { map, listing: { name, shards: [] } })).toBe(expected);
+});

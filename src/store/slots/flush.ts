@@ -1,0 +1,67 @@
+/**
+ * What FLUSHDB and FLUSHALL mean for migrations. A flush replaces the whole table of a database, so the
+ * source must report the keys that it has removed, and the target must put back the keys that it has copied.
+ */
+import { meter } from '../base/meter.ts';
+import type { Entry } from '../keyspace/entry.ts';
+import { SHARD_COUNT } from '../keyspace/entry-table.ts';
+import type { KeyTable } from '../keyspace/key-table.ts';
+import { PLAIN } from '../keyspace/usage.ts';
+import { forkOf, type Value } from '../types/value.ts';
+import { flagsOf, type Ranges } from './ranges.ts';
+import type { Shard } from './shard.ts';
+import { keySlot } from './slot.ts';
+import { addTo, type Arrival } from './state.ts';
+
+/**
+ * Both steps visit every flushed key inside one entry. A larger flush restarts the copy instead. The limit is
+ * part of the log's meaning.
+ */
+export const FLUSHED_KEYS_MAX = 100_000;
+const FLUSHED = 'keys were flushed during the copy';
+
+interface FlushedKeyspace {
+  readonly database: number;
+  adopt(key: string, value: Value, expiresAt: number, version: number, usage: number): void;
+}
+
+/** `old`: the table before the flush, which held `size` keys. */
+export function afterFlush(shard: Shard, keyspace: FlushedKeyspace, old: KeyTable, size: number): void {
+  const { state, receiving: arrival } = shard;
+  if (state === null) return;
+  // The flush cannot be stopped any more.
+  meter.turnOff();
+  const { database } = keyspace;
+  const { departure } = state;
+  const isSmall = size <= FLUSHED_KEYS_MAX;
+  if (departure?.format === undefined || !isSmall) shard.spoil(FLUSHED);
+  else {
+    // The order inside a bucket differs between nodes.
+    const keys = entriesIn(old, departure.move.slots).map(({ key }) => key);
+    for (const key of keys.sort()) shard.noteKey(database, key);
+  }
+  if (arrival !== null && restarts(arrival, database, isSmall))
+    shard.drop({ outcome: 'again', reason: FLUSHED });
+  else if (arrival !== null && (arrival.keys[database] ?? 0) > 0)
+    for (const { key, value, expiresAt, version, usage } of entriesIn(old, arrival.move.slots))
+      keyspace.adopt(key, forkOf(value), expiresAt, version, usage & ~PLAIN);
+  for (const counts of [state.sweep?.keys, state.sweep?.expiring])
+    if (counts !== undefined) addTo(counts, database, -Infinity);
+}
+
+/**
+ * A cluster client flushes the shards one by one, and misses slots whose cutover falls in between. So a flush
+ * calls an imminent cutover off, but only once: otherwise frequent flushes would fail the migration.
+ */
+function restarts({ format, keys, phase, retries }: Arrival, database: number, isSmall: boolean): boolean {
+  if (format === undefined) return true;
+  return (keys[database] ?? 0) > 0 && (!isSmall || (phase === 'closing' && retries === 0));
+}
+
+function entriesIn(table: KeyTable, slots: Ranges): Entry[] {
+  const isWanted = flagsOf(slots);
+  const entries: Entry[] = [];
+  for (let bucket = 0; bucket < SHARD_COUNT; bucket++)
+    for (const entry of table.entriesOf(bucket)) if (isWanted[keySlot(entry.key)] === 1) entries.push(entry);
+  return entries;
+}

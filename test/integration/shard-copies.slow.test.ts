@@ -1,0 +1,198 @@
+/** Old copies of a shard, shards of other clusters, and shards that are down. */
+import { cpSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { folder, kvorum } from '../system/backups.ts';
+import { Cluster, type NodeProcess, until, urlOf } from './cluster.ts';
+import { call, send, Sharded } from './sharded.ts';
+
+/** In slot 3300, which stays with `main`, and in slot 15495. */
+const [LOW, HIGH] = ['{b}key', '{a}key'];
+const UPPER = '8192-16383';
+const STOPPED = /^-CLUSTERDOWN .*shard recover/;
+
+/** Two clusters of one node. The second is no shard yet. */
+async function start(...args: readonly (readonly string[])[]) {
+  const [first, second] = await Promise.all([Cluster.start(1, args[0]), Cluster.start(1, args[1])]);
+  const sharded = new Sharded(first);
+  sharded.shards.set('s2', second);
+  onTestFinished(() => sharded.stop());
+  const [main, s2] = sharded.nodes as [NodeProcess, NodeProcess];
+  const add = async (): Promise<void> => {
+    await sharded.refuseCrossSlot();
+    await sharded.add('s2', second);
+  };
+  const recover = (...nodes: NodeProcess[]): Promise<unknown> =>
+    sharded.ask('POST', '/recover', { urls: nodes.map(urlOf), accept: true });
+  return { sharded, first, second, main, s2, add, recover };
+}
+
+/** Returns a function that puts the node's present directory back. */
+async function copyOf(cluster: Cluster, node: NodeProcess): Promise<() => Promise<void>> {
+  const copy = join(folder(), 'copy');
+  await cluster.kill(node, 'SIGTERM');
+  cpSync(node.directory, copy, { recursive: true });
+  await cluster.launch(node);
+  await cluster.leader();
+  return async () => {
+    await cluster.kill(node);
+    rmSync(node.directory, { recursive: true });
+    cpSync(copy, node.directory, { recursive: true });
+    await cluster.launch(node);
+  };
+}
+
+/** The same with a backup. */
+async function backupOf(
+  cluster: Cluster,
+  node: NodeProcess,
+  ...flags: string[]
+): Promise<() => Promise<void>> {
+  const file = join(folder(), 'backup');
+  await kvorum('backup', file, '--url', urlOf(node), ...flags);
+  return async () => {
+    await cluster.kill(node);
+    rmSync(node.directory, { recursive: true });
+    await kvorum('restore', file, '--id', node.id, '--data-dir', node.directory, '--http-url', urlOf(node));
+    node.entry = [];
+    await cluster.launch(node);
+    await cluster.leader();
+  };
+}
+
+test('an old directory of a source rejects its first request, and a recovery keeps the newer keys', async () => {
+  const { sharded, first, main, s2, add, recover } = await start();
+  await add();
+  await send(main, ['SET', LOW, 'old'], ['SET', HIGH, 'old']);
+  const putBack = await copyOf(first, main);
+  await sharded.move(UPPER, 's2');
+  await call(s2, 'SET', HIGH, 'new');
+  await putBack();
+  expect(await call(main, 'SET', HIGH, 'lost')).toMatch(/^-CLUSTERDOWN/);
+  await expect.poll(() => call(main, 'GET', LOW)).toMatch(STOPPED);
+  await recover(main, s2);
+  expect([await call(main, 'GET', LOW), await call(s2, 'GET', HIGH)]).toEqual(['old', 'new']);
+});
+
+test('an old directory of a target stops, and takes slots again after a recovery', async () => {
+  const { sharded, second, main, s2, add, recover } = await start();
+  await add();
+  const putBack = await copyOf(second, s2);
+  await sharded.move(UPPER, 's2');
+  await putBack();
+  await expect
+    .poll(async () => (await sharded.status()).shards.map(({ state }) => state))
+    .toEqual(['ok', 'restored']);
+  expect(await recover(main, s2)).toMatchObject({ lost: UPPER });
+  expect(await sharded.move('0-99', 's2')).toMatchObject([{ phase: 'done' }]);
+});
+
+test.each([
+  ['backup', backupOf],
+  ['directory', copyOf],
+])('a %s from before the second shard stops, and stays so after a restart', async (_title, save) => {
+  const { sharded, first, second, main, s2, add, recover } = await start();
+  await send(main, ['SET', LOW, 'old'], ['SET', HIGH, 'old']);
+  const putBack = await save(first, main);
+  await add();
+  await sharded.move(UPPER, 's2');
+  await call(s2, 'SET', HIGH, 'new');
+  await putBack();
+  await until('the copy to list both shards', async () => (await sharded.status()).shards.length === 2);
+  await expect(recover(main)).rejects.toThrow('s2 is running');
+  await second.kill(s2);
+  await first.kill(main);
+  await first.launch(main);
+  await expect.poll(() => call(main, 'GET', HIGH)).toMatch(STOPPED);
+  expect((await first.status(main))?.alarms).toMatchObject([{ name: 'shard-restored' }]);
+  await second.launch(s2);
+  await second.leader();
+  await recover(main, s2);
+  expect([await call(main, 'GET', LOW), await call(s2, 'GET', HIGH)]).toEqual(['old', 'new']);
+});
+
+test('a shard stops if a restored one has been recovered without it', async () => {
+  const { sharded, first, second, main, s2, add, recover } = await start();
+  await add();
+  await sharded.move(UPPER, 's2');
+  const putBack = await backupOf(first, main, '--shard', 'main');
+  await putBack();
+  await expect(recover(main)).rejects.toThrow('s2 is running');
+  await second.kill(s2);
+  await recover(main);
+  await second.launch(s2);
+  await expect.poll(() => call(s2, 'GET', HIGH)).toMatch(STOPPED);
+  expect(await call(main, 'SET', HIGH, '1')).toBe('OK');
+});
+
+test('an unrelated cluster at the address of a lost shard goes on, and is not recovered with it', async () => {
+  const { sharded, first, main, s2, add, recover } = await start();
+  await add();
+  await sharded.move(UPPER, 's2');
+  await first.kill(main);
+  rmSync(main.directory, { recursive: true });
+  await first.launch(main);
+  await first.leader();
+  await until('s2 to have asked it', async () => {
+    const status = await (await fetch(`${urlOf(s2)}/v1/shards`)).text();
+    return status.includes('another group');
+  });
+  expect(await call(main, 'SET', HIGH, '1')).toBe('OK');
+  await expect(recover(main, s2)).rejects.toThrow('another cluster');
+  expect(await call(main, 'GET', HIGH)).toBe('1');
+});
+
+test('a migration to a shard that is down is cancelled, and the status shows the slots of that shard', async () => {
+  const { sharded, second, main, s2, add } = await start();
+  await send(main, ...Array.from({ length: 100 }, (_, at) => ['SET', `${HIGH}${at}`, 'x'.repeat(10_000)]));
+  await add();
+  await sharded.move('0-99', 's2');
+  await sharded.ask('POST', '/move', { slots: UPPER, to: 's2', bytesPerSecond: 16_384 });
+  const last = async () => (await sharded.status()).moves.at(-1);
+  await until('the copy to begin', async () => ((await last())?.keys ?? 0) > 0);
+  await second.kill(s2);
+  expect(await kvorum('shard', 'cancel', '--url', urlOf(main))).toMatch(/^1 move cancelled/);
+  expect(await kvorum('shard', 'status', '--url', urlOf(main))).toMatch(
+    /^s2 +unreachable +- +100 +- +- +0-99 /m,
+  );
+  expect(await last()).toMatchObject({ phase: 'cancelled' });
+  await second.launch(s2);
+  await second.leader();
+  await expect.poll(last).toMatchObject({ phase: 'cancelled', slots: UPPER });
+  expect(await sharded.move(UPPER, 's2')).toMatchObject([{ phase: 'done', keys: 100 }]);
+});
+
+test('a shard with the present password is added after the first one was changed', async () => {
+  const secret = ['--cluster-secret', 'a-secret-of-the-test'];
+  const { main, s2 } = await start([...secret, '--password', 'revoked'], [...secret, '--password', 'valid']);
+  const lines = ['AUTH revoked', 'ACL SETUSER default >valid <revoked', 'CONFIG SET cross-slot-requests no'];
+  expect(await send(main, ...lines.map((line) => line.split(' ')))).toEqual(['OK', 'OK', 'OK']);
+  expect(await kvorum('shard', 'add', 's2', urlOf(s2), '--url', urlOf(main), ...secret)).toMatch(
+    'is a shard',
+  );
+});
+
+test('a queue that keeps changing migrates with the default flags', async () => {
+  const { sharded, main, s2, add } = await start();
+  await call(main, 'RPUSH', HIGH, ...Array.from({ length: 5000 }, () => 'x'.repeat(1000)));
+  await add();
+  const rotating = until('the queue to leave', async () =>
+    (await call<string>(main, 'LMOVE', HIGH, HIGH, 'LEFT', 'RIGHT')).startsWith('-'),
+  );
+  expect(await sharded.move(UPPER, 's2')).toMatchObject([{ phase: 'done' }]);
+  await rotating;
+  expect(await call(s2, 'LLEN', HIGH)).toBe(5000);
+});
+
+test('a full cache takes over the keys of another full cache', async () => {
+  const { sharded, main, s2, add } = await start();
+  await add();
+  await sharded.move(UPPER, 's2');
+  await call(main, 'CONFIG', 'SET', 'maxmemory', '2mb', 'maxmemory-policy', 'allkeys-lru');
+  const writes = (prefix: string): string[][] =>
+    Array.from({ length: 5000 }, (_, at) => ['SET', `${prefix}${at}`, 'x'.repeat(500)]);
+  await Promise.all([send(main, ...writes(LOW)), send(s2, ...writes(HIGH))]);
+  expect(await sharded.move(UPPER, 'main')).toMatchObject([{ phase: 'done', retries: 0 }]);
+  expect(await call(s2, 'DBSIZE')).toBe(0);
+  await expect.poll(async () => (await sharded.status()).shards[0]?.bytes).toBeLessThanOrEqual(2 * 2 ** 20);
+});
