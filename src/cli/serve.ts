@@ -7,7 +7,7 @@ import { type Config, type HostPort, unknownVariables, warningsOf } from '../ser
 import { newLogger } from '../server/log.ts';
 import { startServer } from '../server/server.ts';
 import { VERSION } from '../server/version.ts';
-import { exit } from './exit.ts';
+import { exit, finishFileOperations } from './exit.ts';
 import { notifySystemd } from './systemd.ts';
 import { note } from './visible.ts';
 
@@ -49,6 +49,7 @@ export async function serve(given: Config): Promise<void> {
   systemd?.stopping();
   await server.stop().catch((error: unknown) => fail(log, error));
   log.info('stopped');
+  await finishFileOperations();
   end(log, 0);
 }
 

@@ -278,7 +278,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'backup-to',
     argument: '<place>',
     description:
-      'Directory or s3://bucket/prefix for scheduled backups and the log between them. Of the nodes that share a place, one writes. S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.',
+      'Directory or s3://bucket/prefix for scheduled backups and the log between them. Of the nodes that share a place, one writes. S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE.',
     defaultNote: 'none',
     read: readBackupTarget,
   },

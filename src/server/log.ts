@@ -86,7 +86,7 @@ export class LogOutput implements DestinationStream {
 
   /** Writes what a reader takes within a second, before the process ends. pino calls it after fatal lines. */
   flushSync(): void {
-    // The process does not end before its threads are done with files.
+    // The process gives its threads time to finish with files before it ends.
     if (this.#busy && this.#isFile) this.#rest = NOTHING;
     const until = performance.now() + FLUSH_MS_MAX;
     while (this.#take() && performance.now() < until) {

@@ -201,6 +201,7 @@ test('a node exits with 0 while a file operation in --backup-to hangs', async ()
   await cluster.launch(node);
   await answered(() => clientOf(node).set('key', 'value'));
   expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
+  expect(cluster.logOf(node)).toContain('"stopped"');
 });
 
 test('a snapshot of the library becomes a cluster', async () => {
