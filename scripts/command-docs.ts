@@ -45,16 +45,13 @@ const HEAD = `# Commands
 
 <!-- Written by scripts/command-docs.ts from the command table: change the declarations there, then run npm run docs. -->
 
-The commands follow Redis 7.0.15: arguments, replies and error texts are the same, over RESP2 and RESP3. Random tests compare them
-with a real server. [Commands from newer versions](newer-commands.md) name the version. Some differences concern all commands:
+The commands follow Redis 8.6: arguments, replies and error texts are the same, over RESP2 and RESP3. Random tests compare them
+with a real server. [Commands from after Redis 7.0](newer-commands.md) name their version. Some differences concern all commands:
 
 - Writes go through the log: the reply is sent when a majority has the write on disk. A follower answers commands
   for keys with \`-MOVED\`, or forwards them to the leader; see [Clients](clients.md).
-- Scores and other floating point numbers have the shortest digits that read back as the same number (0.1, not
-  0.10000000000000001), as in Redis from 7.2 on.
 - Modules can't be loaded; this page lists the module commands that are built in.
-- A transaction accepts commands for keys, scripts, PING, ECHO, TIME, SELECT and the like. It refuses commands that concern a
-  connection or a node.
+- In a transaction, commands that concern a connection or a node run after all others, and [a few](consistency.md) are rejected.
 
 The last column names the intended differences of single commands; edge cases are listed in
 [test/differential/README.md](../test/differential/README.md).
@@ -158,6 +155,9 @@ function parameters(): string {
 These are stored and shown, but have **no effect**, not on OBJECT ENCODING or on trimming with \`~\` either: ${listed(inertSettings.keys())}.
 
 These are accepted only with their present value: ${fixed.join(', ')}.
+
+\`requirepass\` sets the password of the user \`default\`, or removes it if empty. It must be the only parameter, needs the right to
+\`ACL SETUSER\` as well, and is not shown by \`CONFIG GET\`.
 
 These other names work, too: ${listed(aliases.keys())}.
 

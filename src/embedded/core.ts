@@ -1,11 +1,10 @@
 /** What a store and all its views call. Keys and values are byte strings here, as the store holds them. */
 import { type Call, keysOf } from '../store/command.ts';
-import { FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
 import type { Entry } from '../store/keyspace/entry.ts';
 import { callOf } from './arguments.ts';
 import { Transactions } from './atomic/transactions.ts';
 import { StoreError } from './errors.ts';
-import { needsNewVersion } from './log-version.ts';
+import { versionFor } from './log-version.ts';
 import type { Parts } from './parts.ts';
 import { chosen, scanUnordered, type Visited } from './scan.ts';
 import { stringOf, toText } from './text.ts';
@@ -77,7 +76,7 @@ export class Core implements Runner {
     else {
       this.writer.check();
       const { machine, order, now } = this.parts;
-      const format = needsNewVersion(machine, command, args) ? FORMAT_WITH_DATABASES : machine.format;
+      const format = versionFor(machine, command, args);
       machine.readBytes = requestBytes(allowanceOf(this.parts, 0), machine.bytes);
       machine.readIn(format, command, args, reply, now());
       if (order !== null)

@@ -26,6 +26,16 @@ test.each<[string, number, (store: Store) => unknown]>([
     (store) => store.execute(['EVAL', 'redis.call(unpack(ARGV))', 0, 'MSETEX', 1, 'a', 2]),
   ],
   [
+    'an idempotent producer',
+    8,
+    (store) => [store.execute(['XADD', 's', 'IDMP', 'p', 1, '*', 'f', 'v']), store.set('a', '2')][1],
+  ],
+  [
+    'a script with BLPOP',
+    8,
+    (store) => store.execute(['EVAL', "redis.call('BLPOP', 'l', 0) redis.call('SET', 'a', 2)", 0]),
+  ],
+  [
     'a function and a snapshot',
     6,
     (store) => {

@@ -1,18 +1,27 @@
 /**
- * A store writes the oldest version of the log until a write needs version 6, so that older releases can open
- * its directory. The version of an entry is fixed before the entry runs. Scripts are therefore judged by
+ * A store writes the oldest version of the log until a write needs version 6 or 8, so that older releases can
+ * open its directory. The version of an entry is fixed before the entry runs. Scripts are therefore judged by
  * their quoted words and their arguments. If that misses a command, the script gets the error of the older
  * version, both now and in every replay.
  */
 import { type DataCommand, isKnownAt, NAME_MAX } from '../store/command.ts';
 import { withOneDatabase } from '../store/commands/databases.ts';
 import { tooNew } from '../store/encoding/logged.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES } from '../store/entry-format.ts';
+import {
+  FORMAT_OF_ALL,
+  FORMAT_WITH_DATABASES,
+  FORMAT_WITH_BUDGETS,
+  FORMAT_WITH_SHARDS,
+} from '../store/entry-format.ts';
 import { functionIndex } from '../store/scripts/function-index.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { dataCommands } from '../store/table.ts';
 
 const QUOTED_WORD = /(?<=['"[])[\w.+]+(?=['"\]])/g;
+/** What scripts have only from version 8 on: in their code, and among their words. */
+const CODE_OF_VERSION_8 = /\bos\.clock\b|\bdecode_array_with_array_mt\b|call\(\s*['"]wait(?:aof)?['"]/i;
+const WORD_OF_VERSION_8 =
+  /^(?:b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpopm(?:in|ax)|idmp|idmpauto|xcfgset|xidmprecord)$/;
 const REFERENCES = ['keepref', 'delref', 'acked'];
 /**
  * For each command with a `newOption`, the words that may show it. Where none does, the command's own name.
@@ -44,21 +53,30 @@ export const NEW_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map(
   }),
 );
 
-/** Whether the call needs a newer version than the store has. */
-export function needsNewVersion(
-  machine: StateMachine,
-  command: DataCommand,
-  args: readonly string[],
-): boolean {
-  if (machine.format >= FORMAT_WITH_DATABASES) return false;
-  if (command.runsScripts !== true) return tooNew({ command, args }, FORMAT_OF_ALL) !== null;
-  const source = sourceOf(machine, command, args[1] ?? '') ?? '';
-  if (/\bserver\.p?call\b/.test(source)) return true;
+/** Returns the version in which the call has to run: that of the store, or a newer one. */
+export function versionFor(machine: StateMachine, command: DataCommand, args: readonly string[]): number {
+  const { format } = machine;
+  if (format >= FORMAT_WITH_BUDGETS) return format;
+  if (command.runsScripts === true)
+    return Math.max(format, versionOfScript(sourceOf(machine, command, args[1] ?? '') ?? '', args));
+  const call = { command, args };
+  if (tooNew(call, format) === null) return format;
+  return tooNew(call, FORMAT_WITH_SHARDS) === null
+    ? Math.max(format, FORMAT_WITH_DATABASES)
+    : FORMAT_WITH_BUDGETS;
+}
+
+function versionOfScript(source: string, args: readonly string[]): number {
   const quoted = source.match(QUOTED_WORD) ?? [];
   const words = new Set(
     [...quoted, ...args].filter(({ length }) => length <= NAME_MAX).map((word) => word.toLowerCase()),
   );
-  return [...words].some((name) => isNew(name) || NEW_OPTIONS.get(name)?.some((option) => words.has(option)));
+  if (CODE_OF_VERSION_8.test(source) || [...words].some((word) => WORD_OF_VERSION_8.test(word)))
+    return FORMAT_WITH_BUDGETS;
+  const isNewer =
+    /\bserver\.p?call\b/.test(source) ||
+    [...words].some((name) => isNew(name) || NEW_OPTIONS.get(name)?.some((option) => words.has(option)));
+  return isNewer ? FORMAT_WITH_DATABASES : FORMAT_OF_ALL;
 }
 
 function sourceOf({ meta }: StateMachine, { name }: DataCommand, first: string): string | undefined {

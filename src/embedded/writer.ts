@@ -7,8 +7,7 @@
  * does it change anything.
  */
 import { type DataCommand, keysOf } from '../store/command.ts';
-import { optionTooNew } from '../store/encoding/logged.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES, FORMAT_WITH_SHARDS } from '../store/entry-format.ts';
+import { FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
 import { notePlain } from '../store/keyspace/entry.ts';
 import { dataCommands } from '../store/table.ts';
 import { CompressedString } from '../store/types/compressed-string.ts';
@@ -30,7 +29,7 @@ import {
   trimBytes,
 } from './room.ts';
 import { expire, expireDue } from './expiry.ts';
-import { needsNewVersion } from './log-version.ts';
+import { versionFor } from './log-version.ts';
 import type { Parts } from './parts.ts';
 import { type Value, ValueReply } from './value-reply.ts';
 
@@ -254,9 +253,8 @@ export class Writer {
     if (!notifier.held) this.#checkSizes(command, args);
     this.#begin();
     if (!this.#rehearsed) this.#makeRoomToRun(command, args);
-    if (needsNewVersion(machine, command, args)) this.#nextEntry(machine.time, FORMAT_WITH_DATABASES);
-    if (machine.format < FORMAT_WITH_BUDGETS && optionTooNew({ command, args }, FORMAT_WITH_SHARDS) !== null)
-      this.#nextEntry(machine.time, FORMAT_WITH_BUDGETS);
+    const version = versionFor(machine, command, args);
+    if (version > machine.format) this.#nextEntry(machine.time, version);
     if (!this.#executeWithinRoom(command, args, reply)) return;
     journal?.batch.addCommand(args);
     if (this.#parts.loading.size > 0) this.#outdateLoads(command, args);

@@ -54,6 +54,7 @@ export interface CommandSpec {
   /** What differs for scripts in entries of older formats, which must do the same in every release. */
   readonly beforeFormat5?: Pick<CommandSpec, 'findKeys'>;
   readonly beforeFormat6?: Pick<CommandSpec, 'arity'>;
+  readonly beforeFormat8?: Pick<CommandSpec, 'flags'>;
   /** ACL categories without `@`. */
   readonly categories: readonly string[];
   readonly summary: string;
@@ -124,6 +125,8 @@ export interface DataCommand extends CommandSpec {
    * malformed. In older entries the handler must treat that option as unknown.
    */
   readonly newOption?: (args: readonly string[]) => string | null;
+  /** As `newOption`, for options that need format 8. */
+  readonly optionOfFormat8?: (args: readonly string[]) => string | null;
 }
 
 /** Whether all members of a cluster of this version know the command. */

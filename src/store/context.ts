@@ -48,6 +48,8 @@ export interface Context {
   readonly scripts: ScriptBudget;
   /** Whether the command is a write of a request that is rolled back if it exceeds a limit. */
   readonly isRevocable: boolean;
+  /** Whether a script has called the command. */
+  readonly isInScript?: true;
   /** Steps that the command costs a script beyond `scripts/costs.ts`: those that show only while it runs. */
   extraSteps: number;
   /** User whose rights limit a script; null: no limits. See `commands/on-behalf.ts`. */
@@ -65,7 +67,7 @@ export interface Context {
   /** Publishes a message, and replies with the number of receivers, which differs between nodes. */
   publish(channel: string, message: string, sharded: boolean, reply: ReplyWriter): void;
   /**
-   * Reports that a blocking command has nothing to return yet and has changed nothing. True: the client
+   * Reports that a blocking command has nothing to return yet and has taken nothing. True: the client
    * blocks, and the command must not write a reply. False: the command has to answer at once (in a
    * transaction or a script, on a follower).
    */

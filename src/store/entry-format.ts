@@ -11,7 +11,7 @@ export const FORMAT_WITH_USERS = 5;
 export const FORMAT_WITH_DATABASES = 6;
 /** Slots, their moves and the common tables of several shards. */
 export const FORMAT_WITH_SHARDS = 7;
-/** Memory allowances, rollback of stopped requests, and skipped requests. */
+/** Memory allowances, rollback of stopped requests, skipped requests, and the behaviour of Redis 8.6. */
 export const FORMAT_WITH_BUDGETS = 8;
 /** Newest format that this release reads. */
 export const FORMAT_MAX: number = FORMAT_WITH_BUDGETS;
@@ -19,6 +19,11 @@ export const FORMAT_MAX: number = FORMAT_WITH_BUDGETS;
 /** Whether commands know their options from after Redis 7.0: see `DataCommand.newOption`. */
 export function hasNewOptions({ format }: { readonly format: number }): boolean {
   return format >= FORMAT_WITH_DATABASES;
+}
+
+/** Whether commands behave as in Redis 8.6 where that differs from 7.0. */
+export function followsRedis8({ format }: { readonly format: number }): boolean {
+  return format >= FORMAT_WITH_BUDGETS;
 }
 
 /** Databases that an entry can name. An empty one takes 130 KB. */

@@ -59,6 +59,8 @@ import type { ChunkReader } from './slots/chunk-reader.ts';
 import type { Shard } from './slots/shard.ts';
 import type { Departure, Position } from './slots/state.ts';
 import { type DatabaseKey, Databases, type Layout } from './keyspace/databases.ts';
+import { namesOverwrites, NOTIFY_SETTING } from './replicated/settings.ts';
+import { type Census, censusOf } from './census.ts';
 
 /**
  * Maximum number of expired parts of collections that one operation removes: some ms of work. The remaining
@@ -189,7 +191,12 @@ export class StateMachine {
 
   resetLookups(): void {
     this.#databases.usage.hits = 0;
+    this.#databases.usage.expiredParts = 0;
     this.#databases.usage.misses = 0;
+  }
+
+  get census(): Census {
+    return censusOf(this.#databases, this.#meta);
   }
 
   /** Replicated settings, scripts, libraries and users. Read only. */
@@ -225,6 +232,7 @@ export class StateMachine {
     this.#writes.scripts.renew();
     this.#writeBudget.allowance = format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null;
     this.#databases.usage.now = this.#time;
+    this.#databases.reportsOverwrites = namesOverwrites(this.#meta.get('settings', NOTIFY_SETTING) ?? '');
   }
 
   /**

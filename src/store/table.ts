@@ -47,6 +47,8 @@ import { userCommands } from './commands/users.ts';
 import type { CommandFinder } from './scripts/calls.ts';
 import { comparisonCommands } from './commands/comparisons.ts';
 import { streamDeletionCommands } from './commands/stream-deletions.ts';
+import { streamProducerCommands } from './commands/stream-producers.ts';
+import { scriptOnlyCalls } from './scripts/waits.ts';
 
 /** Finds commands that scripts may call. Used only while a script runs: the tables below exist by then. */
 const finder: CommandFinder = {
@@ -57,6 +59,7 @@ const finder: CommandFinder = {
 const rights = new ScriptRights(() => [
   ...dataCommands.values(),
   ...pureCalls.values(),
+  ...scriptOnlyCalls.values(),
   ...Array.from(containers, (name) => containerOf(name)),
 ]);
 
@@ -95,6 +98,7 @@ export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
     ...setAlgebraCommands,
     ...streamCommands,
     ...streamDeletionCommands,
+    ...streamProducerCommands,
     ...streamReadCommands,
     ...publishingCommands,
     ...hyperLogLogCommands,

@@ -31,8 +31,14 @@ export class Link {
    * `to`: a port of this machine, or the path of a socket. `mayClose`: the server may close the connection,
    * which counts as a reply.
    */
-  static async to(to: number | string, protocol: 2 | 3, mayClose = false): Promise<Link> {
-    const socket = typeof to === 'number' ? connect(to, '127.0.0.1') : connect(to);
+  static async to(
+    to: number | string,
+    protocol: 2 | 3,
+    mayClose = false,
+    localAddress = '127.0.0.1',
+  ): Promise<Link> {
+    const socket =
+      typeof to === 'number' ? connect({ port: to, host: '127.0.0.1', localAddress }) : connect(to);
     await new Promise<void>((resolve, reject) => {
       socket.once('connect', resolve);
       socket.once('error', reject);

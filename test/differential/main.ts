@@ -1,24 +1,23 @@
 /**
  * Sends the same random commands to a real redis-server and to a real kvorum node, and compares every reply.
  *
- *   npm run test:differential -- [--commands N] [--seed FIRST] [--groups a,b] [--protocol 2|3] [--newer PATH]
+ *   npm run test:differential -- --server PATH [--commands N] [--seed FIRST] [--groups a,b] [--protocol 2|3]
  *
- * `--newer` names the program of Redis 8.6 or Valkey 9.1, which gets the groups of `newer.ts`.
+ * `--server` names the program of Redis 8.6, or of Valkey 9.1, which gets only its group of `newer.ts`.
  *
  * Commands come in sequences of {@link SEQUENCE}. Each sequence has its own seed and starts on an empty
- * server. All groups are mixed, so that types meet on the same keys. The first difference is reduced to the
- * fewest commands that show it, and ends the run with exit code 1.
+ * server. All groups are mixed, so that types meet on the same keys. A difference is reduced to the
+ * fewest commands that show it. The run ends with exit code 1 after `--differences` of them (default: 1).
  */
-import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Cluster } from '../integration/cluster.ts';
 import { means } from './compare.ts';
 import { commandOf, type Group, SECOND, Source } from './group.ts';
 import { comparisonOf, loadGroups } from './groups.ts';
 import { Link } from './link.ts';
-import { RedisServer } from './redis-server.ts';
+import { RedisServer, serverVersion } from './redis-server.ts';
 import { elements } from './reply.ts';
-import { dataCommandOf } from '../../src/store/table.ts';
+import { differsOnPurpose } from './intended.ts';
 import { databases } from './databases.ts';
 import { NEWER } from './newer.ts';
 
@@ -39,6 +38,8 @@ interface Duel {
   readonly groups: readonly Group[];
   readonly redis: Side;
   readonly kvorum: Side;
+  /** Number of replies that were compared. */
+  compared: number;
 }
 
 /** The connections to one of the two servers. */
@@ -47,6 +48,7 @@ class Side {
   readonly #protocol: 2 | 3;
   readonly #first: Link;
   #second: Link | null = null;
+  #opened = 0;
 
   static async to(to: number | string, protocol: 2 | 3): Promise<Side> {
     return new Side(to, protocol, await Link.to(to, protocol));
@@ -66,7 +68,9 @@ class Side {
     while (replies.length < commands.length) {
       const from = replies.length;
       const second = isSecond(commands[from]);
-      const end = commands.findIndex((command, at) => at > from && isSecond(command) !== second);
+      const end = commands.findIndex(
+        (command, at) => at > from && (isSecond(command) !== second || isLogin(command)),
+      );
       const run = commands.slice(from, end === -1 ? undefined : end);
       const link = second ? await this.#openSecond() : this.#first;
       replies.push(...(await link.send(run.map((command) => command.slice(second ? 1 : 0)))));
@@ -77,8 +81,16 @@ class Side {
   }
 
   async #openSecond(): Promise<Link> {
-    this.#second ??= await Link.to(this.#to, this.#protocol, true);
+    this.#second ??= await Link.to(this.#to, this.#protocol, true, this.#nextAddress());
     return this.#second;
+  }
+
+  /** A node delays the replies to an address that has sent many wrong passwords. Only Linux has so many. */
+  #nextAddress(): string {
+    const number = this.#opened++ % 62_500;
+    return process.platform === 'linux'
+      ? `127.1.${Math.floor(number / 250)}.${1 + (number % 250)}`
+      : '127.0.0.1';
   }
 
   close(): void {
@@ -89,6 +101,11 @@ class Side {
 
 function isSecond(command: Command | undefined): boolean {
   return command?.[0] === SECOND;
+}
+
+/** Redis 8.6 sends no reply to a failed login while it has unsent replies, so a login is not pipelined. */
+function isLogin(command: Command): boolean {
+  return isSecond(command) && /^(?:auth|hello)$/i.test(command[1] ?? '');
 }
 
 function sequence(groups: readonly Group[], basics: Group | undefined, seed: number): Command[] {
@@ -115,13 +132,6 @@ function sequence(groups: readonly Group[], basics: Group | undefined, seed: num
   return commands;
 }
 
-/** Whether Redis 7.0 knows all options of the command. Random arguments can make a newer one. */
-function isOld(command: Command): boolean {
-  const args = command.slice(isSecond(command) ? 1 : 0);
-  const found = dataCommandOf(args);
-  return found?.name === 'config|set' || (found?.newOption?.(args) ?? null) === null;
-}
-
 const SPOILT = "scores can't be converted into double";
 
 /**
@@ -133,10 +143,8 @@ function isSpoilt(expected: string, actual: string): boolean {
 }
 
 /** Runs the commands on both servers after emptying them. Returns the first difference between replies. */
-async function fight(
-  { groups, redis, kvorum }: Duel,
-  commands: readonly Command[],
-): Promise<Difference | null> {
+async function fight(duel: Duel, commands: readonly Command[]): Promise<Difference | null> {
+  const { groups, redis, kvorum } = duel;
   const before = [
     ['DISCARD'],
     ['UNWATCH'],
@@ -156,6 +164,7 @@ async function fight(
     const name = (args[0] ?? '').toLowerCase();
     // Nodes refuse some commands in a transaction, because they answer them without the store.
     if (other.includes('not allowed inside a transaction') || isSpoilt(one, other)) return null;
+    duel.compared++;
     if (name === 'exec' && queued !== undefined && one.startsWith('*')) {
       const [ones, others] = [elements(one), elements(other)];
       const same =
@@ -205,16 +214,22 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     groups: { type: 'string', default: 'all' },
     protocol: { type: 'string', default: 'both' },
-    newer: { type: 'string' },
+    differences: { type: 'string', default: '1' },
+    server: { type: 'string', default: 'redis-server' },
   },
 });
-const { newer } = values;
-const known =
-  newer === undefined
-    ? await loadGroups()
-    : new Map(
-        NEWER[basename(newer).startsWith('valkey') ? 'valkey' : 'redis'].map((group) => [group.name, group]),
-      );
+const version = serverVersion(values.server);
+const isValkey = version.startsWith('Valkey');
+if (!isValkey && !version.includes(' v=8.6.'))
+  throw new Error(
+    `${values.server} is not Redis 8.6 or Valkey: install one and pass it with --server, see test/differential/README.md`,
+  );
+const known = new Map(
+  (isValkey ? NEWER.valkey : [...(await loadGroups()).values(), ...NEWER.redis]).map((group) => [
+    group.name,
+    group,
+  ]),
+);
 const groups =
   values.groups === 'all'
     ? [...known.values()]
@@ -228,15 +243,16 @@ const total = Number(values.commands);
 const protocols =
   values.protocol === 'both' ? ([2, 3] as const) : ([values.protocol === '3' ? 3 : 2] as const);
 // Redis notices timeouts of blocked clients `hz` times a second.
-await using redis = await RedisServer.start(['--databases', '16', '--hz', '500'], null, newer);
+await using redis = await RedisServer.start(['--databases', '16', '--hz', '500'], null, values.server);
 const cluster = await Cluster.start(1, ['--fsync', 'never']);
 const port = cluster.nodes[0]?.port ?? 0;
-let failed = false;
+let differences = 0;
 try {
   // Connects before any command runs, because commands may lock out new connections.
   const duels = await Promise.all(
     protocols.map(async (protocol) => ({
       protocol,
+      compared: 0,
       groups: [...known.values()],
       redis: await Side.to(redis.path, protocol),
       kvorum: await Side.to(port, protocol),
@@ -244,29 +260,34 @@ try {
   );
   for (const duel of duels) {
     const { protocol } = duel;
-    const sequences = Math.ceil(total / SEQUENCE / protocols.length);
     let done = 0;
-    for (let seed = Number(values.seed); done < sequences && !failed; seed++, done++) {
+    for (
+      let seed = Number(values.seed);
+      duel.compared < total / protocols.length && differences < Number(values.differences);
+      seed++, done++
+    ) {
       const commands = sequence(groups, known.get('basics'), seed).filter(
-        (command) => newer !== undefined || isOld(command),
+        (command) => isValkey || !differsOnPurpose(command.slice(isSecond(command) ? 1 : 0)),
       );
       const difference = await fight(duel, commands);
       if (difference === null) continue;
-      failed = true;
+      differences++;
+      const { compared } = duel;
       const [least, { at, expected, actual }] = await shrink(duel, commands, difference);
+      duel.compared = compared;
       console.log(`RESP${protocol}, seed ${seed}: the replies differ`);
       for (const args of least) console.log(`  ${args.map((arg) => JSON.stringify(arg)).join(' ')}`);
       console.log(`command ${at}: ${JSON.stringify(least[at])}`);
       console.log(`  redis  ${JSON.stringify(expected)}\n  kvorum ${JSON.stringify(actual)}`);
     }
     console.log(
-      `RESP${protocol}: ${done * SEQUENCE} commands in ${done} sequences${failed ? '' : ', no difference'}`,
+      `RESP${protocol}: ${duel.compared} commands in ${done} sequences${differences > 0 ? '' : ', no difference'}`,
     );
     duel.redis.close();
     duel.kvorum.close();
-    if (failed) break;
+    if (differences > 0) break;
   }
 } finally {
   await cluster.stop();
 }
-process.exitCode = failed ? 1 : 0;
+process.exitCode = differences > 0 ? 1 : 0;

@@ -1,6 +1,6 @@
 /**
  * Commands and options from after Redis 7.0, by the server that they are compared with. Older commands only
- * prepare and show the data: their edge cases follow Redis 7.0.
+ * prepare and show the data.
  */
 import type { Value } from './compare.ts';
 import type { Group, Source } from './group.ts';
@@ -221,6 +221,133 @@ const streams: Group = {
   asMade: ([name = '']) => name.startsWith('XREAD'),
 };
 
+/** In the future, so that `*` makes the same ids on both servers, and no message expires. */
+const FUTURE = '4102444800000';
+const producer = (source: Source): string => source.pick(['p', 'p', 'p', 'q', 'q', '']);
+const message = (source: Source): string => source.pick(['1', '2', '3', '4', '']);
+
+function idempotence(source: Source): string[] {
+  return source.chance(0.6) ? ['IDMP', producer(source), message(source)] : ['idmpauto', producer(source)];
+}
+
+function addOnce(source: Source): string[] {
+  const options = source.options([
+    () => ['MAXLEN', '3'],
+    () => ['KEEPREF'],
+    () => (source.chance(0.2) ? idempotence(source) : ['NOMKSTREAM']),
+  ]);
+  const pairs = source.pick([
+    ['a', '1'],
+    ['a', '1', 'b', '2'],
+    ['b', '2', 'a', '1'],
+    ['a', '2'],
+  ]);
+  const given = source.chance(0.95) ? '*' : `${FUTURE}-*`;
+  return ['XADD', 'orders', 'NOMKSTREAM', ...idempotence(source), ...options, given, ...pairs];
+}
+
+const producers: Group = {
+  name: 'producers',
+  commands: [
+    () => ['XADD', 'orders', `${FUTURE}-*`, 'f', 'v'],
+    addOnce,
+    addOnce,
+    addOnce,
+    addOnce,
+    (source) => [
+      'XCFGSET',
+      keyOf(source, 'orders'),
+      ...source.options([
+        () => ['IDMP-MAXSIZE', source.pick(['2', '2', '100', '0', '10001', 'x'])],
+        () => ['IDMP-DURATION', source.pick(['100', '86400', '0', '86401'])],
+      ]),
+    ],
+    // Only for new producers: Redis evicts messages in the order of recording, kvorum in that of their ids.
+    (source) => [
+      'XIDMPRECORD',
+      'orders',
+      source.pick(['r', 'r', '']),
+      source.pick(['1', '2', '']),
+      `${FUTURE}-${source.below(3)}`,
+    ],
+    () => ['XINFO', 'STREAM', 'orders'],
+  ],
+  asMade: ([name]) => name === 'XADD',
+};
+
+// --- TTLs of fields, and scripts ---------------------------------------------------------------------------
+
+function fields(source: Source): string[] {
+  const names = source.some(() => `m${source.below(4)}`);
+  return ['FIELDS', String(names.length), ...names];
+}
+
+const moment = (source: Source): string => source.pick(['1', '4000000000', '4000000001']);
+const conditions = (source: Source): string[] =>
+  source.options(['NX', 'XX', 'GT', 'LT'].map((word) => () => [word]));
+const lifetime = (source: Source): string[] => source.pick([[], ['EXAT', moment(source)]]);
+
+const fieldExpiry: Group = {
+  name: 'field-expiry',
+  commands: [
+    (source) => ['HSET', 'ttls', `m${source.below(4)}`, text(source)],
+    (source) => [
+      'HSETEX',
+      'ttls',
+      ...source.pick([[], ['FNX'], ['FXX']]),
+      ...source.pick([[], ['KEEPTTL'], ['EXAT', '4000000000']]),
+      'FIELDS',
+      '1',
+      `m${source.below(4)}`,
+      'v',
+    ],
+    (source) => ['HEXPIREAT', 'ttls', moment(source), ...conditions(source), ...fields(source)],
+    (source) => ['HGETEX', 'ttls', ...lifetime(source), ...fields(source)],
+    (source) => [
+      source.pick(['HEXPIRETIME', 'HEXPIRETIME', 'HPERSIST', 'HGETDEL']),
+      'ttls',
+      ...fields(source),
+    ],
+    () => ['HLEN', 'ttls'],
+  ],
+  asMade: () => true,
+};
+
+const NUMBERS = '0.1 1/3 1e17 1e20 2^62 2^63 1e-7 1.5e-5 -123456.789 1e300 12345678901234567890123'.split(
+  ' ',
+);
+const CALLS = [
+  ['BLPOP', 'queue', '0'],
+  ['BLMOVE', 'queue', 'queue', 'LEFT', 'RIGHT', '0'],
+  ['BZMPOP', '0', '1', 'due', 'MIN'],
+  ['BZPOPMAX', 'due', '0'],
+  ['SORT', 'names', 'BY', 'nosort'],
+  ['WAIT', '1', '0'],
+  ['WAIT', 'x', '0'],
+  ['WAITAOF', '0', '0', '0'],
+];
+
+const scripts: Group = {
+  name: 'newer-scripts',
+  commands: [
+    (source) => ['RPUSH', 'queue', source.member()],
+    (source) => ['ZADD', 'due', '1', source.member()],
+    (source) => ['SADD', 'names', source.member()],
+    (source) => ['EVAL', 'return redis.pcall(unpack(ARGV))', '0', ...source.pick(CALLS)],
+    (source) => ['EVAL', 'return redis.pcall(unpack(ARGV))', '0', ...source.pick(CALLS)],
+    (source) => ['EVAL', `return redis.call('ECHO', ${source.pick(NUMBERS)})`, '0'],
+    () => ['EVAL', 'return type(os.clock())', '0'],
+    (source) => [
+      'EVAL',
+      'local json = cjson.new() json.decode_array_with_array_mt(ARGV[1]) return json.encode(json.decode(ARGV[2]))',
+      '0',
+      source.pick(['on', 'off']),
+      source.pick(['[]', '{}', '{"tags":[]}', '[[],{},[1]]']),
+    ],
+  ],
+  asMade: () => true,
+};
+
 // --- Valkey ------------------------------------------------------------------------------------------------
 
 function polygons(source: Source): string[][] {
@@ -282,6 +409,6 @@ const valkey: Group = {
 };
 
 export const NEWER: Readonly<Record<'redis' | 'valkey', readonly Group[]>> = {
-  redis: [strings, collections, streams],
+  redis: [strings, collections, streams, producers, fieldExpiry, scripts],
   valkey: [valkey],
 };

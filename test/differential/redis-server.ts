@@ -8,16 +8,21 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { KEYS, PAUSE_MS, type Step } from './generate.ts';
 import { replyEnd } from './reply.ts';
 
-/** The reference version of Redis. */
+/** The version that Debian 12 has: the reference for entries before format 8, and for dumps and files. */
 export const REDIS_VERSION = '7.0.15';
+
+/** Returns what the program prints for `--version`; empty if it is not installed. */
+export function serverVersion(program: string): string {
+  try {
+    return execFileSync(program, ['--version'], { encoding: 'utf8' });
+  } catch {
+    return '';
+  }
+}
 
 /** Whether a redis-server of that version is installed. */
 export function redisServerFound(): boolean {
-  try {
-    return execFileSync('redis-server', ['--version'], { encoding: 'utf8' }).includes(`v=${REDIS_VERSION} `);
-  } catch {
-    return false;
-  }
+  return serverVersion('redis-server').includes(`v=${REDIS_VERSION} `);
 }
 
 /** Maximum number of attempts to connect to a new server, and the time between them in ms. */

@@ -78,16 +78,16 @@ test('users made on one node hold on all, survive a killed leader and a restart,
   expect(await admin('SET r secret')).toBe('OK');
 
   // Checked at once, on nodes that may not have applied the acknowledged change yet.
-  const noKey = 'NOPERM this user has no permissions to access one of the keys used as arguments';
+  const noKey = 'NOPERM No permissions to access a key';
   const lines = [`AUTH ann ${PASSWORD}`, 'ACL WHOAMI', 'SET a 1', 'GET r', 'SET r 1', 'GET x', 'FLUSHALL'];
   const replies = ['OK', 'ann', 'OK', 'secret', noKey, noKey];
-  const dangerous = "NOPERM this user has no permissions to run the 'flushall' command";
+  const dangerous = "NOPERM User ann has no permissions to run the 'flushall' command";
   expect(await onAll(nodes, ...lines)).toEqual(everywhere(nodes, [...replies, dangerous]));
 
   // A script has the same rights on every node.
   const scripts = await onAll(nodes, `AUTH ann ${PASSWORD}`, 'EVAL return(redis.pcall("GET","x")) 0');
   for (const [, reply] of scripts)
-    expect(reply).toContain("The user executing the script can't access at least one of the keys");
+    expect(reply).toContain('ACL failure in script: No permissions to access a key');
 
   const killed = await cluster.leader();
   const left = nodes.filter((node) => node !== killed);
@@ -110,7 +110,7 @@ test('users made on one node hold on all, survive a killed leader and a restart,
     `AUTH ${CONFIGURED}`,
     `AUTH ${LATER}x`,
   ];
-  const denied = "NOPERM this user has no permissions to run the 'set' command";
+  const denied = "NOPERM User ann has no permissions to run the 'set' command";
   const after = everywhere(nodes, [wrong, 'OK', '1', denied, 'OK', 'OK']);
   expect(await onAll(nodes, ...changed)).toEqual(after);
 
@@ -140,7 +140,7 @@ test('a user that is removed or loses rights on one node loses its connections a
   const clients = await Promise.all(cluster.nodes.map(clientOf));
   for (const ask of clients) expect(await ask('AUTH ann x')).toBe('OK');
   expect(await admin('ACL SETUSER ann -set')).toBe('OK');
-  const denied = "NOPERM this user has no permissions to run the 'set' command";
+  const denied = "NOPERM User ann has no permissions to run the 'set' command";
   for (const ask of clients) await expect.poll(() => ask('SET a 1')).toBe(denied);
   expect(await admin('ACL DELUSER ann')).toBe(1);
   for (const ask of clients) await expect.poll(() => ask('PING').catch(() => 'closed')).toBe('closed');

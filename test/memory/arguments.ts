@@ -135,6 +135,8 @@ const VALUES: Readonly<Record<string, Values>> = {
   ...named('stream:id last-id', streamId),
   ...named('group groupname', (context) => (context.random.chance(0.7) ? GROUP : element(context))),
   ...named('consumer consumername', (context) => (context.random.chance(0.5) ? CONSUMER : element(context))),
+  ...named('pid iid', (context) => (context.random.chance(0.5) ? 'producer' : element(context))),
+  ...named('duration maxsize', oneOf('1 100 10000')),
   username: () => USER,
   rule: ({ random }) =>
     random.pick<ReturnType<Values>>([

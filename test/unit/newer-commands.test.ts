@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { settingsProblem } from '../../src/store/commands/settings.ts';
 import { tooNew } from '../../src/store/encoding/logged.ts';
-import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../../src/store/entry-format.ts';
+import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS, FORMAT_MAX } from '../../src/store/entry-format.ts';
 import { call, eventsOf } from '../../src/store/testing/harness.ts';
 import { decode, means, type Value } from '../differential/compare.ts';
 import { comparisonOf } from '../differential/groups.ts';
@@ -16,7 +16,7 @@ const START = 1_800_000_000_000;
 
 describe.each([2, 3] as const)('RESP%i', (protocol) => {
   test.each([...NEWER.redis, ...NEWER.valkey])('recorded replies and events of $name', (group) => {
-    const store = new InProcess(protocol, START, FORMAT_WITH_DATABASES);
+    const store = new InProcess(protocol, START, FORMAT_MAX);
     const events = eventsOf(store.leader);
     const recorded = readRecording(group, protocol);
     for (const [at, args] of commandsFor(group, protocol).entries()) {
@@ -24,8 +24,7 @@ describe.each([2, 3] as const)('RESP%i', (protocol) => {
       if (!means(comparisonOf([group], args), expected, actual, args))
         expect(actual, args.join(' ')).toBe(expected);
     }
-    // Redis 7.0 creates a consumer only when it gets an entry; later releases do so at once.
-    const compared = (event: string): boolean => !/^(new|xgroup-createconsumer) /.test(event);
+    const compared = (event: string): boolean => !event.startsWith('new ');
     expect(events.map((event) => event.slice(2)).filter(compared)).toEqual(recorded.events.filter(compared));
     expect(store.follower.digest()).toBe(store.leader.digest());
   });
@@ -37,7 +36,7 @@ function shown(value: Value): string {
 }
 
 /** Returns a function that runs a line on a new store. */
-function session(format: number = FORMAT_WITH_DATABASES): (line: string) => string {
+function session(format: number = FORMAT_MAX): (line: string) => string {
   const store = new InProcess(2, START, format);
   return (line) => shown(decode(store.run({ kind: 'command', connection: 0, args: splitWords(line)! })));
 }

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import * as library from '../../src/embedded/index.ts';
 import { BatchEncoder } from '../../src/store/encoding/batch.ts';
 import { type Call, type DataCommand, isKnownAt } from '../../src/store/command.ts';
-import { FORMAT_OF_ALL } from '../../src/store/entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_SHARDS } from '../../src/store/entry-format.ts';
 import { loggedCommand, optionTooNew } from '../../src/store/encoding/logged.ts';
 import type { Once } from '../../src/store/replicated/exactly-once.ts';
 import { settings } from '../../src/store/replicated/settings.ts';
@@ -55,7 +55,9 @@ test('a command of the release before is the same to the log and to scripts, and
   });
   for (const [name, command] of old) {
     const same = now.get(name);
-    expect(same && facts({ ...same, ...same.beforeFormat6 }), name).toEqual(facts(command));
+    expect(same && facts({ ...same, ...same.beforeFormat8, ...same.beforeFormat6 }), name).toEqual(
+      facts(command),
+    );
   }
   const untold = [...now.values()].filter(
     ({ name, clusterVersion = 0 }) => !old.has(name) && clusterVersion <= FORMAT_OF_ALL,
@@ -70,7 +72,7 @@ test('a command of the release before is the same to the log and to scripts, and
 test('both releases take the same settings', async () => {
   const old = await before.load<{ settings: typeof settings }>('store/settings.ts');
   const isTaken = (name: string): boolean => {
-    const args = ['config', 'set', name, 'no'];
+    const args = ['config', 'set', name, 'K'];
     return optionTooNew({ command: loggedCommand(args, false)!, args }, FORMAT_OF_ALL) === null;
   };
   expect([...settings.keys()].filter(isTaken)).toEqual([...old.settings.keys()]);
@@ -142,6 +144,30 @@ test.each([...NEWER.redis, ...NEWER.valkey])('scripts see the newer commands of 
     const payload = encoder.finish(START);
     for (const store of [old, now]) store.applyBatch(at + 1, payload);
     expect(now.peek('seen'), args.join(' ')).toBe(old.peek('seen') ?? 'a reply');
+  }
+});
+
+test('entries of format 7 do what they did in release 0.4.0, down to the memory of scripts', async () => {
+  const release = await ReleaseBefore.checkOut('0.4.0');
+  onTestFinished(() => release.remove());
+  const previous = await release.load<{ StateMachine: typeof StateMachine }>('store/state-machine.ts');
+  const script = "redis.call('SET', 'seen', cmsgpack.pack(redis.pcall(unpack(ARGV)), tostring({})))";
+  for (const [seed, group] of groups.entries()) {
+    const source = new Source(seed);
+    const encoder = new BatchEncoder();
+    const [old, now] = [new previous.StateMachine(), new StateMachine()];
+    const commands = Array.from({ length: 300 }, () => commandOf(group, source));
+    for (const [at, args] of commands
+      .filter((each) => !each.some((arg) => /^#?\d{7,10}$/.test(arg)))
+      .entries()) {
+      const isScript = /^(?:eval|fcall)/i.test(args[0] ?? '') && loggedCommand(args, false) !== undefined;
+      encoder.format = FORMAT_WITH_SHARDS;
+      encoder.addCommand(isScript ? args : ['EVAL', script, '0', ...args]);
+      const payload = encoder.finish(START + at);
+      for (const store of [old, now]) store.applyBatch(at + 1, payload);
+      expect(now.peek('seen'), args.join(' ')).toBe(old.peek('seen'));
+    }
+    expect(now.digest(), group.name).toBe(old.digest());
   }
 });
 

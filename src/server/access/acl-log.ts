@@ -46,11 +46,15 @@ export interface AclLogEntry extends Refusal {
   count: number;
   /** Time of the last refusal, in ms of the monotonic clock. */
   at: number;
+  /** The same for the first refusal. */
+  readonly createdAt: number;
+  readonly id: number;
 }
 
 export class AclLog {
   readonly #limit: () => string | undefined;
   #entries: AclLogEntry[] = [];
+  #nextId = 0;
 
   /** `limit`: returns the value of {@link ACL_LOG_SETTING}. */
   constructor(limit: () => string | undefined) {
@@ -77,7 +81,8 @@ export class AclLog {
           now - entry.at <= GROUPED_MS,
       );
     const client = startOf(refusal.client, CLIENT_BYTES_MAX);
-    const entry = { ...refusal, object, user, client, count: (same?.count ?? 0) + 1, at: now };
+    const { id, createdAt, count } = same ?? { id: this.#nextId++, createdAt: now, count: 0 };
+    const entry = { ...refusal, object, user, client, id, createdAt, count: count + 1, at: now };
     const length = Math.min(LENGTH_MAX, Number(this.#limit() ?? LENGTH_INITIAL));
     this.#entries = [entry, ...this.#entries.filter((other) => other !== same)].slice(0, length);
   }

@@ -1,4 +1,4 @@
-/** Users at the client port: logins, rights, and changes of both. Texts are those of Redis 7.0.15. */
+/** Users at the client port: logins, rights, and changes of both. Texts are those of Redis 8.6. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { ClientPort } from '../clients/client-port.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
@@ -17,8 +17,8 @@ import { portOf } from '../testing/port.ts';
 import { encode, RawClient } from '../testing/socket.ts';
 import { Users } from './users.ts';
 
-const NO_KEY = '-NOPERM this user has no permissions to access one of the keys used as arguments';
-const NO_CHANNEL = '-NOPERM this user has no permissions to access one of the channels used as arguments';
+const NO_KEY = '-NOPERM No permissions to access a key';
+const NO_CHANNEL = '-NOPERM No permissions to access a channel';
 const WRONG = '-WRONGPASS invalid username-password pair or user is disabled.';
 const LATE =
   '-NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason:';
@@ -114,7 +114,7 @@ describe('a user', () => {
     client.request('ACL WHOAMI', 'SET a 1', 'GET b', 'GET r', 'MSET r 1', 'PUBLISH x y', 'CONFIG', 'NOPE');
     await client.expect(
       '$3\r\nann',
-      "-NOPERM this user has no permissions to run the 'set' command",
+      "-NOPERM User ann has no permissions to run the 'set' command",
       NO_KEY,
       '$-1',
       NO_KEY,
@@ -124,7 +124,7 @@ describe('a user', () => {
     );
     await setUser('ann -config|get');
     client.request('CONFIG GET save', 'CONFIG SET maxmemory 0');
-    await client.expect("-NOPERM this user has no permissions to run the 'config|get' command", '+OK');
+    await client.expect("-NOPERM User ann has no permissions to run the 'config|get' command", '+OK');
     client.request('CLIENT LIST ID 2', 'CLIENT KILL USER nobody');
     expect(await client.bulk()).toMatch(/ user=ann /);
     await client.expect("-ERR No such user 'nobody'");
@@ -174,7 +174,7 @@ describe('a user', () => {
     await client.expect(
       '$-1',
       '+OK',
-      "-NOPERM this user has no permissions to run the 'get' command",
+      "-NOPERM User ann has no permissions to run the 'get' command",
       '+OK',
       '$-1',
     );
@@ -271,8 +271,7 @@ describe('a user', () => {
 });
 
 describe('a script', () => {
-  const KEY =
-    "-ERR The user executing the script can't access at least one of the keys mentioned in the command arguments";
+  const KEY = '-ERR ACL failure in script: No permissions to access a key';
   const encodeEval = (script: string, ...args: string[]): string => encode(['EVAL', script, '0', ...args]);
 
   test('has the rights of the user who runs it, on every node', async () => {
@@ -290,8 +289,8 @@ describe('a script', () => {
     );
     await client.expect(
       KEY,
-      "-ERR The user executing the script can't run this command or subcommand",
-      "-ERR The user executing the script can't publish to the channel mentioned in the command",
+      "-ERR ACL failure in script: User ann has no permissions to run the 'set' command",
+      '-ERR ACL failure in script: No permissions to access a channel',
       '-ERR BY option of SORT denied due to insufficient ACL permissions.',
       ':1',
       '$-1',
@@ -318,7 +317,7 @@ describe('a script', () => {
     const read = encode(['EVAL_RO', "return redis.pcall('GET', 'b')", '0']);
     client.send(encode(['MULTI']) + read + encode(['EXEC']) + read + encode(['FCALL_RO', 'f', '0']));
     await client.expect('+OK', '+QUEUED', '*1', KEY, KEY);
-    expect(await client.through('\r\n')).toContain("The user executing the script can't access");
+    expect(await client.through('\r\n')).toContain('ACL failure in script: No permissions');
   });
 
   test('no client gets the rights of another user by naming it', async () => {
@@ -355,7 +354,7 @@ describe('a transaction', () => {
     await client.expect(
       '+OK',
       '+QUEUED',
-      "-EXECABORT Transaction discarded because of: NOPERM this user has no permissions to run the 'exec' command",
+      "-EXECABORT Transaction discarded because of: NOPERM User ann has no permissions to run the 'exec' command",
       '-ERR DISCARD without MULTI',
     );
   });
@@ -384,7 +383,7 @@ describe('default', () => {
     await restart('secret');
     admin.request('PING', 'AUTH secret', 'ACL LIST');
     await admin.expect('-NOAUTH Authentication required.', '+OK', '*1');
-    expect(await admin.bulk()).toMatch(/^user default on #[0-9a-f]{64} ~\* &\* \+@all$/);
+    expect(await admin.bulk()).toMatch(/^user default on sanitize-payload #[0-9a-f]{64} ~\* &\* \+@all$/);
     await setUser('default >pw');
     client.request('AUTH secret', 'AUTH pw');
     await client.expect('+OK', '+OK');
@@ -594,9 +593,7 @@ describe('a node that does not lead', () => {
         open[at]?.client.settled(1);
       }
     }
-    const noScript = new Error(
-      "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments",
-    );
+    const noScript = new Error('ERR ACL failure in script: No permissions to access a key');
     expect(replies.replies).toEqual([
       new Error(NO_KEY.slice(1)),
       new Error(NO_KEY.slice(1)),
@@ -751,6 +748,39 @@ describe('a node that does not lead', () => {
   });
 });
 
+test('CONFIG SET requirepass sets the password of default, and logs only its hash', async () => {
+  admin.request('CONFIG SET requirepass pw', 'MULTI', 'CONFIG SET requirepass other', 'DISCARD');
+  await admin.expect('+OK', '+OK');
+  expect(await admin.through('+OK\r\n')).toContain('not allowed inside a transaction');
+  expect(engine.users.get('default')).toContain(PW_HASH);
+  expect(JSON.stringify(engine.taken.map(({ request }) => 'args' in request && request.args))).not.toContain(
+    'pw',
+  );
+  await using late = await RawClient.connect(number);
+  late.request('PING', 'AUTH pw');
+  await late.expect('-NOAUTH Authentication required.', '+OK');
+  late.send(encode(['CONFIG', 'SET', 'requirepass', '']));
+  await late.expect('+OK');
+  expect(users.open).toBe(true);
+});
+
+describe('a transaction with connection commands', () => {
+  test('runs AUTH and UNSUBSCRIBE, and its writes', async () => {
+    await setUser('ann on >pw ~* +@all');
+    client.request('MULTI', 'INCR n', 'UNSUBSCRIBE news', 'AUTH ann pw', 'EXEC', 'ACL WHOAMI');
+    await client.expect('+OK', '+QUEUED', '+QUEUED', '+QUEUED', '*3', ':1');
+    await client.expect('*3', '$11', 'unsubscribe', '$4', 'news', ':0', '+OK', '$3', 'ann');
+  });
+
+  test('gets no more guesses than single logins', async () => {
+    await setUser('ann on >pw ~* +@all');
+    const guesses = Array.from({ length: ANSWERED_AT_ONCE }, (_, at) => `AUTH ann guess${at}`);
+    client.request('MULTI', ...guesses, 'AUTH ann pw', 'EXEC', 'PING');
+    const replies = (await client.through('+PONG\r\n')).split('\r\n');
+    expect(replies.slice(-4, -2)).toEqual([WRONG, expect.stringMatching(/^-BUSY too many logins/)]);
+  });
+});
+
 describe('ACL LOG', () => {
   const entry = (log: string): string[] => log.split('\r\n').filter((line) => !/^[$*:]/.test(line));
 
@@ -775,7 +805,7 @@ describe('ACL LOG', () => {
       'username',
       'ann',
     ]);
-    expect(words.slice(13, 22)).toEqual([
+    expect(words.slice(16, 25)).toEqual([
       'count',
       'reason',
       'auth',

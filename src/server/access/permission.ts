@@ -12,7 +12,7 @@
  * A request that is forwarded to the leader carries the name of its user, and is checked there.
  */
 import type { Denial } from '../../store/acl/rights.ts';
-import { sortDenialText } from '../../store/acl/rights.ts';
+import { sortDenialText, describeDenial } from '../../store/acl/rights.ts';
 import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
 import { conditionCalls, ifCommand, readOfCondition } from '../../store/commands/conditions.ts';
 import { FOR_USER, needsUser } from '../../store/commands/on-behalf.ts';
@@ -56,7 +56,7 @@ export function permittedTo(user: User | undefined, request: Request, asker: Ask
       const denial = user.rights.check(command, args, database);
       if (denial !== null) {
         asker.noteDenial(denial, command, args, false);
-        return refusal(request, denialText(command, denial));
+        return refusal(request, denialText(user, command, denial));
       }
       const option = deniedOptionOfSort(user, request, database);
       if (option !== null) return refusal(request, option);
@@ -77,7 +77,7 @@ export function permittedTo(user: User | undefined, request: Request, asker: Ask
       const denial = user.rights.check(watchCommand, args, database);
       if (denial === null) return request;
       asker.noteDenial(denial, watchCommand, args, false);
-      return refusal(request, denialText(watchCommand, denial));
+      return refusal(request, denialText(user, watchCommand, denial));
     }
   }
 }
@@ -90,7 +90,7 @@ function permittedAsWhole(user: User, request: Request & { kind: 'transaction' }
     const denial = needed === null ? null : user.rights.check(needed.command, needed.args, database);
     if (needed !== null && denial !== null) {
       asker.noteDenial(denial, needed.command, needed.args, true);
-      return refusal(request, denialText(needed.command, denial));
+      return refusal(request, denialText(user, needed.command, denial));
     }
     const option = deniedOptionOfSort(user, call, database);
     if (option !== null) return refusal(request, option);
@@ -140,17 +140,8 @@ function onBehalfOf(user: User, call: Call, asker: Asker): Call {
 }
 
 /** Returns the error reply for a request that the user may not run. */
-export function denialText(command: CommandSpec, { reason }: Denial): string {
-  switch (reason) {
-    case 'command':
-      return `NOPERM this user has no permissions to run the '${command.name}' command`;
-    case 'database':
-      return 'NOPERM No permissions to access database';
-    case 'key':
-      return 'NOPERM this user has no permissions to access one of the keys used as arguments';
-    case 'channel':
-      return 'NOPERM this user has no permissions to access one of the channels used as arguments';
-  }
+export function denialText(user: User, command: CommandSpec, { reason }: Denial): string {
+  return `NOPERM ${describeDenial(reason, user.name, command.name)}`;
 }
 
 /** Returns the error reply for a request that was still allowed when it was queued. */

@@ -8,6 +8,7 @@ import { ManualClock } from '../testing/clock.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { portOf } from '../testing/port.ts';
 import { encode, RawClient } from '../testing/socket.ts';
+import { noReply } from '../../store/reply.ts';
 
 let port: ClientPort;
 let number: number;
@@ -61,7 +62,7 @@ describe('SLOWLOG', () => {
 
 test('CONFIG SET of what can not be set is refused here: it reaches neither the log nor SLOWLOG', async () => {
   const engine = port.engine as FakeEngine;
-  one.request('CONFIG SET slowlog-log-slower-than 0', 'CONFIG SET requirepass s3cret');
+  one.request('CONFIG SET slowlog-log-slower-than 0', 'CONFIG SET requirepass s3cret hz 10');
   await one.expect('+OK');
   expect(await one.through('\r\n')).toMatch(/^-ERR CONFIG SET failed .*'requirepass'(?!.*s3cret)/);
   one.request('CONFIG SET masterauth s3cret maxmemory 1gb', 'CONFIG SET maxmemory s3cret', 'PING');
@@ -69,13 +70,50 @@ test('CONFIG SET of what can not be set is refused here: it reaches neither the 
   const asked = engine.taken.flatMap(({ request }) => (request.kind === 'command' ? [request.args] : []));
   expect(asked).toEqual([['CONFIG', 'SET', 'slowlog-log-slower-than', '0']]);
   const { entries } = engine.activity.slowLog;
-  expect(entries.map(({ args }) => args.slice(2))).toContainEqual(['requirepass', '(redacted)']);
+  expect(entries.map(({ args }) => args.slice(2))).toContainEqual(['requirepass', '(redacted)', 'hz', '10']);
   expect(entries.map(({ args }) => args.slice(2))).toContainEqual([
     'masterauth',
     '(redacted)',
     'maxmemory',
     '1gb',
   ]);
+});
+
+test('the calls of a script are counted and shown, except in entries of other nodes', async () => {
+  one.request('MONITOR');
+  await one.expect('+OK');
+  const script = ['EVAL', "redis.call('INCR', 'n') redis.pcall('LPOP', 'n')", '0'];
+  two.send(encode(script));
+  await two.expect('$-1');
+  expect(await one.through('"LPOP" "n"\r\n')).toContain('[0 lua] "INCR" "n"');
+  const { store, activity } = port.engine as FakeEngine;
+  store.beginEntry(store.appliedIndex + 1, store.time);
+  store.execute(dataCommandOf(script)!, script, noReply);
+  store.endEntry();
+  expect(activity.commands.get('incr')).toMatchObject({ calls: 1, failed: 0 });
+  expect(activity.commands.get('lpop')).toMatchObject({ calls: 1, failed: 1 });
+});
+
+test('a blocked command is counted when its wait ends without an element', async () => {
+  one.request('BLPOP queue 0');
+  while (port.engine.blocked.size === 0) await new Promise((resolve) => setImmediate(resolve));
+  two.request('INFO clients');
+  expect(await two.bulk()).toContain('total_blocking_keys:1');
+  two.request('CLIENT UNBLOCK 1');
+  await one.expect('*-1');
+  expect(port.engine.activity.commands.get('blpop')?.calls).toBe(1);
+});
+
+test('the setting timeout closes idle connections, but no subscribers', async () => {
+  one.request('SUBSCRIBE news');
+  await one.through(':1\r\n');
+  two.request('CONFIG SET timeout 60');
+  await two.expect('+OK');
+  const later = port.monotonic() + 61_000;
+  port.monotonic = () => later;
+  expect(await two.closed()).toBe('');
+  one.request('PING');
+  await one.through('pong');
 });
 
 describe('MONITOR', () => {

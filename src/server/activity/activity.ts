@@ -18,6 +18,7 @@ import { LatencyMonitor } from './latency.ts';
 import { Monitors } from './monitors.ts';
 import { RefusalCounts } from './refusal-counts.ts';
 import { SlowLog } from './slow-log.ts';
+import { dataCommandOf } from '../../store/table.ts';
 
 /** Quick commands that share one call of the clock, at most. */
 const RUN_MAX = 64;
@@ -28,6 +29,8 @@ const ERROR_NAMES_MAX = 128;
 
 /** Writes that replace a value are short whatever the old value is, like commands with the flag `fast`. */
 const QUICK: ReadonlySet<string> = new Set(['set', 'setex', 'psetex', 'getset']);
+
+const NO_FLAGS = { flags: [] };
 
 /** A client, for SLOWLOG. */
 export interface Caller {
@@ -89,6 +92,8 @@ export class Activity {
   #slowerThan = -1;
   #exact = false;
   #lookedAt = 0;
+  /** Whether commands of clients are running, between `begin` and `end`. */
+  #isRunning = false;
   /** Quick commands since the last call of the clock. */
   readonly #run: CommandStatistics[] = [];
   #running: CommandStatistics | null = null;
@@ -136,6 +141,7 @@ export class Activity {
 
   /** Call before commands run. */
   begin(): void {
+    this.#isRunning = true;
     this.#lookedAt = this.#clock.monotonic();
     this.#errorsSeen = this.#errorCount;
   }
@@ -181,12 +187,22 @@ export class Activity {
 
   /** Call after the last command. */
   end(): void {
+    this.#isRunning = false;
     if (this.#run.length > 0) this.#endRun();
   }
 
   /** Counts a command that is too short to be timed. */
   counts(command: Pick<CommandSpec, 'name' | 'flags'>): void {
     this.#of(command).calls += 1;
+  }
+
+  /** Counts and shows a command that a script has called. Its time is part of the script's. */
+  calledByScript(name: string, args: readonly string[], database: number, failed: boolean): void {
+    if (!this.#isRunning) return;
+    const statistics = this.#commands.get(name) ?? this.#of(dataCommandOf(args) ?? { name, flags: [] });
+    statistics.calls += 1;
+    if (failed) statistics.failed += 1;
+    if (!this.monitors.none) this.monitors.show(NO_FLAGS, args, 'lua', this.#clock.wall(), database);
   }
 
   /** Counts a command that was rejected before it ran. */

@@ -161,7 +161,7 @@ describe('pipelining', () => {
     engine.settle();
     await redis.expect(
       '+OK',
-      `%7\r\n${['server', 'redis', 'version', '7.0.15', 'proto'].map((text) => `$${text.length}\r\n${text}`).join('\r\n')}`,
+      `%7\r\n${['server', 'redis', 'version', '8.6.0', 'proto'].map((text) => `$${text.length}\r\n${text}`).join('\r\n')}`,
       ':3',
       '$2\r\nid',
       ':1',
@@ -261,8 +261,8 @@ describe('transactions', () => {
     ['a wrong arity', 'GET', "-ERR wrong number of arguments for 'get' command"],
     [
       'a command that can not be queued',
-      'SUBSCRIBE news',
-      "-ERR 'subscribe' is not allowed inside a transaction; send it before MULTI or after EXEC",
+      'MONITOR',
+      "-ERR 'monitor' is not allowed inside a transaction; send it before MULTI or after EXEC",
     ],
   ])('%s spoils it', async (_name, request, error) => {
     await using redis = await client();
@@ -1265,7 +1265,7 @@ describe('client libraries', () => {
     const results = await pipeline.exec();
     expect(results?.at(-1)).toEqual([null, 500]);
     expect(await redis.client('GETNAME')).toBe('app');
-    expect(await redis.info('server')).toContain('redis_version:7.0.15');
+    expect(await redis.info('server')).toContain('redis_version:8.6.0');
     await redis.quit();
   });
 

@@ -9,7 +9,7 @@ import { lookup } from 'node:dns/promises';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import type { Logger } from 'pino';
 import type { NodeId } from '../../raft/types.ts';
-import { settings } from '../../store/replicated/settings.ts';
+import { settings, NOTIFY_SETTING, TIMEOUT_SETTING } from '../../store/replicated/settings.ts';
 import { ACL_LOG_SETTING, AclLog } from '../access/acl-log.ts';
 import { ClientMemory } from './client-memory.ts';
 import { KEEPALIVE_SECONDS } from '../commands/config.ts';
@@ -22,7 +22,7 @@ import type { Engine } from '../engine/engine.ts';
 import { clusterDown, ERRORS, errorText, redirection } from '../errors.ts';
 import { LEADER_WAIT_MS } from '../forwarding/follower.ts';
 import type { CommandTable, PortContext, PortSettings, PortStatistics } from '../commands/context.ts';
-import { NOTIFY_SETTING, Subscriptions } from '../pubsub/subscriptions.ts';
+import { Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
 import { awaitsChanges, Isolation } from './isolation.ts';
 import { pollReplicas } from './replica-wait.ts';
@@ -383,6 +383,7 @@ export class ClientPort implements ConnectionOwner, ShardClients {
         if (engine.caughtUp)
           this.aclLog.add({ context: 'lua', user, reason, object, client: '' }, this.monotonic());
       },
+      called: (name, args, database, failed) => engine.activity.calledByScript(name, args, database, failed),
       message: (channel, message, sharded) => subscriptions.message(channel, message, sharded),
       event: (type, event, key, database) => {
         if (type === 'x') this.statistics.expiredKeys += 1;
@@ -442,6 +443,7 @@ export class ClientPort implements ConnectionOwner, ShardClients {
   #sample(): void {
     this.#disconnectIfIsolated();
     this.memory.look();
+    this.#closeIdle();
     const { statistics } = this;
     const { commands, inputBytes, outputBytes } = statistics;
     const before = this.#sampled;
@@ -454,6 +456,20 @@ export class ClientPort implements ConnectionOwner, ShardClients {
     statistics.outputBytesPerSecond = rate(before.outputBytes, outputBytes);
     statistics.peakMemory = Math.max(statistics.peakMemory, usedMemory());
     this.#sampled = { at: now, commands, inputBytes, outputBytes };
+  }
+
+  /** Closes the connections that have been idle for longer than the setting `timeout` allows. */
+  #closeIdle(): void {
+    const timeoutMs = 1000 * Number(this.engine.setting(TIMEOUT_SETTING) ?? 0);
+    if (timeoutMs === 0) return;
+    const now = this.monotonic();
+    for (const connection of this.connections.values()) {
+      const { pipeline, blocked, listens, monitors, outputBytes } = connection;
+      // It may stay busy until just before the next sample.
+      if (!pipeline.idle || blocked || listens || monitors || outputBytes > 0)
+        connection.busyUntil = now + SAMPLE_MS;
+      else if (now - Math.max(connection.activeAt, connection.busyUntil) > timeoutMs) connection.quit();
+    }
   }
 
   #pollAll(): void {

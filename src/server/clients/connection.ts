@@ -90,6 +90,8 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
   readonly secure: boolean;
   readonly connectedAt: number;
   activeAt: number;
+  /** Until when the connection counts as busy for the setting `timeout`, although it sends nothing. */
+  busyUntil = 0;
   database = 0;
   name = '';
   libraryName = '';
@@ -267,6 +269,10 @@ export class Connection implements Client, ClientConnection, Asker, Holder {
 
   get queuedCommands(): number {
     return this.transaction.length;
+  }
+
+  get watchedKeys(): number {
+    return this.transaction.watchedKeys;
   }
 
   get queuedBytes(): number {

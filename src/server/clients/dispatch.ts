@@ -198,7 +198,8 @@ function pure(connection: Connection, command: PureCommand, args: readonly strin
 
 function local(connection: Connection, command: LocalCommand, args: readonly string[]): void {
   const queued = connection.transaction.open && command.name !== 'quit' && command.name !== 'reset';
-  if (queued && command.alone === true) return rejectQueued(connection, command);
+  if (queued && (command.alone === true || command.alone?.(args) === true))
+    return rejectQueued(connection, command);
   const elsewhere = command.name === 'ssubscribe' ? channelRefusal(connection, args.slice(1)) : null;
   if (elsewhere !== null) return reject(connection, command, elsewhere);
   countUnsupported(connection, command.name, args);

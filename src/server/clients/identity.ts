@@ -129,7 +129,7 @@ export class Identity {
       : null;
     if (denial === null) return null;
     this.noteDenial(denial, command, args, inTransaction);
-    return denialText(command, denial);
+    return denialText(this.user, command, denial);
   }
 
   noteDenial(denial: Denial, command: CommandSpec, args: readonly string[], inTransaction: boolean): void {

@@ -79,6 +79,7 @@ export class KeyWait {
       submit,
       seen,
       anyLeader,
+      ended: () => engine.activity.counts(command),
       elsewhere: (key) => wayToWait(client, key),
     });
     client.countMemory();

@@ -70,6 +70,10 @@ export class Transaction {
     return this.#calls === null ? -1 : this.#calls.length + this.#nodeCalls.length;
   }
 
+  get watchedKeys(): number {
+    return this.#watches.size;
+  }
+
   /** Heap of the watched keys. */
   get watchBytes(): number {
     const keyBytes = this.#watchedBytes - this.#watches.size * OVERHEAD_BYTES;

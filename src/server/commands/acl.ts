@@ -38,7 +38,10 @@ const always = (): boolean => true;
 
 /** Changes of users: prepared here, then submitted to the log. */
 const changes: readonly SubcommandSpec[] = userCommands.map((command) => ({
-  ...proposing(command, (users, args) => (command.name === 'acl|setuser' ? users.prepare(args) : args)),
+  ...proposing(command, (users, args) => {
+    const prepared = command.name === 'acl|setuser' ? users.prepare(args) : args;
+    return typeof prepared === 'string' ? prepared : { command, args: prepared };
+  }),
   ...administrative,
   fresh: always,
   alone: true,
@@ -198,8 +201,7 @@ function generatePassword(_session: ClientConnection, args: readonly string[], r
 
 // --- Users -------------------------------------------------------------------------------------------------
 
-function writeUser({ rules, rights }: User, reply: ReplyWriter): void {
-  const commands = rights.describeCommands();
+function writeUser({ rules }: User, reply: ReplyWriter): void {
   const [own, ...others] = rules.selectors;
   reply.map(6 + own.databaseRules().length);
   reply.bulk('flags');
@@ -207,12 +209,12 @@ function writeUser({ rules, rights }: User, reply: ReplyWriter): void {
   reply.bulk('passwords');
   reply.array(rules.passwords.size);
   for (const hash of rules.passwords) reply.bulk(hash);
-  writeSelector(own, commands[0] ?? '', reply);
+  writeSelector(own, reply);
   reply.bulk('selectors');
   reply.array(others.length);
-  others.forEach((selector, at) => {
+  others.forEach((selector) => {
     reply.map(3 + selector.databaseRules().length);
-    writeSelector(selector, commands[at + 1] ?? '', reply);
+    writeSelector(selector, reply);
   });
 }
 
@@ -222,9 +224,9 @@ function writeFlags(rules: UserRules, reply: ReplyWriter): void {
   for (const flag of flags) reply.bulk(flag);
 }
 
-function writeSelector(selector: Selector, commands: string, reply: ReplyWriter): void {
+function writeSelector(selector: Selector, reply: ReplyWriter): void {
   for (const [name, value] of [
-    ['commands', commands],
+    ['commands', selector.commandRules()],
     ['keys', selector.keyRules().join(' ')],
     ['channels', selector.channelRules().join(' ')],
     ...selector.databaseRules().map((rule) => ['databases', rule === 'resetdbs' ? '' : rule] as const),
@@ -235,19 +237,25 @@ function writeSelector(selector: Selector, commands: string, reply: ReplyWriter)
 }
 
 /** Describes a user as a line of a configuration file. */
-function describe({ name, rules, rights }: User): string {
+function describe({ name, rules }: User): string {
   const hashes = Array.from(rules.passwords, (hash) => `#${hash}`);
-  const selectors = rights.describeCommands().map((commands, at) => {
-    const text = rules.selectors[at] === undefined ? '' : describeSelector(rules.selectors[at], commands);
+  const selectors = rules.selectors.map((selector, at) => {
+    const text = describeSelector(selector);
     return at === 0 ? text : `(${text})`;
   });
   return ['user', name, ...rules.flags(), ...hashes, ...selectors].join(' ');
 }
 
-function describeSelector(selector: Selector, commands: string): string {
+function describeSelector(selector: Selector): string {
   const channels = selector.channelRules();
   const reset = selector.channels === null ? [] : ['resetchannels'];
-  return [...selector.keyRules(), ...reset, ...channels, ...selector.databaseRules(), commands].join(' ');
+  return [
+    ...selector.keyRules(),
+    ...reset,
+    ...channels,
+    ...selector.databaseRules(),
+    selector.commandRules(),
+  ].join(' ');
 }
 
 function dryRun(
@@ -270,15 +278,13 @@ function dryRun(
   if (!hasArity(command, request)) refuse(wrongArity(command.name));
   const denial = user.rights.check(command, request, database);
   if (denial === null) reply.ok();
-  else reply.bulk(`This user has no permissions to ${forbidden(denial, command.name, request)}`);
+  else reply.bulk(`User ${name} has no permissions to ${forbidden(denial, command.name, request)}`);
 }
 
 function forbidden({ reason, position }: Denial, command: string, request: readonly string[]): string {
   if (reason === 'command') return `run the '${command}' command`;
   if (reason === 'database' && position === 0) return `access the databases that '${command}' uses`;
-  // Redis repeats the name as a string of C.
-  const [name = ''] = (request[position] ?? '').split('\0', 1);
-  return `access the '${name}' ${reason}`;
+  return `access the '${request[position] ?? ''}' ${reason}`;
 }
 
 // --- The log -----------------------------------------------------------------------------------------------
@@ -299,11 +305,12 @@ function log({ port }: ClientConnection, args: readonly string[], reply: ReplyWr
     .sort((one, other) => other.at - one.at)
     .slice(0, Math.max(0, clampInteger(count)));
   reply.array(entries.length);
-  for (const entry of entries) writeLogEntry(entry, port.monotonic(), reply);
+  for (const entry of entries) writeLogEntry(entry, port.monotonic(), port.engine.now(), reply);
 }
 
-function writeLogEntry(entry: AclLogEntry, now: number, reply: ReplyWriter): void {
-  reply.map(7);
+/** `now`: ms of the monotonic clock. `wall`: the same time in ms since 1970. */
+function writeLogEntry(entry: AclLogEntry, now: number, wall: number, reply: ReplyWriter): void {
+  reply.map(10);
   reply.bulk('count');
   reply.integer(entry.count);
   for (const [name, value] of [
@@ -319,4 +326,12 @@ function writeLogEntry(entry: AclLogEntry, now: number, reply: ReplyWriter): voi
   reply.double(Math.round(now - entry.at) / 1000);
   reply.bulk('client-info');
   reply.bulk(entry.client);
+  for (const [name, value] of [
+    ['entry-id', entry.id],
+    ['timestamp-created', wall - Math.round(now - entry.createdAt)],
+    ['timestamp-last-updated', wall - Math.round(now - entry.at)],
+  ] as const) {
+    reply.bulk(name);
+    reply.integer(value);
+  }
 }

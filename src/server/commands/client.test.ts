@@ -366,7 +366,7 @@ test('LIST shows what a connection is and does', async () => {
   expect(await flags()).toBe('xreT');
   one.request('CLIENT LIST ID 2');
   expect(await one.bulk()).toMatch(
-    / multi=1 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=[1-9]\d* rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=\d+ events=r cmd=set /,
+    / multi=1 watch=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=[1-9]\d* rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=\d+ events=r cmd=set /,
   );
   two.request('DISCARD', 'RESET', 'CLIENT NO-EVICT OFF', 'CLIENT NO-EVICT x');
   await two.expect('+OK', '+RESET', '+OK', '-ERR syntax error');

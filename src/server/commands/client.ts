@@ -351,6 +351,7 @@ export function describeSession(connection: ClientConnection): string {
     ['psub', connection.subscribed.patterns.size],
     ['ssub', connection.subscribed.shards.size],
     ['multi', connection.queuedCommands],
+    ['watch', connection.watchedKeys],
     ['qbuf', inputBytes],
     ['qbuf-free', 0],
     ['argv-mem', 0],

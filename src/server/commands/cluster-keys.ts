@@ -106,7 +106,7 @@ function clusterScan(context: Context, args: readonly string[], reply: ReplyWrit
   if (cursor < 0) refuse('ERR Invalid cursor');
   const at = args.findIndex((arg, index) => index % 2 === 0 && arg.toLowerCase() === 'slot');
   const slot = at === -1 ? null : parseSlot(args[at + 1] ?? refuse(SYNTAX_ERROR));
-  const options = parseScanOptions(at === -1 ? args : args.toSpliced(at, 2), 2, true);
+  const options = parseScanOptions(context, at === -1 ? args : args.toSpliced(at, 2), 2, true);
   const { next, found } = scanKeys(context, Number(cursor), options);
   const keys = slot === null ? found : found.filter((key) => keySlot(key) === slot);
   reply.array(2);

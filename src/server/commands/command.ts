@@ -79,8 +79,8 @@ export const commandCommands: readonly LocalCommand[] = [
       {
         ...shared,
         name: 'getkeys',
-        usage: '<command> <arg> [<arg> ...]',
-        arity: -4,
+        usage: '<command> [<arg> ...]',
+        arity: -3,
         summary: 'Returns the keys among the arguments of a command.',
         since: '2.8.13',
         complexity: 'O(n) in the arguments',
@@ -89,8 +89,8 @@ export const commandCommands: readonly LocalCommand[] = [
       {
         ...shared,
         name: 'getkeysandflags',
-        usage: '<command> <arg> [<arg> ...]',
-        arity: -4,
+        usage: '<command> [<arg> ...]',
+        arity: -3,
         summary: 'Returns the keys among the arguments of a command, with flags for how it uses each key.',
         since: '7.0.0',
         complexity: 'O(n) in the arguments',

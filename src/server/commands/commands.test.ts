@@ -270,7 +270,7 @@ describe('INFO', () => {
     redis.request('SET a 1', 'SET b 1 EX 100');
     await redis.expect('+OK', '+OK');
     expect(await fields('INFO')).toMatchObject({
-      redis_version: '7.0.15',
+      redis_version: '8.6.0',
       redis_mode: 'cluster',
       loading: '0',
       role: 'master',
@@ -279,7 +279,7 @@ describe('INFO', () => {
       maxmemory_policy: 'noeviction',
       cluster_enabled: '1',
       connected_clients: '2',
-      db0: 'keys=2,expires=1,avg_ttl=0',
+      db0: 'keys=2,expires=1,avg_ttl=0,subexpiry=0',
       raft_role: 'leader',
       raft_term: '3',
       raft_leader: 'n1',

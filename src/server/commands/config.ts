@@ -6,11 +6,15 @@
 import { matchesGlob } from '../../store/base/glob.ts';
 import { NOTHING, ONE_NODE } from '../../store/commands/rows.ts';
 import { BULK_BYTES_MAX } from '../resp/parser.ts';
+import type { Call } from '../../store/command.ts';
+import type { Users } from '../access/users.ts';
 import type { LocalCommand, PortContext } from './context.ts';
 import { settingCommands, settingsProblem } from '../../store/commands/settings.ts';
 import { fixedSettings, settings as replicated } from '../../store/replicated/settings.ts';
 import { container, proposing, type SubcommandSpec } from './container.ts';
 import { aliases, constantSettings, inertSettings } from '../../store/replicated/tuning.ts';
+import { callOf } from '../../store/table.ts';
+import { DEFAULT_USER } from '../../store/acl/rules.ts';
 
 /** Seconds before an idle connection is probed. */
 export const KEEPALIVE_SECONDS: number = Number(fixedSettings.get('tcp-keepalive'));
@@ -43,9 +47,23 @@ function parameters({ engine, settings, memory }: PortContext): [string, string]
   return found.sort(([one], [other]) => (one < other ? -1 : 1));
 }
 
-const changes: readonly SubcommandSpec[] = settingCommands.map((command) =>
-  proposing(command, (_users, args) => settingsProblem(args) ?? args),
-);
+function setsPassword(args: readonly string[]): boolean {
+  return args.length === 4 && args[2]?.toLowerCase() === 'requirepass';
+}
+
+/** `requirepass` becomes an ACL SETUSER, so that only the hash of the password reaches the log. */
+function proposal(users: Users, args: readonly string[]): Call | string {
+  if (!setsPassword(args)) return settingsProblem(args) ?? callOf(args);
+  const rule = args[3] === '' ? 'nopass' : `>${args[3] ?? ''}`;
+  const prepared = users.prepare(['ACL', 'SETUSER', DEFAULT_USER, 'resetpass', rule]);
+  return typeof prepared === 'string' ? prepared : callOf(prepared);
+}
+
+const changes: readonly SubcommandSpec[] = settingCommands.map((command) => ({
+  ...proposing(command, proposal),
+  fresh: setsPassword,
+  alone: setsPassword,
+}));
 
 export const configCommands: readonly LocalCommand[] = [
   container(

@@ -3,10 +3,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SYNTAX_ERROR, refuse } from '../../store/errors.ts';
 import { parseInteger } from '../../store/base/integer.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { type LocalCommand, REDIS_VERSION, type ClientConnection } from './context.ts';
+import type { LocalCommand, ClientConnection } from './context.ts';
 import { type Login, TOO_MANY_LOGINS } from '../access/login-queue.ts';
 import { isPlainName, PLAIN_NAME_ERROR } from './client.ts';
 import { localCommands } from './container.ts';
+import { REDIS_VERSION } from '../../store/base/redis-version.ts';
 
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
 const HELLO_NEEDS_AUTH =
@@ -26,7 +27,6 @@ export const connectionCommands: readonly LocalCommand[] = localCommands('connec
     since: '6.0.0',
     complexity: 'O(1)',
     fresh: (args) => args.length > 2,
-    alone: true,
     run: hello,
   },
   {
@@ -39,7 +39,6 @@ export const connectionCommands: readonly LocalCommand[] = localCommands('connec
     since: '1.0.0',
     complexity: 'O(1)',
     fresh: () => true,
-    alone: true,
     run(connection, args, reply) {
       if (args.length > 3) reply.error(SYNTAX_ERROR);
       else if (args.length === 2 && connection.port.users.default.rules.nopass) reply.error(NO_PASSWORD_SET);
@@ -100,11 +99,13 @@ function logIn(
     const text = attempt(writer);
     if (text === null) return;
     const ms = text === WRONG_PASSWORD ? port.users.refusals.wrongPassword(host, 'a wrong password') : 0;
-    if (ms === 0 || waited) writer.error(text);
+    if (ms === 0 || waited || connection.inTransaction) writer.error(text);
     else connection.later(sleep(ms, undefined, { ref: false }).then(() => (later) => later.error(text)));
   };
   const turns = logins.flatMap((login) => port.users.turn(host, login) ?? []);
   if (turns.length === 0) return answer(reply, false);
+  // The reply to a transaction can't wait.
+  if (connection.inTransaction) return reply.error(`BUSY ${TOO_MANY_LOGINS}`);
   connection.later(
     Promise.all(turns).then(
       (had) => (later) =>

@@ -4,7 +4,6 @@ import { NO_KEYS } from '../../store/commands/positions.ts';
 import { complete, type Row } from '../../store/commands/rows.ts';
 import { wrongArity } from '../../store/errors.ts';
 import type { LocalCommand } from './context.ts';
-import type { Users } from '../access/users.ts';
 
 /** The declaration of a local command, without what is the same for a whole file or follows from the rest. */
 export type LocalSpec = Row<LocalCommand>;
@@ -18,18 +17,14 @@ export function localCommands(group: string, specs: readonly LocalSpec[]): reado
 export type SubcommandSpec = LocalSpec;
 
 /**
- * Declares a write that this node checks before the write goes into the log. `prepare` returns the arguments
- * that are proposed, or the error. So neither a password nor a write that fails in any case reaches the log.
+ * Declares a write that this node checks before the write goes into the log. `proposal` returns the call
+ * that is proposed, or the error. So neither a password nor a write that fails in any case reaches the log.
  */
 export function proposing(
   command: DataCommand,
-  prepare: (users: Users, args: readonly string[]) => readonly string[] | string,
+  proposal: NonNullable<LocalSpec['proposal']>,
 ): SubcommandSpec {
   const { name, arity, flags, categories, usage, summary, differs, since, complexity } = command;
-  const proposal: NonNullable<LocalSpec['proposal']> = (users, args) => {
-    const ready = prepare(users, args);
-    return typeof ready === 'string' ? ready : { command, args: ready };
-  };
   return {
     name: name.slice(name.indexOf('|') + 1),
     arity,

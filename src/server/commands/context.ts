@@ -16,9 +16,6 @@ import type { Tracker, Tracking } from '../pubsub/tracking.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Users } from '../access/users.ts';
 
-/** The Redis release whose replies the commands have, as clients are told: see `docs/newer-commands.md`. */
-export const REDIS_VERSION = '7.0.15';
-
 /** One client connection. */
 export interface ClientConnection extends Subscriber {
   /** The selected database. */
@@ -52,6 +49,7 @@ export interface ClientConnection extends Subscriber {
   readonly inTransaction: boolean;
   /** Commands queued since MULTI; -1 outside a transaction. */
   readonly queuedCommands: number;
+  readonly watchedKeys: number;
   /** Bytes of received requests not yet submitted, and bytes of replies not yet taken by the network. */
   readonly inputBytes: number;
   readonly outputBytes: number;
@@ -200,8 +198,8 @@ export interface LocalCommand extends CommandSpec {
   readonly fresh?: (args: readonly string[]) => boolean;
   /** Answered before the node has caught up, as the answer needs no users or data: see `clients/early.ts`. */
   readonly early?: true;
-  /** Refused in a transaction: changes the user or the meaning of replies, or is answered later. */
-  readonly alone?: true;
+  /** Refused in a transaction: changes users or which replies are sent, or is answered later. */
+  readonly alone?: true | ((args: readonly string[]) => boolean);
   /** For a write that this node checks before it is logged: returns what is proposed, or the error. */
   readonly proposal?: (users: Users, args: readonly string[]) => Call | string;
   readonly run: (connection: ClientConnection, args: readonly string[], reply: ReplyWriter) => void;

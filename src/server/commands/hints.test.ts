@@ -56,7 +56,7 @@ test.each([
   ['LINSERT k before ', 'pivot element'],
   [
     'XADD s MAXLEN ~ 1000 ',
-    '[LIMIT count] [NOMKSTREAM] [KEEPREF|DELREF|ACKED] *|id field value [field value ...]',
+    '[LIMIT count] [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO pid|IDMP pid iid] *|id field value [field value ...]',
   ],
   ['XADD s * ', 'field value [field value ...]'],
   ['ZADD z XX 1', ' member [score member ...]'],

@@ -4,11 +4,12 @@ import { getHeapStatistics } from 'node:v8';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import { countOf } from '../../store/slots/ranges.ts';
 import type { NodeStatus } from '../status.ts';
-import { type LocalCommand, type PortContext, REDIS_VERSION } from './context.ts';
+import type { LocalCommand, PortContext } from './context.ts';
 import { VERSION } from '../version.ts';
 import { nodeName } from './cluster-map.ts';
 import { localCommands } from './container.ts';
 import { clientBytes, usedMemory } from './memory.ts';
+import { REDIS_VERSION } from '../../store/base/redis-version.ts';
 
 type Fields = readonly (readonly [name: string, value: string | number])[];
 type Section = (port: PortContext, status: NodeStatus) => Fields;
@@ -117,7 +118,17 @@ function server(port: PortContext, status: NodeStatus): Fields {
 
 function clients(port: PortContext): Fields {
   let [input, output, waiting] = [0, 0, 0];
-  for (const { inputBytes, outputBytes, blocked } of port.connections.values()) {
+  let [subscribers, watchers, watched] = [0, 0, 0];
+  for (const {
+    inputBytes,
+    outputBytes,
+    blocked,
+    subscriptionCount,
+    watchedKeys,
+  } of port.connections.values()) {
+    if (subscriptionCount > 0) subscribers += 1;
+    if (watchedKeys > 0) watchers += 1;
+    watched += watchedKeys;
     if (blocked) waiting += 1;
     input = Math.max(input, inputBytes);
     output = Math.max(output, outputBytes);
@@ -130,7 +141,11 @@ function clients(port: PortContext): Fields {
     ['client_recent_max_output_buffer', output],
     ['blocked_clients', waiting],
     ['tracking_clients', port.tracking.clients],
+    ['pubsub_clients', subscribers],
+    ['watching_clients', watchers],
     ['clients_in_timeout_table', 0],
+    ['total_watched_keys', watched],
+    ['total_blocking_keys', port.engine.blocked.keys],
   ];
 }
 
@@ -138,7 +153,7 @@ function memory(port: PortContext): Fields {
   const { rss, heapTotal, heapUsed, external } = process.memoryUsage();
   const [allocated, active] = [heapUsed + external, heapTotal + external];
   const { engine, statistics } = port;
-  const { dataBytes, memoryLimit } = engine;
+  const { dataBytes, memoryLimit, census } = engine;
   // The count of the data may be ahead of the memory that it takes.
   const used = Math.max(usedMemory(), dataBytes);
   const peak = Math.max(statistics.peakMemory, used);
@@ -160,6 +175,9 @@ function memory(port: PortContext): Fields {
     ['allocator_rss_ratio', (rss / active).toFixed(2)],
     ['allocator_rss_bytes', rss - active],
     ...bytes('total_system_memory', totalmem()),
+    ['number_of_cached_scripts', census.scripts],
+    ['number_of_functions', census.functions],
+    ['number_of_libraries', census.libraries],
     ['maxmemory', limit],
     ['maxmemory_human', human(limit)],
     ['maxmemory_policy', engine.setting('maxmemory-policy') ?? 'noeviction'],
@@ -243,6 +261,7 @@ function stats({
     ['sync_full', 0],
     ['sync_partial_ok', 0],
     ['sync_partial_err', 0],
+    ['expired_subkeys', engine.census.expiredFields],
     ['expired_keys', statistics.expiredKeys],
     ['evicted_keys', statistics.evictedKeys],
     ['evicted_clients', memory.evicted],
@@ -398,9 +417,10 @@ function alarms(_port: PortContext, { alarms }: NodeStatus): Fields {
   ];
 }
 
-function keyspace(_port: PortContext, { databases = [] }: NodeStatus): Fields {
+function keyspace({ engine }: PortContext, { databases = [] }: NodeStatus): Fields {
+  const { withExpiringFields } = engine.census;
   return databases.map(({ database, keys, keysWithExpiry }) => [
     `db${database}`,
-    `keys=${keys},expires=${keysWithExpiry},avg_ttl=0`,
+    `keys=${keys},expires=${keysWithExpiry},avg_ttl=0,subexpiry=${withExpiringFields.get(database) ?? 0}`,
   ]);
 }

@@ -69,7 +69,8 @@ export const latencyCommands: readonly LocalCommand[] = [
         name: 'histogram',
         usage: '[<command> ...]',
         arity: -2,
-        summary: 'Returns how the execution times of the given commands, or of all, are distributed, in µs.',
+        summary:
+          'Returns how the execution times of the given commands, or of all, are distributed, in microseconds.',
         differs: `${ONE_NODE} Quick commands are timed in batches.`,
         since: '7.0.0',
         complexity: 'O(n) in the commands',

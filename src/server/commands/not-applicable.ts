@@ -63,12 +63,6 @@ const COMMANDS: readonly NotApplicable[] = [
     since: '8.6.0',
     group: 'server',
   },
-  ...['xcfgset', 'xidmprecord'].map((name) => ({
-    name,
-    reason: `${name.toUpperCase()} is not supported: streams keep no IDs of producers; in a KVORUM.SESSION every write runs once`,
-    since: '8.6.0',
-    group: 'stream',
-  })),
 ];
 
 const shared = {

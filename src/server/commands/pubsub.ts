@@ -52,7 +52,6 @@ function unsubscribe(kind: string, space: Space): LocalSpec['run'] {
 const shared = {
   flags: ['pubsub', 'noscript', 'loading', 'stale'],
   complexity: 'O(N) where N is the number of names',
-  alone: true,
 } as const;
 
 /** `word`: the name of an argument. `what`: the same for the summary. */

@@ -26,7 +26,7 @@ export const replicationCommands: readonly LocalCommand[] = [
     {
       name: 'wait',
       arity: 3,
-      flags: ['noscript'],
+      flags: [],
       categories: ['slow', 'connection'],
       usage: '<numreplicas> <timeout>',
       summary: 'Waits until the given number of other nodes have the writes of this connection on disk',
@@ -38,7 +38,7 @@ export const replicationCommands: readonly LocalCommand[] = [
     {
       name: 'waitaof',
       arity: 4,
-      flags: ['noscript'],
+      flags: [],
       categories: ['slow', 'connection'],
       usage: '<numlocal> <numreplicas> <timeout>',
       summary: 'Waits as WAIT does; also returns whether this node has the writes on its own disk',

@@ -4,10 +4,12 @@ import { Harness } from '../../store/testing/harness.ts';
 import { dataContainers } from './data-containers.ts';
 import { commandTable } from './table.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
+import { scriptOnlyCalls } from '../../store/scripts/waits.ts';
 
 const own = [...new Set(commandTable.values())].filter(
   (command) =>
     (command.kind === 'local' || command.kind === 'transaction') &&
+    !scriptOnlyCalls.has(command.name) &&
     !dataContainers.some(({ name }) => name === command.name),
 );
 
@@ -25,4 +27,9 @@ test.each(own.map(({ name }) => name))('no script may call %s, which only this n
   expect(harness.run('EVAL', script, '0', ...parts)).toBe(
     'ERR This Redis command is not allowed from script',
   );
+});
+
+test('all texts of the command table are ASCII, because replies have one byte per character', () => {
+  const texts = JSON.stringify([...commandTable.values()]);
+  expect(texts.match(/.{0,20}[^ -~].{0,20}/g)).toBeNull();
 });

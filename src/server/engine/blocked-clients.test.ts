@@ -339,15 +339,12 @@ describe('streams', () => {
       expect(engine.blocked.size).toBe(1);
     });
 
+    const NO_GROUP = "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option";
     test.each([
-      ['removed', 'DEL s', '-UNBLOCKED the stream key no longer exists'],
-      ['replaced', 'SET s text', '-UNBLOCKED the stream key no longer exists'],
-      ['flushed', 'FLUSHALL', '-UNBLOCKED the stream key no longer exists'],
-      [
-        'left without the group',
-        'XGROUP DESTROY s g',
-        '-NOGROUP the consumer group this client was blocked on no longer exists',
-      ],
+      ['removed', 'DEL s', NO_GROUP],
+      ['replaced', 'SET s text', '-WRONGTYPE Operation against a key holding the wrong kind of value'],
+      ['flushed', 'FLUSHALL', NO_GROUP],
+      ['left without the group', 'XGROUP DESTROY s g', NO_GROUP],
     ])('a stream that is %s: the clients of its groups are told', (_how, line, reply) => {
       apply('XGROUP CREATE s g $ MKSTREAM');
       const clients = waiting(reader('g'), reader('g'));

@@ -13,7 +13,7 @@
  * Only this node knows its blocked clients. A leader takes those along in an entry that its writes may bring
  * something for (`feeds.ts`), and they are served right behind the write (`entry-waits.ts`). What was not
  * foreseen, and what waits on a follower, is served by a run in a later entry. Such a run is a write like any
- * other, and one that finds nothing changes nothing.
+ * other, and one that finds nothing takes nothing.
  *
  * Clients are served in the order in which they came. A changed key calls no more clients than it may have
  * something for: as many as a list or a sorted set has elements, and as many readers of a stream's group as
@@ -55,6 +55,8 @@ import { type FeedVisitor, visitFeeds } from './feeds.ts';
 import { argumentHeapBytes } from '../resp/parser.ts';
 import { StandIn } from './stand-in.ts';
 import type { StoreEvents } from './store-events.ts';
+import { WRONG_TYPE } from '../../store/errors.ts';
+import { noGroup } from '../../store/commands/stream-reads.ts';
 
 /** Bytes of the commands and keys of all blocked clients. Beyond this no further client may wait. */
 export const BLOCKED_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -71,9 +73,6 @@ const IDLE_CHECK_MS_MAX = 1000;
 /** The longest time that a timer can be set to. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** Redis's errors for the readers of a group. */
-const STREAM_GONE = 'UNBLOCKED the stream key no longer exists';
-const GROUP_GONE = 'NOGROUP the consumer group this client was blocked on no longer exists';
 const UNBLOCKED_BY_CLIENT = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
 
 /** How a wait ends without a result: with null, an error or no answer. `lost`: see `Client.lost`. */
@@ -103,6 +102,8 @@ export interface Waiting {
   readonly seen: readonly Watch[];
   /** Whether the client can go on waiting here under any leader. */
   readonly anyLeader?: boolean;
+  /** Called if the wait ends without a run of the engine, which counts the others. */
+  readonly ended?: () => void;
   /** For a key of another shard: returns the error that ends the wait, or what submits further runs. */
   readonly elsewhere?: (key: string) => string | Submit;
 }
@@ -149,6 +150,11 @@ export class BlockedClients {
   /** How many clients wait. */
   get size(): number {
     return this.#waiters.size;
+  }
+
+  /** Number of keys that clients wait for. */
+  get keys(): number {
+    return [...this.#byDatabase.values()].reduce((sum, lines) => sum + lines.keys, 0);
   }
 
   /** Estimated memory of the blocked clients, in bytes. */
@@ -264,6 +270,10 @@ class Lines {
     const store = this.#store;
     for (const { key, version } of seen)
       if (!this.#isElsewhere(key) && store.version(key, store.time, this.database) > version) this.look(key);
+  }
+
+  get keys(): number {
+    return this.#lines.size;
   }
 
   of(key: string): Iterable<Line> {
@@ -387,7 +397,7 @@ class Lines {
     if (this.#isElsewhere(key)) return this.#callElsewhere(key);
     const value = this.#store.peek(key, this.database);
     for (const line of this.of(key)) {
-      const text = line.takes === 'news' ? whyGone(value, line.group) : null;
+      const text = line.takes === 'news' ? whyGone(key, value, line.group) : null;
       if (text !== null) for (const waiter of line.waiters) waiter.end({ kind: 'error', text });
       else if (value !== undefined && typeOf(value) === line.type)
         call(line, key, quota(line, value, changes));
@@ -448,6 +458,7 @@ export class Waiter extends StandIn implements Client, Waits {
   /** Cancels the timeout. */
   cancelTimer: (() => void) | null = null;
   readonly #table: Lines;
+  readonly #ended: Waiting['ended'];
   readonly #submit: Waiting['submit'];
   /** `called`: the run waits to leave. `away`: the run has left. */
   #state: 'waiting' | 'called' | 'away' | 'done' = 'waiting';
@@ -463,7 +474,7 @@ export class Waiter extends StandIn implements Client, Waits {
 
   constructor(
     table: Lines,
-    { client, command, wait, submit, anyLeader = false, elsewhere }: Waiting,
+    { client, command, wait, submit, anyLeader = false, elsewhere, ended }: Waiting,
     arrival: number,
   ) {
     super(client);
@@ -471,6 +482,7 @@ export class Waiter extends StandIn implements Client, Waits {
     this.anyLeader = anyLeader;
     this.wayElsewhere = elsewhere;
     this.#table = table;
+    this.#ended = ended;
     this.#submit = submit;
     this.command = command;
     this.keys = wait.keys;
@@ -488,7 +500,9 @@ export class Waiter extends StandIn implements Client, Waits {
       return false;
     }
     if (submit === null) {
-      if (this.#table.readHere(this, key)) this.#done();
+      if (!this.#table.readHere(this, key)) return true;
+      this.#ended?.();
+      this.#done();
       return true;
     }
     this.#state = 'called';
@@ -521,6 +535,7 @@ export class Waiter extends StandIn implements Client, Waits {
     }
     // The next client in line takes the place of this one.
     if (this.#state === 'called') this.#back();
+    this.#ended?.();
     if (ending.kind === 'timeout') this.client.reply.nullArray();
     else if (ending.kind === 'lost' && this.client.lost !== undefined) this.client.lost();
     else if (ending.kind === 'lost' || ending.kind === 'error') this.client.reply.error(ending.text);
@@ -629,9 +644,9 @@ function emptyLine({ command, retry }: Waiter): Line {
 }
 
 /** Returns the error when the group of a stream can expect nothing any more, otherwise `null`. */
-function whyGone(value: Value | undefined, group: string): string | null {
-  if (!(value instanceof Stream)) return STREAM_GONE;
-  return value.group(group) === undefined ? GROUP_GONE : null;
+function whyGone(key: string, value: Value | undefined, group: string): string | null {
+  if (value !== undefined && !(value instanceof Stream)) return WRONG_TYPE;
+  return value?.group(group) === undefined ? noGroup(key, group) : null;
 }
 
 /** Returns the earliest delivery of the group's pending entries that still exist; Infinity without any. */

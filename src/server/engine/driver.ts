@@ -63,6 +63,7 @@ import { type ClusterView, StatusView, type ShardSources } from './status-view.t
 import { StoreEvents } from './store-events.ts';
 import { refuseTooMuch } from './too-much-data.ts';
 import { allocating } from '../../memory/garbage.ts';
+import type { Census } from '../../store/census.ts';
 
 /** Ticks per heartbeat: how finely timeouts are noticed. */
 const TICKS_PER_HEARTBEAT = 5;
@@ -445,6 +446,10 @@ export class Driver implements Engine {
 
   get lookups(): { readonly hits: number; readonly misses: number } {
     return this.#options.store.lookups;
+  }
+
+  get census(): Census {
+    return this.#options.store.census;
   }
 
   resetLookups(): void {

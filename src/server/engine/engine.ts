@@ -9,6 +9,7 @@ import type { NodeAddress, NodeStatus, SnapshotStatus } from '../status.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import type { Lane, Request } from './request.ts';
 import type { StoreEvents } from './store-events.ts';
+import type { Census } from '../../store/census.ts';
 
 export interface Engine {
   /** Events in the store of this node, leader or not. */
@@ -45,6 +46,7 @@ export interface Engine {
   /** How many reads on this node have found their key, and how many have not. */
   readonly lookups: { readonly hits: number; readonly misses: number };
   resetLookups(): void;
+  readonly census: Census;
   /** Estimated memory of keys and values, in bytes. */
   readonly dataBytes: number;
   /**

@@ -18,6 +18,7 @@ export type StoreWatcher = Partial<StoreNews>;
 export class StoreEvents implements StoreNews {
   /** Watchers by event: most commands change a key, and few watchers handle every event. */
   readonly #watchers: { readonly [Name in keyof StoreNews]: Pick<StoreNews, Name>[] } = {
+    called: [],
     caughtUp: [],
     changed: [],
     cleared: [],
@@ -82,6 +83,10 @@ export class StoreEvents implements StoreNews {
 
   refused(user: string, reason: DenialReason, object: string): void {
     for (const watcher of this.#watchers.refused) watcher.refused(user, reason, object);
+  }
+
+  called(name: string, args: readonly string[], database: number, failed: boolean): void {
+    for (const watcher of this.#watchers.called) watcher.called(name, args, database, failed);
   }
 
   shardChanged(): void {

@@ -143,7 +143,7 @@ export function checkRights(caller: Caller, command: CommandSpec, args: readonly
     user.name,
   );
   users.refusals.note(request.ip, `'${command.name}' of the user ${quoted(user.name)} over HTTP`);
-  refuseWith(caller, denialText(command, denial));
+  refuseWith(caller, denialText(user, command, denial));
 }
 
 /** Requests whose password may be checked, as often as needed. */

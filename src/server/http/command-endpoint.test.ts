@@ -148,7 +148,7 @@ describe('a command', () => {
   test('that changes settings or users is looked at first, and then goes into the log', async () => {
     expect((await post(['CONFIG', 'SET', 'maxmemory', '1gb'])).body).toEqual({ result: 'OK' });
     expect(engine.setting('maxmemory')).toBe('1073741824');
-    expect((await post(['CONFIG', 'SET', 'requirepass', 's3cret'])).status).toBe(400);
+    expect((await post(['CONFIG', 'SET', 'masterauth', 's3cret'])).status).toBe(400);
     expect((await post(['ACL', 'SETUSER', 'ann', 'on', '>s3cret'])).body).toEqual({ result: 'OK' });
     expect(
       JSON.stringify(engine.taken.map(({ request }) => 'args' in request && request.args)),

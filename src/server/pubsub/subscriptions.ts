@@ -41,8 +41,6 @@ export function subscriptionBytes(name: string): number {
   return SUBSCRIPTION_BYTES + name.length;
 }
 
-/** Setting that selects the events which become messages. */
-export const NOTIFY_SETTING = 'notify-keyspace-events';
 export class Subscriptions {
   readonly #spaces: Readonly<Record<Space, Map<string, Set<Subscriber>>>> = {
     channels: new Map(),

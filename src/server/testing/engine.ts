@@ -21,6 +21,7 @@ import {
 } from '../engine/request.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { databasesOf } from '../engine/status-view.ts';
+import type { Census } from '../../store/census.ts';
 
 export const SELF: NodeAddress = { id: asNodeId('n1'), host: '127.0.0.1', port: 7001 };
 export const OTHER: NodeAddress = { id: asNodeId('n2'), host: '127.0.0.1', port: 7002 };
@@ -59,6 +60,10 @@ export class FakeEngine implements Engine {
 
   get lookups(): { readonly hits: number; readonly misses: number } {
     return this.store.lookups;
+  }
+
+  get census(): Census {
+    return this.store.census;
   }
 
   resetLookups(): void {

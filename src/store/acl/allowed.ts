@@ -2,7 +2,7 @@
  * The commands that a selector allows, one bit each, computed from its rules in their order. A command that
  * is not allowed may still be allowed with certain first arguments.
  */
-import { CATEGORIES, type Catalogue, type Numbered } from './catalogue.ts';
+import type { Catalogue, Numbered } from './catalogue.ts';
 
 export class Allowed {
   readonly #catalogue: Catalogue;
@@ -57,56 +57,5 @@ export class Allowed {
     const known = this.firstArguments.get(command.id);
     if (known === undefined) this.firstArguments.set(command.id, [about.slice(bar + 1)]);
     else known.push(about.slice(bar + 1));
-  }
-
-  /**
-   * Returns rules with the same effect, in the form that Redis shows. Redis does not keep the given rules: it
-   * looks for the categories that come closest, and then adds and removes single commands.
-   */
-  describe(): string {
-    const catalogue = this.#catalogue;
-    const additive = !this.all;
-    const rules = [additive ? '-@all' : '+@all'];
-    const made = new Allowed(catalogue, rules);
-    const left = new Allowed(catalogue, []);
-    left.bits.set(this.bits);
-    const unused = new Set(CATEGORIES);
-    for (;;) {
-      const best = left.#closest(unused, additive);
-      if (best === undefined) break;
-      unused.delete(best);
-      const rule = `${additive ? '+' : '-'}@${best}`;
-      made.apply(rule);
-      left.apply(`${additive ? '-' : '+'}@${best}`);
-      rules.push(rule);
-    }
-    for (const named of catalogue.all) {
-      const open = this.bits[named.id];
-      if (open !== made.bits[named.id]) {
-        rules.push(`${open === 1 ? '+' : '-'}${named.spec.name}`);
-        made.#set(named, open === 1);
-      }
-      if (open === 0)
-        for (const argument of this.firstArguments.get(named.id) ?? [])
-          rules.push(`+${named.spec.name}|${argument}`);
-    }
-    return rules.join(' ');
-  }
-
-  /** Returns the category with the fewest wrong commands, if more of its commands are right than wrong. */
-  #closest(categories: Iterable<string>, additive: boolean): string | undefined {
-    let best: string | undefined;
-    let [leastWrong, mostRight] = [Infinity, 0];
-    for (const category of categories) {
-      let [open, closed] = [0, 0];
-      for (const { id } of this.#catalogue.inCategory(category) ?? []) {
-        if (this.bits[id] === 1) open += 1;
-        else closed += 1;
-      }
-      const [right, wrong] = additive ? [open, closed] : [closed, open];
-      if (right <= wrong || wrong > leastWrong || (wrong === leastWrong && right <= mostRight)) continue;
-      [best, leastWrong, mostRight] = [category, wrong, right];
-    }
-    return best;
   }
 }

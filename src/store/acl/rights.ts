@@ -16,6 +16,12 @@ export interface Denial {
   readonly position: number;
 }
 
+/** Returns Redis's description of a denial. It names no key or channel, because the user may not know it. */
+export function describeDenial(reason: DenialReason, user: string, command: string): string {
+  if (reason === 'command') return `User ${user} has no permissions to run the '${command}' command`;
+  return `No permissions to access ${reason === 'database' ? reason : `a ${reason}`}`;
+}
+
 /**
  * Commands that name channels. `all`: every argument is a channel, not only the first. `pattern`: the
  * channels are patterns.
@@ -146,7 +152,6 @@ function permissionsFor(flags: readonly KeyFlag[]): number {
 
 export class Rights {
   readonly #selectors: readonly SelectorRights[];
-  #described: readonly string[] | null = null;
   /** Everything is allowed: nothing has to be checked. */
   readonly unlimited: boolean;
 
@@ -200,13 +205,6 @@ export class Rights {
   /** Whether the user may still subscribe to the channel or pattern. */
   mayListen(channel: string, isPattern: boolean): boolean {
     return this.#selectors.some((selector) => selector.mayListen(channel, isPattern));
-  }
-
-  /** Returns the command rules of each selector, as Redis shows them. */
-  describeCommands(): readonly string[] {
-    // Kept: describing one user takes some hundred microseconds, and ACL LIST asks for all users.
-    this.#described ??= this.#selectors.map(({ commands }) => commands.describe());
-    return this.#described;
   }
 }
 

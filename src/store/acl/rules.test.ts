@@ -195,11 +195,11 @@ describe('rules', () => {
     expect(rulesInside('(~a "b)')).toEqual([]);
   });
 
-  test('rules about commands are shown as Redis shows them: what comes closest', () => {
-    const shown = (...rules: string[]): string => new Allowed(catalogue, rules).describe();
+  test('rules about commands are shown as they were given, without overridden ones', () => {
+    const shown = (...rules: string[]): string => userOf(...rules).selectors[0].commandRules();
     expect(shown()).toBe('-@all');
     expect(shown('+@all', '-get')).toBe('+@all -get');
-    expect(shown('+get', '-get', '+set')).toBe('-@all +set');
+    expect(shown('+get', '-get', '+set')).toBe('-@all -get +set');
     expect(shown('+@read', '-@string', '+@all', '-@geo')).toBe('+@all -@geo');
     expect(shown('+xgroup', '-xgroup|create')).toBe('-@all +xgroup -xgroup|create');
     expect(shown('+@read', '+append|a', '+append|b')).toBe('-@all +@read +append|a +append|b');
@@ -276,7 +276,16 @@ describe('what is kept', () => {
     fc.assert(
       fc.property(fc.array(commandRule, { maxLength: 12 }), (rules) => {
         const allowed = new Allowed(catalogue, userOf(...rules).selectors[0].commands.values());
-        expect(meaning(new Allowed(catalogue, allowed.describe().split(' ')))).toEqual(meaning(allowed));
+        expect(
+          meaning(
+            new Allowed(
+              catalogue,
+              userOf(...rules)
+                .selectors[0].commandRules()
+                .split(' '),
+            ),
+          ),
+        ).toEqual(meaning(allowed));
       }),
     );
   });

@@ -178,6 +178,13 @@ export class Selector {
     return [this.databases.length === 0 ? 'resetdbs' : `db=${this.databases.join()}`];
   }
 
+  /** Returns the rules about commands as ACL GETUSER shows them: as given, without overridden ones. */
+  commandRules(): string {
+    return [...(this.commands.has('@all') ? [] : ['-@all']), ...this.commands.values()]
+      .join(' ')
+      .replaceAll(/[A-Z]+/g, (letters) => letters.toLowerCase());
+  }
+
   channelRules(): string[] {
     return Array.from(this.channels ?? ['*'], (pattern) => `&${pattern}`);
   }
@@ -265,6 +272,10 @@ export class UserRules {
 
   /** Returns the user's flags as ACL GETUSER shows them. */
   flags(): string[] {
+    return [...this.#givenFlags(), ...(this.sanitizing === '' ? ['sanitize-payload'] : [])];
+  }
+
+  #givenFlags(): string[] {
     const flags = [this.enabled ? 'on' : 'off'];
     if (this.nopass) flags.push('nopass');
     if (this.sanitizing !== '') flags.push(this.sanitizing);
@@ -276,7 +287,7 @@ export class UserRules {
     const [own, ...others] = this.selectors;
     const hashes = Array.from(this.passwords, (hash) => `#${hash}`);
     return JSON.stringify([
-      [...this.flags(), ...hashes, ...own.rules()],
+      [...this.#givenFlags(), ...hashes, ...own.rules()],
       ...others.map((selector) => selector.rules()),
     ]);
   }

@@ -52,6 +52,21 @@ export function doubleText(value: number): string {
 }
 
 /**
+ * A finite number as Redis 8 writes it: whole numbers up to 2^62 with all digits, others with the shortest
+ * digits. It changes to an exponent at other lengths than JavaScript does.
+ */
+export function shortestText(value: number): string {
+  if (Number.isSafeInteger(value)) return String(value);
+  if (Number.isInteger(value) && Math.abs(value) <= 2 ** 62) return String(BigInt(value));
+  const scientific = value.toExponential();
+  const [mantissa = '', power = ''] = scientific.split('e');
+  const digits = mantissa.replaceAll(/\D/g, '');
+  const lastPower = Number(power) - digits.length + 1;
+  if (lastPower < 0) return lastPower > -7 || Math.abs(Number(power)) < 4 ? String(value) : scientific;
+  return lastPower < 8 ? `${value < 0 ? '-' : ''}${digits}${'0'.repeat(lastPower)}` : scientific;
+}
+
+/**
  * Formats a number as C's `%.<decimals>f`. `decimals`: at least 1. Rounds to the nearest, and halfway cases
  * to the even digit. JavaScript's `toFixed` rounds halfway cases up, and uses an exponent from 10^21 on.
  */

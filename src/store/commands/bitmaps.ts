@@ -8,7 +8,7 @@ import { keysAt } from '../key-specs.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { Bytes, CHUNK_BYTES } from '../types/bytes.ts';
 import { byteAt, isString, MAX_STRING_BYTES, plainOf, type PlainString } from '../types/value.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { meter } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
@@ -158,6 +158,11 @@ function countBits(value: PlainString, { from, to }: BitRange): number {
 
 const runBitCount: Run = (context, args, reply) => {
   const [, key = '', start, end = hasNewOptions(context) ? '-1' : undefined, unit] = args;
+  if (followsRedis8(context) && start !== undefined) {
+    if (args.length > 5) refuse(SYNTAX_ERROR);
+    if (parseInteger(start) === undefined || parseInteger(end ?? '') === undefined) refuse(NOT_AN_INTEGER);
+    if (unitOf(unit) === undefined) refuse(SYNTAX_ERROR);
+  }
   const value = context.keyspace.get(key, context.now)?.value;
   if (value === undefined) {
     reply.integer(0);
@@ -203,11 +208,22 @@ function findBit(value: PlainString, bit: number, { from, to }: BitRange): numbe
   return found < to ? found : -1;
 }
 
+/** Parses the range of BITPOS. */
+function parsePositions(args: readonly string[]): { first: number; last: number; bits: number } {
+  if (args.length > 6) refuse(SYNTAX_ERROR);
+  const first = clampInteger(parseInteger(args[3] ?? '0') ?? refuse(NOT_AN_INTEGER));
+  const bits = unitOf(args[5]) ?? refuse(SYNTAX_ERROR);
+  const last = clampInteger(parseInteger(args[4] ?? '-1') ?? refuse(NOT_AN_INTEGER));
+  return { first, last, bits };
+}
+
 const runBitPos: Run = (context, args, reply) => {
-  const [, key = '', text = '', start, end, unit] = args;
+  const [, key = '', text = '', , end] = args;
   const bit = parseInteger(text);
   if (bit === undefined) refuse(NOT_AN_INTEGER);
   if (bit !== 0 && bit !== 1) refuse('ERR The bit argument must be 1 or 0.');
+  // Redis 7.0 looks at the key before the range.
+  const parsed = followsRedis8(context) ? parsePositions(args) : null;
   const value = context.keyspace.get(key, context.now)?.value;
   if (value === undefined) {
     // A missing key counts as an endless string of zeros.
@@ -215,22 +231,12 @@ const runBitPos: Run = (context, args, reply) => {
     return;
   }
   if (!isString(value)) refuse(WRONG_TYPE);
-  if (args.length > 6) refuse(SYNTAX_ERROR);
-  const first = parseInteger(start ?? '0');
-  const bits = unitOf(unit);
-  const last = parseInteger(end ?? '-1');
-  if (first === undefined) reply.error(NOT_AN_INTEGER);
-  else if (bits === undefined) reply.error(SYNTAX_ERROR);
-  else if (last === undefined) reply.error(NOT_AN_INTEGER);
-  else {
-    const range = bitRange(clampInteger(first), clampInteger(last), value.length, bits);
-    if (range.from >= range.to) reply.integer(-1);
-    else {
-      const found = findBit(plainOf(value), bit, range);
-      // Without an end, the zeros behind the string count.
-      reply.integer(found === -1 && bit === 0 && end === undefined ? range.to : found);
-    }
-  }
+  const { first, last, bits } = parsed ?? parsePositions(args);
+  const range = bitRange(first, last, value.length, bits);
+  if (range.from >= range.to) return reply.integer(-1);
+  const found = findBit(plainOf(value), bit, range);
+  // Without an end, the zeros behind the string count.
+  reply.integer(found === -1 && bit === 0 && end === undefined ? range.to : found);
 };
 
 // --- Whole bitmaps -----------------------------------------------------------------------------------------

@@ -67,7 +67,8 @@ const runRestore: Run = (context, args, reply) => {
   const [, key = '', text = '', bytes = ''] = args;
   const { keyspace, now } = context;
   const options = parseOptions(args);
-  const there = keyspace.getForWrite(key, now) !== undefined;
+  const old = keyspace.getForWrite(key, now)?.value;
+  const there = old !== undefined;
   if (there && !options.replace) refuse('BUSYKEY Target key name already exists.');
   const ttl = parseInteger(text);
   if (ttl === undefined || ttl < 0)
@@ -95,6 +96,7 @@ const runRestore: Run = (context, args, reply) => {
   if (entry !== undefined && (idleSeconds !== null || frequency !== null))
     entry.usage = keyspace.usage.of(clampInteger(idleSeconds ?? 0), frequency);
   context.notify('g', 'restore', key);
+  if (there) keyspace.overwrites(key, { value: old }, value);
   reply.ok();
 };
 

@@ -39,7 +39,7 @@ export function scanOf<C extends Collection, E>(
   },
 ): DataCommand['run'] {
   return (context, args, reply) => {
-    const cursor = parseCursor(args[2] ?? '');
+    const cursor = parseCursor(context, args[2] ?? '');
     if (cursor === undefined) refuse(INVALID_CURSOR);
     const collection = readAs(context, args[1] ?? '', type);
     const found: E[] = [];
@@ -47,7 +47,13 @@ export function scanOf<C extends Collection, E>(
     let bare = false;
     // Redis checks the options only if there is something to scan.
     if (collection !== undefined) {
-      const options = parseScanOptions(args, 3, false, hasNewOptions(context) ? namesOnly : undefined);
+      const options = parseScanOptions(
+        context,
+        args,
+        3,
+        false,
+        hasNewOptions(context) ? namesOnly : undefined,
+      );
       const { pattern, count } = options;
       bare = options.namesOnly;
       const names = new NameFilter(context, pattern);

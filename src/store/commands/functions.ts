@@ -27,7 +27,8 @@ const LIBRARIES_BYTES_MAX: number = 64 * 1024 * 1024;
 
 type Run = DataCommand['run'];
 
-const load = (code: string): Prepared<LoadedLibrary> => engine.library(code, true);
+const load = (code: string, followsRedis8: boolean): Prepared<LoadedLibrary> =>
+  engine.library(code, true, followsRedis8);
 
 function runFcall(finder: CommandFinder, readOnly: boolean): Run {
   return (context, args, reply) => {

@@ -274,7 +274,7 @@ function runSearch(form: Form): Run {
       context.extraSteps += query.size.vertices.length * (VERTEX_STEPS + (set?.size ?? 0));
     const found = set === undefined ? [] : find(set, query);
     const { target, storesDistances } = query;
-    if (target === null) writeFound(found, query, reply);
+    if (target === null) writeFound(context, found, query, reply);
     else {
       const unit = query.size?.unit ?? 1;
       const members = found.map(({ member: { name, score }, distance }) => ({
@@ -303,7 +303,7 @@ function find(set: SortedSet, { middle, size, order, any, count }: Query): Found
   return count > 0 ? found.slice(0, count) : found;
 }
 
-function writeFound(found: readonly Found[], query: Query, reply: ReplyWriter): void {
+function writeFound(context: Context, found: readonly Found[], query: Query, reply: ReplyWriter): void {
   const { withDistance, withHash, withPlace } = query;
   const unit = query.size?.unit ?? 1;
   const extras = Number(withDistance) + Number(withHash) + Number(withPlace);
@@ -313,7 +313,7 @@ function writeFound(found: readonly Found[], query: Query, reply: ReplyWriter): 
     reply.bulk(member.name);
     if (withDistance) writeDistance(distance.metres / unit, reply);
     if (withHash) reply.integer(Number.isSafeInteger(member.score) ? member.score : wholeOf(member.score));
-    if (withPlace) writePlace(place, reply);
+    if (withPlace) writePlace(context, place, reply);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Commands over places, which are scores of sorted sets. Searches are in `geo-searches.ts`. */
 import type { DataCommand } from '../command.ts';
-import { readAs } from '../context.ts';
-import { fixedText, parseDouble } from '../base/double.ts';
+import { readAs, type Context } from '../context.ts';
+import { fixedText, parseDouble, shortestText } from '../base/double.ts';
 import { NOT_A_FLOAT, SYNTAX_ERROR, refuse } from '../errors.ts';
 import { distanceBetween, geohashText, isOnMap, type Place, placeOf, scoreOf } from '../types/geohash.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -9,6 +9,7 @@ import { SortedSet } from '../types/sorted-set.ts';
 import { commandsOf } from './rows.ts';
 import { type Addition, addMembers, PLAIN } from './sorted-sets.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
+import { followsRedis8 } from '../entry-format.ts';
 
 type Run = DataCommand['run'];
 
@@ -38,14 +39,15 @@ export function writeDistance(distance: number, reply: ReplyWriter): void {
   reply.bulk(fixedText(distance, 4));
 }
 
-export function writePlace({ longitude, latitude }: Place, reply: ReplyWriter): void {
+export function writePlace(context: Context, { longitude, latitude }: Place, reply: ReplyWriter): void {
   reply.array(2);
-  writeCoordinate(longitude, reply);
-  writeCoordinate(latitude, reply);
+  writeCoordinate(context, longitude, reply);
+  writeCoordinate(context, latitude, reply);
 }
 
 /** 17 decimals without zeros at the end: further digits of a coordinate mean nothing. */
-function writeCoordinate(value: number, reply: ReplyWriter): void {
+function writeCoordinate(context: Context, value: number, reply: ReplyWriter): void {
+  if (followsRedis8(context)) return reply.double(value, shortestText(value));
   const text = fixedText(value, 17).replace(/\.?0+$/, '');
   reply.double(value, text === '-0' ? '0' : text);
 }
@@ -75,21 +77,21 @@ const runAdd: Run = (context, args, reply) => {
 };
 
 /** GEOPOS and GEOHASH: `write` writes something about the place of each member. */
-function runEach(write: (place: Place | undefined, reply: ReplyWriter) => void): Run {
+function runEach(write: (place: Place | undefined, reply: ReplyWriter, context: Context) => void): Run {
   return (context, args, reply) => {
     const [, key = '', ...names] = args;
     const set = readAs(context, key, SortedSet);
     reply.array(names.length);
     for (const name of names) {
       const score = set?.get(name)?.score;
-      write(score === undefined ? undefined : placeOf(score), reply);
+      write(score === undefined ? undefined : placeOf(score), reply, context);
     }
   };
 }
 
-const runPositions = runEach((place, reply) => {
+const runPositions = runEach((place, reply, context) => {
   if (place === undefined) reply.nullArray();
-  else writePlace(place, reply);
+  else writePlace(context, place, reply);
 });
 
 const runHashes = runEach((place, reply) => reply.bulk(place === undefined ? null : geohashText(place)));

@@ -11,7 +11,7 @@ import { commandsOf, type DataRow } from './rows.ts';
 import { parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { type Field, Hash } from '../types/hash.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { optionAmong } from './option-reader.ts';
 
 type Run = DataCommand['run'];
@@ -79,7 +79,10 @@ function runHexpire(command: string, unit: TimeUnit): Run {
     const entry = entryAs(context, key, Hash);
     const deadline = parseDeadline(time, unit, context.now, command);
     const condition = conditionOf(word);
-    const fields = parseFields(args, condition === null ? 3 : 4, NO_SUCH_COUNT);
+    let from = condition === null ? 3 : 4;
+    for (; followsRedis8(context) && conditionOf(args[from] ?? '') !== null; from++)
+      if (conditionOf(args[from] ?? '') !== condition) refuse('ERR Multiple condition flags specified');
+    const fields = parseFields(args, from, NO_SUCH_COUNT);
     reply.array(fields.length);
     let changed = false;
     for (const name of fields) {

@@ -121,8 +121,8 @@ export function scanKeys(
 }
 
 const runScan: Run = (context, args, reply) => {
-  const cursor = parseCursor(args[1] ?? '') ?? refuse(INVALID_CURSOR);
-  const { next, found } = scanKeys(context, cursor, parseScanOptions(args, 2, true));
+  const cursor = parseCursor(context, args[1] ?? '') ?? refuse(INVALID_CURSOR);
+  const { next, found } = scanKeys(context, cursor, parseScanOptions(context, args, 2, true));
   reply.array(2);
   reply.bulk(String(next));
   replyKeys(found, reply);

@@ -9,7 +9,7 @@ import { parseTimeout } from './timeout.ts';
 import { type End, List } from '../types/list.ts';
 import { parseEnd } from './list-pops.ts';
 import { TWO_KEYS } from './positions.ts';
-import { commandsOf } from './rows.ts';
+import { commandsOf, blockingFlags } from './rows.ts';
 
 type Run = DataCommand['run'];
 
@@ -21,30 +21,30 @@ interface Move {
 }
 
 /** Reads from the arguments what is to be moved. */
-type Parse = (args: readonly string[]) => Move;
+type Parse = (args: readonly string[], context: Context) => Move;
 
 const parseMove: Parse = (args) => {
   const [from, to] = [parseEnd(args[3] ?? ''), parseEnd(args[4] ?? '')];
   return from === undefined || to === undefined ? refuse(SYNTAX_ERROR) : { from, to, timeoutMs: null };
 };
 
-const parseBlockingMove: Parse = (args) => {
-  const move = parseMove(args);
-  return { ...move, timeoutMs: parseTimeout(args[5] ?? '') };
+const parseBlockingMove: Parse = (args, context) => {
+  const move = parseMove(args, context);
+  return { ...move, timeoutMs: parseTimeout(context, args[5] ?? '') };
 };
 
 const parseRightToLeft: Parse = () => ({ from: 'tail', to: 'head', timeoutMs: null });
 
-const parseBlockingRightToLeft: Parse = (args) => ({
+const parseBlockingRightToLeft: Parse = (args, context) => ({
   from: 'tail',
   to: 'head',
-  timeoutMs: parseTimeout(args[3] ?? ''),
+  timeoutMs: parseTimeout(context, args[3] ?? ''),
 });
 
 function runMove(parse: Parse): Run {
   return (context, args, reply) => {
     const [, source = '', target = ''] = args;
-    const move = parse(args);
+    const move = parse(args, context);
     const entry = entryAs(context, source, List);
     if (entry !== undefined) {
       moveElement(context, { key: source, entry }, target, move, reply);
@@ -80,7 +80,7 @@ const shared = {
   keySpecs: [keysAt(1, 'RW access delete'), keysAt(2, 'RW insert')],
   complexity: 'O(log N)',
 };
-const BLOCKING_FLAGS: DataCommand['flags'] = ['write', 'denyoom', 'noscript', 'blocking'];
+const BLOCKING_FLAGS = blockingFlags('write', 'denyoom', 'blocking');
 
 export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
@@ -110,7 +110,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
     name: 'blmove',
     feeds: 'second',
     arity: 6,
-    flags: BLOCKING_FLAGS,
+    ...BLOCKING_FLAGS,
     usage: '<source> <destination> LEFT|RIGHT LEFT|RIGHT <timeout>',
     summary: 'Moves an element between lists as LMOVE does; blocks until there is an element',
     since: '6.2.0',
@@ -121,7 +121,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
     name: 'brpoplpush',
     feeds: 'second',
     arity: 4,
-    flags: BLOCKING_FLAGS,
+    ...BLOCKING_FLAGS,
     usage: '<source> <destination> <timeout>',
     summary: 'Moves an element between lists as RPOPLPUSH does; blocks until there is an element',
     since: '2.2.0',

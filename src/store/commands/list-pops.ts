@@ -7,7 +7,7 @@ import { keysCountedAt } from '../key-specs.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { NO_KEYS } from './positions.ts';
-import { commandsOf, type DataRow } from './rows.ts';
+import { commandsOf, type DataRow, blockingFlags } from './rows.ts';
 import { firstOf, parsePops } from './elements.ts';
 import { parseTimeout } from './timeout.ts';
 import { type End, List } from '../types/list.ts';
@@ -63,7 +63,7 @@ function runPop(command: string, end: End): Run {
 
 function runBlockingPop(end: End): Run {
   return (context, args, reply) => {
-    const timeoutMs = parseTimeout(args.at(-1) ?? '');
+    const timeoutMs = parseTimeout(context, args.at(-1) ?? '');
     const keys = args.slice(1, -1);
     const first = firstOf(context, keys, List);
     if (first !== undefined) {
@@ -86,7 +86,7 @@ export function parseEnd(word: string): End | undefined {
 function runManyPops(blocks: boolean): Run {
   return (context, args, reply) => {
     const { keys, end, count } = parsePops(args, blocks ? 2 : 1, parseEnd);
-    const timeoutMs = blocks ? parseTimeout(args[1] ?? '') : 0;
+    const timeoutMs = blocks ? parseTimeout(context, args[1] ?? '') : 0;
     const first = firstOf(context, keys, List);
     if (first !== undefined) {
       reply.array(2);
@@ -113,7 +113,7 @@ const pop: DataRow = {
 const blockingPop: DataRow = {
   name: 'blpop',
   arity: -3,
-  flags: ['write', 'noscript', 'blocking'],
+  ...blockingFlags('write', 'blocking'),
   keys: { first: 1, last: -2, step: 1 },
   keyUse: 'RW access delete',
   usage: '<key> [<key> ...] <timeout>',

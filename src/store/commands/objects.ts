@@ -8,6 +8,10 @@ import { parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { bytesOf, type Value } from '../types/value.ts';
+import { followsRedis8 } from '../entry-format.ts';
+import { List } from '../types/list.ts';
+import { MemberSet } from '../types/set.ts';
+import { LISTPACK_BYTES, stringBytes } from '../types/listpack.ts';
 
 type Run = DataCommand['run'];
 
@@ -18,11 +22,28 @@ const SHARED_INTEGERS = 10_000;
 /** … and reports so many references to each of them. */
 const SHARED_REFERENCES = 2_147_483_647;
 
+/** Redis's default limits for lists and sets that are a single listpack. */
+const LIST_BYTES_MAX = 8192;
+const SET_MEMBERS_MAX = 128;
+const MEMBER_BYTES_MAX = 64;
+
+/** Whether the value is a list, or a set of more than integers, that is small enough for a listpack. */
+function fitsListpack(value: Value): boolean {
+  let fits = false;
+  if (value instanceof List) {
+    let bytes = LISTPACK_BYTES;
+    value.visit(0, value.size, (element) => (fits = (bytes += stringBytes(element)) <= LIST_BYTES_MAX));
+  } else if (value instanceof MemberSet && value.encoding !== 'intset' && value.size <= SET_MEMBERS_MAX)
+    value.visit((name) => (fits = name.length <= MEMBER_BYTES_MAX));
+  return fits;
+}
+
 /**
  * Returns the encoding that Redis chooses when the value is set. Redis itself forgets that encoding after an
  * APPEND or a write into the string.
  */
-function encodingOf(value: Value): string {
+function encodingOf(context: Context, value: Value): string {
+  if (followsRedis8(context) && fitsListpack(value)) return 'listpack';
   if (typeof value !== 'string') return value.encoding;
   if (parseInteger(value) !== undefined) return 'int';
   return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
@@ -88,8 +109,8 @@ export const objectSubcommands: readonly DataCommand[] = commandsOf('generic', [
     name: 'object|encoding',
     summary: 'Returns the encoding that Redis would choose for the value of a key.',
     differs:
-      'Returns the encoding that Redis chooses when the value is set; Redis forgets it after an APPEND.',
-    run: about((_context, { value }, reply) => reply.bulk(encodingOf(value))),
+      'Returns the encoding that Redis chooses when the value is set; in Redis it also depends on earlier values.',
+    run: about((context, { value }, reply) => reply.bulk(encodingOf(context, value))),
   },
   {
     ...shared,

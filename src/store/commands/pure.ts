@@ -9,10 +9,12 @@ import { parseDatabase, selectedCommand } from './databases.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { NO_KEYS } from './positions.ts';
 import { complete, type Row } from './rows.ts';
+import { followsRedis8, FORMAT_MAX } from '../entry-format.ts';
+import { REDIS_VERSION, REDIS_VERSION_BEFORE_FORMAT_8 } from '../base/redis-version.ts';
 
-/** `now`: ms since 1970. */
+/** `now`: ms since 1970. `format`: of the entry, if the command runs in one. */
 export interface PureSpec extends CommandSpec {
-  readonly answer: (args: readonly string[], now: number, reply: ReplyWriter) => void;
+  readonly answer: (args: readonly string[], now: number, reply: ReplyWriter, format?: number) => void;
 }
 
 const shared = { complexity: 'O(1)' };
@@ -84,7 +86,11 @@ const rows: readonly (Row<PureSpec> & Pick<PureSpec, 'group'>)[] = [
     differs: 'Draws no picture.',
     since: '5.0.0',
     group: 'server',
-    answer: (_args, _now, reply) => reply.verbatim('txt', 'Redis ver. 7.0.15\n'),
+    answer: (_args, _now, reply, format = FORMAT_MAX) =>
+      reply.verbatim(
+        'txt',
+        `Redis ver. ${followsRedis8({ format }) ? REDIS_VERSION : REDIS_VERSION_BEFORE_FORMAT_8}\n`,
+      ),
   },
 ];
 
@@ -94,7 +100,12 @@ export const pureSpecs: readonly PureSpec[] = rows.map((row) => complete({ keys:
 export const pureCalls: ReadonlyMap<string, DataCommand> = new Map(
   pureSpecs.map(({ answer, ...spec }) => [
     spec.name,
-    { ...spec, kind: 'data', write: false, run: ({ now }, args, reply) => answer(args, now, reply) },
+    {
+      ...spec,
+      kind: 'data',
+      write: false,
+      run: ({ now, format }, args, reply) => answer(args, now, reply, format),
+    },
   ]),
 );
 

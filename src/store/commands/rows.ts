@@ -93,3 +93,8 @@ export function withFlags(
 ): readonly DataRow[] {
   return rows.map((row) => ({ flags, ...row }));
 }
+
+/** Returns the flags of a blocking command that scripts may call only from format 8 on. */
+export function blockingFlags(...flags: CommandFlag[]): Pick<DataRow, 'flags' | 'beforeFormat8'> {
+  return { flags, beforeFormat8: { flags: flags.toSpliced(flags.indexOf('blocking'), 0, 'noscript') } };
+}

@@ -1,6 +1,6 @@
 /** Shared by SCAN, HSCAN, SSCAN and ZSCAN: the cursor, and the options behind it. */
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_WITH_USERS, followsRedis8 } from '../entry-format.ts';
 import { SYNTAX_ERROR, refuse } from '../errors.ts';
 import { COMPARISONS_PER_BYTE, compareGlob } from '../base/glob.ts';
 import { clampInteger } from '../base/integer.ts';
@@ -33,6 +33,7 @@ export interface ScanOptions {
  * leaves out values or scores, if there is one.
  */
 export function parseScanOptions(
+  context: Context,
   args: readonly string[],
   from: number,
   typed: boolean,
@@ -45,6 +46,8 @@ export function parseScanOptions(
     if (word === 'match') options.pattern = reader.value();
     else if (word === 'type' && typed) options.type = reader.value().toLowerCase();
     else if (word === namesOnly) options.namesOnly = true;
+    else if (word === 'novalues' && followsRedis8(context))
+      refuse('ERR NOVALUES option can only be used in HSCAN');
     else if (word === 'count') {
       const count = reader.integer();
       if (count < 1) refuse(SYNTAX_ERROR);
@@ -89,14 +92,15 @@ export class NameFilter {
   }
 }
 
-/** Redis parses cursors by C's `strtoul`, which accepts a sign and an empty text. */
-const CURSOR = /^[+-]?\d*$/;
+const CURSOR = /^ *(?:\+?\d+|-0+)$/;
+/** Redis 7.0 also accepts negative numbers and an empty string. */
+const CURSOR_BEFORE_FORMAT_8 = /^[+-]?\d*$/;
 const CURSOR_MAX = 2n ** 64n;
 
 /** Returns where to continue; `Number.MAX_SAFE_INTEGER` for larger cursors; undefined for an invalid one. */
-export function parseCursor(text: string): number | undefined {
-  if (!CURSOR.test(text)) return undefined;
-  const digits = text.replace(/^[+-]/, '');
+export function parseCursor(context: Context, text: string): number | undefined {
+  if (!(followsRedis8(context) ? CURSOR : CURSOR_BEFORE_FORMAT_8).test(text)) return undefined;
+  const digits = text.replace(/^ *[+-]?/, '');
   if (digits.length > 20 || BigInt(digits) >= CURSOR_MAX) return undefined;
   return Math.min(Number(digits), Number.MAX_SAFE_INTEGER);
 }

@@ -23,7 +23,8 @@ const SHA1_CHARACTERS = 40;
 const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
 export const NOT_BUSY = 'NOTBUSY No scripts in execution right now.';
 
-const compile = (code: string): Prepared<CompiledScript> => engine.script(code);
+const compile = (code: string, followsRedis8: boolean): Prepared<CompiledScript> =>
+  engine.script(code, followsRedis8);
 
 /** Returns the script, compiled and ready to run. Refuses a script that can't be compiled. */
 function compiledScript(

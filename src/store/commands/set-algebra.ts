@@ -147,7 +147,7 @@ export const setAlgebraCommands: readonly DataCommand[] = commandsOf('set', [
     name: 'sinter',
     usage: '<key> [<key> ...]',
     summary: 'Returns the members that all given sets have in common',
-    complexity: 'O(N × M) where N is the number of members of the smallest set, M that of sets',
+    complexity: 'O(N * M) where N is the number of members of the smallest set, M that of sets',
     run: runSinter,
   },
   {
@@ -160,16 +160,15 @@ export const setAlgebraCommands: readonly DataCommand[] = commandsOf('set', [
     since: '7.0.0',
     usage: '<numkeys> <key> [<key> ...] [LIMIT <limit>]',
     summary: 'Returns how many members the given sets have in common',
-    complexity: 'O(N × M) where N is the number of members of the smallest set, M that of sets',
+    complexity: 'O(N * M) where N is the number of members of the smallest set, M that of sets',
     run: runSintercard,
   },
   {
     ...stored,
     name: 'sinterstore',
-    keySpecs: [keysAt(1, 'RW update'), keysAt(2, 'RO access', 0)],
     usage: '<destination> <key> [<key> ...]',
     summary: 'Stores the members that all given sets have in common',
-    complexity: 'O(N × M) where N is the number of members of the smallest set, M that of sets',
+    complexity: 'O(N * M) where N is the number of members of the smallest set, M that of sets',
     run: runStore('sinterstore', intersectionOf),
   },
   {

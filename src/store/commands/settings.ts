@@ -1,10 +1,23 @@
 /** CONFIG SET: settings that hold on all nodes. */
 import type { DataCommand } from '../command.ts';
 import { refusalOf, refuse, SYNTAX_ERROR } from '../errors.ts';
-import { fixedSettings, settings, STEP_LIMIT_SETTING } from '../replicated/settings.ts';
+import {
+  fixedSettings,
+  settings,
+  STEP_LIMIT_SETTING,
+  namesOverwrites,
+  NOTIFY_SETTING,
+  TIMEOUT_SETTING,
+} from '../replicated/settings.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
-import { FORMAT_MAX, FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS, hasNewOptions } from '../entry-format.ts';
+import {
+  FORMAT_MAX,
+  FORMAT_WITH_BUDGETS,
+  FORMAT_WITH_SHARDS,
+  hasNewOptions,
+  followsRedis8,
+} from '../entry-format.ts';
 import { CROSS_SLOT_SETTING } from '../slots/shard.ts';
 import { aliases, constantSettings, inertSettings, whyFixed } from '../replicated/tuning.ts';
 
@@ -28,13 +41,22 @@ export function settingsProblem(args: readonly string[]): string | null {
 const NEWER_SETTINGS: ReadonlyMap<string, number> = new Map([
   [CROSS_SLOT_SETTING, FORMAT_WITH_SHARDS],
   [STEP_LIMIT_SETTING, FORMAT_WITH_BUDGETS],
+  ['busy-reply-threshold', FORMAT_WITH_BUDGETS],
+  ['lua-time-limit', FORMAT_WITH_BUDGETS],
 ]);
 
-/** Returns the newest format that one of {@link NEWER_SETTINGS} in a CONFIG SET needs; 0 if there is none. */
+/** Returns the format that a parameter needs for this value; 0 if it is one up to 6. */
+function formatOfSetting(name: string, text: string): number {
+  const isNewValue =
+    name === NOTIFY_SETTING ? namesOverwrites(text) : name === TIMEOUT_SETTING && text !== '0';
+  return isNewValue ? FORMAT_WITH_BUDGETS : (NEWER_SETTINGS.get(name) ?? 0);
+}
+
+/** Returns the newest format that a parameter of a CONFIG SET needs: see {@link formatOfSetting}. */
 export function formatOfSettings(args: readonly string[]): number {
   let format = 0;
   for (let at = 2; at < args.length; at += 2)
-    format = Math.max(format, NEWER_SETTINGS.get((args[at] ?? '').toLowerCase()) ?? 0);
+    format = Math.max(format, formatOfSetting((args[at] ?? '').toLowerCase(), args[at + 1] ?? ''));
   return format;
 }
 
@@ -65,7 +87,7 @@ function valuesOf(args: readonly string[], format: number): ReadonlyMap<string, 
     const [written = '', text = ''] = args.slice(at, at + 2);
     const given = written.toLowerCase();
     if (!tuning && !isOld(given)) refuse(unknown(written));
-    if (format < (NEWER_SETTINGS.get(given) ?? 0)) refuse(unknown(written));
+    if (format < formatOfSetting(given, text)) refuse(unknown(written));
     const name = aliases.get(given) ?? given;
     if (!settings.has(name) && !inertSettings.has(name) && fixedValueOf(name) === undefined)
       refuse(immutable(name, written));
@@ -82,7 +104,8 @@ function valuesOf(args: readonly string[], format: number): ReadonlyMap<string, 
     }
     const parsed = setting.parse(text);
     if ('problem' in parsed) refuse(settingRefused(written, parsed.problem));
-    values.set(name, parsed.value);
+    // Before format 8 the timeout is always 0, and is not stored.
+    if (name !== TIMEOUT_SETTING || followsRedis8({ format })) values.set(name, parsed.value);
   }
   return values;
 }

@@ -25,6 +25,7 @@ import { commandsOf } from './rows.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { STRING_BYTES_MAX } from '../keyspace/key-table.ts';
 import { ELEMENT_OVERHEAD_BYTES } from '../types/collection.ts';
+import { followsRedis8 } from '../entry-format.ts';
 
 type Run = DataCommand['run'];
 
@@ -239,8 +240,9 @@ function inPlace(source: Source, backwards: boolean, start: number, end: number)
 /** Returns the wanted elements in order; undefined if they should be numbers and one is none. */
 function sorted(context: Context, source: Source, options: Options): string[] | undefined {
   const [start, end] = wanted(options, source.size);
-  // A stored result must not depend on the order that a set happens to have.
-  const byName = options.unsorted && options.target !== null && source instanceof MemberSet;
+  // A stored result, or one for a script, must not depend on the order that a set happens to have.
+  const isKept = options.target !== null || (context.isInScript === true && followsRedis8(context));
+  const byName = options.unsorted && isKept && source instanceof MemberSet;
   if (options.unsorted && !byName) return inPlace(source, options.descending, start, end);
   const elements = inPlace(source, false, 0, source.size);
   meter.charge((OBJECT_BYTES + SLOT_BYTES) * elements.length + 2 * SLOT_BYTES * end);

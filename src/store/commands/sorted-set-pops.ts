@@ -8,7 +8,7 @@ import { firstOf, type Held, parsePops } from './elements.ts';
 import { parseTimeout } from './timeout.ts';
 import { type Scored, SortedSet } from '../types/sorted-set.ts';
 import { NO_KEYS } from './positions.ts';
-import { commandsOf, type DataRow } from './rows.ts';
+import { commandsOf, type DataRow, blockingFlags } from './rows.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
@@ -58,7 +58,7 @@ function runPop(end: End): Run {
 function runBlockingPop(end: End): Run {
   return (context, args, reply) => {
     const keys = args.slice(1, -1);
-    const timeoutMs = parseTimeout(args.at(-1) ?? '');
+    const timeoutMs = parseTimeout(context, args.at(-1) ?? '');
     const candidate = firstOf(context, keys, SortedSet);
     if (candidate === undefined) {
       if (!context.wait({ keys, timeoutMs, retry: args })) reply.nullArray();
@@ -81,7 +81,7 @@ function parseEnd(word: string): End | undefined {
 function runPopFromSeveral(blocking: boolean): Run {
   return (context, args, reply) => {
     const { keys, end, count } = parsePops(args, blocking ? 2 : 1, parseEnd);
-    const timeoutMs = blocking ? parseTimeout(args[1] ?? '') : 0;
+    const timeoutMs = blocking ? parseTimeout(context, args[1] ?? '') : 0;
     const candidate = firstOf(context, keys, SortedSet);
     if (candidate !== undefined) {
       const members = pop(context, candidate, end, count);
@@ -114,7 +114,7 @@ const zpopmin: DataRow = {
 const bzpopmin: DataRow = {
   name: 'bzpopmin',
   arity: -3,
-  flags: ['write', 'noscript', 'blocking', 'fast'],
+  ...blockingFlags('write', 'blocking', 'fast'),
   keys: { first: 1, last: -2, step: 1 },
   keyUse: 'RW access delete',
   usage: '<key> [<key> ...] <timeout>',

@@ -14,6 +14,7 @@ import {
 } from '../types/stream-id.ts';
 import type { Trim } from '../types/stream.ts';
 import { OptionReader } from './option-reader.ts';
+import { followsRedis8, hasNewOptions } from '../entry-format.ts';
 
 export const INVALID_ID = 'ERR Invalid stream ID specified as stream command argument';
 
@@ -83,21 +84,48 @@ export function isReferences(word: string): word is References {
   return word === 'keepref' || word === 'delref' || word === 'acked';
 }
 
-/** The `newOption` of XADD and XTRIM. Stops at XADD's id, because a field may have the name of an option. */
-export function referencesOption(args: readonly string[]): string | null {
+/** Finds an option of XADD or XTRIM. Stops at XADD's id, because a field may have the name of an option. */
+function findOption(args: readonly string[], isWanted: (word: string) => boolean): string | null {
   for (let at = 2; at < args.length; at++) {
     const word = (args[at] ?? '').toLowerCase();
-    if (isReferences(word)) return word.toUpperCase();
+    if (isWanted(word)) return word.toUpperCase();
     if (word === 'maxlen' || word === 'minid' || word === 'limit')
       at += args[at + 1] === '~' || args[at + 1] === '=' ? 2 : 1;
-    else if (word !== 'nomkstream') break;
+    else if (word !== 'nomkstream' && !isReferences(word)) break;
   }
   return null;
+}
+
+function isIdempotence(word: string): boolean {
+  return word === 'idmp' || word === 'idmpauto';
+}
+
+export function referencesOption(args: readonly string[]): string | null {
+  return findOption(args, isReferences);
+}
+
+export function idempotenceOption(args: readonly string[]): string | null {
+  return findOption(args, isIdempotence);
+}
+
+/** The producer of an entry, and its name for the message; null: the content names the message. */
+export interface Idempotence {
+  readonly producer: string;
+  readonly name: string | null;
+}
+
+function parseIdempotence(option: string, reader: OptionReader): Idempotence {
+  const producer = reader.value();
+  if (producer === '') refuse(`ERR syntax error, ${option.toUpperCase()} requires a non-empty producer ID`);
+  const name = option === 'idmp' ? reader.value() : null;
+  if (name === '') refuse('ERR syntax error, IDMP requires a non-empty idempotent ID');
+  return { producer, name };
 }
 
 export interface AddArguments {
   readonly references: References;
   readonly trim: Trim | null;
+  readonly idempotence: Idempotence | null;
   /** XADD: whether a missing stream stays missing. */
   readonly onlyIfThere: boolean;
   /** XADD: the id; null for `*`. */
@@ -110,8 +138,10 @@ export interface AddArguments {
 export function parseAdd(
   args: readonly string[],
   command: 'xadd' | 'xtrim',
-  newOptions: boolean,
+  context: { readonly format: number },
 ): AddArguments {
+  const newOptions = hasNewOptions(context);
+  let idempotence: Idempotence | null = null;
   let references: References | null = null;
   const adds = command === 'xadd';
   let strategy: { readonly by: 'length'; lengthMax: number } | { by: 'id'; idMin: StreamId } | null = null;
@@ -139,12 +169,18 @@ export function parseAdd(
       if (limit < 0) refuse('ERR The LIMIT argument must be >= 0.');
     } else if (adds && option === 'nomkstream') onlyIfThere = true;
     else if (newOptions && references === null && isReferences(option)) references = option;
-    else if (newOptions && adds && (option === 'idmp' || option === 'idmpauto'))
+    else if (adds && isIdempotence(option) && followsRedis8(context)) {
+      if (reader.left < (option === 'idmp' ? 2 : 1)) refuse(INVALID_ID);
+      if (idempotence !== null) refuse('ERR syntax error, IDMP/IDMPAUTO specified multiple times');
+      idempotence = parseIdempotence(option, reader);
+    } else if (newOptions && adds && isIdempotence(option))
       refuse(
         `ERR XADD with ${option.toUpperCase()} is not supported: in a KVORUM.SESSION every write runs once`,
       );
     else if (adds) {
       given = parseGivenId(reader.written) ?? refuse(INVALID_ID);
+      if (idempotence !== null)
+        refuse('ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs');
       break;
     } else refuse(SYNTAX_ERROR);
   }
@@ -160,6 +196,7 @@ export function parseAdd(
   return {
     references: references ?? 'keepref',
     trim,
+    idempotence,
     onlyIfThere,
     given,
     fieldsAt: args.length - reader.left,

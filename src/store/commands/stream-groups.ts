@@ -6,12 +6,13 @@ import { type Integer } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { payForElements } from '../scripts/costs.ts';
-import { type StreamGroup, UNKNOWN_READS } from '../types/stream-group.ts';
+import { type StreamGroup, UNKNOWN_READS, NEVER_ACTIVE } from '../types/stream-group.ts';
 import { MAX_ID, parseId, type StreamId, ZERO_ID } from '../types/stream-id.ts';
 import { Stream } from '../types/stream.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { INVALID_ID, noSuchGroup, parseIds } from './stream-arguments.ts';
+import { followsRedis8 } from '../entry-format.ts';
 
 type Run = DataCommand['run'];
 
@@ -40,6 +41,11 @@ function parseOptions(args: readonly string[]): GroupOptions {
     } else refuse(wrongSubcommand(args));
   }
   return { create, entriesRead };
+}
+
+/** A group can't have read more entries than were added. */
+function entriesReadOf(context: Context, { entriesAdded }: Stream, { entriesRead }: GroupOptions): Integer {
+  return followsRedis8(context) && entriesRead > entriesAdded ? entriesAdded : entriesRead;
 }
 
 /** Returns the stream of a subcommand that needs one; undefined after an error reply. */
@@ -83,7 +89,7 @@ const runCreate: Run = (context, args, reply) => {
   if (entry?.value.group(name) !== undefined) refuse('BUSYGROUP Consumer Group name already exists');
   if (entry !== undefined) context.keyspace.change(key, entry, true);
   const stream = entry?.value ?? changeAs(context, key, Stream);
-  stream.createGroup(name, id, options.entriesRead);
+  stream.createGroup(name, id, entriesReadOf(context, stream, options));
   context.notify('t', 'xgroup-create', key);
   reply.ok();
 };
@@ -114,7 +120,7 @@ const runSetId: Run = (context, args, reply) => {
   context.keyspace.change(key, entry, true);
   const group = entry.value.ownGroup(found.group);
   group.lastId = id;
-  group.entriesRead = options.entriesRead;
+  group.entriesRead = entriesReadOf(context, entry.value, options);
   context.notify('t', 'xgroup-setid', key);
   reply.ok();
 };
@@ -165,9 +171,20 @@ const runDeleteConsumer: Run = (context, args, reply) => {
   reply.integer(pending);
 };
 
-/** Notes that a consumer asks for something; creates a missing one. The group must be ready to be changed. */
-export function seeConsumer(context: Context, key: string, group: StreamGroup, consumer: string): void {
-  if (group.see(consumer, context.now)) context.notify('t', 'xgroup-createconsumer', key);
+/**
+ * Records a request of a consumer; creates a missing one. The group must be ready to be changed. `isActive`:
+ * the consumer gets an entry that becomes pending.
+ */
+export function seeConsumer(
+  context: Context,
+  key: string,
+  group: StreamGroup,
+  consumer: string,
+  isActive = false,
+): void {
+  const { now } = context;
+  const activeAt = isActive || !followsRedis8(context) ? now : group.consumer(consumer)?.activeAt;
+  if (group.see(consumer, now, activeAt ?? NEVER_ACTIVE)) context.notify('t', 'xgroup-createconsumer', key);
 }
 
 const runXack: Run = (context, args, reply) => {

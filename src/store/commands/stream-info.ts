@@ -11,14 +11,17 @@ import {
   type ReadonlyPending,
   type StreamGroup,
   UNKNOWN_READS,
+  NEVER_ACTIVE,
 } from '../types/stream-group.ts';
 import { MAX_ID, type StreamId, ZERO_ID } from '../types/stream-id.ts';
-import { lagOf } from '../types/stream-lag.ts';
+import { lagOf, lagBeforeFormat8 } from '../types/stream-lag.ts';
 import type { StreamEntry } from '../types/stream-node.ts';
 import { Stream } from '../types/stream.ts';
 import { commandsOf } from './rows.ts';
 import { noSuchGroup } from './stream-arguments.ts';
 import { collector, replyEntries, replyEntry, replyId } from './stream-replies.ts';
+import { followsRedis8 } from '../entry-format.ts';
+import { StreamProducers } from '../types/stream-producers.ts';
 
 type Run = DataCommand['run'];
 
@@ -27,12 +30,12 @@ function streamOf(context: Context, args: readonly string[]): Stream {
   return readAs(context, args[2] ?? '', Stream) ?? refuse(NO_SUCH_KEY);
 }
 
-function replyLag(reply: ReplyWriter, stream: Stream, group: StreamGroup): void {
+function replyLag(context: Context, reply: ReplyWriter, stream: Stream, group: StreamGroup): void {
   reply.bulk('entries-read');
   if (group.entriesRead === UNKNOWN_READS) reply.bulk(null);
   else reply.integer(group.entriesRead);
   reply.bulk('lag');
-  const lag = lagOf(stream, group);
+  const lag = (followsRedis8(context) ? lagOf : lagBeforeFormat8)(stream, group);
   if (lag === null) reply.bulk(null);
   else reply.integer(lag);
 }
@@ -65,13 +68,33 @@ function replyIdOf(reply: ReplyWriter, name: string, id: StreamId): void {
   replyId(reply, id);
 }
 
+const NO_PRODUCERS = new StreamProducers();
+
+function replyProducers(context: Context, producers: StreamProducers, reply: ReplyWriter): void {
+  payForElements(context, producers.messages.size);
+  const counts = producers.count(context.now);
+  const fields = {
+    'idmp-duration': producers.seconds,
+    'idmp-maxsize': producers.sizeMax,
+    'pids-tracked': counts.producers,
+    'iids-tracked': counts.messages,
+    'iids-added': producers.added,
+    'iids-duplicates': producers.duplicates,
+  };
+  for (const [name, value] of Object.entries(fields)) {
+    reply.bulk(name);
+    reply.integer(value);
+  }
+}
+
 const runStream: Run = (context, args, reply) => {
   const stream = streamOf(context, args);
   const count = parseFull(args);
   payForElements(context, stream.nodes.size);
   const firsts: StreamId[] = [];
   stream.nodes.visit(0, stream.nodes.size, ({ first }) => void firsts.push(first));
-  reply.map(count === null ? 10 : 9);
+  const hasProducers = followsRedis8(context);
+  reply.map((count === null ? 10 : 9) + (hasProducers ? 6 : 0));
   reply.bulk('length');
   reply.integer(stream.size);
   reply.bulk('radix-tree-keys');
@@ -83,8 +106,9 @@ const runStream: Run = (context, args, reply) => {
   reply.bulk('entries-added');
   reply.integer(stream.entriesAdded);
   replyIdOf(reply, 'recorded-first-entry-id', stream.firstId);
+  if (hasProducers) replyProducers(context, stream.producers ?? NO_PRODUCERS, reply);
   if (count !== null) {
-    replyFull(stream, count, reply);
+    replyFull(context, stream, count, reply);
     return;
   }
   reply.bulk('groups');
@@ -93,34 +117,44 @@ const runStream: Run = (context, args, reply) => {
   replyEdge(reply, 'last-entry', stream.last());
 };
 
-function replyFull(stream: Stream, count: number, reply: ReplyWriter): void {
+function replyFull(context: Context, stream: Stream, count: number, reply: ReplyWriter): void {
   const entries: StreamEntry[] = [];
   stream.visit(ZERO_ID, MAX_ID, collector(entries, count));
   reply.bulk('entries');
   replyEntries(reply, entries);
   reply.bulk('groups');
   reply.array(stream.groups.size);
-  stream.groups.visit(0, stream.groups.size, (group) => replyFullGroup(stream, group, count, reply));
+  stream.groups.visit(0, stream.groups.size, (group) => replyFullGroup(context, stream, group, count, reply));
 }
 
-function replyFullGroup(stream: Stream, group: StreamGroup, count: number, reply: ReplyWriter): void {
+function replyFullGroup(
+  context: Context,
+  stream: Stream,
+  group: StreamGroup,
+  count: number,
+  reply: ReplyWriter,
+): void {
   const { name, consumers, pending } = group;
   reply.map(7);
   reply.bulk('name');
   reply.bulk(name);
   replyIdOf(reply, 'last-delivered-id', group.lastId);
-  replyLag(reply, stream, group);
+  replyLag(context, reply, stream, group);
   reply.bulk('pel-count');
   reply.integer(pending.size);
   replyFullPending(reply, pending, count, true);
   reply.bulk('consumers');
   reply.array(consumers.size);
   consumers.visit(0, consumers.size, (consumer) => {
-    reply.map(4);
+    reply.map(followsRedis8(context) ? 5 : 4);
     reply.bulk('name');
     reply.bulk(consumer.name);
     reply.bulk('seen-time');
     reply.integer(consumer.seenAt);
+    if (followsRedis8(context)) {
+      reply.bulk('active-time');
+      reply.integer(consumer.activeAt);
+    }
     reply.bulk('pel-count');
     reply.integer(consumer.pending.size);
     replyFullPending(reply, consumer.pending, count, false);
@@ -155,7 +189,7 @@ const runGroups: Run = (context, args, reply) => {
     reply.bulk('pending');
     reply.integer(group.pending.size);
     replyIdOf(reply, 'last-delivered-id', group.lastId);
-    replyLag(reply, stream, group);
+    replyLag(context, reply, stream, group);
   });
 };
 
@@ -165,14 +199,17 @@ const runConsumers: Run = (context, args, reply) => {
   const consumers = stream.group(name)?.consumers;
   if (consumers === undefined) refuse(noSuchGroup(name, key));
   reply.array(consumers.size);
-  consumers.visit(0, consumers.size, ({ name: consumer, pending, seenAt }: Consumer) => {
-    reply.map(3);
+  consumers.visit(0, consumers.size, ({ name: consumer, pending, seenAt, activeAt }: Consumer) => {
+    reply.map(followsRedis8(context) ? 4 : 3);
     reply.bulk('name');
     reply.bulk(consumer);
     reply.bulk('pending');
     reply.integer(pending.size);
     reply.bulk('idle');
     reply.integer(Math.max(0, context.now - seenAt));
+    if (!followsRedis8(context)) return;
+    reply.bulk('inactive');
+    reply.integer(activeAt === NEVER_ACTIVE ? NEVER_ACTIVE : Math.max(0, context.now - activeAt));
   });
 };
 

@@ -16,6 +16,7 @@ import { commandsOf } from './rows.ts';
 import { INVALID_ID, noKeyOrGroup, parseRange, parseStart, quoted, type Range } from './stream-arguments.ts';
 import { seeConsumer } from './stream-groups.ts';
 import { replyEntries, replyId, replyIds } from './stream-replies.ts';
+import { followsRedis8 } from '../entry-format.ts';
 
 type Run = DataCommand['run'];
 
@@ -140,10 +141,15 @@ class Claim {
     return this.#group;
   }
 
+  /** Records the request, even if it claims nothing. */
+  see(): void {
+    if (followsRedis8(this.#context)) seeConsumer(this.#context, this.#key, this.change(), this.#consumer);
+  }
+
   /** Gives the consumer an entry. The first entry creates a missing consumer. */
   give(id: StreamId, deliveredAt: number, deliveries: Integer): void {
     const group = this.change();
-    if (!this.#seen) seeConsumer(this.#context, this.#key, group, this.#consumer);
+    if (!this.#seen) seeConsumer(this.#context, this.#key, group, this.#consumer, true);
     this.#seen = true;
     group.assign({ id, consumer: this.#consumer, deliveredAt, deliveries });
   }
@@ -226,6 +232,7 @@ const runXclaim: Run = (context, args, reply) => {
   const claim = beginClaim(context, args);
   const options = parseClaim(args, now);
   const { idleMin, deliveredAt, deliveries, force, justId, lastId } = options;
+  claim.see();
   if (lastId > claim.group.lastId) claim.change().lastId = lastId;
   const claimed: StreamEntry[] = [];
   for (const id of options.ids) {
@@ -279,6 +286,7 @@ const runXautoclaim: Run = (context, args, reply) => {
   const { now } = context;
   const { idleMin, start, count, justId } = parseAutoClaim(args);
   const claim = beginClaim(context, args);
+  claim.see();
   const claimed: StreamEntry[] = [];
   const gone: StreamId[] = [];
   let place = claim.group.pending.rank(pendingProbe(start));

@@ -3,8 +3,8 @@
  *
  * If nothing is new and BLOCK was given, the client blocks, and the command runs again when one of the keys
  * changes. The command is changed for that: `$` is replaced by the id that it meant, and the timeout gets a
- * `+` at its end, which tells the handler that a client has been waiting. Such a client gets other errors for
- * a missing key or group, and XREAD ignores a key of another type.
+ * `+` at its end, which tells the handler that a client has been waiting. For such a client XREAD ignores a
+ * key of another type. Before format 8 it also gets other errors for a missing key or group.
  */
 import type { DataCommand } from '../command.ts';
 import { type Context, holds } from '../context.ts';
@@ -15,7 +15,7 @@ import type { Entry } from '../keyspace/entry.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { pendingProbe, type StreamGroup, type Pending } from '../types/stream-group.ts';
 import { formatId, MAX_ID, nextId, parseId, type StreamId, ZERO_ID, previousId } from '../types/stream-id.ts';
-import { noteRead } from '../types/stream-lag.ts';
+import { noteRead, noteReadBeforeFormat8 } from '../types/stream-lag.ts';
 import type { StreamEntry } from '../types/stream-node.ts';
 import { Stream } from '../types/stream.ts';
 import { OptionReader } from './option-reader.ts';
@@ -25,13 +25,13 @@ import { commandsOf } from './rows.ts';
 import { INVALID_ID, noKeyOrGroup } from './stream-arguments.ts';
 import { seeConsumer } from './stream-groups.ts';
 import { collector, replyEntries, replyEntry, replyId } from './stream-replies.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { payForElements } from '../scripts/costs.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 type Run = DataCommand['run'];
 
-/** Maximum number of entries for a client that had to wait and gave no COUNT. */
+/** Before format 8: maximum number of entries for a client that had to wait and gave no COUNT. */
 const WAITING_COUNT_DEFAULT = 1000;
 const TIMEOUT_MAX = 2n ** 63n - 1n;
 
@@ -41,16 +41,27 @@ const NOACK_NEEDS_XREADGROUP =
   'ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.';
 const UNBALANCED =
   "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
-const NO_DOLLAR =
-  'ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this ' +
-  'consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return ' +
-  'an empty result set.';
 const NEEDS_XREADGROUP =
   'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.';
 const KEY_GONE = 'UNBLOCKED the stream key no longer exists';
 const GROUP_GONE = 'NOGROUP the consumer group this client was blocked on no longer exists';
 
-function noGroup(key: string, group: string): string {
+function unbalanced(context: Context, grouped: boolean): string {
+  if (!followsRedis8(context)) return UNBALANCED;
+  const [name, ids] = grouped ? ['xreadgroup', "an ID or '>'"] : ['xread', "an ID, '+', or '$'"];
+  return `ERR Unbalanced '${name}' list of streams: for each stream key ${ids} must be specified.`;
+}
+
+function meaningless(id: string): string {
+  return (
+    `ERR The ${id} ID is meaningless in the context of XREADGROUP: you want to read the history of this ` +
+    `consumer by specifying a proper ID, or use the > ID to get new messages. The ${id} ID would just return ` +
+    'an empty result set.'
+  );
+}
+
+/** The error of XREADGROUP for a missing key or group. */
+export function noGroup(key: string, group: string): string {
   return `${noKeyOrGroup(key, group)} in XREADGROUP with GROUP option`;
 }
 
@@ -96,7 +107,7 @@ function parseRead(args: readonly string[], grouped: boolean, context: Context):
       timeoutMs = parseTimeout(again ? text.slice(0, -1) : text, context.now);
     } else if (option === 'count') count = Math.max(0, clampInteger(reader.integer()));
     else if (option === 'streams' && left > 0) {
-      if (left % 2 !== 0) refuse(UNBALANCED);
+      if (left % 2 !== 0) refuse(unbalanced(context, grouped));
       if (grouped && group === null) refuse('ERR Missing GROUP option for XREADGROUP');
       const streams = reader.rest();
       const [keys, ids] = [streams.slice(0, left / 2), streams.slice(left / 2)];
@@ -127,7 +138,7 @@ function waitOrNothing(
   if (timeoutMs !== null) {
     const streams = args.length - 2 * keys.length - 1;
     // Placed behind the client's options: of several COUNT or BLOCK, the last one counts.
-    const given = count === 0 ? ['COUNT', String(WAITING_COUNT_DEFAULT)] : [];
+    const given = count === 0 && !followsRedis8(context) ? ['COUNT', String(WAITING_COUNT_DEFAULT)] : [];
     const retry = again
       ? args
       : [...args.slice(0, streams), 'BLOCK', `${timeoutMs}+`, ...given, 'STREAMS', ...keys, ...ids];
@@ -206,10 +217,12 @@ interface Wanted {
 /** Returns a stream, its group, and which entries are wanted. */
 function wantedOf(context: Context, key: string, text: string, name: string, again: boolean): Wanted {
   const entry = context.keyspace.getForWrite(key, context.now);
-  if (!holds(entry, Stream)) refuse(again ? KEY_GONE : entry === undefined ? noGroup(key, name) : WRONG_TYPE);
+  const hasWaited = again && !followsRedis8(context);
+  if (!holds(entry, Stream))
+    refuse(hasWaited ? KEY_GONE : entry === undefined ? noGroup(key, name) : WRONG_TYPE);
   const group = entry.value.group(name);
-  if (group === undefined) refuse(again ? GROUP_GONE : noGroup(key, name));
-  if (text === '$') refuse(NO_DOLLAR);
+  if (group === undefined) refuse(hasWaited ? GROUP_GONE : noGroup(key, name));
+  if (text === '$' || (text === '+' && followsRedis8(context))) refuse(meaningless(text));
   if (text === '>') return { key, entry, group, after: null };
   const after = parseId(text);
   if (after === undefined) refuse(INVALID_ID);
@@ -224,8 +237,9 @@ function deliver(
   consumer: string | null,
   entries: readonly StreamEntry[],
 ): void {
+  const note = followsRedis8(context) ? noteRead : noteReadBeforeFormat8;
   for (const { id } of entries) {
-    noteRead(stream, group, id);
+    note(stream, group, id);
     group.lastId = id;
     if (consumer !== null) group.assign({ id, consumer, deliveredAt: context.now, deliveries: 1 });
   }
@@ -317,12 +331,28 @@ function deliverAgain(
   }
 }
 
+/** Records the consumer's request. Returns its group, ready to be changed. */
+function seenBy(
+  context: Context,
+  key: string,
+  entry: Entry<Stream>,
+  name: string,
+  consumer: string,
+  isActive: boolean,
+): StreamGroup {
+  context.keyspace.change(key, entry, true);
+  const group = entry.value.ownGroup(entry.value.group(name) as StreamGroup);
+  seeConsumer(context, key, group, consumer, isActive);
+  return group;
+}
+
 const runXreadgroup: Run = (context, args, reply) => {
   const options = parseRead(args, true, context);
   const { keys, ids, count, again, noAck } = options;
   const { name, consumer } = options.group ?? { name: '', consumer: '' };
   const served: (Wanted & { readonly idle: readonly Idle[]; readonly entries: readonly StreamEntry[] })[] =
     [];
+  const drained: Wanted[] = [];
   // A key may be named twice. The second time, the group has already read the entries of the first time.
   const reached = new Map<string, StreamId>();
   for (let at = 0; at < keys.length; at++) {
@@ -338,7 +368,9 @@ const runXreadgroup: Run = (context, args, reply) => {
     const entries = full ? [] : entriesAfter(entry.value, from, Math.max(0, count - idle.length));
     reached.set(key, entries.at(-1)?.id ?? from);
     if (idle.length + entries.length > 0) served.push({ ...wanted, idle, entries });
+    else if (followsRedis8(context)) drained.push(wanted);
   }
+  for (const { key, entry } of drained) seenBy(context, key, entry, name, consumer, false);
   if (served.length === 0) {
     waitOrNothing(context, args, options, ids, reply);
     return;
@@ -346,11 +378,8 @@ const runXreadgroup: Run = (context, args, reply) => {
   reply.names(served.length);
   for (const { key, entry, after, idle, entries } of served) {
     const stream = entry.value;
-    const found = stream.group(name);
-    if (found === undefined) continue;
-    context.keyspace.change(key, entry, true);
-    const group = stream.ownGroup(found);
-    seeConsumer(context, key, group, consumer);
+    const isActive = idle.length > 0 || (entries.length > 0 && !noAck);
+    const group = seenBy(context, key, entry, name, consumer, isActive);
     reply.named();
     reply.bulk(key);
     if (after === null) {

@@ -25,10 +25,12 @@ import {
   parseIds,
   parseRange,
   referencesOption,
+  idempotenceOption,
 } from './stream-arguments.ts';
 import { collector, replyEntries, replyId } from './stream-replies.ts';
-import { hasNewOptions } from '../entry-format.ts';
+import { followsRedis8 } from '../entry-format.ts';
 import { trimWithGroups } from './stream-deletions.ts';
+import { duplicateOf, nameOfContent, remember } from './stream-producers.ts';
 
 type Run = DataCommand['run'];
 
@@ -57,8 +59,8 @@ function trim(context: Context, key: string, stream: Stream, by: Trim): number {
 }
 
 const runXadd: Run = (context, args, reply) => {
-  const options = parseAdd(args, 'xadd', hasNewOptions(context));
-  const { fieldsAt, given } = options;
+  const options = parseAdd(args, 'xadd', context);
+  const { fieldsAt, given, idempotence } = options;
   const [, key = ''] = args;
   const strings = args.length - fieldsAt;
   if (strings < 2 || strings % 2 === 1) refuse(wrongArity('xadd'));
@@ -69,6 +71,11 @@ const runXadd: Run = (context, args, reply) => {
     reply.bulk(null);
     return;
   }
+  const producer = idempotence?.producer ?? '';
+  const name = idempotence === null ? null : (idempotence.name ?? nameOfContent(args, fieldsAt));
+  const original =
+    name === null || entry === undefined ? undefined : duplicateOf(context, key, entry, producer, name);
+  if (original !== undefined) return replyId(reply, original);
   const lastId = entry?.value.lastId ?? ZERO_ID;
   const id = idFor(options, lastId, context.now);
   if (lastId === MAX_ID || id === undefined) refuse(lastId === MAX_ID ? EXHAUSTED : NOT_ABOVE_TOP);
@@ -84,6 +91,8 @@ const runXadd: Run = (context, args, reply) => {
   if (characters > ENTRY_CHARACTERS_MAX) refuse('ERR Elements are too large to be stored');
   const stream = changeAs(context, key, Stream);
   stream.add(id, fields, values);
+  stream.producers?.expire(context.now);
+  if (name !== null) remember(stream, { producer, name, id });
   context.notify('t', 'xadd', key);
   if (options.trim !== null) {
     if (options.references === 'keepref') trim(context, key, stream, options.trim);
@@ -93,7 +102,7 @@ const runXadd: Run = (context, args, reply) => {
 };
 
 const runXtrim: Run = (context, args, reply) => {
-  const options = parseAdd(args, 'xtrim', hasNewOptions(context));
+  const options = parseAdd(args, 'xtrim', context);
   const [, key = ''] = args;
   if (options.trim !== null && options.references !== 'keepref')
     return reply.integer(trimWithGroups(context, key, options.trim, options.references));
@@ -199,6 +208,8 @@ const runXsetid: Run = (context, args, reply) => {
   const options = parseSetId(args, id);
   const entry = entryAs(context, key, Stream);
   if (entry === undefined) refuse(NO_SUCH_KEY);
+  if (followsRedis8(context) && id < entry.value.maxDeletedId)
+    refuse('ERR The ID specified in XSETID is smaller than current max_deleted_entry_id');
   const error = refusal(entry.value, id, options);
   if (error !== undefined) refuse(error);
   context.keyspace.change(key, entry, true);
@@ -223,9 +234,10 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
       },
     ],
     newOption: referencesOption,
+    optionOfFormat8: idempotenceOption,
     usage:
-      '<key> [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [(MAXLEN|MINID) [=|~] <threshold> [LIMIT <count>]] *|<id> <field> <value> [<field> <value> ...]',
-    summary: 'Adds an entry to a stream; creates a missing stream',
+      '<key> [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO <pid>|IDMP <pid> <iid>] [(MAXLEN|MINID) [=|~] <threshold> [LIMIT <count>]] *|<id> <field> <value> [<field> <value> ...]',
+    summary: 'Adds an entry to a stream; creates a missing stream; IDMP and IDMPAUTO skip a duplicate',
     since: '5.0.0',
     complexity: 'O(1), and O(N) where N entries are trimmed',
     run: runXadd,

@@ -129,6 +129,7 @@ function store(
   if (expiresAt !== 0) setWithDeadline(context, key, value, expiresAt);
   else if (kept === undefined) set(context, key, value);
   else {
+    context.keyspace.overwrites(key, kept, value);
     context.keyspace.replace(key, kept, value);
     context.notify('$', 'set', key);
   }

@@ -1,16 +1,20 @@
 /** Timeouts of BLPOP and other blocking commands: seconds with a fraction. */
+import type { Context } from '../context.ts';
 import { refuse } from '../errors.ts';
 import { parseLongDouble, toDouble } from '../base/long-double.ts';
+import { followsRedis8 } from '../entry-format.ts';
 
 /** From here on, Redis's 64 bits overflow, and the timeout counts as negative. */
 const MILLISECONDS_MAX = 2 ** 63;
 
 /** Returns the timeout in ms; 0: none. */
-export function parseTimeout(text: string): number {
+export function parseTimeout(context: Context, text: string): number {
   const seconds = parseLongDouble(text);
   if (seconds === undefined) refuse('ERR timeout is not a float or out of range');
   // Rounded up: a very short timeout must not become 0, which means none.
   const milliseconds = Math.ceil(toDouble(seconds) * 1000);
+  if (followsRedis8(context) && !text.startsWith('-') && milliseconds + context.now >= MILLISECONDS_MAX)
+    refuse('ERR timeout is out of range');
   if (milliseconds < 0 || milliseconds >= MILLISECONDS_MAX) refuse('ERR timeout is negative');
   // Adding 0 avoids -0, the result for a number just below 0.
   return Math.min(milliseconds, Number.MAX_SAFE_INTEGER) + 0;

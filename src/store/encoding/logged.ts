@@ -46,6 +46,8 @@ export function tooNew(call: Call, version: number): string | null {
 export function optionTooNew({ command, args }: Call, version: number): string | null {
   const needed = command.name === 'config|set' ? formatOfSettings(args) : 0;
   if (version < needed) return needs(`${command.name} of this parameter`, needed, version);
+  const newest = version < FORMAT_WITH_BUDGETS ? (command.optionOfFormat8?.(args) ?? null) : null;
+  if (newest !== null) return needs(`${command.name} with ${newest}`, FORMAT_WITH_BUDGETS, version);
   if (version >= FORMAT_WITH_DATABASES) return null;
   const option = command.newOption?.(args) ?? null;
   return option === null ? null : needs(`${command.name} with ${option}`, FORMAT_WITH_DATABASES, version);

@@ -46,6 +46,7 @@ export class Databases implements Common {
    * command may read it.
    */
   copiedBytes = 0;
+  reportsOverwrites = false;
   readonly usage: UsageClock = new UsageClock();
   readonly undo: UndoLog = new UndoLog(this);
   listener: StoreListener | null = null;

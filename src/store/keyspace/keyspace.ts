@@ -15,7 +15,7 @@ import { type Audience, reportChange, reportEvent } from './notifications.ts';
 import type { UndoStep } from './undo-log.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
 import { afterFlush } from '../slots/flush.ts';
-import { bytesOf, type Value } from '../types/value.ts';
+import { bytesOf, type Value, typeOf } from '../types/value.ts';
 
 /**
  * Version of a key whose value has an expired part. Equals no version, not even itself: the value has
@@ -91,6 +91,8 @@ export interface Common extends Audience {
   readonly usage: UsageClock;
   /** Whether entries are {@link TimedEntry}. */
   readonly timed: boolean;
+  /** Whether the setting asks for the events `overwritten` or `type_changed`, which nearly every SET has. */
+  readonly reportsOverwrites: boolean;
   /** See `key-table.ts`. */
   readonly packs: boolean;
 }
@@ -156,6 +158,11 @@ export class Keyspace {
   /** Whether a part of some value has a deadline, such as a field of a hash. */
   get hasExpiringParts(): boolean {
     return this.#partTimers.size > 0;
+  }
+
+  /** Number of keys whose values have such parts. */
+  get withExpiringParts(): number {
+    return this.#partTimers.size;
   }
 
   /** When the next key or part of a value expires, in ms since 1970, or Infinity. Amortised O(1). */
@@ -258,6 +265,7 @@ export class Keyspace {
     this.#common.writeNumber++;
     this.change(key, entry);
     const removed = parts.remove(now, maxParts);
+    this.usage.expiredParts += removed;
     this.notify('h', 'hexpired', key);
     this.settle();
     return removed;
@@ -287,7 +295,7 @@ export class Keyspace {
         this.#tellExpired(key, entry.expiresAt, this.usage.now);
         this.notify('n', 'new', key);
         if (this.timed && entry instanceof TimedEntry) entry.createdAt = this.usage.now;
-      }
+      } else this.overwrites(key, entry, value);
       this.#leave(entry);
       this.#table.setValue(entry, value);
       this.#written(entry);
@@ -410,6 +418,13 @@ export class Keyspace {
   /** Reports a keyspace event. */
   notify(type: EventClass, event: string, key: string): void {
     reportEvent(this.#common, type, event, key, this.database);
+  }
+
+  /** Reports that `value` takes the place of the entry's whole value. `set` calls this itself. */
+  overwrites(key: string, entry: Pick<Entry, 'value'>, value: Value): void {
+    if (!this.#common.reportsOverwrites) return;
+    this.notify('o', 'overwritten', key);
+    if (typeOf(entry.value) !== typeOf(value)) this.notify('c', 'type_changed', key);
   }
 
   /** Reports a change: see `StoreListener.changed`. */

@@ -7,9 +7,9 @@ import type { Entry } from './entry.ts';
 
 /**
  * Classes of keyspace events, by the letters of `notify-keyspace-events`: generic, string, list, hash, set,
- * sorted set, stream, expired, evicted, new key, module (Bloom filters, JSON).
+ * sorted set, stream, expired, evicted, new key, module (Bloom filters, JSON), overwritten, type changed.
  */
-export type EventClass = 'g' | '$' | 'l' | 'h' | 's' | 'z' | 't' | 'x' | 'e' | 'n' | 'd';
+export type EventClass = 'g' | '$' | 'l' | 'h' | 's' | 'z' | 't' | 'x' | 'e' | 'n' | 'd' | 'o' | 'c';
 
 /** What a user has no right to. */
 export type DenialReason = 'command' | 'database' | 'key' | 'channel';
@@ -38,6 +38,8 @@ export interface StoreListener {
   metaChanged(table: string, key: string | null): void;
   /** A script tried to use something without the rights for it. */
   refused(user: string, reason: DenialReason, object: string): void;
+  /** A script has run a command. Reported immediately, even if the script is rolled back later. */
+  called?(name: string, args: readonly string[], database: number, failed: boolean): void;
   /** The slots, the moves or the list of shards have changed. */
   shardChanged?(): void;
   /** A script has used these keys of two slots, which only a cluster of one shard allows. */

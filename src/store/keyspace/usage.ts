@@ -36,6 +36,8 @@ export class UsageClock {
   /** Reads that found their key, and reads that did not. */
   hits = 0;
   misses = 0;
+  /** Fields of hashes that this node has removed because they had expired. */
+  expiredParts = 0;
   #milliseconds = 0;
   /** Since 1970, without full rounds of the clock. */
   #seconds = 0;

@@ -143,7 +143,7 @@ export function readStream(reader: DumpReader, version: number): Stream {
   return stream;
 }
 
-/** Reads what Redis keeps for XADD with IDMP, an option that does not exist here. */
+/** Skips the messages of idempotent producers, which dumps don't carry here. */
 function readProducers(reader: DumpReader): void {
   readUnsigned(reader, 'a duration');
   readUnsigned(reader, 'a size');
@@ -296,7 +296,7 @@ function readGroup(stream: Stream, reader: DumpReader, version: number): void {
   for (let left = readCount(reader, 'consumers', CONSUMER_BYTES_MIN); left > 0; left--) {
     const consumer = readText(reader, 'the name of a consumer');
     if (!group.see(consumer, readTime(reader))) reader.fail('the same consumer a second time before');
-    // When the consumer was last given an entry: not stored here.
+    // When the consumer was last given an entry: `seenAt` takes its place, as in older dumps.
     if (version >= 3) readInt64(reader, 'a time');
     readIds(consumer);
   }

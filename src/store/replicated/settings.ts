@@ -68,16 +68,25 @@ export function oneOf(values: readonly string[]): Setting['parse'] {
 }
 
 function events(text: string): ReturnType<Setting['parse']> {
-  const known: readonly string[] = [...ALL_EVENTS, 'K', 'E', 'A', 'n', 'm'];
+  const known: readonly string[] = [...ALL_EVENTS, 'K', 'E', 'A', 'n', 'm', 'o', 'c'];
   const flags = new Set(text.split('').flatMap((flag) => (flag === 'A' ? ALL_EVENTS : [flag])));
   for (const flag of flags)
-    if (!known.includes(flag)) return { problem: "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." };
+    if (!known.includes(flag)) return { problem: "Invalid event class character. Use 'Ag$lshzxeKEtmdnoc'." };
   const all = ALL_EVENTS.every((flag) => flags.has(flag));
   const shown = all ? 'A' : ALL_EVENTS.filter((flag) => flags.has(flag)).join('');
   return {
-    value: `${shown}${(all ? ['K', 'E', 'm'] : ['n', 'K', 'E', 'm']).filter((flag) => flags.has(flag)).join('')}`,
+    value: `${shown}${[...(all ? [] : ['n']), 'o', 'c', 'K', 'E', 'm'].filter((flag) => flags.has(flag)).join('')}`,
   };
 }
+
+export const NOTIFY_SETTING = 'notify-keyspace-events';
+
+/** Whether the flags have one of the classes that came with format 8: `overwritten` and `type_changed`. */
+export function namesOverwrites(flags: string): boolean {
+  return flags.includes('o') || flags.includes('c');
+}
+
+export const TIMEOUT_SETTING = 'timeout';
 
 export const INT_MAX = 2_147_483_647;
 export const INT64_MAX = 9_223_372_036_854_775_807n;
@@ -91,6 +100,12 @@ const SETTINGS: readonly Setting[] = [
     name: 'acllog-max-len',
     initial: '128',
     summary: 'Maximum number of entries in ACL LOG',
+    parse: whole(0, INT64_MAX),
+  },
+  {
+    name: 'busy-reply-threshold',
+    initial: '5000',
+    summary: 'Has no effect: scripts are stopped by script-step-limit, not after a time',
     parse: whole(0, INT64_MAX),
   },
   {
@@ -126,7 +141,7 @@ const SETTINGS: readonly Setting[] = [
     parse: whole(1, INT_MAX),
   },
   {
-    name: 'notify-keyspace-events',
+    name: NOTIFY_SETTING,
     initial: '',
     summary: 'Flags for the keyspace events that are published as messages',
     parse: events,
@@ -149,6 +164,12 @@ const SETTINGS: readonly Setting[] = [
     initial: '128',
     summary: 'Maximum number of entries in SLOWLOG',
     parse: whole(0, INT64_MAX),
+  },
+  {
+    name: TIMEOUT_SETTING,
+    initial: '0',
+    summary: 'Seconds after which an idle connection is closed, unless it is blocked or subscribed; 0: never',
+    parse: whole(0, INT_MAX),
   },
   {
     name: 'tracking-table-max-keys',
@@ -182,5 +203,4 @@ export const fixedSettings: ReadonlyMap<string, string | null> = new Map([
   // A failed snapshot is taken again later. No data is lost, because the log has all writes.
   ['stop-writes-on-bgsave-error', 'no'],
   ['tcp-keepalive', '300'],
-  ['timeout', '0'],
 ]);

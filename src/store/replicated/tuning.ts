@@ -82,6 +82,7 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ['hash-max-ziplist-entries', 'hash-max-listpack-entries'],
   ['hash-max-ziplist-value', 'hash-max-listpack-value'],
   ['list-max-ziplist-size', 'list-max-listpack-size'],
+  ['lua-time-limit', 'busy-reply-threshold'],
   ['repl-ping-slave-period', 'repl-ping-replica-period'],
   ['slave-lazy-flush', 'replica-lazy-flush'],
   ['slave-read-only', 'replica-read-only'],
@@ -105,13 +106,11 @@ export const refusedSettings: readonly { readonly reason: string; readonly patte
     'start the node with --max-clients': 'maxclients',
     'start the node with --max-request-bytes': 'proto-max-bulk-len client-query-buffer-limit',
     'what clients may hold follows from --memory': 'maxmemory-clients client-output-buffer-limit',
-    'idle connections stay open and are probed after 300 s; CLIENT KILL IDLE closes them':
-      'timeout tcp-keepalive',
-    'users are in the log; set passwords and rights with ACL SETUSER':
-      'requirepass aclfile acl-pubsub-default',
+    'idle connections are probed after 300 s; the parameter timeout closes them': 'tcp-keepalive',
+    'it changes the user default; set it in a CONFIG SET of its own': 'requirepass',
+    'users are in the log; set passwords and rights with ACL SETUSER': 'aclfile acl-pubsub-default',
     'nodes know each other by --cluster-secret': 'masterauth masteruser primaryauth primaryuser',
-    'scripts are stopped after a fixed number of steps, not after a time':
-      'busy-reply-threshold lua-time-limit',
+    'set it for each stream with XCFGSET': 'stream-idmp-*',
     'every write waits for a majority; WAIT waits for more nodes': 'min-replicas-*',
     'start the node with --announce': 'cluster-announce-* replica-announce* cluster-preferred-endpoint-type',
     'these statistics are fixed; see INFO, SLOWLOG and /metrics': `
@@ -124,7 +123,7 @@ export const refusedSettings: readonly { readonly reason: string; readonly patte
     'leave the process to systemd or the container': `
       daemonize supervised pidfile *cpulist oom-score-adj* disable-thp *proc-title* shutdown-*`,
     'all nodes count, order and hash keys in one fixed way': 'lfu-* locale-collate hash-seed',
-    'kvorum does not have this feature': 'enable-* import-mode stream-idmp-* vset-*',
+    'kvorum does not have this feature': 'enable-* import-mode vset-*',
   }).map(([reason, patterns]) => ({ reason, patterns: wordsOf(patterns) }));
 
 /** Returns why a parameter can't be set; undefined for an unknown one. */

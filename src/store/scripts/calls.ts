@@ -2,11 +2,11 @@
  * The commands that a script calls. They run inside the script's entry, with its time and its randomness, and
  * without the client's connection.
  */
-import { type Rights, sortDenialText } from '../acl/rights.ts';
+import { type Rights, sortDenialText, describeDenial } from '../acl/rights.ts';
 import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
 import type { Context, Wait } from '../context.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, hasNewOptions } from '../entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { meter, type RequestStopped, stringBytes } from '../base/meter.ts';
 import { STEP_LIMIT_DEFAULT, STEP_LIMIT_SETTING } from '../replicated/settings.ts';
 import { OLD_STEP_LIMIT } from './engine.ts';
@@ -21,6 +21,7 @@ import { RedisRandom } from './random.ts';
 import type { Recording } from '../recording.ts';
 import { parseDatabase, withOneDatabase } from '../commands/databases.ts';
 import { noReply, type ReplyWriter } from '../reply.ts';
+import { scriptOnlyCalls } from './waits.ts';
 
 /** Restrictions of a run. */
 export interface ScriptLimits {
@@ -49,7 +50,7 @@ const ALL_SHARDS = 'covers all shards, and a script runs in one; send it outside
 /** Memory that one script may add as JSON in entries of formats 6 and 7, which have no meter. */
 const JSON_BYTES_MAX: number = 8 * 2 ** 20;
 const TOO_MUCH_JSON = `-ERR a script may add ${JSON_BYTES_MAX} bytes of memory as JSON; send the command outside of a script`;
-const DENIALS = {
+const DENIALS_BEFORE_FORMAT_8 = {
   command: "The user executing the script can't run this command or subcommand",
   database: "The user executing the script can't access the database",
   key: "The user executing the script can't access at least one of the keys mentioned in the command arguments",
@@ -85,6 +86,7 @@ const NEWLY_ELSEWHERE: ReadonlySet<string> = new Set(
 class CallContext implements Context {
   /** A script's SELECT lasts until the script ends. */
   database: number;
+  readonly isInScript = true;
   readonly databases: Context['databases'];
   readonly once: Context['once'];
   readonly meta: Context['meta'];
@@ -160,6 +162,7 @@ export class ScriptCalls implements ScriptHost {
   protocol: 2 | 3 = 2;
   readonly countsAll: boolean;
   readonly hasServer: boolean;
+  readonly followsRedis8: boolean;
   readonly stepLimit: number;
   stop: RequestStopped | null = null;
   readonly random: RedisRandom = new RedisRandom();
@@ -181,6 +184,7 @@ export class ScriptCalls implements ScriptHost {
     this.#finder = finder;
     this.countsAll = context.format >= FORMAT_WITH_USERS;
     this.hasServer = hasNewOptions(context);
+    this.followsRedis8 = followsRedis8(context);
     this.stepLimit =
       context.format < FORMAT_WITH_BUDGETS
         ? OLD_STEP_LIMIT
@@ -227,6 +231,7 @@ export class ScriptCalls implements ScriptHost {
     // The data may keep the arguments, which were copied out of the interpreter.
     for (let at = 1; at < args.length; at++) meter.charge(stringBytes((args[at] ?? '').length));
     runCommand(command.name === 'select' ? SELECT : command, this.#context, args, reply);
+    databases.listener?.called?.(command.name, args, keyspace.database, reply.isError());
     if (this.countsAll) this.#callSteps += this.#context.extraSteps;
     if (command.write) {
       keyspace.settle();
@@ -246,6 +251,11 @@ export class ScriptCalls implements ScriptHost {
     return args.length === 1 && this.#finder.isContainer(name);
   }
 
+  hasArity(args: readonly string[]): boolean {
+    const command = this.#find(args);
+    return command === undefined || hasArity(command, args);
+  }
+
   permits(args: readonly string[]): boolean {
     if (this.#rights === null) return true;
     const command = this.#find(args);
@@ -256,12 +266,15 @@ export class ScriptCalls implements ScriptHost {
   #find(args: readonly string[]): DataCommand | undefined {
     const command = this.#finder.find(args);
     const { format } = this.#context;
-    if (command === undefined) return undefined;
+    if (command === undefined)
+      return this.followsRedis8 ? scriptOnlyCalls.get((args[0] ?? '').toLowerCase()) : undefined;
     if (!isKnownAt(command, format)) return withOneDatabase.get(command.name);
-    if (hasNewOptions(this.#context)) return command;
-    const older = format < FORMAT_WITH_USERS ? command.beforeFormat5 : undefined;
-    const { beforeFormat6 } = command;
-    return (older ?? beforeFormat6) === undefined ? command : { ...command, ...beforeFormat6, ...older };
+    if (this.followsRedis8) return command;
+    const before5 = format < FORMAT_WITH_USERS ? command.beforeFormat5 : undefined;
+    const before6 = hasNewOptions(this.#context) ? undefined : command.beforeFormat6;
+    const before8 = command.beforeFormat8;
+    if ((before5 ?? before6 ?? before8) === undefined) return command;
+    return { ...command, ...before8, ...before6, ...before5 };
   }
 
   /** Returns the reason why the user who runs the script may not run this command, or null. */
@@ -270,8 +283,10 @@ export class ScriptCalls implements ScriptHost {
     const denial = this.#rights.check(command, args, this.#context.database);
     if (denial !== null) {
       const object = denial.reason === 'command' ? command.name : (args[denial.position] ?? '');
-      this.#context.refused(this.#context.user ?? '', denial.reason, object);
-      return DENIALS[denial.reason];
+      const user = this.#context.user ?? '';
+      this.#context.refused(user, denial.reason, object);
+      if (!this.followsRedis8) return DENIALS_BEFORE_FORMAT_8[denial.reason];
+      return `ACL failure in script: ${describeDenial(denial.reason, user, command.name)}`;
     }
     const option = this.#rights.deniedOptionOfSort(command, args, this.#context.database);
     return option === null ? null : `-${sortDenialText(option)}`;

@@ -3,7 +3,7 @@
  *
  * ```
  *   code ──compile──▶ image ──restore──▶ KEYS, ARGV ──▶ run ──▶ reply
- *             └─ cached, because it depends on the code alone
+ *             └─ cached, because it depends only on the code and the format
  * ```
  *
  * A cached image changes only the time that a run takes: a small script then needs about 10 µs. A run sees
@@ -12,7 +12,7 @@
  */
 import { invariant } from '../base/invariant.ts';
 import { LruTable } from '../base/lru-table.ts';
-import { addDebugFunctions, newLua, PLACE, showGlobals } from './environment.ts';
+import { addDebugFunctions, newLua, PLACE, showGlobals, addRedis8 } from './environment.ts';
 import type { RegisteredFunction, ScriptHost } from './host.ts';
 import {
   ALL_RESULTS,
@@ -60,6 +60,10 @@ export interface Prepared<Code> {
   readonly peakBytes: number;
 }
 
+interface Cached<Code> extends Prepared<Code> {
+  readonly followsRedis8: boolean;
+}
+
 /** One run of a script or of a function of a library. */
 export interface Invocation {
   /** The name that errors show: the SHA-1 of a script, or the name of a function. */
@@ -72,40 +76,38 @@ export interface Invocation {
 /** Interpreters without compiled code: for scripts, and for loading libraries. */
 interface BaseImages {
   readonly script: Image;
+  readonly scriptOfRedis8: Image;
   readonly library: Image;
 }
 
 class ScriptEngine {
   #lua: Lua | null = null;
   #bases: BaseImages | null = null;
-  readonly #scripts = new LruTable<string, Prepared<CompiledScript>>(IMAGES_MAX, IMAGE_BYTES_MAX);
-  readonly #libraries = new LruTable<string, Prepared<LoadedLibrary>>(IMAGES_MAX, IMAGE_BYTES_MAX);
+  readonly #scripts = new LruTable<string, Cached<CompiledScript>>(IMAGES_MAX, IMAGE_BYTES_MAX);
+  readonly #libraries = new LruTable<string, Cached<LoadedLibrary>>(IMAGES_MAX, IMAGE_BYTES_MAX);
 
   /** Compiles a script within the budget of the request. `code` must not have a shebang. */
-  script(code: string): Prepared<CompiledScript> {
+  script(code: string, followsRedis8: boolean): Prepared<CompiledScript> {
     const kept = this.#scripts.use(code);
-    if (kept !== undefined) {
+    if (kept?.followsRedis8 === followsRedis8) {
       meter.require(kept.peakBytes);
       return kept;
     }
-    const compiled = this.#compile(code);
-    this.#scripts.add(code, compiled, compiled.bytes);
-    return compiled;
+    return cache(this.#scripts, code, { ...this.#compile(code, followsRedis8), followsRedis8 });
   }
 
   /**
    * Loads a library. `code` must not have a shebang. `isMetered`: whether the budget of the request applies,
-   * which is only right where every node makes the same call.
+   * which is only right where every node makes the same call. It registers the same functions in every
+   * format.
    */
-  library(code: string, isMetered: boolean): Prepared<LoadedLibrary> {
+  library(code: string, isMetered: boolean, followsRedis8: boolean): Prepared<LoadedLibrary> {
     const kept = this.#libraries.use(code);
-    if (kept !== undefined) {
+    if (kept?.followsRedis8 === followsRedis8) {
       if (isMetered) meter.require(kept.peakBytes);
       return kept;
     }
-    const loaded = this.#load(code, isMetered);
-    this.#libraries.add(code, loaded, loaded.bytes);
-    return loaded;
+    return cache(this.#libraries, code, { ...this.#load(code, isMetered, followsRedis8), followsRedis8 });
   }
 
   /**
@@ -167,8 +169,8 @@ class ScriptEngine {
     return host.stepLimit - lua.fuel;
   }
 
-  #compile(code: string): Prepared<CompiledScript> {
-    const { script } = this.#baseImages();
+  #compile(code: string, followsRedis8: boolean): Prepared<CompiledScript> {
+    const script = this.#baseImages()[followsRedis8 ? 'scriptOfRedis8' : 'script'];
     const lua = this.#machine();
     return this.#guarded(lua, true, (): CompiledScript => {
       lua.restore(script, LOAD_STEPS_MAX);
@@ -177,7 +179,7 @@ class ScriptEngine {
     });
   }
 
-  #load(code: string, isMetered: boolean): Prepared<LoadedLibrary> {
+  #load(code: string, isMetered: boolean, followsRedis8: boolean): Prepared<LoadedLibrary> {
     const { library } = this.#baseImages();
     const lua = this.#machine();
     const { api, state } = lua;
@@ -192,6 +194,7 @@ class ScriptEngine {
         return { kind: 'failed', error: registrationError(messageOf(lua, state)) };
       api.lua_settop(state, PLACE.functions);
       showGlobals(lua, state, 'globals');
+      if (followsRedis8) addRedis8(lua, state);
       return { kind: 'ready', image: lua.image(), functions };
     });
   }
@@ -252,7 +255,9 @@ class ScriptEngine {
       const library = lua.image();
       showGlobals(lua, lua.state, 'globals');
       addDebugFunctions(lua, lua.state);
-      this.#bases = { script: lua.image(), library };
+      const script = lua.image();
+      addRedis8(lua, lua.state);
+      this.#bases = { script, scriptOfRedis8: lua.image(), library };
     }
     return this.#bases;
   }
@@ -260,6 +265,16 @@ class ScriptEngine {
 
 /** One engine for all stores of a process, because it keeps no state of a run. */
 export const engine: ScriptEngine = new ScriptEngine();
+
+function cache<Code>(
+  table: LruTable<string, Cached<Code>>,
+  code: string,
+  cached: Cached<Code>,
+): Cached<Code> {
+  table.delete(code);
+  table.add(code, cached, cached.bytes);
+  return cached;
+}
 
 function bytesOf(prepared: CompiledScript | LoadedLibrary): number {
   return prepared.kind === 'ready'

@@ -6,7 +6,7 @@
  */
 import { bitLibrary } from './libraries/bit.ts';
 import { refuseChange, refuseMissing, replacements } from './libraries/base.ts';
-import { cjsonSettings, pushConfig } from './libraries/cjson-config.ts';
+import { cjsonSettings, pushConfig, cjsonSettingsOfRedis8 } from './libraries/cjson-config.ts';
 import { decode } from './libraries/cjson-decode.ts';
 import { encode } from './libraries/cjson-encode.ts';
 import { CMSGPACK_TEXTS, cmsgpackLibrary } from './libraries/cmsgpack.ts';
@@ -17,12 +17,12 @@ import {
   mathFunctions,
   redisFunctions,
   REPLICATION_CONSTANTS,
-  VERSION,
-  VERSION_NUMBER,
+  osFunctions,
 } from './libraries/redis.ts';
 import { structLibrary } from './libraries/struct.ts';
 import { INDEX, type HostFunction, Lua, type State } from './lua.ts';
 import { backingOf, protect, setShownMetatables } from './protection.ts';
+import { REDIS_VERSION, REDIS_VERSION_BEFORE_FORMAT_8, versionNumber } from '../base/redis-version.ts';
 
 /** Stack positions in an interpreter at rest. */
 export const PLACE = {
@@ -66,7 +66,7 @@ const cjsonFunctions: Readonly<Record<string, HostFunction>> = {
   decode,
   ...cjsonSettings,
   new: (lua, state) => {
-    pushCjson(lua, state);
+    pushCjson(lua, state, lua.host?.followsRedis8 === true);
     return 1;
   },
 };
@@ -84,9 +84,17 @@ const HOSTS: readonly HostFunction[] = [
   mathFunctions,
 ].flatMap((library) => Object.values(library));
 
+const HOSTS_OF_REDIS_8 = [osFunctions, cjsonSettingsOfRedis8].flatMap((library) => Object.values(library));
+
 /** Makes an interpreter that can restore an image or compile code. The same on every node. */
 export function newLua(): Lua {
-  const lua = new Lua([...HOSTS, loadFunctions.register_function, refuseChange, refuseMissing]);
+  const lua = new Lua([
+    ...HOSTS,
+    loadFunctions.register_function,
+    refuseChange,
+    refuseMissing,
+    ...HOSTS_OF_REDIS_8,
+  ]);
   const { api, state } = lua;
   api.luaopen_base(state);
   api.luaopen_table(state);
@@ -110,6 +118,27 @@ export function addDebugFunctions(lua: Lua, state: State): void {
   backingOf(lua, state, -1);
   setFunctions(lua, state, debugFunctions);
   lua.api.lua_settop(state, -3);
+}
+
+/**
+ * Adds what Redis 8.6 has beyond 7.0. Not part of `newLua`, because scripts of older entries must begin with
+ * the memory that they always had.
+ */
+export function addRedis8(lua: Lua, state: State): void {
+  const { api } = lua;
+  const top = api.lua_gettop(state);
+  api.lua_pushvalue(state, PLACE.globals);
+  addTable(lua, state, 'os', osFunctions);
+  lua.getField(state, PLACE.globals, 'redis');
+  backingOf(lua, state, -1);
+  lua.pushString(state, REDIS_VERSION);
+  lua.setField(state, -2, 'REDIS_VERSION');
+  lua.pushNumber(state, versionNumber(REDIS_VERSION));
+  lua.setField(state, -2, 'REDIS_VERSION_NUM');
+  lua.getField(state, PLACE.globals, 'cjson');
+  backingOf(lua, state, -1);
+  fillCjson(lua, state, true);
+  api.lua_settop(state, top);
 }
 
 /** Makes scripts see the usual globals, or those for a library that is being loaded. */
@@ -139,18 +168,18 @@ function buildGlobals(lua: Lua, state: State): void {
   addTable(lua, state, 'bit', bitLibrary);
   addTable(lua, state, 'struct', structLibrary);
   addTable(lua, state, 'cmsgpack', cmsgpackLibrary, CMSGPACK_TEXTS);
-  pushCjson(lua, state);
+  pushCjson(lua, state, false);
   lua.setField(state, -2, 'cjson');
   addTable(
     lua,
     state,
     'redis',
     redisFunctions,
-    { REDIS_VERSION: VERSION },
+    { REDIS_VERSION: REDIS_VERSION_BEFORE_FORMAT_8 },
     {
       ...LOG_CONSTANTS,
       ...REPLICATION_CONSTANTS,
-      REDIS_VERSION_NUM: VERSION_NUMBER,
+      REDIS_VERSION_NUM: versionNumber(REDIS_VERSION_BEFORE_FORMAT_8),
     },
   );
   for (const name of TABLES) {
@@ -182,10 +211,10 @@ function buildLoadGlobals(lua: Lua, state: State): void {
     state,
     'redis',
     { log: loadFunctions.log },
-    { REDIS_VERSION: VERSION },
+    { REDIS_VERSION: REDIS_VERSION_BEFORE_FORMAT_8 },
     {
       ...LOG_CONSTANTS,
-      REDIS_VERSION_NUM: VERSION_NUMBER,
+      REDIS_VERSION_NUM: versionNumber(REDIS_VERSION_BEFORE_FORMAT_8),
     },
   );
   lua.getField(state, -1, 'redis');
@@ -255,11 +284,17 @@ function addTable(
 }
 
 /** Pushes a `cjson` table with its own settings. */
-function pushCjson(lua: Lua, state: State): void {
+function pushCjson(lua: Lua, state: State, followsRedis8: boolean): void {
+  lua.api.lua_createtable(state, 0, 0);
+  fillCjson(lua, state, followsRedis8);
+}
+
+/** Sets the fields of the `cjson` table on top. */
+function fillCjson(lua: Lua, state: State, followsRedis8: boolean): void {
   const { api } = lua;
-  api.lua_createtable(state, 0, 0);
-  pushConfig(lua, state);
-  for (const [name, host] of Object.entries(cjsonFunctions)) {
+  pushConfig(lua, state, followsRedis8);
+  const functions = followsRedis8 ? { ...cjsonFunctions, ...cjsonSettingsOfRedis8 } : cjsonFunctions;
+  for (const [name, host] of Object.entries(functions)) {
     api.lua_pushvalue(state, -1);
     lua.pushHost(state, host, 1);
     lua.setField(state, -3, name);

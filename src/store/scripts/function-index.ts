@@ -70,7 +70,7 @@ export function functionIndex(meta: Meta): FunctionIndex {
     const before = known?.index.libraries.get(name);
     // An unchanged library has the same functions as before.
     const library =
-      before?.text === text ? before : loadLibrary(text, (code) => engine.library(code, false).code);
+      before?.text === text ? before : loadLibrary(text, (code) => engine.library(code, false, false).code);
     if (typeof library !== 'string') index.set(library.name, library);
   }
   indexes.set(meta, { changes, index });

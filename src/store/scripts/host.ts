@@ -14,12 +14,16 @@ export interface ScriptHost {
   readonly callSteps: number;
   /** Whether there is a command with this name, for ACL checks. */
   knows(args: readonly string[]): boolean;
+  /** Whether a known command has the right number of arguments. */
+  hasArity(args: readonly string[]): boolean;
   /** Whether the user who runs the script may run the command. */
   permits(args: readonly string[]): boolean;
   /** Whether all work is counted. False for older entries, whose scripts must stop where they always did. */
   readonly countsAll: boolean;
   /** Whether `server` is another name of `redis`, as in Valkey. False for older entries. */
   readonly hasServer: boolean;
+  /** See `followsRedis8` in `entry-format.ts`. */
+  readonly followsRedis8: boolean;
   /** The protocol in which the script sees replies. */
   protocol: 2 | 3;
   readonly random: RedisRandom;

@@ -8,13 +8,15 @@ import { Recording } from '../recording.ts';
 import { OLD_STEP_LIMIT } from './engine.ts';
 
 function stepsOf(code: string): number {
-  const compiled = engine.script(code).code;
+  const compiled = engine.script(code, true).code;
   if (compiled.kind === 'failed') throw new Error(compiled.error);
   const host: ScriptHost = {
     call: () => null,
     callSteps: 0,
     countsAll: true,
     hasServer: true,
+    followsRedis8: true,
+    hasArity: () => true,
     knows: () => true,
     permits: () => true,
     protocol: 2,

@@ -1,6 +1,6 @@
 /** Runs a script or a function for a client. Shared by EVAL and FCALL. */
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, followsRedis8 } from '../entry-format.ts';
 import { OUT_OF_MEMORY, refuse } from '../errors.ts';
 import { parseInteger } from '../base/integer.ts';
 import { isFull } from '../replicated/memory.ts';
@@ -45,15 +45,15 @@ export interface ScriptRun {
 export function codeFor<Code>(
   context: Context,
   text: string,
-  prepare: (text: string) => Prepared<Code>,
+  prepare: (text: string, followsRedis8: boolean) => Prepared<Code>,
 ): Code | string {
   // Preparing code is free in older entries.
-  if (context.format < FORMAT_WITH_USERS) return prepare(text).code;
+  if (context.format < FORMAT_WITH_USERS) return prepare(text, false).code;
   if (context.scripts.full) {
     context.refusals += 1;
     return entryFull(context);
   }
-  const prepared = prepare(text);
+  const prepared = prepare(text, followsRedis8(context));
   context.scripts.payFor(text, prepared);
   return prepared.code;
 }

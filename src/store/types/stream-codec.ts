@@ -2,12 +2,15 @@
  * Streams as bytes, in snapshots and digests.
  *
  * ```
- * stream   := header  node*  (group  consumer*  pending*)*      each begins with a byte for its kind
+ * stream   := header  node*  [producers  message*]  (group  consumer*  pending*)*
+ *                                                               each begins with a byte for its kind
  * header   := lastId:id  maxDeletedId:id  entriesAdded          numbers of 64 bits as text
  * node     := first:id  last:id  deleted  listpackBytes  strings  count  entry*     strings: number, each
  * entry    := id:id  other:u8  [strings]  value*                `other` 1: the entry has fields of its own
+ * producers := seconds  sizeMax  added  duplicates              from format 8 on
+ * message  := producer  name  id:id                             the oldest first
  * group    := name  lastId:id  entriesRead                      groups and consumers are sorted by name
- * consumer := name  seenAt
+ * consumer := name  seenAt  [activeAt + 1]                      another kind if the two times differ
  * pending  := id:id  consumer  deliveredAt  deliveries          consumer: its position
  * ```
  */
@@ -18,12 +21,22 @@ import type { Stream } from './stream.ts';
 import type { Consumer, StreamGroup } from './stream-group.ts';
 import { ID_BYTES, type StreamId, ZERO_ID } from './stream-id.ts';
 import { NODE_ENTRIES_MAX, type StreamEntry, type StreamNode } from './stream-node.ts';
+import { type Message, StreamProducers } from './stream-producers.ts';
 
-const KIND = { header: 0, node: 1, group: 2, consumer: 3, pending: 4 } as const;
+const KIND = {
+  header: 0,
+  node: 1,
+  group: 2,
+  consumer: 3,
+  pending: 4,
+  producers: 5,
+  message: 6,
+  activeConsumer: 7,
+} as const;
 /**
- * Cursors: 0 is the header, n the nth node. Each group has a range of this size, the first group beginning at
- * one times this number. In a range, 0 is the group itself, followed by its consumers and its pending
- * entries.
+ * Cursors: 0 is the header, n the nth node, followed by the producers and their messages. Each group has a
+ * range of this size, the first group beginning at one times this number. In a range, 0 is the group itself,
+ * followed by its consumers and its pending entries.
  */
 const GROUP_CURSOR = 0x1_0000_0000;
 /** Size of the shortest string. */
@@ -35,14 +48,14 @@ export function encodeStream(
   writer: ByteWriter,
   bytesMax: number,
 ): number | null {
+  const { nodes, producers } = stream;
+  const last = nodes.size + (producers === null ? 0 : 1 + producers.messages.size);
   let next = cursor;
   while (next < GROUP_CURSOR) {
     if (next === 0) writeHeader(stream, writer);
-    else {
-      const node = stream.nodes.at(next - 1);
-      if (node !== undefined) writeNode(node, writer);
-    }
-    next = next < stream.nodes.size ? next + 1 : GROUP_CURSOR;
+    else if (next <= nodes.size) writeNode(nodes.at(next - 1) as StreamNode, writer);
+    else if (producers !== null) writeOfProducers(producers, next - 1 - nodes.size, writer);
+    next = next < last ? next + 1 : GROUP_CURSOR;
     if (writer.length >= bytesMax && next < GROUP_CURSOR) return next;
   }
   for (;;) {
@@ -84,6 +97,20 @@ function writeNode(node: StreamNode, writer: ByteWriter): void {
   }
 }
 
+function writeOfProducers(producers: StreamProducers, offset: number, writer: ByteWriter): void {
+  if (offset === 0) {
+    const { seconds, sizeMax, added, duplicates } = producers;
+    writer.byte(KIND.producers);
+    for (const number of [seconds, sizeMax, added, duplicates]) writer.varint(number);
+    return;
+  }
+  const { producer, name, id } = producers.messages.at(offset - 1) as Message;
+  writer.byte(KIND.message);
+  writer.string(producer);
+  writer.string(name);
+  writer.characters(id);
+}
+
 function writeOfGroup(group: StreamGroup, offset: number, writer: ByteWriter): void {
   if (offset === 0) {
     writer.byte(KIND.group);
@@ -94,9 +121,11 @@ function writeOfGroup(group: StreamGroup, offset: number, writer: ByteWriter): v
   }
   const consumer = group.consumers.at(offset - 1);
   if (consumer !== undefined) {
-    writer.byte(KIND.consumer);
+    const hasTwoTimes = consumer.activeAt !== consumer.seenAt;
+    writer.byte(hasTwoTimes ? KIND.activeConsumer : KIND.consumer);
     writer.string(consumer.name);
     writer.varint(consumer.seenAt);
+    if (hasTwoTimes) writer.varint(consumer.activeAt + 1);
     return;
   }
   const pending = group.pending.at(offset - 1 - group.consumers.size);
@@ -143,14 +172,25 @@ export class StreamDecoder {
         this.#node(reader);
         this.#last = 'node';
         break;
+      case KIND.producers:
+        follows('the producers', 'header', 'node');
+        this.#producers(reader);
+        this.#last = 'producers';
+        break;
+      case KIND.message:
+        follows('a message', 'producers', 'message');
+        this.#message(reader);
+        this.#last = 'message';
+        break;
       case KIND.group:
-        follows('a group', 'header', 'node', 'group', 'consumer', 'pending');
+        follows('a group', 'header', 'node', 'producers', 'message', 'group', 'consumer', 'pending');
         this.#groupOf(reader);
         this.#last = 'group';
         break;
       case KIND.consumer:
+      case KIND.activeConsumer:
         follows('a consumer', 'group', 'consumer');
-        this.#consumerOf(reader);
+        this.#consumerOf(reader, kind === KIND.activeConsumer);
         this.#last = 'consumer';
         break;
       case KIND.pending:
@@ -196,6 +236,21 @@ export class StreamDecoder {
     this.#stream.restoreNode({ first, last, fields, entries, deleted, listpackBytes });
   }
 
+  #producers(reader: ByteReader): void {
+    const producers = StreamProducers.create();
+    producers.seconds = reader.varint('how long messages are remembered');
+    producers.sizeMax = reader.varint('how many messages are remembered');
+    producers.added = reader.varint('the number of messages');
+    producers.duplicates = reader.varint('the number of duplicates');
+    if (producers.seconds === 0 || producers.sizeMax === 0) reader.fail('a limit of 0 for producers before');
+    this.#stream.producers = producers;
+  }
+
+  #message(reader: ByteReader): void {
+    const [producer, name] = [reader.string('a producer'), reader.string('the name of a message')];
+    this.#stream.producers?.put({ producer, name, id: idFrom(reader) });
+  }
+
   #groupOf(reader: ByteReader): void {
     const name = reader.string('the name of a group');
     if (this.#group !== null && name <= this.#group.name) reader.fail('a group out of order before');
@@ -205,10 +260,11 @@ export class StreamDecoder {
     this.#pendingId = null;
   }
 
-  #consumerOf(reader: ByteReader): void {
+  #consumerOf(reader: ByteReader, hasTwoTimes: boolean): void {
     const name = reader.string('the name of a consumer');
     if (this.#consumer !== null && name <= this.#consumer.name) reader.fail('a consumer out of order before');
-    this.#group?.see(name, reader.varint('when a consumer was seen'));
+    const seenAt = reader.varint('when a consumer was seen');
+    this.#group?.see(name, seenAt, hasTwoTimes ? reader.varint('when a consumer was active') - 1 : seenAt);
     this.#consumer = this.#group?.consumer(name) ?? null;
   }
 

@@ -17,6 +17,8 @@ const PENDING_BYTES = 104;
 /** Value of `entriesRead` if the number is unknown. */
 export const UNKNOWN_READS = -1;
 
+export const NEVER_ACTIVE = -1;
+
 /** A delivered entry that was not acknowledged yet. Immutable. */
 export interface Pending {
   readonly id: StreamId;
@@ -31,6 +33,8 @@ export interface Consumer {
   readonly name: string;
   /** When the consumer last sent a command, in ms since 1970. */
   readonly seenAt: number;
+  /** When the consumer was last given an entry, or {@link NEVER_ACTIVE}. `seenAt` before format 8. */
+  readonly activeAt: number;
   readonly pending: ReadonlyPending;
 }
 
@@ -40,6 +44,7 @@ export type ReadonlyPending = Pick<Tree<Pending>, 'size' | 'at' | 'get' | 'rank'
 interface OwnedConsumer extends Consumer {
   readonly owner: Owner;
   seenAt: number;
+  activeAt: number;
   readonly pending: Tree<Pending>;
 }
 
@@ -135,14 +140,16 @@ export class StreamGroup {
   }
 
   /** Notes that a consumer sent a command. Returns true if this created the consumer. */
-  see(name: string, now: number): boolean {
+  see(name: string, now: number, activeAt: number = now): boolean {
     const there = this.#consumers.get(probeOf(name));
     if (there !== undefined) {
-      this.#own(there).seenAt = now;
+      const own = this.#own(there);
+      own.seenAt = now;
+      own.activeAt = activeAt;
       return false;
     }
     meter.charge(2 * CONSUMER_OVERHEAD_BYTES);
-    this.#consumers.put({ owner: this.owner, name, seenAt: now, pending: new Tree(byId) });
+    this.#consumers.put({ owner: this.owner, name, seenAt: now, activeAt, pending: new Tree(byId) });
     this.owner.groupBytes += CONSUMER_OVERHEAD_BYTES + name.length;
     return true;
   }

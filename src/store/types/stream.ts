@@ -19,6 +19,7 @@ import { StreamDecoder, encodeStream } from './stream-codec.ts';
 import { byName, StreamGroup } from './stream-group.ts';
 import { type StreamId, ZERO_ID } from './stream-id.ts';
 import { type NodeState, type Owner, type StreamEntry, StreamNode } from './stream-node.ts';
+import type { StreamProducers } from './stream-producers.ts';
 import { meter } from '../base/meter.ts';
 
 /** The entries to remove from the beginning of a stream. */
@@ -51,6 +52,8 @@ export class Stream implements Collection {
   maxDeletedId: StreamId = ZERO_ID;
   /** Number of entries that were ever added, in 64 bits. */
   entriesAdded: Integer = 0;
+  /** Null until the stream has had an idempotent producer or XCFGSET. */
+  producers: StreamProducers | null = null;
   #owner: Owner = { groupBytes: 0 };
   #nodes = new Tree<StreamNode>();
   #groups = new Tree<StreamGroup>(byName);
@@ -65,7 +68,9 @@ export class Stream implements Collection {
   }
 
   get bytes(): number {
-    return COLLECTION_OVERHEAD_BYTES + this.#entryBytes + this.#owner.groupBytes;
+    return (
+      COLLECTION_OVERHEAD_BYTES + this.#entryBytes + this.#owner.groupBytes + (this.producers?.bytes ?? 0)
+    );
   }
 
   fork(): Stream {
@@ -74,6 +79,7 @@ export class Stream implements Collection {
     fork.lastId = this.lastId;
     fork.maxDeletedId = this.maxDeletedId;
     fork.entriesAdded = this.entriesAdded;
+    fork.producers = this.producers?.fork() ?? null;
     fork.#owner = { groupBytes };
     fork.#nodes = this.#nodes.fork();
     fork.#groups = this.#groups.fork();

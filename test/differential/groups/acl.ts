@@ -1,9 +1,4 @@
-/**
- * Users. One connection creates and changes users, and the other one logs in as one of them. ACL rules about
- * commands are shown in an equivalent form, and the two servers do not have the same commands. So rules are
- * compared by the commands that they allow, among those that both servers have.
- */
-import { Allowed } from '../../../src/store/acl/allowed.ts';
+/** Users. One connection creates and changes users, and the other one logs in as one of them. */
 import { CATEGORIES } from '../../../src/store/acl/catalogue.ts';
 import { catalogue } from '../../../src/server/commands/table.ts';
 import type { Value } from '../compare.ts';
@@ -248,31 +243,6 @@ const authentication = (source: Source): string[] =>
     ['RESET'],
   ]);
 
-/** Returns the commands of Redis 7.0 that the rules allow, and the allowed arguments. */
-function meaning(rules: string): string {
-  const allowed = new Allowed(catalogue, rules.split(' '));
-  const open = catalogue.all
-    .filter(
-      ({ spec: { name, since, absent } }) =>
-        absent !== true && since < '7.1' && !/^(delete|kvorum|bf|json|h?expire)/.test(name),
-    )
-    .map(
-      ({ id, spec }) => `${spec.name}${allowed.bits[id]}${(allowed.firstArguments.get(id) ?? []).join('|')}`,
-    );
-  return `${allowed.all} ${open.join()}`;
-}
-
-/** Replaces rules about commands by the commands that they allow. */
-function canonical(value: Value): unknown {
-  if ('items' in value) return [value.type, value.items.map(canonical)];
-  if (!('text' in value)) return value;
-  return value.text.replaceAll(/[+-]@all(?: [+-][^ )]+)*/g, meaning);
-}
-
-function sameRules(expected: Value, actual: Value): boolean {
-  return JSON.stringify(canonical(expected)) === JSON.stringify(canonical(actual));
-}
-
 /** Compares only commands that both servers have. */
 function sameCommands(expected: Value, actual: Value, args: readonly string[]): boolean {
   const names = (value: Value): Set<string> =>
@@ -302,6 +272,13 @@ function sameLog(expected: Value, actual: Value, args: readonly string[]): boole
   const [ones, others] = [entries(expected), entries(actual)];
   if (ones.length === others.length && args.length > 2 && 'items' in expected) return 'items' in actual;
   return JSON.stringify(ones) === JSON.stringify(others);
+}
+
+/** Compares only the names of HELLO's fields: ids, modes and modules differ. */
+function sameFields(expected: Value, actual: Value): boolean {
+  const names = (value: Value): unknown =>
+    'items' in value ? value.items.filter((_, at) => at % 2 === 0) : value;
+  return JSON.stringify(names(expected)) === JSON.stringify(names(actual));
 }
 
 export const group: Group = {
@@ -363,12 +340,10 @@ export const group: Group = {
   scenes: [transaction],
   asMade: () => true,
   compare: {
-    'acl|list': sameRules,
-    'acl|getuser': sameRules,
     'acl|cat': sameCommands,
     'acl|log': sameLog,
     'acl|genpass': (expected, actual) =>
       'text' in expected && 'text' in actual && expected.text.length === actual.text.length,
-    hello: 'kind',
+    hello: sameFields,
   },
 };

@@ -1,5 +1,16 @@
 /** Commands that every other group meets on its keys: strings, expiry, types. */
+import type { Value } from '../compare.ts';
 import type { Group } from '../group.ts';
+
+/**
+ * In Redis the encoding also depends on the history: of a string that was edited, or a once large list or
+ * set.
+ */
+function sameEncoding(expected: Value, actual: Value): boolean {
+  const [theirs, ours] = [expected, actual].map((value) => ('text' in value ? value.text : ''));
+  if (theirs === 'raw') return ours === 'int' || ours === 'embstr';
+  return ours === 'listpack' && (theirs === 'quicklist' || theirs === 'hashtable');
+}
 
 export const group: Group = {
   name: 'basics',
@@ -22,5 +33,5 @@ export const group: Group = {
     (source) => ['INCR', source.key()],
     () => ['DBSIZE'],
   ],
-  compare: { keys: 'unordered', ttl: 'time' },
+  compare: { keys: 'unordered', ttl: 'time', 'object|encoding': sameEncoding },
 };

@@ -24,7 +24,6 @@ export const group: Group = {
     () => ['MEMORY', 'PURGE'],
     () => ['BGSAVE', 'now'],
     () => ['LASTSAVE'],
-    () => ['MODULE', 'LIST'],
     (source) => [
       'SHUTDOWN',
       ...source.pick([['ABORT'], ['x'], ['SAVE', 'NOSAVE'], ['ABORT', 'NOW'], ['NOW', 'x']]),

@@ -144,7 +144,7 @@ function near(one: Value | undefined, other: Value | undefined): boolean {
 }
 
 /**
- * Whether two replies are equal except for times: the values after `idle` and `seen-time`, and the last but
+ * Whether two replies are equal except for times: the times of consumers, and the last but
  * one item in rows of pending entries.
  */
 function butForTimes(one: Value, other: Value, pending = false): boolean {
@@ -154,7 +154,7 @@ function butForTimes(one: Value, other: Value, pending = false): boolean {
     const counterpart = other.items[at];
     const before = one.items[at - 1];
     const name = before?.type === '$' ? before.text : '';
-    if (name === 'idle' || name === 'seen-time') return near(item, counterpart);
+    if (/^(?:idle|inactive|seen-time|active-time)$/.test(name)) return near(item, counterpart);
     if (pending && at === one.items.length - 2) return near(item, counterpart);
     if (counterpart === undefined) return false;
     if (name !== 'pending' || !('items' in item) || !('items' in counterpart))

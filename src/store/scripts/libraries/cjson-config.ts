@@ -7,6 +7,9 @@ import { INDEX, TYPE, type HostFunction, type Lua, type State } from '../lua.ts'
 
 const INVALID_NUMBERS = ['off', 'on', 'null'] as const;
 
+/** The field of a metatable that makes its table an array, even an empty one. */
+export const ARRAY_MARK = '__is_cjson_array';
+
 export interface CjsonConfig {
   readonly sparseConvert: boolean;
   readonly sparseRatio: number;
@@ -16,6 +19,8 @@ export interface CjsonConfig {
   readonly encodeInvalidNumbers: (typeof INVALID_NUMBERS)[number];
   readonly decodeInvalidNumbers: boolean;
   readonly encodeNumberPrecision: number;
+  /** Whether decoded arrays get a metatable with {@link ARRAY_MARK}. */
+  readonly marksArrays: boolean;
 }
 
 /** Positions of the settings in the block, and their defaults. */
@@ -29,16 +34,19 @@ const WORDS = {
   decodeInvalidNumbers: 6,
   encodeNumberPrecision: 7,
   encodeKeepBuffer: 8,
+  /** Missing before format 8. */
+  marksArrays: 9,
 } as const;
-const PRESETS = [0, 2, 10, 1000, 1000, 0, 1, 14, 1];
+const PRESETS = [0, 2, 10, 1000, 1000, 0, 1, 14, 1, 0];
 type Setting = keyof typeof WORDS;
 
 const INT_MAX = 0x7fff_ffff;
 
 /** Pushes a block with default settings. */
-export function pushConfig(lua: Lua, state: State): void {
-  const block = lua.api.lua_newuserdata(state, 4 * PRESETS.length);
-  for (const [word, preset] of PRESETS.entries()) lua.writeWord(block + 4 * word, preset);
+export function pushConfig(lua: Lua, state: State, followsRedis8: boolean): void {
+  const presets = followsRedis8 ? PRESETS : PRESETS.slice(0, WORDS.marksArrays);
+  const block = lua.api.lua_newuserdata(state, 4 * presets.length);
+  for (const [word, preset] of presets.entries()) lua.writeWord(block + 4 * word, preset);
 }
 
 function get(lua: Lua, block: number, setting: Setting): number {
@@ -57,6 +65,9 @@ export function readConfig(lua: Lua, state: State): CjsonConfig {
     encodeInvalidNumbers: INVALID_NUMBERS[get(lua, block, 'encodeInvalidNumbers')] ?? 'off',
     decodeInvalidNumbers: get(lua, block, 'decodeInvalidNumbers') !== 0,
     encodeNumberPrecision: get(lua, block, 'encodeNumberPrecision'),
+    marksArrays:
+      lua.api.lua_objlen(state, INDEX.firstUpvalue) > 4 * WORDS.marksArrays &&
+      get(lua, block, 'marksArrays') !== 0,
   };
 }
 
@@ -146,4 +157,8 @@ export const cjsonSettings: Readonly<Record<string, HostFunction>> = {
   encode_keep_buffer: optionSetting('encodeKeepBuffer', ['off', 'on']),
   encode_invalid_numbers: optionSetting('encodeInvalidNumbers', INVALID_NUMBERS),
   decode_invalid_numbers: optionSetting('decodeInvalidNumbers', ['off', 'on']),
+};
+
+export const cjsonSettingsOfRedis8: Readonly<Record<string, HostFunction>> = {
+  decode_array_with_array_mt: optionSetting('marksArrays', ['off', 'on']),
 };

@@ -1,7 +1,7 @@
 /** `cjson.decode`, as in Mark Pulford's lua-cjson 2.1.0. */
 import type { HostFunction, Lua, State } from '../lua.ts';
 import { readNumber } from '../numbers.ts';
-import { readConfig, type CjsonConfig } from './cjson-config.ts';
+import { readConfig, type CjsonConfig, ARRAY_MARK } from './cjson-config.ts';
 import { OBJECT_BYTES } from '../../base/meter.ts';
 
 /** Token names as in the original's messages. */
@@ -85,8 +85,9 @@ class Decoder {
       // A value begins here.
       if (type === 'T_OBJ_BEGIN' || type === 'T_ARR_BEGIN') {
         const object = type === 'T_OBJ_BEGIN';
-        this.#descend(open.length + 1, object ? 3 : 2);
+        this.#descend(open.length + 1, object || this.#config.marksArrays ? 3 : 2);
         api.lua_createtable(state, 0, 0);
+        if (!object && this.#config.marksArrays) this.#markArray();
         type = this.#next();
         if (type !== (object ? 'T_OBJ_END' : 'T_ARR_END')) {
           open.push({ object, index: 0 });
@@ -119,6 +120,15 @@ class Decoder {
     this.#lua.pushString(this.#state, this.#string);
     if (this.#next() !== 'T_COLON') this.#fail('colon');
     return this.#next();
+  }
+
+  #markArray(): void {
+    const { api } = this.#lua;
+    const state = this.#state;
+    api.lua_createtable(state, 0, 1);
+    api.lua_pushboolean(state, 1);
+    this.#lua.setField(state, -2, ARRAY_MARK);
+    api.lua_setmetatable(state, -2);
   }
 
   #pushScalar(): void {

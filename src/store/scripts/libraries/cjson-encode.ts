@@ -1,7 +1,7 @@
 /** `cjson.encode`, as in Mark Pulford's lua-cjson 2.1.0. */
 import { TYPE, type HostFunction, type Lua, type State } from '../lua.ts';
 import { formatG, FRACTION_STEPS } from '../numbers.ts';
-import { readConfig, type CjsonConfig } from './cjson-config.ts';
+import { readConfig, type CjsonConfig, ARRAY_MARK } from './cjson-config.ts';
 import { Escapes } from './escapes.ts';
 
 const SHORT_ESCAPES: Readonly<Record<string, string>> = {
@@ -129,14 +129,25 @@ class Encoder {
     const { api } = this.#lua;
     if (depth > this.#config.encodeMaxDepth || api.lua_checkstack(this.#state, 3) === 0)
       this.#lua.fail(this.#state, `Cannot serialise, excessive nesting (${depth})`);
-    const length = this.#arrayLength();
-    if (length > 0) {
+    const isMarked = this.#isMarkedArray();
+    const length = isMarked ? api.lua_objlen(this.#state, -1) : this.#arrayLength();
+    if (length > 0 || isMarked) {
       this.#add('[');
       return { length, at: 0 };
     }
     this.#add('{');
     api.lua_pushnil(this.#state);
     return { length: -1, at: 0 };
+  }
+
+  #isMarkedArray(): boolean {
+    const { api, host } = this.#lua;
+    const state = this.#state;
+    if (host?.followsRedis8 !== true || api.lua_getmetatable(state, -1) === 0) return false;
+    this.#lua.rawGetField(state, -1, ARRAY_MARK);
+    const isMarked = api.lua_toboolean(state, -1) !== 0;
+    api.lua_settop(state, -3);
+    return isMarked;
   }
 
   /** The highest index of the table on top. -1 if the table is an object. */

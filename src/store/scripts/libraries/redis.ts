@@ -1,4 +1,4 @@
-/** `redis`: the functions with which scripts use the server. Also `math.random`. */
+/** `redis`: the functions with which scripts use the server. Also `math.random` and `os.clock`. */
 import { INDEX, TYPE, type HostFunction, type Lua, type State } from '../lua.ts';
 import { withoutLastLineEnds } from '../lua-to-reply.ts';
 import { formatG, FRACTION_STEPS } from '../numbers.ts';
@@ -6,12 +6,14 @@ import { pushReply } from '../reply-to-lua.ts';
 import { Recording } from '../../recording.ts';
 import { sha1 } from '../sha1.ts';
 import { SCRIPT_FLAGS, type RegisteredFunction, type ScriptFlag, type ScriptHost } from '../host.ts';
+import { shortestText } from '../../base/double.ts';
 
 /** Cost of reading an argument or making a value of a reply. For the cost of commands see `costs.ts`. */
 const WORD_STEPS = 64;
 /** Additional cost per byte of a long argument. */
 const ARGUMENT_BYTE_STEPS = 0.5;
 const HASH_STEPS = 600;
+const STEPS_PER_SECOND = 1e9;
 const LOG_LEVEL_MAX = 3;
 const REPLICATION_FLAGS_MAX = 3;
 /** Matches the name of a function or library. */
@@ -87,7 +89,9 @@ function numberText(lua: Lua, state: State, index: number): string {
   const value = lua.api.lua_tonumber(state, index);
   if (Number.isNaN(value)) return lua.isNegativeNaN(state, index) ? '-nan' : 'nan';
   if (!Number.isInteger(value)) lua.surcharge(FRACTION_STEPS.long);
-  return formatG(value, 17);
+  return lua.host?.followsRedis8 === true && Number.isFinite(value)
+    ? shortestText(value)
+    : formatG(value, 17);
 }
 
 const reply = new Recording();
@@ -149,7 +153,8 @@ const statusReply: HostFunction = (lua, state) => {
 const setRepl: HostFunction = (lua, state) => {
   if (lua.host === null)
     raiseError(lua, state, 'redis.set_repl can only be called inside a script invocation');
-  if (lua.api.lua_gettop(state) !== 1) raiseError(lua, state, 'redis.set_repl() requires two arguments.');
+  const wanted = lua.host.followsRedis8 ? 'one argument' : 'two arguments';
+  if (lua.api.lua_gettop(state) !== 1) raiseError(lua, state, `redis.set_repl() requires ${wanted}.`);
   const flags = Math.trunc(lua.api.lua_tonumber(state, -1));
   if (flags < 0 || flags > REPLICATION_FLAGS_MAX)
     raiseError(lua, state, 'Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.');
@@ -161,6 +166,8 @@ const aclCheckCmd: HostFunction = (lua, state) => {
   const args = takeArguments(lua, state);
   if (args === null) return lua.raise(state);
   if (!host.knows(args)) raiseError(lua, state, 'Invalid command passed to redis.acl_check_cmd()');
+  if (host.followsRedis8 && !host.hasArity(args))
+    raiseError(lua, state, 'Wrong number of args for redis.acl_check_cmd()');
   lua.api.lua_pushboolean(state, host.permits(args) ? 1 : 0);
   return 1;
 };
@@ -173,7 +180,8 @@ const log: HostFunction = (lua, state) => {
   if (api.lua_isnumber(state, 1) === 0)
     raiseError(lua, state, 'First argument must be a number (log level).');
   const level = Math.trunc(api.lua_tonumber(state, 1));
-  if (!(level >= 0 && level <= LOG_LEVEL_MAX)) raiseError(lua, state, 'Invalid debug level.');
+  if (!(level >= 0 && level <= LOG_LEVEL_MAX))
+    raiseError(lua, state, `Invalid ${lua.host?.followsRedis8 === true ? 'log' : 'debug'} level.`);
   return 0;
 };
 
@@ -198,7 +206,7 @@ const replicateCommands: HostFunction = (lua, state) => {
   return 1;
 };
 
-// --- math --------------------------------------------------------------------------------------------------
+// --- math and os -------------------------------------------------------------------------------------------
 
 const random: HostFunction = (lua, state) => {
   const { api } = lua;
@@ -233,6 +241,12 @@ const randomseed: HostFunction = (lua, state) => {
   if (host === null) return lua.fail(state, 'math.randomseed can only be called inside a script invocation');
   host.random.seed(lua.api.luaL_checkinteger(state, 1));
   return 0;
+};
+
+/** Redis returns the processor time. The steps of this run stand for it, because all nodes count the same. */
+const clock: HostFunction = (lua, state) => {
+  lua.api.lua_pushnumber(state, ((lua.host?.stepLimit ?? lua.fuel) - lua.fuel) / STEPS_PER_SECOND);
+  return 1;
 };
 
 // --- Libraries ---------------------------------------------------------------------------------------------
@@ -384,6 +398,7 @@ export const loadFunctions: Readonly<Record<'register_function' | 'log', HostFun
   log,
 };
 export const mathFunctions: Readonly<Record<string, HostFunction>> = { random, randomseed };
+export const osFunctions: Readonly<Record<string, HostFunction>> = { clock };
 
 export const LOG_CONSTANTS: Readonly<Record<string, number>> = {
   LOG_DEBUG: 0,
@@ -391,9 +406,6 @@ export const LOG_CONSTANTS: Readonly<Record<string, number>> = {
   LOG_NOTICE: 2,
   LOG_WARNING: 3,
 };
-/** The Redis version that scripts see: 7.0.15. */
-export const VERSION_NUMBER = 0x07000f;
-export const VERSION = '7.0.15';
 export const REPLICATION_CONSTANTS: Readonly<Record<string, number>> = {
   REPL_NONE: 0,
   REPL_AOF: 1,

@@ -1,0 +1,138 @@
+/** Idempotent producers of streams: XCFGSET, XIDMPRECORD, and what XADD does for IDMP and IDMPAUTO. */
+import { clampInteger } from '../base/integer.ts';
+import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
+import type { DataCommand } from '../command.ts';
+import { type Context, entryAs } from '../context.ts';
+import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { NO_SUCH_KEY, refuse, SYNTAX_ERROR } from '../errors.ts';
+import type { Entry } from '../keyspace/entry.ts';
+import { sha1OfAll } from '../scripts/sha1.ts';
+import { parseId, type StreamId } from '../types/stream-id.ts';
+import {
+  type Message,
+  SECONDS_DEFAULT,
+  SECONDS_MAX,
+  SIZE_DEFAULT,
+  SIZE_MAX,
+  StreamProducers,
+} from '../types/stream-producers.ts';
+import { Stream } from '../types/stream.ts';
+import { OptionReader } from './option-reader.ts';
+import { commandsOf } from './rows.ts';
+import { INVALID_ID } from './stream-arguments.ts';
+
+type Run = DataCommand['run'];
+
+/** Returns IDMPAUTO's name for the fields and values from `args[from]` on. Their order does not count. */
+export function nameOfContent(args: readonly string[], from: number): string {
+  meter.require((OBJECT_BYTES + SLOT_BYTES) * (args.length - from));
+  const pairs: [string, string][] = [];
+  for (let at = from; at < args.length; at += 2) pairs.push([args[at] ?? '', args[at + 1] ?? '']);
+  pairs.sort(([a, x], [b, y]) => (a === b ? Number(x > y) - Number(x < y) : a < b ? -1 : 1));
+  return sha1OfAll(pairs.flat());
+}
+
+/** Returns the entry of a message that the stream remembers, and counts the duplicate. */
+export function duplicateOf(
+  context: Context,
+  key: string,
+  entry: Entry<Stream>,
+  producer: string,
+  name: string,
+): StreamId | undefined {
+  const { producers } = entry.value;
+  const id = producers?.find(producer, name, context.now);
+  if (producers === null || id === undefined) return undefined;
+  context.keyspace.change(key, entry, true);
+  producers.duplicates++;
+  return id;
+}
+
+/** Records a new message. The stream must be ready to be changed. */
+export function remember(stream: Stream, message: Message): void {
+  const producers = (stream.producers ??= StreamProducers.create());
+  producers.put(message);
+  producers.added++;
+}
+
+const PARAMETERS: ReadonlyMap<string, { readonly max: number; readonly unit: string }> = new Map([
+  ['IDMP-DURATION', { max: SECONDS_MAX, unit: 'seconds' }],
+  ['IDMP-MAXSIZE', { max: SIZE_MAX, unit: 'entries' }],
+]);
+
+function parseParameters(args: readonly string[]): ReadonlyMap<string, number> {
+  const given = new Map<string, number>();
+  const reader = new OptionReader(args, 2);
+  while (reader.left > 0) {
+    const name = reader.word().toUpperCase();
+    const parameter = PARAMETERS.get(name);
+    if (parameter === undefined || reader.left === 0) refuse(SYNTAX_ERROR);
+    if (given.has(name)) refuse(`ERR ${name} specified multiple times`);
+    const value = clampInteger(reader.integer());
+    if (value < 1 || value > parameter.max)
+      refuse(`ERR ${name} must be between 1 and ${parameter.max} ${parameter.unit}`);
+    given.set(name, value);
+  }
+  return given.size > 0 ? given : refuse('ERR At least one parameter must be specified');
+}
+
+const runXcfgset: Run = (context, args, reply) => {
+  const [, key = ''] = args;
+  const entry = entryAs(context, key, Stream) ?? refuse(NO_SUCH_KEY);
+  const given = parseParameters(args);
+  const before = entry.value.producers ?? { seconds: SECONDS_DEFAULT, sizeMax: SIZE_DEFAULT };
+  const seconds = given.get('IDMP-DURATION') ?? before.seconds;
+  const sizeMax = given.get('IDMP-MAXSIZE') ?? before.sizeMax;
+  if (seconds !== before.seconds || sizeMax !== before.sizeMax) {
+    context.keyspace.change(key, entry, true);
+    const producers = (entry.value.producers ??= StreamProducers.create());
+    producers.clear();
+    producers.seconds = seconds;
+    producers.sizeMax = sizeMax;
+  }
+  reply.ok();
+};
+
+const runXidmprecord: Run = (context, args, reply) => {
+  const [, key = '', producer = '', name = '', text = ''] = args;
+  const id = parseId(text) ?? refuse(INVALID_ID);
+  if (producer === '') refuse('ERR producer ID must be non-empty');
+  if (name === '') refuse('ERR idempotent ID must be non-empty');
+  const entry = entryAs(context, key, Stream) ?? refuse(NO_SUCH_KEY);
+  const stream = entry.value;
+  if (stream.get(id) === undefined) refuse('ERR No such message in stream');
+  const known = stream.producers?.find(producer, name, context.now);
+  if (known === undefined) {
+    context.keyspace.change(key, entry, true);
+    stream.producers?.expire(context.now);
+    remember(stream, { producer, name, id });
+  } else if (known !== id) refuse('ERR IID already exists for this producer with a different stream ID');
+  reply.ok();
+};
+
+const shared = { keyUse: 'RW update', clusterVersion: FORMAT_WITH_BUDGETS, since: '8.6.0' } as const;
+
+export const streamProducerCommands: readonly DataCommand[] = commandsOf('stream', [
+  {
+    ...shared,
+    name: 'xcfgset',
+    arity: -2,
+    flags: ['write', 'fast'],
+    takesLittle: true,
+    usage: '<key> [IDMP-DURATION <duration>] [IDMP-MAXSIZE <maxsize>]',
+    summary:
+      'Sets how long a stream remembers idempotent IDs, and how many per producer; a change forgets all',
+    complexity: 'O(1)',
+    run: runXcfgset,
+  },
+  {
+    ...shared,
+    name: 'xidmprecord',
+    arity: 5,
+    flags: ['write', 'denyoom', 'fast'],
+    usage: '<key> <pid> <iid> <id>',
+    summary: 'Records the idempotent ID of an existing entry, as the append-only files of Redis do',
+    complexity: 'O(log N)',
+    run: runXidmprecord,
+  },
+]);

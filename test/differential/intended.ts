@@ -1,0 +1,20 @@
+/** Random commands that are not sent, because kvorum and Redis 8.6 differ on purpose: see `README.md`. */
+
+const DIFFERENCES: readonly ((name: string, args: readonly string[]) => boolean)[] = [
+  // Forms that only Valkey has.
+  (name, args) => name === 'bitcount' && args.length === 3,
+  (name, args) => name === 'zscan' && args.some((arg) => /^noscores$/i.test(arg)),
+  // Bounds of scores that Redis 7.0 accepted.
+  (name, args) =>
+    /^z(?:count|(?:rev)?range|remrangebyscore)/.test(name) && args.some((arg) => /^\(?(?: |0x)/.test(arg)),
+  // A checksum of 0.
+  (name, args) => name === 'function' && args.some((arg) => arg.endsWith('\0'.repeat(8))),
+  // The last number of the version, and a result that C leaves open.
+  (name, [, script = '']) =>
+    name.startsWith('eval') && /REDIS_VERSION|frexp\(-?(?:1e308|1\/0|0\/0|math.huge)/.test(script),
+];
+
+export function differsOnPurpose(args: readonly string[]): boolean {
+  const name = (args[0] ?? '').toLowerCase();
+  return DIFFERENCES.some((differs) => differs(name, args));
+}
