@@ -1,10 +1,9 @@
 /** `kvorum cluster finalize`: ends an upgrade in all shards. */
 import { CLUSTER_PATH } from '../../server/cluster/membership.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
-import { describeUpgrade } from '../../server/health/upgrade.ts';
+import { obstacleToFinalize, supportsShards } from '../../server/health/upgrade.ts';
 import { NOT_ASKED } from '../../server/shards/operator.ts';
 import type { ShardStatus } from '../../server/shards/status.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
 import { ask, type Target } from '../cluster.ts';
 import { CommandError } from '../command-error.ts';
 import { say } from '../visible.ts';
@@ -29,7 +28,7 @@ export async function finalize(target: Target, isOneShard: boolean): Promise<voi
 /** Returns none for a restored shard, which lists the cluster that it was copied from. */
 async function shardsAt(target: Target): Promise<readonly ShardStatus[]> {
   const { clusterVersion } = (await ask(target, 'GET', CLUSTER_PATH)) as Partial<ClusterView>;
-  if ((clusterVersion ?? 0) < FORMAT_WITH_SHARDS) return [];
+  if (!supportsShards(clusterVersion ?? 0)) return [];
   const { shards } = await shardsOf(target);
   return shards.some(({ problem }) => problem === NOT_ASKED) ? [] : shards;
 }
@@ -39,8 +38,8 @@ async function obstacleOf(target: Target, { name, urls, problem }: ShardStatus):
   if (problem !== null) return [`  ${name}: ${problem}`];
   try {
     const { clusterVersion, upgrade } = (await ask({ ...target, urls }, 'GET', CLUSTER_PATH)) as ClusterView;
-    if (upgrade === null) return clusterVersion < FORMAT_MAX ? [`  ${name}: it runs an older release`] : [];
-    return upgrade.waitsFor.length === 0 ? [] : [`  ${name}: ${describeUpgrade(clusterVersion, upgrade)}`];
+    const obstacle = obstacleToFinalize(clusterVersion, upgrade);
+    return obstacle === null ? [] : [`  ${name}: ${obstacle}`];
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     return [`  ${name}: no response from ${urls.join()}`];

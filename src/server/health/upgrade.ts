@@ -9,7 +9,7 @@
  * know.
  */
 import type { NodeId } from '../../raft/types.ts';
-import { FORMAT_MAX } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Upgrade } from '../status.ts';
@@ -103,4 +103,14 @@ export function describeUpgrade(version: number, { to, waitsFor }: Upgrade): str
   const now = `the cluster has version ${version}`;
   if (waitsFor.length === 0) return `${now}, and all members know version ${to}`;
   return `${now}; version ${to} waits for ${waitsFor.map(({ id, why }) => `${id} (${why})`).join(', ')}`;
+}
+
+/** Returns why a cluster can't reach the version of this release, or `null` if it can or already has. */
+export function obstacleToFinalize(version: number, upgrade: Upgrade | null): string | null {
+  if (upgrade === null) return version < FORMAT_MAX ? 'it runs an older release' : null;
+  return upgrade.waitsFor.length === 0 ? null : describeUpgrade(version, upgrade);
+}
+
+export function supportsShards(version: number): boolean {
+  return version >= FORMAT_WITH_SHARDS;
 }
