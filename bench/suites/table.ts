@@ -46,6 +46,7 @@ export const SUITES: ReadonlyMap<string, Suite> = new Map<string, Suite>([
   ['scripts', { workloads: cross(['EVAL empty', 'EVAL'], PIPELINED) }],
   ['clients', { workloads: clients }],
   ['features', { workloads: features }],
+  ['scripts', { workloads: cross(['EVAL empty', 'EVAL'], PIPELINED) }],
   ['types', { workloads: types }],
   ['values', { workloads: values }],
   ['wide', { workloads: [...clients, ...features, ...types, ...values] }],

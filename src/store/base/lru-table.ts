@@ -13,6 +13,8 @@ export class LruTable<Key, Value> {
   /** Least recently used first. */
   readonly #entries = new Map<Key, { readonly value: Value; bytes: number }>();
   #bytes = 0;
+  /** The most recently used entry, which `use` need not move. */
+  #newest: object | null = null;
   /** Set when an entry is evicted. */
   hasEvicted = false;
 
@@ -34,15 +36,17 @@ export class LruTable<Key, Value> {
   use(key: Key): Value | undefined {
     const entry = this.#entries.get(key);
     if (entry === undefined) return undefined;
-    this.#entries.delete(key);
-    this.#entries.set(key, entry);
+    if (entry !== this.#newest) {
+      this.#entries.delete(key);
+      this.#entries.set(key, (this.#newest = entry));
+    }
     return entry.value;
   }
 
   /** Adds an entry as the most recently used one, which may evict others. The key must be new. */
   add(key: Key, value: Value, bytes: number): void {
     invariant(!this.#entries.has(key), 'duplicate key in an LRU table');
-    this.#entries.set(key, { value, bytes: 0 });
+    this.#entries.set(key, (this.#newest = { value, bytes: 0 }));
     this.#bytes += ENTRY_OVERHEAD_BYTES;
     this.grow(key, bytes);
   }
@@ -68,6 +72,7 @@ export class LruTable<Key, Value> {
   delete(key: Key): boolean {
     const entry = this.#entries.get(key);
     if (entry === undefined) return false;
+    if (entry === this.#newest) this.#newest = null;
     this.#entries.delete(key);
     this.#bytes -= ENTRY_OVERHEAD_BYTES + entry.bytes;
     return true;

@@ -13,7 +13,7 @@ import type { CommandFinder } from '../scripts/calls.ts';
 import { type CompiledScript, engine, type Prepared } from '../scripts/engine.ts';
 import type { Image } from '../scripts/lua.ts';
 import { codeFor, readCounts, runFor, type ScriptRun } from '../scripts/run.ts';
-import { sha1 } from '../scripts/sha1.ts';
+import { sha1OfScript } from '../scripts/sha1.ts';
 import { readScript } from '../scripts/shebang.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
@@ -47,7 +47,7 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
     const [, script = ''] = args;
     if (bySha && script.length !== SHA1_CHARACTERS) rejectWith(NO_SCRIPT);
     const { keys, rest } = readCounts(args, NOT_AN_INTEGER);
-    const sha = bySha ? script.toLowerCase() : sha1(script);
+    const sha = bySha ? script.toLowerCase() : sha1OfScript(script);
     const body = context.meta.get('scripts', sha) ?? (bySha ? undefined : script);
     if (body === undefined) rejectWith(NO_SCRIPT);
     const { image, flags } = compiledScript(context, body);
@@ -61,7 +61,7 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
 
 const runLoad: Run = (context, args, reply) => {
   const [, , body = ''] = args;
-  const sha = sha1(body);
+  const sha = sha1OfScript(body);
   if (context.meta.get('scripts', sha) === undefined) compiledScript(context, body);
   rememberScript(context, sha, body);
   reply.bulk(sha);

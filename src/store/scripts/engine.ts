@@ -6,14 +6,15 @@
  *             └─ cached, because it depends only on the code and the format
  * ```
  *
- * An image is a copy of the interpreter's memory. Caching it affects only the running time: a small script
- * then takes about 10 µs. A run can access only its image, its arguments and its host, and is stopped after
- * the same number of steps on every node; see `lua.ts`.
+ * An image is a copy of the interpreter's memory. Caching it affects only the running time. A run can access
+ * only its image, its arguments and its host, and is stopped after the same number of steps on every node;
+ * see `lua.ts`.
  */
 import { invariant } from '../base/invariant.ts';
 import { LruTable } from '../base/lru-table.ts';
 import { addDebugFunctions, newLua, PLACE, showGlobals, addRedis8 } from './environment.ts';
 import type { RegisteredFunction, ScriptHost } from './host.ts';
+import { CONSTANTS_BYTES } from './interpreter.ts';
 import {
   ALL_RESULTS,
   type Image,
@@ -59,7 +60,10 @@ export interface Prepared<Code> {
   readonly steps: number;
   /** Whether preparing the code exceeded the step limit. */
   readonly stopped: boolean;
-  /** Memory that the code takes in the cache. */
+  /**
+   * Memory that the code counts in the cache, including the interpreter's constants. It decides when a log
+   * entry is charged for the code again (see `budget.ts`), so change it only with a new entry format.
+   */
   readonly bytes: number;
   /** Peak memory for preparing the code, beyond that of a new interpreter. */
   readonly peakBytes: number;
@@ -288,14 +292,14 @@ function cache<Code>(
 
 function bytesOf(prepared: CompiledScript | LoadedLibrary): number {
   return prepared.kind === 'ready'
-    ? prepared.image.data.length + prepared.image.heap.length
+    ? CONSTANTS_BYTES + prepared.image.data.length + prepared.image.heap.length
     : prepared.error.length;
 }
 
 function pushArray(lua: Lua, state: State, texts: readonly string[]): void {
   lua.api.lua_createtable(state, 0, 0);
-  for (const [at, text] of texts.entries()) {
-    lua.pushString(state, text);
+  for (let at = 0; at < texts.length; at++) {
+    lua.pushString(state, texts[at] ?? '');
     lua.api.lua_rawseti(state, -2, at + 1);
   }
 }

@@ -20,10 +20,18 @@ const HASH_STEP = [0x20, 0x02, 0x41, 0x05, 0x76, 0x22, 0x05, 0x4b, 0x04, 0x40];
 const SHIFT_AT = 3;
 const SHIFT = 31;
 
+/**
+ * Memory below this address holds only constants, and is read-only. The linker puts all constants before the
+ * variables, and this address is inside one of the last constants, the state table of `printf`.
+ */
+export const CONSTANTS_END = 25_088;
+/** Size of those constants, which start at address 1024. */
+export const CONSTANTS_BYTES: number = CONSTANTS_END - 1024;
+
 let module: WasmModule | null = null;
 
 export function interpreter(): WasmModule {
-  module ??= new wasm.Module(metered(readCode()));
+  module ??= new wasm.Module(metered(readCode(), CONSTANTS_END));
   return module;
 }
 

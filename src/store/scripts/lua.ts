@@ -7,9 +7,9 @@
  * node, including addresses and the iteration order of `pairs`.
  *
  * ```
- *   │ data │ stack ▼ │ heap ▲           │ not used          │
- *   └──────┘         └──────┘ break     └ 16 MB, or more if a script has grown the memory
- *     what an image holds    : zeros
+ *   │ constants │ data │ stack ▼ │ heap ▲           │ not used          │
+ *     read-only └──────┘         └──────┘ break     └ 16 MB, or more if a script has grown the memory
+ *                 what an image holds    : zeros
  * ```
  *
  * A script that exceeds a limit is terminated by an exception that `pcall` cannot catch. Restoring the next
@@ -17,8 +17,10 @@
  * replaced after a script has made it grow.
  */
 import { invariant } from '../base/invariant.ts';
+import { writeLatin1 } from '../base/latin1.ts';
+import { type Accessors, accessorsOf, exported } from './adapters.ts';
 import type { RegisteredFunction, ScriptHost } from './host.ts';
-import { interpreter } from './interpreter.ts';
+import { CONSTANTS_END, interpreter } from './interpreter.ts';
 import {
   PAGE_BYTES,
   wasm,
@@ -172,8 +174,6 @@ interface Internals {
 const LONG_JUMP = { longJump: true };
 /** Cost of a `longjmp`, because exceptions are slow in JavaScript. */
 const LONG_JUMP_STEPS = 1000;
-/** Address of the start of the data segment. */
-const DATA_START = 1024;
 /**
  * Size of the scratch buffer for passing short strings into the interpreter. A longer string gets its own
  * allocation.
@@ -202,6 +202,9 @@ export class Lua {
   /** The main coroutine. */
   readonly state: State;
   readonly #internals: Internals;
+  readonly #fuel: Accessors;
+  /** A cache of the function table, whose `get` is slow. */
+  readonly #functions = new Map<number, WasmFunction>();
   readonly #hostSlots: ReadonlyMap<HostFunction, number>;
   readonly #dataEnd: number;
   readonly #heapStart: number;
@@ -230,7 +233,8 @@ export class Lua {
     this.api = exports as unknown as LuaApi;
     this.#bytes = Buffer.from(this.#internals.memory.buffer);
     this.#words = new Uint32Array(this.#internals.memory.buffer);
-    this.#internals.fuel.value = FUEL_MAX;
+    this.#fuel = accessorsOf(this.#internals.fuel);
+    this.#fuel.set(FUEL_MAX);
     this.#internals.emscripten_stack_init();
     this.#heapStart = this.#internals.emscripten_stack_get_base();
     this.#dataEnd = this.#internals.emscripten_stack_get_end();
@@ -255,13 +259,13 @@ export class Lua {
 
   /** Remaining steps. */
   get fuel(): number {
-    return this.#internals.fuel.value;
+    return this.#fuel.get();
   }
 
   /** Charges for work outside the interpreter. */
   charge(steps: number): void {
-    const left = this.#internals.fuel.value - Math.min(Math.ceil(steps), FUEL_MAX);
-    this.#internals.fuel.value = Math.max(left, -1);
+    const left = this.#fuel.get() - Math.min(Math.ceil(steps), FUEL_MAX);
+    this.#fuel.set(Math.max(left, -1));
     if (left < 0) throw new ScriptStopped('steps');
   }
 
@@ -299,7 +303,7 @@ export class Lua {
   image(): Image {
     const end = this.#break();
     return {
-      data: Uint8Array.from(this.#bytes.subarray(DATA_START, this.#dataEnd)),
+      data: Uint8Array.from(this.#bytes.subarray(CONSTANTS_END, this.#dataEnd)),
       heap: Uint8Array.from(this.#bytes.subarray(this.#heapStart, end)),
     };
   }
@@ -310,12 +314,12 @@ export class Lua {
     this.#dirtyEnd = Math.max(this.#dirtyEnd, this.#break());
     this.#depth = 0;
     if (end > this.#bytes.length) this.#grow(end);
-    if (this.#dirtyEnd > end) this.#bytes.fill(0, end, this.#dirtyEnd);
+    if (this.#dirtyEnd > end) this.#words.fill(0, end >> 2, this.#dirtyEnd >> 2);
     this.#dirtyEnd = end;
-    this.#bytes.set(data, DATA_START);
+    this.#bytes.set(data, CONSTANTS_END);
     this.#bytes.set(heap, this.#heapStart);
     this.#internals.stackRestore(this.#heapStart);
-    this.#internals.fuel.value = steps;
+    this.#fuel.set(steps);
   }
 
   // --- Values ----------------------------------------------------------------------------------------------
@@ -401,7 +405,7 @@ export class Lua {
   /** Saves the built-in function at the index, so that its replacement can call it. */
   saveBuiltin(state: State, index: number, name: string): void {
     const slot = this.api.lua_tocfunction(state, index);
-    this.#builtins.set(name, { slot, call: this.#internals.__indirect_function_table.get(slot) });
+    this.#builtins.set(name, { slot, call: this.#functionAt(slot) });
   }
 
   /** Runs the original function with the arguments of its replacement. */
@@ -435,7 +439,7 @@ export class Lua {
   }
 
   writeWord(at: number, value: number): void {
-    this.#words[at >> 2] = value;
+    this.#words[writable(at) >> 2] = value;
   }
 
   // --- Errors ----------------------------------------------------------------------------------------------
@@ -494,9 +498,7 @@ export class Lua {
   }
 
   #write(at: number, text: string): void {
-    const { length } = text;
-    if (length > SHORT_TEXT) this.#bytes.latin1Write(text, at);
-    else for (let offset = 0; offset < length; offset++) this.#bytes[at + offset] = text.charCodeAt(offset);
+    writeLatin1(this.#bytes, writable(at), text);
   }
 
   #cString(text: string): number {
@@ -520,7 +522,7 @@ export class Lua {
    */
   #findBreak(): number {
     const found: number[] = [];
-    for (let at = DATA_START; at < this.#dataEnd; at += 4)
+    for (let at = CONSTANTS_END; at < this.#dataEnd; at += 4)
       if (this.#words[at >> 2] === this.#heapStart) found.push(at);
     const [only = 0] = found;
     invariant(
@@ -555,7 +557,7 @@ export class Lua {
       emscripten_memcpy_js: (to: number, from: number, length: number) => {
         // One step per 16 bytes, which matches the cost of the module's own loops for short copies.
         this.charge(length >>> 4);
-        this.#bytes.copyWithin(to, from, from + length);
+        this.#bytes.copyWithin(writable(to), from, from + length);
         return to;
       },
       _emscripten_throw_longjmp: () => {
@@ -572,7 +574,7 @@ export class Lua {
     const stack = this.#internals.stackSave();
     if (++this.#depth > PROTECTED_CALLS_MAX) throw new ScriptStopped('depth');
     try {
-      this.#internals.__indirect_function_table.get(slot)(first, second);
+      this.#functionAt(slot)(first, second);
     } catch (error) {
       if (error !== LONG_JUMP) throw error;
       this.#internals.stackRestore(stack);
@@ -581,6 +583,13 @@ export class Lua {
       this.#depth--;
     }
     return 0;
+  }
+
+  #functionAt(slot: number): WasmFunction {
+    let found = this.#functions.get(slot);
+    if (found === undefined)
+      this.#functions.set(slot, (found = this.#internals.__indirect_function_table.get(slot)));
+    return found;
   }
 
   #resize(bytes: number): number {
@@ -592,53 +601,24 @@ export class Lua {
     return 1;
   }
 
-  /**
-   * Adds the host functions to the function table. A WebAssembly table accepts only functions that a module
-   * exports, so this wraps them in a module that re-exports them.
-   */
+  /** Adds the host functions to the function table. */
   #addToTable(hosts: readonly HostFunction[]): ReadonlyMap<HostFunction, number> {
-    const functions: Record<string, WasmFunction> = {};
-    hosts.forEach((host, at) => {
-      functions[String(at)] = (state = 0) => host(this, state);
-    });
-    const { exports } = new wasm.Instance(new wasm.Module(passThrough(hosts.length)), { hosts: functions });
     const table = this.#internals.__indirect_function_table;
     const first = table.grow(hosts.length);
-    const slots = new Map<HostFunction, number>();
-    hosts.forEach((host, at) => {
-      table.set(first + at, exports[String(at)] as WasmFunction);
-      slots.set(host, first + at);
-    });
-    return slots;
+    const functions = exported(
+      hosts.map(
+        (host) =>
+          (state = 0) =>
+            host(this, state),
+      ),
+    );
+    functions.forEach((each, at) => table.set(first + at, each));
+    return new Map(hosts.map((host, at) => [host, first + at]));
   }
 }
 
-/** Makes a module that imports and exports functions `hosts.0`, `hosts.1`, … of type (state) → number. */
-function passThrough(count: number): Uint8Array {
-  const names = Array.from({ length: count }, (_, at) => [...Buffer.from(String(at))]);
-  const hosts = [...Buffer.from('hosts')];
-  const imports = names.flatMap((name) => [hosts.length, ...hosts, name.length, ...name, 0, 0]);
-  const exported = names.flatMap((name, at) => [name.length, ...name, 0, ...unsigned(at)]);
-  return Uint8Array.from([
-    0x00,
-    0x61,
-    0x73,
-    0x6d,
-    0x01,
-    0x00,
-    0x00,
-    0x00,
-    // The only type: (i32) → i32.
-    ...section(1, [1, 0x60, 1, 0x7f, 1, 0x7f]),
-    ...section(2, [...unsigned(count), ...imports]),
-    ...section(7, [...unsigned(count), ...exported]),
-  ]);
-}
-
-function section(id: number, content: readonly number[]): number[] {
-  return [id, ...unsigned(content.length), ...content];
-}
-
-function unsigned(value: number): number[] {
-  return value < 0x80 ? [value] : [(value & 0x7f) | 0x80, ...unsigned(value >>> 7)];
+/** Returns an address that the interpreter has supplied, or traps as the interpreter's own store would. */
+function writable(at: number): number {
+  if (at < CONSTANTS_END) throw new wasm.RuntimeError('memory access out of bounds');
+  return at;
 }

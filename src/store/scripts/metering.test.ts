@@ -2,6 +2,9 @@
 import { expect, test } from 'vitest';
 import { Harness } from '../testing/harness.ts';
 import { engine } from './engine.ts';
+import { newLua } from './environment.ts';
+import { CONSTANTS_END } from './interpreter.ts';
+import { wasm } from './webassembly.ts';
 import type { ScriptHost } from './host.ts';
 import { RedisRandom } from './random.ts';
 import { Recording } from '../recording.ts';
@@ -49,6 +52,27 @@ test('an infinite loop of commands is stopped after the same number of calls as 
   const harness = new Harness();
   harness.run('EVAL', 'while true do redis.call("incr", "count") end', '0');
   expect(harness.run('GET', 'count')).toBe('30157');
+});
+
+test('a compiled script counts as many bytes as in earlier releases, because step budgets depend on them', () => {
+  expect(engine.script('return 1', false).bytes).toBe(64600);
+});
+
+test('the constants of the interpreter, which no image restores, cannot be overwritten', () => {
+  const lua = newLua();
+  const { api, state } = lua;
+  lua.pushString(state, 'abc');
+  // This function stores the length of the string at the given address.
+  for (const at of [4, 1024, CONSTANTS_END - 4, CONSTANTS_END - 1]) {
+    expect(() => api.lua_tolstring(state, -1, at)).toThrow(wasm.RuntimeError);
+    expect(() => lua.writeWord(at, 3)).toThrow(wasm.RuntimeError);
+  }
+  const image = lua.image();
+  const before = lua.readWord(CONSTANTS_END);
+  api.lua_tolstring(state, -1, CONSTANTS_END);
+  expect(lua.readWord(CONSTANTS_END)).toBe(3);
+  lua.restore(image, 1000);
+  expect(lua.readWord(CONSTANTS_END)).toBe(before);
 });
 
 test('NaN has the same bit pattern on every machine', () => {

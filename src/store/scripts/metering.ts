@@ -15,6 +15,11 @@
  * returns `nan`, and Lua prints them differently. After every operation that may yield a NaN, inserted code
  * replaces the NaN with the x86 one.
  *
+ * **Constants.** A store below a given address traps, so the constants there need not be restored between
+ * runs, even if a script exploits a bug of the interpreter. The store's address is lowered by that limit, and
+ * its static offset is raised to match. A lower address wraps around, and fails the engine's own bounds
+ * check.
+ *
  * Only the kind of code that C compilers generate is supported. Anything else causes an error, and never
  * results in an unmetered module.
  */
@@ -37,13 +42,18 @@ const OP = {
   localSet: 0x21,
   globalGet: 0x23,
   globalSet: 0x24,
+  firstStore: 0x36,
+  lastStore: 0x3e,
   i32Const: 0x41,
   f64Const: 0x44,
   i32LtS: 0x48,
   f64Ne: 0x62,
+  i32Add: 0x6a,
   i32Sub: 0x6b,
 } as const;
-const TYPE = { i32: 0x7f, f64: 0x7c, empty: 0x40 } as const;
+const TYPE = { i32: 0x7f, i64: 0x7e, f32: 0x7d, f64: 0x7c, empty: 0x40 } as const;
+/** The type of the value that each store instruction takes, from `OP.firstStore` on. */
+const STORED = [TYPE.i32, TYPE.i64, TYPE.f32, TYPE.f64, TYPE.i32, TYPE.i32, TYPE.i64, TYPE.i64, TYPE.i64];
 const EXPORT_GLOBAL = 3;
 const IMPORT_FUNCTION = 0;
 /** The NaN that x86 produces: quiet, with the sign bit set and an empty payload. */
@@ -102,11 +112,12 @@ interface Facts {
   /** Type of each function that the module defines. */
   readonly functions: number[];
   globals: number;
+  readonly constantsEnd: number;
 }
 
-/** Returns the module instrumented with step counting and canonical NaNs. */
-export function metered(module: Uint8Array): Uint8Array<ArrayBuffer> {
-  const facts: Facts = { parameters: [], functions: [], globals: 0 };
+/** Returns the module with step counting, canonical NaNs, and read-only memory below `constantsEnd`. */
+export function metered(module: Uint8Array, constantsEnd: number): Uint8Array<ArrayBuffer> {
+  const facts: Facts = { parameters: [], functions: [], globals: 0, constantsEnd };
   const writer = new ByteWriter(module.length * 2);
   writer.bytes(module.subarray(0, 8));
   const reader = new Reader(module, 8);
@@ -156,7 +167,7 @@ function writeSection(id: number, reader: Reader, end: number, facts: Facts, sec
     case SECTION.code:
       section.varint(count);
       for (let at = 0; at < count; at++)
-        writeFunction(reader, facts.parameters[facts.functions[at] ?? -1] ?? 0, facts.globals, section);
+        writeFunction(reader, facts.parameters[facts.functions[at] ?? -1] ?? 0, facts, section);
       return;
     default:
   }
@@ -182,15 +193,21 @@ function readImport(reader: Reader): void {
   reader.skipNumber();
 }
 
-/** A position in a function's code where code is inserted. */
-interface Insertion {
-  /** Offset after the preceding instruction. */
+interface LoopStart {
+  readonly kind: 'loop';
   readonly at: number;
-  /** Cost per iteration of the loop that starts here; 0 to insert a NaN replacement instead. */
+  /** Cost per iteration. */
   cost: number;
 }
 
-function writeFunction(reader: Reader, parameters: number, fuel: number, section: ByteWriter): void {
+/**
+ * A position in a function's code where code is inserted: at the start of a loop, after an operation that may
+ * yield a NaN, or before a store. `type`: that of the temporary value which the inserted code needs.
+ */
+type Insertion = LoopStart | { readonly kind: 'nan' | 'store'; readonly at: number; readonly type: number };
+
+function writeFunction(reader: Reader, parameters: number, facts: Facts, section: ByteWriter): void {
+  const { globals: fuel, constantsEnd } = facts;
   const end = reader.unsigned() + reader.at;
   const groups = reader.unsigned();
   const groupsAt = reader.at;
@@ -202,20 +219,24 @@ function writeFunction(reader: Reader, parameters: number, fuel: number, section
   const codeAt = reader.at;
   const insertions = insertionsOf(reader, end);
   const body = new ByteWriter(2 * (end - groupsAt) + 64);
-  // Adds a local of type f64, for checking results.
-  body.varint(groups + 1);
+  // Adds one local for each type of temporary value.
+  const types = [...new Set(insertions.flatMap((each) => (each.kind === 'loop' ? [] : [each.type])))];
+  body.varint(groups + types.length);
   body.bytes(reader.bytes.subarray(groupsAt, codeAt));
-  body.byte(1);
-  body.byte(TYPE.f64);
-  writeCharge(body, fuel, CALL_COST);
-  let done = codeAt;
-  for (const { at, cost } of insertions) {
-    body.bytes(reader.bytes.subarray(done, at));
-    done = at;
-    if (cost > 0) writeIterationCheck(body, fuel, cost);
-    else writeNan(body, locals);
+  for (const type of types) {
+    body.byte(1);
+    body.byte(type);
   }
-  body.bytes(reader.bytes.subarray(done, end));
+  writeCharge(body, fuel, CALL_COST);
+  reader.at = codeAt;
+  for (const insertion of insertions) {
+    body.bytes(reader.bytes.subarray(reader.at, insertion.at));
+    reader.at = insertion.at;
+    if (insertion.kind === 'loop') writeIterationCheck(body, fuel, insertion.cost);
+    else if (insertion.kind === 'nan') writeNan(body, locals + types.indexOf(insertion.type));
+    else writeStore(reader, body, locals + types.indexOf(insertion.type), constantsEnd);
+  }
+  body.bytes(reader.bytes.subarray(reader.at, end));
   section.varint(body.length);
   section.bytes(body.view());
   reader.at = end;
@@ -227,12 +248,13 @@ function insertionsOf(reader: Reader, end: number): Insertion[] {
   /** For each open block, its innermost enclosing loop with that loop's instruction count. */
   const open: (LoopBody | null)[] = [null];
   while (reader.at < end) {
+    const start = reader.at;
     const opcode = reader.byte();
     const loop = open.at(-1) ?? null;
     if (loop !== null) loop.instructions++;
     skipImmediates(reader, opcode);
     if (opcode === OP.loop) {
-      const insertion: Insertion = { at: reader.at, cost: 1 };
+      const insertion: LoopStart = { kind: 'loop', at: reader.at, cost: 1 };
       insertions.push(insertion);
       open.push({ insertion, instructions: 0 });
     } else if (opcode === OP.block || opcode === OP.if) open.push(loop);
@@ -244,13 +266,15 @@ function insertionsOf(reader: Reader, end: number): Insertion[] {
           ITERATION_COST_MAX,
           1 + Math.floor(loop.instructions / INSTRUCTIONS_PER_COST),
         );
-    } else if (mayMakeNan(opcode)) insertions.push({ at: reader.at, cost: 0 });
+    } else if (mayMakeNan(opcode)) insertions.push({ kind: 'nan', at: reader.at, type: TYPE.f64 });
+    else if (opcode >= OP.firstStore && opcode <= OP.lastStore)
+      insertions.push({ kind: 'store', at: start, type: STORED[opcode - OP.firstStore] ?? TYPE.i32 });
   }
   return insertions;
 }
 
 interface LoopBody {
-  readonly insertion: Insertion;
+  readonly insertion: LoopStart;
   instructions: number;
 }
 
@@ -324,6 +348,30 @@ function writeIterationCheck(writer: ByteWriter, fuel: number, cost: number): vo
   writer.varint(fuel);
   for (const byte of [OP.i32Const, 0, OP.i32LtS, OP.if, TYPE.empty, OP.unreachable, OP.end])
     writer.byte(byte);
+}
+
+/** Copies the store instruction at the reader, changed so that it traps below `constantsEnd`. */
+function writeStore(reader: Reader, writer: ByteWriter, local: number, constantsEnd: number): void {
+  const [opcode, alignment, offset] = [reader.byte(), reader.unsigned(), reader.unsigned()];
+  if (offset < constantsEnd) {
+    writer.byte(OP.localSet);
+    writer.varint(local);
+    writer.byte(OP.i32Const);
+    writeNegative(writer, offset - constantsEnd);
+    writer.byte(OP.i32Add);
+    writer.byte(OP.localGet);
+    writer.varint(local);
+  }
+  writer.byte(opcode);
+  writer.varint(alignment);
+  writer.varint(Math.max(offset, constantsEnd));
+}
+
+/** Writes a number below 0 as a signed LEB128. */
+function writeNegative(writer: ByteWriter, value: number): void {
+  let rest = value;
+  for (; rest < -0x40; rest >>= 7) writer.byte((rest & 0x7f) | 0x80);
+  writer.byte(rest & 0x7f);
 }
 
 /** result = isNaN(result) ? canonical NaN : result */

@@ -34,7 +34,7 @@ interface Wasm {
   };
   readonly Instance: new (
     module: WasmModule,
-    imports: WasmImports,
+    imports: Record<string, Record<string, WasmFunction | WasmGlobal>>,
   ) => { readonly exports: Readonly<Record<string, unknown>> };
   /** Thrown by a trap. */
   readonly RuntimeError: new (
