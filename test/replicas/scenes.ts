@@ -24,7 +24,7 @@ const USERS = ['ann', 'bob'];
 /** Number of idempotency keys. It is small enough that different commands reuse the same key. */
 const ONCE_KEYS = 200;
 /** The highest allowed sequence and session numbers. */
-const LAST_SEQUENCES = ['9007199254740989', '9007199254740990'];
+export const LAST_SEQUENCES: readonly string[] = ['9007199254740989', '9007199254740990'];
 
 function some(source: Source, groups: readonly Group[], max: number): string[][] {
   // Commands from a few groups operate on the same keys more often than commands from all groups.

@@ -11,7 +11,7 @@ import { Workload } from '../integration/workload.ts';
 import { replicatedGroups } from '../replicas/commands.ts';
 import { compare, differences } from '../replicas/digests.ts';
 import { NodeCaller } from '../replicas/run.ts';
-import { play } from '../replicas/scenes.ts';
+import { type Caller, LAST_SEQUENCES, play } from '../replicas/scenes.ts';
 import { MAIN } from '../support/build.ts';
 import { until } from '../support/wait.ts';
 import type { PreviousRelease } from './release.ts';
@@ -148,6 +148,18 @@ function checkedLoad(cluster: Cluster): Load {
 }
 
 /**
+ * A leader of release 0.1.0 counts past the last sequence number, and its own release can't read that entry.
+ */
+function withoutLastSequences(caller: Caller): Caller {
+  const isLast = ([name, , , sequence = '']: readonly string[]): boolean =>
+    name === 'KVORUM.SESSION' && LAST_SEQUENCES.includes(sequence);
+  return {
+    send: (requests) => caller.send(requests.filter((one) => !isLast(one))),
+    post: (args, key) => caller.post(args, key),
+  };
+}
+
+/**
  * Runs random commands during each step. Between steps the cluster is quiet, so that the nodes can be
  * compared.
  */
@@ -157,8 +169,9 @@ async function randomLoad(cluster: Cluster, seed: number): Promise<Load> {
   const one = async (player: number): Promise<void> => {
     const source = new Source(seed * 10_000 + steps * PLAYERS + player);
     const caller = new NodeCaller(cluster, source, () => {});
+    const allowed = cluster.nodes.every(({ main }) => main === MAIN) ? caller : withoutLastSequences(caller);
     for (let left = SCENES; left > 0; left -= 1)
-      await play(source, caller, groups).catch(() => sleep(RETRY_MS));
+      await play(source, allowed, groups).catch(() => sleep(RETRY_MS));
     caller.close();
   };
   return {
