@@ -17,13 +17,9 @@ export function cursorBetween(before: string, after: string): string {
   return `${plain}.${same}.${hashOf(after.slice(0, same))}.${after.charCodeAt(same)}`;
 }
 
-/** Returns the smallest possible key after the cursor. */
-export function keyOfCursor(cursor: string, order: KeyOrder): string {
-  return findKeyOfCursor(cursor, order) ?? cursorGone();
-}
-
 /**
- * Like {@link keyOfCursor}, but returns null if the cursor is hashed and no key in `order` has its prefix.
+ * Returns the smallest possible key after the cursor, or null if the cursor is hashed and no key in `order`
+ * has its prefix.
  */
 export function findKeyOfCursor(cursor: string, order: KeyOrder | null): string | null {
   const [, plain, same, hash, byte] = /^k([\w-]*)(?:\.(\d+)\.([\w-]+)\.(\d+))?$/.exec(cursor) ?? [];

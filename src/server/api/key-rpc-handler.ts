@@ -1,10 +1,11 @@
 /** Handles the RPCs that `owners.ts` sends to this shard. */
 import { ERRORS, errorText } from '../errors.ts';
 import { HttpError } from '../http/errors.ts';
-import type { KeyRpcResponse, KeyRpcRequest, ShardResult } from '../shards/key-rpc.ts';
+import type { KeyRpcResponse, KeyRpcRequest, PagePart, ShardResult } from '../shards/key-rpc.ts';
 import { readIndexRound, ShardError } from '../shards/node.ts';
 import type { Shards } from '../shards/shards.ts';
 import { eventIdOf, logPositionOf, partOfEventId } from '../watch/event-id.ts';
+import type { Wanted } from '../watch/key-order.ts';
 import { Watcher } from '../watch/watcher.ts';
 import { findKeyOfCursor } from './cursor.ts';
 import { partOfPage } from './list.ts';
@@ -44,9 +45,15 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
     return position === null || history.isLost(position, database) ? null : position;
   };
   const order = services.orderOf(database);
-  const inOrder = async <Found>(find: () => Found): Promise<ShardResult<Found> | 'sorting'> => {
-    await order.buildWithTimeout();
-    return longResponses.turns.run(() => (order.isBuilt ? share(find) : 'sorting'));
+  /** `find` returns null while the keys that it needs are not sorted. */
+  const inOrder = async <Found>(
+    find: () => ShardResult<Found> | null,
+    wanted?: Wanted,
+  ): Promise<ShardResult<Found> | 'sorting'> => {
+    const result = await longResponses.turns.run(find);
+    if (result !== null) return result;
+    await order.buildWithTimeout(wanted);
+    return (await longResponses.turns.run(find)) ?? 'sorting';
   };
 
   switch (rpc.type) {
@@ -59,9 +66,16 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
       return { result: { slots, found: found.facts }, bytes: found.bytes };
     }
     case 'cursor':
-      return { result: await inOrder(() => findKeyOfCursor(rpc.cursor, order)) };
-    case 'page':
-      return { result: await inOrder(() => partOfPage(services, rpc)) };
+      return {
+        result: await inOrder(() => (order.isBuilt ? share(() => findKeyOfCursor(rpc.cursor, order)) : null)),
+      };
+    case 'page': {
+      const find = (): ShardResult<PagePart> | null => {
+        const { slots, found } = share(() => partOfPage(services, rpc));
+        return found && { slots, found };
+      };
+      return { result: await inOrder(find, { from: rpc.gte, count: rpc.limit }) };
+    }
     case 'moment': {
       const { after, exact } = rpc;
       const find = (): string | null => {

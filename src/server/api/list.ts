@@ -9,10 +9,11 @@ import type { Caller } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { KeyRpcRequest, ListItem, PageBounds, PagePart } from '../shards/key-rpc.ts';
 import { eventIdOf, joinedEventId } from '../watch/event-id.ts';
+import type { Wanted } from '../watch/key-order.ts';
 import { ResponseChunk, shownOf } from '../watch/response-chunk.ts';
 import type { Keys } from '../watch/watcher.ts';
 import { strictObject } from '../validation.ts';
-import { cursorBetween, cursorGone, findKeyOfCursor, keyOfCursor } from './cursor.ts';
+import { cursorBetween, cursorGone, findKeyOfCursor } from './cursor.ts';
 import { KeyOwners } from './owners.ts';
 import { mayRead, requireReadableStore, requirePermission, type Route } from './route.ts';
 import { DATABASE, BYTES, CONSISTENCY, having, listOf, orNull, problems, text, VERSION } from './schemas.ts';
@@ -91,13 +92,13 @@ const listRoute: Route = {
           longResponses.sendJson(caller.reply, mergedPage(caller, parts).buffers),
         );
       }
-      await order.build();
-      await longResponses.whenMemoryAvailable(
-        () =>
-          order.isBuilt &&
-          caller.shards?.isSharded !== true &&
-          longResponses.sendJson(caller.reply, pageOf(caller, services).buffers),
-      );
+      await longResponses.whenMemoryAvailable(() => {
+        if (caller.shards?.isSharded === true) return null;
+        const page = pageOf(caller, services);
+        return page === null
+          ? order.build(wantedBy(caller))
+          : longResponses.sendJson(caller.reply, page.buffers);
+      });
     }
     return caller.reply;
   },
@@ -112,19 +113,27 @@ export const listRoutes: readonly Route[] = [
   },
 ];
 
-function pageOf(caller: Caller, keys: Keys): ResponseChunk {
+function wantedBy({ request }: Caller): Wanted {
+  const query = request.query as Query;
+  const { cursor = '', limit } = query;
+  return { from: boundsOf(query, (cursor && findKeyOfCursor(cursor, null)) ?? '').gte, count: limit };
+}
+
+/** Returns `null` if the keys of the page are not sorted yet. */
+function pageOf(caller: Caller, keys: Keys): ResponseChunk | null {
   const { request, database } = caller;
   const { store, clusterId } = keys;
   const [keyspace, order] = [store.databases.at(database), keys.orderOf(database)];
   const query = request.query as Query;
   const { cursor = '', limit, values } = query;
   requireReadableStore(keys);
-  const bounds = boundsOf(query, cursor && keyOfCursor(cursor, order));
+  const from = cursor && findKeyOfCursor(cursor, order);
+  if (from === null) return order.isBuilt ? cursorGone() : null;
   const page = new ResponseChunk().text('{"items":[');
   let count = 0;
   const end = walk(
     order,
-    bounds,
+    boundsOf(query, from),
     () => count === limit || page.length >= PAGE_BYTES,
     (key) => {
       const entry = mayRead(caller, key) ? keyspace.find(key, store.time) : undefined;
@@ -132,25 +141,29 @@ function pageOf(caller: Caller, keys: Keys): ResponseChunk {
         page.text(count++ === 0 ? '' : ',').item(itemOf(entry, keyspace.versionOf(entry), values));
     },
   );
+  if (end === 'sorting') return null;
   return endPage(page, end && cursorBetween(...end), eventIdOf(clusterId, store.appliedIndex));
 }
 
-/** Takes keys until the page is full. Returns the last key taken and the next one; null if none is left. */
+/**
+ * Takes keys until the page is full. Returns the last key taken and the next one; null if none is left, and
+ * `sorting` if the keys are not sorted far enough.
+ */
 function walk(
   order: ReturnType<Keys['orderOf']>,
   bounds: PageBounds,
   isFull: (next: string) => boolean,
   take: (key: string) => void,
-): PagePart['end'] {
+): PagePart['end'] | 'sorting' {
   let end: PagePart['end'] = null;
   let [last, left] = ['', PAGE_KEYS];
-  order.visit(bounds.gte, (key) => {
+  const isSorted = order.visit(bounds.gte, (key) => {
     if (isBeyond(key, bounds)) return false;
     if (isFull(key) || left-- === 0) end = [last, key];
     else take((last = key));
     return end === null;
   });
-  return end;
+  return isSorted ? end : 'sorting';
 }
 
 function endPage(page: ResponseChunk, next: string | null, eventId: string): ResponseChunk {
@@ -185,8 +198,8 @@ async function partsOf({ request, user }: Caller, owners: KeyOwners): Promise<Pa
   return parts.map(({ found }) => found);
 }
 
-/** Returns this shard's part of a page. The key order must already be built. */
-export function partOfPage({ store, clusterId, orderOf }: Keys, rpc: KeyRpcRequest<'page'>): PagePart {
+/** Returns this shard's part of a page; `null` if its keys are not sorted yet. */
+export function partOfPage({ store, clusterId, orderOf }: Keys, rpc: KeyRpcRequest<'page'>): PagePart | null {
   const { database, limit, values } = rpc;
   const keyspace = store.databases.at(database);
   const items: ListItem[] = [];
@@ -207,7 +220,7 @@ export function partOfPage({ store, clusterId, orderOf }: Keys, rpc: KeyRpcReque
     items.push(item);
     bytes += key.length + (item.value?.length ?? 0);
   });
-  return { items, end, eventId: eventIdOf(clusterId, store.appliedIndex) };
+  return end === 'sorting' ? null : { items, end, eventId: eventIdOf(clusterId, store.appliedIndex) };
 }
 
 function mergedPage(caller: Caller, parts: readonly PagePart[]): ResponseChunk {

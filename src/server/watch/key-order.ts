@@ -3,26 +3,37 @@
  * store itself is unordered. The index is built incrementally on first use, is updated by writes from then
  * on, and is dropped when it has been unused for a while, so it costs nothing in a cluster that lists no
  * keys.
+ *
+ * Sorting all keys takes over ten times as long as finding the smallest few. So the first list is served from
+ * a *window* of the keys that it needs, and the index is built afterwards.
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
-import { Tree } from '../../store/base/tree.ts';
-import { BUCKET_COUNT } from '../../store/keyspace/entry-table.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { StoreEvents } from '../engine/store-events.ts';
+import { SortedKeys } from './sorted-keys.ts';
 
 const UNUSED_MS_MAX = 600_000;
 /** Longest time for which building blocks the event loop. */
 const STEP_MS = 2;
 /** Callers that wait for the index send a keep-alive or an interim response this often. */
 const WAIT_MS_MAX = 1000;
+/** A window has this many keys more than were requested: for those that a page skips, and for later pages. */
+const SPARE_KEYS = 1000;
+
+/** The keys that a list needs. */
+export interface Wanted {
+  readonly from: string;
+  readonly count: number;
+}
 
 export class KeyOrder {
   readonly #store: StateMachine;
   readonly #events: StoreEvents;
   readonly #database: number;
-  readonly #keys = new Tree<string>((one, other) => (one < other ? -1 : one === other ? 0 : 1));
-  /** The first bucket of the key table whose keys may still be missing from the index. */
-  #bucket = 0;
+  readonly #all = new SortedKeys();
+  /** Exists only while the index is being built. */
+  #window: SortedKeys | null = null;
+  #windowBuilt: Promise<void> | null = null;
   #building: Promise<void> | null = null;
   #unused: NodeJS.Timeout | null = null;
 
@@ -33,42 +44,49 @@ export class KeyOrder {
   }
 
   get isBuilt(): boolean {
-    return this.#bucket === BUCKET_COUNT;
+    return this.#all.isComplete;
   }
 
   /**
-   * Restoring a snapshot may discard the index at any time: check {@link isBuilt} again after every `await`.
+   * Resolves when the index is built, or earlier when there is a new window that may hold the `wanted` keys.
+   * Restoring a snapshot may discard both at any time: check again after every `await`.
    */
-  build(): Promise<void> {
-    return (this.#building ??= this.#build().finally(() => (this.#building = null)));
+  build(wanted?: Wanted): Promise<void> {
+    if (this.isBuilt) return Promise.resolve();
+    this.#building ??= this.#build(wanted).finally(() => (this.#building = null));
+    return (wanted && this.#windowBuilt) ?? this.#building;
   }
 
   /** As {@link build}, but resolves after a second at the latest. */
-  async buildWithTimeout(): Promise<void> {
-    if (!this.isBuilt) await Promise.race([this.build(), sleep(WAIT_MS_MAX, null, { ref: false })]);
+  async buildWithTimeout(wanted?: Wanted): Promise<void> {
+    if (!this.isBuilt) await Promise.race([this.build(wanted), sleep(WAIT_MS_MAX, null, { ref: false })]);
   }
 
-  /** Visits the keys that are not less than `from`, expired ones too, until `visit` returns false. */
-  visit(from: string, visit: (key: string) => boolean): void {
+  /**
+   * Visits the keys that are not less than `from`, expired ones too, until `visit` returns false. Returns
+   * false if the keys that it needed are not sorted yet.
+   */
+  visit(from: string, visit: (key: string) => boolean): boolean {
     this.#unused?.refresh();
-    this.#keys.visit(
-      this.#keys.countBefore((key) => key >= from),
-      this.#keys.size,
-      visit,
-    );
+    return (this.isBuilt ? this.#all : this.#window)?.visit(from, visit) ?? false;
   }
 
-  async #build(): Promise<void> {
-    for (; !this.isBuilt; await nextTurn()) {
+  async #build(wanted?: Wanted): Promise<void> {
+    if (wanted !== undefined) {
+      this.#window = new SortedKeys(wanted.from, wanted.count + SPARE_KEYS);
+      await (this.#windowBuilt = this.#fill(this.#window));
+      this.#windowBuilt = null;
+    }
+    await this.#fill(this.#all);
+    this.#window = null;
+  }
+
+  async #fill(keys: SortedKeys): Promise<void> {
+    for (; !keys.isComplete; await nextTurn()) {
       (this.#unused ??= this.#follow()).refresh();
       const until = performance.now() + STEP_MS;
-      // Skip the keys of slots that this shard does not own. They become visible only when their slots
-      // migrate here, and the index is then discarded.
-      do
-        for (const { key } of this.#store.entriesOf(this.#bucket++, this.#database)) {
-          if (!this.#store.shard.hides(key)) this.#keys.put(key);
-        }
-      while (!this.isBuilt && performance.now() < until);
+      do keys.addBucket(this.#store, this.#database);
+      while (!keys.isComplete && performance.now() < until);
     }
   }
 
@@ -76,10 +94,10 @@ export class KeyOrder {
   #follow(): NodeJS.Timeout {
     const own = this.#database;
     const end = this.#events.watch({
-      event: (type, _event, key, database) => database === own && type === 'n' && this.#keys.put(key),
-      changed: (key, entry, database) => database === own && entry === null && this.#keys.delete(key),
+      event: (type, _event, key, database) => database === own && type === 'n' && this.#add(key),
+      changed: (key, entry, database) => database === own && entry === null && this.#delete(key),
       swapped: (database) => database === own && this.#discard(),
-      cleared: (database) => database === own && this.#keys.clear(),
+      cleared: (database) => database === own && this.#clear(),
       restored: () => this.#discard(),
     });
     return setTimeout(() => {
@@ -89,8 +107,23 @@ export class KeyOrder {
     }, UNUSED_MS_MAX).unref();
   }
 
+  #add(key: string): void {
+    this.#all.add(key);
+    this.#window?.add(key);
+  }
+
+  #delete(key: string): void {
+    this.#all.delete(key);
+    this.#window?.delete(key);
+  }
+
+  #clear(): void {
+    this.#all.clear();
+    this.#window?.clear();
+  }
+
   #discard(): void {
-    this.#keys.clear();
-    this.#bucket = 0;
+    this.#all.discard();
+    this.#window?.discard();
   }
 }
