@@ -33,6 +33,7 @@ import type { ClientAddress } from '../../transport/identity.ts';
 import type { Message } from '../shards/rpc.ts';
 import type { ClientPortHooks, Shards } from '../shards/shards.ts';
 import { isInPipeline, leaveMovedSlots, shardRedirection } from './slots.ts';
+import { Totals } from './totals.ts';
 import { portFor } from '../status.ts';
 import { WriteThreads } from '../sockets/write-threads.ts';
 import { Acceptor } from '../tls/acceptor.ts';
@@ -100,6 +101,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly statistics: PortStatistics;
   readonly connections: Map<number, Connection> = new Map();
   readonly byUser: ByUser<Connection> = new ByUser();
+  readonly totals: Totals = new Totals();
   settings: PortSettings;
 
   readonly #options: ClientPortOptions;
@@ -314,6 +316,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   touch(connection: Connection): void {
     if (connection.touched) return;
     connection.touched = true;
+    this.totals.changed(connection);
     if (this.#touched.length === 0) process.nextTick(this.#turn);
     this.#touched.push(connection);
   }
@@ -507,6 +510,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     if (certified !== null) connection.identity.authenticateByCertificate(certified);
     socket.on('close', () => {
       this.connections.delete(connection.id);
+      this.totals.delete(connection);
       this.byUser.delete(connection.identity.user, connection);
       this.subscriptions.forget(connection);
       this.engine.activity.monitors.delete(connection);

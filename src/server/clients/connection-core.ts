@@ -6,12 +6,14 @@ import type { RespWriter } from '../resp/writer.ts';
 import type { WriteThreads } from '../sockets/write-threads.ts';
 import type { BackPressure } from './back-pressure.ts';
 import type { ByUser } from './by-user.ts';
+import type { Totals } from './totals.ts';
 import type { Transaction } from './transaction.ts';
 
 /** The part of a client port that its connections need. */
 export interface ConnectionOwner<C> extends PortContext {
   readonly byUser: ByUser<C>;
   readonly threads: WriteThreads;
+  readonly totals: Totals;
   /** Calls `turn` of the connection at the end of this event-loop turn. */
   touch(connection: C): void;
   /** Checks every few milliseconds whether the connection's WAIT has finished. */

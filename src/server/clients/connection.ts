@@ -53,6 +53,7 @@ import { Identity } from './identity.ts';
 import { KeyWait } from './key-wait.ts';
 import { Pipeline } from './pipeline.ts';
 import { endReplicaWait, waitForReplicas } from './replica-wait.ts';
+import { type Figures, NO_FIGURES } from './totals.ts';
 import { Transaction } from './transaction.ts';
 import { WriteNumbers } from './write-numbers.ts';
 import { allocating } from '../../memory/garbage.ts';
@@ -101,6 +102,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
   /** Whether the port calls this connection at the end of this turn. */
   touched = false;
   countedBytes = 0;
+  counted: Figures | null = NO_FIGURES;
   /** Until when the next request waits for its slot to migrate to this shard; 0 if no request waits. */
   heldUntil = 0;
 
@@ -285,6 +287,10 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
 
   get blocked(): boolean {
     return this.keyWait.begun || this.#waits;
+  }
+
+  get isBusy(): boolean {
+    return this.touched || (this.keyWait.waiter === null && (this.blocked || !this.pipeline.idle));
   }
 
   get #waits(): boolean {
@@ -550,6 +556,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
     allocating(length);
     if (this.closing) return;
     this.port.statistics.inputBytes += length;
+    this.port.totals.changed(this);
     this.activeAt = this.port.monotonic();
     this.#parser.push(bytes, length);
     if (this.backPressure.stalled) {

@@ -140,6 +140,7 @@ export interface PortContext {
   /** Client-side caching on this node. */
   readonly tracking: Tracking;
   readonly connections: ReadonlyMap<number, ClientConnection>;
+  readonly totals: { read(): ClientTotals };
   /** The memory that clients make this node hold. */
   readonly memory: ClientMemory;
   readonly statistics: PortStatistics;
@@ -168,6 +169,19 @@ export interface PortSettings {
   readonly unknownOutcome: UnknownOutcome;
   readonly maxClients: number;
   readonly maxRequestBytes: number;
+}
+
+export interface ClientTotals {
+  /** Numbers of clients that are blocked, have subscriptions, and watch keys. */
+  readonly blocked: number;
+  readonly subscribers: number;
+  readonly watchers: number;
+  readonly watchedKeys: number;
+  /** Bytes of all requests that have not run and of all unsent replies. */
+  readonly bytes: number;
+  /** Bytes of the largest input and output buffers. */
+  readonly inputMax: number;
+  readonly outputMax: number;
 }
 
 /** Counters since the process started. */

@@ -118,34 +118,19 @@ function server(port: PortContext, status: NodeStatus): Fields {
 }
 
 function clients(port: PortContext): Fields {
-  let [input, output, waiting] = [0, 0, 0];
-  let [subscribers, watchers, watched] = [0, 0, 0];
-  for (const {
-    inputBytes,
-    outputBytes,
-    blocked,
-    subscriptionCount,
-    watchedKeys,
-  } of port.connections.values()) {
-    if (subscriptionCount > 0) subscribers += 1;
-    if (watchedKeys > 0) watchers += 1;
-    watched += watchedKeys;
-    if (blocked) waiting += 1;
-    input = Math.max(input, inputBytes);
-    output = Math.max(output, outputBytes);
-  }
+  const totals = port.totals.read();
   return [
     ['connected_clients', port.connections.size],
     ['cluster_connections', 0],
     ['maxclients', port.settings.maxClients],
-    ['client_recent_max_input_buffer', input],
-    ['client_recent_max_output_buffer', output],
-    ['blocked_clients', waiting],
+    ['client_recent_max_input_buffer', totals.inputMax],
+    ['client_recent_max_output_buffer', totals.outputMax],
+    ['blocked_clients', totals.blocked],
     ['tracking_clients', port.tracking.clients],
-    ['pubsub_clients', subscribers],
-    ['watching_clients', watchers],
+    ['pubsub_clients', totals.subscribers],
+    ['watching_clients', totals.watchers],
     ['clients_in_timeout_table', 0],
-    ['total_watched_keys', watched],
+    ['total_watched_keys', totals.watchedKeys],
     ['total_blocking_keys', port.engine.blocked.keys],
   ];
 }

@@ -69,10 +69,7 @@ export function usedMemory(): number {
  * Bytes of state, of requests that are not yet run and of replies that are not yet fetched, for all clients.
  */
 export function clientBytes(port: PortContext): number {
-  let bytes = port.memory.stateBytes;
-  for (const { inputBytes, outputBytes, queuedBytes } of port.connections.values())
-    bytes += inputBytes + outputBytes + queuedBytes;
-  return bytes;
+  return port.memory.stateBytes + port.totals.read().bytes;
 }
 
 function stats({ port }: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
