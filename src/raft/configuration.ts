@@ -164,6 +164,13 @@ export function quorumValue(configuration: Configuration, value: (id: NodeId) =>
 
 function quorumValueHalf(voters: readonly Member[], value: (id: NodeId) => number): number {
   if (voters.length === 0) throw new InvariantError('a configuration without voters has no quorum');
-  const values = voters.map(({ id }) => value(id)).sort((a, b) => b - a);
+  // An insertion sort, in descending order: for so few values, `sort` takes several times as long.
+  const values: number[] = [];
+  for (const { id } of voters) {
+    const next = value(id);
+    let at = values.length;
+    for (; at > 0 && (values[at - 1] as number) < next; at--) values[at] = values[at - 1] as number;
+    values[at] = next;
+  }
   return values[majorityOf(voters) - 1] ?? 0;
 }

@@ -34,6 +34,7 @@ import {
   asNodeId,
   asTerm,
   invariant,
+  InvariantError,
 } from '../raft/types.ts';
 
 /** Version of the frame format. A receiver rejects any other. */
@@ -246,15 +247,16 @@ class Writer {
 
   u32(value: number): void {
     this.#reserve(4);
-    this.#at = this.#buffer.writeUInt32LE(value, this.#at);
+    putU32(this.#buffer, this.#at, value);
+    this.#at += 4;
   }
 
   number(value: number): void {
-    invariant(Number.isSafeInteger(value) && value >= 0, () => `${value} in a message is not an integer ≥ 0`);
+    if (!Number.isSafeInteger(value) || value < 0) throw invalidField(value, 'an integer ≥ 0');
     this.#reserve(8);
     const low = value >>> 0;
-    this.#buffer.writeUInt32LE(low, this.#at);
-    this.#buffer.writeUInt32LE((value - low) / TWO_TO_32, this.#at + 4);
+    putU32(this.#buffer, this.#at, low);
+    putU32(this.#buffer, this.#at + 4, (value - low) / TWO_TO_32);
     this.#at += 8;
   }
 
@@ -282,19 +284,19 @@ class Writer {
     }
     if (start < this.#at) chunks.push(buffer.subarray(start, this.#at));
     invariant(bytes <= FRAME_BYTES_MAX, () => `a frame of ${bytes} B exceeds ${FRAME_BYTES_MAX} B`);
-    buffer.writeUInt32LE(bytes, 4);
+    putU32(buffer, 4, bytes);
     let checksum = 0;
     for (const chunk of chunks)
       checksum = crc32(chunk === chunks[0] ? chunk.subarray(CRC_BYTES) : chunk, checksum);
-    buffer.writeUInt32LE(checksum, 0);
+    putU32(buffer, 0, checksum);
     return chunks;
   }
 
   #id(id: NodeId): void {
-    invariant(isValidId(id), () => `"${id}" is not a node id`);
+    if (!isValidId(id)) throw invalidField(`"${id}"`, 'a node id');
     this.u8(id.length);
     this.#reserve(id.length);
-    this.#at += this.#buffer.write(id, this.#at, 'latin1');
+    for (let at = 0; at < id.length; at++) this.#buffer[this.#at++] = id.charCodeAt(at);
   }
 
   #reserve(bytes: number): void {
@@ -303,6 +305,18 @@ class Writer {
     this.#buffer.copy(larger, 0, 0, this.#at);
     this.#buffer = larger;
   }
+}
+
+/** Like `writeUInt32LE`, without its argument checks. */
+function putU32(buffer: Buffer, at: number, value: number): void {
+  buffer[at] = value;
+  buffer[at + 1] = value >>> 8;
+  buffer[at + 2] = value >>> 16;
+  buffer[at + 3] = value >>> 24;
+}
+
+function invalidField(value: string | number, expected: string): InvariantError {
+  return new InvariantError(`invariant broken: ${value} in a message is not ${expected}`);
 }
 
 // --- Decoding ----------------------------------------------------------------------------------------------
@@ -325,7 +339,10 @@ export class FrameDecoder {
   #unfinished: Buffer | null = null;
   #filled = 0;
   /** Bytes of an incomplete prefix. */
-  #rest: Buffer = Buffer.alloc(0);
+  #rest: Buffer = NO_PAYLOAD;
+  /** The ids in the previous frame. */
+  #from: NodeId | null = null;
+  #to: NodeId | null = null;
   #stopped = false;
 
   constructor(handler: FrameHandler, onCondition: ConditionHandler = () => {}) {
@@ -337,7 +354,7 @@ export class FrameDecoder {
   stop(): void {
     this.#stopped = true;
     this.#unfinished = null;
-    this.#rest = Buffer.alloc(0);
+    this.#rest = NO_PAYLOAD;
   }
 
   /**
@@ -373,13 +390,13 @@ export class FrameDecoder {
         // cost no memory.
         this.#unfinished = Buffer.allocUnsafeSlow(size);
         this.#filled = bytes.copy(this.#unfinished, 0, at);
-        this.#rest = this.#rest.subarray(0, 0);
+        this.#rest = NO_PAYLOAD;
         return;
       }
-      this.#decode(bytes.subarray(at, at + size), false);
+      this.#decode(size === bytes.length ? bytes : bytes.subarray(at, at + size), false);
       at += size;
     }
-    if (!this.#stopped) this.#rest = Buffer.from(bytes.subarray(at));
+    if (!this.#stopped) this.#rest = at === bytes.length ? NO_PAYLOAD : Buffer.from(bytes.subarray(at));
   }
 
   #decode(frame: Buffer, owned: boolean): void {
@@ -393,8 +410,8 @@ export class FrameDecoder {
     const type = frame.readUInt8(9);
     const reader = new Reader(type === TYPE.append && !owned ? copyOf(frame) : frame);
     const term = asTerm(reader.number());
-    const from = reader.id();
-    const to = reader.id();
+    const from = (this.#from = reader.id(this.#from));
+    const to = (this.#to = reader.id(this.#to));
     if (type === TYPE.linkHeartbeat) {
       if (reader.left > 0) this.#onCondition(from, to, reader.bytes());
       return;
@@ -565,9 +582,15 @@ class Reader {
     return asTerm(this.number());
   }
 
-  id(): NodeId {
+  /** `likely`: a valid id, which is returned without creating a string if the bytes match it. */
+  id(likely: NodeId | null): NodeId {
     const length = this.u8();
     const at = this.#take(length);
+    if (likely?.length === length) {
+      let same = 0;
+      while (same < length && this.#frame[at + same] === likely.charCodeAt(same)) same++;
+      if (same === length) return likely;
+    }
     const id = this.#frame.toString('latin1', at, at + length);
     if (!isValidId(id)) throw new FrameError(`frame has an invalid node id of ${length} B at byte ${at}`);
     return asNodeId(id);
