@@ -1,11 +1,8 @@
 /**
- * A minimal etcd client: gRPC over `node:http2`, with the three protobuf messages it needs written by hand.
- * One HTTP/2 connection per client, with as many streams as the pipeline is deep.
- *
- * A request costs the generator several times what it does with the RESP client; the report shows how much.
+ * A minimal etcd client, with the protobuf messages it needs written by hand. Each client has one connection,
+ * with as many concurrent calls as the pipeline is deep.
  */
-import { type ClientHttp2Session, connect, constants } from 'node:http2';
-
+import { GrpcConnection } from './grpc.ts';
 import type { Connection } from './load.ts';
 import { keyOf, NUMBER, valueOf, type Workload, writeDigits } from './workloads.ts';
 
@@ -46,13 +43,6 @@ function numbered(template: Buffer, number: number): Buffer {
   return request;
 }
 
-/** gRPC's frame: not compressed, length, message. */
-function frame(message: Buffer): Buffer {
-  const head = Buffer.alloc(5);
-  head.writeUInt32BE(message.length, 1);
-  return Buffer.concat([head, message]);
-}
-
 /**
  * The fields of a message, in order: bytes of a varint as hex (ids have 64 bits), or a length-delimited
  * content.
@@ -77,48 +67,11 @@ function* fields(message: Buffer): Generator<{ number: number; value: string | B
   }
 }
 
-// --- gRPC --------------------------------------------------------------------------------------------------
+// --- Calls -------------------------------------------------------------------------------------------------
 
-/** Makes one unary call. `done` receives the response message or an error. */
-function call(
-  session: ClientHttp2Session,
-  path: string,
-  request: Buffer,
-  done: (reply: Buffer | Error) => void,
-): void {
-  const stream = session.request({
-    [constants.HTTP2_HEADER_METHOD]: 'POST',
-    [constants.HTTP2_HEADER_PATH]: path,
-    [constants.HTTP2_HEADER_CONTENT_TYPE]: 'application/grpc',
-    [constants.HTTP2_HEADER_TE]: 'trailers',
-  });
-  const chunks: Buffer[] = [];
-  let status: unknown;
-  const noted = (headers: Readonly<Record<string, unknown>>): void => {
-    // An error may come in the headers, without a body and trailers.
-    status = headers['grpc-status'] ?? status;
-  };
-  stream.on('response', noted).on('trailers', noted);
-  stream.on('data', (chunk: Buffer) => chunks.push(chunk));
-  stream.once('error', done);
-  stream.once('end', () => {
-    if (status === '0') done(Buffer.concat(chunks).subarray(5));
-    else done(new Error(`etcd responded to ${path} with grpc-status ${String(status)}`));
-  });
-  stream.end(request);
-}
-
-/**
- * Opens a session. Its streams report failures, but without its own error handler the session would crash the
- * process.
- */
-function open(url: string): ClientHttp2Session {
-  return connect(url).on('error', () => undefined);
-}
-
-function callOnce(session: ClientHttp2Session, path: string, request: Buffer): Promise<Buffer> {
+function callOnce(connection: GrpcConnection, request: Buffer): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    call(session, path, request, (reply) => {
+    connection.call([request], (reply) => {
       if (reply instanceof Error) reject(reply);
       else resolve(reply);
     });
@@ -126,51 +79,53 @@ function callOnce(session: ClientHttp2Session, path: string, request: Buffer): P
 }
 
 /** SET and GET only. */
-export async function connectEtcd(url: string, workload: Workload, client: number): Promise<Connection> {
+export async function connectEtcd(
+  host: string,
+  port: number,
+  workload: Workload,
+  client: number,
+): Promise<Connection> {
   const { verb, valueBytes } = workload;
-  const template = frame(verb === 'SET' ? putRequest(workload, client) : field(1, keyOf(workload)));
-  const session = open(url);
-  await new Promise((resolve, reject) => session.once('connect', resolve).once('error', reject));
+  const template = verb === 'SET' ? putRequest(workload, client) : field(1, keyOf(workload));
+  const connection = await GrpcConnection.open(host, port, verb === 'SET' ? PUT : RANGE);
   return {
     send(nextKey, count, done): void {
-      const path = verb === 'SET' ? PUT : RANGE;
+      const requests = Array.from({ length: count }, () => numbered(template, nextKey()));
       let open = count;
       let failed: Error | undefined;
-      for (let sent = 0; sent < count; sent += 1) {
-        call(session, path, numbered(template, nextKey()), (reply) => {
-          if (reply instanceof Error) failed = reply;
-          else if (verb === 'GET' && reply.length < valueBytes) failed = new Error('etcd did not find a key');
-          open -= 1;
-          if (open === 0) done(failed);
-        });
-      }
+      connection.call(requests, (reply) => {
+        if (reply instanceof Error) failed = reply;
+        else if (verb === 'GET' && reply.length < valueBytes) failed = new Error('etcd did not find a key');
+        open -= 1;
+        if (open === 0) done(failed);
+      });
     },
-    close: () => session.destroy(),
+    close: () => connection.close(),
   };
 }
 
 /** Writes every key once, in transactions, because single puts would take half a minute. */
-export async function fillEtcd(url: string, workload: Workload): Promise<void> {
+export async function fillEtcd(host: string, port: number, workload: Workload): Promise<void> {
   // TxnRequest.success is field 2, RequestOp.request_put is field 2.
   const put = field(2, field(2, putRequest(workload, 0)));
   const step = Math.min(TXN_OPERATIONS_MAX, Math.floor(TXN_BYTES_MAX / workload.valueBytes));
-  const session = open(url);
+  const connection = await GrpcConnection.open(host, port, TXN);
   try {
     for (let first = 0; first < workload.keys; first += step) {
       const length = Math.min(step, workload.keys - first);
       const puts = Array.from({ length }, (_, at) => numbered(put, first + at));
-      await callOnce(session, TXN, frame(Buffer.concat(puts)));
+      await callOnce(connection, Buffer.concat(puts));
     }
   } finally {
-    session.destroy();
+    connection.close();
   }
 }
 
-/** Whether the node at `url` is currently the leader. Rejects while the node is not up. */
-export async function leadsEtcd(url: string): Promise<boolean> {
-  const session = open(url);
+/** Whether the node is currently the leader. Rejects while the node is not up. */
+export async function leadsEtcd(host: string, port: number): Promise<boolean> {
+  const connection = await GrpcConnection.open(host, port, STATUS);
   try {
-    const status = await callOnce(session, STATUS, frame(Buffer.alloc(0)));
+    const status = await callOnce(connection, Buffer.alloc(0));
     // StatusResponse: header = 1, leader = 4. ResponseHeader: member_id = 2.
     const all = [...fields(status)];
     const header = all.find(({ number }) => number === 1)?.value;
@@ -178,6 +133,6 @@ export async function leadsEtcd(url: string): Promise<boolean> {
     if (!(header instanceof Buffer) || leader === undefined) return false;
     return [...fields(header)].some(({ number, value }) => number === 2 && value === leader);
   } finally {
-    session.destroy();
+    connection.close();
   }
 }

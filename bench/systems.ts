@@ -208,10 +208,9 @@ async function startEtcd(): Promise<Running> {
       start('etcd', [...args, '--logger', 'zap', '--log-level', 'error'], home),
     );
   });
-  const urlOf = (port: number): string => `http://${HOST}:${port}`;
   const leader = await until('an etcd node leads', async () => {
     for (const server of servers) {
-      if (await leadsEtcd(urlOf(server.port))) return server;
+      if (await leadsEtcd(HOST, server.port)) return server;
     }
     return null;
   });
@@ -220,8 +219,8 @@ async function startEtcd(): Promise<Running> {
     leader,
     followers,
     connect: (workload, client) =>
-      connectEtcd(urlOf(portFor(workload, client, leader, followers)), workload, client),
-    fillKeys: (workload) => fillEtcd(urlOf(leader.port), workload),
+      connectEtcd(HOST, portFor(workload, client, leader, followers), workload, client),
+    fillKeys: (workload) => fillEtcd(HOST, leader.port, workload),
     settle: () => Promise.resolve(),
     stop: () => stopAll(servers, folder),
   };
