@@ -12,7 +12,7 @@ import { CLI } from './processes.ts';
 import { chartOf } from './report/chart.ts';
 import { markdownOf } from './report/markdown.ts';
 import type { Report } from './results.ts';
-import { runWorkloads } from './suites/commands.ts';
+import { runWorkloads, type Started, startSystems } from './suites/commands.ts';
 import { runScenario, scenarioTitle } from './suites/sizes.ts';
 import { SUITES } from './suites/table.ts';
 import { PEERS, redisOf, type System, systemsOf } from './systems.ts';
@@ -25,12 +25,16 @@ const { values: options } = parseArgs({
   options: {
     suite: { type: 'string', default: 'core,size' },
     seconds: { type: 'string', default: '1.5' },
+    'warm-up': { type: 'string', default: '3000' },
+    reuse: { type: 'boolean', default: false },
     rounds: { type: 'string', default: '3' },
     only: { type: 'string' },
     match: { type: 'string', default: '' },
     keys: { type: 'string', default: 'Infinity' },
     kvorum: { type: 'string', default: CLI },
+    flags: { type: 'string', default: '' },
     against: { type: 'string' },
+    'against-flags': { type: 'string', default: '' },
     redis8: { type: 'string' },
     together: { type: 'boolean', default: false },
     out: { type: 'string', default: 'bench-results' },
@@ -39,6 +43,7 @@ const { values: options } = parseArgs({
 });
 
 const keysMax = Math.max(KEYS_MIN, Math.ceil(positive('--keys', options.keys)));
+const warmUpEntries = Math.ceil(positive('--warm-up', options['warm-up']));
 const suites = chosen('--suite', options.suite, SUITES);
 const titled = new Map(suites.flatMap((suite) => suite.workloads ?? []).map((each) => [titleOf(each), each]));
 const workloads = [...titled]
@@ -60,10 +65,15 @@ const report: Report = {
 };
 
 mkdirSync(options.out, { recursive: true });
+let started: Started[] = [];
 for (let round = 1; round <= report.rounds; round += 1) {
   console.error(`round ${round} of ${report.rounds}, after ${Math.round(process.uptime())} s`);
   const order = round % 2 === 1 ? systems : systems.toReversed();
-  await runWorkloads(order, workloads, report);
+  started =
+    started.length > 0 ? started.toReversed() : await startSystems(order, workloads, warmUpEntries, report);
+  await runWorkloads(started, workloads, report);
+  if (!options.reuse || round === report.rounds)
+    await Promise.all(started.splice(0).map(({ running }) => running.stop()));
   for (const scenario of scenarios) await runScenario(order, scenario, report);
   if (report.results.length + report.sizes.length === 0)
     fail('nothing to measure: widen --suite, --only or --match');
@@ -102,8 +112,9 @@ function chosen<Value>(flag: string, names: string, known: ReadonlyMap<string, V
 
 function chosenSystems(): System[] {
   const redis8 = options.redis8 === undefined ? [] : [redisOf('redis8-1', options.redis8)];
-  const all = [...redis8, ...PEERS, ...systemsOf('kvorum', programAt(options.kvorum))];
-  if (options.against !== undefined) all.push(...systemsOf('other', programAt(options.against)));
+  const all = [...redis8, ...PEERS, ...systemsOf('kvorum', programAt(options.kvorum), options.flags)];
+  if (options.against !== undefined)
+    all.push(...systemsOf('other', programAt(options.against), options['against-flags']));
   return options.only === undefined
     ? all
     : chosen('--only', options.only, new Map(all.map((system) => [system.name, system])));

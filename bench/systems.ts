@@ -80,15 +80,16 @@ export function redisOf(name: string, program: string): System {
   };
 }
 
-/** Returns one node and three nodes of a build of kvorum. */
-export function systemsOf(build: string, program: string): System[] {
+/** Returns one node and three nodes of a build of kvorum. `buildFlags` are separated by spaces. */
+export function systemsOf(build: string, program: string, buildFlags: string): System[] {
+  const own = buildFlags.match(/\S+/g) ?? [];
   return [1, 3].map((nodes) => ({
     name: `${build}-${nodes}`,
     kind: 'kvorum',
     nodes,
     promise: nodes === 1 ? 'one node, fsync before the reply' : ON_A_MAJORITY,
-    version: () => `Node ${process.version}`,
-    start: (flags = []) => startKvorumSystem(nodes, { program, flags }),
+    version: () => [`Node ${process.version}`, ...own].join(' '),
+    start: (flags = []) => startKvorumSystem(nodes, { program, flags: [...own, ...flags] }),
   }));
 }
 

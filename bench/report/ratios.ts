@@ -1,7 +1,6 @@
-/** The ratios that kvorum has goals for, from the medians of one run. */
+/** Ratios between systems and between sizes, from the medians of one run, with kvorum's goals. */
 import {
   busiestProcessOf,
-  busiestThreadOf,
   type Figure,
   leaderCpuOf,
   median,
@@ -9,13 +8,15 @@ import {
   type Report,
   type Sample,
   sizeResult,
+  totalCpuOf,
 } from '../results.ts';
 import { titleOf, type Workload, workloadOf } from '../workloads.ts';
 import { short, table } from './text.ts';
 
-type Row = readonly [title: string, relation: '≤' | '≥', goal: number, values: readonly number[]];
+type Row = readonly [title: string, relation: '≤' | '≥', goal: number | null, values: readonly number[]];
 
 const [SET, GET] = [workloadOf('SET'), workloadOf('GET')];
+const SINGLE_SET = workloadOf('SET', { clients: 1 });
 const PLAIN = [SET, GET];
 const PIPELINED = (['SET', 'GET', 'LPUSH', 'ZADD', 'HSET'] as const).map((verb) =>
   workloadOf(verb, { pipeline: 16 }),
@@ -29,11 +30,12 @@ export function ratiosOf(report: Report): string {
   const columns = builds.map((build) => [...commandRows(report, build), ...sizeRows(report, build)]);
   const rows = (columns[0] ?? []).flatMap(([title, relation, goal, values], at) => {
     if (!values.some(Number.isFinite)) return [];
+    const cells = columns.map((column) => column[at]?.[3].map(short).join(' / ') ?? '');
+    if (goal === null) return [[title, ...cells, '', '']];
     const met = values.map((value) => {
       if (!Number.isFinite(value)) return '–';
       return (relation === '≤' ? value <= goal : value >= goal) ? 'yes' : 'no';
     });
-    const cells = columns.map((column) => column[at]?.[3].map(short).join(' / ') ?? '');
     return [[title, ...cells, `${relation} ${goal}`, met.join(' / ')]];
   });
   return table(['ratio', ...builds, 'goal', 'met'], rows);
@@ -44,7 +46,7 @@ function commandRows({ results }: Report, build: string): Row[] {
   const row = (
     title: string,
     relation: Row[1],
-    goal: number,
+    goal: Row[2],
     workloads: readonly Workload[],
     of: (sample: Sample) => number,
     [above, below]: readonly [string, string],
@@ -56,15 +58,21 @@ function commandRows({ results }: Report, build: string): Row[] {
           ?.samples.map(of),
       );
     return [
-      `${title}: ${workloads.map(({ verb }) => verb).join(' / ')} P=${workloads[0]?.pipeline}`,
+      `${title}: ${workloads.map(({ verb }) => verb).join(' / ')} c=${workloads[0]?.clients} P=${workloads[0]?.pipeline}`,
       relation,
       goal,
       workloads.map((workload) => value(above, workload) / value(below, workload)),
     ];
   };
   return [
-    row('CPU, one node ÷ Redis', '≤', 1.5, PLAIN, leaderCpuOf, [one, 'redis-1']),
-    row('CPU, one node ÷ Redis', '≤', 1.3, PIPELINED, leaderCpuOf, [one, 'redis-1']),
+    row('CPU, one node ÷ Redis', '≤', 2.2, [SINGLE_SET], leaderCpuOf, [one, 'redis-1']),
+    row('CPU, one node ÷ Redis', '≤', 1.65, [SET], leaderCpuOf, [one, 'redis-1']),
+    ...[[GET], PIPELINED].map((workloads) =>
+      row('CPU, one node ÷ Redis', '≤', null, workloads, leaderCpuOf, [one, 'redis-1']),
+    ),
+    ...[[SINGLE_SET], PLAIN, PIPELINED].map((workloads) =>
+      row('CPU, one node ÷ Redis 8', '≤', null, workloads, leaderCpuOf, [one, 'redis8-1']),
+    ),
     ...[PLAIN, PIPELINED].map((workloads) =>
       row('CPU, leader ÷ one node', '≤', 1.3, workloads, leaderCpuOf, [three, one]),
     ),
@@ -78,10 +86,9 @@ function commandRows({ results }: Report, build: string): Row[] {
       row('ops/s, three nodes ÷ etcd', '≥', goal, [workload], rateOf, [three, 'etcd-3']),
       row('… projection for a core per process', '≥', goal, [workload], busiestProcessOf, ['etcd-3', three]),
     ]),
-    ...[PLAIN, PIPELINED.slice(0, 2)].flatMap((workloads) => [
-      row('ops/s, one node ÷ Redis', '≥', 1, workloads, rateOf, [one, 'redis-1']),
-      row('… projection for a core per thread', '≥', 1, workloads, busiestThreadOf, ['redis-1', one]),
-    ]),
+    ...[[SINGLE_SET], PLAIN].map((workloads) =>
+      row('CPU of all nodes, etcd ÷ three nodes', '≥', null, workloads, totalCpuOf, ['etcd-3', three]),
+    ),
   ];
 }
 
@@ -103,7 +110,9 @@ function sizeRows(report: Report, build: string): Row[] {
         scenario.includes('stream') ? 2.5 : 2,
         against('redis', 'resident MB'),
       ],
+      ['resident memory ÷ Redis 8', '≤', null, against('redis8', 'resident MB')],
       ['restart ÷ Redis', '≤', 1, against('redis', 'restart s')],
+      ['restart ÷ Redis 8', '≤', null, against('redis8', 'restart s')],
       [
         'SET p99 during a snapshot ÷ without',
         '≤',

@@ -4,7 +4,7 @@
  * concurrently.
  */
 import { execFileSync } from 'node:child_process';
-import { randomKeysFor, withClients } from '../load.ts';
+import { eachKey, randomKeysFor, withClients } from '../load.ts';
 import type { Report, Sample } from '../results.ts';
 import { ask, type Running, type System } from '../systems.ts';
 import { watchUsage } from '../usage.ts';
@@ -13,25 +13,40 @@ import { COLLECTION, OPERATIONS, titleOf, type Workload, workloadOf } from '../w
 /** Length of the warm-up before each measurement, as a share of the measurement. */
 const WARM_UP_SHARE = 1 / 3;
 
-export async function runWorkloads(
+export interface Started {
+  readonly system: System;
+  readonly running: Running;
+  /** The sizes of values for which every key exists. */
+  readonly filledSizes: Set<number>;
+}
+
+/** Starts the systems that support one of the workloads, and has each kvorum commit `warmUpEntries`. */
+export async function startSystems(
   systems: readonly System[],
   workloads: readonly Workload[],
+  warmUpEntries: number,
   report: Report,
-): Promise<void> {
+): Promise<Started[]> {
   const started = await Promise.all(
     systems
       .filter((system) => workloads.some((workload) => supports(system, workload)))
       .map(async (system) => ({ system, running: await system.start(), filledSizes: new Set<number>() })),
   );
+  await Promise.all(
+    started
+      .filter(({ system }) => system.kind === 'kvorum')
+      .map(({ running }) => warmUp(running, Math.max(...workloads.map(({ keys }) => keys)), warmUpEntries)),
+  );
   if (report.together === true) for (const { running } of started) shareCore(running);
-  const keys = Math.max(...workloads.map((workload) => workload.keys));
+  return started;
+}
+
+export async function runWorkloads(
+  started: readonly Started[],
+  workloads: readonly Workload[],
+  report: Report,
+): Promise<void> {
   const turns = report.together === true ? [started] : started.map((each) => [each]);
-  for (const turn of turns)
-    await Promise.all(
-      turn
-        .filter(({ system }) => system.kind === 'kvorum')
-        .map(({ running }) => compile(running, keys, report.seconds)),
-    );
   for (const workload of workloads)
     for (const turn of turns) {
       const able = turn.filter(({ system }) => supports(system, workload));
@@ -52,7 +67,6 @@ export async function runWorkloads(
         await running.settle();
       }
     }
-  await Promise.all(started.map(({ running }) => running.stop()));
 }
 
 /**
@@ -69,11 +83,13 @@ function supports({ kind, nodes }: System, { verb, atFollowers }: Workload): boo
 }
 
 /**
- * Warms up the JIT compiler. V8 optimizes code that runs once per log entry only after thousands of entries.
+ * Warms up the JIT compiler with SETs from one client, so that each is a log entry. V8 takes tens of
+ * thousands of entries to optimize all the code that runs once per entry.
  */
-async function compile({ connect }: Running, keys: number, seconds: number): Promise<void> {
-  await withClients(workloadOf('SET', { clients: 4 }), connect, (run) =>
-    run(randomKeysFor(keys, 2 * seconds)),
+async function warmUp({ connect }: Running, keys: number, entries: number): Promise<void> {
+  const { grant, nextKey } = eachKey(0, entries);
+  await withClients(workloadOf('SET', { clients: 1 }), connect, (run) =>
+    run({ grant, nextKey: () => nextKey() % keys }),
   );
 }
 

@@ -18,7 +18,7 @@ test.runIf(hasTool('redis-server'))(
   async () => {
     const out = folder();
     const tiny =
-      '--suite core,types,features,scripts,size,collections,costs --only redis-1,kvorum-1 --keys 200 --seconds 0.01 --rounds 1';
+      '--suite core,types,features,scripts,size,collections,costs --only redis-1,kvorum-1 --keys 200 --seconds 0.01 --rounds 1 --warm-up 10';
     const printed = await run(process.execPath, [
       join(ROOT, 'bench/main.ts'),
       ...tiny.split(' '),

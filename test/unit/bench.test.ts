@@ -41,7 +41,7 @@ test('two builds are compared round by round', () => {
   const results = [result('kvorum-1', [10, 400], [3]), result('other-1', [10, 100], [4])];
   const table = buildsOf({ machine: '', seconds: 1, rounds: 2, systems: [], results, sizes: [] });
   expect(table.replaceAll(/ +/g, ' ').split('\n').slice(2)).toEqual([
-    '| SET c=50 P=1 | kvorum-1 ÷ other-1 | 2.000 ± 1.386 | 0.750 ± 0.000 |',
+    '| SET c=50 P=1 | kvorum-1 ÷ other-1 | 2.000 ± 1.386 | 0.750 ± 0.000 | 1.000 ± 0.000 |',
   ]);
 });
 
@@ -53,8 +53,9 @@ test('computes ratios from medians, and projections from the busiest process', (
   const systems = results.map(({ system }) => ({ name: system, version: '', promise: '' }));
   const table = ratiosOf({ machine: '', seconds: 1, rounds: 3, systems, results, sizes: [] });
   expect(table.replaceAll(/ +/g, ' ').split('\n').slice(2)).toEqual([
-    '| ops/s, three nodes ÷ etcd: SET P=1 | 5.00 | ≥ 8 | no |',
-    '| … projection for a core per process: SET P=1 | 9.00 | ≥ 8 | yes |',
+    '| ops/s, three nodes ÷ etcd: SET c=50 P=1 | 5.00 | ≥ 8 | no |',
+    '| … projection for a core per process: SET c=50 P=1 | 9.00 | ≥ 8 | yes |',
+    '| CPU of all nodes, etcd ÷ three nodes: SET / GET c=50 P=1 | 10.3 / – | | |',
   ]);
 });
 
