@@ -2,7 +2,7 @@
 import { changesCommon } from '../../store/command.ts';
 import { fnv1a } from '../../store/base/fnv.ts';
 import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
-import { BUCKET_COUNT, bucketOf } from '../../store/keyspace/entry-table.ts';
+import { cursorAt, END_POSITION, positionAt, positionOf } from '../../store/keyspace/scan-order.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { coversAllKeys } from '../../store/slots/all-keys.ts';
 import { ALL_SLOTS, joined, without } from '../../store/slots/ranges.ts';
@@ -34,15 +34,15 @@ function replyKeys(keys: Scalars, reply: ReplyWriter): void {
 }
 
 /**
- * A key hashes to the same bucket in every shard. All shards can therefore share one cursor, and a key that
+ * A key has the same scan position in every shard. All shards can therefore share one cursor, and a key that
  * migrates during the scan is not missed.
  */
 const combineScans: Combine = (replies, reply) => {
-  const next = Math.min(...replies.map(([cursor]) => Number(cursor) || BUCKET_COUNT));
+  const next = Math.min(...replies.map(([cursor]) => positionAt(Number(cursor)) || END_POSITION));
   reply.array(2);
-  reply.bulk(String(next % BUCKET_COUNT));
+  reply.bulk(String(cursorAt(next)));
   replyKeys(
-    replies.flatMap((scalars) => scalars.slice(1)).filter((key) => bucketOf(fnv1a(String(key))) < next),
+    replies.flatMap((scalars) => scalars.slice(1)).filter((key) => positionOf(fnv1a(String(key))) < next),
     reply,
   );
 };

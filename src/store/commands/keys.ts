@@ -3,7 +3,7 @@ import type { DataCommand, Run } from '../command.ts';
 import { type Context, removeKey } from '../context.ts';
 import { NO_SUCH_KEY, SAME_OBJECT, SYNTAX_ERROR, rejectWith } from '../errors.ts';
 import { keysAt } from '../key-specs.ts';
-import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
+import { BUCKET_COUNT, cursorAt, END_POSITION, positionAt, RANK_COUNT } from '../keyspace/scan-order.ts';
 import { isExpired, type Keyspace } from '../keyspace/keyspace.ts';
 import { replyStrings } from '../reply.ts';
 import {
@@ -26,8 +26,17 @@ import {
   type ScanOptions,
 } from './scan-options.ts';
 import { parseDatabase } from './databases.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+
+/** SCAN and RANDOMKEY read a bucket with at most this many keys as a whole. */
+const SMALL_BUCKET_KEYS = 4;
+/**
+ * RANDOMKEY draws a range of ranks that holds one key on average, and one of this many places in it, until
+ * the place has a key. All keys are equally likely, except in the one range in 10,000 that has more keys.
+ */
+const RANDOM_PLACES = 6;
+const RANDOM_TRIES = 64;
 
 const runDel: Run = (context, args, reply) => {
   let removed = 0;
@@ -60,20 +69,26 @@ const runType: Run = (context, args, reply) => {
 // --- All keys ----------------------------------------------------------------------------------------------
 
 /**
- * Adds the matching, unexpired keys of one bucket to `found`, in byte order. They are sorted because the
- * order within a bucket is not part of the replicated state and can differ between nodes.
+ * Adds the matching, unexpired keys of one bucket with the ranks `[from, to)` to `found`, in byte order. They
+ * are sorted because the order within a bucket is not part of the replicated state and can differ between
+ * nodes. Returns the number of keys in the range, whether they match or not.
  */
 function collectKeys(
   context: Context,
-  shard: number,
+  bucket: number,
   names: NameFilter | null,
   type: string | null,
   found: string[],
-): void {
+  from = 0,
+  to: number = RANK_COUNT,
+): number {
   const { table } = context.keyspace;
-  if (context.databases.shard.hidesBucket(table, shard, table.sizeOf(shard))) return;
+  const size = table.sizeOf(bucket);
+  if (size === 0) return 0;
+  if (to - from === RANK_COUNT && context.databases.shard.hidesBucket(table, bucket, size)) return size;
+  const entries = table.entriesByRank(bucket, from, to);
   const matches: string[] = [];
-  for (const entry of table.entriesOf(shard)) {
+  for (const entry of entries) {
     const { key } = entry;
     if (isExpired(entry, context.now) || context.databases.shard.hides(key)) continue;
     if (type !== null && scannedType(context, entry.type) !== type) continue;
@@ -84,6 +99,7 @@ function collectKeys(
   }
   if (matches.length > 1) matches.sort();
   for (const key of matches) found.push(key);
+  return entries.length;
 }
 
 /**
@@ -97,15 +113,15 @@ function scannedType({ format }: Context, type: string): string {
 const runKeys: Run = (context, args, reply) => {
   const names = new NameFilter(context, args[1] ?? '');
   const found: string[] = [];
-  for (let shard = 0; shard < BUCKET_COUNT; shard++) collectKeys(context, shard, names, null, found);
+  for (let bucket = 0; bucket < BUCKET_COUNT; bucket++) collectKeys(context, bucket, names, null, found);
   if (names.error !== null) rejectWith(names.error);
   replyStrings(reply, found);
 };
 
 /**
- * The cursor is the index of the next bucket. Each call returns whole buckets until it has visited COUNT
- * keys. A key never moves to another bucket, so a key that exists during the whole scan is returned exactly
- * once.
+ * The cursor stands for the next position: see `scan-order.ts`. Each call returns whole ranges of positions
+ * until it has visited COUNT keys. A key never changes its position, so a key that exists during the whole
+ * scan is returned exactly once.
  */
 export function scanKeys(
   context: Context,
@@ -114,15 +130,26 @@ export function scanKeys(
 ): { next: number; found: string[] } {
   const names = new NameFilter(context, options.pattern);
   const found: string[] = [];
-  let shard = Math.min(cursor, BUCKET_COUNT);
-  for (let visited = 0; shard < BUCKET_COUNT && visited < options.count; shard++) {
-    visited += context.keyspace.table.sizeOf(shard);
-    collectKeys(context, shard, names, options.type, found);
+  const { table } = context.keyspace;
+  // Older releases end a scan at a cursor inside a bucket. So no such cursor is issued while a member may run
+  // one, or with several shards, which share cursors but are upgraded independently.
+  const isOldFormat = context.format < FORMAT_WITH_BUDGETS;
+  const splitsBuckets = !isOldFormat && context.databases.shard.state === null;
+  let position =
+    isOldFormat && context.isInScript && cursor >= BUCKET_COUNT ? END_POSITION : positionAt(cursor);
+  for (let left = options.count; position < END_POSITION && left > 0; ) {
+    const bucket = Math.floor(position / RANK_COUNT);
+    const from = position % RANK_COUNT;
+    const share = splitsBuckets ? Math.max(left, SMALL_BUCKET_KEYS) / table.sizeOf(bucket) : 1;
+    const to = Math.min(from + Math.ceil(share * RANK_COUNT), RANK_COUNT);
+    left -= collectKeys(context, bucket, names, options.type, found, from, to);
+    position += to - from;
   }
   if (names.error !== null) rejectWith(names.error);
   // Skip any empty buckets that follow, which could otherwise cost the client a useless round trip.
-  while (shard < BUCKET_COUNT && context.keyspace.table.sizeOf(shard) === 0) shard++;
-  return { next: shard === BUCKET_COUNT ? 0 : shard, found };
+  let bucket = Math.floor(position / RANK_COUNT);
+  while (bucket < BUCKET_COUNT && table.sizeOf(bucket) === 0) bucket++;
+  return { next: cursorAt(Math.max(position, bucket * RANK_COUNT)), found };
 }
 
 const runScan: Run = (context, args, reply) => {
@@ -136,18 +163,40 @@ const runScan: Run = (context, args, reply) => {
 const runRandomKey: Run = (context, _args, reply) => {
   // Choose the bucket by a random index among all keys, so that every key is equally likely.
   let place = Math.floor(context.random() * context.keyspace.size);
+  const { table } = context.keyspace;
   let start = 0;
   for (; start < BUCKET_COUNT - 1; start++) {
-    const size = context.keyspace.table.sizeOf(start);
+    const size = table.sizeOf(start);
     if (place < size) break;
     place -= size;
   }
+  const drawn = context.format < FORMAT_WITH_BUDGETS ? undefined : drawKey(context, start);
+  if (drawn !== undefined) return reply.bulk(drawn);
   // If all keys in the bucket have expired, use the next bucket that has an unexpired key.
   const found: string[] = [];
   for (let step = 0; step < BUCKET_COUNT && found.length === 0; step++)
     collectKeys(context, (start + step) % BUCKET_COUNT, null, null, found);
   reply.bulk(found[Math.floor(context.random() * found.length)] ?? null);
 };
+
+/** Returns a random key of a bucket without reading the whole bucket. Undefined if it found none. */
+function drawKey(context: Context, bucket: number): string | undefined {
+  const { table } = context.keyspace;
+  const size = table.sizeOf(bucket);
+  if (size <= SMALL_BUCKET_KEYS) return undefined;
+  const width = Math.ceil(RANK_COUNT / size);
+  for (let tries = RANDOM_TRIES; tries > 0; tries--) {
+    const from = width * Math.floor(context.random() * Math.ceil(RANK_COUNT / width));
+    const to = Math.min(from + width, RANK_COUNT);
+    const count = table.entriesByRank(bucket, from, to).length;
+    const place = Math.floor(context.random() * Math.max(count, RANDOM_PLACES));
+    if (place >= count) continue;
+    const found: string[] = [];
+    collectKeys(context, bucket, null, null, found, from, to);
+    if (place < found.length) return found[place];
+  }
+  return undefined;
+}
 
 const runDbSize: Run = (context, _args, reply) => reply.integer(context.keyspace.visible);
 
@@ -298,7 +347,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
     usage: '<cursor> [MATCH <pattern>] [COUNT <count>] [TYPE <type>]',
     summary: 'Iterates incrementally over all keys',
     differs:
-      'Cursors stay valid on all nodes and after a failover. A call returns whole hash buckets, so often more than COUNT keys.',
+      'Cursors stay valid on all nodes and after a failover. With several shards, or until an upgrade to 0.5.0 is finalized, a call returns at least a 4,096th of the keys, whatever COUNT is.',
     since: '2.8.0',
     complexity: 'O(COUNT) per step, O(N) for the whole walk over N keys',
     run: runScan,

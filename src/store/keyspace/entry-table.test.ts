@@ -2,6 +2,7 @@ import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { HeapEntry } from './entry.ts';
 import { EntryTable, BUCKET_COUNT, bucketOf } from './entry-table.ts';
+import { indexOfHash } from './scan-order.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { collidingKeys } from '../testing/colliding-keys.ts';
 
@@ -130,7 +131,7 @@ test('chains that merge when a bucket shrinks stay within the length limit', () 
     const key = number.toString(36);
     const hash = fnv1a(key);
     if (bucketOf(hash) !== 7) continue;
-    if (((hash >>> 12) & 127) === 0) together.push(key);
+    if (indexOfHash(hash, 128) === 0) together.push(key);
     else if (others.length < 2000) others.push(key);
   }
   const table = new EntryTable();

@@ -3,27 +3,21 @@
  * chained hash table that grows and shrinks independently.
  *
  * Chains limit the cost of one step: rehashing a single table of 5M keys would block for 0.6 s. SCAN and
- * snapshots proceed bucket by bucket, because a key never changes its bucket. The hash depends on the key
- * alone, so a SCAN cursor means the same on every node and after every restart.
+ * snapshots proceed bucket by bucket, because a key never changes its bucket: see `scan-order.ts`.
  *
  * The entries of a chain are linked directly, which needs no extra objects. With a `Map` for each bucket,
  * each of a million entries took 11 bytes more, and SET was 10 % slower. Two kinds of keys are not linked,
  * but go into an overflow `Map` of their bucket:
  * - Keys whose chain is longer than chance can explain. An attacker can compute the hash and craft keys that
  *   all fall into one chain, whereas the hash function of a `Map` is secret.
- * - Long keys. Resizing a bucket hashes its linked keys again, whereas a `Map` stores the hashes.
+ * - Long keys. Resizing a bucket hashes its linked keys again, whereas the overflow stores the hashes.
  */
 import type { HeapEntry } from './entry.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { invariant } from '../base/invariant.ts';
+import { BUCKET_COUNT, bucketOf, endIndexOf, firstIndexOf, hasRankIn, indexOfHash } from './scan-order.ts';
 
-/**
- * Number of buckets. Memory use and the speed of GET and SET hardly depend on it (4096 and 16384 are within 5
- * %). More buckets make the steps of SCAN finer in a huge keyspace, but KEYS and SCAN slower in a tiny one.
- * With 5M keys a bucket holds 1200.
- */
-export const BUCKET_COUNT = 4096;
-const BUCKET_BITS: number = 31 - Math.clz32(BUCKET_COUNT);
+export { BUCKET_COUNT, bucketOf };
 
 /**
  * Load factors (entries per chain) above which a bucket doubles its number of chains, and below which it
@@ -46,14 +40,14 @@ const TRIES = 1024;
 /** The first entry of each chain. The length is a power of two. */
 type Chains = (HeapEntry | undefined)[];
 
-/** The chains of a bucket that never had a key. Replaced before the first key is added. */
-const NO_CHAINS: Chains = [undefined];
-const EMPTY_BUCKETS = Array.from({ length: BUCKET_COUNT }, () => NO_CHAINS);
-
-/** Returns the bucket of all keys with this hash. */
-export function bucketOf(hash: number): number {
-  return hash & (BUCKET_COUNT - 1);
+interface Unlinked {
+  readonly entry: HeapEntry;
+  readonly hash: number;
 }
+
+/** The chains of a bucket that never had a key. Replaced before the first key is added. */
+const NO_CHAINS: Chains = [undefined, undefined];
+const EMPTY_BUCKETS = Array.from({ length: BUCKET_COUNT }, () => NO_CHAINS);
 
 /**
  * The table of heap entries. The `hash` parameter of its methods must be {@link fnv1a} of the key, which
@@ -63,7 +57,7 @@ export class EntryTable {
   readonly #buckets: Chains[] = EMPTY_BUCKETS.slice();
   readonly #sizes = new Uint32Array(BUCKET_COUNT);
   /** The overflow entries, which are not linked, by bucket. */
-  readonly #overflow = new Map<number, Map<string, HeapEntry>>();
+  readonly #overflow = new Map<number, Map<string, Unlinked>>();
 
   /** Number of entries in the bucket. */
   sizeOf(bucket: number): number {
@@ -75,7 +69,20 @@ export class EntryTable {
     const entries: HeapEntry[] = [];
     for (const head of this.#buckets[bucket] ?? NO_CHAINS)
       for (let each = head; each !== undefined; each = each.next) entries.push(each);
-    for (const entry of this.#overflow.get(bucket)?.values() ?? []) entries.push(entry);
+    for (const { entry } of this.#overflow.get(bucket)?.values() ?? []) entries.push(entry);
+    return entries;
+  }
+
+  /** Like `entriesOf`, for the ranks `[from, to)`. */
+  entriesByRank(bucket: number, from: number, to: number): HeapEntry[] {
+    const entries: HeapEntry[] = [];
+    if (this.sizeOf(bucket) === 0) return entries;
+    const chains = this.#chainsOf(bucket);
+    for (let at = firstIndexOf(from, chains.length), end = endIndexOf(to, chains.length); at < end; at++)
+      for (let each = chains[at]; each !== undefined; each = each.next)
+        if (hasRankIn(fnv1a(each.key), from, to)) entries.push(each);
+    for (const { entry, hash } of this.#overflow.get(bucket)?.values() ?? [])
+      if (hasRankIn(hash, from, to)) entries.push(entry);
     return entries;
   }
 
@@ -100,9 +107,10 @@ export class EntryTable {
 
   get(key: string, hash: number): HeapEntry | undefined {
     const chains = this.#chainsOf(hash);
-    let entry = chains[chainIndex(hash, chains)];
+    let entry = chains[indexOfHash(hash, chains.length)];
     while (entry !== undefined && entry.key !== key) entry = entry.next;
-    if (entry === undefined && this.#overflow.size > 0) return this.#overflow.get(bucketOf(hash))?.get(key);
+    if (entry === undefined && this.#overflow.size > 0)
+      return this.#overflow.get(bucketOf(hash))?.get(key)?.entry;
     return entry;
   }
 
@@ -121,7 +129,7 @@ export class EntryTable {
   delete(entry: HeapEntry, hash: number): void {
     const bucket = bucketOf(hash);
     const chains = this.#chainsOf(hash);
-    if (!unlink(chains, chainIndex(hash, chains), entry)) this.#deleteFromOverflow(bucket, entry);
+    if (!unlink(chains, indexOfHash(hash, chains.length), entry)) this.#deleteFromOverflow(bucket, entry);
     const size = this.sizeOf(bucket) - 1;
     this.#sizes[bucket] = size;
     if (size < LOAD_MIN * chains.length && chains.length > CHAINS_MIN)
@@ -129,7 +137,7 @@ export class EntryTable {
   }
 
   #put(entry: HeapEntry, bucket: number, chains: Chains, hash: number): void {
-    const at = chainIndex(hash, chains);
+    const at = indexOfHash(hash, chains.length);
     const head = chains[at];
     if (entry.key.length <= LINKED_KEY_BYTES_MAX && !isFull(head)) {
       entry.next = head;
@@ -138,8 +146,8 @@ export class EntryTable {
     }
     entry.next = undefined;
     const others = this.#overflow.get(bucket);
-    if (others === undefined) this.#overflow.set(bucket, new Map([[entry.key, entry]]));
-    else others.set(entry.key, entry);
+    if (others === undefined) this.#overflow.set(bucket, new Map([[entry.key, { entry, hash }]]));
+    else others.set(entry.key, { entry, hash });
   }
 
   #deleteFromOverflow(bucket: number, { key }: HeapEntry): void {
@@ -153,13 +161,13 @@ export class EntryTable {
    * become linked.
    */
   #resize(bucket: number, length: number): Chains {
-    const entries = this.entriesOf(bucket);
+    const unlinked = this.#overflow.get(bucket)?.values() ?? [];
+    this.#overflow.delete(bucket);
+    const linked = this.entriesOf(bucket);
     const chains: Chains = Array.from({ length });
     this.#buckets[bucket] = chains;
-    this.#overflow.delete(bucket);
-    // Long keys are never linked, so their hash is not needed.
-    for (const entry of entries)
-      this.#put(entry, bucket, chains, entry.key.length > LINKED_KEY_BYTES_MAX ? 0 : fnv1a(entry.key));
+    for (const entry of linked) this.#put(entry, bucket, chains, fnv1a(entry.key));
+    for (const { entry, hash } of unlinked) this.#put(entry, bucket, chains, hash);
     return chains;
   }
 
@@ -167,11 +175,6 @@ export class EntryTable {
     // `bucketOf` never returns an index outside the array.
     return this.#buckets[bucketOf(hash)] as Chains;
   }
-}
-
-/** Returns the index of the chain, from the hash bits that were not used to choose the bucket. */
-function chainIndex(hash: number, chains: Chains): number {
-  return (hash >>> BUCKET_BITS) & (chains.length - 1);
 }
 
 function isFull(head: HeapEntry | undefined): boolean {

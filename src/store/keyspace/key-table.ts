@@ -10,6 +10,7 @@
 import { fnv1a } from '../base/fnv.ts';
 import type { Value } from '../types/value.ts';
 import type { Address } from './cells.ts';
+import { RANK_COUNT } from './scan-order.ts';
 import { ExpiryHeap } from './expiry-heap.ts';
 import { type Entry, HeapEntry, TimedEntry } from './entry.ts';
 import { EntryTable } from './entry-table.ts';
@@ -71,6 +72,17 @@ export class KeyTable {
       packed.index.visit(bucket, (hash, address) =>
         entries.push(new PackedEntry(packed, this.#heap, address, hash)),
       );
+    return entries;
+  }
+
+  /** Like `entriesOf`, for the ranks `[from, to)`: see `scan-order.ts`. */
+  entriesByRank(bucket: number, from: number, to: number): Entry[] {
+    if (to - from === RANK_COUNT) return this.entriesOf(bucket);
+    const entries: Entry[] = this.#heap.entriesByRank(bucket, from, to);
+    const { packed } = this;
+    packed?.index.visitByRank(bucket, from, to, (hash, address) =>
+      entries.push(new PackedEntry(packed, this.#heap, address, hash)),
+    );
     return entries;
   }
 

@@ -7,7 +7,7 @@
  * a key that finds no free slot within it is rejected, and stays on the heap.
  */
 import type { Address } from './cells.ts';
-import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
+import { BUCKET_COUNT, bucketOf, endIndexOf, firstIndexOf, hasRankIn, indexOfHash } from './scan-order.ts';
 
 const SLOTS_MIN = 8;
 /** Load factors above which a bucket doubles its slots, and below which it halves them. */
@@ -104,6 +104,26 @@ export class PackedIndex {
       if (slots[at + 1] !== 0) visit(slots[at] ?? 0, slots[at + 1] ?? 0);
   }
 
+  /** Like `visit`, for the ranks `[from, to)`. */
+  visitByRank(
+    bucket: number,
+    from: number,
+    to: number,
+    visit: (hash: number, address: Address) => void,
+  ): void {
+    const slots = this.#slotsOf(bucket);
+    const count = slots.length / 2;
+    const [first, end] = [firstIndexOf(from, count), endIndexOf(to, count)];
+    for (let slot = first; slot < first + count; slot++) {
+      const at = (2 * slot) & (slots.length - 1);
+      const hash = slots[at] ?? 0;
+      const address = slots[at + 1] ?? 0;
+      // Keys may have been displaced beyond the end of the range, but not beyond a free slot.
+      if (address === 0 && slot >= end) return;
+      if (address !== 0 && hasRankIn(hash, from, to)) visit(hash, address);
+    }
+  }
+
   /** Returns a random key of a non-empty bucket. `random` returns numbers in [0, 1). */
   anyOf(bucket: number, random: () => number): Address {
     const slots = this.#slotsOf(bucket);
@@ -134,12 +154,9 @@ export class PackedIndex {
   }
 }
 
-/**
- * Returns the slot where probing starts. The hash is scrambled, because keys loaded from a snapshot in hash
- * order would otherwise cluster.
- */
+/** Returns the slot where probing starts. */
 function homeOf(hash: number, slots: Int32Array): number {
-  return (Math.imul(hash >>> 12, 0x9e37_79b1) >>> (Math.clz32(slots.length) + 1)) & ~1;
+  return indexOfHash(hash, slots.length) & ~1;
 }
 
 function after(at: number, slots: Int32Array): number {
