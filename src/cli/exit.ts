@@ -4,6 +4,7 @@
  * process is replaced by one that only exits with the same code.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isAnyThreadWriting } from '../wal/write-thread.ts';
 
 /** The names of file operations in `process.getActiveResourcesInfo()`. */
 const FILE_OPERATION = /^(?:FSReq|CloseReq)/;
@@ -11,7 +12,7 @@ const FILE_OPERATION = /^(?:FSReq|CloseReq)/;
 const GRACE_MS = 250;
 
 function hasFileOperations(): boolean {
-  return process.getActiveResourcesInfo().some((name) => FILE_OPERATION.test(name));
+  return isAnyThreadWriting() || process.getActiveResourcesInfo().some((name) => FILE_OPERATION.test(name));
 }
 
 /** Call before an orderly {@link exit}, which is then immediate unless an operation hangs. */

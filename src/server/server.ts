@@ -23,6 +23,7 @@ import { StateMachine } from '../store/state-machine.ts';
 import { type ClientAddress, Guard } from '../transport/identity.ts';
 import { Transport } from '../transport/transport.ts';
 import { markerFileIn } from '../wal/crash-marker.ts';
+import { directStorage } from '../wal/direct-storage.ts';
 import { claimDirectory, type OpenedWal, Wal } from '../wal/wal.ts';
 import { Api } from './api/api.ts';
 import { addOpenApi } from './api/openapi.ts';
@@ -489,9 +490,10 @@ class Server {
 
   /** `beginning`: how the log begins in a new directory; `null` for a directory that is set up already. */
   async #openLog(beginning: InitialLog | null): Promise<OpenedWal> {
-    const { id, dataDir, fsync, fsyncIntervalMs } = this.#config;
+    const { id, dataDir, fsync, fsyncIntervalMs, memory } = this.#config;
     const opened = await Wal.open({
       directory: dataDir,
+      storage: directStorage(memory ?? machineMemoryShare()),
       fsync,
       fsyncIntervalMs,
       identity: { clusterId: beginning?.clusterId ?? '', nodeId: id, group: GROUP },

@@ -38,7 +38,14 @@ import {
   writeMarker,
   type SegmentHead,
 } from './segment.ts';
-import { alignToSector, makeZeros, writeZeros, type Storage, type StorageFile } from './storage.ts';
+import {
+  alignToSector,
+  makeZeros,
+  writeZeros,
+  type OnDurable,
+  type Storage,
+  type StorageFile,
+} from './storage.ts';
 import { BATCH_BYTES_MAX, type FsyncMode, segmentBytesOf, type WalOptions } from './options.ts';
 import type { OpenDirectory, Tail } from './open.ts';
 
@@ -53,6 +60,12 @@ export interface Append {
   readonly entries: readonly Entry[];
   /** A hint, stored with the entries. */
   readonly commit: Index;
+}
+
+/** A batch that is ready to be written at the end of the tail. */
+interface EncodedBatch extends ReturnType<BatchEncoder['encode']> {
+  readonly after: Position;
+  readonly entries: readonly Entry[];
 }
 
 export class Appender {
@@ -132,6 +145,29 @@ export class Appender {
     });
   }
 
+  /**
+   * Like {@link append}, but with one direct write and no promise. Returns false, having written nothing, if
+   * the append needs more than that or the storage can't do it now. Otherwise calls `done` later, with `null`
+   * or with the error that `append` would reject with. For `mayBlock`, see {@link StorageFile.writeDirect}.
+   */
+  appendDirect({ hardState, entries, commit }: Append, mayBlock: boolean, done: OnDurable): boolean {
+    const { file, end, fileBytes } = this.#tail;
+    if (this.#fsync !== 'always' || hardState !== null || entries.length === 0) return false;
+    if (!this.isWritable || this.#appending || this.#marking !== null || this.#unfinishedEnd > end)
+      return false;
+    const size = batchBytes(entries);
+    if (end + size > fileBytes || file.canWriteDirect?.(size) !== true) return false;
+    const batch = this.#encode(this.#positionBefore(entries), entries, commit);
+    this.#appending = true;
+    file.writeDirect?.(batch.bytes, end, mayBlock, (error) => {
+      this.#appending = false;
+      if (error !== null) return done(this.#recordFailure(this.#batchFailed(batch, error)));
+      this.#batchWritten(batch);
+      done(null);
+    });
+    return true;
+  }
+
   /** Runs a change of the log; only one may run at a time. Remembers an error that forbids further writes. */
   async exclusively(change: () => Promise<void>): Promise<void> {
     if (this.#failure !== null) throw this.#failure;
@@ -141,13 +177,18 @@ export class Appender {
     try {
       await change();
     } catch (error) {
-      if (error instanceof WalError && (error.code === 'WAL_TOO_LARGE' || error.retryable)) throw error;
-      const failure = ioError('write', this.#tailPath, error);
-      this.#failure ??= failure;
-      throw error instanceof InvariantError ? error : failure;
+      throw this.#recordFailure(error);
     } finally {
       this.#appending = false;
     }
+  }
+
+  /** Remembers an error that forbids further writes. Returns the error to report. */
+  #recordFailure(error: unknown): unknown {
+    if (error instanceof WalError && (error.code === 'WAL_TOO_LARGE' || error.retryable)) return error;
+    const failure = ioError('write', this.#tailPath, error);
+    this.#failure ??= failure;
+    return error instanceof InvariantError ? error : failure;
   }
 
   async #writeBatch(entries: readonly Entry[], commit: Index, size: number): Promise<void> {
@@ -155,31 +196,44 @@ export class Appender {
     await this.#clearUnfinished();
     if (this.#tail.end + size > this.#tail.fileBytes) await this.rotate(null, size);
     const tail = this.#tail;
-    const number = tail.batch + 1;
-    const batch = { number, durable: this.#durable, after, entries, commit };
-    const { bytes, chain, offsets } = this.#encoder.encode(batch, {
-      sequence: tail.sequence,
-      offset: tail.end,
-      chain: tail.chain,
-    });
+    const batch = this.#encode(after, entries, commit);
     try {
-      await tail.file.write([bytes], tail.end);
+      await tail.file.write([batch.bytes], tail.end);
       if (this.#fsync === 'always') await tail.file.sync();
     } catch (error) {
-      this.#unfinishedEnd = tail.end + bytes.length;
-      // A failed sync here may have consumed the error of an earlier durability marker write, so write the
-      // marker again.
-      this.#markedBatch = 0;
-      throw nothingWritten(ioError('write', this.#tailPath, error));
+      throw this.#batchFailed(batch, error);
     }
+    this.#batchWritten(batch);
+  }
+
+  #encode(after: Position, entries: readonly Entry[], commit: Index): EncodedBatch {
+    const { batch, sequence, end, chain: previous } = this.#tail;
+    const { bytes, chain, offsets } = this.#encoder.encode(
+      { number: batch + 1, durable: this.#durable, after, entries, commit },
+      { sequence, offset: end, chain: previous },
+    );
+    return { after, entries, bytes, chain, offsets };
+  }
+
+  #batchWritten({ after, entries, bytes, chain, offsets }: EncodedBatch): void {
+    const tail = this.#tail;
     tail.end += bytes.length;
-    tail.batch = number;
+    tail.batch += 1;
     tail.chain = chain;
-    if (this.#fsync === 'always') this.#durable = number;
+    if (this.#fsync === 'always') this.#durable = tail.batch;
     if (after.index < this.#index.last) this.#index.truncate(after);
-    for (const [at, { index, term, payload }] of entries.entries()) {
-      this.#index.add(index, term, offsets[at] ?? 0, payload.length);
-    }
+    let at = 0;
+    for (const { index, term, payload } of entries)
+      this.#index.add(index, term, offsets[at++] ?? 0, payload.length);
+  }
+
+  /** Returns the error to report. */
+  #batchFailed({ bytes }: EncodedBatch, error: unknown): unknown {
+    this.#unfinishedEnd = this.#tail.end + bytes.length;
+    // A failed sync may have consumed the error of an earlier durability marker write, so write the marker
+    // again.
+    this.#markedBatch = 0;
+    return nothingWritten(ioError('write', this.#tailPath, error));
   }
 
   /**

@@ -20,11 +20,7 @@ const TRANSFER_BYTES_MAX = 256 * 1024 * 1024;
 export const nodeStorage: Storage = {
   makeDirectory: (path) => makeDirectory(resolve(path)),
   list: (path) => readdir(path),
-  async open(path, mode) {
-    const lease = leaseOver(path);
-    if (mode !== 'read') await confirmed(lease);
-    return new NodeFile(await open(path, FLAGS[mode], 0o600), lease);
-  },
+  open: (path, mode) => openFile(path, mode, (handle, lease) => new NodeFile(handle, lease)),
   async rename(from, to) {
     await confirmed(leaseOver(from));
     await rename(from, to);
@@ -46,12 +42,22 @@ export const nodeStorage: Storage = {
   random: randomBytes,
 };
 
+export async function openFile(
+  path: string,
+  mode: OpenMode,
+  wrap: (handle: FileHandle, lease: Lease | null) => StorageFile,
+): Promise<StorageFile> {
+  const lease = leaseOver(path);
+  if (mode !== 'read') await confirmed(lease);
+  return wrap(await open(path, FLAGS[mode], 0o600), lease);
+}
+
 /** Waits until the lease is confirmed. Rarely waits, because the lease is checked in the background. */
 async function confirmed(lease: Lease | null): Promise<void> {
   if (lease?.isStale === true) await lease.confirm();
 }
 
-class NodeFile implements StorageFile {
+export class NodeFile implements StorageFile {
   readonly #handle: FileHandle;
   readonly #lease: Lease | null;
 

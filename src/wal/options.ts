@@ -17,7 +17,7 @@ export const BATCH_BYTES_MAX: number = 1024 * 1024 * 1024;
 /**
  * When an append counts as durable.
  *
- * - `always`: after fdatasync.
+ * - `always`: after fdatasync, or an equivalent direct write.
  * - `interval`: after the write. An fdatasync follows within `fsyncIntervalMs`.
  * - `never`: after the write. The operating system decides when to sync.
  *

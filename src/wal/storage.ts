@@ -7,6 +7,7 @@
  *
  * - Every read after a completed write sees the written bytes.
  * - `sync` makes all completed writes of its file durable, including the size of the file.
+ * - A direct write makes its own bytes durable, and no others.
  * - `syncDirectory` makes creations, renames and removals in its directory durable.
  * - A rename is atomic.
  * - After a write that is interrupted by a power loss, each 512-byte sector is either old or new, in any
@@ -23,6 +24,9 @@ export function alignToSector(bytes: number): number {
   return Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;
 }
 
+/** Receives `null` when the bytes are durable, or else the error. */
+export type OnDurable = (error: unknown) => void;
+
 export interface StorageFile {
   /**
    * Fills `buffer` from `position` on; fewer bytes only at the end of the file. Resolves to the number of
@@ -33,6 +37,14 @@ export interface StorageFile {
   write(buffers: readonly Uint8Array[], position: number): Promise<void>;
   /** fdatasync. */
   sync(): Promise<void>;
+  /** Whether `writeDirect` may be called now for this many bytes. */
+  canWriteDirect?(bytes: number): boolean;
+  /**
+   * Overwrites whole sectors durably, at less cost than `write` and `sync`. Calls `done` once, after this
+   * call has returned; until then `bytes` must not change and nothing else may be written. `mayBlock`: the
+   * event loop has nothing else to do, and may wait briefly for the write.
+   */
+  writeDirect?(bytes: Uint8Array, position: number, mayBlock: boolean, done: OnDurable): void;
   /** Size in bytes. */
   size(): Promise<number>;
   close(): Promise<void>;

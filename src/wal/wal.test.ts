@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { FaultyStorage } from '../../test/unit/wal/faulty-storage.ts';
 import {
+  appendTo,
   blocksOf,
   CONFIGURATION,
   DIRECTORY,
@@ -11,6 +12,7 @@ import {
   Runner,
 } from '../../test/unit/wal/model.ts';
 import { asIndex, asNodeId, asTerm, type Entry, EntryType } from '../raft/types.ts';
+import type { Append } from './appender.ts';
 import { Wal, type WalOptions } from './wal.ts';
 import { kernelError } from '../../test/sim/file-system.ts';
 
@@ -171,6 +173,26 @@ describe('append', () => {
     },
   );
 
+  test.each(['write', 'sync'])(
+    'after EIO in the %s of a direct write, rejects all calls, and recovers on the next startup',
+    async (failing) => {
+      const { wal, storage } = await opened();
+      expect(await appendTo(wal, plain(batch(2, 3)))).toBe(true);
+      storage.fail = (operation, path) =>
+        operation === failing && path.endsWith('.log') ? kernelError('EIO') : null;
+      const work = plain([entry(4, 1)]);
+      const failed = Promise.withResolvers<unknown>();
+      expect(wal.appendDirect(work, false, failed.resolve)).toBe(true);
+      expect(await failed.promise).toMatchObject({ code: 'WAL_IO', retryable: false });
+      // The disk would work now and has no dirty pages, but the log must not try again.
+      storage.fail = () => null;
+      storage.names.get(storage.segments()[0]!)!.dirty.clear();
+      await expect(appendTo(wal, work)).rejects.toMatchObject({ code: 'WAL_IO' });
+      storage.losePower(() => false);
+      expect((await Wal.open(options(storage))).recovered.lastIndex).toBe(3);
+    },
+  );
+
   test('on startup, rewrites data that a failed sync left only in the page cache', async () => {
     const { wal, storage } = await opened();
     storage.fail = (operation, path) =>
@@ -263,14 +285,19 @@ describe('append', () => {
   );
 
   /** Any operation may fail with a full disk on btrfs, ZFS, and XFS after `cp --reflink`. */
-  describe.each(['always', 'interval'] as const)(
-    'when the disk is full while overwriting a block, with fsync %s',
-    (fsync) => {
+  describe.each([
+    ['always', 'direct'],
+    ['always', 'buffered'],
+    ['interval', 'buffered'],
+  ] as const)(
+    'when the disk is full while overwriting a block, with fsync %s and %s writes',
+    (fsync, writes) => {
+      const append = writes === 'direct' ? appendTo : (wal: Wal, work: Append) => wal.append(work);
       const outage = { code: 'WAL_FULL', retryable: true };
 
       test('a partially written batch can be retried or replaced by another batch', async () => {
         const { wal, storage } = await opened({ fsync });
-        await wal.append(plain(batch(2, 3)));
+        await append(wal, plain(batch(2, 3)));
         const path = storage.segments()[0]!;
         const open = storage.names.get(path)!;
         const write = open.write.bind(open);
@@ -283,7 +310,7 @@ describe('append', () => {
           };
           storage.fail = (operation) =>
             operation === 'sync' && sectors === Infinity ? kernelError('ENOSPC') : null;
-          await expect(wal.append(plain(whole))).rejects.toMatchObject(outage);
+          await expect(append(wal, plain(whole))).rejects.toMatchObject(outage);
           expect(wal.lastIndex).toBe(3);
           // The kernel drops the pages for which it found no space.
           if (sectors === Infinity) open.dirty.clear();
@@ -292,8 +319,8 @@ describe('append', () => {
         }
         // The partial batch contains records of the same size. They are valid and at the right offsets, but
         // not part of this batch.
-        await wal.append(plain([entry(4, 1)]));
-        await wal.append(plain([entry(5, 1)]));
+        await append(wal, plain([entry(4, 1)]));
+        await append(wal, plain([entry(5, 1)]));
         storage.tick();
         await turns();
         if (fsync === 'interval') await wal.close();
@@ -305,7 +332,7 @@ describe('append', () => {
 
       test('a partial batch is cleared before the log moves to the next segment', async () => {
         const { wal, storage } = await opened({ fsync });
-        await wal.append(plain(batch(2, 3)));
+        await append(wal, plain(batch(2, 3)));
         const path = storage.segments()[0]!;
         const open = storage.names.get(path)!;
         const write = open.write.bind(open);
@@ -313,9 +340,9 @@ describe('append', () => {
           write(bytes.subarray(0, 1024), position);
           throw kernelError('ENOSPC');
         };
-        await expect(wal.append(plain([entry(4, 1, 2000)]))).rejects.toMatchObject(outage);
+        await expect(append(wal, plain([entry(4, 1, 2000)]))).rejects.toMatchObject(outage);
         open.write = write;
-        await wal.append(plain([entry(4, 1, 40_000)]));
+        await append(wal, plain([entry(4, 1, 40_000)]));
         await wal.close();
         const { recovered, notes } = await Wal.open(options(storage));
         expect(recovered.lastIndex).toBe(4);

@@ -11,7 +11,8 @@
  * ….tmp, ….part                           unfinished; removed by the next successful startup
  * ```
  *
- * **The log is append-only.** An append is one write of one batch and one fdatasync, into preallocated zeros.
+ * **The log is append-only.** An append writes one batch into preallocated zeros: with one direct write where
+ * possible (direct-storage.ts), otherwise with a write and an fdatasync.
  * A batch records the entry that it follows. If that entry is not the last one, the entries after it are
  * replaced. So a truncation and the new entries are one atomic batch. Nothing on disk is ever overwritten, a
  * concurrent reader finds the old entries intact, and no crash can leave half a truncation. The positions of
@@ -51,7 +52,7 @@ import { clearSlot, readEntries } from './segment.ts';
 import { removeAll } from './setup.ts';
 import type { SnapshotState } from './snapshot-file.ts';
 import type { Snapshots, SnapshotId, SnapshotReader, SnapshotReceiver, SnapshotWriter } from './snapshots.ts';
-import type { Storage } from './storage.ts';
+import type { OnDurable, Storage } from './storage.ts';
 import { type Append, Appender } from './appender.ts';
 import { type OpenDirectory, openDirectory } from './open.ts';
 import { segmentBytesOf, type WalOptions } from './options.ts';
@@ -176,6 +177,11 @@ export class Wal {
   /** Writes term, vote and entries; see {@link Appender.append}. */
   append(work: Append): Promise<void> {
     return this.#appender.append(work);
+  }
+
+  /** Starts a cheaper append if it can; see {@link Appender.appendDirect}. */
+  appendDirect(work: Append, mayBlock: boolean, done: OnDurable): boolean {
+    return this.#appender.appendDirect(work, mayBlock, done);
   }
 
   /**

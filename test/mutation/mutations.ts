@@ -378,6 +378,14 @@ export const MUTATIONS: readonly Mutation[] = [
     world: 'node',
   },
   {
+    name: 'direct-write-error',
+    fault: 'a direct write that failed is reported as durable',
+    file: 'wal/appender.ts',
+    find: '      if (error !== null) return done(this.#recordFailure(this.#batchFailed(batch, error)));\n',
+    replace: '',
+    world: 'node',
+  },
+  {
     name: 'vote-sync',
     fault: 'term and vote are reported as durable without a sync',
     file: 'wal/hard-state.ts',

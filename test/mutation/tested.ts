@@ -179,6 +179,35 @@ export const TESTED: readonly TestedMutation[] = [
     title: 'has its reply stored if it contains',
   },
 
+  // --- Direct writes ---------------------------------------------------------------------------------------
+  {
+    name: 'direct-write-sync',
+    fault: 'a direct write stays in the cache of the drive',
+    file: 'wal/direct-storage.ts',
+    find: ' | constants.O_DSYNC',
+    replace: '',
+    test: 'src/wal/direct-storage.test.ts',
+    title: 'use a descriptor with O_DIRECT and O_DSYNC',
+  },
+  {
+    name: 'direct-write-clean-cache',
+    fault: 'a direct write starts while the file has dirty pages',
+    file: 'wal/direct-storage.ts',
+    find: ' && isSynced',
+    replace: '',
+    test: 'src/wal/direct-storage.test.ts',
+    title: 'wait until a sync has covered all buffered writes',
+  },
+  {
+    name: 'direct-write-no-retry',
+    fault: 'a direct write that failed is repeated in the thread pool',
+    file: 'wal/direct-storage.ts',
+    find: '    else if (result < 0) return done(systemError(result));\n',
+    replace: '',
+    test: 'src/wal/direct-storage.test.ts',
+    title: 'make the log reject all further appends after an I/O error',
+  },
+
   // --- Startup and snapshots -------------------------------------------------------------------------------
   {
     name: 'lost-end',

@@ -6,7 +6,7 @@
  * disk (`node-world/storage.ts`) and the one for unit tests of the log (`test/unit/wal/faulty-storage.ts`).
  */
 import { WalError } from '../../src/wal/errors.ts';
-import { type OpenMode, SECTOR_BYTES } from '../../src/wal/storage.ts';
+import { type OpenMode, SECTOR_BYTES, type StorageFile } from '../../src/wal/storage.ts';
 
 /** A copy of a range of sectors at one point in time. */
 interface Image {
@@ -243,6 +243,40 @@ export class FileSystem {
     this.unsyncedChanges.push(change);
     return change;
   }
+}
+
+/**
+ * Adds direct writes to a file. Like the real ones they need a file without dirty sectors, and then they
+ * equal a write and a sync, with the faults of both. Every fourth is declined, so that the log uses both
+ * paths. Throws if a direct write is not aligned, or would overwrite an earlier one.
+ */
+export function withDirectWrites(file: StorageFile, inode: Inode): StorageFile {
+  let offered = 0;
+  let isWriting = false;
+  let writtenUpTo = 0;
+  return {
+    ...file,
+    write(buffers, position) {
+      if (isWriting) throw new Error('a buffered write started during a direct write');
+      return file.write(buffers, position);
+    },
+    canWriteDirect: () => inode.dirty.size === 0 && ++offered % 4 !== 0,
+    writeDirect(bytes, position, _mayBlock, done) {
+      if (position % SECTOR_BYTES !== 0 || bytes.length % SECTOR_BYTES !== 0)
+        throw new Error(`a direct write of ${bytes.length} bytes at ${position} covers part of a sector`);
+      if (position < writtenUpTo) throw new Error(`a direct write at ${position} overwrites durable bytes`);
+      isWriting = true;
+      const end = (error: unknown): void => {
+        isWriting = false;
+        if (error === null) writtenUpTo = position + bytes.length;
+        done(error);
+      };
+      file
+        .write([bytes], position)
+        .then(() => file.sync())
+        .then(() => end(null), end);
+    },
+  };
 }
 
 /** Returns an error like one from a failed system call. */

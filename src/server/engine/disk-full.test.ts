@@ -1,6 +1,6 @@
 /** A single node with a real log on a disk that is temporarily full, from rejecting writes to recovering. */
 import { pino } from 'pino';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { FaultyStorage } from '../../../test/unit/wal/faulty-storage.ts';
 import { CONFIGURATION, options } from '../../../test/unit/wal/model.ts';
 import { asGroupId } from '../../raft/types.ts';
@@ -173,6 +173,22 @@ test('when the disk fills up suddenly, the write in flight waits and the others 
   expect(world.fatal).toEqual([]);
   // Everything is on the disk, without a restart in between.
   await world.driver.stop();
+});
+
+test('a direct write that finds the disk full is acknowledged only after a successful retry', async () => {
+  const world = await start();
+  const appendDirect = vi.spyOn(Wal.prototype, 'appendDirect');
+  onTestFinished(() => appendDirect.mockRestore());
+  world.storage.fail = (operation, path) =>
+    operation === 'write' && path.endsWith('.log') ? kernelError('ENOSPC') : null;
+  const replies: string[] = [];
+  void world.run('SET a 1').then((reply) => replies.push(reply));
+  await expect.poll(() => world.lines.join()).toContain('waits for space');
+  expect(appendDirect).toHaveNthReturnedWith(1, true);
+  expect(replies).toEqual([]);
+  world.storage.fail = () => null;
+  await expect.poll(() => replies).toEqual(['OK']);
+  expect(world.fatal).toEqual([]);
 });
 
 test('an expired key does not block reads while its expiry cannot be written to the log', async () => {

@@ -117,18 +117,22 @@ export class DiskSpace {
     if (this.low !== before && !this.#stopped) this.#options.onChange();
   }
 
+  /** Counts bytes written to the log, to check the free space early: a fast disk can fill up in a second. */
+  wrote(bytes: number): void {
+    this.#unseenBytes += bytes;
+    if (this.#unseenBytes >= this.#options.wal.segmentBytes) void this.#check();
+  }
+
   /**
    * Runs the write, and retries it as long as it fails for lack of space without having written anything.
-   * `bytes`: its approximate size, used to check the free space early, because a fast disk can fill up within
-   * a second.
+   * `bytes`: its approximate size.
    */
   async write(write: () => Promise<void>, bytes: number = 0): Promise<void> {
     const { logger } = this.#options;
     while (!this.#stopped) {
       try {
         await write();
-        this.#unseenBytes += bytes;
-        if (this.#unseenBytes >= this.#options.wal.segmentBytes) void this.#check();
+        this.wrote(bytes);
         if (this.#outage) logger.info('the log has disk space again, and writes have resumed');
         this.#set({ little: this.#belowThreshold, outage: false });
         return;

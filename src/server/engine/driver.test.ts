@@ -42,6 +42,10 @@ class HeldLog {
     return 1e9;
   }
 
+  appendDirect(): boolean {
+    return false;
+  }
+
   append(): Promise<void> {
     this.writes.push(Promise.withResolvers<void>());
     return this.writes.at(-1)!.promise;

@@ -46,7 +46,7 @@ import { BlockedClients } from './blocked-clients.ts';
 import { DiskSpace } from './disk-space.ts';
 import type { DriverOptions, Peers } from './driver-options.ts';
 import type { Engine } from './engine.ts';
-import { compactLog, type LogRead, readLog, writeLog } from './log-io.ts';
+import { compactLog, type LogRead, LogWriter, readLog } from './log-io.ts';
 import { commitUpgrade, PendingChanges, STOPPED } from './pending-changes.ts';
 import { ReplicaCheck } from './replica-check.ts';
 import { submitNoop } from './read-round.ts';
@@ -89,6 +89,7 @@ export class Driver implements Engine {
   readonly #node: Node;
   readonly #peers: Peers;
   readonly #requests: Requests;
+  readonly #log: LogWriter;
   readonly #memberHealth: MemberHealth;
   readonly #version: ClusterVersion;
   readonly #rescue: Rescue;
@@ -100,8 +101,6 @@ export class Driver implements Engine {
   #stepping = false;
   #stopped = false;
   #diskBusy = false;
-  /** The latest log write. It has settled whenever the disk is not busy. */
-  #writing: Promise<void> = Promise.resolve();
   #catchUp: 'to ask' | 'asked' | 'done' = 'to ask';
   /** Functions that cancel the timers. */
   #timers: (() => void)[] = [];
@@ -137,6 +136,13 @@ export class Driver implements Engine {
       this.#logAlarms();
     };
     this.diskSpace = new DiskSpace({ ...options, onChange });
+    this.#log = new LogWriter({
+      wal: options.wal,
+      disk: this.diskSpace,
+      clock,
+      onWritten: (work, ms, idleMs) => this.#onWritten(work, ms, idleMs),
+      onFailure: (error) => this.#fail(error),
+    });
     this.#memberHealth = new MemberHealth({
       self: id,
       clock,
@@ -331,7 +337,7 @@ export class Driver implements Engine {
     this.#end();
     this.replicaCheck.stop();
     this.#requests.leadershipLost();
-    await this.#writing;
+    await this.#log.finished();
   }
 
   #end(): void {
@@ -347,6 +353,7 @@ export class Driver implements Engine {
   // --- From the transport ----------------------------------------------------------------------------------
 
   onMessage(from: NodeId, message: Message): void {
+    if (from === this.#node.leader) this.#log.countRequest();
     this.#step({ type: 'message', from, message });
   }
 
@@ -435,6 +442,7 @@ export class Driver implements Engine {
   }
 
   submit(lane: Lane, request: Request): void {
+    this.#log.countRequest();
     this.#requests.submit(lane, request);
   }
 
@@ -618,22 +626,17 @@ export class Driver implements Engine {
       return this.#persisted(work);
     this.#diskBusy = true;
     for (const entry of work.entries) this.#rescue.records.add(entry);
-    const { clock, wal } = this.#options;
-    const [startedAt, waitedBefore] = [clock.monotonic(), clock.waited()];
-    this.#writing = writeLog(wal, this.diskSpace, work);
-    this.#writing.then(
-      () => {
-        this.#diskBusy = false;
-        this.activity.synced(clock.monotonic() - startedAt);
-        // Counts only the time spent waiting: a busy node notices a finished sync late, which does not mean
-        // that its disk is slow.
-        this.#memberHealth.synced(clock.waited() - waitedBefore);
-        if (this.#stopped) return;
-        this.#persisted(work);
-        this.#requests.flush();
-      },
-      (error: unknown) => this.#fail(error),
-    );
+    this.#log.write(work);
+  }
+
+  #onWritten(work: Persist, ms: number, idleMs: number): void {
+    this.#diskBusy = false;
+    this.activity.synced(ms);
+    // A busy node notices a finished sync late, which does not mean that its disk is slow.
+    this.#memberHealth.synced(idleMs);
+    if (this.#stopped) return;
+    this.#persisted(work);
+    this.#requests.flush();
   }
 
   #persisted(work: Persist): void {

@@ -24,6 +24,8 @@ export const NODE_SCENARIOS = [
   'clocks drifting',
   'failed writes',
   'failed syncs',
+  'direct writes',
+  'failed direct writes',
   'nodes ended by a disk error',
   'disks full',
   'writes to a full disk',

@@ -161,7 +161,7 @@ export class Machine implements Subject, Process {
     for (const note of notes) world.noted(this, note);
     this.disk.reopened(recovered);
     world.recovered(this, recovered);
-    this.disk.watch(wal);
+    this.disk.watch(wal, this.#world.coverage);
     const store = new program.StateMachine();
     world.watchStore(this, store);
     if (recovered.snapshot !== null) {

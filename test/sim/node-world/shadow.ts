@@ -16,6 +16,7 @@ import {
 import type { Wal } from '../../../src/wal/wal.ts';
 import type { DurableState } from '../checks.ts';
 import { check } from '../failure.ts';
+import type { NodeCoverage } from './coverage.ts';
 
 type Appended = Parameters<Wal['append']>[0];
 
@@ -77,8 +78,9 @@ export class Shadow implements DurableState {
   }
 
   /** Observes the requests to the log and their completion. */
-  watch(wal: Wal): void {
+  watch(wal: Wal, coverage: NodeCoverage): void {
     const append = wal.append.bind(wal);
+    const appendDirect = wal.appendDirect.bind(wal);
     const reset = wal.resetToSnapshot.bind(wal);
     const compact = wal.compact.bind(wal);
     const receive = wal.receiveSnapshot.bind(wal);
@@ -86,6 +88,14 @@ export class Shadow implements DurableState {
       this.#appending = work;
       await append(work);
       this.#appended(work);
+    };
+    wal.appendDirect = (work, mayBlock, done) => {
+      this.#appending = work;
+      return appendDirect(work, mayBlock, (error) => {
+        coverage.count(error === null ? 'direct writes' : 'failed direct writes');
+        if (error === null) this.#appended(work);
+        done(error);
+      });
     };
     wal.resetToSnapshot = async (snapshot) => {
       this.#resetting = snapshot;

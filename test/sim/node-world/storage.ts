@@ -14,7 +14,14 @@ import { SECTOR_BYTES, type Storage, type StorageFile } from '../../../src/wal/s
 import type { Random } from '../random.ts';
 import type { Process, Schedule } from '../schedule.ts';
 import type { NodeCoverage } from './coverage.ts';
-import { type DirectoryChange, FileSystem, type Flush, type Inode, kernelError } from '../file-system.ts';
+import {
+  type DirectoryChange,
+  FileSystem,
+  type Flush,
+  type Inode,
+  kernelError,
+  withDirectWrites,
+} from '../file-system.ts';
 
 export type Operation =
   | 'list'
@@ -202,7 +209,7 @@ export class Disk {
     const mustBeOpen = (): void => {
       if (!open) throw new Error(`${path} is used after it was closed`);
     };
-    return {
+    const file: StorageFile = {
       read: (buffer, position) => {
         mustBeOpen();
         return operate('read', path, {
@@ -249,6 +256,7 @@ export class Disk {
         open = false;
       },
     };
+    return withDirectWrites(file, inode);
   }
 
   /** Changes the directory. An interrupted change is atomic: it either happened or did not. */

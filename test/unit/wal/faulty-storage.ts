@@ -3,7 +3,7 @@
  * the process at any operation, make an operation fail, and change bytes without the log's knowledge.
  */
 import type { OpenMode, Storage, StorageFile } from '../../../src/wal/storage.ts';
-import { FileSystem, Inode } from '../../sim/file-system.ts';
+import { FileSystem, Inode, withDirectWrites } from '../../sim/file-system.ts';
 
 /** Thrown by the operation at which the process stops, and by all later ones. */
 export class Stopped extends Error {}
@@ -130,7 +130,7 @@ export class FaultyStorage implements Storage {
         },
         generation,
       );
-    return {
+    const file: StorageFile = {
       read: (buffer, position) =>
         operation('read', () => inode.content.copy(buffer, 0, position, position + buffer.length)),
       write: (buffers, position) => operation('write', () => inode.write(Buffer.concat(buffers), position)),
@@ -141,6 +141,7 @@ export class FaultyStorage implements Storage {
           open = false;
         }),
     };
+    return withDirectWrites(file, inode);
   }
 
   rename(from: string, to: string): Promise<void> {

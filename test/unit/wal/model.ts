@@ -15,6 +15,7 @@ import {
   type Recovered,
   type SnapshotMeta,
 } from '../../../src/raft/types.ts';
+import type { Append } from '../../../src/wal/appender.ts';
 import { SnapshotEncoder } from '../../../src/wal/snapshot-file.ts';
 import { Wal, type WalOptions } from '../../../src/wal/wal.ts';
 import { FaultyStorage } from './faulty-storage.ts';
@@ -103,6 +104,14 @@ function payload(size: number): Buffer {
   for (let at = 0; at < bytes.length; at += 1) bytes[at] = (written * 31 + at * 7 + 1) & 255;
   bytes.writeUInt32LE(written, 0);
   return bytes;
+}
+
+/** Appends as a node does: with a direct write if possible. Resolves to whether that was possible. */
+export function appendTo(wal: Wal, work: Append, mayBlock: boolean = false): Promise<boolean> {
+  return new Promise((resolve, reject) => {
+    const done = (error: unknown): void => (error === null ? resolve(true) : reject(error));
+    if (!wal.appendDirect(work, mayBlock, done)) wal.append(work).then(() => resolve(false), reject);
+  });
 }
 
 export class Runner {
@@ -195,7 +204,7 @@ export class Runner {
       hardState: hardState ?? state.hardState,
       entries: [...state.entries.slice(0, after - state.base.index), ...entries],
     };
-    await this.wal.append({ hardState, entries, commit: asIndex(floor) });
+    await appendTo(this.wal, { hardState, entries, commit: asIndex(floor) });
   }
 
   async #snapshot(index: number, term: number): Promise<void> {

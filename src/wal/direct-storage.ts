@@ -1,0 +1,166 @@
+/**
+ * The real disk, plus {@link StorageFile.writeDirect}: one `O_DIRECT | O_DSYNC` write in a dedicated thread,
+ * instead of a write and an fdatasync in the thread pool. Whenever that is not possible, the file declines
+ * and the log uses the thread pool.
+ *
+ * A direct write makes only its own bytes durable, and bypasses the page cache. So it never overlaps with a
+ * buffered write, and starts only when a sync has covered all of those, including any of an earlier process.
+ * No dirty page can then overwrite it later. The kernel drops the clean pages that it covers, so buffered
+ * reads see its bytes. Every batch starts a new sector, so a direct write covers no byte of an earlier one.
+ */
+import { constants } from 'node:fs';
+import { type FileHandle, open, statfs } from 'node:fs/promises';
+import { constants as osConstants, release } from 'node:os';
+import { getSystemErrorMessage, getSystemErrorName } from 'node:util';
+import { invariant } from '../raft/types.ts';
+import type { Lease } from './lease.ts';
+import { NodeFile, nodeStorage, openFile } from './node-storage.ts';
+import type { OnDurable, Storage } from './storage.ts';
+import { WRITE_BYTES_MAX, WriteThread } from './write-thread.ts';
+
+/** Writes before the thread starts, so that it delays no startup and takes no memory on an unused node. */
+const START_WRITES = 100;
+/** A process with less memory does without the thread, which takes 10 to 20 MiB. */
+const MEMORY_BYTES_MIN = 512 * 1024 * 1024;
+/**
+ * The `statfs` types of ext4 and XFS. Other file systems accept the flags too, but some copy on write,
+ * and some leave durability and cache coherence to a server.
+ */
+const FILE_SYSTEMS: ReadonlySet<number> = new Set([0xef53, 0x58465342]);
+/** Linux 6.15 and early releases of 6.16 may skip the sync of a direct write. */
+const UNSAFE_KERNEL = /^6\.1[56]\b/;
+
+/** Only Linux qualifies: on macOS, for example, `O_DSYNC` does not flush the cache of the drive. */
+export function hasDirectWrites(kernel: string = release()): boolean {
+  const isNode = process.versions['bun'] === undefined && process.versions['deno'] === undefined;
+  return process.platform === 'linux' && isNode && !UNSAFE_KERNEL.test(kernel);
+}
+
+/** Whether the platform and the file system of this path qualify for direct writes. */
+export async function canWriteDirectIn(path: string): Promise<boolean> {
+  return hasDirectWrites() && FILE_SYSTEMS.has((await statfs(path)).type);
+}
+
+/** Returns the storage for one log. `memory`: the memory limit of the process in bytes. */
+export function directStorage(memory: number): Storage {
+  if (memory < MEMORY_BYTES_MIN || !hasDirectWrites()) return nodeStorage;
+  const shared: Shared = { writes: 0, thread: null, isSupported: true };
+  return {
+    ...nodeStorage,
+    open: (path, mode) => openFile(path, mode, (handle, lease) => new DirectFile(handle, lease, shared)),
+    async lock(directory, onLost) {
+      const unlock = await nodeStorage.lock(directory, onLost);
+      return () => disable(shared).then(unlock);
+    },
+  };
+}
+
+/** The state that the files of one storage share. */
+interface Shared {
+  /** Counts up to `START_WRITES`. */
+  writes: number;
+  thread: WriteThread | null;
+  isSupported: boolean;
+}
+
+async function disable(shared: Shared): Promise<void> {
+  shared.isSupported = false;
+  await shared.thread?.stop();
+}
+
+class DirectFile extends NodeFile {
+  readonly #fd: number;
+  readonly #lease: Lease | null;
+  readonly #shared: Shared;
+  /** A second descriptor of the file, with the flags for direct writes. */
+  #direct: FileHandle | null = null;
+  #opening: Promise<void> | null = null;
+  /** Counts of buffered writes. The first one stands for those of an earlier process. */
+  readonly #buffered = { started: 1, ended: 1, synced: 0 };
+  /** The direct write in flight. */
+  #write: { readonly bytes: Uint8Array; readonly position: number; readonly done: OnDurable } | null = null;
+
+  constructor(handle: FileHandle, lease: Lease | null, shared: Shared) {
+    super(handle, lease);
+    this.#fd = handle.fd;
+    this.#lease = lease;
+    this.#shared = shared;
+  }
+
+  override async write(buffers: readonly Uint8Array[], position: number): Promise<void> {
+    invariant(this.#write === null, () => 'a buffered write started during a direct write');
+    this.#buffered.started += 1;
+    try {
+      await super.write(buffers, position);
+    } finally {
+      this.#buffered.ended += 1;
+    }
+  }
+
+  override async sync(): Promise<void> {
+    const { ended } = this.#buffered;
+    await super.sync();
+    this.#buffered.synced = Math.max(this.#buffered.synced, ended);
+  }
+
+  override async close(): Promise<void> {
+    await this.#opening;
+    await this.#direct?.close();
+    await super.close();
+  }
+
+  canWriteDirect(bytes: number): boolean {
+    const shared = this.#shared;
+    if (!shared.isSupported || bytes > WRITE_BYTES_MAX) return false;
+    if (shared.writes < START_WRITES) shared.writes += 1;
+    else this.#opening ??= this.#openDirect();
+    const isSynced = this.#buffered.synced === this.#buffered.started;
+    if (this.#lease?.isStale === true) return false;
+    return this.#direct !== null && isSynced && shared.thread?.isReady === true;
+  }
+
+  writeDirect(bytes: Uint8Array, position: number, mayBlock: boolean, done: OnDurable): void {
+    this.#write = { bytes, position, done };
+    this.#shared.thread?.write(this.#direct?.fd ?? -1, bytes, position, mayBlock, this.#onWritten);
+  }
+
+  /** After a failure, this file does without direct writes, and the next one tries again. */
+  async #openDirect(): Promise<void> {
+    // The file may have been renamed since it was opened.
+    const path = `/proc/self/fd/${this.#fd}`;
+    try {
+      if (!(await canWriteDirectIn(path))) return;
+      this.#direct = await open(path, constants.O_WRONLY | constants.O_DIRECT | constants.O_DSYNC);
+      this.#shared.thread ??= new WriteThread();
+    } catch {
+      // The thread pool writes instead.
+    }
+  }
+
+  readonly #onWritten = (result: number): void => {
+    if (this.#write === null) return;
+    const { bytes, position, done } = this.#write;
+    this.#write = null;
+    if (result === bytes.length) {
+      // As after a sync: another process may have read the directory before the bytes were written.
+      if (this.#lease?.isStale === true) report(this.#lease.confirm(), done);
+      else done(null);
+      return;
+    }
+    // The device has logical blocks of more than one sector, and has written nothing.
+    if (result === -osConstants.errno.EINVAL) void disable(this.#shared);
+    else if (result < 0) return done(systemError(result));
+    // A short write has no error code. Writing the same bytes again either completes it or reports one.
+    const synced = this.write([bytes], position).then(() => this.sync());
+    report(synced, done);
+  };
+}
+
+function report(work: Promise<unknown>, onDurable: OnDurable): void {
+  work.then(() => onDurable(null), onDurable);
+}
+
+function systemError(errno: number): NodeJS.ErrnoException {
+  const code = getSystemErrorName(errno);
+  return Object.assign(new Error(`${code}: ${getSystemErrorMessage(errno)}, write`), { code, errno });
+}
