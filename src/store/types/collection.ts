@@ -30,14 +30,24 @@ export interface Collection {
    * removes empty keys of its type.
    */
   readonly vanishes: boolean;
-  /** Approximate memory in bytes. The same on every node. O(1). */
+  /** Approximate memory in bytes if the elements are objects. The same on every node. O(1). */
   readonly bytes: number;
+  /**
+   * How much less than `bytes` the collection counts from log format 8 on, because it is packed. Depends only
+   * on the contents, not on how this node stores them. O(1).
+   */
+  readonly savedBytes?: number;
   /** Upper bound of the part of `bytes` that is not allocated until it is written. Differs between nodes. */
   readonly unwrittenBytes?: number;
   /** Expiry times of the collection's parts (hash fields). Null if no part has one. */
   readonly expiring: Expiring | null;
   /** Returns a copy in O(1) that shares everything until one of the two changes. */
   fork(): Collection;
+  /**
+   * Packs the collection if it is small enough, and returns its packed form, or null if it has none. Called
+   * whenever the collection is stored or has been changed. Invisible to commands.
+   */
+  pack?(): PackedValue | null;
   /**
    * Writes the collection from `cursor` on, until about `bytesMax` bytes are written. Begin with cursor 0.
    * Returns the next cursor, or null at the end. The bytes are the same on every node.
@@ -63,6 +73,19 @@ export interface Expiring {
   next(now: number): number;
   /** Removes up to `max` expired parts and returns their number. */
   remove(now: number, max: number): number;
+}
+
+/** The kinds of packed collections. */
+export const PACKED_KIND = { list: 0, hash: 1, set: 2, integers: 3, zset: 4 } as const;
+
+/** All that is needed to rebuild a packed collection: see `packed-sequence.ts`. */
+export interface PackedValue {
+  /** One of {@link PACKED_KIND}. */
+  readonly kind: number;
+  /** Number of elements, and the total length of their names and values. */
+  readonly size: number;
+  readonly characters: number;
+  readonly elements: string;
 }
 
 /** The class of a type of collection. */

@@ -1,6 +1,6 @@
 /**
  * Hashes: fields with values in a {@link MemberTable}, and a second tree of the fields that have a TTL,
- * ordered by expiry time.
+ * ordered by expiry time. A small hash without such fields is packed.
  *
  * An expired field is missing for every command, so every lookup needs the time. The field takes memory until
  * {@link Hash.remove} or a write removes it, both of which go through the log.
@@ -12,8 +12,12 @@ import {
   COLLECTION_OVERHEAD_BYTES,
   ELEMENT_OVERHEAD_BYTES,
   type Expiring,
+  PACKED_KIND,
+  type PackedValue,
 } from './collection.ts';
 import { hashOf, MemberTable, type Named } from './member-table.ts';
+import { writeLatin1 } from '../base/latin1.ts';
+import { type ElementCodec, isPackable, PackedSequence, savedByPacking } from './packed-sequence.ts';
 import { type Choices, choicesOf } from './random-choice.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
@@ -44,13 +48,34 @@ function byExpiry(a: Field, b: Field): number {
   return compareNames(a, b);
 }
 
+const CODEC: ElementCodec<Field> = {
+  kind: PACKED_KIND.hash,
+  overheadBytes: 2,
+  value: {
+    lengthOf: ({ value }) => value.length,
+    write: ({ value }, bytes, at) => writeLatin1(bytes, at, value),
+  },
+  nameOf: ({ name }) => name,
+  read: (name, bytes, at, length) => ({
+    name,
+    hash: hashOf(name),
+    value: bytes.latin1Slice(at, at + length),
+    expiresAt: null,
+  }),
+};
+
 export class Hash implements Collection, Expiring {
   readonly type = 'hash';
-  #table = new MemberTable<Field>();
+  #table: MemberTable<Field>;
   /** Fields with a TTL. Null until there is one. */
   #deadlines: Tree<Field> | null = null;
   /** Total length of all fields and values. */
-  #characters = 0;
+  #characters: number;
+
+  constructor(packed?: PackedValue) {
+    this.#table = new MemberTable(new PackedSequence(CODEC, packed));
+    this.#characters = packed?.characters ?? 0;
+  }
 
   get encoding(): string {
     return this.#table.large ? 'hashtable' : 'listpack';
@@ -67,6 +92,19 @@ export class Hash implements Collection, Expiring {
       (this.#deadlines?.size ?? 0) * EXPIRY_BYTES +
       this.#characters
     );
+  }
+
+  get savedBytes(): number {
+    if (this.#table.large || this.expiring !== null) return 0;
+    return savedByPacking(CODEC, this.#table.size, this.#characters, this.bytes);
+  }
+
+  pack(): PackedValue | null {
+    if (this.expiring === null && isPackable(this.#table.size, this.#characters)) {
+      this.#table.pack(CODEC);
+      this.#deadlines = null;
+    }
+    return this.#table.packed?.toValue(this.#characters) ?? null;
   }
 
   fork(): Hash {
@@ -97,6 +135,7 @@ export class Hash implements Collection, Expiring {
   /** Sets the value and the expiry time of a field. Returns the previous field, which may have expired. */
   put(name: string, value: string, expiresAt: number | null = null): Field | undefined {
     const field: Field = { name, hash: hashOf(name), value, expiresAt };
+    if (expiresAt !== null || isTooLong(name, value)) this.#table.unpack();
     const before = this.#table.put(field);
     if (before === undefined) this.#characters += name.length + value.length;
     else {

@@ -1,6 +1,23 @@
-/** Lists: a {@link Tree} of byte strings by position, with fast access to the ends and to the middle. */
+/**
+ * Lists: byte strings by position. A short list is packed. A long one is a {@link Tree}, with fast access to
+ * the ends and to the middle.
+ */
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { type Collection, COLLECTION_OVERHEAD_BYTES, ELEMENT_OVERHEAD_BYTES } from './collection.ts';
+import {
+  type Collection,
+  COLLECTION_OVERHEAD_BYTES,
+  ELEMENT_OVERHEAD_BYTES,
+  PACKED_KIND,
+  type PackedValue,
+} from './collection.ts';
+import {
+  type ElementCodec,
+  packedIfSmall,
+  PackedSequence,
+  savedByPacking,
+  type Sequence,
+  withSpaceFor,
+} from './packed-sequence.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 
@@ -12,77 +29,102 @@ export type End = 'head' | 'tail';
  */
 const REBUILT_FROM = 1 / 16;
 
+const CODEC: ElementCodec<string> = {
+  kind: PACKED_KIND.list,
+  overheadBytes: 1,
+  value: null,
+  nameOf: (element) => element,
+  read: (name) => name,
+};
+
 export class List implements Collection {
   readonly type = 'list';
   readonly encoding = 'quicklist';
   readonly expiring = null;
-  #tree = new Tree<string>();
+  #elements: Sequence<string>;
   /** Total length of all elements. */
-  #characters = 0;
+  #characters: number;
+
+  constructor(packed?: PackedValue) {
+    this.#elements = new PackedSequence(CODEC, packed);
+    this.#characters = packed?.characters ?? 0;
+  }
 
   get size(): number {
-    return this.#tree.size;
+    return this.#elements.size;
   }
 
   get vanishes(): boolean {
-    return this.#tree.size === 0;
+    return this.#elements.size === 0;
   }
 
   get bytes(): number {
-    return COLLECTION_OVERHEAD_BYTES + this.#tree.size * ELEMENT_OVERHEAD_BYTES + this.#characters;
+    return COLLECTION_OVERHEAD_BYTES + this.#elements.size * ELEMENT_OVERHEAD_BYTES + this.#characters;
+  }
+
+  get savedBytes(): number {
+    return savedByPacking(CODEC, this.size, this.#characters, this.bytes);
+  }
+
+  pack(): PackedValue | null {
+    this.#elements = packedIfSmall(this.#elements, CODEC, this.#characters);
+    return this.#elements instanceof PackedSequence ? this.#elements.toValue(this.#characters) : null;
   }
 
   fork(): List {
     const fork = new List();
-    fork.#tree = this.#tree.fork();
+    fork.#elements = this.#elements.fork();
     fork.#characters = this.#characters;
     return fork;
   }
 
   /** Returns the element at the zero-based `index` from the head, or undefined if it is out of range. */
   at(index: number): string | undefined {
-    return this.#tree.at(index);
+    return this.#elements.at(index);
   }
 
   push(end: End, element: string): void {
     meter.charge(SLOT_BYTES);
-    if (end === 'head') this.#tree.insertAt(0, element);
-    else this.#tree.push(element);
+    this.#elements = withSpaceFor(this.#elements, element);
+    if (end === 'head') this.#elements.insertAt(0, element);
+    else this.#elements.push(element);
     this.#characters += element.length;
   }
 
   /** Removes and returns the element at that end. Undefined if the list is empty. */
   pop(end: End): string | undefined {
-    if (this.#tree.size === 0) return undefined;
-    return this.deleteAt(end === 'head' ? 0 : this.#tree.size - 1);
+    if (this.#elements.size === 0) return undefined;
+    return this.deleteAt(end === 'head' ? 0 : this.#elements.size - 1);
   }
 
   /** Removes and returns up to `count` elements at that end, the outermost first. */
   take(end: End, count: number): string[] {
-    const size = this.#tree.size;
+    const size = this.#elements.size;
     const taken = Math.min(count, size);
     const from = end === 'head' ? 0 : size - taken;
     meter.charge(SLOT_BYTES * taken);
     meter.requireLength(taken);
-    const elements = this.#tree.slice(from, from + taken);
+    const elements = this.#elements.slice(from, from + taken);
     this.deleteRange(from, from + taken);
     return end === 'head' ? elements : elements.reverse();
   }
 
   insertAt(index: number, element: string): void {
     meter.charge(SLOT_BYTES);
-    this.#tree.insertAt(index, element);
+    this.#elements = withSpaceFor(this.#elements, element);
+    this.#elements.insertAt(index, element);
     this.#characters += element.length;
   }
 
   /** Replaces the element at `index`, which must exist. */
   replaceAt(index: number, element: string): void {
-    this.#characters += element.length - (this.#tree.at(index)?.length ?? 0);
-    this.#tree.replaceAt(index, element);
+    this.#characters += element.length - (this.#elements.at(index)?.length ?? 0);
+    this.#elements = withSpaceFor(this.#elements, element);
+    this.#elements.replaceAt(index, element);
   }
 
   deleteAt(index: number): string {
-    const element = this.#tree.deleteAt(index);
+    const element = this.#elements.deleteAt(index);
     this.#characters -= element.length;
     return element;
   }
@@ -91,13 +133,13 @@ export class List implements Collection {
    * Deletes the elements from `from` to before `to`. O(number of elements), only to subtract their lengths.
    */
   deleteRange(from: number, to: number): void {
-    this.#tree.visit(from, to, ({ length }) => void (this.#characters -= length));
-    this.#tree.deleteRange(from, to);
+    this.#elements.visit(from, to, ({ length }) => void (this.#characters -= length));
+    this.#elements.deleteRange(from, to);
   }
 
   /** Deletes the elements at `positions`, which must ascend. */
   deleteAll(positions: readonly number[]): void {
-    if (positions.length <= this.#tree.size * REBUILT_FROM) {
+    if (this.#elements instanceof PackedSequence || positions.length <= this.#elements.size * REBUILT_FROM) {
       // Begins with the last one, so that the other positions stay valid.
       for (const position of positions.toReversed()) this.deleteAt(position);
       return;
@@ -105,14 +147,14 @@ export class List implements Collection {
     const tree = new Tree<string>();
     let at = 0;
     let next = 0;
-    this.#tree.visit(0, this.#tree.size, (element) => {
+    this.#elements.visit(0, this.#elements.size, (element) => {
       if (at++ !== positions[next]) tree.push(element);
       else {
         next++;
         this.#characters -= element.length;
       }
     });
-    this.#tree = tree;
+    this.#elements = tree;
   }
 
   /**
@@ -120,7 +162,7 @@ export class List implements Collection {
    * meanwhile.
    */
   visit(from: number, to: number, visit: (element: string) => boolean | void): void {
-    this.#tree.visit(from, to, visit);
+    this.#elements.visit(from, to, visit);
   }
 
   /**
@@ -129,7 +171,7 @@ export class List implements Collection {
    */
   positionsOf(element: string, { from, skipped, max, depth }: Search): number[] {
     const found: number[] = [];
-    const size = this.#tree.size;
+    const size = this.#elements.size;
     let passed = 0;
     let left = skipped;
     const look = (candidate: string): boolean => {
@@ -137,19 +179,19 @@ export class List implements Collection {
       passed++;
       return found.length < max;
     };
-    if (from === 'head') this.#tree.visit(0, Math.min(size, depth), look);
-    else this.#tree.visitBackwards(Math.max(0, size - depth), size, look);
+    if (from === 'head') this.#elements.visit(0, Math.min(size, depth), look);
+    else this.#elements.visitBackwards(Math.max(0, size - depth), size, look);
     return found;
   }
 
   encode(cursor: number, writer: ByteWriter, bytesMax: number): number | null {
     let next = cursor;
-    this.#tree.visit(cursor, this.#tree.size, (element) => {
+    this.#elements.visit(cursor, this.#elements.size, (element) => {
       writer.string(element);
       next++;
       return writer.length < bytesMax;
     });
-    return next === this.#tree.size ? null : next;
+    return next === this.#elements.size ? null : next;
   }
 
   decode(reader: ByteReader): void {

@@ -1,7 +1,8 @@
 /**
  * The table underlying hashes and sets: elements with distinct names.
  *
- * A small table keeps its elements in insertion order, as Redis does, and searches them linearly. A large
+ * A small table keeps its elements in insertion order, as Redis does, and searches them linearly. It is
+ * packed while they fit into a {@link PackedSequence}, and an array otherwise. A large
  * table keeps them in a {@link Tree}, ordered by a hash of their names. Lookups take O(log n), and the order
  * is the same on every node, regardless of history. A scan cursor is a position in that order, so it stays
  * valid while elements are added and deleted. A large table stays large until it is emptied (Redis also
@@ -12,6 +13,7 @@ import { fnv1a } from '../base/fnv.ts';
 import { invariant } from '../base/invariant.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
+import { type ElementCodec, PackedSequence } from './packed-sequence.ts';
 
 /** An element. Immutable: to change an element, replace it by another one with the same name. */
 export interface Named {
@@ -37,12 +39,26 @@ function keyOf({ hash }: Named): number {
   return hash;
 }
 
+function putPacked<E extends Named>(packed: PackedSequence<E>, element: E): E | undefined {
+  const index = packed.indexOf(element.name);
+  const there = packed.at(index);
+  if (there === undefined) packed.push(element);
+  else packed.replaceAt(index, element);
+  return there;
+}
+
 export class MemberTable<E extends Named> {
-  /** The elements of a small table, otherwise null. */
-  #items: E[] | null = [];
+  /** The elements. Exactly one of `#packed`, `#items` and `#tree` is not null. */
+  #packed: PackedSequence<E> | null;
+  #items: E[] | null;
   /** Whether `#items` is shared with a copy-on-write fork. If so, the next change copies it first. */
   #shared = false;
   #tree: Tree<E> | null = null;
+
+  constructor(packed: PackedSequence<E> | null = null) {
+    this.#packed = packed;
+    this.#items = packed === null ? [] : null;
+  }
 
   /** Makes a large table of elements with distinct names, in any order. */
   static largeOf<E extends Named>(elements: E[]): MemberTable<E> {
@@ -53,7 +69,7 @@ export class MemberTable<E extends Named> {
   }
 
   get size(): number {
-    return this.#tree?.size ?? this.#items?.length ?? 0;
+    return this.#tree?.size ?? this.#packed?.size ?? this.#items?.length ?? 0;
   }
 
   /** Whether elements are in the order of their hashes. */
@@ -61,7 +77,28 @@ export class MemberTable<E extends Named> {
     return this.#tree !== null;
   }
 
+  /** The elements, if they are packed. */
+  get packed(): PackedSequence<E> | null {
+    return this.#packed;
+  }
+
+  /** Packs a small table. Its elements must fit. */
+  pack(codec: ElementCodec<E>): void {
+    if (this.#items === null) return;
+    this.#packed = PackedSequence.of(codec, this.#items);
+    this.#items = null;
+  }
+
+  /** Converts packed elements to objects. */
+  unpack(): void {
+    if (this.#packed === null) return;
+    this.#items = this.#packed.slice();
+    this.#shared = false;
+    this.#packed = null;
+  }
+
   fork(): MemberTable<E> {
+    if (this.#packed !== null) return new MemberTable(this.#packed.fork());
     const fork = new MemberTable<E>();
     fork.#items = this.#items;
     fork.#tree = this.#tree?.fork() ?? null;
@@ -72,6 +109,7 @@ export class MemberTable<E extends Named> {
 
   /** Converts the table to the large representation. */
   grow(): void {
+    this.unpack();
     if (this.#items === null) return;
     const tree = new Tree<E>(inOrder, keyOf);
     for (const item of this.#items.toSorted(inOrder)) tree.push(item);
@@ -80,11 +118,8 @@ export class MemberTable<E extends Named> {
   }
 
   get(name: string): E | undefined {
-    return this.find(name, hashOf(name));
-  }
-
-  /** As `get`, for a name whose hash is known. */
-  find(name: string, hash: number): E | undefined {
+    if (this.#packed !== null) return this.#packed.at(this.#packed.indexOf(name));
+    const hash = hashOf(name);
     if (this.#items === null) return this.#large.get({ name, hash } as E);
     const place = this.#indexOf(name, hash);
     // V8 treats the index -1 as a property name, which is slow to look up.
@@ -92,12 +127,14 @@ export class MemberTable<E extends Named> {
   }
 
   has(name: string): boolean {
-    return this.get(name) !== undefined;
+    return this.#packed === null ? this.get(name) !== undefined : this.#packed.indexOf(name) !== -1;
   }
 
   /** Adds the element. Replaces and returns an element with the same name. */
   put(element: E): E | undefined {
     meter.charge(OBJECT_BYTES + SLOT_BYTES);
+    if (this.#packed?.fits(element) === true) return putPacked(this.#packed, element);
+    this.unpack();
     if (this.#items === null) return this.#large.put(element);
     const items = this.#own(this.#items);
     const place = this.#indexOf(element.name, element.hash);
@@ -111,6 +148,10 @@ export class MemberTable<E extends Named> {
   }
 
   delete(name: string): E | undefined {
+    if (this.#packed !== null) {
+      const index = this.#packed.indexOf(name);
+      return index === -1 ? undefined : this.#packed.deleteAt(index);
+    }
     const hash = hashOf(name);
     if (this.#items === null) return this.#large.delete({ name, hash } as E);
     const place = this.#indexOf(name, hash);
@@ -119,12 +160,12 @@ export class MemberTable<E extends Named> {
 
   /** Returns the element at a zero-based index in the table's order. For random choices. */
   at(index: number): E | undefined {
-    return this.#items === null ? this.#large.at(index) : this.#items[index];
+    return this.#items === null ? (this.#packed ?? this.#large).at(index) : this.#items[index];
   }
 
   /** Deletes and returns the element at `index`. */
   deleteAt(index: number): E {
-    if (this.#items === null) return this.#large.deleteAt(index);
+    if (this.#items === null) return (this.#packed ?? this.#large).deleteAt(index);
     const deleted = this.#own(this.#items).splice(index, 1)[0];
     invariant(deleted !== undefined, `no element at index ${index} in a table of size ${this.size}`);
     return deleted;
@@ -132,6 +173,7 @@ export class MemberTable<E extends Named> {
 
   /** Deletes all elements for which the predicate is true. O(n), so only worthwhile for many elements. */
   deleteWhere(goes: (element: E) => boolean): void {
+    this.unpack();
     if (this.#items !== null) {
       this.#items = this.#items.filter((item) => !goes(item));
       this.#shared = false;
@@ -146,7 +188,7 @@ export class MemberTable<E extends Named> {
 
   /** Calls `visit` for all elements in order until it returns false. The table must not change meanwhile. */
   visit(visit: (element: E) => boolean | void, from = 0, to: number = this.size): void {
-    if (this.#items === null) this.#large.visit(from, to, visit);
+    if (this.#items === null) (this.#packed ?? this.#large).visit(from, to, visit);
     else for (let at = from; at < to; at++) if (visit(this.#items[at] as E) === false) return;
   }
 
@@ -156,11 +198,13 @@ export class MemberTable<E extends Named> {
    * exactly once. A small one is visited whole in one step.
    */
   scan(cursor: number, count: number, visit: (element: E) => void): number {
-    if (this.#items !== null) {
-      for (const item of this.#items) visit(item);
+    const tree = this.#tree;
+    if (tree === null) {
+      this.visit((element) => {
+        visit(element);
+      });
       return 0;
     }
-    const tree = this.#large;
     const from = tree.countBefore(({ hash }) => hash >= cursor);
     let visited = 0;
     let last = 0;
@@ -180,7 +224,7 @@ export class MemberTable<E extends Named> {
   }
 
   get #large(): Tree<E> {
-    invariant(this.#tree !== null, 'a member table has neither an array nor a tree');
+    invariant(this.#tree !== null, 'a member table has no representation');
     return this.#tree;
   }
 

@@ -1,5 +1,11 @@
 /** Classes of all collections. A new data type needs a class in `types/` and a line here. */
-import type { Collection, CollectionClass, CollectionType } from './collection.ts';
+import {
+  type Collection,
+  type CollectionClass,
+  type CollectionType,
+  PACKED_KIND,
+  type PackedValue,
+} from './collection.ts';
 import { Hash } from './hash.ts';
 import { Bytes } from './bytes.ts';
 import { BloomFilter } from './bloom.ts';
@@ -28,6 +34,20 @@ const CLASSES: Readonly<Partial<Record<CollectionType | typeof PACKED, Collectio
 /** The name of the collection's class in snapshots. */
 export function nameOf(collection: Collection): string {
   return collection instanceof CompressedString ? PACKED : collection.type;
+}
+
+/** Returns a collection that works on the packed form, without decoding it. */
+export function collectionOf(packed: PackedValue): Collection {
+  switch (packed.kind) {
+    case PACKED_KIND.list:
+      return new List(packed);
+    case PACKED_KIND.hash:
+      return new Hash(packed);
+    case PACKED_KIND.zset:
+      return new SortedSet(packed);
+    default:
+      return new MemberSet(packed);
+  }
 }
 
 /** Makes an empty collection of the class with this {@link nameOf}. Undefined if there is none. */

@@ -1,12 +1,27 @@
 /**
  * Sets. A small set of integers is kept in ascending order, as Redis lists it. All other sets use a {@link
- * MemberTable}. A set that has ever had a non-integer member stays a table until it is emptied.
+ * MemberTable}. A set that has ever had a non-integer member stays a table until it is emptied. Both
+ * kinds are packed while they are small.
  */
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { type Collection, COLLECTION_OVERHEAD_BYTES, ELEMENT_OVERHEAD_BYTES } from './collection.ts';
-import { parseInteger } from '../base/integer.ts';
+import {
+  type Collection,
+  COLLECTION_OVERHEAD_BYTES,
+  ELEMENT_OVERHEAD_BYTES,
+  PACKED_KIND,
+  type PackedValue,
+} from './collection.ts';
+import { type Integer, parseInteger } from '../base/integer.ts';
 import { hashOf, MemberTable, type Named } from './member-table.ts';
-import { IntegerSet } from './integer-set.ts';
+import {
+  type ElementCodec,
+  isPackable,
+  packedIfSmall,
+  PackedSequence,
+  savedByPacking,
+  type Sequence,
+  withSpaceFor,
+} from './packed-sequence.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 
 /** Larger sets of integers are hash tables in Redis, and tables here. */
@@ -23,14 +38,46 @@ const REBUILD_SHARE = 1 / 4;
 /** How the members are stored, in snapshots. */
 const ENCODING = { integers: 0, small: 1, large: 2 } as const;
 
+const NAMES: ElementCodec<Named> = {
+  kind: PACKED_KIND.set,
+  overheadBytes: 1,
+  value: null,
+  nameOf: ({ name }) => name,
+  read: (name) => ({ name, hash: hashOf(name) }),
+};
+
+const INTEGERS: ElementCodec<Integer> = {
+  kind: PACKED_KIND.integers,
+  overheadBytes: 1,
+  value: null,
+  nameOf: String,
+  read: (name) => parseInteger(name) as Integer,
+  compare: (a, b) => (a < b ? -1 : a > b ? 1 : 0),
+  keyOf: Number,
+};
+
+/** The table of every set of integers. Never changed. */
+const NO_TABLE = new MemberTable<Named>();
+
+function newTable(packed?: PackedValue): MemberTable<Named> {
+  return new MemberTable(new PackedSequence(NAMES, packed));
+}
+
 export class MemberSet implements Collection {
   readonly type = 'set';
   readonly expiring = null;
   /** The members while the set has only a few integers; the table is then empty. Otherwise null. */
-  #integers: IntegerSet | null = new IntegerSet();
-  #table = new MemberTable<Named>();
-  /** Total length of the table's members. */
-  #characters = 0;
+  #integers: Sequence<Integer> | null;
+  #table: MemberTable<Named>;
+  /** Total length of the members. */
+  #characters: number;
+
+  constructor(packed?: PackedValue) {
+    const hasNames = packed?.kind === PACKED_KIND.set;
+    this.#integers = hasNames ? null : new PackedSequence(INTEGERS, packed);
+    this.#table = hasNames ? newTable(packed) : NO_TABLE;
+    this.#characters = packed?.characters ?? 0;
+  }
 
   get encoding(): string {
     return this.#integers === null ? 'hashtable' : 'intset';
@@ -49,10 +96,24 @@ export class MemberSet implements Collection {
     return COLLECTION_OVERHEAD_BYTES + this.#table.size * ELEMENT_OVERHEAD_BYTES + this.#characters;
   }
 
+  get savedBytes(): number {
+    return this.#table.large ? 0 : savedByPacking(NAMES, this.size, this.#characters, this.bytes);
+  }
+
+  pack(): PackedValue | null {
+    const characters = this.#characters;
+    if (this.#integers === null) {
+      if (isPackable(this.size, characters)) this.#table.pack(NAMES);
+      return this.#table.packed?.toValue(characters) ?? null;
+    }
+    this.#integers = packedIfSmall(this.#integers, INTEGERS, characters);
+    return this.#integers instanceof PackedSequence ? this.#integers.toValue(characters) : null;
+  }
+
   fork(): MemberSet {
     const fork = new MemberSet();
     fork.#integers = this.#integers?.fork() ?? null;
-    fork.#table = this.#table.fork();
+    if (this.#integers === null) fork.#table = this.#table.fork();
     fork.#characters = this.#characters;
     return fork;
   }
@@ -62,7 +123,7 @@ export class MemberSet implements Collection {
   has(name: string): boolean {
     if (this.#integers === null) return this.#table.has(name);
     const integer = parseInteger(name);
-    return integer !== undefined && this.#integers.has(integer);
+    return integer !== undefined && this.#integers.get(integer) !== undefined;
   }
 
   /** Returns false if the member was there already. */
@@ -70,11 +131,14 @@ export class MemberSet implements Collection {
     if (this.#integers !== null) {
       const integer = parseInteger(name);
       if (integer !== undefined) {
-        const added = this.#integers.add(integer);
-        if (this.#integers.size > INTSET_MEMBERS_MAX) this.#convertToTable(this.#integers);
-        return added;
+        if (this.#integers.get(integer) !== undefined) return false;
+        this.#integers = withSpaceFor(this.#integers, integer);
+        this.#integers.put(integer);
+        this.#characters += name.length;
+        if (this.#integers.size > INTSET_MEMBERS_MAX) this.#convertToTable();
+        return true;
       }
-      this.#convertToTable(this.#integers);
+      this.#convertToTable();
     }
     return this.#put(name);
   }
@@ -83,9 +147,8 @@ export class MemberSet implements Collection {
   delete(name: string): boolean {
     if (this.#integers !== null) {
       const integer = parseInteger(name);
-      return integer !== undefined && this.#integers.delete(integer);
-    }
-    if (this.#table.delete(name) === undefined) return false;
+      if (integer === undefined || this.#integers.delete(integer) === undefined) return false;
+    } else if (this.#table.delete(name) === undefined) return false;
     this.#characters -= name.length;
     return true;
   }
@@ -112,7 +175,7 @@ export class MemberSet implements Collection {
     }
     const kept = new MemberSet();
     let left = this.size;
-    if (this.#integers === null) kept.#integers = null;
+    if (this.#integers === null) kept.#convertToTable();
     if (this.#table.large) kept.#table.grow();
     this.visit((name) => {
       if (random() * left-- < count - taken.length) taken.push(name);
@@ -130,8 +193,7 @@ export class MemberSet implements Collection {
       this.#table.visit(({ name }) => visit(name), from);
       return;
     }
-    for (let at = from; at < this.#integers.size; at++)
-      if (visit(String(this.#integers.at(at))) === false) return;
+    this.#integers.visit(from, this.size, (integer) => visit(String(integer)));
   }
 
   /** One step of a scan, see {@link MemberTable.scan}. Visits a set of integers in one step. */
@@ -148,9 +210,12 @@ export class MemberSet implements Collection {
     return true;
   }
 
-  #convertToTable(integers: IntegerSet): void {
+  #convertToTable(): void {
+    const integers = this.#integers?.slice() ?? [];
     this.#integers = null;
-    for (let at = 0; at < integers.size; at++) this.#put(String(integers.at(at)));
+    this.#table = newTable();
+    this.#characters = 0;
+    for (const integer of integers) this.#put(String(integer));
   }
 
   // --- Snapshots -------------------------------------------------------------------------------------------
@@ -172,7 +237,7 @@ export class MemberSet implements Collection {
     if (this.size === 0) {
       const kept = reader.byte('the encoding of a set');
       if (kept > ENCODING.large) reader.fail(`corrupt set: unknown encoding ${kept}`);
-      if (kept !== ENCODING.integers) this.#integers = null;
+      if (kept !== ENCODING.integers) this.#convertToTable();
       if (kept === ENCODING.large) this.#table.grow();
     }
     const { encoding } = this;

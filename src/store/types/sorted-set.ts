@@ -2,10 +2,10 @@
  * Sorted sets: members with a score each, ordered by score and, if scores are equal, by the bytes of the
  * members.
  *
- * A {@link Tree} holds the order. It counts elements, so a rank, or the member at a rank, is found in
- * O(log n). To find a member, a small set searches all members, like Redis's listpack. A large set also has a
- * dictionary, ordered by a hash of the member. Like Redis's skip list, a large set stays large until it is
- * deleted.
+ * A {@link Tree} holds the order, unless the set is small enough to be packed. It counts elements, so a rank,
+ * or the member at a rank, is found in O(log n). To find a member, a small set searches all members, like
+ * Redis's listpack. A large set also has a dictionary, ordered by a hash of the member. Like Redis's skip
+ * list, a large set stays large until it is deleted.
  *
  * ```
  *   order       a 1 │ c 1 │ b 2 │ d 7      by score, then by bytes
@@ -14,9 +14,22 @@
  */
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { compareNames } from '../base/compare.ts';
-import { type Collection, COLLECTION_OVERHEAD_BYTES, ELEMENT_OVERHEAD_BYTES } from './collection.ts';
+import {
+  type Collection,
+  COLLECTION_OVERHEAD_BYTES,
+  ELEMENT_OVERHEAD_BYTES,
+  PACKED_KIND,
+  type PackedValue,
+} from './collection.ts';
+import {
+  type ElementCodec,
+  packedIfSmall,
+  PackedSequence,
+  savedByPacking,
+  type Sequence,
+  withSpaceFor,
+} from './packed-sequence.ts';
 import { hashOf, MemberTable, type Named } from './member-table.ts';
-import { Tree } from '../base/tree.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
 /** Limits of a small set: number of members, and length of each. */
@@ -84,18 +97,49 @@ function scoreOf({ score }: Member): number {
   return score;
 }
 
+const DOUBLE_BYTES = 8;
+
+/** A packed score that is an integer from 0 to 2^31 - 1 takes only the bytes that it needs. */
+function scoreBytes({ score }: Member): number {
+  return score >= 0 && score === (score | 0) ? (39 - Math.clz32(score | 1)) >>> 3 : DOUBLE_BYTES;
+}
+
+const CODEC: ElementCodec<Scored> = {
+  kind: PACKED_KIND.zset,
+  overheadBytes: 2 + DOUBLE_BYTES,
+  value: {
+    lengthOf: scoreBytes,
+    write({ score }, bytes, at, length) {
+      if (length === DOUBLE_BYTES) bytes.writeDoubleLE(score, at);
+      else bytes.writeUIntLE(score, at, length);
+    },
+  },
+  nameOf: ({ name }) => name,
+  read(name, bytes, at, length) {
+    const score = length === DOUBLE_BYTES ? bytes.readDoubleLE(at) : bytes.readUIntLE(at, length);
+    return { name, hash: hashOf(name), score, generation: 0 };
+  },
+  compare: inOrder,
+  keyOf: scoreOf,
+};
+
 export class SortedSet implements Collection {
   readonly type = 'zset';
   readonly expiring = null;
-  #order = new Tree<Scored>(inOrder, scoreOf);
+  #order: Sequence<Scored>;
   /** Null while the set is small. */
   #dictionary: MemberTable<Scored> | null = null;
   /** Total length of all members. */
-  #characters = 0;
+  #characters: number;
   /**
    * Incremented by each fork. Elements of the current generation are not shared, and may be changed in place.
    */
   #generation = 0;
+
+  constructor(packed?: PackedValue) {
+    this.#order = new PackedSequence(CODEC, packed);
+    this.#characters = packed?.characters ?? 0;
+  }
 
   /** Makes a set of these members, in any order. Each must appear only once. */
   static of(members: readonly Member[]): SortedSet {
@@ -106,6 +150,7 @@ export class SortedSet implements Collection {
     const elements = members.map(({ name, score }) => {
       return { name, hash: hashOf(name), score: large ? score : withoutSign(score), generation: 0 };
     });
+    if (large) set.#unpack();
     for (const element of elements.sort(inOrder)) set.#append(element);
     // Done last, because sorting all members is faster than finding the position of each.
     if (large) set.#grow();
@@ -129,6 +174,16 @@ export class SortedSet implements Collection {
     return COLLECTION_OVERHEAD_BYTES + this.#order.size * each + this.#characters;
   }
 
+  get savedBytes(): number {
+    return this.#dictionary === null ? savedByPacking(CODEC, this.size, this.#characters, this.bytes) : 0;
+  }
+
+  pack(): PackedValue | null {
+    if (this.#dictionary !== null) return null;
+    this.#order = packedIfSmall(this.#order, CODEC, this.#characters);
+    return this.#order instanceof PackedSequence ? this.#order.toValue(this.#characters) : null;
+  }
+
   fork(): SortedSet {
     const fork = new SortedSet();
     fork.#order = this.#order.fork();
@@ -141,6 +196,7 @@ export class SortedSet implements Collection {
   /** The member with this name. Undefined if there is none. */
   get(name: string): Scored | undefined {
     if (this.#dictionary !== null) return this.#dictionary.get(name);
+    if (this.#order instanceof PackedSequence) return this.#order.at(this.#order.indexOf(name));
     let found: Scored | undefined;
     // Comparing numbers is much faster than comparing strings.
     const hash = hashOf(name);
@@ -166,8 +222,7 @@ export class SortedSet implements Collection {
     if (this.#dictionary === null && (this.size >= SMALL_MEMBERS_MAX || name.length > SMALL_MEMBER_BYTES_MAX))
       this.#grow();
     const element = this.#element(name, hashOf(name), score);
-    this.#order.put(element);
-    this.#dictionary?.put(element);
+    this.#put(element);
     this.#characters += name.length;
   }
 
@@ -179,9 +234,7 @@ export class SortedSet implements Collection {
       this.#order.put(member);
       return;
     }
-    const element = this.#element(member.name, member.hash, score);
-    this.#order.put(element);
-    this.#dictionary?.put(element);
+    this.#put(this.#element(member.name, member.hash, score));
   }
 
   /** Deletes the member. Returns false if there was none. */
@@ -340,13 +393,25 @@ export class SortedSet implements Collection {
     };
   }
 
+  #put(element: Scored): void {
+    this.#order = withSpaceFor(this.#order, element);
+    this.#order.put(element);
+    this.#dictionary?.put(element);
+  }
+
   /** Adds the highest member, but not to the dictionary. */
   #append(element: Scored): void {
+    this.#order = withSpaceFor(this.#order, element);
     this.#order.push(element);
     this.#characters += element.name.length;
   }
 
+  #unpack(): void {
+    if (this.#order instanceof PackedSequence) this.#order = this.#order.toTree();
+  }
+
   #grow(): void {
+    this.#unpack();
     this.#dictionary = MemberTable.largeOf(this.#order.slice());
   }
 }
