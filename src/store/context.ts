@@ -211,19 +211,23 @@ export function entryAs<C extends Collection>(
 
 /**
  * Returns the collection at the key, ready to be changed, and creates it if it is missing. Rejects another
- * type with WRONGTYPE.
+ * type with WRONGTYPE. `entry`: the result of {@link entryAs}, if the caller has it already.
  */
-export function changeAs<C extends Collection>(context: Context, key: string, type: CollectionClass<C>): C {
+export function changeAs<C extends Collection>(
+  context: Context,
+  key: string,
+  type: CollectionClass<C>,
+  entry: Entry<C> | undefined = entryAs(context, key, type),
+): C {
   const { keyspace } = context;
-  const entry = entryAs(context, key, type);
   if (entry !== undefined) {
     keyspace.change(key, entry);
     return entry.value;
   }
   const collection = new type();
-  keyspace.set(key, collection, 0);
-  const created = keyspace.getForWrite(key, context.now);
-  if (created !== undefined) keyspace.change(key, created);
+  const created = keyspace.set(key, collection, 0);
+  created.usage = keyspace.usage.next(created.usage);
+  keyspace.change(key, created);
   return collection;
 }
 

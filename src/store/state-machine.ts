@@ -112,6 +112,7 @@ export class StateMachine extends StoreState {
     this.writes.now = this.logTime;
     this.writes.format = format;
     this.reads.format = Math.max(this.reads.format, format);
+    this.databases.useFormat(format);
     this.writes.scripts.renew();
     this.#writeBudget.allowance = format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null;
     this.databases.usage.now = this.logTime;

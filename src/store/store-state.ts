@@ -253,7 +253,7 @@ export class StoreState {
       found.push({
         database: keyspace.database,
         key: entry.key,
-        bytes: entry.bytes,
+        bytes: keyspace.bytesOf(entry),
         idleSeconds: usage.idleSeconds(entry.usage),
         frequency: usage.frequency(entry.usage),
         expiresAt: entry.expiresAt,

@@ -118,7 +118,7 @@ const runHsetnx: Run = (context, args, reply) => {
   const [, key = '', name = '', value = ''] = args;
   const entry = entryAs(context, key, Hash);
   if (entry?.value.field(name, context.now) !== undefined) return reply.integer(0);
-  const hash = changeAs(context, key, Hash);
+  const hash = changeAs(context, key, Hash, entry);
   hash.put(name, value);
   context.notify('h', 'hset', key);
   reply.integer(1);
@@ -147,7 +147,7 @@ const runHincrby: Run = (context, args, reply) => {
   const field = entry?.value.field(name, context.now);
   const current = integerArgument(field?.value ?? '0', 'ERR hash value is not an integer');
   const sum = addIntegers(current, by) ?? rejectWith('ERR increment or decrement would overflow');
-  const hash = changeAs(context, key, Hash);
+  const hash = changeAs(context, key, Hash, entry);
   // An incremented field keeps its expiry time.
   hash.put(name, String(sum), field?.expiresAt);
   context.notify('h', 'hincrby', key);
@@ -163,7 +163,7 @@ const runHincrbyfloat: Run = (context, args, reply) => {
   const field = entry?.value.field(name, context.now);
   const current = parseLongDouble(field?.value ?? '0') ?? rejectWith('ERR hash value is not a float');
   const sum = addLongDoubles(current, by) ?? rejectWith('ERR increment would produce NaN or Infinity');
-  const hash = changeAs(context, key, Hash);
+  const hash = changeAs(context, key, Hash, entry);
   hash.put(name, sum, field?.expiresAt);
   context.notify('h', 'hincrbyfloat', key);
   reply.bulk(sum);

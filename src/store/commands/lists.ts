@@ -16,8 +16,7 @@ function runPush(end: End, onlyIfExists: boolean): Run {
     const [, key = ''] = args;
     const entry = entryAs(context, key, List);
     if (entry === undefined && onlyIfExists) return reply.integer(0);
-    const list = entry === undefined ? changeAs(context, key, List) : entry.value;
-    if (entry !== undefined) context.keyspace.change(key, entry);
+    const list = changeAs(context, key, List, entry);
     for (let at = 2; at < args.length; at++) list.push(end, args[at] ?? '');
     context.notify('l', event, key);
     reply.integer(list.size);

@@ -7,7 +7,7 @@ import { SYNTAX_ERROR, rejectWith } from '../errors.ts';
 import { parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { ReplyWriter } from '../reply.ts';
-import { bytesOf, type Value } from '../types/value.ts';
+import type { Value } from '../types/value.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { List } from '../types/list.ts';
 import { MemberSet } from '../types/set.ts';
@@ -86,7 +86,7 @@ const runMemoryUsage: Run = (context, args, reply) => {
   while (reader.left > 0) if (reader.word() !== 'samples' || reader.integer() < 0) rejectWith(SYNTAX_ERROR);
   const entry = context.keyspace.find(key, context.now);
   if (entry === undefined) reply.bulk(null);
-  else reply.integer(bytesOf(key, entry.value));
+  else reply.integer(context.keyspace.bytesOf(entry));
 };
 
 // --- The table ---------------------------------------------------------------------------------------------

@@ -8,6 +8,7 @@ import { replyStrings } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { MemberSet } from '../types/set.ts';
 import { differenceOf, intersect, unionOf } from '../types/set-algebra.ts';
+import { readCopyBytes } from '../types/value.ts';
 import { ALL_KEYS, NO_KEYS } from './positions.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
@@ -21,7 +22,11 @@ type Sets = readonly (MemberSet | undefined)[];
  * determine the result.
  */
 function setsAt(context: Context, keys: readonly string[]): Sets {
-  return keys.map((key) => readAs(context, key, MemberSet));
+  return keys.map((key) => {
+    const set = readAs(context, key, MemberSet);
+    meter.charge(readCopyBytes(set));
+    return set;
+  });
 }
 
 function isPresent(set: MemberSet | undefined): set is MemberSet {

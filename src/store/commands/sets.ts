@@ -56,7 +56,7 @@ const runSadd: Run = (context, args, reply) => {
   for (let at = 2; at < args.length; at++) {
     const name = args[at] ?? '';
     if (entry?.value.has(name) === true) continue;
-    set ??= changeAs(context, key, MemberSet);
+    set ??= changeAs(context, key, MemberSet, entry);
     // The arguments may list a new member twice.
     if (set.add(name)) added++;
   }
@@ -89,7 +89,7 @@ const runSmove: Run = (context, args, reply) => {
   if (source === undefined) return reply.integer(0);
   if (!holds(source, MemberSet) || (target !== undefined && !holds(target, MemberSet)))
     rejectWith(WRONG_TYPE);
-  if (!source.value.has(name) || source === target) return reply.integer(source.value.has(name) ? 1 : 0);
+  if (!source.value.has(name) || from === to) return reply.integer(source.value.has(name) ? 1 : 0);
   keyspace.change(from, source);
   source.value.delete(name);
   context.notify('s', 'srem', from);

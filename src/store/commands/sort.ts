@@ -20,11 +20,10 @@ import { Hash } from '../types/hash.ts';
 import { List } from '../types/list.ts';
 import { MemberSet } from '../types/set.ts';
 import { SortedSet } from '../types/sorted-set.ts';
-import { isString, MAX_STRING_BYTES, textOf } from '../types/value.ts';
+import { isString, PACKED_STRING_BYTES_MAX, MAX_STRING_BYTES, textOf } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
-import { STRING_BYTES_MAX } from '../keyspace/key-table.ts';
 import { ELEMENT_OVERHEAD_BYTES } from '../types/collection.ts';
 import { followsRedis8 } from '../entry-format.ts';
 
@@ -122,11 +121,12 @@ function lookUp({ keyspace, now }: Context, pattern: Pattern, element: string): 
       if (before.length + element.length + after.length > MAX_STRING_BYTES) return undefined;
       const value = keyspace.get(before + element + after, now)?.value;
       if (value === undefined) return undefined;
-      if (pattern.field !== null) return value instanceof Hash ? value.get(pattern.field, now) : undefined;
-      if (!isString(value)) return undefined;
-      // A value that is stored off-heap (packed) is copied into a new string when it is read.
-      meter.charge(OBJECT_BYTES + Math.min(value.length, STRING_BYTES_MAX));
-      return textOf(value);
+      let text: string | undefined;
+      if (pattern.field !== null) text = value instanceof Hash ? value.get(pattern.field, now) : undefined;
+      else if (isString(value)) text = textOf(value);
+      // A value that is packed is copied into a new string when it is read.
+      if (text !== undefined) meter.charge(OBJECT_BYTES + Math.min(text.length, PACKED_STRING_BYTES_MAX));
+      return text;
     }
   }
 }

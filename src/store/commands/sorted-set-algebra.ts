@@ -16,7 +16,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { MemberSet } from '../types/set.ts';
 import { inOrder, type Member, SortedSet } from '../types/sorted-set.ts';
-import type { Value } from '../types/value.ts';
+import { readCopyBytes, type Value } from '../types/value.ts';
 import { integerArgument, optionAmong, OptionReader } from './option-reader.ts';
 import { countedKeys, NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
@@ -39,6 +39,7 @@ interface Input {
 /** Returns a key's value as an input, empty for a missing key. Rejects a value of another type. */
 function inputOf(value: Value | undefined): Input {
   if (value === undefined) return { size: 0, weight: 1, scoreOf: () => undefined, visit() {} };
+  meter.charge(readCopyBytes(value));
   if (value instanceof MemberSet)
     return {
       size: value.size,

@@ -101,8 +101,7 @@ export function addMembers(
     if (added + updated === 0) {
       // Mark the key as modified only now, because a write that changes nothing must not count as a
       // modification.
-      if (entry === undefined) set = changeAs(context, key, SortedSet);
-      else context.keyspace.change(key, entry);
+      set = changeAs(context, key, SortedSet, entry);
     }
     if (existing === undefined) {
       set?.add(name, outcome);

@@ -16,7 +16,7 @@ import { Bytes } from '../types/bytes.ts';
 import { editString, putString } from './in-place.ts';
 import { addIntegers, clampInteger, type Integer, negateInteger, parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
-import { isPacked } from '../keyspace/key-table.ts';
+import { isPackedText } from '../keyspace/key-table.ts';
 import { addLongDoubles, parseLongDouble } from '../base/long-double.ts';
 import { keyReference, type KeyReference, keysAt, keysCountedAt } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -30,7 +30,7 @@ import { integerArgument, optionAmong } from './option-reader.ts';
 /** Replies with the value or the null bulk; for another type replies WRONGTYPE and returns false. */
 function replyValue(entry: Entry | undefined, reply: ReplyWriter): boolean {
   if (entry === undefined) reply.bulk(null);
-  else if (isPacked(entry)) entry.table.replyValue(entry.address, reply);
+  else if (isPackedText(entry)) entry.table.replyValue(entry.address, reply);
   else if (isString(entry.value)) reply.bulk(textOf(entry.value));
   else {
     reply.error(WRONG_TYPE);

@@ -153,6 +153,7 @@ export class SnapshotDecoder {
     const appliedIndex = reader.varint('the applied index');
     this.#keyspace.usage.now = time;
     this.#databases.writeNumber = reader.varint('the number of writes');
+    this.#databases.useFormat(version);
     this.#bodies.take(reader.offset);
     return { time, appliedIndex, format: version >= FORMAT_WITH_USERS ? version : FORMAT_OF_ALL };
   }

@@ -38,6 +38,7 @@ import * as zlib from 'node:zlib';
 import { ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import { fnv1a } from '../base/fnv.ts';
 import type { Entry } from '../keyspace/entry.ts';
+import { isPackedText } from '../keyspace/key-table.ts';
 import { PackedEntry } from '../keyspace/packed-entry.ts';
 import { FORMAT_WITH_USERS } from '../entry-format.ts';
 import { type Image, imageOf, KeyspaceView } from '../keyspace/view.ts';
@@ -247,7 +248,7 @@ export class SnapshotEncoder {
     records.truncate(0);
     this.#count += entries.length;
     for (const entry of inOrder(entries)) {
-      if (entry instanceof PackedEntry) {
+      if (isPackedText(entry)) {
         writePacked(records, entry);
         continue;
       }

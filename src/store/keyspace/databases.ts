@@ -3,7 +3,7 @@
  * to is equivalent to a missing one, so a read may create it on a single node.
  */
 import { invariant } from '../base/invariant.ts';
-import { DATABASES_MAX } from '../entry-format.ts';
+import { DATABASES_MAX, FORMAT_WITH_BUDGETS } from '../entry-format.ts';
 import { Shard } from '../slots/shard.ts';
 import { type Common, Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
@@ -23,7 +23,7 @@ export type Layout =
    * and modification times.
    */
   | { readonly kind: 'heap'; readonly timed: boolean }
-  /** Short strings are packed into off-heap buffers: see `key-table.ts`. */
+  /** Short strings and small collections are packed into off-heap buffers: see `key-table.ts`. */
   | { readonly kind: 'packed' };
 
 const PACKED: Layout = { kind: 'packed' };
@@ -48,6 +48,7 @@ export class Databases implements Common {
    */
   copiedBytes = 0;
   reportsOverwrites = false;
+  countsPacked = false;
   readonly usage: UsageClock = new UsageClock();
   readonly undo: UndoLog = new UndoLog(this);
   listener: StoreListener | null = null;
@@ -73,7 +74,7 @@ export class Databases implements Common {
   get packed(): PackedSize {
     const size = { counted: 0, allocated: 0, used: 0 };
     for (const { table, packedBytes } of this.#all) {
-      size.counted += table.packed?.counted ?? 0;
+      size.counted += (table.packed?.counted ?? 0) - (this.countsPacked ? (table.packed?.saved ?? 0) : 0);
       size.allocated += table.packed?.allocated ?? 0;
       size.used += packedBytes;
     }
@@ -110,6 +111,17 @@ export class Databases implements Common {
   /** The lowest {@link count} with which all keys remain accessible. */
   get needed(): number {
     return 1 + (this.#all.findLast(hasKeys)?.database ?? 0);
+  }
+
+  /**
+   * Call with the newest format in the log, between requests. From format 8 on, collections count at their
+   * packed size. Before, they must count as they do on members of older releases, which store them as
+   * objects.
+   */
+  useFormat(format: number): void {
+    if (this.countsPacked || format < FORMAT_WITH_BUDGETS) return;
+    this.countsPacked = true;
+    this.bytes = this.#all.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
   at(database: number): Keyspace {

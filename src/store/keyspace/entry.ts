@@ -1,7 +1,7 @@
 import type { Timer } from './expiry-heap.ts';
 import { PLAIN } from './usage.ts';
 import type { CollectionType, Expiring } from '../types/collection.ts';
-import { bytesOf, typeOf, type Value } from '../types/value.ts';
+import { bytesOf, savedBytesOf, typeOf, type Value } from '../types/value.ts';
 
 /**
  * A live view of a key, its value and its metadata. In a store that packs keys into off-heap buffers it is
@@ -13,6 +13,8 @@ export interface Entry<V extends Value = Value> {
   readonly type: CollectionType;
   /** See {@link bytesOf}. */
   readonly bytes: number;
+  /** See `Collection.savedBytes`. */
+  readonly savedBytes: number;
   /** Expiry time in ms since 1970, 0 for none. */
   readonly expiresAt: number;
   /** Expiry times of the value's parts, such as hash fields. */
@@ -53,6 +55,10 @@ export class HeapEntry implements Entry {
 
   get bytes(): number {
     return bytesOf(this.key, this.value);
+  }
+
+  get savedBytes(): number {
+    return savedBytesOf(this.value);
   }
 
   get expiring(): Expiring | null {

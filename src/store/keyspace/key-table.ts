@@ -2,24 +2,23 @@
  * Stores the keys of a database, either packed into off-heap buffers or as objects on V8's heap.
  *
  * The garbage collector visits every object repeatedly, so a server packs the most numerous values: short
- * strings. Long strings are few, and stay on the heap. So do collections, because one command could unpack
- * more of them than the heap can hold. A key that has moved to the heap stays there.
+ * strings and small collections. Large values are few, and stay on the heap. A key that has moved to the heap
+ * stays there.
  *
  * Where a key is stored may differ between nodes, and is invisible to commands.
  */
 import { fnv1a } from '../base/fnv.ts';
-import type { Value } from '../types/value.ts';
+import type { Collection } from '../types/collection.ts';
+import { PACKED_STRING_BYTES_MAX, savedBytesOf, type Value } from '../types/value.ts';
 import type { Address } from './cells.ts';
 import { RANK_COUNT } from './scan-order.ts';
 import { ExpiryHeap } from './expiry-heap.ts';
 import { type Entry, HeapEntry, TimedEntry } from './entry.ts';
 import { EntryTable } from './entry-table.ts';
 import { PackedEntry } from './packed-entry.ts';
-import { PackedTable } from './packed-table.ts';
+import { type CellValue, PackedTable } from './packed-table.ts';
 
 const KEY_BYTES_MAX = 1024;
-/** Longer strings are never packed. */
-export const STRING_BYTES_MAX = 4096;
 /**
  * Number of random timers that `anyExpiring` tries, because up to half of those in the expiry heap may be
  * stale.
@@ -89,22 +88,26 @@ export class KeyTable {
   /** Adds a key, which must not exist yet. */
   add(key: string, hash: number, value: Value, version: number, usage: number): Entry {
     const { packed } = this;
-    if (packed === null || !isShort(value) || key.length > KEY_BYTES_MAX)
+    const content = pack(value);
+    if (packed === null || content === null || key.length > KEY_BYTES_MAX)
       return this.#addToHeap(key, hash, value, version, usage);
-    const address = packed.add(key, hash, value);
+    const address = packed.add(key, hash, content);
     if (address === 0) return this.#addToHeap(key, hash, value, version, usage);
     packed.setVersion(address, version);
     packed.setUsage(address, usage);
     return new PackedEntry(packed, this.#heap, address, hash, key).placed(address, value);
   }
 
+  /** Replaces the value, or stores the changes that were made to it in place. */
   setValue(entry: Entry, value: Value): void {
+    const content = pack(value);
     if (!isPacked(entry)) {
       onHeap(entry).value = value;
       return;
     }
-    if (isShort(value)) {
-      const address = entry.table.setValue(entry.address, entry.hash, value);
+    entry.close();
+    if (content !== null) {
+      const address = entry.table.setValue(entry.address, entry.hash, content);
       if (address !== 0) return void entry.placed(address, value);
     }
     this.#unpack(entry, value);
@@ -118,7 +121,10 @@ export class KeyTable {
   }
 
   delete(entry: Entry, hash: number): void {
-    if (isPacked(entry)) return entry.table.delete(entry.address, hash);
+    if (isPacked(entry)) {
+      entry.close();
+      return entry.table.delete(entry.address, hash);
+    }
     const held = onHeap(entry);
     this.#heap.delete(held, hash);
     this.#heapSize--;
@@ -191,11 +197,22 @@ export function isPacked(entry: Entry): entry is PackedEntry {
   return entry instanceof PackedEntry && entry.address !== 0;
 }
 
+/** Whether the entry is a string in a cell. */
+export function isPackedText(entry: Entry): entry is PackedEntry {
+  return entry instanceof PackedEntry && entry.isText;
+}
+
 /** Returns the heap entry of a key that is not packed. */
 export function onHeap(entry: Entry): HeapEntry {
   return entry instanceof PackedEntry ? entry.unpacked : (entry as HeapEntry);
 }
 
-function isShort(value: Value): value is string {
-  return typeof value === 'string' && value.length <= STRING_BYTES_MAX;
+/**
+ * Returns what a cell would hold of the value, or null if it is too large. Packs a collection that has become
+ * small, which saves memory on the heap as well.
+ */
+function pack(value: string | Collection): CellValue | null {
+  if (typeof value === 'string') return value.length <= PACKED_STRING_BYTES_MAX ? value : null;
+  const packed = value.pack?.() ?? null;
+  return packed === null ? null : { packed, bytes: value.bytes, savedBytes: savedBytesOf(value) };
 }

@@ -6,17 +6,18 @@
  */
 import { ExpiryHeap, type Timed } from './expiry-heap.ts';
 import { type Entry, TimedEntry } from './entry.ts';
-import { KeyTable, onHeap } from './key-table.ts';
+import { isPacked, KeyTable, onHeap } from './key-table.ts';
 import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { LargeMap } from '../base/large-map.ts';
 import { meter } from '../base/meter.ts';
 import type { EventClass } from './listener.ts';
 import { type NotificationTargets, reportChange, reportEvent } from './notifications.ts';
-import type { UndoStep } from './undo-log.ts';
+import { ownObjectBytes, SavedKey } from './saved-key.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
 import { afterFlush } from '../slots/flush.ts';
-import { bytesOf, type Value, typeOf } from '../types/value.ts';
+import type { Collection } from '../types/collection.ts';
+import { bytesOf, savedBytesOf, type Value, typeOf } from '../types/value.ts';
 
 /**
  * The version of a key whose value has a part (a hash field) that has expired but is not yet removed. It
@@ -25,49 +26,9 @@ import { bytesOf, type Value, typeOf } from '../types/value.ts';
  */
 export const UNSETTLED: number = Number.MAX_SAFE_INTEGER;
 
-/**
- * Estimated memory of a key on the heap with a TTL, of a small collection or a copy-on-write fork of one, and
- * of an empty keyspace.
- */
+/** Estimated memory of a key on the heap with a TTL, and of an empty keyspace. */
 const KEY_BYTES = 192;
-const COLLECTION_BYTES = 640;
 const KEYSPACE_BYTES: number = 192 * 1024;
-
-/**
- * The state of a key before a request changed it, with the counters of its keyspace. `value` is undefined if
- * the key was missing.
- */
-class SavedKey implements UndoStep {
-  readonly keyspace: Keyspace;
-  readonly key: string;
-  readonly value: Value | undefined;
-  readonly expiresAt: number;
-  readonly version: number;
-  readonly usage: number;
-  readonly times: Pick<TimedEntry, 'createdAt' | 'updatedAt'> | null;
-  readonly size: number;
-  readonly bytes: number;
-  readonly removal: number;
-
-  constructor(keyspace: Keyspace, key: string, hash: number, entry: Entry | undefined) {
-    const value = entry?.value;
-    this.keyspace = keyspace;
-    this.key = key;
-    this.value = typeof value === 'object' ? value.fork() : value;
-    this.expiresAt = entry?.expiresAt ?? 0;
-    this.version = entry?.version ?? 0;
-    this.usage = entry?.usage ?? 0;
-    this.times =
-      entry instanceof TimedEntry ? { createdAt: entry.createdAt, updatedAt: entry.updatedAt } : null;
-    this.size = keyspace.size;
-    this.bytes = keyspace.bytes;
-    this.removal = keyspace.removals[bucketOf(hash)] ?? 0;
-  }
-
-  undo(): void {
-    this.keyspace.putBack(this);
-  }
-}
 
 /**
  * A point-in-time view of the keys (see `view.ts`). It is notified before every change, so that it can keep
@@ -101,6 +62,8 @@ export interface Common extends NotificationTargets {
   writeNumber: number;
   /** The sum of `bytes` over all keyspaces. */
   bytes: number;
+  /** Whether `bytes` counts collections at their packed size: see `Databases.useFormat`. */
+  readonly countsPacked: boolean;
   /** See `Databases.copiedBytes`. */
   copiedBytes: number;
   /**
@@ -115,7 +78,7 @@ export interface Common extends NotificationTargets {
    * every SET would cause one.
    */
   readonly reportsOverwrites: boolean;
-  /** Whether short strings are packed into off-heap buffers: see `key-table.ts`. */
+  /** Whether small values are packed into off-heap buffers: see `key-table.ts`. */
   readonly packs: boolean;
 }
 
@@ -140,7 +103,9 @@ export class Keyspace {
   #partExpiries = new ExpiryHeap();
   #partTimers = new LargeMap<string, Timed>();
   #size = 0;
+  /** The sums of `bytesOf` and of `savedBytesOf` over all keys. */
   #bytes = 0;
+  #savedBytes = 0;
   /** Open point-in-time views of all keys. Usually none, and never many. */
   #views: readonly View[] = [];
   /** Entries whose collections the current command is changing. `#bytes` doesn't count their values. */
@@ -162,7 +127,12 @@ export class Keyspace {
 
   /** Approximate memory of all keys and values in bytes. The same on every node. */
   get bytes(): number {
-    return this.#bytes;
+    return this.#counted(this.#bytes, this.#savedBytes);
+  }
+
+  /** The part of `bytes` that a key accounts for. */
+  bytesOf({ bytes, savedBytes }: Entry): number {
+    return this.#counted(bytes, savedBytes);
   }
 
   /** Number of keys. As in Redis, includes expired keys that are not removed yet. */
@@ -309,7 +279,7 @@ export class Keyspace {
     let entry = known ?? this.#table.get(key, hash);
     if (!this.#common.undo.isOpen) meter.turnOff();
     else {
-      meter.charge((entry === undefined ? KEY_BYTES : 0) + (hasOwnObjects(value) ? COLLECTION_BYTES : 0));
+      meter.charge((entry === undefined ? KEY_BYTES : 0) + ownObjectBytes(value));
       this.#save(key, entry);
     }
     if (entry === undefined) {
@@ -348,12 +318,11 @@ export class Keyspace {
    * may become empty; {@link settle} then removes the key. `silently`: clients that watch, wait for or cache
    * the key are not notified, as for operations that Redis doesn't count as changes.
    */
-  change(key: string, given: Entry, silently = false): void {
-    const entry = onHeap(given);
-    if (!this.#changing.includes(entry)) {
+  change(key: string, entry: Entry, silently = false): void {
+    if (this.#changingAt(entry) === -1) {
       this.#beforeChange(key, entry);
       this.#uncountValue(entry);
-      this.#changing.push(entry);
+      this.#changing.push(isPacked(entry) ? entry.open() : onHeap(entry));
     } else if (entry.version === this.writeNumber) return;
     if (silently) {
       const { shard, undo } = this.#common;
@@ -372,7 +341,8 @@ export class Keyspace {
     this.#changing = [];
     for (const entry of changed) {
       const { key, value } = entry;
-      this.#count(bytesOf(key, value));
+      this.#table.setValue(entry, value);
+      this.#count(bytesOf(key, value), savedBytesOf(value));
       this.#trackPartExpiry(key, value);
       if (typeof value === 'string' || !value.vanishes) continue;
       this.delete(key);
@@ -420,7 +390,7 @@ export class Keyspace {
     this.#partExpiries = new ExpiryHeap();
     this.#partTimers = new LargeMap();
     this.#size = 0;
-    this.#count(-this.#bytes);
+    this.#count(-this.#bytes, -this.#savedBytes);
     this.#changing = [];
     const { database } = this;
     this.#common.undo.whenApplied(() => {
@@ -498,7 +468,7 @@ export class Keyspace {
   /** Restores an entry from a snapshot. Returns false if the key exists already. */
   restore(
     key: string,
-    value: Value,
+    value: string | Collection,
     expiresAt: number,
     version: number,
     usage: number = this.usage.first(),
@@ -507,7 +477,7 @@ export class Keyspace {
     if (this.#table.get(key, hash) !== undefined) return false;
     const entry = this.#table.add(key, hash, value, version, usage);
     this.#size++;
-    this.#count(bytesOf(key, value));
+    this.#count(bytesOf(key, value), savedBytesOf(value));
     if (typeof value !== 'string') this.#common.copiedBytes += value.unwrittenBytes ?? 0;
     if (expiresAt !== 0) this.#table.setExpiry(entry, expiresAt);
     this.#trackPartExpiry(key, value);
@@ -556,6 +526,7 @@ export class Keyspace {
     this.#removals[bucketOf(hash)] = saved.removal;
     this.#size = saved.size;
     this.#bytes = saved.bytes;
+    this.#savedBytes = saved.savedBytes;
     this.#changing = [];
     for (const view of this.#views) view.afterUndo();
   }
@@ -569,9 +540,22 @@ export class Keyspace {
     this.#views = this.#views.filter((each) => each !== view);
   }
 
-  #count(bytes: number): void {
+  #counted(bytes: number, savedBytes: number): number {
+    return this.#common.countsPacked ? bytes - savedBytes : bytes;
+  }
+
+  #count(bytes: number, savedBytes: number): void {
     this.#bytes += bytes;
-    this.#common.bytes += bytes;
+    this.#savedBytes += savedBytes;
+    this.#common.bytes += this.#counted(bytes, savedBytes);
+  }
+
+  /** Returns the key's index in `#changing`, or -1. A packed key can have several entry objects. */
+  #changingAt(entry: Entry): number {
+    if (!isPacked(entry)) return this.#changing.indexOf(onHeap(entry));
+    let at = this.#changing.length - 1;
+    while (at >= 0 && this.#changing[at]?.key !== entry.key) at--;
+    return at;
   }
 
   /** Marks the entry as changed by the current write. */
@@ -583,15 +567,15 @@ export class Keyspace {
   /** Subtracts the old value from the data size, before it is changed, replaced or removed. */
   #uncountValue(entry: Entry): void {
     entry.usage &= ~PLAIN;
-    const at = this.#changing.length === 0 ? -1 : this.#changing.indexOf(onHeap(entry));
+    const at = this.#changing.length === 0 ? -1 : this.#changingAt(entry);
     // A collection that is being changed was already subtracted when the change started.
-    if (at === -1) this.#count(-entry.bytes);
+    if (at === -1) this.#count(0 - entry.bytes, 0 - entry.savedBytes);
     else this.#changing.splice(at, 1);
   }
 
   /** Adds the new value to the data size and reports the change. */
   #countValue(key: string, entry: Entry, value: Value): void {
-    this.#count(bytesOf(key, value));
+    this.#count(bytesOf(key, value), savedBytesOf(value));
     this.#trackPartExpiry(key, value);
     this.changed(key, entry);
   }
@@ -640,8 +624,9 @@ export class Keyspace {
   #save(key: string, entry: Entry | undefined): void {
     const { undo } = this.#common;
     if (entry !== undefined && entry.version > undo.writeNumber) return;
-    const saved = new SavedKey(this, key, fnv1a(key), entry);
-    undo.add(saved, hasOwnObjects(saved.value ?? '') ? COLLECTION_BYTES : 0);
+    const removal = this.#removals[bucketOf(fnv1a(key))] ?? 0;
+    const saved = new SavedKey(this, key, entry, this.#bytes, this.#savedBytes, removal);
+    undo.add(saved, saved.heldBytes);
   }
 
   /**
@@ -649,7 +634,8 @@ export class Keyspace {
    */
   #saveAll(): void {
     if (!this.#common.undo.isOpen) return;
-    const { database, swappedAt, table, size, bytes } = this;
+    const { database, swappedAt, table, size } = this;
+    const [bytes, savedBytes] = [this.#bytes, this.#savedBytes];
     const [partExpiries, partTimers, removals] = [
       this.#partExpiries,
       this.#partTimers,
@@ -661,6 +647,7 @@ export class Keyspace {
       this.#table = table;
       this.#size = size;
       this.#bytes = bytes;
+      this.#savedBytes = savedBytes;
       this.#partExpiries = partExpiries;
       this.#partTimers = partTimers;
       this.#removals.set(removals);
@@ -681,14 +668,6 @@ export class Keyspace {
   #notifyViews(entry: Entry, hash: number): void {
     for (const view of this.#views) view.beforeChange(entry, hash);
   }
-}
-
-/**
- * Whether the value is charged as a collection. No representation of a string is: an `AppendedString` is a
- * plain string on a node that has loaded a snapshot, and all nodes must charge the same.
- */
-function hasOwnObjects(value: Value): boolean {
-  return typeof value !== 'string' && value.type !== 'string';
 }
 
 /**

@@ -1,11 +1,10 @@
 /** Reports key changes: immediately, or at the commit if the undo log is open. */
 import type { Shard } from '../slots/shard.ts';
 import type { Entry } from './entry.ts';
-import { STRING_BYTES_MAX } from './key-table.ts';
 import type { Changed, EventClass, StoreListener } from './listener.ts';
 import type { Notification, UndoLog } from './undo-log.ts';
 import type { CollectionType } from '../types/collection.ts';
-import { isString } from '../types/value.ts';
+import { isString, PACKED_STRING_BYTES_MAX } from '../types/value.ts';
 
 /** The receivers of change notifications. */
 export interface NotificationTargets {
@@ -29,7 +28,7 @@ export function reportChange(
   if (value !== null && value !== undefined && !isString(value))
     return audience.undo.defer(new DeferredChange(audience, key, onlyType(value.type), database), 0);
   // An off-heap value takes memory twice until the commit: in its cell, and as a copy in this notification.
-  const bytes = Math.min(value?.length ?? 0, STRING_BYTES_MAX);
+  const bytes = Math.min(value?.length ?? 0, PACKED_STRING_BYTES_MAX);
   audience.undo.defer(new DeferredChange(audience, key, value, database), bytes);
 }
 

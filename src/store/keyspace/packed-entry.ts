@@ -1,6 +1,7 @@
 import { invariant } from '../base/invariant.ts';
-import type { CollectionType, Expiring } from '../types/collection.ts';
-import type { Value } from '../types/value.ts';
+import type { Collection, CollectionType, Expiring } from '../types/collection.ts';
+import { collectionOf } from '../types/registry.ts';
+import { typeOf, type Value } from '../types/value.ts';
 import type { Address } from './cells.ts';
 import { type Entry, HeapEntry } from './entry.ts';
 import type { EntryTable } from './entry-table.ts';
@@ -16,7 +17,7 @@ export class PackedEntry implements Entry {
   declare private readonly heap: EntryTable;
   /** Read lazily from the cell. */
   declare private knownKey: string | undefined;
-  declare private knownValue: Value | undefined;
+  declare private knownValue: string | Collection | undefined;
   /** The cell's address, and the table's change counter at the time when that address was valid. */
   declare private cell: Address;
   declare private changes: number;
@@ -50,17 +51,30 @@ export class PackedEntry implements Entry {
   get value(): Value {
     const { address, table } = this;
     if (address === 0) return this.unpacked.value;
-    return (this.knownValue ??= table.valueAt(address));
+    if (!table.hasCollection(address)) return (this.knownValue ??= table.valueAt(address));
+    const at = this.openedAt;
+    if (at !== -1) return table.opened[at]?.value as Value;
+    return (this.knownValue ??= collectionOf(table.collectionAt(address)));
+  }
+
+  /** Whether the key is packed and its value is a string. */
+  get isText(): boolean {
+    const { address } = this;
+    return address !== 0 && !this.table.hasCollection(address);
   }
 
   get type(): CollectionType {
-    const { address } = this;
-    return address === 0 ? this.unpacked.type : 'string';
+    return this.isText ? 'string' : typeOf(this.value);
   }
 
   get bytes(): number {
     const { address } = this;
     return address === 0 ? this.unpacked.bytes : this.table.countedAt(address);
+  }
+
+  get savedBytes(): number {
+    const { address } = this;
+    return address === 0 ? this.unpacked.savedBytes : this.table.savedAt(address);
   }
 
   get expiring(): Expiring | null {
@@ -94,16 +108,50 @@ export class PackedEntry implements Entry {
     else this.table.setUsage(address, usage);
   }
 
+  /**
+   * Call before the collection is changed. Until {@link close}, all handles to the key return the object that
+   * this one returns, instead of reading the cell.
+   */
+  open(): this {
+    this.table.opened.push({ key: this.key, value: this.value });
+    return this;
+  }
+
+  /** Call before the cell is overwritten or freed. */
+  close(): void {
+    const { opened } = this.table;
+    const at = this.openedAt;
+    if (at === -1) return;
+    if (at === opened.length - 1) opened.pop();
+    else opened.splice(at, 1);
+  }
+
   /** Records the key's new address, and its value if that is known. */
-  placed(address: Address, value: string | undefined): this {
+  placed(address: Address, value: Value | undefined): this {
     this.cell = address;
     this.knownValue = value;
     this.changes = this.table.changes;
     return this;
   }
 
+  private get openedAt(): number {
+    const { opened } = this.table;
+    let at = opened.length - 1;
+    while (at >= 0 && opened[at]?.key !== this.key) at--;
+    return at;
+  }
+
   private findAgain(): Address {
     invariant(this.knownKey !== undefined, 'the key table was modified during a scan');
-    return this.placed(this.table.find(this.knownKey, this.hash), undefined).cell;
+    const address = this.table.find(this.knownKey, this.hash);
+    return this.placed(address, this.isStillAt(address) ? this.knownValue : undefined).cell;
+  }
+
+  /** Whether the cell still holds the known collection, which the command may be about to change. */
+  private isStillAt(address: Address): boolean {
+    const { knownValue, table } = this;
+    if (typeof knownValue !== 'object' || address === 0 || !table.hasCollection(address)) return false;
+    const [known, stored] = [knownValue.pack?.(), table.collectionAt(address)];
+    return known?.kind === stored.kind && known.elements === stored.elements;
   }
 }

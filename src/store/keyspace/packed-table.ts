@@ -2,17 +2,19 @@
  * Keys as bytes outside of V8's heap, each in one cell:
  *
  * ```
- * cell := version:f64  usage:i32  timer:i32  keyLength:u16  valueLength:u16  key  value
+ * cell       := version:f64  usage:i32  timer:i32  keyLength:u16  valueLength:u16  key  (string | collection)
+ * collection := bytes:u16  savedBytes:u16  characters:u16  size:u8  kind:u8  elements
  * ```
  *
- * `timer`: the key's position in the expiry heap, or -1.
+ * `timer`: the key's position in the expiry heap, or -1. The highest bit of `valueLength` marks a collection.
  * This layout is not a stable format: cells never leave the process.
  */
 import type { ByteWriter } from '../base/bytes.ts';
 import { fnv1aOfBytes } from '../base/fnv.ts';
 import { writeLatin1 } from '../base/latin1.ts';
 import type { ReplyWriter } from '../reply.ts';
-import { KEY_OVERHEAD_BYTES } from '../types/value.ts';
+import type { PackedValue } from '../types/collection.ts';
+import { KEY_OVERHEAD_BYTES, type Value } from '../types/value.ts';
 import { type Address, cellBytesFor, Cells } from './cells.ts';
 import { PackedExpiryHeap } from './packed-expiry-heap.ts';
 import { PackedIndex } from './packed-index.ts';
@@ -23,10 +25,31 @@ const TIMER = 12;
 const KEY_LENGTH = 16;
 const VALUE_LENGTH = 18;
 const KEY = 20;
+const IS_COLLECTION = 0x8000;
+/** Offsets within a collection. */
+const BYTES = 0;
+const SAVED_BYTES = 2;
+const CHARACTERS = 4;
+const SIZE = 6;
+const KIND = 7;
+const ELEMENTS = 8;
 const NO_TIMER = -1;
 /** From this length on, a native call compares faster than a loop. */
 const NATIVE_COMPARE_MIN = 96;
 const CACHE_LINE_BYTES = 64;
+
+/** A collection as a cell holds it. */
+export interface CellCollection {
+  readonly packed: PackedValue;
+  readonly bytes: number;
+  readonly savedBytes: number;
+}
+
+export type CellValue = string | CellCollection;
+
+function lengthOf(value: CellValue): number {
+  return typeof value === 'string' ? value.length : ELEMENTS + value.packed.elements.length;
+}
 
 export class PackedTable {
   readonly index: PackedIndex = new PackedIndex();
@@ -35,8 +58,14 @@ export class PackedTable {
   );
   /** Counts the changes that may invalidate a cached address or value. */
   changes = 0;
-  /** The sum of `bytesOf` over all keys. */
+  /** The sums of `bytesOf` and of `savedBytesOf` over all keys. */
   counted = 0;
+  saved = 0;
+  /**
+   * The collections that the current command is changing, and whose cells are therefore outdated: see
+   * `PackedEntry.open`.
+   */
+  readonly opened: { readonly key: string; readonly value: Value }[] = [];
   readonly #cells = new Cells();
   /** Stores the result of prefetch reads, so that the compiler does not optimize them away. */
   #touched = 0;
@@ -78,9 +107,9 @@ export class PackedTable {
   }
 
   /** Adds a new key, whose version and usage must be set next. Returns 0 if it can't be packed. */
-  add(key: string, hash: number, value: string): Address {
+  add(key: string, hash: number, value: CellValue): Address {
     if (this.#cells.isFull || !this.index.makeRoom(hash)) return 0;
-    const address = this.#cells.allocate(KEY + key.length + value.length);
+    const address = this.#cells.allocate(KEY + key.length + lengthOf(value));
     const page = this.#cells.pageOf(address);
     const at = page.offsetOf(address);
     page.numbers.setInt32(at + TIMER, NO_TIMER, true);
@@ -92,16 +121,18 @@ export class PackedTable {
   }
 
   /**
-   * Replaces a string. Returns the key's new address, or 0 without changing anything if the addresses are
+   * Replaces a value. Returns the key's new address, or 0 without changing anything if the addresses are
    * used up.
    */
-  setValue(address: Address, hash: number, value: string): Address {
+  setValue(address: Address, hash: number, value: CellValue): Address {
     const page = this.#cells.pageOf(address);
     const keyLength = this.keyLengthAt(address);
-    const bytes = KEY + keyLength + value.length;
+    const bytes = KEY + keyLength + lengthOf(value);
+    const moves = cellBytesFor(bytes) !== page.cellBytes;
+    if (moves && this.#cells.isFull) return 0;
+    this.#uncount(address);
     let target = address;
-    if (cellBytesFor(bytes) !== page.cellBytes) {
-      if (this.#cells.isFull) return 0;
+    if (moves) {
       target = this.#cells.allocate(bytes);
       const to = this.#cells.pageOf(target);
       const from = page.offsetOf(address);
@@ -109,7 +140,6 @@ export class PackedTable {
       this.#moved(hash, address, target);
       this.#free(address);
     }
-    this.counted -= this.countedAt(target);
     this.#writeValue(target, keyLength, value);
     this.#changed();
     return target;
@@ -117,7 +147,7 @@ export class PackedTable {
 
   delete(address: Address, hash: number): void {
     this.setExpiry(address, 0);
-    this.counted -= this.countedAt(address);
+    this.#uncount(address);
     this.index.delete(hash, address);
     this.#free(address);
     this.#changed();
@@ -155,6 +185,22 @@ export class PackedTable {
     return this.#text(address, KEY + this.keyLengthAt(address), this.valueLengthAt(address));
   }
 
+  hasCollection(address: Address): boolean {
+    return this.#uint16(address, VALUE_LENGTH) >= IS_COLLECTION;
+  }
+
+  collectionAt(address: Address): PackedValue {
+    const page = this.#cells.pageOf(address);
+    const { numbers } = page;
+    const at = page.offsetOf(address) + KEY + this.keyLengthAt(address);
+    return {
+      kind: numbers.getUint8(at + KIND),
+      size: numbers.getUint8(at + SIZE),
+      characters: numbers.getUint16(at + CHARACTERS, true),
+      elements: page.bytes.latin1Slice(at + ELEMENTS, at + this.valueLengthAt(address)),
+    };
+  }
+
   replyValue(address: Address, reply: ReplyWriter): void {
     if (reply.bulkOf === undefined) return reply.bulk(this.valueAt(address));
     const page = this.#cells.pageOf(address);
@@ -175,12 +221,21 @@ export class PackedTable {
   }
 
   valueLengthAt(address: Address): number {
-    return this.#uint16(address, VALUE_LENGTH);
+    return this.#uint16(address, VALUE_LENGTH) & ~IS_COLLECTION;
   }
 
   /** The size that `bytesOf` would report for the key at this address. */
   countedAt(address: Address): number {
-    return KEY_OVERHEAD_BYTES + this.keyLengthAt(address) + this.valueLengthAt(address);
+    const keyLength = this.keyLengthAt(address);
+    const length = this.#uint16(address, VALUE_LENGTH);
+    const bytes = length < IS_COLLECTION ? length : this.#uint16(address, KEY + keyLength + BYTES);
+    return KEY_OVERHEAD_BYTES + keyLength + bytes;
+  }
+
+  savedAt(address: Address): number {
+    return this.hasCollection(address)
+      ? this.#uint16(address, KEY + this.keyLengthAt(address) + SAVED_BYTES)
+      : 0;
   }
 
   versionAt(address: Address): number {
@@ -235,12 +290,32 @@ export class PackedTable {
     if (place !== NO_TIMER) this.deadlines.moved(place, to);
   }
 
-  #writeValue(address: Address, keyLength: number, value: string): void {
+  #uncount(address: Address): void {
+    this.counted -= this.countedAt(address);
+    this.saved -= this.savedAt(address);
+  }
+
+  #writeValue(address: Address, keyLength: number, value: CellValue): void {
     const page = this.#cells.pageOf(address);
-    const at = page.offsetOf(address);
-    page.numbers.setUint16(at + VALUE_LENGTH, value.length, true);
-    writeLatin1(page.bytes, at + KEY + keyLength, value);
-    this.counted += KEY_OVERHEAD_BYTES + keyLength + value.length;
+    const { numbers } = page;
+    const cell = page.offsetOf(address);
+    const at = cell + KEY + keyLength;
+    if (typeof value === 'string') {
+      numbers.setUint16(cell + VALUE_LENGTH, value.length, true);
+      writeLatin1(page.bytes, at, value);
+      this.counted += KEY_OVERHEAD_BYTES + keyLength + value.length;
+      return;
+    }
+    const { packed, bytes, savedBytes } = value;
+    numbers.setUint16(cell + VALUE_LENGTH, IS_COLLECTION | lengthOf(value), true);
+    numbers.setUint16(at + BYTES, bytes, true);
+    numbers.setUint16(at + SAVED_BYTES, savedBytes, true);
+    numbers.setUint16(at + CHARACTERS, packed.characters, true);
+    numbers.setUint8(at + SIZE, packed.size);
+    numbers.setUint8(at + KIND, packed.kind);
+    writeLatin1(page.bytes, at + ELEMENTS, packed.elements);
+    this.counted += KEY_OVERHEAD_BYTES + keyLength + bytes;
+    this.saved += savedBytes;
   }
 
   #text(address: Address, field: number, length: number): string {

@@ -188,20 +188,22 @@ class DatabaseView implements View {
     if (entry.version > this.#writeNumber) return false;
     if (this.#adopted.size > 0 && this.#adopted.get(bucketOf(fnv1a(entry.key)))?.has(entry.key) === true)
       return false;
-    // An unchanged version proves that a plain string is unchanged, unless a rollback has restored the
+    // An unchanged version proves that a string or a cell is unchanged, unless a rollback has restored the
     // version. Other values can be changed in place without a new version, so check whether an old value was
     // saved.
-    if (this.#old === null || (!this.#hasSeenUndo && isText(entry))) return true;
+    if (this.#old === null || (!this.#hasSeenUndo && isUnshared(entry))) return true;
     return this.#old.get(entry.key, fnv1a(entry.key)) === undefined;
   }
 }
 
-function isText(entry: Entry): boolean {
+/** Whether the value is a plain string or in a cell, and therefore never shares memory with a fork. */
+function isUnshared(entry: Entry): boolean {
   return isPacked(entry) || typeof entry.value === 'string';
 }
 
 function bytesHeld(image: Entry): number {
-  return isText(image) ? image.bytes : Math.min(image.bytes, FORK_BYTES_MAX);
+  const bytes = image.bytes - image.savedBytes;
+  return isUnshared(image) ? bytes : Math.min(bytes, FORK_BYTES_MAX);
 }
 
 function timesOf(entry: Entry): Image['times'] {

@@ -11,7 +11,7 @@ export { MAX_STRING_BYTES } from '../base/bytes.ts';
  * bytes (1M random SETs: 1.7 µs and 558 MB, against 2.3 µs and 767 MB with pooled Buffers). Bitmaps and
  * HyperLogLogs are strings, too.
  */
-export type Value = string | Collection;
+export type Value = StringValue | Collection;
 
 /**
  * Values that string commands can use. A long string becomes mutable (`Bytes`) when a command first writes
@@ -60,6 +60,29 @@ export const KEY_OVERHEAD_BYTES = 128;
 /** Approximate memory of a key and its value in bytes. The same on every node. */
 export function bytesOf(key: string, value: Value): number {
   return KEY_OVERHEAD_BYTES + key.length + (typeof value === 'string' ? value.length : value.bytes);
+}
+
+/** See `Collection.savedBytes`. */
+export function savedBytesOf(value: string | Collection): number {
+  return typeof value === 'string' ? 0 : (value.savedBytes ?? 0);
+}
+
+/** Longer strings are never packed. */
+export const PACKED_STRING_BYTES_MAX = 4096;
+/** No packed collection has larger `bytes`. */
+const PACKED_COLLECTION_BYTES_MAX: number = 20 * 1024;
+/** Memory of the objects through which a command uses a packed collection. */
+const WRAPPER_BYTES = 192;
+
+/**
+ * Returns the memory that reading the value takes if it is stored off-heap. Charge this wherever a request
+ * holds the values of many keys. It is the same on every node, wherever the value is stored.
+ */
+export function readCopyBytes(value: Value | undefined): number {
+  if (value === undefined) return 0;
+  if (isString(value)) return value.length <= PACKED_STRING_BYTES_MAX ? value.length : 0;
+  if (value.pack === undefined || value.bytes > PACKED_COLLECTION_BYTES_MAX) return 0;
+  return WRAPPER_BYTES + value.bytes - savedBytesOf(value);
 }
 
 /** Returns a copy of the current value that later changes to the key do not affect. O(1). */

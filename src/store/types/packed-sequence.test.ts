@@ -1,0 +1,237 @@
+/** Compares stores that pack small collections with one that keeps every element as an object. */
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { meter } from '../base/meter.ts';
+import { Random } from '../base/random.ts';
+import { allowanceWith } from '../budget.ts';
+import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { isPacked } from '../keyspace/key-table.ts';
+import { StateMachine } from '../state-machine.ts';
+import { call, eventsOf, Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
+import { Hash } from './hash.ts';
+import { List } from './list.ts';
+import { PackedSequence } from './packed-sequence.ts';
+import { MemberSet } from './set.ts';
+import { SortedSet } from './sorted-set.ts';
+
+const range = (count: number) => Array.from({ length: count }, (_, at) => at);
+
+/** While `isOn` is set, no element is added to a packed sequence, and no collection is packed again. */
+function packingSwitch(): { isOn: boolean } {
+  const state = { isOn: true };
+  const disable = <Name extends string>(prototype: Record<Name, unknown>, name: Name, result: unknown) => {
+    const original = prototype[name] as (...args: unknown[]) => unknown;
+    prototype[name] = function (this: unknown, ...args: unknown[]) {
+      return state.isOn ? original.apply(this, args) : result;
+    };
+    onTestFinished(() => void (prototype[name] = original));
+  };
+  disable(PackedSequence.prototype, 'fits', false);
+  for (const type of [Hash, List, MemberSet, SortedSet]) disable(type.prototype, 'pack', null);
+  return state;
+}
+
+function commandsFrom(random: Random): () => string[] {
+  const below = (max: number) => Math.floor(random.next() * max);
+  const pick = <T>(items: readonly T[]) => items[below(items.length)]!;
+  const index = () => String(pick([0, 1, -1, below(10), below(200), -below(200)]));
+  const score = () =>
+    String(
+      pick([0, '-0', 255, 256, 65_536, 2 ** 24, 2 ** 31 - 1, 2 ** 31, -1, 0.5, 'inf', below(50), below(50)]),
+    );
+  const KEYS = 3;
+  return () => {
+    const [number, otherNumber] = [below(KEYS), below(KEYS)];
+    // The keys of one number have short elements. The others also reach the limits in bytes.
+    const lengths = [[0], [0, 12, 13, 40, 64], [0, 0, 13, 64, 64, 65, 127, 128, 300]][number]!;
+    const name = () => (below(50) === 0 ? '' : `${below(pick([8, 220]))}\xe9`.padStart(pick(lengths), '\0'));
+    const integer = () =>
+      pick([String(below(220) - 20), `92233720368547758${below(8).toString().padStart(2, '0')}`]);
+    const many = (element: () => string[]) => range(pick([1, 1, 1, 2, 5, 30, 125])).flatMap(element);
+    const [hash, list, set, integers, zset] = ['h', 'l', 's', 'i', 'z'].map((type) => type + number) as [
+      string,
+      string,
+      string,
+      string,
+      string,
+    ];
+    const [anySet, member] = pick([
+      [set, name],
+      [integers, integer],
+    ] as const);
+    const type = pick(['h', 'l', 's', 'i', 'z']);
+    const [key, other] = [type + number, type + otherNumber];
+    const [otherList, otherSet, otherZset] = ['l', pick(['s', 'i']), 'z'].map(
+      (each) => each + otherNumber,
+    ) as [string, string, string];
+    const commands: (() => string[])[] = [
+      () => ['HSET', hash, ...many(() => [name(), name()])],
+      () => ['HSETNX', hash, name(), integer()],
+      () => ['HINCRBY', hash, name(), '1000'],
+      () => ['HDEL', hash, ...many(() => [name()])],
+      () => ['HMGET', hash, name(), name()],
+      () => [pick(['HGETALL', 'HLEN']), hash],
+      () => ['HRANDFIELD', hash, index(), 'WITHVALUES'],
+      () => ['HPEXPIRE', hash, String(below(60)), 'FIELDS', '1', name()],
+      () => ['HPERSIST', hash, 'FIELDS', '1', name()],
+      () => ['HSETEX', hash, ...pick([['PX', '30'], ['KEEPTTL']]), 'FIELDS', '1', name(), name()],
+      () => ['HGETDEL', hash, 'FIELDS', '2', name(), name()],
+      () => [pick(['LPUSH', 'RPUSH']), list, ...many(() => [name()])],
+      () => [pick(['LPOP', 'RPOP']), list, ...pick([[], [String(below(60))]])],
+      () => ['LMOVE', list, otherList, pick(['LEFT', 'RIGHT']), pick(['LEFT', 'RIGHT'])],
+      () => ['LSET', list, index(), name().padEnd(pick([0, 0, 3000, 7000]))],
+      () => ['LINSERT', list, pick(['BEFORE', 'AFTER']), name(), name()],
+      () => ['LREM', list, index(), name()],
+      () => ['LPOS', list, name(), 'RANK', pick(['1', '-1']), 'COUNT', '0'],
+      () => [pick(['LRANGE', 'LRANGE', 'LTRIM']), list, index(), index()],
+      () => ['LINDEX', list, index()],
+      () => ['SORT', pick([list, anySet, zset]), 'ALPHA', 'STORE', otherList],
+      () => ['SADD', anySet, ...many(() => [member()])],
+      () => ['SADD', anySet, ...many(() => [member()])],
+      () => [pick(['SREM', 'SMISMEMBER']), anySet, ...many(() => [member()])],
+      () => ['SMOVE', anySet, otherSet, member()],
+      () => [pick(['SPOP', 'SRANDMEMBER']), anySet, String(below(pick([3, 60])))],
+      () => [pick(['SINTER', 'SUNION', 'SDIFF']), anySet, otherSet],
+      () => [pick(['SINTERSTORE', 'SUNIONSTORE', 'SDIFFSTORE']), anySet, anySet, otherSet],
+      () => ['ZADD', zset, ...pick([[], ['GT', 'CH']]), ...many(() => [score(), name()])],
+      () => ['ZINCRBY', zset, score(), name()],
+      () => [pick(['ZREM', 'ZMSCORE']), zset, ...many(() => [name()])],
+      () => [pick(['ZRANK', 'ZREVRANK']), zset, name(), 'WITHSCORE'],
+      () => [pick(['ZRANGE', 'ZREVRANGE']), zset, index(), index(), 'WITHSCORES'],
+      () => [pick(['ZRANGEBYSCORE', 'ZCOUNT', 'ZREMRANGEBYSCORE']), zset, score(), score()],
+      () => [pick(['ZRANGEBYLEX', 'ZREMRANGEBYLEX']), zset, `[${name()}`, `(${name()}`],
+      () => [pick(['ZPOPMIN', 'ZPOPMAX', 'ZRANDMEMBER']), zset, String(below(30))],
+      () => ['ZRANGESTORE', otherZset, zset, index(), index()],
+      () => [pick(['ZUNIONSTORE', 'ZINTERSTORE']), zset, '2', zset, pick([otherZset, otherSet])],
+      () => [pick(['HSCAN', 'SSCAN', 'ZSCAN']), key, '0'],
+      () => [pick(['DUMP', 'TYPE', 'GET', 'DEL', 'PERSIST']), key],
+      () => [
+        ...pick([
+          ['OBJECT', 'ENCODING'],
+          ['MEMORY', 'USAGE'],
+        ]),
+        key,
+      ],
+      () => ['PEXPIRE', key, String(below(300))],
+      () =>
+        pick([
+          ['RENAME', key, other],
+          ['COPY', key, other, 'REPLACE'],
+          ['MOVE', key, '1'],
+          ['SWAPDB', '0', '1'],
+        ]),
+    ];
+    return pick(commands)();
+  };
+}
+
+/** Exceeds every budget, so that its transaction is rolled back. */
+const ABORT = call('SETRANGE', 'large', '400000000', 'x');
+
+test.each([1, 2, 3])(
+  'packed collections and objects give the same replies, events, charges, sizes and snapshots: seed %i',
+  (seed) => {
+    const random = new Random();
+    random.seed(seed, 0);
+    const nextCommand = commandsFrom(random);
+    const packing = packingSwitch();
+    const charge = vi.spyOn(meter, 'charge');
+    onTestFinished(() => charge.mockRestore());
+    const objects = new StateMachine({ kind: 'heap', timed: false });
+    const library = new StateMachine({ kind: 'heap', timed: false });
+    const server = new StateMachine();
+    const restarted = new StateMachine();
+    const stores = [objects, library, server, restarted];
+    for (const { databases } of stores) databases.count = 2;
+    const events = stores.map((store) => eventsOf(store));
+    let saving = {
+      encoder: server.startSnapshot(),
+      blocks: [] as Uint8Array[],
+      expected: snapshotOf(objects),
+    };
+    const seen = { snapshots: 0, inCells: 0, rollbacks: 0 };
+
+    for (let now = 1; now <= 1500; now++) {
+      const format = now < 200 ? FORMAT_WITH_SHARDS : FORMAT_MAX;
+      const calls = range(random.next() < 0.2 ? 4 : 1).map(() => call(...nextCommand()));
+      if (calls.length > 1 && format === FORMAT_MAX && random.next() < 0.5) calls.push(ABORT);
+      const { command, args } = calls[0]!;
+      const [expected, ...others] = stores.map((store, at) => {
+        packing.isOn = store !== objects;
+        const recorder = new Recorder();
+        charge.mockClear();
+        store.beginEntry(now, now, format);
+        if (format === FORMAT_MAX) store.allowance = allowanceWith(store.bytes, 1e7, 1e7);
+        const stopped =
+          calls.length === 1
+            ? store.execute(command, args, recorder)
+            : store.executeTransaction(calls, [], recorder);
+        if (stopped !== null) seen.rollbacks++;
+        if (now % 10 === 0) store.expire(store.dueKeys(now, Infinity).toSorted());
+        store.endEntry();
+        const charged = charge.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0);
+        return [recorder.replies, events[at]!.splice(0), charged, store.bytes, store.version(args[1]!)];
+      });
+      for (const actual of others) expect(actual, `${now}: ${args[0]}`).toEqual(expected);
+      const entry = server.stored(args[1]!);
+      if (entry !== undefined && isPacked(entry)) seen.inCells++;
+
+      const block = saving.encoder.next(1024);
+      if (block !== null) saving.blocks.push(block);
+      else {
+        expect(Buffer.concat(saving.blocks).equals(Buffer.concat(saving.expected))).toBe(true);
+        saving = { encoder: server.startSnapshot(), blocks: [], expected: snapshotOf(objects) };
+        seen.snapshots++;
+        restarted.replaceWith(restored(saving.expected));
+      }
+    }
+    for (const store of stores) expect(store.digest()).toBe(objects.digest());
+    expect(Math.min(...Object.values(seen))).toBeGreaterThan(20);
+  },
+);
+
+const TEN = range(10).map((at) => `member:${at}`);
+
+test.each([
+  ['HSET', TEN.flatMap((name) => [name, 'value']), 1157, 289],
+  ['SADD', TEN, 1107, 229],
+  ['ZADD', TEN.flatMap((name) => ['1', name]), 1347, 319],
+  ['RPUSH', TEN, 1107, 229],
+])(
+  'after %s, a collection counts as objects until the first entry of format 8',
+  (name, args, before, after) => {
+    const harness = new Harness(FORMAT_WITH_SHARDS);
+    const { store } = harness;
+    const sizes = () => [
+      store.bytes,
+      store.packedBytes,
+      restored(snapshotOf(store)).bytes,
+      harness.run('MEMORY', 'USAGE', 'key'),
+    ];
+    harness.run(name, 'key', ...args);
+    expect(sizes()).toEqual(Array(4).fill(before));
+    store.beginEntry(2, harness.now, FORMAT_MAX);
+    store.endEntry();
+    expect(sizes()).toEqual(Array(4).fill(after));
+    expect(store.sampleKeys('all', 1, () => 0)[0]?.bytes).toBe(after);
+  },
+);
+
+test.each([
+  ['SUNION', ['SADD', 'key'], (keys: string[]) => [call('SUNION', ...keys.map(() => 'key'))]],
+  [
+    'ZINTER',
+    ['SADD', 'key'],
+    (keys: string[]) => [call('ZINTER', String(keys.length), ...keys.map(() => 'key'))],
+  ],
+  ['DEL of sets', ['SADD', 'key'], (keys: string[]) => [call('DEL', ...keys)]],
+  ['DEL of strings', ['SET', 'key'], (keys: string[]) => [call('DEL', ...keys)]],
+])('%s in a transaction is charged for copying packed values to the heap', (_, setUp, callsOf) => {
+  const harness = new Harness(FORMAT_MAX);
+  const keys = range(1700).map(String);
+  harness.run(...setUp, 'x'.repeat(4000));
+  for (const key of keys) harness.run('COPY', 'key', key);
+  harness.allowance = allowanceWith(harness.store.bytes, 0, 0);
+  harness.store.readBytes = 2 ** 22;
+  expect(String(harness.transaction(callsOf(keys.slice(0, 500))))).not.toMatch(/OOM/);
+  expect(String(harness.transaction(callsOf(keys.slice(500))))).toMatch(/OOM the request needs more/);
+});
