@@ -3,6 +3,7 @@
  * the process when the heap is full, without reporting how much memory the data needs.
  */
 import { collect, heapBytes, heapUse, lastCollected, PAGES_PER_BYTE, watchCollections } from './heap.ts';
+import { packedWithinHeap } from './heap-capacity.ts';
 
 /**
  * Maximum fraction of the heap for live objects. A node rejects writes well below this fraction, so it can
@@ -42,15 +43,16 @@ export class FitCheck {
   /**
    * Call after loading each chunk. Returns `null` while the data fits, otherwise an estimate of the heap size
    * in bytes that all of it needs. `share`: fraction of the data loaded so far. `counted`: its size, as the
-   * store counts it. `packed`: the part of it that is off-heap, which also counts against the heap.
+   * store counts it. `offHeap`: the part of it that is packed, most of which also counts against the heap.
    */
-  neededHeap(share: number, counted: number, packed = 0): number | null {
+  neededHeap(share: number, counted: number, offHeap = 0): number | null {
     this.#countedAtCollection = Math.min(this.#countedAtCollection, counted);
     this.#countedAtCheck = Math.min(this.#countedAtCheck, counted);
     if (counted - this.#countedAtCheck < this.#heap * GROWN_SHARE) return null;
     this.#countedAtCheck = counted;
     const { pages, young } = heapUse();
-    const grown = Math.min(counted, counted - this.#countedAtCollection + packed);
+    const packed = packedWithinHeap(offHeap, this.#heap);
+    const grown = Math.min(counted - offHeap + packed, counted - this.#countedAtCollection + packed);
     if (this.#fits(lastCollected().aliveBytes + grown, pages + young * PAGES_PER_BYTE)) return null;
     // These figures may be stale or include garbage. Only a collection measures the live objects.
     collect();

@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { FitCheck } from './fit-check.ts';
 import { HeapCapacity } from './heap-capacity.ts';
 
 const MIB = 2 ** 20;
@@ -11,12 +12,13 @@ const heap = vi.hoisted(() => ({
   unused: 0,
   young: 0,
   outside: 0,
+  bytes: 100 * 2 ** 20,
 }));
 vi.mock('./heap.ts', () => ({
   PAGES_PER_BYTE: 1.5,
   watchCollections() {},
   collectSoon() {},
-  heapBytes: () => 100 * 2 ** 20,
+  heapBytes: () => heap.bytes,
   outsideBytes: () => heap.outside,
   heapUse: () => ({ used: heap.used, pages: heap.used + heap.unused, young: heap.young }),
   lastCollected: () => heap,
@@ -120,3 +122,37 @@ test.each([
     expect([capacity.limit(30 * MIB) / MIB, heap.forced]).toEqual([limit, forced]);
   },
 );
+
+/** Sets up a heap of 1000 MiB, of which 700 are for live objects. Packed keys may take 216 MiB more. */
+function useLargeHeap(aliveMib: number): void {
+  const alive = aliveMib * MIB;
+  Object.assign(heap, { bytes: 1000 * MIB, count: 1, aliveBytes: alive, used: alive, kept: alive });
+  onTestFinished(() => void Object.assign(heap, { bytes: 100 * MIB, outside: 0 }));
+}
+
+test.each([
+  { packed: 600, objects: 0, finalized: false, limit: 670 },
+  { packed: 600, objects: 0, finalized: true, limit: 886 },
+  { packed: 100, objects: 500, finalized: true, limit: 770 },
+  { packed: 0, objects: 600, finalized: true, limit: 670 },
+])(
+  'packed keys raise the limit once all members pack them: $packed MiB packed, $objects MiB of objects, finalized: $finalized',
+  ({ packed, objects, finalized, limit }) => {
+    useLargeHeap(30 + objects);
+    const capacity = new HeapCapacity();
+    const bytes = (heap.outside = packed * MIB);
+    capacity.packed = () => ({
+      counted: bytes,
+      allocated: bytes,
+      used: bytes,
+      onAllNodes: finalized ? bytes : 0,
+    });
+    expect(capacity.limit((packed + objects) * MIB) / MIB).toBeCloseTo(limit);
+  },
+);
+
+test('a node can load the packed keys that it has accepted, including its reserve, but not many more', () => {
+  useLargeHeap(30);
+  const fits = (mib: number): boolean => new FitCheck(0).neededHeap(1, mib * MIB, mib * MIB) === null;
+  expect([fits(886 + 100), fits(1100)]).toEqual([true, false]);
+});

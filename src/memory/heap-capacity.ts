@@ -11,7 +11,9 @@
  * kills a process that has too many. Beyond an allowance for I/O, they count as if they were on the heap.
  *
  * Packed keys are off-heap, too. They count at the size that the store reports, which is about the size of
- * their cells or more, because nodes of older releases keep these keys on the heap.
+ * their cells or more. Nodes of older releases keep these keys on the heap, so all of them count against it
+ * until the upgrade is finalized. After that, a part of them counts as other off-heap memory does: see {@link
+ * packedBeyondHeap}.
  *
  * Copies of a value share memory, but no longer after they are loaded from a snapshot. So they count as if
  * they shared nothing. The store does not track which copies still exist, but data whose counted size fits
@@ -66,6 +68,14 @@ const OUTSIDE_SHARE = 1 / 2;
  */
 const CLIENTS_SHARE = 1 / 4;
 
+/**
+ * The packed keys that a node may hold in addition to its limit for live objects: this fraction of that
+ * limit, less these bytes. A small node needs all of its remaining memory for Node itself and for large
+ * requests.
+ */
+const PACKED_SHARE = 0.4;
+const PACKED_MARGIN_BYTES: number = 64 * MIB;
+
 const COLLECT_EVERY_MS = 5000;
 /**
  * Two fractions of the reserve. If requests allocate more than the first between two measurements, their
@@ -83,16 +93,30 @@ const SHORT_PAUSE_BYTES: number = 16 * MIB;
 const GROWN_SHARE = 1 / 50;
 /** Minimum size of the live objects without any data. */
 const EMPTY_BYTES = { node: EMPTY_NODE_BYTES, program: 8 * MIB } as const;
-const NOTHING_PACKED = { counted: 0, allocated: 0, used: 0 };
+const NOTHING_PACKED = { counted: 0, allocated: 0, used: 0, onAllNodes: 0 };
+
+/**
+ * Returns how many of `packed` bytes of off-heap keys do not count against `capacity`, a node's limit for
+ * live objects. They need no free heap for the garbage collector, so they may use more of `--memory`.
+ */
+export function packedBeyondHeap(packed: number, capacity: number): number {
+  return Math.max(0, Math.min(packed, Math.floor(capacity * PACKED_SHARE - PACKED_MARGIN_BYTES)));
+}
+
+/** Returns the rest of `packed` bytes, which counts against a heap of `heap` bytes. */
+export function packedWithinHeap(packed: number, heap: number): number {
+  return packed - packedBeyondHeap(packed, heap * ALIVE_MAX);
+}
 
 export class HeapCapacity {
   /** Returns an upper bound of the bytes of data that share memory with a copy of the same value. */
   copied: () => number = () => 0;
   /**
-   * Returns three sizes of the off-heap (packed) keys: as the store counts them, of their buffers, and of the
-   * cells in use.
+   * Returns four sizes of the off-heap (packed) keys: as the store counts them, of their buffers, of the
+   * cells in use, and the part of the first that every member of the cluster packs.
    */
-  packed: () => Readonly<Record<'counted' | 'allocated' | 'used', number>> = () => NOTHING_PACKED;
+  packed: () => Readonly<Record<'counted' | 'allocated' | 'used' | 'onAllNodes', number>> = () =>
+    NOTHING_PACKED;
   /** Bytes that requests have allocated since the last `refresh`. A server adds to it. */
   allocated = 0;
   /** Limit for live objects in this process, in bytes. */
@@ -248,15 +272,18 @@ export class HeapCapacity {
     // Young objects have no old-generation pages yet. Those beyond the growth of the data are garbage, and
     // are never promoted.
     this.#pages = pages + Math.min(young, this.#grown(counted - packed.counted)) * PAGES_PER_BYTE;
+    const beyond = packedBeyondHeap(packed.onAllNodes, this.#smallest);
     const left = Math.min(
-      this.#heap * USED_MAX - Math.max(used, packed.used === 0 ? 0 : aliveBytes + packed.used),
+      this.#heap * USED_MAX - Math.max(used, packed.used === 0 ? 0 : aliveBytes + packed.used - beyond),
       this.#heap * PAGES_MAX - this.#pages,
     );
     const free = this.#outsideFree ?? this.#smallest * OUTSIDE_SHARE;
-    const alive = aliveBytes + this.#packedThen + Math.max(0, this.#outside - free);
+    const alive = aliveBytes + this.#packedThen - beyond + Math.max(0, this.#outside + beyond - free);
     const measured = this.#countedThen + this.#smallest - alive;
     const byCount =
-      this.#smallest + (this.#outsideFree === null ? -EMPTY_BYTES.node : this.#outside - EMPTY_BYTES.program);
+      this.#smallest +
+      beyond +
+      (this.#outsideFree === null ? -EMPTY_BYTES.node : this.#outside - EMPTY_BYTES.program);
     const limit = Math.max(measured - this.copied(), Math.min(measured, byCount));
     this.#limit = left > 0 ? limit : Math.min(limit, counted + left);
     this.#remeasureAt = Math.min(this.#limit, counted + Math.max(0, left) * REMEASURE_SHARE);

@@ -12,7 +12,7 @@ import { encodeFile, type Header } from '../../backup/file.ts';
 import { freezeRdb, freezeState, type Frozen } from '../../backup/frozen.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import { heapBytes, lastCollected } from '../../memory/heap.ts';
-import { ALIVE_MAX } from '../../memory/heap-capacity.ts';
+import { ALIVE_MAX, packedWithinHeap } from '../../memory/heap-capacity.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import { mayBeStale } from '../engine/gate.ts';
@@ -220,7 +220,8 @@ export class Copies {
 }
 
 function heapNow(store: StateMachine): { bytes: number; aliveBytes: number } {
-  return { bytes: heapBytes(), aliveBytes: lastCollected().aliveBytes + store.packedBytes };
+  const bytes = heapBytes();
+  return { bytes, aliveBytes: lastCollected().aliveBytes + packedWithinHeap(store.packedBytes, bytes) };
 }
 
 /** The progress of one copy. Times are on the monotonic clock. */

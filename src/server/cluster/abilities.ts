@@ -8,8 +8,9 @@
  * ```
  */
 import type { FastifyInstance } from 'fastify';
-import { ALIVE_MAX } from '../../memory/heap-capacity.ts';
+import { ALIVE_MAX, packedBeyondHeap } from '../../memory/heap-capacity.ts';
 import { memoryFor } from '../../memory/process-memory.ts';
+import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { type Capabilities, LOG_FORMAT_UNREPORTED } from '../../transport/identity.ts';
 import { probeNode } from '../../transport/node-request.ts';
@@ -37,14 +38,16 @@ export async function abilitiesAt(url: string): Promise<Capabilities | null> {
 export function missingCapability(
   id: NodeId,
   { logFormat, heapBytes = Infinity }: Capabilities,
-  cluster: { readonly format: number; readonly bytes: number },
+  cluster: { readonly format: number; readonly bytes: number; readonly packedBytes: number },
 ): string | null {
   if (logFormat < cluster.format)
     return `${id} runs an older release, which can't read the log of this cluster (version ${cluster.format}); start this release (${VERSION}) on it`;
-  if (heapBytes >= cluster.bytes) return null;
+  const packed = cluster.format >= FORMAT_WITH_BUDGETS ? cluster.packedBytes : 0;
+  const capacity = heapBytes + packedBeyondHeap(packed, heapBytes);
+  if (capacity >= cluster.bytes) return null;
   const size = (bytes: number): string => `${Math.ceil(bytes / MIB)} MiB`;
   return (
-    `${id} has memory for ${size(heapBytes)} of data, and the cluster holds ${size(cluster.bytes)}; start it with --memory ` +
+    `${id} has memory for ${size(capacity)} of data, and the cluster holds ${size(cluster.bytes)}; start it with --memory ` +
     `${memoryFor(cluster.bytes / ALIVE_MAX) / MIB}mb or more`
   );
 }

@@ -5,6 +5,7 @@
  */
 import type { FastifyInstance } from 'fastify';
 import { heapBytes, heapUse } from '../../memory/heap.ts';
+import { packedWithinHeap } from '../../memory/heap-capacity.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { systemClock } from '../clock.ts';
 import type { MembershipOptions } from '../cluster/membership.ts';
@@ -93,7 +94,7 @@ function stateOf({ driver, port, store }: Running, { samples }: History, { last 
       clients: port.connections.size,
       dataBytes: driver.store.bytes,
       dataBytesMax: driver.memoryLimit,
-      heapBytes: heapUse().used + store.packedBytes,
+      heapBytes: heapUse().used + packedWithinHeap(store.packedBytes, heapBytes()),
       heapBytesMax: heapBytes(),
       diskFreeBytes: last?.freeBytes ?? null,
       diskBytes: last?.sizeBytes ?? null,

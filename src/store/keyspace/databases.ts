@@ -36,6 +36,8 @@ export interface PackedSize {
   readonly allocated: number;
   /** Size of the cells in use, including those of old values that snapshots still need. */
   readonly used: number;
+  /** Equal to `counted` if no member can be of an older release, which packs less. Otherwise 0. */
+  readonly onAllNodes: number;
 }
 
 export class Databases implements Common {
@@ -78,7 +80,7 @@ export class Databases implements Common {
       size.allocated += table.packed?.allocated ?? 0;
       size.used += packedBytes;
     }
-    return size;
+    return { ...size, onAllNodes: this.countsPacked ? size.counted : 0 };
   }
 
   /**

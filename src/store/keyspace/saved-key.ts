@@ -8,7 +8,8 @@ const COLLECTION_BYTES = 640;
 
 /**
  * Returns the charge for the objects of a new value or a fork. No representation of a string has one: an
- * `AppendedString` is a plain string on a node that has loaded a snapshot, and all nodes must charge the same.
+ * `AppendedString` is a plain string on a node that has loaded a snapshot, and all nodes must charge the
+ * same.
  */
 export function ownObjectBytes(value: Value): number {
   return typeof value !== 'string' && value.type !== 'string' ? COLLECTION_BYTES : 0;

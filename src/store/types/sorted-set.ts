@@ -230,6 +230,8 @@ export class SortedSet implements Collection {
   move(member: Scored, score: number): void {
     this.#order.delete(member);
     if (this.#dictionary !== null && member.generation === this.#generation) {
+      // Whether an element is shared depends on this node's snapshots, so both paths must charge the same.
+      meter.charge(2 * (OBJECT_BYTES + SLOT_BYTES));
       member.score = score;
       this.#order.put(member);
       return;
