@@ -107,12 +107,17 @@ interface Choice {
 function parseChoice(args: readonly string[], option: string | null): Choice {
   if (option === null && args.length > 3) rejectWith(SYNTAX_ERROR);
   const count = integerArgument(args[2]);
-  if (count < -LONG_MAX)
-    rejectWith(`ERR value is out of range, value must between -${LONG_MAX} and ${LONG_MAX}`);
+  requireNegatable(count);
   const withMore = args.length > 3;
   if (args.length > 4 || (withMore && args[3]?.toLowerCase() !== option)) rejectWith(SYNTAX_ERROR);
   const half = LONG_MAX / 2n;
   if ((withMore && (count < -half || count > half)) || count < -REPEATS_MAX)
     rejectWith('ERR value is out of range');
   return { count: clampInteger(count), withMore };
+}
+
+/** Rejects the lowest 64-bit integer as a count, as Redis does, because it has no absolute value. */
+export function requireNegatable(count: number | bigint): void {
+  if (count < -LONG_MAX)
+    rejectWith(`ERR value is out of range, value must between -${LONG_MAX} and ${LONG_MAX}`);
 }

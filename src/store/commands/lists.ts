@@ -6,6 +6,8 @@ import { clampInteger, type Integer } from '../base/integer.ts';
 import { replyIntegerOrNull } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { type End, List } from '../types/list.ts';
+import { followsRedis8 } from '../entry-format.ts';
+import { requireNegatable } from './elements.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 
@@ -112,6 +114,7 @@ const runLinsert: Run = (context, args, reply) => {
 const runLrem: Run = (context, args, reply) => {
   const [, key = '', amount = '', element = ''] = args;
   const count = integerArgument(amount);
+  if (followsRedis8(context)) requireNegatable(count);
   const entry = entryAs(context, key, List);
   const from = count < 0 ? 'tail' : 'head';
   const max = Math.abs(clampInteger(count)) || Infinity;
