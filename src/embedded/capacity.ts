@@ -12,7 +12,7 @@ import {
   requestBytes,
 } from '../store/budget.ts';
 import { type Call, type DataCommand, keysOf } from '../store/command.ts';
-import { bytesOf, type Value } from '../store/types/value.ts';
+import type { Value } from '../store/types/value.ts';
 import { StoreError } from '../files/errors.ts';
 import { expire, expireDue, queueRemovalCallbacks } from './expiry.ts';
 import type { Put } from './atomic/operation.ts';
@@ -91,6 +91,11 @@ export function freeCapacityFor(
   const { maxEntries, maxBytes } = settings;
   const own = { entries: 0, bytes: 0 };
   const old = { entries: 0, bytes: 0 };
+  const count = (sum: typeof own, key: string, value: Value | undefined): void => {
+    if (value === undefined) return;
+    sum.entries++;
+    sum.bytes += machine.databases.bytesOf(key, value);
+  };
   for (const [key, image] of written) {
     count(own, key, image?.value);
     count(old, key, machine.stored(key)?.value);
@@ -100,12 +105,6 @@ export function freeCapacityFor(
     if (own.bytes > maxBytes || !removeOne(parts, spared)) throw maxBytesError(parts, own.bytes);
   while (own.entries > old.entries && machine.size + own.entries - old.entries > maxEntries)
     if (own.entries > maxEntries || !removeOne(parts, spared)) throw full(maxEntries);
-}
-
-function count(sum: { entries: number; bytes: number }, key: string, value: Value | undefined): void {
-  if (value === undefined) return;
-  sum.entries++;
-  sum.bytes += bytesOf(key, value);
 }
 
 /** Removes other entries until a command on `keys` that adds about `more` bytes fits within `maxBytes`. */

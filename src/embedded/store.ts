@@ -24,7 +24,6 @@ import { availableMemory } from '../memory/process-memory.ts';
 import { toBuffer, toText } from '../store/base/bytes.ts';
 import { isKnownAscii, markAscii, TimedEntry } from '../store/keyspace/entry.ts';
 import { StateMachine } from '../store/state-machine.ts';
-import { bytesOf } from '../store/types/value.ts';
 import { callOf, checked, checkNoMore, checkNoSurplus, rejectSurplus, toArguments } from './arguments.ts';
 import type { Batch } from './atomic/batch.ts';
 import type { Transaction } from './atomic/transaction.ts';
@@ -312,7 +311,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
       updatedAt: updatedAt === 0 ? null : updatedAt,
       expiresAt: expiresAt === 0 ? null : expiresAt,
       version,
-      bytes: bytesOf(stored, value),
+      bytes: this.#machine.databases.bytesOf(stored, value),
     };
   }
 

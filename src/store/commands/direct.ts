@@ -1,7 +1,8 @@
 /**
  * Commands that can run without an undo log and without buffering their reply. This avoids a copy-on-write
  * fork of the value and most of the cost of memory metering. It is only an optimisation: leaving a command
- * out of the list is always safe.
+ * out of the list is always safe. A command that is accepted on a full node belongs here only if it never
+ * makes the data grow. SMOVE does, when it moves a member from a packed set to a large one.
  */
 
 /**
@@ -18,7 +19,7 @@ const NAMES: Readonly<Record<Directness, string>> = {
     'get set setnx setex psetex getset getdel mset msetnx incr incrby decr decrby incrbyfloat ' +
     'del delete unlink expire pexpire expireat pexpireat persist flushall flushdb publish spublish ' +
     'lpush rpush lpushx rpushx lset linsert lrem ltrim lmove rpoplpush blpop brpop blmove brpoplpush ' +
-    'hget hset hmset hsetnx hdel hincrby hincrbyfloat sadd srem smove pfadd geoadd xadd xack xdel xtrim ' +
+    'hget hset hmset hsetnx hdel hincrby hincrbyfloat sadd srem pfadd geoadd xadd xack xdel xtrim ' +
     'zadd zincrby zrem zremrangebyrank zremrangebyscore zremrangebylex bzpopmin bzpopmax',
   boundedWithoutCount: 'lpop rpop spop zpopmin zpopmax',
   checked: 'append setrange setbit bf.add',

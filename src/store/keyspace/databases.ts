@@ -10,6 +10,7 @@ import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
 import { UndoLog } from './undo-log.ts';
 import { meter } from '../base/meter.ts';
+import { bytesOf, savedBytesOf, type Value } from '../types/value.ts';
 
 export interface DatabaseKey {
   readonly database: number;
@@ -124,6 +125,11 @@ export class Databases implements Common {
     if (this.countsPacked || format < FORMAT_WITH_BUDGETS) return;
     this.countsPacked = true;
     this.bytes = this.#all.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  /** The part of `bytes` that a key with this value accounts for. */
+  bytesOf(key: string, value: Value): number {
+    return bytesOf(key, value) - (this.countsPacked ? savedBytesOf(value) : 0);
   }
 
   at(database: number): Keyspace {

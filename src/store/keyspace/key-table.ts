@@ -3,7 +3,7 @@
  *
  * The garbage collector visits every object repeatedly, so a server packs the most numerous values: short
  * strings and small collections. Large values are few, and stay on the heap. A key that has moved to the heap
- * stays there.
+ * stays there, unless it holds a collection that shrinks again.
  *
  * Where a key is stored may differ between nodes, and is invisible to commands.
  */
@@ -98,7 +98,6 @@ export class KeyTable {
     return new PackedEntry(packed, this.#heap, address, hash, key).placed(address, value);
   }
 
-  /** Replaces the value, or stores the changes that were made to it in place. */
   setValue(entry: Entry, value: Value): void {
     const content = pack(value);
     if (!isPacked(entry)) {
@@ -111,6 +110,20 @@ export class KeyTable {
       if (address !== 0) return void entry.placed(address, value);
     }
     this.#unpack(entry, value);
+  }
+
+  /**
+   * Stores the changes that a command has made to a collection in place. Moves it back to a cell if it has
+   * become small, which invalidates its heap entry.
+   */
+  storeChanges(entry: Entry, value: Value): void {
+    this.setValue(entry, value);
+    if (this.packed === null || isPacked(entry) || typeof value === 'string' || value.vanishes) return;
+    const { key, version, usage, expiresAt } = entry;
+    if (key.length > KEY_BYTES_MAX || pack(value) === null) return;
+    const hash = fnv1a(key);
+    this.delete(entry, hash);
+    this.setExpiry(this.add(key, hash, value, version, usage), expiresAt);
   }
 
   /** `expiresAt`: in ms since 1970, 0 for none. */

@@ -341,7 +341,7 @@ export class Keyspace {
     this.#changing = [];
     for (const entry of changed) {
       const { key, value } = entry;
-      this.#table.setValue(entry, value);
+      this.#table.storeChanges(entry, value);
       this.#count(bytesOf(key, value), savedBytesOf(value));
       this.#trackPartExpiry(key, value);
       if (typeof value === 'string' || !value.vanishes) continue;

@@ -235,3 +235,31 @@ test.each([
   expect(String(harness.transaction(callsOf(keys.slice(0, 500))))).not.toMatch(/OOM/);
   expect(String(harness.transaction(callsOf(keys.slice(500))))).toMatch(/OOM the request needs more/);
 });
+
+test.each([
+  ['SMOVE', 'small', 'large', 'member:0'],
+  ['HPEXPIRE', 'hash', '1000', 'FIELDS', '1', 'member:0'],
+])('%s is rejected when no memory is left for the elements that it unpacks', (...args) => {
+  const harness = new Harness(FORMAT_MAX);
+  harness.run('SADD', 'small', ...TEN);
+  harness.run('SADD', 'large', ...range(200).map((at) => `other:${at}`));
+  harness.run('HSET', 'hash', ...TEN);
+  const { bytes } = harness.store;
+  harness.allowance = allowanceWith(bytes, 0, 0);
+  expect(String(harness.run(...args))).toMatch(/OOM the request makes the data grow/);
+  expect(harness.store.bytes).toBe(bytes);
+});
+
+test('a list moves to the heap above 160 elements, and back to a cell at 128 with its TTL', () => {
+  const harness = new Harness(FORMAT_MAX);
+  const isInCellAfter = (...args: string[]): boolean => {
+    harness.run(...args);
+    return isPacked(harness.store.stored('key')!);
+  };
+  expect(isInCellAfter('RPUSH', 'key', ...range(160).map(String))).toBe(true);
+  harness.run('PEXPIRE', 'key', '5000');
+  expect(isInCellAfter('RPUSH', 'key', 'more')).toBe(false);
+  expect(isInCellAfter('LTRIM', 'key', '0', '128')).toBe(false);
+  expect(isInCellAfter('RPOP', 'key')).toBe(true);
+  expect([harness.run('PTTL', 'key'), harness.store.databases.expiring]).toEqual([5000, 1]);
+});
