@@ -34,14 +34,15 @@ Service called \`kvorum\` or \`kvorum-…\`, such as \`KVORUM_PORT=tcp://…\`.
 ## Memory
 
 Every node holds all data in memory. \`--memory\` limits the process's [resident memory](memory.md#resident-memory), excluding the Node
-executable, and defaults to the container's limit in a container. Data may fill about half of it. A key counts as 128 bytes plus its name and value:
+executable, and defaults to the container's limit in a container. Data may fill about half of it, and more if the values are small enough to be
+[packed](memory.md#packed-values). A key counts as 128 bytes plus its name and value:
 
-| \`--memory\` | keys and values | keys with values of 100 bytes |
-|---|---|---|
-| \`256mb\` | 95 MiB | 0.4 million |
-| \`1gb\` | 480 MiB | 2 million |
-| \`4gb\` | 2 GiB | 9 million |
-| \`16gb\` | 8.3 GiB | 36 million |
+| \`--memory\` | any keys and values | packed values | keys with values of 100 bytes |
+|---|---|---|---|
+| \`256mb\` | 95 MiB | 95 MiB | 0.4 million |
+| \`1gb\` | 480 MiB | 610 MiB | 2.6 million |
+| \`4gb\` | 2 GiB | 2.8 GiB | 12 million |
+| \`16gb\` | 8.3 GiB | 11.6 GiB | 50 million |
 
 - **The smallest node sets the limit for the cluster.** Voters exchange their limits. Above the lowest one, the leader rejects writes that
   need memory with \`-OOM\`, or evicts keys if \`maxmemory-policy\` allows it.
@@ -52,7 +53,6 @@ executable, and defaults to the container's limit in a container. Data may fill 
   both are specified.
 - Scripts, and commands such as \`EXPIRE\` and \`XREADGROUP\`, keep running until only a fifth of the heap is left or its pages are exhausted, so
   that clients can still release locks and drain queues.
-- Keys with string values of up to 4 KiB are packed outside V8's heap, with about 45 bytes of overhead each.
 - After a few idle seconds, a node releases the memory of deleted keys. The [changes retained for watchers](limits.md#http-api) are kept.
 
 ### Too little memory
