@@ -20,7 +20,7 @@ export interface Result {
 
 export type Figure =
   | 'resident MB'
-  | 'restart s'
+  | `restart${'' | ' from a snapshot'}${'' | ' CPU'} s`
   | 'resident MB after the restart'
   | 'snapshot s'
   | 'SET p99 ms during a snapshot'

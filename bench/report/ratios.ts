@@ -112,6 +112,7 @@ function sizeRows(report: Report, build: string): Row[] {
       ],
       ['resident memory ÷ Redis 8', '≤', null, against('redis8', 'resident MB')],
       ['restart ÷ Redis', '≤', 1, against('redis', 'restart s')],
+      ['restart from a snapshot ÷ Redis', '≤', 1, against('redis', 'restart from a snapshot s')],
       ['restart ÷ Redis 8', '≤', null, against('redis8', 'restart s')],
       [
         'SET p99 during a snapshot ÷ without',

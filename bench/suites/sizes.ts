@@ -7,7 +7,7 @@ import { until } from '../processes.ts';
 import { short } from '../report/text.ts';
 import { type Figure, type Report, sizeResult } from '../results.ts';
 import { ask, caughtUp, infoOf, type Running, type Server, type System } from '../systems.ts';
-import { residentMb } from '../usage.ts';
+import { residentMb, watchUsage } from '../usage.ts';
 import { workloadOf } from '../workloads.ts';
 
 /** Maximum number of attempts to measure a period in which the server starts no snapshot automatically. */
@@ -57,12 +57,7 @@ export async function restartAndSnapshot(running: Running, keys: number, seconds
   await running.fillKeys(workloadOf('SET', { keys }));
   await running.settle();
   const resident = residentMb(leader.process.pid);
-  await stopProcess(leader.process);
-  const restart = await secondsOf(() => {
-    leader.restart();
-    return until('the server reads again', () => ask(leader, 'GET', 'probe'));
-  });
-  await expectKeys(leader, keys);
+  const { seconds: restart } = await timeRestart(leader, keys);
   return {
     'resident MB': resident,
     'restart s': restart,
@@ -71,35 +66,63 @@ export async function restartAndSnapshot(running: Running, keys: number, seconds
   };
 }
 
-function snapshotUnderLoad(
-  { leader, connect, settle }: Running,
-  keys: number,
-  seconds: number,
-): Promise<Figures> {
-  const snapshots = async (): Promise<number> => {
-    await settle();
-    return infoOf(leader, 'persistence', 'aof_rewrites');
+/** Restarts a server with its files as the writes have left them, and again with all keys in a snapshot. */
+export async function restarts(running: Running, keys: number): Promise<Figures> {
+  const { leader } = running;
+  await running.fillKeys(workloadOf('SET', { keys }));
+  await running.settle();
+  const withLog = await timeRestart(leader, keys);
+  await takeSnapshot(running, await snapshotsTaken(running));
+  const withoutLog = await timeRestart(leader, keys);
+  return {
+    'restart s': withLog.seconds,
+    'restart CPU s': withLog.cpuSeconds,
+    'restart from a snapshot s': withoutLog.seconds,
+    'restart from a snapshot CPU s': withoutLog.cpuSeconds,
   };
-  return withClients(workloadOf('SET'), connect, async (run) => {
+}
+
+/** Kills a server, and measures from the start of the new process to its first successful read. */
+async function timeRestart(server: Server, keys: number): Promise<{ seconds: number; cpuSeconds: number }> {
+  await stopProcess(server.process);
+  const start = performance.now();
+  server.restart();
+  const usage = watchUsage(server.process.pid);
+  await until('the server reads again', () => ask(server, 'GET', 'probe'));
+  const times = { seconds: (performance.now() - start) / 1000, cpuSeconds: usage(1).cpuUs / 1e6 };
+  await expectKeys(server, keys);
+  return times;
+}
+
+async function snapshotsTaken({ leader, settle }: Running): Promise<number> {
+  await settle();
+  return infoOf(leader, 'persistence', 'aof_rewrites');
+}
+
+/** `before`: the number of snapshots so far. */
+async function takeSnapshot(running: Running, before: number): Promise<void> {
+  // kvorum takes no new snapshot unless there has been a write since the last one.
+  await ask(running.leader, 'DEL', 'probe');
+  await ask(running.leader, 'BGREWRITEAOF').catch((error: unknown) => {
+    // Redis may have just started one automatically.
+    if (!String(error).includes('already in progress')) throw error;
+  });
+  await until('a snapshot is taken', async () => ((await snapshotsTaken(running)) > before ? true : null));
+}
+
+function snapshotUnderLoad(running: Running, keys: number, seconds: number): Promise<Figures> {
+  return withClients(workloadOf('SET'), running.connect, async (run) => {
     await run(randomKeysFor(keys, seconds));
-    const before = await snapshots();
+    const before = await snapshotsTaken(running);
     let inProgress = true;
     const [during, snapshot] = await Promise.all([
       run(randomKeysWhile(keys, () => inProgress)),
-      secondsOf(async () => {
-        // kvorum takes no new snapshot unless there has been a write since the last one.
-        await ask(leader, 'DEL', 'probe');
-        await ask(leader, 'BGREWRITEAOF').catch((error: unknown) => {
-          // Redis may have just started one automatically.
-          if (!String(error).includes('already in progress')) throw error;
-        });
-        await until('a snapshot is taken', async () => ((await snapshots()) > before ? true : null));
-      }).finally(() => (inProgress = false)),
+      secondsOf(() => takeSnapshot(running, before)).finally(() => (inProgress = false)),
     ]);
     for (let tries = 0; tries < CALM_TRIES_MAX; tries += 1) {
-      const taken = await snapshots();
+      const taken = await snapshotsTaken(running);
       const { p99Ms } = await run(randomKeysFor(keys, seconds));
-      if ((await snapshots()) === taken)
+      if ((await snapshotsTaken(running)) === taken)
         return {
           'snapshot s': snapshot,
           'SET p99 ms during a snapshot': during.p99Ms,

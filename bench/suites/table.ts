@@ -2,7 +2,7 @@
 import { type Verb, type Workload, workloadOf } from '../workloads.ts';
 import { CAPACITY, COLLECTIONS } from './collections.ts';
 import { COSTS } from './costs.ts';
-import { catchUp, growth, restartAndSnapshot, type Scenario } from './sizes.ts';
+import { catchUp, growth, restartAndSnapshot, restarts, type Scenario } from './sizes.ts';
 
 export interface Suite {
   readonly workloads?: readonly Workload[];
@@ -41,12 +41,12 @@ export const SUITES: ReadonlyMap<string, Suite> = new Map<string, Suite>([
     },
   ],
   ['size', { scenarios: [{ nodes: 1, keys: 1e6, measure: restartAndSnapshot }] }],
+  ['restart', { scenarios: [{ nodes: 1, keys: 1e6, unit: 'keys to load', measure: restarts }] }],
   ['collections', { scenarios: [...COLLECTIONS, CAPACITY] }],
   ['costs', { scenarios: COSTS }],
   ['scripts', { workloads: cross(['EVAL empty', 'EVAL'], PIPELINED) }],
   ['clients', { workloads: clients }],
   ['features', { workloads: features }],
-  ['scripts', { workloads: cross(['EVAL empty', 'EVAL'], PIPELINED) }],
   ['types', { workloads: types }],
   ['values', { workloads: values }],
   ['wide', { workloads: [...clients, ...features, ...types, ...values] }],
