@@ -26,7 +26,7 @@ const BLOCK_HEAD_BYTES = 8;
 const FOOTER_BYTES_MAX = 16 * 1024 * 1024;
 /** Maximum bytes of a block. */
 export const SNAPSHOT_BLOCK_BYTES_MAX: number = 256 * 1024 * 1024;
-/** Bytes per read while a whole file is verified. */
+/** Bytes per read of a whole file. */
 const SCAN_BYTES = 1024 * 1024;
 
 /** The state that a snapshot covers, known before the file exists. */
@@ -129,7 +129,7 @@ export async function verifySnapshot(file: StorageFile, path: string): Promise<S
   return meta;
 }
 
-/** Yields the blocks of the store. Checks each one. */
+/** Yields the blocks of the store. Checks each one. A block is valid until the next one is requested. */
 export async function* readBlocks(
   file: StorageFile,
   path: string,
@@ -137,16 +137,46 @@ export async function* readBlocks(
 ): AsyncGenerator<Buffer, void, void> {
   const page = decodePage(HEAD_MAGIC, await readExactly(file, 0, SECTOR_BYTES), path);
   if (page.state === 'bad') throw corruptError(path, 0, `corrupt snapshot header: ${page.why}`);
+  const ahead = new ReadAhead(file, blocksEnd);
   for (let at = SECTOR_BYTES; at < blocksEnd; ) {
     if (at + BLOCK_HEAD_BYTES > blocksEnd) throw corruptError(path, at, 'corrupt snapshot: truncated block');
-    const head = await readExactly(file, at, at + BLOCK_HEAD_BYTES);
+    const head = await ahead.read(at, at + BLOCK_HEAD_BYTES);
     const end = at + BLOCK_HEAD_BYTES + head.readUInt32LE(0);
+    const checksum = head.readUInt32LE(4);
     if (end > blocksEnd) throw corruptError(path, at, 'corrupt snapshot: invalid block length');
-    const block = await readExactly(file, at + BLOCK_HEAD_BYTES, end);
-    if (zlib.crc32(block, at >>> 0) !== head.readUInt32LE(4))
+    const block = await ahead.read(at + BLOCK_HEAD_BYTES, end);
+    if (zlib.crc32(block, at >>> 0) !== checksum)
       throw corruptError(path, at, 'corrupt snapshot: block checksum mismatch');
     yield block;
     at = end;
+  }
+}
+
+/** Reads a file from front to back in large pieces, into one buffer. */
+class ReadAhead {
+  readonly #file: StorageFile;
+  readonly #end: number;
+  #buffer: Buffer = Buffer.alloc(0);
+  /** The range of the file that the buffer holds. */
+  #from = 0;
+  #to = 0;
+
+  constructor(file: StorageFile, end: number) {
+    this.#file = file;
+    this.#end = end;
+  }
+
+  /** Returns `[from, to)`, which is valid until the next call. */
+  async read(from: number, to: number): Promise<Buffer> {
+    if (to > this.#to) {
+      const kept = this.#buffer.subarray(from - this.#from, this.#to - this.#from);
+      const length = Math.min(Math.max(to - from, SCAN_BYTES), this.#end - from);
+      if (length > this.#buffer.length) this.#buffer = Buffer.allocUnsafeSlow(length);
+      kept.copy(this.#buffer);
+      [this.#from, this.#to] = [from, from + length];
+      await readExactly(this.#file, from + kept.length, this.#to, this.#buffer.subarray(kept.length, length));
+    }
+    return this.#buffer.subarray(from - this.#from, to - this.#from);
   }
 }
 

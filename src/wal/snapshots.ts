@@ -34,7 +34,11 @@ export interface SnapshotWriter {
   abort(): Promise<void>;
 }
 
-/** The blocks of a snapshot. Every block is checked; a corrupt one throws `WAL_CORRUPT`. */
+/**
+ * The blocks of a snapshot, each valid until the next one is requested. Every block is checked; a corrupt one
+ * throws
+ * `WAL_CORRUPT`.
+ */
 export interface SnapshotReader extends AsyncIterable<Buffer> {
   close(): Promise<void>;
 }

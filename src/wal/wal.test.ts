@@ -529,6 +529,15 @@ describe('snapshots', () => {
     expect(await blocksOf(again.wal, meta)).toEqual(['one', '', 'three']);
   });
 
+  test('return blocks that are smaller than, as large as and larger than one read', async () => {
+    const { wal } = await opened();
+    await wal.append(plain(batch(2, 9)));
+    const lengths = [2 ** 20 - 12, 700_000, 0, 700_000, 2 ** 20, 1_500_000, 3];
+    const blocks = lengths.map((length, at) => ''.padEnd(length, `block ${at}, `.repeat(99)));
+    const found = await blocksOf(wal, await take(wal, 5, ...blocks));
+    expect(found.map((block, at) => block === blocks[at])).toEqual(blocks.map(() => true));
+  });
+
   test('an aborted snapshot leaves no file behind', async () => {
     const { wal, storage } = await opened();
     const writer = await wal.createSnapshot(at(1));

@@ -30,6 +30,12 @@ const NATIVE_COPY_MIN = 32;
 /** A varint below 2^53 has at most this many bytes. */
 export const VARINT_BYTES_MAX = 8;
 
+/** Copies `length` bytes. The target must be large enough. */
+export function copyBytes(source: Buffer, from: number, length: number, target: Buffer, to: number): void {
+  if (length >= NATIVE_COPY_MIN) source.copy(target, to, from, from + length);
+  else for (let at = 0; at < length; at++) target[to + at] = source[from + at] ?? 0;
+}
+
 /** A buffer that grows as it is written. */
 export class ByteWriter {
   #bytes: Buffer;
@@ -102,9 +108,7 @@ export class ByteWriter {
   /** Writes `length` of the bytes, from the offset `from` on. */
   range(bytes: Buffer, from: number, length: number): void {
     if (this.#length + length > this.#bytes.length) this.#grow(length);
-    if (length < NATIVE_COPY_MIN) {
-      for (let at = 0; at < length; at++) this.#bytes[this.#length + at] = bytes[from + at] ?? 0;
-    } else bytes.copy(this.#bytes, this.#length, from, from + length);
+    copyBytes(bytes, from, length, this.#bytes, this.#length);
     this.#length += length;
   }
 
@@ -232,6 +236,13 @@ export class ByteReader {
     const length = this.#lengthOf(what);
     this.#at += length;
     return commandName(this.#bytes, this.#at - length, this.#at);
+  }
+
+  /** Skips a string, and returns its length. */
+  skipString(what: string): number {
+    const length = this.#lengthOf(what);
+    this.#at += length;
+    return length;
   }
 
   #lengthOf(what: string): number {

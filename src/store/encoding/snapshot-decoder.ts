@@ -8,6 +8,7 @@ import { invariant } from '../base/invariant.ts';
 import { readDatabase } from './batch.ts';
 import { Databases, type Layout } from '../keyspace/databases.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
+import { StoredString } from '../keyspace/stored-string.ts';
 import { Meta } from '../replicated/meta.ts';
 import { ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import {
@@ -77,9 +78,11 @@ export class SnapshotDecoder {
    */
   push(bytes: Uint8Array): void {
     invariant(this.#state !== 'failed', 'cannot call push() after the snapshot was found corrupt');
-    this.#frames.push(Buffer.from(bytes));
+    this.#frames.push(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
     try {
       while (this.#readFrame());
+      this.#frames.detach();
+      this.#bodies.detach();
     } catch (error) {
       this.#state = 'failed';
       throw error;
@@ -122,17 +125,19 @@ export class SnapshotDecoder {
 
   /** Fast path: reuses one reader as long as the records are completely buffered, as nearly all are. */
   #readWholeRecords(): void {
-    const { offset, length } = this.#bodies;
-    if (length === 0) return;
-    const reader = new ByteReader(this.#bodies.peek(length), offset);
+    const { offset, contiguous } = this.#bodies;
+    if (contiguous === 0) return;
+    const records = this.#bodies.peek(contiguous);
+    const reader = new ByteReader(records, offset);
+    const stored = new StoredString(records);
     let end = offset;
     while (reader.remaining > VARINT_BYTES_MAX) {
       const bytes = reader.varint('the length of a record');
       if (bytes === 0 || bytes > reader.remaining) break;
       const start = reader.offset;
       end = start + bytes;
-      if (reader.peek() === RECORD_TYPE.string) this.#restore(reader, reader.remaining - bytes);
-      else this.#restore(new ByteReader(reader.view(bytes, 'a record'), start));
+      if (reader.peek() === RECORD_TYPE.string) this.#restore(reader, stored, reader.remaining - bytes);
+      else this.#restore(new ByteReader(reader.view(bytes, 'a record'), start), stored);
     }
     this.#bodies.take(end - offset);
   }
@@ -173,17 +178,22 @@ export class SnapshotDecoder {
     if (available < headBytes + length) return false;
     this.#bodies.take(headBytes);
     const { offset } = this.#bodies;
-    this.#restore(new ByteReader(this.#bodies.take(length), offset));
+    const record = this.#bodies.take(length);
+    this.#restore(new ByteReader(record, offset), new StoredString(record));
     return true;
   }
 
-  /** Restores one record. `behind`: the number of bytes in the reader that follow this record. */
-  #restore(reader: ByteReader, behind = 0): void {
+  /**
+   * Restores one record. `stored`: for a string, must be over the same bytes as the reader. `behind`: the
+   * number of bytes in the reader that follow this record.
+   */
+  #restore(reader: ByteReader, stored: StoredString, behind = 0): void {
     const type = reader.byte('the type of a record');
     if (type !== RECORD_TYPE.part) this.#finishCollection(reader);
     switch (type) {
       case RECORD_TYPE.string:
-        this.#restoreString(reader);
+        stored.read(reader);
+        if (!this.#keyspace.restoreString(stored)) reader.fail('corrupt snapshot: duplicate key');
         break;
       case RECORD_TYPE.session:
         this.#once.restoreSession(reader);
@@ -229,15 +239,6 @@ export class SnapshotDecoder {
     if (reader.remaining < behind) reader.fail('corrupt snapshot: truncated record');
     if (reader.remaining > behind)
       reader.fail(`corrupt snapshot: ${reader.remaining - behind} trailing bytes in a record`);
-  }
-
-  #restoreString(reader: ByteReader): void {
-    const version = reader.varint('a version');
-    const expiresAt = reader.varint('an expiry time');
-    const key = reader.string('a key');
-    const value = reader.string('a value');
-    if (!this.#keyspace.restore(key, value, expiresAt, version))
-      reader.fail('corrupt snapshot: duplicate key');
   }
 
   #restoreTimes(reader: ByteReader): void {

@@ -1,9 +1,11 @@
+import { crc32 } from 'node:zlib';
 import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { FormatError } from '../base/bytes.ts';
 import { FORMAT_MAX } from '../entry-format.ts';
 import { StateMachine } from '../state-machine.ts';
-import { FRAME_BYTES_MIN } from './snapshot.ts';
+import { FRAME_BYTES_MIN, FRAME_HEADER_BYTES } from './snapshot.ts';
+import { collidingKeys } from '../testing/colliding-keys.ts';
 import { Harness, restored, snapshotOf } from '../testing/harness.ts';
 
 /** A store with a few hundred keys: some with a TTL, some expired, some large. */
@@ -219,6 +221,24 @@ test('a snapshot cannot be started while a log entry is being applied', () => {
   expect(() => store.startSnapshot()).toThrow('while applying entry 1');
 });
 
+test('a snapshot restores keys and values of every length, and keys with the same hash', () => {
+  const harness = new Harness(FORMAT_MAX);
+  const lengths = [0, 1, 2, 3, 4, 5, 127, 128, 255, 256, 257, 1024, 1025, 4096, 4097];
+  const text = (length: number) => ''.padEnd(length, `${length}\xff\0abc`);
+  const pairs = lengths.flatMap((length, at) => [
+    [text(length), text(lengths.at(-at)!)],
+    [`value ${at}`, text(length)],
+  ]);
+  pairs.push(...collidingKeys(3).map((key) => [key, key]));
+  pairs.forEach((pair, at) => harness.run('SET', ...pair, ...(at % 3 === 0 ? ['PX', String(at + 1)] : [])));
+  const store = restored(snapshotOf(harness.store, 1000));
+  expect(stateOf(store)).toEqual(stateOf(harness.store));
+  expect([store.bytes, store.databases.packed.counted]).toEqual([
+    harness.store.bytes,
+    harness.store.databases.packed.counted,
+  ]);
+});
+
 describe('a corrupt snapshot', () => {
   const harness = new Harness();
   harness.run('SET', 'a', 'one', 'PX', '1000');
@@ -237,6 +257,20 @@ describe('a corrupt snapshot', () => {
     for (let length = 0; length < whole.length; length++)
       expect(() => restored([whole.subarray(0, length)]), `cut at ${length}`).toThrow(FormatError);
     expect(() => restored([whole, Buffer.from([1])])).toThrow('trailing bytes at offset');
+  });
+
+  test.each([
+    [1, 1],
+    [1, 5000],
+    [5000, 1],
+  ])('is detected if it has a key twice, with values of %i and %i bytes', (...lengths) => {
+    const twice = new Harness();
+    const keys = collidingKeys(1).sort();
+    keys.forEach((key, at) => twice.run('SET', key, 'v'.repeat(lengths[at]!)));
+    const frame = Buffer.concat(snapshotOf(twice.store, 65_536));
+    frame.write(keys[0]!, frame.indexOf(keys[1]!));
+    frame.writeUInt32LE(crc32(frame.subarray(FRAME_HEADER_BYTES)), 4);
+    expect(() => restored([frame])).toThrow('duplicate key');
   });
 
   test('never takes effect, whatever the caller does after the error', () => {

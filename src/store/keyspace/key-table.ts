@@ -7,11 +7,12 @@
  *
  * Where a key is stored may differ between nodes, and is invisible to commands.
  */
-import { fnv1a } from '../base/fnv.ts';
+import { fnv1a, fnv1aOfBytes } from '../base/fnv.ts';
 import type { Collection } from '../types/collection.ts';
 import { PACKED_STRING_BYTES_MAX, savedBytesOf, type Value } from '../types/value.ts';
 import type { Address } from './cells.ts';
-import { RANK_COUNT } from './scan-order.ts';
+import { bucketOf, RANK_COUNT } from './scan-order.ts';
+import type { StoredString } from './stored-string.ts';
 import { ExpiryHeap } from './expiry-heap.ts';
 import { type Entry, HeapEntry, TimedEntry } from './entry.ts';
 import { EntryTable } from './entry-table.ts';
@@ -124,6 +125,19 @@ export class KeyTable {
     const hash = fnv1a(key);
     this.delete(entry, hash);
     this.setExpiry(this.add(key, hash, value, version, usage), expiresAt);
+  }
+
+  /**
+   * Copies a key of a snapshot straight into a cell. Returns false without adding it if it doesn't fit into
+   * one, or may exist already.
+   */
+  addStored(stored: StoredString, usage: number): boolean {
+    const { packed } = this;
+    const { bytes, keyAt, keyLength, valueLength } = stored;
+    if (packed === null || keyLength > KEY_BYTES_MAX || valueLength > PACKED_STRING_BYTES_MAX) return false;
+    const hash = fnv1aOfBytes(bytes, keyAt, keyAt + keyLength);
+    if (this.#heap.sizeOf(bucketOf(hash)) > 0 && this.#heap.get(stored.key, hash) !== undefined) return false;
+    return packed.addStored(stored, hash, usage);
   }
 
   /** `expiresAt`: in ms since 1970, 0 for none. */

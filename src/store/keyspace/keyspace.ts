@@ -14,10 +14,11 @@ import { meter } from '../base/meter.ts';
 import type { EventClass } from './listener.ts';
 import { type NotificationTargets, reportChange, reportEvent } from './notifications.ts';
 import { ownObjectBytes, SavedKey } from './saved-key.ts';
+import type { StoredString } from './stored-string.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
 import { afterFlush } from '../slots/flush.ts';
 import type { Collection } from '../types/collection.ts';
-import { bytesOf, savedBytesOf, type Value, typeOf } from '../types/value.ts';
+import { bytesOf, KEY_OVERHEAD_BYTES, savedBytesOf, type Value, typeOf } from '../types/value.ts';
 
 /**
  * The version of a key whose value has a part (a hash field) that has expired but is not yet removed. It
@@ -481,6 +482,15 @@ export class Keyspace {
     if (typeof value !== 'string') this.#common.copiedBytes += value.unwrittenBytes ?? 0;
     if (expiresAt !== 0) this.#table.setExpiry(entry, expiresAt);
     this.#trackPartExpiry(key, value);
+    return true;
+  }
+
+  /** Like `restore`, but faster for a short string. */
+  restoreString(stored: StoredString): boolean {
+    if (!this.#table.addStored(stored, this.usage.first()))
+      return this.restore(stored.key, stored.value, stored.expiresAt, stored.version);
+    this.#size++;
+    this.#count(KEY_OVERHEAD_BYTES + stored.keyLength + stored.valueLength, 0);
     return true;
   }
 

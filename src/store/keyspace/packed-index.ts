@@ -58,6 +58,13 @@ export class PackedIndex {
     return slots[homeOf(hash, slots)] ?? 0;
   }
 
+  /** Sizes an empty bucket for this many keys, so that adding them does not rehash it. */
+  reserve(bucket: number, keys: number): void {
+    let length = NO_SLOTS.length;
+    while (2 * keys > LOAD_MAX * length) length *= 2;
+    this.#resize(bucket, length);
+  }
+
   /** Call before `add`. Returns false if a key with this hash can't be added. */
   makeRoom(hash: number): boolean {
     let slots = this.#slotsOf(hash);

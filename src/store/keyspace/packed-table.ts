@@ -18,6 +18,8 @@ import { KEY_OVERHEAD_BYTES, type Value } from '../types/value.ts';
 import { type Address, cellBytesFor, Cells } from './cells.ts';
 import { PackedExpiryHeap } from './packed-expiry-heap.ts';
 import { PackedIndex } from './packed-index.ts';
+import { bucketOf } from './scan-order.ts';
+import type { StoredString } from './stored-string.ts';
 
 const VERSION = 0;
 const USAGE = 8;
@@ -143,6 +145,33 @@ export class PackedTable {
     this.#writeValue(target, keyLength, value);
     this.#changed();
     return target;
+  }
+
+  /**
+   * Like `add`, for a key of a snapshot. Also returns false if another key has the same hash, because it does
+   * not compare keys.
+   */
+  addStored(stored: StoredString, hash: number, usage: number): boolean {
+    const { index } = this;
+    const bucket = bucketOf(hash);
+    // A snapshot holds one bucket after the other, and all have about the same size.
+    if (index.sizeOf(bucket) === 0 && bucket > 0) index.reserve(bucket, index.sizeOf(bucket - 1));
+    if (this.#cells.isFull || index.first(hash) !== 0 || !index.makeRoom(hash)) return false;
+    const { keyLength, valueLength, expiresAt } = stored;
+    const address = this.#cells.allocate(KEY + keyLength + valueLength);
+    const page = this.#cells.pageOf(address);
+    const { numbers } = page;
+    const at = page.offsetOf(address);
+    numbers.setFloat64(at + VERSION, stored.version, true);
+    numbers.setInt32(at + USAGE, usage, true);
+    numbers.setInt32(at + TIMER, NO_TIMER, true);
+    numbers.setUint16(at + KEY_LENGTH, keyLength, true);
+    numbers.setUint16(at + VALUE_LENGTH, valueLength, true);
+    stored.copyTo(page.bytes, at + KEY);
+    this.counted += KEY_OVERHEAD_BYTES + keyLength + valueLength;
+    index.add(hash, address);
+    if (expiresAt !== 0) this.deadlines.add(expiresAt, address);
+    return true;
   }
 
   delete(address: Address, hash: number): void {

@@ -147,7 +147,12 @@ export function snapshotOf(store: StateMachine, blockBytes = 1024): Uint8Array[]
 export function restored(blocks: readonly Uint8Array[]): StateMachine {
   const store = new StateMachine();
   const decoder = store.beginRestore();
-  for (const block of blocks) decoder.push(block);
+  for (const block of blocks) {
+    const borrowed = Buffer.from(block);
+    decoder.push(borrowed);
+    // The readers of files reuse their buffer.
+    borrowed.fill(0xa5);
+  }
   decoder.finish();
   return store;
 }
