@@ -1,10 +1,11 @@
-/** Tests with a disk that is really full: a small tmpfs that is filled and emptied while the nodes run. */
+/** Tests with a disk that is really full: a small one that is filled and emptied while the nodes run. */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { connectTo, emptyCluster } from '../support/resources.ts';
 import type { WireReply } from '../support/resp-client.ts';
 import { until } from '../support/wait.ts';
+import { canMountExt4, Ext4Disk } from './ext4-disk.ts';
 import { canMount, fill, MiB, onSmallDisk } from './small-disk.ts';
 
 const isOomError = (reply: WireReply): boolean => typeof reply === 'string' && reply.startsWith('-OOM ');
@@ -42,12 +43,15 @@ test.runIf(canMount())(
   },
 );
 
-test.runIf(canMount())(
-  'a follower with a completely full disk waits for space, then catches up without a restart',
-  async () => {
+test.for(['tmpfs', 'ext4'])(
+  'a follower with a completely full %s waits for space, then catches up without a restart',
+  async (type, { skip }) => {
+    skip(type === 'ext4' ? !canMountExt4() : !canMount());
     const cluster = emptyCluster(['--snapshot-entries', '1000000', '--snapshot-bytes', '1000000000']);
     const small = (await cluster.addPeers(3))[2]!;
-    onTestFinished(onSmallDisk(cluster, small, 128 * MiB));
+    // On ext4 the node uses direct writes, and on tmpfs the thread pool.
+    const ext4 = type === 'ext4' ? new Ext4Disk(cluster, small, 160 * MiB) : null;
+    onTestFinished(ext4 === null ? onSmallDisk(cluster, small, 128 * MiB) : () => ext4.unmount());
     await cluster.launchAll();
     let leader = await cluster.leader();
     if (leader === small) {
@@ -57,12 +61,13 @@ test.runIf(canMount())(
     }
     await cluster.converged();
     const { pid } = small.process!;
+    const redis = await connectTo(leader);
     await fill(small, 0);
+    await ext4?.untilDirect(redis);
 
     // Write more than the current log segment and the preallocated one can hold.
-    const redis = await connectTo(leader);
-    const value = 'x'.repeat(MiB);
-    for (let count = 0; count < 48; count += 1)
+    const value = 'x'.repeat(MiB / 2);
+    for (let count = 0; count < 96; count += 1)
       expect(await redis.call('SET', `k${count}`, value)).toBe('OK');
     await until('the small disk to be full', () => cluster.logOf(small).includes('waits for space'));
     expect(await redis.call('SET', 'last', '1')).toBe('OK');
@@ -72,6 +77,7 @@ test.runIf(canMount())(
       const [there, here] = await Promise.all([cluster.status(leader), cluster.status(small)]);
       return there !== null && there.appliedIndex === here?.appliedIndex;
     });
+    await ext4?.untilDirect(redis);
     expect(small.process?.pid).toBe(pid);
     expect(cluster.logOf(small).match(/waits for space/g)).toHaveLength(1);
     expect(cluster.logOf(small)).toContain('the log has disk space again');
