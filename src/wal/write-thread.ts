@@ -17,7 +17,7 @@ import { Worker } from 'node:worker_threads';
 /** Size of the memory that is shared with the thread. */
 export const WRITE_BYTES_MAX: number = 1024 * 1024;
 /** Longest time for which a write blocks the event loop. */
-const WAIT_MS_MAX = 1;
+export const WAIT_MS_MAX = 1;
 const WASM_PAGE_BYTES = 64 * 1024;
 
 /** Node's types do not declare it. */
