@@ -10,8 +10,7 @@ import { List } from '../store/types/list.ts';
 import { MemberSet } from '../store/types/set.ts';
 import { SortedSet } from '../store/types/sorted-set.ts';
 import { Stream } from '../store/types/stream.ts';
-import { formatId, MAX_ID, type StreamId, ZERO_ID } from '../store/types/stream-id.ts';
-import type { StreamEntry } from '../store/types/stream-node.ts';
+import { formatId, MAX_ID, type StreamId } from '../store/types/stream-id.ts';
 import { isString, textOf, type Value } from '../store/types/value.ts';
 
 export type Command = readonly string[];
@@ -82,9 +81,7 @@ function* hashCommands(key: string, hash: Hash): Generator<Command> {
  * were last seen.
  */
 function* streamCommands(key: string, stream: Stream): Generator<Command> {
-  const entries: StreamEntry[] = [];
-  stream.visit(ZERO_ID, MAX_ID, (entry) => void entries.push(entry));
-  const first = entries[0]?.id ?? MAX_ID;
+  const first = stream.size === 0 ? MAX_ID : stream.firstId;
   const groups: Command[] = [];
   // XCLAIM needs the entry, so an entry that is pending but deleted is added temporarily.
   const gone = new Set<StreamId>();
@@ -96,15 +93,22 @@ function* streamCommands(key: string, stream: Stream): Generator<Command> {
       (each) => void groups.push(['XGROUP', 'CREATECONSUMER', key, name, each.name]),
     );
     pending.visit(0, pending.size, ({ id, consumer, deliveredAt, deliveries }) => {
-      if (stream.get(id) === undefined) gone.add(id);
+      if (!stream.has(id)) gone.add(id);
       const delivery = ['TIME', String(deliveredAt), 'RETRYCOUNT', String(deliveries), 'JUSTID', 'FORCE'];
       groups.push(['XCLAIM', key, name, consumer, '0', formatId(id), ...delivery]);
     });
   });
-  for (const id of gone) entries.push({ id, fields: [''], values: [''] });
-  if (entries.length === 0) yield ['XADD', key, 'MAXLEN', '0', '0-1', '', ''];
-  for (const { id, fields, values } of entries.sort((a, b) => (a.id < b.id ? -1 : 1)))
-    yield ['XADD', key, formatId(id), ...fields.flatMap((field, at) => [field, values[at] ?? ''])];
+  if (stream.size + gone.size === 0) yield ['XADD', key, 'MAXLEN', '0', '0-1', '', ''];
+  // The lowest id is last.
+  const placeholders = [...gone].sort().reverse();
+  for (let node = 0; node < stream.nodes.size; node++) {
+    for (const { id, fields, values } of stream.nodes.at(node)?.entries.slice() ?? []) {
+      while ((placeholders.at(-1) ?? MAX_ID) < id)
+        yield ['XADD', key, formatId(placeholders.pop() ?? MAX_ID), '', ''];
+      yield ['XADD', key, formatId(id), ...fields.flatMap((field, at) => [field, values[at] ?? ''])];
+    }
+  }
+  for (const id of placeholders.reverse()) yield ['XADD', key, formatId(id), '', ''];
   const added = ['ENTRIESADDED', String(stream.entriesAdded), 'MAXDELETEDID', formatId(stream.maxDeletedId)];
   yield* groups;
   // Unlike XDEL, XTRIM does not change the highest deleted id.

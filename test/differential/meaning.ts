@@ -36,7 +36,7 @@ function streamText(stream: Stream): string {
   const { lastId, maxDeletedId, entriesAdded } = stream;
   const parts: unknown[] = [lastId, maxDeletedId, String(entriesAdded)];
   stream.nodes.visit(0, stream.nodes.size, ({ first, entries }) => {
-    if (entries.length > 0) parts.push([first, entries]);
+    if (entries.size > 0) parts.push([first, entries.slice()]);
   });
   stream.groups.visit(0, stream.groups.size, (group) => {
     parts.push([group.name, group.lastId, String(group.entriesRead)]);

@@ -63,9 +63,9 @@ function idsToTrim(context: Context, stream: Stream, trim: Trim, onlyAcknowledge
   const mayRemove = (count: number, id: StreamId): boolean =>
     trim.by === 'length' ? stream.size - ids.length - count >= trim.lengthMax : id < trim.idMin;
   stream.nodes.visit(0, stream.nodes.size, (node) => {
-    if (trim.limit !== 0 && ids.length + node.entries.length > trim.limit) return false;
-    const whole = mayRemove(node.entries.length, node.last);
-    for (const { id } of node.entries) {
+    if (trim.limit !== 0 && ids.length + node.entries.size > trim.limit) return false;
+    const whole = mayRemove(node.entries.size, node.last);
+    for (const { id } of node.entries.slice()) {
       if (id > last || !mayRemove(1, id)) return false;
       if (!onlyAcknowledged || holdersOf(context, stream, id).length === 0) ids.push(id);
     }
@@ -128,7 +128,7 @@ function remove(
   )
     return STILL_NEEDED;
   if (references === 'delref') release(context, key, entry, id);
-  if (stream.get(id) === undefined) return NO_ENTRY;
+  if (!stream.has(id)) return NO_ENTRY;
   context.keyspace.change(key, entry);
   stream.delete(id);
   return DELETED;

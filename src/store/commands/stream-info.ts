@@ -15,12 +15,12 @@ import {
 } from '../types/stream-group.ts';
 import { formatId, MAX_ID, type StreamId, ZERO_ID } from '../types/stream-id.ts';
 import { lagOf, lagBeforeFormat8 } from '../types/stream-lag.ts';
-import type { StreamEntry } from '../types/stream-node.ts';
+import type { StreamEntry } from '../types/stream-entries.ts';
 import { Stream } from '../types/stream.ts';
 import { integerArgument } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { noSuchGroup } from './stream-arguments.ts';
-import { collector, replyEntries, replyEntry, replyId } from './stream-replies.ts';
+import { replyEntries, replyEntry, replyId } from './stream-replies.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { StreamProducers } from '../types/stream-producers.ts';
 
@@ -96,13 +96,12 @@ const runStream: Run = (context, args, reply) => {
   if (hasProducers) replyProducers(context, stream.producers ?? NO_PRODUCERS, reply);
   if (count !== null) return replyFull(context, stream, count, reply);
   replyFields(reply, { groups: stream.groups.size });
-  replyEdge(reply, 'first-entry', stream.first());
-  replyEdge(reply, 'last-entry', stream.last());
+  replyEdge(reply, 'first-entry', stream.get(stream.firstId));
+  replyEdge(reply, 'last-entry', stream.get(stream.topId));
 };
 
 function replyFull(context: Context, stream: Stream, count: number, reply: ReplyWriter): void {
-  const entries: StreamEntry[] = [];
-  stream.visit(ZERO_ID, MAX_ID, collector(entries, count));
+  const entries = stream.range(ZERO_ID, MAX_ID, count);
   reply.bulk('entries');
   replyEntries(reply, entries);
   reply.bulk('groups');

@@ -9,14 +9,14 @@ import { replyStrings, type ReplyWriter } from '../reply.ts';
 import { payForElements } from '../scripts/costs.ts';
 import { type Pending, pendingProbe, type StreamGroup } from '../types/stream-group.ts';
 import { formatId, parseId, type StreamId, ZERO_ID } from '../types/stream-id.ts';
-import type { StreamEntry } from '../types/stream-node.ts';
 import { Stream } from '../types/stream.ts';
 import { clampedArgument, integerArgument, OptionReader } from './option-reader.ts';
 import { ONE_KEY } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { INVALID_ID, noKeyOrGroup, parseBound, parseRange, type Range } from './stream-arguments.ts';
 import { recordConsumerSeen } from './stream-groups.ts';
-import { replyEntries, replyId } from './stream-replies.ts';
+import type { StreamEntry } from '../types/stream-entries.ts';
+import { replyEntry, replyId } from './stream-replies.ts';
 import { followsRedis8 } from '../entry-format.ts';
 
 // --- XPENDING ----------------------------------------------------------------------------------------------
@@ -164,10 +164,12 @@ function beginClaim(context: Context, args: readonly string[]): Claim {
   return new Claim(context, key, entry, group, consumer);
 }
 
-function replyClaimed(reply: ReplyWriter, claimed: readonly StreamEntry[], justId: boolean): void {
-  if (!justId) return replyEntries(reply, claimed);
-  reply.array(claimed.length);
-  for (const { id } of claimed) replyId(reply, id);
+function replyClaimed(reply: ReplyWriter, stream: Stream, ids: readonly StreamId[], justId: boolean): void {
+  reply.array(ids.length);
+  for (const id of ids) {
+    if (justId) replyId(reply, id);
+    else replyEntry(reply, stream.get(id) as StreamEntry);
+  }
 }
 
 interface ClaimOptions {
@@ -222,11 +224,10 @@ const runXclaim: Run = (context, args, reply) => {
   const { idleMin, deliveredAt, deliveries, force, justId, lastId } = options;
   claim.see();
   if (lastId > claim.group.lastId) claim.change().lastId = lastId;
-  const claimed: StreamEntry[] = [];
+  const claimed: StreamId[] = [];
   for (const id of options.ids) {
     const pending = claim.group.pendingOf(id);
-    const entry = claim.stream.get(id);
-    if (entry === undefined) {
+    if (!claim.stream.has(id)) {
       // The entry was deleted, so no consumer can get it any more.
       if (pending !== undefined) claim.change().acknowledge(id);
       continue;
@@ -234,9 +235,9 @@ const runXclaim: Run = (context, args, reply) => {
     if (pending === undefined ? !force : idleMin > 0 && now - pending.deliveredAt < idleMin) continue;
     const before = pending?.deliveries ?? 1;
     claim.give(id, deliveredAt, deliveries ?? (justId ? before : addWrapping(before, 1)));
-    claimed.push(entry);
+    claimed.push(id);
   }
-  replyClaimed(reply, claimed, justId);
+  replyClaimed(reply, claim.stream, claimed, justId);
 };
 
 /** Number of pending entries that XAUTOCLAIM scans per entry that it may claim. */
@@ -275,7 +276,7 @@ const runXautoclaim: Run = (context, args, reply) => {
   const { idleMin, start, count, justId } = parseAutoClaim(args);
   const claim = beginClaim(context, args);
   claim.see();
-  const claimed: StreamEntry[] = [];
+  const claimed: StreamId[] = [];
   const gone: StreamId[] = [];
   let place = claim.group.pending.rank(pendingProbe(start));
   for (let left = count * ATTEMPTS_PER_ENTRY; left > 0 && claimed.length + gone.length < count; left--) {
@@ -283,8 +284,7 @@ const runXautoclaim: Run = (context, args, reply) => {
     if (pending === undefined) break;
     payForElements(context, 1);
     const { id, deliveries } = pending;
-    const entry = claim.stream.get(id);
-    if (entry === undefined) {
+    if (!claim.stream.has(id)) {
       claim.change().acknowledge(id);
       gone.push(id);
       continue;
@@ -292,11 +292,11 @@ const runXautoclaim: Run = (context, args, reply) => {
     place++;
     if (idleMin > 0 && now - pending.deliveredAt < idleMin) continue;
     claim.give(id, now, justId ? deliveries : addWrapping(deliveries, 1));
-    claimed.push(entry);
+    claimed.push(id);
   }
   reply.array(3);
   replyId(reply, claim.group.pending.at(place)?.id ?? ZERO_ID);
-  replyClaimed(reply, claimed, justId);
+  replyClaimed(reply, claim.stream, claimed, justId);
   replyStrings(reply, gone.map(formatId));
 };
 

@@ -104,7 +104,7 @@ const runXidmprecord: Run = (context, args, reply) => {
   if (name === '') rejectWith('ERR idempotent ID must be non-empty');
   const entry = entryAs(context, key, Stream) ?? rejectWith(NO_SUCH_KEY);
   const stream = entry.value;
-  if (stream.get(id) === undefined) rejectWith('ERR No such message in stream');
+  if (!stream.has(id)) rejectWith('ERR No such message in stream');
   const known = stream.producers?.find(producer, name, context.now);
   if (known === undefined) {
     context.keyspace.change(key, entry, true);

@@ -16,7 +16,8 @@ import type { ReplyWriter } from '../reply.ts';
 import { pendingProbe, type StreamGroup, type Pending } from '../types/stream-group.ts';
 import { formatId, MAX_ID, nextId, parseId, type StreamId, ZERO_ID, previousId } from '../types/stream-id.ts';
 import { recordRead, recordReadBeforeFormat8 } from '../types/stream-lag.ts';
-import type { StreamEntry } from '../types/stream-node.ts';
+import type { StreamEntry } from '../types/stream-entries.ts';
+import { EMPTY_RANGE, type StreamRange } from '../types/stream-range.ts';
 import { Stream } from '../types/stream.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { streamsOf } from './one-key.ts';
@@ -24,7 +25,7 @@ import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { INVALID_ID, noKeyOrGroup } from './stream-arguments.ts';
 import { recordConsumerSeen } from './stream-groups.ts';
-import { collector, replyEntries, replyEntry, replyId } from './stream-replies.ts';
+import { replyEntries, replyEntry, replyId } from './stream-replies.ts';
 import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { payForElements } from '../scripts/costs.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
@@ -165,24 +166,22 @@ function resolveReadPosition(
   if (found !== stream && !again) rejectWith(WRONG_TYPE);
   if (text === '$') return { stream, after: stream?.lastId ?? ZERO_ID };
   if (text === '+' && hasNewOptions(context))
-    return { stream, after: previousId(stream?.last()?.id ?? ZERO_ID) ?? ZERO_ID };
+    return { stream, after: previousId(stream?.topId ?? ZERO_ID) ?? ZERO_ID };
   if (text === '>') rejectWith(NEEDS_XREADGROUP);
   const after = parseId(text);
   return after === undefined ? rejectWith(INVALID_ID) : { stream, after };
 }
 
 /** Returns up to `count` entries after an ID; a count of 0 means no limit. */
-function entriesAfter(stream: Stream, after: StreamId, count: number): StreamEntry[] {
-  const entries: StreamEntry[] = [];
+function entriesAfter(stream: Stream, after: StreamId, count: number): StreamRange {
   const from = nextId(after);
-  if (from !== undefined) stream.visit(from, MAX_ID, collector(entries, count));
-  return entries;
+  return from === undefined ? EMPTY_RANGE : stream.range(from, MAX_ID, count);
 }
 
 const runXread: Run = (context, args, reply) => {
   const options = parseRead(args, false, context);
   const { keys, ids, count, again } = options;
-  const news: { readonly key: string; readonly entries: readonly StreamEntry[] }[] = [];
+  const news: { readonly key: string; readonly entries: StreamRange }[] = [];
   const resolvedIds: string[] = [];
   const found: { readonly key: string; readonly stream: Stream; readonly after: StreamId }[] = [];
   for (let at = 0; at < keys.length; at++) {
@@ -193,7 +192,7 @@ const runXread: Run = (context, args, reply) => {
   }
   for (const { key, stream, after } of found) {
     const entries = entriesAfter(stream, after, count);
-    if (entries.length > 0) news.push({ key, entries });
+    if (entries.size > 0) news.push({ key, entries });
   }
   if (news.length === 0) return blockOrReplyNull(context, args, options, resolvedIds, reply);
   reply.names(news.length);
@@ -246,22 +245,17 @@ function deliver(
   stream: Stream,
   group: StreamGroup,
   consumer: string | null,
-  entries: readonly StreamEntry[],
+  entries: StreamRange,
 ): void {
   const note = followsRedis8(context) ? recordRead : recordReadBeforeFormat8;
-  for (const { id } of entries) {
+  entries.visit(({ id }) => {
     note(stream, group, id);
     group.lastId = id;
     if (consumer !== null) group.assign({ id, consumer, deliveredAt: context.now, deliveries: 1 });
-  }
+  });
 }
 
-interface Idle {
-  readonly pending: Pending;
-  readonly entry: StreamEntry;
-}
-
-const NONE_IDLE: readonly Idle[] = [];
+const NONE_IDLE: readonly Pending[] = [];
 
 /** Returns the entries that CLAIM takes, longest idle first. Deleted entries are skipped and stay pending. */
 function idleEntries(
@@ -269,15 +263,14 @@ function idleEntries(
   stream: Stream,
   group: StreamGroup,
   { claimMs, count }: ReadOptions,
-): readonly Idle[] {
+): readonly Pending[] {
   if (claimMs === null) return NONE_IDLE;
-  const idle: Idle[] = [];
+  const idle: Pending[] = [];
   group.visitByDelivery((pending) => {
     if (context.now - pending.deliveredAt < claimMs) return false;
     payForElements(context, 1);
     meter.charge(OBJECT_BYTES + SLOT_BYTES);
-    const entry = stream.get(pending.id);
-    return entry === undefined || idle.push({ pending, entry }) !== count;
+    return !stream.has(pending.id) || idle.push(pending) !== count;
   });
   return idle;
 }
@@ -288,29 +281,30 @@ function idleEntries(
  */
 function claim(
   { now }: Context,
+  stream: Stream,
   group: StreamGroup,
   consumer: string,
-  idle: readonly Idle[],
-  news: readonly StreamEntry[],
+  idle: readonly Pending[],
+  news: StreamRange,
   reply: ReplyWriter,
 ): void {
-  reply.array(idle.length + news.length);
-  for (const { pending, entry } of idle) {
+  reply.array(idle.length + news.size);
+  for (const pending of idle) {
     group.assign({
-      id: entry.id,
+      id: pending.id,
       consumer,
       deliveredAt: now,
       deliveries: addWrapping(pending.deliveries, 1),
     });
-    replyEntry(reply, entry, 2);
+    replyEntry(reply, stream.get(pending.id) as StreamEntry, 2);
     reply.integer(now - pending.deliveredAt);
     reply.integer(pending.deliveries);
   }
-  for (const entry of news) {
+  news.visit((entry) => {
     replyEntry(reply, entry, 2);
     reply.integer(0);
     reply.integer(0);
-  }
+  });
 }
 
 /** Redelivers the consumer's pending entries. */
@@ -364,8 +358,7 @@ const runXreadgroup: Run = (context, args, reply) => {
   const options = parseRead(args, true, context);
   const { keys, ids, count, again, noAck } = options;
   const { name, consumer } = options.group ?? { name: '', consumer: '' };
-  const served: (GroupRead & { readonly idle: readonly Idle[]; readonly entries: readonly StreamEntry[] })[] =
-    [];
+  const served: (GroupRead & { readonly idle: readonly Pending[]; readonly entries: StreamRange })[] = [];
   const drained: GroupRead[] = [];
   // A key may be listed twice. The second read continues after the entries of the first.
   const reached = new Map<string, StreamId>();
@@ -373,15 +366,15 @@ const runXreadgroup: Run = (context, args, reply) => {
     const wanted = resolveGroupRead(context, keys[at] ?? '', ids[at] ?? '', name, again);
     const { key, entry, group, after } = wanted;
     if (after !== null) {
-      served.push({ ...wanted, idle: NONE_IDLE, entries: [] });
+      served.push({ ...wanted, idle: NONE_IDLE, entries: EMPTY_RANGE });
       continue;
     }
     const idle = reached.has(key) ? NONE_IDLE : idleEntries(context, entry.value, group, options);
     const from = reached.get(key) ?? group.lastId;
     const full = count > 0 && idle.length === count;
-    const entries = full ? [] : entriesAfter(entry.value, from, Math.max(0, count - idle.length));
-    reached.set(key, entries.at(-1)?.id ?? from);
-    if (idle.length + entries.length > 0) served.push({ ...wanted, idle, entries });
+    const entries = full ? EMPTY_RANGE : entriesAfter(entry.value, from, Math.max(0, count - idle.length));
+    reached.set(key, entries.lastId ?? from);
+    if (idle.length + entries.size > 0) served.push({ ...wanted, idle, entries });
     else if (followsRedis8(context)) drained.push(wanted);
   }
   for (const { key, entry } of drained) touchConsumer(context, key, entry, name, consumer, false);
@@ -389,16 +382,16 @@ const runXreadgroup: Run = (context, args, reply) => {
   reply.names(served.length);
   for (const { key, entry, after, idle, entries } of served) {
     const stream = entry.value;
-    const isActive = idle.length > 0 || (entries.length > 0 && !noAck);
+    const isActive = idle.length > 0 || (entries.size > 0 && !noAck);
     const group = touchConsumer(context, key, entry, name, consumer, isActive);
     reply.named();
     reply.bulk(key);
     if (after === null) {
       if (options.claimMs === null) replyEntries(reply, entries);
-      else claim(context, group, consumer, idle, entries, reply);
+      else claim(context, stream, group, consumer, idle, entries, reply);
       deliver(context, stream, group, noAck ? null : consumer, entries);
       // Wake other blocked clients, because this one has left entries unread.
-      if (group.lastId < (stream.last()?.id ?? ZERO_ID)) context.keyspace.changed(key);
+      if (group.lastId < stream.topId) context.keyspace.changed(key);
     } else redeliver(context, stream, group, consumer, after, count, reply);
   }
 };

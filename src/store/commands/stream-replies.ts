@@ -1,8 +1,9 @@
 /** Writes stream entries and IDs to replies. */
 import type { ReplyWriter } from '../reply.ts';
 import { formatId, type StreamId } from '../types/stream-id.ts';
-import type { StreamEntry } from '../types/stream-node.ts';
-import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { type StreamEntry, unpackedBytesOf } from '../types/stream-entries.ts';
+import type { StreamRange } from '../types/stream-range.ts';
+import { meter } from '../base/meter.ts';
 
 export function replyId(reply: ReplyWriter, id: StreamId): void {
   reply.bulk(formatId(id));
@@ -12,7 +13,10 @@ export function replyId(reply: ReplyWriter, id: StreamId): void {
  * Writes an entry's ID and its field-value pairs. `more`: number of additional items that the caller appends
  * to the entry's array.
  */
-export function replyEntry(reply: ReplyWriter, { id, fields, values }: StreamEntry, more = 0): void {
+export function replyEntry(reply: ReplyWriter, entry: StreamEntry, more = 0): void {
+  const { id, fields, values } = entry;
+  // A reply that is being recorded holds on to the strings.
+  meter.charge(unpackedBytesOf(entry));
   reply.array(2 + more);
   replyId(reply, id);
   reply.array(2 * fields.length);
@@ -22,16 +26,7 @@ export function replyEntry(reply: ReplyWriter, { id, fields, values }: StreamEnt
   }
 }
 
-export function replyEntries(reply: ReplyWriter, entries: readonly StreamEntry[]): void {
-  reply.array(entries.length);
-  for (const entry of entries) replyEntry(reply, entry);
-}
-
-/** Returns a visitor that adds entries to `entries` until there are `count`; a count of 0 means no limit. */
-export function collector(entries: StreamEntry[], count: number): (entry: StreamEntry) => boolean {
-  return (entry) => {
-    meter.charge(SLOT_BYTES);
-    meter.requireLength(entries.length + 1);
-    return entries.push(entry) !== count;
-  };
+export function replyEntries(reply: ReplyWriter, entries: StreamRange): void {
+  reply.array(entries.size);
+  entries.visit((entry) => replyEntry(reply, entry));
 }

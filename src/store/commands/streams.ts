@@ -15,7 +15,6 @@ import {
   type StreamId,
   ZERO_ID,
 } from '../types/stream-id.ts';
-import type { StreamEntry } from '../types/stream-node.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import {
@@ -27,7 +26,7 @@ import {
   referencesOption,
   idempotenceOption,
 } from './stream-arguments.ts';
-import { collector, replyEntries, replyId } from './stream-replies.ts';
+import { replyEntries, replyId } from './stream-replies.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { trimWithGroups } from './stream-deletions.ts';
 import { duplicateOf, nameOfContent, remember } from './stream-producers.ts';
@@ -117,7 +116,7 @@ const runXdel: Run = (context, args, reply) => {
   const ids = parseIds(args.slice(2));
   let deleted = 0;
   for (const id of ids) {
-    if (entry.value.get(id) === undefined) continue;
+    if (!entry.value.has(id)) continue;
     if (deleted === 0) context.keyspace.change(key, entry);
     entry.value.delete(id);
     deleted++;
@@ -135,7 +134,7 @@ const runXlen: Run = (context, args, reply) => {
 function runRange(backwards: boolean): Run {
   return (context, args, reply) => {
     const [, key = '', first = '', second = ''] = args;
-    const range = backwards ? parseRange(second, first) : parseRange(first, second);
+    const { from, to } = backwards ? parseRange(second, first) : parseRange(first, second);
     let count: number | null = null;
     const reader = new OptionReader(args, 4);
     while (reader.left > 0) {
@@ -146,10 +145,9 @@ function runRange(backwards: boolean): Run {
     if (stream === undefined) reply.array(0);
     else if (count === 0) reply.nullArray();
     else {
-      const entries: StreamEntry[] = [];
-      const take = collector(entries, count ?? 0);
-      if (backwards) stream.visitBackwards(range.from, range.to, take);
-      else stream.visit(range.from, range.to, take);
+      const entries = backwards
+        ? stream.rangeBackwards(from, to, count ?? 0)
+        : stream.range(from, to, count ?? 0);
       replyEntries(reply, entries);
     }
   };
@@ -182,9 +180,9 @@ function parseSetId(args: readonly string[], id: StreamId): SetIdOptions {
 
 /** Rejects an XSETID that conflicts with the stream's entries. */
 function checkSetId(stream: Stream, id: StreamId, { entriesAdded }: SetIdOptions): void {
-  const top = stream.last();
-  if (top === undefined) return;
-  if (id < top.id) rejectWith('ERR The ID specified in XSETID is smaller than the target stream top item');
+  if (stream.size === 0) return;
+  if (id < stream.topId)
+    rejectWith('ERR The ID specified in XSETID is smaller than the target stream top item');
   if (entriesAdded !== null && entriesAdded < stream.size)
     rejectWith('ERR The entries_added specified in XSETID is smaller than the target stream length');
 }

@@ -20,10 +20,11 @@ import { LargeMap } from '../base/large-map.ts';
 import type { ByteWriter } from '../base/bytes.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
 import { Stream } from '../types/stream.ts';
+import type { StreamEntry } from '../types/stream-entries.ts';
 import { type StreamGroup, UNKNOWN_READS } from '../types/stream-group.ts';
 import { ID_BYTES, idOf, type StreamId, ZERO_ID } from '../types/stream-id.ts';
 import { readsUpTo } from '../types/stream-lag.ts';
-import { NODE_ENTRIES_MAX, type StreamEntry, type StreamNode } from '../types/stream-node.ts';
+import { NODE_ENTRIES_MAX, type StreamNode } from '../types/stream-node.ts';
 import { listpackOf, readListpack } from './packed.ts';
 import {
   type DumpReader,
@@ -59,7 +60,7 @@ export function writeStream(stream: Stream, writer: ByteWriter): void {
   const nodes: StreamNode[] = [];
   stream.nodes.visit(0, stream.nodes.size, (node) => {
     // Skip empty nodes, which Redis does not have.
-    if (node.entries.length > 0) nodes.push(node);
+    if (node.entries.size > 0) nodes.push(node);
   });
   writeInteger(writer, nodes.length);
   for (const node of nodes) {
@@ -81,10 +82,11 @@ function writeId(writer: ByteWriter, id: StreamId): void {
  * Returns the listpack elements of a node. Omits deleted entries, which Redis keeps until the whole node is
  * removed.
  */
-function elementsOf({ first, fields, entries }: StreamNode): string[] {
-  const elements = [String(entries.length), '0', String(fields.length), ...fields, '0'];
+function elementsOf({ first, entries }: StreamNode): string[] {
+  const { fields } = entries;
+  const elements = [String(entries.size), '0', String(fields.length), ...fields, '0'];
   const base = numbersOf(first);
-  for (const { id, fields: own, values } of entries) {
+  for (const { id, fields: own, values } of entries.slice()) {
     const same = own === fields;
     const start = elements.length;
     elements.push(same ? String(SAME_FIELDS) : '0');

@@ -8,7 +8,6 @@ import { forOneKey, groupOf } from '../commands/one-key.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import type { CollectionType } from '../types/collection.ts';
 import { Stream } from '../types/stream.ts';
-import { ZERO_ID } from '../types/stream-id.ts';
 import { typeOf, type Value } from '../types/value.ts';
 
 const AWAITED: Readonly<Record<string, CollectionType>> = {
@@ -26,7 +25,7 @@ export function awaitedBy(command: DataCommand): CollectionType | undefined {
 export function hasUnreadEntries(value: Value, group: string): boolean {
   if (!(value instanceof Stream)) return false;
   const lastRead = value.group(group)?.lastId;
-  return lastRead !== undefined && lastRead < (value.last()?.id ?? ZERO_ID);
+  return lastRead !== undefined && lastRead < value.topId;
 }
 
 export interface WaitingCall extends Call {

@@ -18,9 +18,10 @@ import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
 import type { Tree } from '../base/tree.ts';
 import { LISTPACK_BYTES } from './listpack.ts';
+import type { StreamEntry } from './stream-entries.ts';
 import type { Consumer, StreamGroup } from './stream-group.ts';
 import { ID_BYTES, type StreamId, ZERO_ID } from './stream-id.ts';
-import { NODE_ENTRIES_MAX, type NodeState, type StreamEntry, type StreamNode } from './stream-node.ts';
+import { NODE_ENTRIES_MAX, type NodeState, type StreamNode } from './stream-node.ts';
 import { type Message, StreamProducers } from './stream-producers.ts';
 
 const KIND = {
@@ -94,17 +95,18 @@ function writeStrings(strings: readonly string[], writer: ByteWriter): void {
 }
 
 function writeNode(node: StreamNode, writer: ByteWriter): void {
+  const { entries } = node;
   writer.byte(KIND.node);
   writer.characters(node.first);
   writer.characters(node.last);
   writer.varint(node.deleted);
   writer.varint(node.listpackBytes);
-  writeStrings(node.fields, writer);
-  writer.varint(node.entries.length);
-  for (const { id, fields, values } of node.entries) {
+  writeStrings(entries.fields, writer);
+  writer.varint(entries.size);
+  for (const { id, fields, values } of entries.slice()) {
     writer.characters(id);
-    writer.byte(fields === node.fields ? 0 : 1);
-    if (fields !== node.fields) writeStrings(fields, writer);
+    writer.byte(fields === entries.fields ? 0 : 1);
+    if (fields !== entries.fields) writeStrings(fields, writer);
     for (const value of values) writer.string(value);
   }
 }

@@ -68,13 +68,46 @@ export function idOf(milliseconds: Unsigned, sequence: Unsigned): StreamId {
   return bytesOfWords(highWord(milliseconds), lowWord(milliseconds), highWord(sequence), lowWord(sequence));
 }
 
-function decimal(high: number, low: number): string {
-  return high < 0x20_0000 ? String(high * WORD + low) : String((BigInt(high) << 32n) | BigInt(low));
-}
+/** The high word of 2^53. */
+const UNSAFE_HIGH_WORD = 0x20_0000;
+const GROUP = { digits: 8, size: 1e8 } as const;
+const [DIGIT_ZERO, DASH] = [0x30, 0x2d];
+/** Scratch arrays for the character codes of an id, by its length. */
+const CODES: readonly number[][] = Array.from({ length: 2 * (SAFE_DIGITS + 1) + 2 }, (_, length) =>
+  Array.from({ length }, () => 0),
+);
 
 /** `<milliseconds>-<sequence>` */
 export function formatId(id: StreamId): string {
-  return `${decimal(word(id, 0), word(id, 4))}-${decimal(word(id, 8), word(id, 12))}`;
+  const [msHigh, msLow, seqHigh, seqLow] = [word(id, 0), word(id, 4), word(id, 8), word(id, 12)];
+  if (msHigh >= UNSAFE_HIGH_WORD || seqHigh >= UNSAFE_HIGH_WORD)
+    return `${(BigInt(msHigh) << 32n) | BigInt(msLow)}-${(BigInt(seqHigh) << 32n) | BigInt(seqLow)}`;
+  // Made in one call, because V8 leaves its fast paths to format a large number and to flatten a string.
+  const milliseconds = msHigh * WORD + msLow;
+  const sequence = seqHigh * WORD + seqLow;
+  const dash = digitsOf(milliseconds);
+  const codes = CODES[dash + 1 + digitsOf(sequence)] ?? [];
+  writeDigits(codes, 0, dash, milliseconds);
+  codes[dash] = DASH;
+  writeDigits(codes, dash + 1, codes.length, sequence);
+  return String.fromCharCode(...codes);
+}
+
+function digitsOf(value: number): number {
+  let digits = 1;
+  for (let limit = 10; value >= limit; limit *= 10) digits++;
+  return digits;
+}
+
+/** Writes a number below 2^53 as two groups of digits, each of which is a 32-bit integer. */
+function writeDigits(codes: number[], from: number, to: number, value: number): void {
+  const high = Math.floor(value / GROUP.size);
+  let rest = (value - high * GROUP.size) | 0;
+  for (let at = to - 1; at >= from; at--) {
+    if (at === to - 1 - GROUP.digits) rest = high | 0;
+    codes[at] = DIGIT_ZERO + (rest % 10);
+    rest = (rest / 10) | 0;
+  }
 }
 
 /** The next possible id. Undefined after the last one. */
@@ -119,6 +152,23 @@ function distance(id: StreamId, base: StreamId, at: number): number {
   if (high >= WORD / 2) high -= WORD;
   else if (high < -WORD / 2) high += WORD;
   return high * WORD + (word(id, at + 4) - word(base, at + 4));
+}
+
+/** The milliseconds of `id` minus those of `base`. Rounded from 2^53 in size on. */
+export function millisecondsAfter(base: StreamId, id: StreamId): number {
+  return (word(id, 0) - word(base, 0)) * WORD + (word(id, 4) - word(base, 4));
+}
+
+/** Rounded from 2^53 on. */
+export function sequenceOf(id: StreamId): number {
+  return word(id, 8) * WORD + word(id, 12);
+}
+
+/** The inverse of `millisecondsAfter` and `sequenceOf`, for numbers from 0 to 2^52. */
+export function idAfter(base: StreamId, milliseconds: number, sequence: number): StreamId {
+  const low = word(base, 4) + milliseconds;
+  // `>>>` in `bytesOfWords` drops the bits above a word.
+  return bytesOfWords(word(base, 0) + Math.floor(low / WORD), low, Math.floor(sequence / WORD), sequence);
 }
 
 // --- Parsing -----------------------------------------------------------------------------------------------

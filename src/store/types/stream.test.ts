@@ -8,7 +8,7 @@ import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
 import { radixNodes } from './radix-tree.ts';
 import { formatId, idOf, MAX_ID, type StreamId, ZERO_ID } from './stream-id.ts';
 import { UNKNOWN_READS } from './stream-group.ts';
-import type { StreamEntry } from './stream-node.ts';
+import type { StreamEntry } from './stream-entries.ts';
 import { Stream, type Trim } from './stream.ts';
 
 function partsOf(stream: Stream, partBytes: number): Buffer[] {
@@ -37,9 +37,9 @@ function pictureOf(stream: Stream): string {
 
 function idsOf(stream: Stream, from: StreamId = ZERO_ID, to: StreamId = MAX_ID): string[] {
   const ids: string[] = [];
-  stream.visit(from, to, ({ id }) => void ids.push(formatId(id)));
+  stream.range(from, to).visit(({ id }) => ids.push(formatId(id)));
   const backwards: string[] = [];
-  stream.visitBackwards(from, to, ({ id }) => void backwards.push(formatId(id)));
+  stream.rangeBackwards(from, to).visit(({ id }) => backwards.push(formatId(id)));
   expect(backwards.reverse()).toEqual(ids);
   return ids;
 }
@@ -171,7 +171,7 @@ function expectToBe(stream: Stream, { numbers, groups }: Model): void {
   expect(stream.size).toBe(numbers.length);
   expect(idsOf(stream)).toEqual(ids);
   expect(formatId(stream.firstId)).toBe(ids[0] ?? '0-0');
-  expect(stream.last()?.id).toBe(numbers.length === 0 ? undefined : idOf(numbers.at(-1) ?? 0, 1));
+  expect(stream.topId).toBe(numbers.length === 0 ? ZERO_ID : idOf(numbers.at(-1) ?? 0, 1));
   const [from, to] = [numbers[3] ?? 2, numbers.at(-4) ?? 90];
   expect(idsOf(stream, idOf(from, 1), idOf(to, 1))).toEqual(
     numbers.filter((number) => number >= from && number <= to).map((number) => `${number}-1`),
@@ -194,11 +194,11 @@ function expectToBe(stream: Stream, { numbers, groups }: Model): void {
   // complete.
   const copy = decoded(partsOf(stream, 300));
   expect(pictureOf(copy)).toBe(pictureOf(stream));
-  expect(copy.bytes).toBe(stream.bytes);
+  expect([copy.bytes, copy.savedBytes]).toEqual([stream.bytes, stream.savedBytes]);
   expect(copy.size).toBe(stream.size);
   const entries: StreamEntry[] = [];
-  stream.visit(ZERO_ID, MAX_ID, (entry) => void entries.push(entry));
-  copy.visit(ZERO_ID, MAX_ID, (entry) => expect(entry).toEqual(entries.shift()) as undefined);
+  stream.range(ZERO_ID, MAX_ID).visit((entry) => entries.push(entry));
+  copy.range(ZERO_ID, MAX_ID).visit((entry) => expect(entry).toEqual(entries.shift()));
 }
 
 test('a stream matches a model of its entries and groups, and its forks keep their state', () => {
@@ -256,7 +256,7 @@ test('corrupt bytes are either rejected or decode to a valid stream', () => {
       expect(pictureOf(decoded(partsOf(copy, 1000)))).toBe(pictureOf(copy));
       const ids = idsOf(copy);
       expect(ids).toHaveLength(copy.size);
-      copy.visit(ZERO_ID, MAX_ID, (entry) => expect(copy.get(entry.id)).toBe(entry) as undefined);
+      copy.range(ZERO_ID, MAX_ID).visit((entry) => expect(copy.get(entry.id)).toEqual(entry));
     }),
     { numRuns: 500 },
   );
@@ -374,12 +374,7 @@ describe('stream nodes (listpacks in Redis)', () => {
     expect(stream.trim(trim)).toBe(0);
     expect(stream.trim({ ...trim, approximate: false })).toBe(2);
     // As in Redis, an empty node stays.
-    expect([stream.size, stream.nodes.size, stream.first(), stream.last()]).toEqual([
-      0,
-      1,
-      undefined,
-      undefined,
-    ]);
+    expect([stream.size, stream.nodes.size, stream.firstId, stream.topId]).toEqual([0, 1, ZERO_ID, ZERO_ID]);
     stream.add(idOf(4, 0), ['f'], ['v']);
     expect([stream.size, stream.nodes.size]).toEqual([1, 1]);
   });

@@ -17,10 +17,12 @@ import { type Collection, COLLECTION_OVERHEAD_BYTES } from './collection.ts';
 import { addWrapping, type Integer } from '../base/integer.ts';
 import { Tree } from '../base/tree.ts';
 import { StreamDecoder, encodeStream } from './stream-codec.ts';
+import type { StreamEntries, StreamEntry } from './stream-entries.ts';
 import { StreamGroup } from './stream-group.ts';
 import { type StreamId, ZERO_ID } from './stream-id.ts';
-import { type NodeState, type Owner, type StreamEntry, StreamNode } from './stream-node.ts';
+import { type NodeState, type Owner, StreamNode } from './stream-node.ts';
 import type { StreamProducers } from './stream-producers.ts';
+import { StreamRange } from './stream-range.ts';
 import { meter } from '../base/meter.ts';
 
 /** The entries to remove from the beginning of a stream. */
@@ -38,8 +40,6 @@ export type Trim = {
 /** Memory of a new entry with its share of a node, and of the references to a field and its value. */
 const ENTRY_BYTES = 256;
 const FIELD_BYTES = 16;
-
-type Visit = (entry: StreamEntry) => boolean | void;
 
 export class Stream implements Collection {
   readonly type = 'stream';
@@ -59,7 +59,9 @@ export class Stream implements Collection {
   #nodes = new Tree<StreamNode>();
   #groups = new Tree<StreamGroup>(compareNames);
   #size = 0;
-  #entryBytes = 0;
+  /** The sums of `objectBytes` and of `packedBytes` over all nodes. */
+  #objectBytes = 0;
+  #packedBytes = 0;
   /** The decoder while a snapshot is read. */
   #decoder: StreamDecoder | null = null;
 
@@ -70,8 +72,12 @@ export class Stream implements Collection {
 
   get bytes(): number {
     return (
-      COLLECTION_OVERHEAD_BYTES + this.#entryBytes + this.#owner.groupBytes + (this.producers?.bytes ?? 0)
+      COLLECTION_OVERHEAD_BYTES + this.#objectBytes + this.#owner.groupBytes + (this.producers?.bytes ?? 0)
     );
+  }
+
+  get savedBytes(): number {
+    return Math.max(0, this.#objectBytes - this.#packedBytes);
   }
 
   fork(): Stream {
@@ -85,7 +91,8 @@ export class Stream implements Collection {
     fork.#nodes = this.#nodes.fork();
     fork.#groups = this.#groups.fork();
     fork.#size = this.#size;
-    fork.#entryBytes = this.#entryBytes;
+    fork.#objectBytes = this.#objectBytes;
+    fork.#packedBytes = this.#packedBytes;
     this.#owner = { groupBytes };
     return fork;
   }
@@ -99,25 +106,33 @@ export class Stream implements Collection {
 
   /** Id of the first entry. `0-0` if the stream is empty. */
   get firstId(): StreamId {
-    return this.first()?.id ?? ZERO_ID;
+    return this.#size === 0 ? ZERO_ID : this.#edge(0, 1).idAt(0);
   }
 
-  first(): StreamEntry | undefined {
-    let first: StreamEntry | undefined;
-    // All entries of a node may have been deleted.
-    this.#nodes.visit(0, this.#nodes.size, ({ entries }) => (first = entries[0]) === undefined);
-    return first;
+  /** Id of the last entry, which may be below `lastId`. `0-0` if the stream is empty. */
+  get topId(): StreamId {
+    if (this.#size === 0) return ZERO_ID;
+    const entries = this.#edge(this.#nodes.size - 1, -1);
+    return entries.idAt(entries.size - 1);
   }
 
-  last(): StreamEntry | undefined {
-    let last: StreamEntry | undefined;
-    this.#nodes.visitBackwards(0, this.#nodes.size, ({ entries }) => (last = entries.at(-1)) === undefined);
-    return last;
+  /** The entries of the nearest node that has any. All entries of a node may have been deleted. */
+  #edge(from: number, step: 1 | -1): StreamEntries {
+    for (let at = from; ; at += step) {
+      const { entries } = this.#nodes.at(at) as StreamNode;
+      if (entries.size > 0) return entries;
+    }
+  }
+
+  has(id: StreamId): boolean {
+    return (this.#nodes.at(this.#nodeOf(id))?.indexOf(id) ?? -1) !== -1;
   }
 
   get(id: StreamId): StreamEntry | undefined {
-    const node = this.#nodes.at(this.#nodeOf(id));
-    const entry = node?.entries[node.countBefore(id)];
+    const entries = this.#nodes.at(this.#nodeOf(id))?.entries;
+    const index = entries?.countBefore(id) ?? 0;
+    if (entries === undefined || index === entries.size) return undefined;
+    const [entry] = entries.slice(index, index + 1);
     return entry?.id === id ? entry : undefined;
   }
 
@@ -128,9 +143,9 @@ export class Stream implements Collection {
     for (const value of values) characters += value.length;
     meter.charge(ENTRY_BYTES + FIELD_BYTES * fields.length);
     const node = this.#nodeToFill(id, fields, characters);
-    const entry = node.push(id, fields, values);
-    this.#size++;
-    this.#entryBytes += node.bytesOf(entry);
+    this.#count(node, -1);
+    node.push(id, fields, values);
+    this.#count(node, 1);
     this.entriesAdded = addWrapping(this.entriesAdded, 1);
     this.lastId = id;
   }
@@ -146,9 +161,9 @@ export class Stream implements Collection {
   trimOne(id: StreamId): boolean {
     const at = this.#nodeOf(id);
     const found = this.#nodes.at(at);
-    const place = found?.countBefore(id) ?? 0;
-    if (found === undefined || found.entries[place]?.id !== id) return false;
-    if (found.entries.length === 1) this.#removeNode(at, found);
+    const place = found?.indexOf(id) ?? -1;
+    if (found === undefined || place === -1) return false;
+    if (found.entries.size === 1) this.#removeNode(at, found);
     else this.#removeEntries(this.#ownNode(at, found), place, 1);
     return true;
   }
@@ -165,7 +180,7 @@ export class Stream implements Collection {
     for (let node = this.#nodes.at(0); node !== undefined; node = this.#nodes.at(0)) {
       const count = this.#trimsOf(node, trim, removed);
       if (count === 0) break;
-      removed += Math.min(count, node.entries.length);
+      removed += Math.min(count, node.entries.size);
       if (count === Infinity) this.#removeNode(0, node);
       else {
         this.#removeEntries(this.#ownNode(0, node), 0, count);
@@ -175,28 +190,24 @@ export class Stream implements Collection {
     return removed;
   }
 
-  /** Calls `visit` for the entries from id `from` to id `to`, inclusive, until it returns false. */
-  visit(from: StreamId, to: StreamId, visit: Visit): void {
+  /** Selects the first `count` entries from id `from` to id `to`, inclusive. A count of 0 means all. */
+  range(from: StreamId, to: StreamId, count = 0): StreamRange {
+    const range = new StreamRange(count, false);
     this.#nodes.visit(this.#nodeOf(from), this.#nodes.size, (node) => {
-      const { entries } = node;
-      for (let at = node.first < from ? node.countBefore(from) : 0; at < entries.length; at++) {
-        const entry = entries[at] as StreamEntry;
-        if (entry.id > to || visit(entry) === false) return false;
-      }
-      return node.first <= to;
+      const end = node.countUpTo(to);
+      return range.add(node.entries, node.countBefore(from), end) && end === node.entries.size;
     });
+    return range;
   }
 
-  /** As `visit`, the last entry first. */
-  visitBackwards(from: StreamId, to: StreamId, visit: Visit): void {
-    this.#nodes.visitBackwards(0, this.#nodeOf(to) + 1, ({ entries }) => {
-      for (let at = entries.length - 1; at >= 0; at--) {
-        const entry = entries[at] as StreamEntry;
-        if (entry.id > to) continue;
-        if (entry.id < from || visit(entry) === false) return false;
-      }
-      return true;
+  /** As `range`, the last entry first. */
+  rangeBackwards(from: StreamId, to: StreamId, count = 0): StreamRange {
+    const range = new StreamRange(count, true);
+    this.#nodes.visitBackwards(0, this.#nodeOf(to) + 1, (node) => {
+      const start = node.countBefore(from);
+      return range.add(node.entries, start, node.countUpTo(to)) && start === 0;
     });
+    return range;
   }
 
   /** Position of the only node that can have an entry with this id. */
@@ -214,8 +225,12 @@ export class Stream implements Collection {
       if (id <= last.first) this.#removeNode(at, last);
     }
     const node = StreamNode.begin(this.#owner, id, fields);
+    if (last !== undefined) {
+      last.entries.shrink();
+      node.entries.reserveLike(last.entries);
+    }
     this.#nodes.push(node);
-    this.#entryBytes += node.ownBytes;
+    this.#count(node, 1);
     return node;
   }
 
@@ -227,14 +242,23 @@ export class Stream implements Collection {
 
   #removeNode(at: number, node: StreamNode): void {
     this.#nodes.deleteAt(at);
-    this.#size -= node.entries.length;
-    this.#entryBytes -= node.bytes;
+    // The space that the last node has reserved is not counted, so a short stream must not keep it.
+    if (this.#nodes.size === 1) this.#nodes.at(0)?.entries.shrink();
+    this.#count(node, -1);
   }
 
   #removeEntries(node: StreamNode, from: number, count: number): void {
-    for (const entry of node.entries.splice(from, count)) this.#entryBytes -= node.bytesOf(entry);
+    this.#count(node, -1);
+    node.entries.remove(from, count);
     node.deleted += count;
-    this.#size -= count;
+    this.#count(node, 1);
+  }
+
+  /** Adds a node to the totals, or subtracts it. */
+  #count(node: StreamNode, sign: 1 | -1): void {
+    this.#size += sign * node.entries.size;
+    this.#objectBytes += sign * node.objectBytes;
+    this.#packedBytes += sign * node.packedBytes;
   }
 
   /**
@@ -242,7 +266,7 @@ export class Stream implements Collection {
    * entries. Infinity means the whole node.
    */
   #trimsOf(node: StreamNode, trim: Trim, removed: number): number {
-    const entries = node.entries.length;
+    const entries = node.entries.size;
     if (trim.by === 'length' && this.#size <= trim.lengthMax) return 0;
     if (trim.limit !== 0 && removed + entries > trim.limit) return 0;
     if (trim.by === 'length') {
@@ -297,9 +321,8 @@ export class Stream implements Collection {
 
   /** Adds a node from a snapshot after the others. */
   restoreNode(state: NodeState): void {
-    const node = new StreamNode(this.#owner, state);
+    const node = StreamNode.restore(this.#owner, state);
     this.#nodes.push(node);
-    this.#size += node.entries.length;
-    this.#entryBytes += node.bytes;
+    this.#count(node, 1);
   }
 }

@@ -1,0 +1,329 @@
+/**
+ * The entries of one stream node, packed into a buffer outside the heap.
+ *
+ * ```
+ * entry := length  (2 × milliseconds + own)  sequence  [count  field*]  value*     length: of the rest
+ *        | 0  slot:u8                                                              kept as an object
+ * ```
+ *
+ * Numbers are varints, and a string is its length and its bytes. `milliseconds` is counted from the node's
+ * first id. `own` is 1 if the entry has other fields than the node. An entry that is long, or whose id does
+ * not fit these numbers, stays an object. Replies then share its strings instead of copying them.
+ *
+ * A fork shares the buffer and takes over its free space, so appending after a fork copies nothing. The
+ * layout is private to this process: snapshots have their own (`stream-codec.ts`).
+ */
+import { writeLatin1 } from '../base/latin1.ts';
+import { idAfter, millisecondsAfter, sequenceOf, type StreamId } from './stream-id.ts';
+
+/** An entry. Immutable. */
+export interface StreamEntry {
+  readonly id: StreamId;
+  /** The node's array of field names itself, or the entry's own. */
+  readonly fields: readonly string[];
+  /** One value for each field. */
+  readonly values: readonly string[];
+}
+
+/** Limits of a packed entry: the size of its strings, and each number of its id. */
+const PACKED_BYTES_MAX = 4096;
+const PACKED_NUMBER_MAX: number = 2 ** 51;
+const OBJECT_REFERENCE_BYTES = 2;
+/** Free space that is added to each estimate of a buffer's size. */
+const SPARE_BYTES = 64;
+/** Approximate memory of an entry that is an object and of each of its strings, besides their characters. */
+const ENTRY_OVERHEAD_BYTES = 136;
+const STRING_OVERHEAD_BYTES = 28;
+
+const NO_BYTES: Buffer = Buffer.alloc(0);
+
+export class StreamEntries {
+  /** Id and fields of the first entry that the node ever had. */
+  readonly first: StreamId;
+  readonly fields: readonly string[];
+  /** Approximate memory of `fields`. */
+  readonly fieldBytes: number;
+  #size = 0;
+  #objectBytes = 0;
+  /** The part of `objectBytes` for entries that are kept as objects. */
+  #keptBytes = 0;
+  #buffer = NO_BYTES;
+  /** The entries are between `start` and `end`. Only this object may write from `end` up to `limit`. */
+  #start = 0;
+  #end = 0;
+  #limit = 0;
+  /** Whether a fork may read the bytes before `end`. */
+  #isShared = false;
+  /** The entries that are not packed, by slot. Forks share this array, so changes replace it. */
+  #objects: readonly (StreamEntry | null)[] | null = null;
+
+  constructor(first: StreamId, fields: readonly string[], fieldBytes: number = heapBytesOf(fields)) {
+    this.first = first;
+    this.fields = fields;
+    this.fieldBytes = fieldBytes;
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** Approximate memory of the entries if all were objects. */
+  get objectBytes(): number {
+    return this.#objectBytes;
+  }
+
+  /** Approximate memory of the entries as they are stored. Depends only on the entries. */
+  get packedBytes(): number {
+    return this.#end - this.#start + this.#keptBytes;
+  }
+
+  fork(): StreamEntries {
+    const fork = new StreamEntries(this.first, this.fields, this.fieldBytes);
+    fork.#size = this.#size;
+    fork.#objectBytes = this.#objectBytes;
+    fork.#keptBytes = this.#keptBytes;
+    fork.#buffer = this.#buffer;
+    fork.#start = this.#start;
+    fork.#end = this.#end;
+    fork.#limit = this.#limit;
+    fork.#objects = this.#objects;
+    fork.#isShared = this.#isShared = true;
+    this.#limit = this.#end;
+    return fork;
+  }
+
+  // --- Reading ---------------------------------------------------------------------------------------------
+
+  /** Number of entries with lower ids. With `inclusive`, an entry with this id counts too. */
+  countBefore(id: StreamId, inclusive = false): number {
+    const buffer = this.#buffer;
+    // Numbers that are rounded here are above those of all packed entries.
+    const milliseconds = millisecondsAfter(this.first, id);
+    const sequence = sequenceOf(id) + (inclusive ? 1 : 0);
+    position = this.#start;
+    for (let count = 0; count < this.#size; count++) {
+      const length = readVarint(buffer);
+      if (length === 0) {
+        const own = this.#readObject().id;
+        if (inclusive ? own > id : own >= id) return count;
+        continue;
+      }
+      const next = position + length;
+      const own = Math.floor(readVarint(buffer) / 2);
+      if (own > milliseconds || (own === milliseconds && readVarint(buffer) >= sequence)) return count;
+      position = next;
+    }
+    return this.#size;
+  }
+
+  /** The id of the entry at an index, which must exist. */
+  idAt(index: number): StreamId {
+    const buffer = this.#buffer;
+    position = this.#skip(this.#start, index);
+    if (readVarint(buffer) === 0) return this.#readObject().id;
+    return idAfter(this.first, Math.floor(readVarint(buffer) / 2), readVarint(buffer));
+  }
+
+  /** Unpacks the entries from index `from` to before `to`. */
+  slice(from = 0, to: number = this.#size): StreamEntry[] {
+    const buffer = this.#buffer;
+    const start = this.#skip(this.#start, from);
+    // One native copy and substrings of it are faster than a copy of each string.
+    const text = buffer.latin1Slice(start, to === this.#size ? this.#end : this.#skip(start, to - from));
+    const entries: StreamEntry[] = [];
+    position = start;
+    for (let at = 0; at < to - from; at++) {
+      if (readVarint(buffer) === 0) {
+        entries.push(this.#readObject());
+        continue;
+      }
+      const head = readVarint(buffer);
+      const milliseconds = Math.floor(head / 2);
+      const id = idAfter(this.first, milliseconds, readVarint(buffer));
+      const fields =
+        head === 2 * milliseconds ? this.fields : readStrings(buffer, readVarint(buffer), text, start);
+      entries.push({ id, fields, values: readStrings(buffer, fields.length, text, start) });
+    }
+    return entries;
+  }
+
+  /** Returns the offset of the entry that is `count` entries after the one at `offset`. */
+  #skip(offset: number, count: number): number {
+    const buffer = this.#buffer;
+    position = offset;
+    for (let left = count; left > 0; left--) {
+      const length = readVarint(buffer);
+      position += length === 0 ? 1 : length;
+    }
+    return position;
+  }
+
+  #readObject(): StreamEntry {
+    return this.#objects?.[this.#buffer[position++] ?? 0] as StreamEntry;
+  }
+
+  // --- Writing ---------------------------------------------------------------------------------------------
+
+  /** Adds an entry after the others, up to 256 times. Pass `this.fields` itself to share the field names. */
+  push(id: StreamId, fields: readonly string[], values: readonly string[]): void {
+    const hasOwnFields = fields !== this.fields;
+    const objectBytes = this.#objectBytesOf(fields, values);
+    const stringBytes =
+      packedBytesOf(values) + (hasOwnFields ? varintBytes(fields.length) + packedBytesOf(fields) : 0);
+    const milliseconds = millisecondsAfter(this.first, id);
+    const sequence = sequenceOf(id);
+    if (stringBytes > PACKED_BYTES_MAX || Math.max(milliseconds, sequence) > PACKED_NUMBER_MAX) {
+      // Copies the arrays, because V8 gives grown arrays spare capacity: 17 elements from the first push on.
+      const entry = { id, fields: hasOwnFields ? fields.slice() : fields, values: values.slice() };
+      const objects = this.#objects ?? [];
+      const buffer = this.#append(OBJECT_REFERENCE_BYTES);
+      buffer[position] = 0;
+      buffer[position + 1] = objects.length;
+      this.#objects = objects.concat(entry);
+      this.#keptBytes += objectBytes;
+    } else {
+      const head = 2 * milliseconds + (hasOwnFields ? 1 : 0);
+      const length = varintBytes(head) + varintBytes(sequence) + stringBytes;
+      const buffer = this.#append(varintBytes(length) + length);
+      writeVarint(buffer, length);
+      writeVarint(buffer, head);
+      writeVarint(buffer, sequence);
+      if (hasOwnFields) {
+        writeVarint(buffer, fields.length);
+        writeStrings(buffer, fields);
+      }
+      writeStrings(buffer, values);
+    }
+    this.#size++;
+    this.#objectBytes += objectBytes;
+  }
+
+  /** Removes `count` entries from index `from` on. */
+  remove(from: number, count: number): void {
+    for (const entry of this.slice(from, from + count)) {
+      const objectBytes = this.#objectBytesOf(entry.fields, entry.values);
+      this.#objectBytes -= objectBytes;
+      if (this.#objects?.includes(entry) !== true) continue;
+      this.#objects = this.#objects.with(this.#objects.indexOf(entry), null);
+      this.#keptBytes -= objectBytes;
+    }
+    if (from === 0) this.#start = this.#skip(this.#start, count);
+    else {
+      if (this.#isShared) this.#reallocate(this.#end - this.#start);
+      const start = this.#skip(this.#start, from);
+      const end = this.#skip(start, count);
+      this.#buffer.copyWithin(start, end, this.#end);
+      this.#end -= end - start;
+    }
+    this.#size -= count;
+    const used = this.#end - this.#start;
+    if (this.#buffer.length > 3 * used + 2 * SPARE_BYTES) this.#reallocate(used);
+  }
+
+  /** Releases the free space, unless there is little. */
+  shrink(): void {
+    const used = this.#end - this.#start;
+    if (this.#buffer.length > used + 2 * SPARE_BYTES) this.#reallocate(used);
+  }
+
+  /** Allocates as much space as the full node before this one has used, which usually avoids growing. */
+  reserveLike(previous: StreamEntries): void {
+    this.#reallocate(previous.#end - previous.#start + SPARE_BYTES);
+  }
+
+  /** Adds space for `bytes` at the end, sets `position` to it, and returns the buffer. */
+  #append(bytes: number): Buffer {
+    if (this.#end + bytes > this.#limit)
+      this.#reallocate(2 * (this.#end - this.#start) + bytes + SPARE_BYTES);
+    position = this.#end;
+    this.#end += bytes;
+    return this.#buffer;
+  }
+
+  #reallocate(capacity: number): void {
+    // Not from Node's pool, because a slice would keep the whole pool in memory.
+    const buffer = Buffer.allocUnsafeSlow(capacity);
+    const used = this.#end - this.#start;
+    if (used > 0) this.#buffer.copy(buffer, 0, this.#start, this.#end);
+    this.#end = used;
+    this.#buffer = buffer;
+    this.#start = 0;
+    this.#limit = capacity;
+    this.#isShared = false;
+  }
+
+  #objectBytesOf(fields: readonly string[], values: readonly string[]): number {
+    return ENTRY_OVERHEAD_BYTES + heapBytesOf(values) + (fields === this.fields ? 0 : heapBytesOf(fields));
+  }
+}
+
+/** Returns an upper bound of the memory of the strings that unpacking the entry has created. */
+export function unpackedBytesOf({ fields, values }: StreamEntry): number {
+  let characters = 0;
+  for (let at = 0; at < fields.length; at++)
+    characters += (fields[at]?.length ?? 0) + (values[at]?.length ?? 0);
+  return Math.min(characters, PACKED_BYTES_MAX) + 2 * fields.length * STRING_OVERHEAD_BYTES;
+}
+
+/** Approximate memory of strings on the heap. */
+function heapBytesOf(strings: readonly string[]): number {
+  let bytes = strings.length * STRING_OVERHEAD_BYTES;
+  for (const text of strings) bytes += text.length;
+  return bytes;
+}
+
+// --- Varints and strings -----------------------------------------------------------------------------------
+
+/**
+ * The offset at which the following functions read and write, and which they advance. A `ByteReader` would
+ * cost an allocation per access. No method of `StreamEntries` calls other code while it uses this variable.
+ */
+let position = 0;
+
+function readVarint(buffer: Buffer): number {
+  let byte = buffer[position++] ?? 0;
+  let value = byte & 0x7f;
+  for (let scale = 0x80; byte >= 0x80; scale *= 0x80) {
+    byte = buffer[position++] ?? 0;
+    value += (byte & 0x7f) * scale;
+  }
+  return value;
+}
+
+function writeVarint(buffer: Buffer, value: number): void {
+  let rest = value;
+  for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) buffer[position++] = (rest & 0x7f) | 0x80;
+  buffer[position++] = rest;
+}
+
+function varintBytes(value: number): number {
+  let bytes = 1;
+  for (let limit = 0x80; value >= limit; limit *= 0x80) bytes++;
+  return bytes;
+}
+
+/** `text`: a copy of the buffer from offset `start` on. */
+function readStrings(buffer: Buffer, count: number, text: string, start: number): string[] {
+  // oxlint-disable-next-line unicorn/no-new-array -- an array that grows allocates 17 elements
+  const strings = new Array<string>(count);
+  for (let at = 0; at < count; at++) {
+    const length = readVarint(buffer);
+    strings[at] = text.slice(position - start, position - start + length);
+    position += length;
+  }
+  return strings;
+}
+
+function writeStrings(buffer: Buffer, strings: readonly string[]): void {
+  for (const text of strings) {
+    writeVarint(buffer, text.length);
+    writeLatin1(buffer, position, text);
+    position += text.length;
+  }
+}
+
+function packedBytesOf(strings: readonly string[]): number {
+  let bytes = 0;
+  for (const { length } of strings) bytes += varintBytes(length) + length;
+  return bytes;
+}
