@@ -86,7 +86,9 @@ const runXadd: Run = (context, args, reply) => {
   }
   if (characters > ENTRY_CHARACTERS_MAX) rejectWith('ERR Elements are too large to be stored');
   const stream = changeAs(context, key, Stream);
+  const { bytes } = stream;
   stream.add(id, fields, values);
+  context.keyspace.streamGrew(stream.bytes - bytes);
   stream.producers?.expire(context.now);
   if (name !== null) remember(stream, { producer, name, id });
   context.notify('t', 'xadd', key);

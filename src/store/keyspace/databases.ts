@@ -46,7 +46,8 @@ export class Databases implements Common {
   bytes = 0;
   /**
    * Bytes that count as data but are not allocated yet: copies, which share memory with their originals until
-   * a snapshot is loaded, and zero padding that was never written. Differs between nodes, so no command may
+   * a snapshot is loaded, and zero padding that was never written. Before format 8 also streams, because
+   * older members need heap for them that this node cannot measure. Differs between nodes, so no command may
    * read it.
    */
   copiedBytes = 0;

@@ -131,6 +131,11 @@ export class Keyspace {
     return this.#counted(this.#bytes, this.#savedBytes);
   }
 
+  /** Records stream data that members of older releases keep on their heaps: see `Databases.copiedBytes`. */
+  streamGrew(bytes: number): void {
+    if (!this.#common.countsPacked) this.#common.copiedBytes += bytes;
+  }
+
   /** The part of `bytes` that a key accounts for. */
   bytesOf({ bytes, savedBytes }: Entry): number {
     return this.#counted(bytes, savedBytes);
@@ -480,6 +485,7 @@ export class Keyspace {
     this.#size++;
     this.#count(bytesOf(key, value), savedBytesOf(value));
     if (typeof value !== 'string') this.#common.copiedBytes += value.unwrittenBytes ?? 0;
+    if (typeOf(value) === 'stream') this.streamGrew(bytesOf(key, value));
     if (expiresAt !== 0) this.#table.setExpiry(entry, expiresAt);
     this.#trackPartExpiry(key, value);
     return true;
@@ -585,6 +591,7 @@ export class Keyspace {
 
   /** Adds the new value to the data size and reports the change. */
   #countValue(key: string, entry: Entry, value: Value): void {
+    if (typeOf(value) === 'stream') this.streamGrew(bytesOf(key, value));
     this.#count(bytesOf(key, value), savedBytesOf(value));
     this.#trackPartExpiry(key, value);
     this.changed(key, entry);
