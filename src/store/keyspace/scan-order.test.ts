@@ -4,6 +4,7 @@ import { Random } from '../base/random.ts';
 import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../entry-format.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
+import { Moving } from '../testing/moving.ts';
 import { KeyTable } from './key-table.ts';
 import { PackedTable } from './packed-table.ts';
 import { bucketOf, RANK_COUNT, rankOf } from './scan-order.ts';
@@ -92,6 +93,11 @@ describe('SCAN in large buckets', () => {
   test('returns whole buckets before log format 8, and continues from their cursors afterwards', () => {
     expect(step(filled(FORMAT_WITH_SHARDS).store, '0')).toEqual(['4095', FIRST.toSorted()]);
     expect(step(filled(FORMAT_MAX).store, '4095', 100)).toEqual(['0', LAST.toSorted()]);
+  });
+
+  test('returns whole buckets in a cluster of several shards', () => {
+    const { from } = new Moving(Object.fromEntries(KEYS.map((key) => [key, ''])), 1000);
+    expect(step(from.store, '0')).toEqual(['4095', FIRST.toSorted()]);
   });
 
   test('continues inside a bucket on a node that has not reached format 8, except in a script', () => {
