@@ -11,8 +11,8 @@ export interface Clock {
    * alive.
    */
   after(ms: number, callback: () => void): () => void;
-  /** Calls back every `ms` milliseconds. Returns a function that cancels the timer. */
-  every(ms: number, callback: () => void): () => void;
+  /** Calls back about every `ms` milliseconds. Returns a function that cancels the timer. */
+  every(this: void, ms: number, callback: () => void): () => void;
   /** Calls back after the callbacks that are pending in this turn of the event loop. */
   soon(callback: () => void): void;
   /** Blocks the thread for a time that is too short for a timer. */
@@ -20,6 +20,11 @@ export interface Clock {
 }
 
 const NEVER_NOTIFIED = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+
+/** Waking up is most of an idle node's CPU time, so intervals that are multiples of this share one timer. */
+const SHARED_TIMER_MS = 100;
+const sharedTasks = new Set<(now: number) => void>();
+let sharedTimer: NodeJS.Timeout | undefined;
 
 export const systemClock: Clock = {
   monotonic: () => performance.now(),
@@ -30,12 +35,32 @@ export const systemClock: Clock = {
     return () => clearTimeout(timer);
   },
   every: (ms, callback) => {
+    if (ms % SHARED_TIMER_MS === 0) return everyOnSharedTimer(ms, callback);
     const timer = setInterval(callback, ms);
     return () => clearInterval(timer);
   },
   soon: (callback) => void setImmediate(callback),
   nap: (ms) => void Atomics.wait(NEVER_NOTIFIED, 0, 0, ms),
 };
+
+function everyOnSharedTimer(ms: number, callback: () => void): () => void {
+  let last = performance.now();
+  const task = (now: number): void => {
+    if (now - last < ms - SHARED_TIMER_MS / 2) return;
+    last = now;
+    callback();
+  };
+  if (sharedTasks.size === 0) sharedTimer = setInterval(runSharedTasks, SHARED_TIMER_MS);
+  sharedTasks.add(task);
+  return () => {
+    if (sharedTasks.delete(task) && sharedTasks.size === 0) clearInterval(sharedTimer);
+  };
+}
+
+function runSharedTasks(): void {
+  const now = performance.now();
+  for (const task of sharedTasks) task(now);
+}
 
 /**
  * Returns a function that schedules `run`: in `ms` milliseconds, or else for the end of this event-loop turn.

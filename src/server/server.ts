@@ -493,7 +493,7 @@ class Server {
     const { id, dataDir, fsync, fsyncIntervalMs, memory } = this.#config;
     const opened = await Wal.open({
       directory: dataDir,
-      storage: directStorage(memory ?? machineMemoryShare()),
+      storage: { ...directStorage(memory ?? machineMemoryShare()), every: systemClock.every },
       fsync,
       fsyncIntervalMs,
       identity: { clusterId: beginning?.clusterId ?? '', nodeId: id, group: GROUP },

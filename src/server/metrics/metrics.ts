@@ -16,7 +16,7 @@ import { type Metric, type MetricFacts, METRICS } from './table.ts';
 export const METRICS_PATH = '/metrics';
 
 /** Interval of the timer that measures the event loop delay. */
-const LOOP_PROBE_MS = 50;
+const LOOP_PROBE_MS = 100;
 
 export interface MetricsOptions {
   readonly id: string;
