@@ -55,11 +55,10 @@ import { Requests } from './requests.ts';
 import { Snapshotter } from './snapshotter.ts';
 import { StatusView, type ShardSources } from './status-view.ts';
 import { StoreEvents } from './store-events.ts';
+import { Ticker } from './ticker.ts';
 import { assertDataFits } from './too-much-data.ts';
 import { allocating } from '../../memory/garbage.ts';
 
-/** Ticks per heartbeat, which sets the resolution of timeouts. */
-const TICKS_PER_HEARTBEAT = 5;
 /** How often a leader looks for expired keys when nothing else writes. */
 const EXPIRE_EVERY_MS = 100;
 /** How often newly raised and cleared alarms are logged. */
@@ -97,6 +96,7 @@ export class Driver implements Engine {
   readonly #skipCommand: SkipCommand;
   readonly #changes = new PendingChanges();
   readonly #fitCheck: FitCheck;
+  readonly #ticker: Ticker;
   readonly #events: Plain<Event>[] = [];
   #stepping = false;
   #stopped = false;
@@ -122,6 +122,7 @@ export class Driver implements Engine {
     const { id, heartbeatMs, seed, clock, store, logger } = options;
     const electionMs = heartbeatMs * ELECTION_HEARTBEATS;
     this.#node = openNode({ id, heartbeatMs, electionMs, seed }, options.recovered, clock.monotonic());
+    this.#ticker = new Ticker(this.#node, clock, () => this.#tick());
     this.#recovering = this.#node.recovering;
     this.#rescue = new Rescue(this.#node, logger, options.crashes);
     this.isStuck = this.#rescue.stuck !== null;
@@ -251,9 +252,9 @@ export class Driver implements Engine {
    * to wait for.
    */
   start(): void {
-    const { heartbeatMs, clock } = this.#options;
+    const { clock } = this.#options;
+    this.#ticker.start();
     this.#timers = [
-      clock.every(heartbeatMs / TICKS_PER_HEARTBEAT, () => this.#tick()),
       clock.every(EXPIRE_EVERY_MS, () => {
         this.members.checkHeap(this.store.bytes + this.pendingBytes);
         this.view.recordEntryAges();
@@ -292,6 +293,7 @@ export class Driver implements Engine {
     submitNoop(this, 'read', (ok) => {
       this.#catchUp = !ok || this.#options.awaitsShards?.() === true ? 'to ask' : 'done';
       if (this.caughtUp) this.events.caughtUp();
+      else this.#ticker.tickBy(0);
     });
   }
 
@@ -343,6 +345,7 @@ export class Driver implements Engine {
   #end(): void {
     this.#stopped = true;
     for (const end of this.#timers) end();
+    this.#ticker.stop();
     this.snapshotter.stop();
     this.diskSpace.stop();
     this.#changes.stop();
@@ -546,6 +549,7 @@ export class Driver implements Engine {
           this.#logAlarms();
         }
       }
+      this.#ticker.update();
     } catch (error) {
       this.#fail(error);
     } finally {

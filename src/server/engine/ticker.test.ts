@@ -1,0 +1,51 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import type { Node } from '../../raft/state.ts';
+import { systemClock } from '../clock.ts';
+import { Ticker } from './ticker.ts';
+
+let node: { role: { name: string; heartbeatAt?: number }; electionDeadline: number; now: number };
+let ticker: Ticker;
+let ticks: number[];
+
+beforeEach(() => {
+  vi.useFakeTimers();
+  ticks = [];
+  node = { role: { name: 'follower' }, electionDeadline: 1000, now: 0 };
+  ticker = new Ticker(Object.assign(node, { options: { heartbeatMs: 100 } }) as Node, systemClock, () => {
+    ticks.push((node.now = performance.now()));
+    ticker.update();
+  });
+  ticker.start();
+  ticker.update();
+});
+afterEach(() => {
+  ticker.stop();
+  vi.useRealTimers();
+});
+
+test('a follower whose election is far off ticks once per heartbeat interval, on one timer', () => {
+  vi.advanceTimersByTime(350);
+  expect(ticks).toEqual([100, 200, 300]);
+  expect(vi.getTimerCount()).toBe(1);
+});
+
+test('an election deadline gets its own tick, which repeats until the deadline moves', () => {
+  node.electionDeadline = 147;
+  vi.advanceTimersByTime(199);
+  expect(ticks).toEqual([100, 148, 169, 190]);
+});
+
+test('a leader ticks when its heartbeat is due, also if a later tick is pending', () => {
+  ticker.tickBy(90);
+  node.role = { name: 'leader', heartbeatAt: 60 };
+  ticker.update();
+  vi.advanceTimersByTime(70);
+  expect(ticks).toEqual([61]);
+});
+
+test('a stopped ticker leaves no timer', () => {
+  ticker.tickBy(50);
+  ticker.stop();
+  ticker.tickBy(0);
+  expect(vi.getTimerCount()).toBe(0);
+});

@@ -1,0 +1,62 @@
+/**
+ * Decides when the Raft core gets a tick. A short fixed interval would wake an idle node for nothing. So
+ * there is one tick per heartbeat interval, which is enough for most timeouts, and another one exactly when a
+ * heartbeat or an election is due.
+ */
+import type { Node } from '../../raft/state.ts';
+import type { Clock } from '../clock.ts';
+
+/** The most additional ticks in a heartbeat interval. */
+const EXTRA_TICKS_MAX = 5;
+
+export class Ticker {
+  readonly #node: Node;
+  readonly #clock: Clock;
+  readonly #tick: () => void;
+  /** `null` unless running. */
+  #stopRegular: (() => void) | null = null;
+  #cancelExtra: (() => void) | null = null;
+  /** The times of the previous and of the pending additional tick. */
+  #last = -Infinity;
+  #next = Infinity;
+
+  constructor(node: Node, clock: Clock, tick: () => void) {
+    this.#node = node;
+    this.#clock = clock;
+    this.#tick = tick;
+  }
+
+  start(): void {
+    this.#stopRegular = this.#clock.every(this.#node.options.heartbeatMs, this.#tick);
+  }
+
+  stop(): void {
+    this.#stopRegular?.();
+    this.#stopRegular = null;
+    this.#cancelExtra?.();
+  }
+
+  /** Call after a step of the core, which may have changed its deadline. */
+  update(): void {
+    const { role, electionDeadline, now, options } = this.#node;
+    const deadline = role.name === 'leader' ? role.heartbeatAt : electionDeadline;
+    if (deadline <= now + options.heartbeatMs) this.tickBy(deadline);
+  }
+
+  /** Requests a tick at `deadline`, or as soon after it as the rate allows. */
+  tickBy(deadline: number): void {
+    const at = Math.max(deadline, this.#last + this.#node.options.heartbeatMs / EXTRA_TICKS_MAX);
+    if (at >= this.#next || this.#stopRegular === null) return;
+    this.#next = at;
+    this.#cancelExtra?.();
+    // A timer may expire up to a millisecond early.
+    const ms = Math.max(0, Math.ceil(at - this.#clock.monotonic())) + 1;
+    this.#cancelExtra = this.#clock.after(ms, this.#expired);
+  }
+
+  readonly #expired = (): void => {
+    this.#next = Infinity;
+    this.#last = this.#clock.monotonic();
+    this.#tick();
+  };
+}
