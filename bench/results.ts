@@ -33,6 +33,7 @@ export type Figure =
   | 'longest stall ms'
   | 'accepted'
   | `${'RANDOMKEY' | 'SCAN step' | 'INFO'} µs${'' | ' at a tenth'}`
+  | `${'SORT LIMIT' | 'SINTERSTORE'} ms${'' | ' at a tenth'}`
   | 'first page ms'
   | 'first page CPU ms'
   | '% of a core per node';

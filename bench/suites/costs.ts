@@ -1,4 +1,4 @@
-/** Costs that should not depend on the number of keys or connections, and the cost of doing nothing. */
+/** How costs grow with the number of keys, elements or connections, and the cost of doing nothing. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Args, RespClient } from '../../test/support/resp-client.ts';
 import { median } from '../results.ts';
@@ -10,11 +10,15 @@ import type { Figures, Scenario } from './sizes.ts';
 /** Commands are pipelined, because the cost of a round trip would hide their own. */
 const PIPELINE = 100;
 const INFO_PIPELINE = 10;
+const ELEMENTS_PER_WRITE = 1000;
+/** A prime. Its multiples, modulo the number of elements, are in no useful order. */
+const STRIDE = 104_729;
 /** A cost is the median of this many windows, which leaves out the warm-up and rare garbage collections. */
 const WINDOWS = 5;
 
 export const COSTS: readonly Scenario[] = [
   { nodes: 1, keys: 1e6, unit: 'keys to look up', measure: lookups },
+  { nodes: 1, keys: 500_000, unit: 'elements to sort and intersect', measure: wholeCollections },
   { nodes: 1, keys: 9000, unit: 'connections', measure: info },
   { nodes: 1, keys: 0, unit: 'one idle node', measure: idle },
   { nodes: 3, keys: 0, unit: 'three idle nodes', measure: idle },
@@ -55,6 +59,37 @@ async function scanSteps(client: RespClient): Promise<Args[]> {
     [cursor] = await client.call<[string]>(...step);
   }
   return steps;
+}
+
+/** Sorts a list of numbers, and intersects two sets that have half of their members in common. */
+async function wholeCollections(
+  { leader, settle }: Running,
+  size: number,
+  seconds: number,
+): Promise<Figures> {
+  const client = await RespClient.connect(leader);
+  const costsAt = async (count: number): Promise<[sort: number, intersect: number]> => {
+    await client.call('FLUSHALL');
+    for (let from = 0; from < count; from += ELEMENTS_PER_WRITE) {
+      const numbers = Array.from({ length: ELEMENTS_PER_WRITE }, (_, at) => ((from + at) * STRIDE) % count);
+      await client.call('RPUSH', 'list', ...numbers.map(String));
+      await client.call('SADD', 'a', ...numbers.map((number) => `member:${number}`));
+      await client.call('SADD', 'b', ...numbers.map((number) => `member:${number + count / 2}`));
+    }
+    await settle();
+    return [
+      (await costOf(leader, client, [['SORT', 'list', 'LIMIT', '0', '10']], seconds)) / 1000,
+      (await costOf(leader, client, [['SINTERSTORE', 'both', 'a', 'b']], seconds)) / 1000,
+    ];
+  };
+  const [small, large] = [await costsAt(Math.ceil(size / 10)), await costsAt(size)];
+  client.close();
+  return {
+    'SORT LIMIT ms at a tenth': small[0],
+    'SORT LIMIT ms': large[0],
+    'SINTERSTORE ms at a tenth': small[1],
+    'SINTERSTORE ms': large[1],
+  };
 }
 
 async function firstPage({ url, process }: Server): Promise<Figures> {

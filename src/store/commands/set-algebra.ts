@@ -6,6 +6,7 @@ import { clampInteger, parseInteger } from '../base/integer.ts';
 import { keysAt, keysCountedAt } from '../key-specs.ts';
 import { replyStrings } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
+import type { Named } from '../types/member-table.ts';
 import { MemberSet } from '../types/set.ts';
 import { differenceOf, intersect, unionOf } from '../types/set-algebra.ts';
 import { readCopyBytes } from '../types/value.ts';
@@ -34,13 +35,13 @@ function isPresent(set: MemberSet | undefined): set is MemberSet {
 }
 
 /** Calls `visit` for each member that is in all sets, until `visit` returns false. A missing set is empty. */
-function intersectAll(sets: Sets, visit: (name: string) => boolean | void): void {
+function intersectAll(sets: Sets, visit: (member: Named) => boolean | void): void {
   if (sets.every(isPresent)) intersect(sets, visit);
 }
 
 function intersectionOf(sets: Sets): MemberSet {
   const intersection = new MemberSet();
-  intersectAll(sets, (name) => void intersection.add(name));
+  intersectAll(sets, (member) => void intersection.addShared(member));
   return intersection;
 }
 
@@ -65,7 +66,7 @@ function runCombine(combine: (sets: Sets, visit: (name: string) => void) => void
   };
 }
 
-const runSinter = runCombine(intersectAll);
+const runSinter = runCombine((sets, visit) => intersectAll(sets, ({ name }) => visit(name)));
 const runSdiff = runCombine((sets, visit) => difference(sets).visit(visit));
 
 /**

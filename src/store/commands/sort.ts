@@ -133,6 +133,8 @@ function lookUp({ keyspace, now }: Context, pattern: Pattern, element: string): 
 
 /** Parses the whole text as C's `strtod` does. Leading whitespace and an empty string are valid. */
 function parseWeight(text: string): number | undefined {
+  const exact = parseDouble(text);
+  if (exact !== undefined) return exact;
   const whole = cString(text);
   return whole === '' ? 0 : parseDouble(whole.replace(/^[ \t\n\v\f\r]+/, ''));
 }
@@ -143,21 +145,30 @@ interface Weighed<W> {
 }
 
 /**
- * Returns the first `count` items in stable sort order. If `count` is small, most items are only compared
- * with the last of the best items found so far. Selecting ten items out of a million takes an eighth of the
- * time of a full sort.
+ * Returns the first `count` elements in the stable sort order of their weights. If `count` is small, most
+ * elements are only compared with the last of the best ones found so far, and their weights are garbage
+ * before a collection would have to move them.
  */
-function firstOf<T>(items: readonly T[], count: number, order: (a: T, b: T) => number): T[] {
-  let first: T[] = [];
-  let last: T | undefined;
-  for (const item of items) {
+function firstOf<W>(
+  elements: readonly string[],
+  count: number,
+  weigh: (element: string) => W,
+  order: (a: Weighed<W>, b: Weighed<W>) => number,
+): string[] {
+  let first: Weighed<W>[] = [];
+  let last: Weighed<W> | undefined;
+  for (const element of elements) {
+    const item = { element, weight: weigh(element) };
     if (last !== undefined && order(item, last) >= 0) continue;
     first.push(item);
     if (first.length < 2 * count) continue;
     first = first.sort(order).slice(0, count);
     last = first.at(-1);
   }
-  return first.sort(order).slice(0, count);
+  return first
+    .sort(order)
+    .slice(0, count)
+    .map(({ element }) => element);
 }
 
 /** Sorts by numeric weight, and breaks ties by the bytes of the elements. */
@@ -168,17 +179,15 @@ function sortByNumber(
   count: number,
 ): string[] {
   const { by, descending } = options;
-  const weighed: Weighed<number>[] = [];
-  for (const element of elements) {
+  const weigh = (element: string): number => {
     const text = by === null ? element : lookUp(context, by, element);
     const weight = text === undefined ? 0 : parseWeight(text);
-    if (weight === undefined) rejectWith("ERR One or more scores can't be converted into double");
-    weighed.push({ element, weight });
-  }
+    return weight ?? rejectWith("ERR One or more scores can't be converted into double");
+  };
   const sign = descending ? -1 : 1;
   const order = (a: Weighed<number>, b: Weighed<number>): number =>
     sign * (compare(a.weight, b.weight) || compare(a.element, b.element));
-  return firstOf(weighed, count, order).map(({ element }) => element);
+  return firstOf(elements, count, weigh, order);
 }
 
 /** Sorts by bytes. Elements without a value come first, and equal ones keep their order. */
@@ -189,18 +198,18 @@ function sortByBytes(
   count: number,
 ): string[] {
   const { by, descending, target } = options;
-  const weighed = elements.map((element): Weighed<string | undefined> => {
+  const weigh = (element: string): string | undefined => {
     const text = by === null ? element : lookUp(context, by, element);
     // As in Redis, bytes after a zero byte are compared only if the result is stored.
-    return { element, weight: text === undefined || target !== null ? text : cString(text) };
-  });
+    return text === undefined || target !== null ? text : cString(text);
+  };
   const sign = descending ? -1 : 1;
   const order = (a: Weighed<string | undefined>, b: Weighed<string | undefined>): number => {
     if (a.weight === undefined || b.weight === undefined)
       return sign * (Number(a.weight !== undefined) - Number(b.weight !== undefined));
     return sign * compare(a.weight, b.weight);
   };
-  return firstOf(weighed, count, order).map(({ element }) => element);
+  return firstOf(elements, count, weigh, order);
 }
 
 // --- The commands ------------------------------------------------------------------------------------------

@@ -130,6 +130,11 @@ export class MemberTable<E extends Named> {
     return this.#packed === null ? this.get(name) !== undefined : this.#packed.indexOf(name) !== -1;
   }
 
+  /** As `has`, for the name of an element. A large table reads the name only if it has the same hash. */
+  hasNameOf(element: E): boolean {
+    return this.#tree === null ? this.has(element.name) : this.#tree.get(element) !== undefined;
+  }
+
   /** Adds the element. Replaces and returns an element with the same name. */
   put(element: E): E | undefined {
     meter.charge(OBJECT_BYTES + SLOT_BYTES);

@@ -1,16 +1,14 @@
 /** Intersections, unions and differences of sets. */
+import type { Named } from './member-table.ts';
 import { INTSET_MEMBERS_MAX, MemberSet } from './set.ts';
 
 /**
  * Calls `visit` for each member that is in all `sets`, until it returns false. `sets` must not be empty.
  * O(smallest set × number of sets).
  */
-export function intersect(sets: readonly MemberSet[], visit: (name: string) => boolean | void): void {
+export function intersect(sets: readonly MemberSet[], visit: (member: Named) => boolean | void): void {
   const [smallest, ...others] = sets.toSorted((a, b) => a.size - b.size);
-  smallest?.visit((name) => {
-    if (others.every((other) => other.has(name))) return visit(name);
-    return true;
-  });
+  smallest?.visitCommon(others, visit);
 }
 
 /** The members of any of the sets. */

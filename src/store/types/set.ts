@@ -43,7 +43,7 @@ const NAMES: ElementCodec<Named> = {
   overheadBytes: 1,
   value: null,
   nameOf: ({ name }) => name,
-  read: (name) => ({ name, hash: hashOf(name) }),
+  read: memberOf,
 };
 
 const INTEGERS: ElementCodec<Integer> = {
@@ -58,6 +58,10 @@ const INTEGERS: ElementCodec<Integer> = {
 
 /** The table of every set of integers. Never changed. */
 const NO_TABLE = new MemberTable<Named>();
+
+function memberOf(name: string): Named {
+  return { name, hash: hashOf(name) };
+}
 
 function newTable(packed?: PackedValue): MemberTable<Named> {
   return new MemberTable(new PackedSequence(NAMES, packed));
@@ -140,7 +144,7 @@ export class MemberSet implements Collection {
       }
       this.#convertToTable();
     }
-    return this.#put(name);
+    return this.#put(memberOf(name));
   }
 
   /** Returns false if the member was not there. */
@@ -203,9 +207,26 @@ export class MemberSet implements Collection {
     return 0;
   }
 
-  #put(name: string): boolean {
-    if (this.#table.put({ name, hash: hashOf(name) }) !== undefined) return false;
-    this.#characters += name.length;
+  /** Calls `visit` for each member that all `others` have too, until it returns false. */
+  visitCommon(others: readonly MemberSet[], visit: (member: Named) => boolean | void): void {
+    const visitIfCommon = (member: Named): boolean | void => {
+      for (const other of others)
+        if (!(other.#integers === null ? other.#table.hasNameOf(member) : other.has(member.name)))
+          return true;
+      return visit(member);
+    };
+    if (this.#integers === null) this.#table.visit(visitIfCommon);
+    else this.visit((name) => visitIfCommon(memberOf(name)));
+  }
+
+  /** As `add`, for a member of another set. Both sets then share its object. */
+  addShared(member: Named): boolean {
+    return this.#integers === null ? this.#put(member) : this.add(member.name);
+  }
+
+  #put(member: Named): boolean {
+    if (this.#table.put(member) !== undefined) return false;
+    this.#characters += member.name.length;
     if (this.#table.size > SMALL_MEMBERS_MAX) this.#table.grow();
     return true;
   }
@@ -215,7 +236,7 @@ export class MemberSet implements Collection {
     this.#integers = null;
     this.#table = newTable();
     this.#characters = 0;
-    for (const integer of integers) this.#put(String(integer));
+    for (const integer of integers) this.#put(memberOf(String(integer)));
   }
 
   // --- Snapshots -------------------------------------------------------------------------------------------
