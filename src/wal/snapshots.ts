@@ -36,8 +36,7 @@ export interface SnapshotWriter {
 
 /**
  * The blocks of a snapshot, each valid until the next one is requested. Every block is checked; a corrupt one
- * throws
- * `WAL_CORRUPT`.
+ * throws `WAL_CORRUPT`.
  */
 export interface SnapshotReader extends AsyncIterable<Buffer> {
   close(): Promise<void>;
