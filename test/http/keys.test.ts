@@ -1,6 +1,8 @@
 /** Keys, listings and transactions over HTTP. Requests go to a follower unless a test states otherwise. */
 import { beforeAll, describe, expect, test } from 'vitest';
 import { PROBLEM_TYPE } from '../../src/server/http/errors.ts';
+import { BUCKET_COUNT } from '../../src/store/keyspace/entry-table.ts';
+import { KEY_OVERHEAD_BYTES } from '../../src/store/types/value.ts';
 import { type NodeProcess, urlOf } from '../integration/cluster.ts';
 import { suiteCluster } from '../support/resources.ts';
 import { type HttpResult, encoded, send } from './send.ts';
@@ -209,6 +211,27 @@ describe('a key listing', () => {
       { key: 'o b', type: 'string', version: expect.any(Number), size: 2, expiresAt: null, value: '22' },
     ]);
   });
+
+  test.each(['HSET sized:hash f v g w', 'ZADD sized:zset 1 m'])(
+    'agrees with MEMORY USAGE on the size of a packed value, as does the console: %s',
+    async (line) => {
+      const [command, key = '', ...args] = line.split(' ');
+      await run(command, key, ...args);
+      const usage = Number(await run('MEMORY', 'USAGE', key));
+      expect((await ask(`GET /v1/kv?prefix=${key}`)).json['items']).toMatchObject([
+        { size: usage - KEY_OVERHEAD_BYTES - key.length },
+      ]);
+      // In a database of its own, the key is among the largest.
+      await run('COPY', key, key, 'DB', '9');
+      const keys: unknown[] = [];
+      for (let from = 0; from < BUCKET_COUNT; ) {
+        const part = (await ask('POST /v1/console/largest?db=9', { from })).json;
+        keys.push(part['keys']);
+        from = Number(part['next']);
+      }
+      expect(keys.flat()).toContainEqual(expect.objectContaining({ key, size: usage }));
+    },
+  );
 });
 
 describe('a transaction', () => {

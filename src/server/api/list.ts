@@ -4,7 +4,8 @@
  * is merged from one part per shard.
  */
 import type { Entry } from '../../store/keyspace/entry.ts';
-import { isString, typeOf } from '../../store/types/value.ts';
+import type { Keyspace } from '../../store/keyspace/keyspace.ts';
+import { isString, KEY_OVERHEAD_BYTES, typeOf } from '../../store/types/value.ts';
 import type { Caller } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { KeyRpcRequest, ListItem, PageBounds, PagePart } from '../shards/key-rpc.ts';
@@ -137,8 +138,7 @@ function pageOf(caller: Caller, keys: Keys): ResponseChunk | null {
     () => count === limit || page.length >= PAGE_BYTES,
     (key) => {
       const entry = mayRead(caller, key) ? keyspace.find(key, store.time) : undefined;
-      if (entry !== undefined)
-        page.text(count++ === 0 ? '' : ',').item(itemOf(entry, keyspace.versionOf(entry), values));
+      if (entry !== undefined) page.text(count++ === 0 ? '' : ',').item(itemOf(keyspace, entry, values));
     },
   );
   if (end === 'sorting') return null;
@@ -216,7 +216,7 @@ export function partOfPage({ store, clusterId, orderOf }: Keys, rpc: KeyRpcReque
   const end = walk(orderOf(database), rpc, isFull, (key) => {
     const entry = keyspace.find(key, store.time);
     if (entry === undefined) return;
-    const item = itemOf(entry, keyspace.versionOf(entry), values);
+    const item = itemOf(keyspace, entry, values);
     items.push(item);
     bytes += key.length + (item.value?.length ?? 0);
   });
@@ -245,8 +245,10 @@ function mergedPage(caller: Caller, parts: readonly PagePart[]): ResponseChunk {
   return endPage(page, next, joinedEventId(parts.map(({ eventId }) => eventId)));
 }
 
-function itemOf({ key, value, expiresAt }: Readonly<Entry>, version: number, withValue: boolean): ListItem {
-  const size = isString(value) ? value.length : value.bytes;
+function itemOf(keyspace: Keyspace, entry: Readonly<Entry>, withValue: boolean): ListItem {
+  const { key, value, expiresAt } = entry;
+  const version = keyspace.versionOf(entry);
+  const size = isString(value) ? value.length : keyspace.bytesOf(entry) - KEY_OVERHEAD_BYTES - key.length;
   const item = { key, type: typeOf(value), version, size, expiresAt: expiresAt === 0 ? null : expiresAt };
   return withValue ? { ...item, value: shownOf(value) } : item;
 }

@@ -27,7 +27,7 @@ export const KEY_PATH = '/v1/kv/:key';
 export const RAW_TYPE = 'application/octet-stream';
 const TEXT_TYPE = 'text/plain';
 /**
- * Limit on a collection's size by MEMORY USAGE: it is converted to JSON synchronously, which blocks the node.
+ * Limit on a collection's unpacked size: it is converted to JSON synchronously, which blocks the node.
  */
 const COLLECTION_BYTES_MAX = 16 * 2 ** 20;
 /** How long a read waits for the log's time to reach an expiry time that the clocks have already reached. */
@@ -260,7 +260,7 @@ function send(caller: Caller, services: ApiServices, key: string, found: Found |
   throw new HttpError(
     502,
     'TOOLONG',
-    `the ${type} takes ${size} bytes, more than ${COLLECTION_BYTES_MAX}; read it in parts with POST /v1/command: HSCAN, SSCAN, LRANGE, ZRANGE, XRANGE, JSON.GET`,
+    `the ${type} takes ${size} bytes unpacked, more than ${COLLECTION_BYTES_MAX}; read it in parts with POST /v1/command: HSCAN, SSCAN, LRANGE, ZRANGE, XRANGE, JSON.GET`,
   );
 }
 

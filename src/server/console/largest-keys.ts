@@ -26,10 +26,12 @@ export async function largestKeys(
   const keys: LargeKey[] = [];
   let next = from;
   for (let slices = 0; slices < SLICES_MAX && next < BUCKET_COUNT; slices += 1) {
+    const keyspace = store.databases.at(database);
     const until = performance.now() + SLICE_MS;
     for (; next < BUCKET_COUNT && performance.now() < until; next += 1) {
       for (const entry of store.entriesOf(next, database)) {
-        const { key, type, bytes: size } = entry;
+        const { key, type } = entry;
+        const size = keyspace.bytesOf(entry);
         if (size <= (keys[LARGEST_KEYS_MAX - 1]?.size ?? 0)) continue;
         if (store.isExpired(entry, () => now) || store.shard.hides(key) || !permitted(key)) continue;
         const cut = key.length > NAME_BYTES_MAX;
