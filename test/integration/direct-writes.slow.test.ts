@@ -22,6 +22,12 @@ async function start() {
 }
 
 describe.runIf(canMountExt4())('a node with direct writes', () => {
+  test('counts them in INFO', async () => {
+    const { redis } = await start();
+    await redis.call('SET', 'a', '1');
+    expect(await redis.call('INFO', 'persistence')).toMatch(/^log_direct_writes:[1-9]/m);
+  });
+
   test('exits when its disk loses power, and keeps every acknowledged write', async () => {
     const { cluster, node, disk } = await start();
     const acknowledged = new Map<string, string>();

@@ -222,6 +222,7 @@ function persistence({ engine }: PortContext, status: NodeStatus): Fields {
     ['aof_buffer_length', engine.pendingBytes],
     ...NONE.persistence,
     ['fsync', status.fsync],
+    ['log_direct_writes', engine.directWrites],
   ];
 }
 

@@ -432,6 +432,10 @@ export class Driver implements Engine {
     return this.#catchUp === 'done';
   }
 
+  get directWrites(): number {
+    return this.#log.directWrites;
+  }
+
   get pendingBytes(): number {
     return this.#requests.pendingBytes;
   }

@@ -67,6 +67,8 @@ export interface Engine {
   replicasAt(index: number): number;
   /** For a while, sends entries to all other nodes immediately: see `raft/deferral.ts`. */
   replicateToAll(): void;
+  /** How many batches the log has stored with a direct write. */
+  readonly directWrites: number;
   readonly snapshots: SnapshotStatus;
   /** Takes a snapshot now, or waits for the one in progress. Resolves to whether the snapshot is on disk. */
   takeSnapshot(): Promise<boolean>;

@@ -18,6 +18,8 @@ export interface LogWriterOptions {
 
 /** Performs `persist` effects, one at a time. */
 export class LogWriter {
+  /** Completed writes that bypassed the thread pool: see `wal/direct-storage.ts`. */
+  directWrites = 0;
   readonly #options: LogWriterOptions;
   /** The write in flight. */
   #work: Persist | null = null;
@@ -61,6 +63,7 @@ export class LogWriter {
     const work = this.#work;
     if (work === null) return;
     if (error === null) {
+      this.directWrites += 1;
       this.#options.disk.wrote(payloadBytes(work.entries));
       this.#succeed(work);
     } else if (error instanceof WalError && error.retryable) this.#writeInPool(work);

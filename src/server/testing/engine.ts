@@ -31,6 +31,7 @@ export class FakeEngine implements Engine {
   }
 
   versionRises = false;
+  readonly directWrites = 0;
 
   get databases(): number {
     return this.store.databases.count;
