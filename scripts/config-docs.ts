@@ -35,7 +35,8 @@ Service called \`kvorum\` or \`kvorum-…\`, such as \`KVORUM_PORT=tcp://…\`.
 
 Every node holds all data in memory. \`--memory\` limits the process's [resident memory](memory.md#resident-memory), excluding the Node
 executable, and defaults to the container's limit in a container. Data may fill about half of it, and more if the values are small enough to be
-[packed](memory.md#packed-values). A key counts as 128 bytes plus its name and value:
+[packed](memory.md#packed-values). A key counts as 128 bytes plus its name and value, and a collection
+[adds a few bytes for each element](memory.md#packed-values):
 
 | \`--memory\` | any keys and values | packed values | keys with values of 100 bytes |
 |---|---|---|---|
@@ -46,7 +47,8 @@ executable, and defaults to the container's limit in a container. Data may fill 
 
 - **The smallest node sets the limit for the cluster.** Voters exchange their limits. Above the lowest one, the leader rejects writes that
   need memory with \`-OOM\`, or evicts keys if \`maxmemory-policy\` allows it.
-- \`INFO memory\` reports the limit as \`maxmemory\`, and \`kvorum status\` warns at 80 %.
+- \`INFO memory\` reports the limit as \`maxmemory\` and the data as \`used_memory_dataset\`. \`used_memory\` also includes the node itself and garbage.
+  The limit rises as packed values are stored, so an empty node reports about the figure for any keys. \`kvorum status\` warns at 80 %.
 - If nodes share a machine, give each a \`--memory\`, so that the total fits in the machine. A node logs a warning if \`--memory\` exceeds the
   memory of its machine or container, because the system would kill it before it rejects any write.
 - \`--max-old-space-size\`, on Node's command line or in \`NODE_OPTIONS\`, sets the heap size instead of \`--memory\`. A node does not start if
@@ -64,6 +66,15 @@ executable, and defaults to the container's limit in a container. Data may fill 
 - Values of 50 to 130 kB leave up to a third of V8's pages unused, and a leader sees only its own page usage. If you store many such values, set
   \`maxmemory\` to two thirds of the limit when keys are evicted, the nodes differ in \`--memory\`, or single requests write megabytes. Otherwise
   V8 can abort a node.
+
+## I/O threads
+
+Leave \`--io-threads\` at its default, unless other busy processes share the node's cores: then set it to 1. The extra threads only write replies,
+so they help if the main thread is saturated by many clients that use neither pipelines nor TLS. They take about 10 MiB each, and need idle cores.
+
+The threads start after the node has served four or more connections at once 100 times. From then on, \`INFO\` reports \`io_threads_active:1\`, and
+\`io_threaded_writes_processed\` counts their writes. \`CONFIG SET io-threads\` has no effect. To measure the gain on your machine,
+[compare two settings](benchmarks.md#running-the-benchmarks).
 
 ## Secrets
 
