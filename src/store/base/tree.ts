@@ -18,7 +18,7 @@
 import { invariant } from './invariant.ts';
 
 /** Maximum number of elements in a leaf, or of children in a branch. */
-const FANOUT = 64;
+export const FANOUT = 64;
 /** Two adjacent siblings are merged if their combined size is at most this. */
 const MERGED_MAX = 48;
 /**
@@ -76,6 +76,11 @@ export class Tree<E> {
 
   get size(): number {
     return this.#size;
+  }
+
+  /** Whether all elements are in one leaf, so that the layout does not depend on earlier changes. */
+  get isFlat(): boolean {
+    return this.#root.leaf;
   }
 
   /** Returns another tree with the same elements. Later changes of one tree don't affect the other. */

@@ -5,7 +5,7 @@ import { keysOf } from '../command.ts';
 import { FORMAT_MAX } from '../entry-format.ts';
 import { WRONG_TYPE } from '../errors.ts';
 import { StateMachine } from '../state-machine.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../entry-format.ts';
 import { call, eventsOf, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
 /** Returns a harness with the given sorted sets, each written as members and scores: `a 1 b 2`. */
@@ -430,6 +430,16 @@ test('ZREMRANGEBYLEX on members with different scores removes the same members a
   harness.run('ZREMRANGEBYLEX', 'z', '[m3', '[m7');
   copy.applyBatch(harness.payloads.length, harness.payloads.at(-1)!);
   expect(copy.digest()).toBe(harness.store.digest());
+});
+
+test('below format 6, lexicographic ranges over different scores are those of the older releases', () => {
+  const harness = new Harness(FORMAT_WITH_USERS);
+  harness.run('ZADD', 'z', '-inf', 'a', 'inf', 'z');
+  for (let at = 0; at < 200; at++) harness.run('ZADD', 'z', `${(at * 7919) % 1009}`, `m${at}`);
+  const stored = [1, 2, 3, 7].map((at) => harness.run('ZRANGESTORE', 'range', 'z', `[m${at}`, '+', 'BYLEX'));
+  expect(stored).toEqual([200, 155, 4, 1]);
+  expect(harness.run('ZREMRANGEBYLEX', 'z', '[m15', '[m7')).toBe(196);
+  expect(harness.follower().digest()).toBe(harness.store.digest());
 });
 
 test('a large set and its copy have independent scores', () => {

@@ -3,7 +3,7 @@
  * to is equivalent to a missing one, so a read may create it on a single node.
  */
 import { invariant } from '../base/invariant.ts';
-import { DATABASES_MAX, FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { DATABASES_MAX, FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { Shard } from '../slots/shard.ts';
 import { type Common, Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
@@ -53,6 +53,7 @@ export class Databases implements Common {
   copiedBytes = 0;
   reportsOverwrites = false;
   countsPacked = false;
+  keepsLayouts = false;
   readonly usage: UsageClock = new UsageClock();
   readonly undo: UndoLog = new UndoLog(this);
   listener: StoreListener | null = null;
@@ -123,6 +124,7 @@ export class Databases implements Common {
    * objects.
    */
   useFormat(format: number): void {
+    this.keepsLayouts = format < FORMAT_WITH_DATABASES;
     if (this.countsPacked || format < FORMAT_WITH_BUDGETS) return;
     this.countsPacked = true;
     this.bytes = this.#all.reduce((sum, { bytes }) => sum + bytes, 0);

@@ -18,7 +18,7 @@ import type { StoredString } from './stored-string.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
 import { afterFlush } from '../slots/flush.ts';
 import type { Collection } from '../types/collection.ts';
-import { bytesOf, KEY_OVERHEAD_BYTES, savedBytesOf, type Value, typeOf } from '../types/value.ts';
+import { bytesOf, isString, KEY_OVERHEAD_BYTES, savedBytesOf, type Value, typeOf } from '../types/value.ts';
 
 /**
  * The version of a key whose value has a part (a hash field) that has expired but is not yet removed. It
@@ -65,6 +65,8 @@ export interface Common extends NotificationTargets {
   bytes: number;
   /** Whether `bytes` counts collections at their packed size: see `Databases.useFormat`. */
   readonly countsPacked: boolean;
+  /** Whether the entry's format is below 6: see `Collection.keepLayout`. */
+  readonly keepsLayouts: boolean;
   /** See `Databases.copiedBytes`. */
   copiedBytes: number;
   /**
@@ -329,6 +331,8 @@ export class Keyspace {
       this.#beforeChange(key, entry);
       this.#uncountValue(entry);
       this.#changing.push(isPacked(entry) ? entry.open() : onHeap(entry));
+      const { value } = entry;
+      if (!isString(value)) value.keepLayout?.(this.#common.keepsLayouts);
     } else if (entry.version === this.writeNumber) return;
     if (silently) {
       const { shard, undo } = this.#common;

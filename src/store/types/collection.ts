@@ -49,6 +49,11 @@ export interface Collection {
    */
   pack?(): PackedValue | null;
   /**
+   * Called before each change. `keeps` is true for entries below log format 6, whose results can depend on
+   * the layout that earlier changes have given the value.
+   */
+  keepLayout?(keeps: boolean): void;
+  /**
    * Writes the collection from `cursor` on, until about `bytesMax` bytes are written. Begin with cursor 0.
    * Returns the next cursor, or null at the end. The bytes are the same on every node.
    */

@@ -29,6 +29,7 @@ import {
   type Sequence,
   withSpaceFor,
 } from './packed-sequence.ts';
+import { FANOUT, Tree } from '../base/tree.ts';
 import { hashOf, MemberTable, type Named } from './member-table.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
@@ -135,6 +136,7 @@ export class SortedSet implements Collection {
    * Incremented by each fork. Elements of the current generation are not shared, and may be changed in place.
    */
   #generation = 0;
+  #keepsLayout = false;
 
   constructor(packed?: PackedValue) {
     this.#order = new PackedSequence(CODEC, packed);
@@ -180,8 +182,18 @@ export class SortedSet implements Collection {
 
   pack(): PackedValue | null {
     if (this.#dictionary !== null) return null;
+    if (this.#keepsLayout && this.#order instanceof Tree && !this.#order.isFlat) return null;
     this.#order = packedIfSmall(this.#order, CODEC, this.#characters);
     return this.#order instanceof PackedSequence ? this.#order.toValue(this.#characters) : null;
+  }
+
+  /**
+   * Once the set is large, the layout of its tree decides the result of `ranksByLex` with `byShape`. Packing
+   * would lose the layout, unless there is only one leaf.
+   */
+  keepLayout(keeps: boolean): void {
+    this.#keepsLayout = keeps;
+    if (keeps && this.size > FANOUT) this.#unpack();
   }
 
   fork(): SortedSet {
@@ -189,6 +201,7 @@ export class SortedSet implements Collection {
     fork.#order = this.#order.fork();
     fork.#dictionary = this.#dictionary?.fork() ?? null;
     fork.#characters = this.#characters;
+    fork.#keepsLayout = this.#keepsLayout;
     fork.#generation = ++this.#generation;
     return fork;
   }
@@ -396,6 +409,7 @@ export class SortedSet implements Collection {
   }
 
   #put(element: Scored): void {
+    if (this.#keepsLayout && this.size >= FANOUT) this.#unpack();
     this.#order = withSpaceFor(this.#order, element);
     this.#order.put(element);
     this.#dictionary?.put(element);
