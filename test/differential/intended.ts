@@ -7,6 +7,8 @@ const DIFFERENCES: readonly ((name: string, args: readonly string[]) => boolean)
   // Score bounds with a leading space or in hexadecimal, which Redis 7.0 accepted.
   (name, args) =>
     /^z(?:count|(?:rev)?range|remrangebyscore)/.test(name) && args.some((arg) => /^\(?(?: |0x)/.test(arg)),
+  // An index that overflows in Redis.
+  (name, args) => name === 'lset' && args[2] === '9223372036854775807',
   // FUNCTION RESTORE of a payload whose checksum is 0.
   (name, args) => name === 'function' && args.some((arg) => arg.endsWith('\0'.repeat(8))),
   // Scripts that read the Redis version, whose patch number differs, or call `frexp` where C leaves the
@@ -15,7 +17,11 @@ const DIFFERENCES: readonly ((name: string, args: readonly string[]) => boolean)
     name.startsWith('eval') && /REDIS_VERSION|frexp\(-?(?:1e308|1\/0|0\/0|math.huge)/.test(script),
 ];
 
-export function differsOnPurpose(args: readonly string[]): boolean {
+/** `earlier`: the commands before this one in its sequence. */
+export function differsOnPurpose(args: readonly string[], earlier: readonly (readonly string[])[]): boolean {
   const name = (args[0] ?? '').toLowerCase();
+  // Redis stores the result of INCRBYFLOAT as text even if it is an integer. Any key may hold it by now.
+  if (name === 'object' && /^encoding$/i.test(args[1] ?? ''))
+    return earlier.flat().some((arg) => /\bincrbyfloat\b/i.test(arg));
   return DIFFERENCES.some((differs) => differs(name, args));
 }

@@ -283,7 +283,8 @@ try {
       seed++, done++
     ) {
       const commands = sequence(groups, known.get('basics'), seed).filter(
-        (command) => isValkey || !differsOnPurpose(command.slice(isSecond(command) ? 1 : 0)),
+        (command, at, all) =>
+          isValkey || !differsOnPurpose(command.slice(isSecond(command) ? 1 : 0), all.slice(0, at)),
       );
       const difference = await findDifference(pair, commands);
       if (difference === null) continue;

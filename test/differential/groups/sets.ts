@@ -119,7 +119,7 @@ export const group: Group = {
     smembers: unorderedUnlessIntegers,
     sinter: 'unordered',
     sunion: 'unordered',
-    sdiff: unorderedUnlessIntegers,
+    sdiff: 'unordered',
     srandmember: 'kind',
     sscan: scan,
   },
