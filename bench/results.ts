@@ -20,6 +20,7 @@ export interface Result {
 
 export type Figure =
   | 'resident MB'
+  | 'resident MB when idle'
   | `restart${'' | ' from a snapshot'}${'' | ' CPU'} s`
   | 'resident MB after the restart'
   | 'snapshot s'

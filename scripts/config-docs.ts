@@ -55,7 +55,7 @@ executable, and defaults to the container's limit in a container. Data may fill 
   both are specified.
 - Scripts, and commands such as \`EXPIRE\` and \`XREADGROUP\`, keep running until only a fifth of the heap is left or its pages are exhausted, so
   that clients can still release locks and drain queues.
-- After a few idle seconds, a node releases the memory of deleted keys. The [changes retained for watchers](limits.md#http-api) are kept.
+- After a few idle seconds, a node releases the memory of deleted keys, and the working memory of a bulk load. The [changes retained for watchers](limits.md#http-api) are kept.
 
 ### Too little memory
 

@@ -110,6 +110,7 @@ function sizeRows(report: Report, build: string): Row[] {
         scenario.includes('stream') ? 2.5 : 2,
         against('redis', 'resident MB'),
       ],
+      ['resident memory when idle ÷ Redis', '≤', null, against('redis', 'resident MB when idle')],
       ['resident memory ÷ Redis 8', '≤', null, against('redis8', 'resident MB')],
       ['restart ÷ Redis', '≤', 1, against('redis', 'restart s')],
       ['restart from a snapshot ÷ Redis', '≤', 1, against('redis', 'restart from a snapshot s')],

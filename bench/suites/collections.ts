@@ -10,6 +10,8 @@ import type { Figures, Scenario } from './sizes.ts';
 /** Few commands are in flight, so that the wait for them is not mistaken for a stall. */
 const FILLING = { clients: 4, pipeline: 50 };
 const PING_INTERVAL_MS = 2;
+/** Idle time for each of `--seconds`. The default lets a server release the working memory of the load. */
+const IDLE_MS = 4000;
 
 export const COLLECTIONS: readonly Scenario[] = [
   filledWith('HSET ten', 500_000, 'hashes'),
@@ -24,13 +26,16 @@ export const CAPACITY: Scenario = {
   keys: 4_000_000,
   unit: 'hashes offered to 1gb',
   kvorumFlags: ['--memory', '1gb'],
-  async measure(running, keys) {
+  async measure(running, keys, seconds) {
     const stall = await longestStall(running, () =>
       fill(running, 'HSET ten', keys).catch((error: unknown) => {
         if (!String(error).includes('-OOM')) throw error;
       }),
     );
-    return { accepted: await call<number>(running.leader, 'DBSIZE'), ...(await footprint(running, stall)) };
+    return {
+      accepted: await call<number>(running.leader, 'DBSIZE'),
+      ...(await footprint(running, stall, seconds)),
+    };
   },
 };
 
@@ -39,14 +44,14 @@ function filledWith(verb: Verb, count: number, unit: string): Scenario {
     nodes: 1,
     keys: count,
     unit,
-    async measure(running, keys) {
+    async measure(running, keys, seconds) {
       const stall = await longestStall(running, () => fill(running, verb, keys));
       const stored = await call(
         running.leader,
         ...(verb === 'XADD small' ? ['XLEN', COLLECTION] : ['DBSIZE']),
       );
       if (stored !== keys) throw new Error(`${keys} ${unit} were written, but ${Number(stored)} are stored`);
-      return footprint(running, stall);
+      return footprint(running, stall, seconds);
     },
   };
 }
@@ -55,9 +60,12 @@ function fill({ connect }: Running, verb: Verb, keys: number): Promise<unknown> 
   return withClients(workloadOf(verb, FILLING), connect, (run) => run(eachKey(0, keys)));
 }
 
-async function footprint({ leader, settle }: Running, stallMs: number): Promise<Figures> {
+async function footprint({ leader, settle }: Running, stallMs: number, seconds: number): Promise<Figures> {
   await settle();
-  return { 'resident MB': residentMb(leader.process.pid), 'longest stall ms': stallMs };
+  const loaded = residentMb(leader.process.pid);
+  await sleep(IDLE_MS * seconds);
+  const idle = residentMb(leader.process.pid);
+  return { 'resident MB': loaded, 'resident MB when idle': idle, 'longest stall ms': stallMs };
 }
 
 /** Returns the longest time in ms that a PING on a separate connection takes while `work` runs. */

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { collect } from './heap.ts';
+import { collect, collectSoon, heapUse } from './heap.ts';
 import { collectWhenIdle } from './idle-collector.ts';
 
-vi.mock('./heap.ts', () => ({ collect: vi.fn(), collectSoon: vi.fn() }));
+vi.mock('./heap.ts', () => ({ collect: vi.fn(), collectSoon: vi.fn(), heapUse: vi.fn() }));
 
 const MIB = 2 ** 20;
 
@@ -24,4 +24,22 @@ test.each([
   data.bytes = 0;
   vi.advanceTimersByTime(3_600_000);
   expect([vi.mocked(collect).mock.calls.length, resident]).toEqual([given.collections, given.resident]);
+});
+
+test.each([
+  { added: 60, heap: 30, blocking: 0, incremental: 0 },
+  { added: 70, heap: 30, blocking: 1, incremental: 0 },
+  { added: 70, heap: 100, blocking: 0, incremental: 1 },
+])('after a load of $added MiB with a heap of $heap MiB, collects once at most', (given) => {
+  vi.useFakeTimers({ now: 0 });
+  onTestFinished(() => void vi.useRealTimers().restoreAllMocks().resetAllMocks());
+  vi.spyOn(process, 'cpuUsage').mockReturnValue({ user: 0, system: 0 });
+  vi.spyOn(process.memoryUsage, 'rss').mockReturnValue(250 * MIB);
+  vi.mocked(heapUse).mockReturnValue({ used: given.heap * MIB, pages: 0, young: 0 });
+  const data = { bytes: 0, packedBytes: 0 };
+  collectWhenIdle(data);
+  data.bytes = given.added * MIB;
+  vi.advanceTimersByTime(3_600_000);
+  expect(collect).toHaveBeenCalledTimes(given.blocking);
+  expect(collectSoon).toHaveBeenCalledTimes(given.incremental);
 });
