@@ -13,6 +13,12 @@ const SLOTS_MIN = 8;
 /** Load factors above which a bucket doubles its slots, and below which it halves them. */
 const LOAD_MAX = 3 / 4;
 const LOAD_MIN = 1 / 8;
+/**
+ * Load factor from which a bucket doubles its slots instead of rejecting a key. Keys that arrive in the order
+ * of a scan, as when a client copies a database, all map to the first slots until the bucket has its final
+ * size. More than twice `LOAD_MIN`, so that the next deletion does not halve the bucket again.
+ */
+const LOAD_CLUSTERED = 0.28;
 const PROBES_MAX = 128;
 /** Maximum number of keys with an identical hash, because a lookup must compare each of them. */
 const SAME_HASH_MAX = 4;
@@ -71,8 +77,13 @@ export class PackedIndex {
     if (slots === NO_SLOTS) slots = this.#resize(bucketOf(hash), slots.length);
     else if (2 * this.sizeOf(bucketOf(hash)) >= LOAD_MAX * slots.length)
       slots = this.#resize(bucketOf(hash), 2 * slots.length);
-    for (let at = homeOf(hash, slots), probes = 0, twins = 0; slots[at + 1] !== 0; at = after(at, slots))
-      if (++probes === PROBES_MAX || (slots[at] === hash && ++twins === SAME_HASH_MAX)) return false;
+    for (let at = homeOf(hash, slots), probes = 0, twins = 0; slots[at + 1] !== 0; at = after(at, slots)) {
+      if (slots[at] === hash && ++twins === SAME_HASH_MAX) return false;
+      if (++probes < PROBES_MAX) continue;
+      if (2 * this.sizeOf(bucketOf(hash)) < LOAD_CLUSTERED * slots.length) return false;
+      this.#resize(bucketOf(hash), 2 * slots.length);
+      return this.makeRoom(hash);
+    }
     return true;
   }
 

@@ -5,7 +5,7 @@ import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../entry-format.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 import { Moving } from '../testing/moving.ts';
-import { KeyTable } from './key-table.ts';
+import { isPacked, KeyTable } from './key-table.ts';
 import { PackedTable } from './packed-table.ts';
 import { bucketOf, RANK_COUNT, rankOf } from './scan-order.ts';
 
@@ -58,6 +58,13 @@ test.each([true, false])('a table finds exactly the keys of a range of ranks; pa
     const found = table.entriesByRank(7, from, to).map((entry) => entry.key);
     expect(found.sort().join()).toBe(expected.sort().join());
   }
+});
+
+test('keys that are added in the order of a scan are packed', () => {
+  const keys = keysOfBucket(7, 1200, 'c').sort((a, b) => rankOf(fnv1a(a)) - rankOf(fnv1a(b)));
+  const table = new KeyTable(false, true);
+  expect(keys.filter((key) => !isPacked(table.add(key, fnv1a(key), '', 1, 0)))).toHaveLength(0);
+  expect(keys.filter((key) => table.get(key, fnv1a(key)) === undefined)).toEqual([]);
 });
 
 describe('SCAN in large buckets', () => {
