@@ -437,6 +437,30 @@ test('a late rejection of an index that has since matched does not resend the en
   expect(appends()).toBe(before);
 });
 
+test('a read on a follower outside the quorum of the last write does not wait for a heartbeat', () => {
+  const trio = Trio.ledBy('a');
+  trio.slowDisks.add(asNodeId('c'));
+  trio.propose('a', 'x');
+  trio.feed('c', { type: 'read', id: 9 });
+  trio.releaseDisk('c');
+  expect(trio.reported('c', 'readReady')).toEqual([{ type: 'readReady', ids: [9] }]);
+  expect(trio.values('c')).toEqual(['x']);
+});
+
+test('a read index that overtakes its entry commits that entry, but not one of an earlier term', () => {
+  const trio = new Trio();
+  trio.isolate('c');
+  trio.message('a', 'c', appendOf(2, entriesAt([2], 2, 'stale')));
+  trio.message('b', 'c', appendOf(3, []));
+  trio.feed('c', { type: 'read', id: 9 });
+  const [id = 0] = trio.node('c').forwardedReads.keys();
+  trio.message('b', 'c', { type: 'readIndexReply', term: asTerm(3), id, index: asIndex(2) });
+  expect(trio.node('c').commitIndex).toBe(1);
+  trio.message('b', 'c', appendOf(3, entriesAt([2, 3], 3, 'x')));
+  expect(trio.reported('c', 'readReady')).toEqual([{ type: 'readReady', ids: [9] }]);
+  expect(trio.values('c')).toEqual(['x']);
+});
+
 test('a follower read times out when the entries up to its index never arrive', () => {
   const trio = Trio.ledBy('a');
   trio.cut.add('a>c');

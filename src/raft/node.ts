@@ -56,6 +56,7 @@ import { entryBytes, Log } from './log.ts';
 import { Random } from './random.ts';
 import {
   advanceReads,
+  commitConfirmedReads,
   expireForwardedReads,
   failForwardedReads,
   onRead,
@@ -370,6 +371,7 @@ function handle(node: Node, from: NodeId, message: Exclude<Message, { type: 'pre
     case 'append':
       followLeader(node, from);
       onAppend(node, from, message);
+      commitConfirmedReads(node);
       requestRecovery(node, from);
       break;
     case 'heartbeat':
@@ -406,6 +408,7 @@ function handle(node: Node, from: NodeId, message: Exclude<Message, { type: 'pre
       break;
     case 'readIndexReply':
       onReadIndexReply(node, message);
+      commitConfirmedReads(node);
       break;
     case 'recoveryRequest':
       onRecoveryRequest(node, from, message.id);

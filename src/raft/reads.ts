@@ -9,6 +9,7 @@
  */
 import { quorumValue } from './configuration.ts';
 import { broadcastOrDefer, exemptFromDeferral } from './deferral.ts';
+import { commitTo } from './replication.ts';
 import { type ConfirmedRead, type Leader, type Node, type PendingRead, send } from './state.ts';
 import type { Index, NodeId, ReadIndexReply, Rejection } from './types.ts';
 
@@ -40,6 +41,16 @@ export function onReadIndexReply(node: Node, reply: ReadIndexReply): void {
   node.forwardedReads.delete(reply.id);
   if (reply.index === null) node.effects.push({ type: 'readFailed', ids: [read.id], reason: 'notLeader' });
   else confirm(node, reply.index, [read.id], node.now + node.options.electionMs);
+}
+
+/**
+ * Follower only. Commits up to the index of each confirmed read, because a follower outside the quorum would
+ * otherwise wait for the next heartbeat. An entry of the current term shows that the log matches the leader's
+ * up to there.
+ */
+export function commitConfirmedReads(node: Node): void {
+  for (const { index } of node.confirmedReads)
+    if (node.log.termAt(index) === node.term) commitTo(node, index);
 }
 
 /** Fails the reads that wait for a reply from the former leader. Their ids are never reused. */
