@@ -151,6 +151,25 @@ test.each([
   },
 );
 
+test('deleted packed keys stop raising the limit without waiting for a collection', () => {
+  useLargeHeap(30);
+  const capacity = new HeapCapacity();
+  let bytes = (heap.outside = 600 * MIB);
+  capacity.packed = () => ({ counted: bytes, allocated: bytes, used: bytes, onAllNodes: bytes });
+  expect([capacity.limit(bytes) / MIB, capacity.offHeap / MIB]).toEqual([886, 216]);
+  bytes = 0;
+  expect([capacity.limit(bytes) / MIB, capacity.offHeap / MIB]).toEqual([670, 0]);
+});
+
+test('streams and long strings raise the limit, but deleting them makes no room on the heap', () => {
+  useLargeHeap(30);
+  const capacity = new HeapCapacity();
+  capacity.limit(0);
+  Object.assign(heap, { count: 2, outside: 600 * MIB });
+  expect([capacity.limit(600 * MIB) / MIB, capacity.offHeap / MIB]).toEqual([1020, 350]);
+  expect((capacity.limit(0) - capacity.deletedOffHeap(0)) / MIB).toBe(670);
+});
+
 test('a node can load the packed keys that it has accepted, including its reserve, but not many more', () => {
   useLargeHeap(30);
   const fits = (mib: number): boolean => new FitCheck(0).neededHeap(1, mib * MIB, mib * MIB) === null;

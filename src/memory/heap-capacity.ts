@@ -142,6 +142,10 @@ export class HeapCapacity {
   #pages = 0;
   #limit = 0;
   #remeasureAt = 0;
+  #remeasureBelow = 0;
+  /** Off-heap data that raised the limit at the last measurement: packed keys, and other values. */
+  #packedBeyond = 0;
+  #outsideBeyond = 0;
   #collectionRequestedAt = -Infinity;
   /** The time of the last burst of allocations by requests, and the data limit before that burst. */
   #burst: { readonly at: number; readonly limit: number } | null = null;
@@ -200,9 +204,26 @@ export class HeapCapacity {
    * `wanted`: the size that the caller needs.
    */
   limit(counted: number, wanted: number = counted): number {
-    if (wanted >= this.#remeasureAt || this.#collection !== lastCollected().count)
+    if (
+      wanted >= this.#remeasureAt ||
+      counted < this.#remeasureBelow ||
+      this.#collection !== lastCollected().count
+    )
       this.refresh(counted, wanted);
     return this.#limit;
+  }
+
+  /** The part of the limit that exists only because data is off-heap. */
+  get offHeap(): number {
+    return this.#packedBeyond + this.#outsideBeyond;
+  }
+
+  /**
+   * Returns the part of {@link offHeap} that may have been deleted. It stays in the limit until the next
+   * collection, but a request must not allocate it on the heap.
+   */
+  deletedOffHeap(counted: number): number {
+    return Math.max(0, Math.min(this.#outsideBeyond, this.#countedThen - counted));
   }
 
   /** Like `limit`, but measures again only after a collection. For requests that add no data. */
@@ -287,6 +308,10 @@ export class HeapCapacity {
     const limit = Math.max(measured - this.copied(), Math.min(measured, byCount));
     this.#limit = left > 0 ? limit : Math.min(limit, counted + left);
     this.#remeasureAt = Math.min(this.#limit, counted + Math.max(0, left) * REMEASURE_SHARE);
+    // The limit falls when packed keys are deleted.
+    this.#remeasureBelow = beyond === 0 ? 0 : counted - this.reserve * REMEASURE_SHARE;
+    this.#packedBeyond = beyond;
+    this.#outsideBeyond = Math.max(0, Math.min(this.#outside - this.#outsideAtStart, free - beyond));
   }
 
   /** Growth of the on-heap data since the garbage collection that the limit is based on. */

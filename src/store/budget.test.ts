@@ -2,6 +2,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { meter } from './base/meter.ts';
 import { allowanceFor, REQUEST_BYTES_MIN } from './budget.ts';
 import { directCommands } from './commands/direct.ts';
+import { BatchEncoder } from './encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_WITH_SHARDS } from './entry-format.ts';
 import { dataCommands } from './table.ts';
 import { call, eventsOf, Harness, Recorder } from './testing/harness.ts';
@@ -120,6 +121,26 @@ test('deletions run on a full node, however many keys they name', () => {
   expect(harness.runLong(['ZREM', 'board', ...numbers(100_000)])).toBe(2000);
   expect(harness.run('EVAL', "return redis.call('DEL', 'ids', 'form')", '0')).toBe(2);
 });
+
+test.each([
+  { offHeap: 0, fits: 23 },
+  { offHeap: 12, fits: 11 },
+])(
+  'after FLUSHALL, an entry may reuse only the heap that was freed: $offHeap MiB off-heap',
+  ({ offHeap, fits }) => {
+    const harness = new Harness(FORMAT_MAX);
+    const { store } = harness;
+    const fill = (key: string, mib: number): string[] => ['SETRANGE', key, `${mib * MIB}`, 'x'];
+    harness.runLong(fill('old', 20));
+    const batch = new BatchEncoder();
+    batch.format = FORMAT_MAX;
+    batch.addAllowance(allowanceFor(store.bytes, 0, 24 * MIB, offHeap * MIB));
+    for (const args of [['FLUSHALL'], fill('large', fits + 2), fill('fits', fits), fill('more', 2)])
+      batch.addCommand(args);
+    store.applyBatch(store.appliedIndex + 1, batch.finish(harness.now));
+    expect(harness.run('KEYS', '*')).toEqual(['fits']);
+  },
+);
 
 test('PUBLISH in a transaction replies with the number of receivers', () => {
   const harness = smallStore();

@@ -40,7 +40,7 @@ const LARGER_MEMORY = 'a larger --memory.';
 const REMEDY = `Do less in one request, delete keys, or give the nodes ${LARGER_MEMORY}`;
 
 /**
- * The memory limits for the requests of a log entry. Both are total sizes rather than increments, so several
+ * The memory limits for the requests of a log entry. They are total sizes rather than increments, so several
  * entries in flight cannot each use up the same free memory.
  */
 export interface Allowance {
@@ -51,25 +51,42 @@ export interface Allowance {
    * allocates or adds.
    */
   readonly memoryBytes: number;
+  /**
+   * The size of the data for which the limits were computed. They fall if the data gets smaller than this.
+   */
+  readonly heldBytes: number;
+  /** The part of the limits that only exists because data is off-heap. Deleting that data frees no heap. */
+  readonly offHeapBytes: number;
 }
 
-export const UNLIMITED: Allowance = { dataBytes: Infinity, memoryBytes: Infinity };
+export const UNLIMITED: Allowance = {
+  dataBytes: Infinity,
+  memoryBytes: Infinity,
+  heldBytes: 0,
+  offHeapBytes: 0,
+};
 
 /**
  * Computes an allowance. `held`: current size of the data. `pending`: size of accepted requests, which are
- * already in memory and may become data. `ceiling`: limit for the sum of both.
+ * already in memory and may become data. `ceiling`: limit for the sum of both. `offHeap`: see {@link
+ * Allowance.offHeapBytes}.
  */
-export function allowanceFor(held: number, pending: number, ceiling: number): Allowance {
+export function allowanceFor(held: number, pending: number, ceiling: number, offHeap = 0): Allowance {
   const free = Math.max(0, ceiling - held - pending);
-  return allowanceWith(held, Math.min(ceiling - held, pending + free / UNDERCOUNT), free);
+  return allowanceWith(held, Math.min(ceiling - held, pending + free / UNDERCOUNT), free, offHeap);
 }
 
 /**
  * Returns the allowance that lets data of size `held` grow by `growth` bytes, and a request allocate `memory`
  * bytes.
  */
-export function allowanceWith(held: number, growth: number, memory: number): Allowance {
-  return { dataBytes: wholeBytes(held + growth), memoryBytes: wholeBytes(UNDERCOUNT * held + memory) };
+export function allowanceWith(held: number, growth: number, memory: number, offHeap = 0): Allowance {
+  return {
+    dataBytes: wholeBytes(held + growth),
+    memoryBytes: wholeBytes(UNDERCOUNT * held + memory),
+    heldBytes: wholeBytes(held),
+    offHeapBytes: wholeBytes(offHeap),
+  };
 }
 
 /** Rounds and clamps a size to an integer that a log entry can encode. */
@@ -101,17 +118,43 @@ export function isBounded(command: DataCommand, args: readonly string[], room: n
 
 /** The memory budget of the current write request. */
 export class WriteBudget {
-  /**
-   * The current memory limits. Null if the memory use of writes is not tracked, as in entries before log
-   * format 8.
-   */
-  allowance: Allowance | null = null;
   /** Collects the reply while the undo log is open. */
   readonly buffer: ReplyBuffer = new ReplyBuffer();
   /** The whole budget of the request. */
   bytes = 0;
   #left = 0;
   #dataMax = 0;
+  readonly #allowance = { ...UNLIMITED };
+  #isTracked = false;
+
+  /** Sets the memory limits. Null if the memory use of writes is not tracked, as before log format 8. */
+  allow(allowance: Allowance | null): void {
+    this.#isTracked = allowance !== null;
+    if (allowance === null) return;
+    const own = this.#allowance;
+    own.dataBytes = allowance.dataBytes;
+    own.memoryBytes = allowance.memoryBytes;
+    own.heldBytes = allowance.heldBytes;
+    own.offHeapBytes = allowance.offHeapBytes;
+  }
+
+  /**
+   * Returns the limits for a request that every node runs, after lowering them for deletions. Deleted data
+   * frees at most its counted size, and no heap at all if it was off-heap. Nodes store values differently, so
+   * off-heap data is assumed to go first.
+   */
+  allowanceAt(held: number): Allowance | null {
+    if (!this.#isTracked) return null;
+    const own = this.#allowance;
+    const deleted = own.heldBytes - held;
+    if (deleted <= 0) return own;
+    const offHeap = Math.min(deleted, own.offHeapBytes);
+    own.dataBytes -= offHeap;
+    own.memoryBytes -= (UNDERCOUNT - 1) * deleted + offHeap;
+    own.heldBytes = held;
+    own.offHeapBytes -= offHeap;
+    return own;
+  }
 
   /**
    * Starts a request. The caller opens the undo log, unless the command can run without one (see

@@ -114,7 +114,7 @@ export class StateMachine extends StoreState {
     this.reads.format = Math.max(this.reads.format, format);
     this.databases.useFormat(format);
     this.writes.scripts.renew();
-    this.#writeBudget.allowance = format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null;
+    this.#writeBudget.allow(format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null);
     this.databases.usage.now = this.logTime;
     this.databases.reportsOverwrites = namesOverwrites(this.meta.get('settings', NOTIFY_SETTING) ?? '');
   }
@@ -124,7 +124,7 @@ export class StateMachine extends StoreState {
    * these limits, so a caller may set them there only if it leaves aborted requests out of the log.
    */
   set allowance(allowance: Allowance | null) {
-    this.#writeBudget.allowance = allowance ?? (this.writes.format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null);
+    this.#writeBudget.allow(allowance ?? (this.writes.format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null));
   }
 
   /**
@@ -179,7 +179,7 @@ export class StateMachine extends StoreState {
       return null;
     }
     const budget = this.#writeBudget;
-    const { allowance } = budget;
+    const allowance = budget.allowanceAt(this.databases.bytes);
     if (allowance === null || command.unmetered === true) {
       this.#runWrite(command, args, reply, database);
       return null;
@@ -280,13 +280,14 @@ export class StateMachine extends StoreState {
     }
     this.#beginReads();
     const budget = this.#writeBudget;
-    if (budget.allowance === null) {
+    const allowance = budget.allowanceAt(this.databases.bytes);
+    if (allowance === null) {
       this.#runCalls(calls, reply, observer, first);
       return null;
     }
     const ordinal = this.#ordinal;
     const written = this.#written;
-    budget.begin(budget.allowance, this.databases);
+    budget.begin(allowance, this.databases);
     this.databases.undo.open();
     try {
       this.#runCalls(calls, budget.buffer, observer, first);
@@ -509,9 +510,9 @@ export class StateMachine extends StoreState {
    * all of them.
    */
   #beginReads(): void {
-    const { allowance } = this.#writeBudget;
-    if (!this.#runsOnAllNodes) this.#readBudget.begin(this.readBytes);
-    else this.#readBudget.begin(allowance === null ? Infinity : requestBytes(allowance, this.bytes));
+    if (!this.#runsOnAllNodes) return this.#readBudget.begin(this.readBytes);
+    const allowance = this.#writeBudget.allowanceAt(this.bytes);
+    this.#readBudget.begin(allowance === null ? Infinity : requestBytes(allowance, this.bytes));
   }
 
   #runRead(

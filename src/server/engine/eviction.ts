@@ -41,7 +41,10 @@ const KEYS_MAX = 1000;
 const EMPTY_SAMPLES_MAX = 16;
 
 /** How much data a heap can hold. */
-export type HeapLimits = Pick<HeapCapacity, 'limit' | 'reserve' | 'outOfPages'>;
+export type HeapLimits = Pick<
+  HeapCapacity,
+  'limit' | 'reserve' | 'outOfPages' | 'offHeap' | 'deletedOffHeap'
+>;
 
 export interface EvictionOptions {
   readonly store: StateMachine;
@@ -100,7 +103,9 @@ export class Eviction {
   allowance(expected = 0): Allowance | null {
     const { store, heap, pendingBytes } = this.#options;
     if (heap === null) return null;
-    return allowanceFor(store.bytes, pendingBytes(), this.#heapLimit + heap.reserve - expected);
+    const ceiling = this.#heapLimit + heap.reserve - expected;
+    const deleted = heap.deletedOffHeap(store.bytes);
+    return allowanceFor(store.bytes, pendingBytes(), ceiling - deleted, heap.offHeap - deleted);
   }
 
   /**

@@ -92,6 +92,8 @@ beforeEach(() => {
   const heap = {
     limit: () => room.bytes,
     outOfPages: false,
+    offHeap: 0,
+    deletedOffHeap: () => 0,
     get reserve() {
       return room.reserve;
     },

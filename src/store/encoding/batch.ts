@@ -16,7 +16,7 @@
  * select      (kind 6) := database                for the operations after it; an entry starts in database 0
  * databases   (kind 7) := count                   how many there are from now on
  * wait        (kind 8) := count  key*  arguments   a blocking command, see `StateMachine.waitInEntry`
- * allowance   (kind 9) := dataBytes  memoryBytes   for the requests after it, see `budget.ts`
+ * allowance   (kind 9) := data  memory  held  offHeap      bytes for the requests after it, see `budget.ts`
  * skip       (kind 10) := entry  position         alone in its entry: an operator drops that earlier operation
  * arguments := count  string*             the first is the command's name
  * ```
@@ -163,13 +163,15 @@ export class BatchEncoder {
     this.#addNumber(KIND.databases, count);
   }
 
-  addAllowance({ dataBytes, memoryBytes }: Allowance): void {
+  addAllowance({ dataBytes, memoryBytes, heldBytes, offHeapBytes }: Allowance): void {
     invariant(
       this.format >= FORMAT_WITH_BUDGETS,
       'the format of this entry is too old for a memory allowance',
     );
     this.#addNumber(KIND.allowance, dataBytes);
     this.#writer.varint(memoryBytes);
+    this.#writer.varint(heldBytes);
+    this.#writer.varint(offHeapBytes);
   }
 
   #addNumber(kind: number, number: number): void {
@@ -355,6 +357,8 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
         kind: 'allowance',
         dataBytes: reader.varint('an allowance'),
         memoryBytes: reader.varint('an allowance'),
+        heldBytes: reader.varint('an allowance'),
+        offHeapBytes: reader.varint('an allowance'),
       };
     case KIND.skip:
       if (head !== KIND.skip || format < FORMAT_WITH_BUDGETS) break;

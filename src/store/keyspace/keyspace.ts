@@ -69,10 +69,7 @@ export interface Common extends NotificationTargets {
   readonly keepsLayouts: boolean;
   /** See `Databases.copiedBytes`. */
   copiedBytes: number;
-  /**
-   * Provides the time for data outside the replicated state: access statistics and events. Set before every
-   * command.
-   */
+  /** The time for access statistics and events, which are not replicated. Set before every command. */
   readonly usage: UsageClock;
   /** Whether entries are {@link TimedEntry}. */
   readonly timed: boolean;
