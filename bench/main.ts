@@ -21,26 +21,26 @@ import { titleOf } from './workloads.ts';
 /** With fewer keys, one stage of the `growth` scenario would have none. */
 const KEYS_MIN = 20;
 
-const { values: options } = parseArgs({
-  options: {
-    suite: { type: 'string', default: 'core,size' },
-    seconds: { type: 'string', default: '1.5' },
-    'warm-up': { type: 'string', default: '3000' },
-    reuse: { type: 'boolean', default: false },
-    rounds: { type: 'string', default: '3' },
-    only: { type: 'string' },
-    match: { type: 'string', default: '' },
-    keys: { type: 'string', default: 'Infinity' },
-    kvorum: { type: 'string', default: CLI },
-    flags: { type: 'string', default: '' },
-    against: { type: 'string' },
-    'against-flags': { type: 'string', default: '' },
-    redis8: { type: 'string' },
-    together: { type: 'boolean', default: false },
-    out: { type: 'string', default: 'bench-results' },
-    json: { type: 'boolean', default: false },
-  },
-});
+const OPTIONS = {
+  suite: { type: 'string', default: 'core,size' },
+  seconds: { type: 'string', default: '1.5' },
+  'warm-up': { type: 'string', default: '3000' },
+  reuse: { type: 'boolean', default: false },
+  rounds: { type: 'string', default: '3' },
+  only: { type: 'string' },
+  match: { type: 'string', default: '' },
+  keys: { type: 'string', default: 'Infinity' },
+  kvorum: { type: 'string', default: CLI },
+  flags: { type: 'string', default: '' },
+  against: { type: 'string' },
+  'against-flags': { type: 'string', default: '' },
+  redis8: { type: 'string' },
+  together: { type: 'boolean', default: false },
+  out: { type: 'string', default: 'bench-results' },
+  json: { type: 'boolean', default: false },
+} as const;
+
+const options = parsedOptions();
 
 const keysMax = Math.max(KEYS_MIN, Math.ceil(positive('--keys', options.keys)));
 const warmUpEntries = Math.ceil(positive('--warm-up', options['warm-up']));
@@ -84,6 +84,14 @@ console.error(
   `bench.md, bench.json and bench.svg are in ${options.out}, after ${Math.round(process.uptime())} s\n`,
 );
 console.log(options.json ? JSON.stringify(report, null, 2) : markdownOf(report));
+
+function parsedOptions(): ReturnType<typeof parseArgs<{ options: typeof OPTIONS }>>['values'] {
+  try {
+    return parseArgs({ options: OPTIONS }).values;
+  } catch (error) {
+    return fail(`${(error as Error).message}\nThe options are in docs/reference/benchmarks.md.`);
+  }
+}
 
 function save(soFar: Report): void {
   writeFileSync(join(options.out, 'bench.json'), `${JSON.stringify(soFar, null, 2)}\n`);
