@@ -332,8 +332,10 @@ describe('the digest', () => {
     const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
     const [one, other] = [new Databases(), new Databases({ kind: 'heap', timed: false })];
     one.writeNumber = other.writeNumber = 7;
-    for (const key of keys) one.at(0).restore(key, `value of ${key}`, 0, 7);
-    for (const key of keys.toReversed()) other.at(0).restore(key, `value of ${key}`, 0, 7);
+    for (const key of keys)
+      one.at(0).restore(key, `value of ${key}`, { version: 7, createVersion: 0, expiresAt: 0, lease: 0 });
+    for (const key of keys.toReversed())
+      other.at(0).restore(key, `value of ${key}`, { version: 7, createVersion: 0, expiresAt: 0, lease: 0 });
     expect(digestOf(other, new ExactlyOnceTable(), new Meta())).toBe(
       digestOf(one, new ExactlyOnceTable(), new Meta()),
     );

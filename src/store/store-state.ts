@@ -249,7 +249,7 @@ export class StoreState {
     for (let left = count; left > 0; left--) {
       const keyspace = this.#databases.pick(from === 'all' ? 'size' : from, random());
       const entry = keyspace.sample(from, random);
-      if (entry === undefined || !this.isEvictable(entry.key, this.format)) continue;
+      if (entry === undefined || !this.isEvictable(entry.key, keyspace.database, this.format)) continue;
       found.push({
         database: keyspace.database,
         key: entry.key,
@@ -262,12 +262,23 @@ export class StoreState {
     return found;
   }
 
+  /** Whether the key has a lease. Such keys are never evicted. */
+  isPinned(key: string, database = 0): boolean {
+    const keyspace = this.#databases.at(database);
+    return keyspace.table.leased.size > 0 && (keyspace.peek(key)?.lease ?? 0) !== 0;
+  }
+
+  /** See `Databases.hasEvictable`. */
+  hasEvictable(among: 'size' | 'expiring'): boolean {
+    return this.#databases.hasEvictable(among);
+  }
+
   /**
    * Before log format 8, keys of slots that this shard does not own are not evicted, because their eviction
    * could not be reported: see `slots/withheld-events.ts`.
    */
-  protected isEvictable(key: string, format: number): boolean {
-    return format >= FORMAT_WITH_BUDGETS || !this.shard.hides(key);
+  protected isEvictable(key: string, database: number, format: number): boolean {
+    return (format >= FORMAT_WITH_BUDGETS || !this.shard.hides(key)) && !this.isPinned(key, database);
   }
 
   // --- Migrations, digests and snapshots -------------------------------------------------------------------

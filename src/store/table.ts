@@ -47,6 +47,7 @@ import { streamReadCommands } from './commands/stream-reads.ts';
 import { streamCommands } from './commands/streams.ts';
 import { stringCommands } from './commands/strings.ts';
 import { userCommands } from './commands/users.ts';
+import { versionCommands } from './commands/versions.ts';
 import type { CommandFinder } from './scripts/calls.ts';
 import { comparisonCommands } from './commands/comparisons.ts';
 import { streamDeletionCommands } from './commands/stream-deletions.ts';
@@ -73,6 +74,7 @@ export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
     ...comparisonCommands,
     ...commonSubsequenceCommands,
     ...keyCommands,
+    ...versionCommands,
     ...databaseCommands,
     ...expiryCommands,
     ...listCommands,

@@ -114,7 +114,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-flush-keeps',
     fault: 'a flush at the target removes the keys that it has copied',
     file: 'store/slots/flush.ts',
-    find: 'keyspace.adopt(key, forkOf(value), expiresAt, version, usage & ~PLAIN);',
+    find: 'keyspace.adopt(entry.key, forkOf(entry.value), entry, entry.usage & ~PLAIN);',
     replace: ';',
   },
   {

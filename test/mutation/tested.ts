@@ -564,7 +564,7 @@ export const TESTED: readonly TestedMutation[] = [
     name: 'shard-eviction',
     fault: 'an entry of format 7 evicts hidden keys',
     file: 'store/state-machine.ts',
-    find: 'this.isEvictable(key, this.writes.format) && keyspace.delete(key)',
+    find: 'this.isEvictable(key, database, this.writes.format) && keyspace.delete(key)',
     replace: 'keyspace.delete(key)',
     test: 'src/store/slots/migration.test.ts',
     title: 'does not own yet are not evicted',

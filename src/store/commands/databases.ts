@@ -25,9 +25,9 @@ const runMove: Run = ({ keyspace, databases, now }, [, key = '', database], repl
   if (target === keyspace) rejectWith(SAME_OBJECT);
   const entry = keyspace.getForWrite(key, now);
   if (entry === undefined || target.getForWrite(key, now) !== undefined) return reply.integer(0);
-  const { value, expiresAt } = entry;
+  const { value, expiresAt, lease } = entry;
   keyspace.delete(key);
-  target.set(key, value, expiresAt);
+  target.set(key, value, expiresAt, undefined, lease);
   keyspace.notify('g', 'move_from', key);
   target.notify('g', 'move_to', key);
   reply.integer(1);

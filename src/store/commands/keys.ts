@@ -221,7 +221,7 @@ function notifyNew(keyspace: Keyspace, key: string): void {
   keyspace.notify('n', 'new', key);
 }
 
-/** Renames a key and keeps its expiry time. `onlyIfFree`: behave like RENAMENX. */
+/** Renames a key and keeps its expiry time and its lease. `onlyIfFree`: behave like RENAMENX. */
 function rename(context: Context, args: readonly string[], onlyIfFree: boolean): boolean {
   const [, from = '', to = ''] = args;
   const { keyspace, now } = context;
@@ -229,9 +229,9 @@ function rename(context: Context, args: readonly string[], onlyIfFree: boolean):
   if (from === to) return !onlyIfFree;
   const taken = keyspace.getForWrite(to, now) !== undefined;
   if (onlyIfFree && taken) return false;
-  const { value, expiresAt } = entry;
+  const { value, expiresAt, lease } = entry;
   keyspace.delete(from);
-  keyspace.set(to, value, expiresAt);
+  keyspace.set(to, value, expiresAt, undefined, lease);
   if (taken) notifyNew(keyspace, to);
   context.notify('g', 'rename_from', from);
   context.notify('g', 'rename_to', to);

@@ -141,12 +141,15 @@ export class Digest {
 
   // A CRC would not do: a CRC is linear, so two keys that swap their values would cancel out in a sum.
   #addKey(
-    { key, image: { expiresAt, version } }: FrozenKey,
+    { key, image: { expiresAt, version, createVersion, lease } }: FrozenKey,
     { one: first, other: second, length }: KeyState,
   ): void {
     let one = first;
     let other = absorb(second, key);
-    for (const number of [key.length, length, expiresAt, this.#scope === 'state' ? version : 0]) {
+    const numbers = [key.length, length, expiresAt, this.#scope === 'state' ? version : 0];
+    // Before format 8 both are 0, and the digest must equal that of older releases.
+    if (this.#scope === 'state' && createVersion + lease > 0) numbers.push(createVersion, lease);
+    for (const number of numbers) {
       one = mix(mix(one, number | 0), Math.floor(number / 0x1_0000_0000) | 0);
       other = mix(mix(other, number | 0), Math.floor(number / 0x1_0000_0000) | 0);
     }

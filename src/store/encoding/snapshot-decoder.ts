@@ -3,10 +3,11 @@ import * as zlib from 'node:zlib';
 import { ByteReader, FormatError, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import { Chunks } from './chunks.ts';
 import type { Collection } from '../types/collection.ts';
-import { DATABASES_MAX, FORMAT_OF_ALL, FORMAT_WITH_USERS } from '../entry-format.ts';
+import { DATABASES_MAX, FORMAT_OF_ALL, FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
 import { invariant } from '../base/invariant.ts';
 import { readDatabase } from './batch.ts';
 import { Databases, type Layout } from '../keyspace/databases.ts';
+import { attributesOf, type KeyAttributes } from '../keyspace/entry.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
 import { StoredString } from '../keyspace/stored-string.ts';
 import { Meta } from '../replicated/meta.ts';
@@ -43,8 +44,7 @@ export class SnapshotDecoder {
   /** The collection whose parts may follow. Added to the keyspace when it is complete. */
   #collection: {
     readonly key: string;
-    readonly version: number;
-    readonly expiresAt: number;
+    readonly attributes: KeyAttributes;
     readonly value: Collection;
   } | null = null;
   /** Pushed bytes that don't make a whole frame yet. */
@@ -52,6 +52,7 @@ export class SnapshotDecoder {
   /** Bytes of frames that don't make a whole record yet. */
   readonly #bodies = new Chunks();
   #position: SnapshotPosition | null = null;
+  #hasLeases = false;
   #removalRecords = 0;
   #state: 'open' | 'ended' | 'failed' = 'open';
 
@@ -136,7 +137,9 @@ export class SnapshotDecoder {
       if (bytes === 0 || bytes > reader.remaining) break;
       const start = reader.offset;
       end = start + bytes;
-      if (reader.peek() === RECORD_TYPE.string) this.#restore(reader, stored, reader.remaining - bytes);
+      const type = reader.peek();
+      if (type === RECORD_TYPE.string || type === RECORD_TYPE.collection)
+        this.#restore(reader, stored, reader.remaining - bytes);
       else this.#restore(new ByteReader(reader.view(bytes, 'a record'), start), stored);
     }
     this.#bodies.take(end - offset);
@@ -159,6 +162,7 @@ export class SnapshotDecoder {
     this.#keyspace.usage.now = time;
     this.#databases.writeNumber = reader.varint('the number of writes');
     this.#databases.useFormat(version);
+    this.#hasLeases = version >= FORMAT_WITH_BUDGETS;
     this.#bodies.take(reader.offset);
     return { time, appliedIndex, format: version >= FORMAT_WITH_USERS ? version : FORMAT_OF_ALL };
   }
@@ -184,7 +188,7 @@ export class SnapshotDecoder {
   }
 
   /**
-   * Restores one record. `stored`: for a string, must be over the same bytes as the reader. `behind`: the
+   * Restores one record. `stored`: for a key, must be over the same bytes as the reader. `behind`: the
    * number of bytes in the reader that follow this record.
    */
   #restore(reader: ByteReader, stored: StoredString, behind = 0): void {
@@ -192,7 +196,7 @@ export class SnapshotDecoder {
     if (type !== RECORD_TYPE.part) this.#finishCollection(reader);
     switch (type) {
       case RECORD_TYPE.string:
-        stored.read(reader);
+        stored.read(reader, this.#hasLeases);
         if (!this.#keyspace.restoreString(stored)) reader.fail('corrupt snapshot: duplicate key');
         break;
       case RECORD_TYPE.session:
@@ -215,7 +219,7 @@ export class SnapshotDecoder {
         this.#meta.restore(reader);
         break;
       case RECORD_TYPE.collection:
-        this.#beginCollection(reader);
+        this.#beginCollection(reader, stored);
         break;
       case RECORD_TYPE.part:
         if (this.#collection === null) reader.fail('corrupt snapshot: part record without a collection');
@@ -248,24 +252,21 @@ export class SnapshotDecoder {
       reader.fail('corrupt snapshot: timestamps for an unknown key');
   }
 
-  #beginCollection(reader: ByteReader): void {
-    const version = reader.varint('a version');
-    const expiresAt = reader.varint('an expiry time');
-    const key = reader.string('a key');
-    const type = reader.string('the type of a collection');
+  #beginCollection(reader: ByteReader, stored: StoredString): void {
+    stored.read(reader, this.#hasLeases);
+    const { key, value: type } = stored;
     const value = newCollection(type);
     if (value === undefined) reader.fail(`corrupt snapshot: unknown value type ${JSON.stringify(type)}`);
-    this.#collection = { key, version, expiresAt, value };
+    this.#collection = { key, attributes: attributesOf(stored), value };
   }
 
   /** Adds the collection only when it is complete, because the keyspace records its size at that point. */
   #finishCollection(reader: ByteReader): void {
     if (this.#collection === null) return;
-    const { key, version, expiresAt, value } = this.#collection;
+    const { key, attributes, value } = this.#collection;
     this.#collection = null;
     if (value.vanishes) reader.fail(`corrupt snapshot: empty ${value.type}`);
-    if (!this.#keyspace.restore(key, value, expiresAt, version))
-      reader.fail('corrupt snapshot: duplicate key');
+    if (!this.#keyspace.restore(key, value, attributes)) reader.fail('corrupt snapshot: duplicate key');
   }
 
   #restoreRemoval(reader: ByteReader): void {

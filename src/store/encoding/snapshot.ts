@@ -7,12 +7,12 @@
  * frame    := length:u32  crc32:u32  body            length and checksum of the body
  * bodies   := magic  version:u8  time:f64  appliedIndex  writeNumber  record*  0  count
  * record   := length  type:u8  body                            length of the type and the body
- *   string    (type 1) := version  expiresAt  key  value
+ *   string    (type 1) := attributes  key  value
  *   session   (type 2) := id  last  count  reply*                see `exactly-once.ts`; least recently used first
  *   key       (type 3) := key  fingerprint  reply                an idempotency key; same file and order
  *   removals  (type 4) := (bucket  number)*                      the removal versions of `keyspace.ts` that are not 0
  *   text      (type 5) := table  key  text                       a setting, script, …: see `meta.ts`
- *   collection (type 6) := version  expiresAt  key  type         as in TYPE; a compressed string: `packed`
+ *   collection (type 6) := attributes  key  type                 as in TYPE; a compressed string: `packed`
  *   part      (type 7) := as the type encodes it                 of the last collection, any number
  *   times     (type 8) := createdAt  updatedAt  key              of the last key, if times are kept
  *   select    (type 9) := database                               of the records after it; initially 0
@@ -20,6 +20,7 @@
  *   databases (type 11) := count                                 if not 1
  *   shard     (type 12) := as `slots/shard.ts` writes it         only in a cluster that has had several
  *   taken key (type 13) := as type 3                             an idempotency key received in a migration
+ * attributes := version  expiresAt  [age  lease]                the last two from version 8 on
  * ```
  *
  * The bodies of all frames form one stream. A record may continue in the next frame; the header and the end
@@ -31,16 +32,19 @@
  * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13.
  * Version 8 goes with entries of format 8.
  *
+ * `age` is `version + 1 - createVersion`, which takes one byte for a key that was written once, or 0 if the
+ * creation version is unknown.
+ *
  * A snapshot shows one point in time, although the store changes while the snapshot is written: see
  * `view.ts`.
  */
 import * as zlib from 'node:zlib';
 import { ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import { fnv1a } from '../base/fnv.ts';
-import type { Entry } from '../keyspace/entry.ts';
+import type { Entry, KeyAttributes } from '../keyspace/entry.ts';
 import { isPackedText } from '../keyspace/key-table.ts';
 import { PackedEntry } from '../keyspace/packed-entry.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
 import { type Image, imageOf, KeyspaceView } from '../keyspace/view.ts';
 import { invariant } from '../base/invariant.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
@@ -59,8 +63,7 @@ export const FORMAT_VERSION = 8;
 const FORMAT_VERSION_WITH_TIMES = 4;
 const FORMAT_VERSION_WITHOUT_TIMES = 3;
 /**
- * The oldest snapshot version that can be read. All later ones can be read too, because each has only added
- * record types.
+ * The oldest snapshot version that can be read. All later ones can be read too.
  */
 export const FORMAT_VERSION_MIN = 1;
 export const RECORD_TYPE = {
@@ -114,6 +117,7 @@ export class SnapshotEncoder {
   /** Buffers for the short records of a bucket, and for a part of a collection. */
   readonly #records = new ByteWriter(FRAME_BYTES_MIN);
   readonly #part = new ByteWriter(FRAME_BYTES_MIN);
+  readonly #hasLeases: boolean;
   #database = 0;
   #count = 0;
   #state: 'open' | 'ended' = 'open';
@@ -121,6 +125,7 @@ export class SnapshotEncoder {
   constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, position: SnapshotPosition) {
     const { time, appliedIndex, format } = position;
     this.#keys = new KeyspaceView(databases);
+    this.#hasLeases = format >= FORMAT_WITH_BUDGETS;
     const header = new ByteWriter(FRAME_BYTES_MIN);
     header.characters(MAGIC);
     const older = databases.timed ? FORMAT_VERSION_WITH_TIMES : FORMAT_VERSION_WITHOUT_TIMES;
@@ -249,13 +254,13 @@ export class SnapshotEncoder {
     this.#count += entries.length;
     for (const entry of inOrder(entries)) {
       if (isPackedText(entry)) {
-        writePacked(records, entry);
+        writePacked(records, entry, this.#hasLeases);
         continue;
       }
       const { key, value } = entry;
       const image = imageOf(entry);
       if (typeof value === 'string' && image.times === null && entry.bytes <= SHORT_BYTES_MAX) {
-        writeKeyHead(records, RECORD_TYPE.string, image, key.length, value.length);
+        writeKeyHead(records, RECORD_TYPE.string, image, key.length, value.length, this.#hasLeases);
         records.characters(key);
         records.string(value);
       } else later.push({ offset: records.length, key, image });
@@ -270,7 +275,7 @@ export class SnapshotEncoder {
     const text = typeof value === 'string' ? value : nameOf(value);
     const type = typeof value === 'string' ? RECORD_TYPE.string : RECORD_TYPE.collection;
     part.truncate(0);
-    writeKeyHead(part, type, image, key.length, text.length);
+    writeKeyHead(part, type, image, key.length, text.length, this.#hasLeases);
     const headBytes = part.length;
     part.varint(text.length);
     const numbers = part.view().toString('latin1');
@@ -324,23 +329,30 @@ function varintBytes(value: number): number {
 function writeKeyHead(
   writer: ByteWriter,
   type: number,
-  { expiresAt, version }: Pick<Entry, 'expiresAt' | 'version'>,
+  { version, createVersion, expiresAt, lease }: KeyAttributes,
   keyBytes: number,
   textBytes: number,
+  hasLeases: boolean,
 ): void {
-  const numbers =
+  const age = createVersion === 0 ? 0 : version + 1 - createVersion;
+  let numbers =
     varintBytes(version) + varintBytes(expiresAt) + varintBytes(keyBytes) + varintBytes(textBytes);
+  if (hasLeases) numbers += varintBytes(age) + varintBytes(lease);
   writer.varint(1 + numbers + keyBytes + textBytes);
   writer.byte(type);
   writer.varint(version);
   writer.varint(expiresAt);
+  if (hasLeases) {
+    writer.varint(age);
+    writer.varint(lease);
+  }
   writer.varint(keyBytes);
 }
 
-function writePacked(writer: ByteWriter, entry: PackedEntry): void {
+function writePacked(writer: ByteWriter, entry: PackedEntry, hasLeases: boolean): void {
   const { table, address } = entry;
   const valueBytes = table.valueLengthAt(address);
-  writeKeyHead(writer, RECORD_TYPE.string, entry, table.keyLengthAt(address), valueBytes);
+  writeKeyHead(writer, RECORD_TYPE.string, entry, table.keyLengthAt(address), valueBytes, hasLeases);
   table.copyKey(address, writer);
   writer.varint(valueBytes);
   table.copyValue(address, writer);

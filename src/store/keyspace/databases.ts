@@ -5,7 +5,8 @@
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { Shard } from '../slots/shard.ts';
-import { type Common, Keyspace } from './keyspace.ts';
+import type { Common } from './common.ts';
+import { Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
 import { UndoLog } from './undo-log.ts';
@@ -54,6 +55,7 @@ export class Databases implements Common {
   reportsOverwrites = false;
   countsPacked = false;
   keepsLayouts = false;
+  recordsCreation = false;
   readonly usage: UsageClock = new UsageClock();
   readonly undo: UndoLog = new UndoLog(this);
   listener: StoreListener | null = null;
@@ -113,6 +115,12 @@ export class Databases implements Common {
     return expiring;
   }
 
+  /** Whether some key, or some key with a TTL, is not pinned: see `StoreState.isPinned`. */
+  hasEvictable(among: 'size' | 'expiring'): boolean {
+    for (const keyspace of this.#all) if (keyspace[among] > keyspace.table.leased[among]) return true;
+    return false;
+  }
+
   /** The lowest {@link count} with which all keys remain accessible. */
   get needed(): number {
     return 1 + (this.#all.findLast(hasKeys)?.database ?? 0);
@@ -125,6 +133,7 @@ export class Databases implements Common {
    */
   useFormat(format: number): void {
     this.keepsLayouts = format < FORMAT_WITH_DATABASES;
+    this.recordsCreation = format >= FORMAT_WITH_BUDGETS;
     if (this.countsPacked || format < FORMAT_WITH_BUDGETS) return;
     this.countsPacked = true;
     this.bytes = this.#all.reduce((sum, { bytes }) => sum + bytes, 0);

@@ -3,6 +3,9 @@ import { PLAIN } from './usage.ts';
 import type { CollectionType, Expiring } from '../types/collection.ts';
 import { bytesOf, savedBytesOf, typeOf, type Value } from '../types/value.ts';
 
+/** The replicated state of a key besides its value. */
+export type KeyAttributes = Readonly<Pick<Entry, 'version' | 'createVersion' | 'expiresAt' | 'lease'>>;
+
 /**
  * A live view of a key, its value and its metadata. In a store that packs keys into off-heap buffers it is
  * valid only until the next command, and reading `value` makes a copy: see `key-table.ts`.
@@ -22,6 +25,13 @@ export interface Entry<V extends Value = Value> {
   /** Number of the last write that changed the key, see `Keyspace.writeNumber`. */
   version: number;
   /**
+   * Number of the write that created the key; overwriting keeps it. At most `version`. 0 if an entry before
+   * log format 8 created the key.
+   */
+  createVersion: number;
+  /** The id of the lease with which the key ends, 0 for none. */
+  readonly lease: number;
+  /**
    * When the key was last accessed and how often, see `usage.ts`. Not replicated: it differs between nodes.
    */
   usage: number;
@@ -36,16 +46,20 @@ export class HeapEntry implements Entry {
   value: Value;
   declare expiresAt: number;
   version: number;
+  createVersion: number;
+  /** Only `LeasedKeys` may change it. */
+  declare lease: number;
   /** For `ExpiryHeap` only. */
   declare timer: Timer | null;
   usage: number;
   /** For `EntryTable` only. */
   next: HeapEntry | undefined = undefined;
 
-  constructor(key: string, value: Value, version: number, usage = 0) {
+  constructor(key: string, value: Value, version: number, usage = 0, createVersion = 0) {
     this.key = key;
     this.value = value;
     this.version = version;
+    this.createVersion = createVersion;
     this.usage = usage;
   }
 
@@ -66,13 +80,18 @@ export class HeapEntry implements Entry {
   }
 }
 
-// Most entries never have a TTL, so the defaults are in the prototype. Saves 16 bytes of some 230.
-Object.assign(HeapEntry.prototype, { expiresAt: 0, timer: null });
+// Most entries never have a TTL or a lease, so the defaults are in the prototype. Saves 24 bytes of some 240.
+Object.assign(HeapEntry.prototype, { expiresAt: 0, timer: null, lease: 0 });
 
 /** An entry with the times of its creation and its last change, in ms since 1970; 0 for unknown. */
 export class TimedEntry extends HeapEntry {
   createdAt = 0;
   updatedAt = 0;
+}
+
+/** Returns a copy of the attributes that later changes do not affect. */
+export function attributesOf({ version, createVersion, expiresAt, lease }: KeyAttributes): KeyAttributes {
+  return { version, createVersion, expiresAt, lease };
 }
 
 /** Whether the entry is known to hold a string of ASCII characters only. */

@@ -3,7 +3,8 @@
  *
  * The garbage collector visits every object repeatedly, so a server packs the most numerous values: short
  * strings and small collections. Large values are few, and stay on the heap. A key that has moved to the heap
- * stays there, unless it holds a collection that shrinks again.
+ * stays there, unless it holds a collection that shrinks again. Keys with a lease are always on the heap, so
+ * that cells need no space for one.
  *
  * Where a key is stored may differ between nodes, and is invisible to commands.
  */
@@ -14,8 +15,9 @@ import type { Address } from './cells.ts';
 import { bucketOf, RANK_COUNT } from './scan-order.ts';
 import type { StoredString } from './stored-string.ts';
 import { ExpiryHeap } from './expiry-heap.ts';
-import { type Entry, HeapEntry, TimedEntry } from './entry.ts';
+import { attributesOf, type Entry, HeapEntry, type KeyAttributes, TimedEntry } from './entry.ts';
 import { EntryTable } from './entry-table.ts';
+import { LeasedKeys } from './leased-keys.ts';
 import { PackedEntry } from './packed-entry.ts';
 import { type CellValue, PackedTable } from './packed-table.ts';
 
@@ -30,6 +32,7 @@ const TIMERS_TRIED = 4;
 export class KeyTable {
   /** The off-heap keys. Null in a store that keeps all keys on the heap. */
   readonly packed: PackedTable | null;
+  readonly leased: LeasedKeys = new LeasedKeys();
   readonly #heap = new EntryTable();
   #heapSize = 0;
   readonly #deadlines = new ExpiryHeap();
@@ -87,16 +90,24 @@ export class KeyTable {
   }
 
   /** Adds a key, which must not exist yet. */
-  add(key: string, hash: number, value: Value, version: number, usage: number): Entry {
+  add(key: string, hash: number, value: Value, version: number, usage: number, createVersion = 0): Entry {
     const { packed } = this;
     const content = pack(value);
     if (packed === null || content === null || key.length > KEY_BYTES_MAX)
-      return this.#addToHeap(key, hash, value, version, usage);
+      return this.#addToHeap(key, hash, value, version, usage, createVersion);
     const address = packed.add(key, hash, content);
-    if (address === 0) return this.#addToHeap(key, hash, value, version, usage);
-    packed.setVersion(address, version);
-    packed.setUsage(address, usage);
+    if (address === 0) return this.#addToHeap(key, hash, value, version, usage, createVersion);
+    packed.initialize(address, version, createVersion, usage);
     return new PackedEntry(packed, this.#heap, address, hash, key).placed(address, value);
+  }
+
+  /** Like `add`, for a key that has existed elsewhere. */
+  insert(key: string, hash: number, value: Value, attributes: KeyAttributes, usage: number): Entry {
+    const { version, createVersion, expiresAt, lease } = attributes;
+    const entry = this.add(key, hash, value, version, usage, createVersion);
+    if (expiresAt !== 0) this.setExpiry(entry, expiresAt);
+    this.setLease(entry, lease);
+    return entry;
   }
 
   setValue(entry: Entry, value: Value): void {
@@ -120,11 +131,11 @@ export class KeyTable {
   storeChanges(entry: Entry, value: Value): void {
     this.setValue(entry, value);
     if (this.packed === null || isPacked(entry) || typeof value === 'string' || value.vanishes) return;
-    const { key, version, usage, expiresAt } = entry;
-    if (key.length > KEY_BYTES_MAX || pack(value) === null) return;
-    const hash = fnv1a(key);
+    const { key, usage } = entry;
+    if (key.length > KEY_BYTES_MAX || entry.lease !== 0 || pack(value) === null) return;
+    const [hash, attributes] = [fnv1a(key), attributesOf(entry)];
     this.delete(entry, hash);
-    this.setExpiry(this.add(key, hash, value, version, usage), expiresAt);
+    this.insert(key, hash, value, attributes, usage);
   }
 
   /**
@@ -134,7 +145,8 @@ export class KeyTable {
   addStored(stored: StoredString, usage: number): boolean {
     const { packed } = this;
     const { bytes, keyAt, keyLength, valueLength } = stored;
-    if (packed === null || keyLength > KEY_BYTES_MAX || valueLength > PACKED_STRING_BYTES_MAX) return false;
+    if (packed === null || stored.lease !== 0) return false;
+    if (keyLength > KEY_BYTES_MAX || valueLength > PACKED_STRING_BYTES_MAX) return false;
     const hash = fnv1aOfBytes(bytes, keyAt, keyAt + keyLength);
     if (this.#heap.sizeOf(bucketOf(hash)) > 0 && this.#heap.get(stored.key, hash) !== undefined) return false;
     return packed.addStored(stored, hash, usage);
@@ -142,9 +154,18 @@ export class KeyTable {
 
   /** `expiresAt`: in ms since 1970, 0 for none. */
   setExpiry(entry: Entry, expiresAt: number): void {
-    if (isPacked(entry)) entry.table.setExpiry(entry.address, expiresAt);
-    else if (expiresAt === 0) this.#deadlines.clear(onHeap(entry));
-    else this.#deadlines.set(entry.key, onHeap(entry), expiresAt);
+    if (isPacked(entry)) return entry.table.setExpiry(entry.address, expiresAt);
+    const held = onHeap(entry);
+    this.leased.beforeExpiry(held, expiresAt);
+    if (expiresAt === 0) this.#deadlines.clear(held);
+    else this.#deadlines.set(held.key, held, expiresAt);
+  }
+
+  /** `lease`: 0 for none. */
+  setLease(entry: Entry, lease: number): void {
+    if (lease === entry.lease) return;
+    if (isPacked(entry)) this.#unpack(entry, entry.value);
+    this.leased.setLease(onHeap(entry), lease);
   }
 
   delete(entry: Entry, hash: number): void {
@@ -155,6 +176,7 @@ export class KeyTable {
     const held = onHeap(entry);
     this.#heap.delete(held, hash);
     this.#heapSize--;
+    this.leased.setLease(held, 0);
     this.#deadlines.clear(held);
     // A caller that still has the entry must not keep the value alive.
     held.value = '';
@@ -204,18 +226,26 @@ export class KeyTable {
     return new PackedEntry(packed, this.#heap, address, packed.hashAt(address));
   }
 
-  #addToHeap(key: string, hash: number, value: Value, version: number, usage: number): HeapEntry {
+  #addToHeap(
+    key: string,
+    hash: number,
+    value: Value,
+    version: number,
+    usage: number,
+    createVersion: number,
+  ): HeapEntry {
     const entry = this.#timed
-      ? new TimedEntry(key, value, version, usage)
-      : new HeapEntry(key, value, version, usage);
+      ? new TimedEntry(key, value, version, usage, createVersion)
+      : new HeapEntry(key, value, version, usage, createVersion);
     this.#heap.add(entry, hash);
     this.#heapSize++;
     return entry;
   }
 
-  #unpack({ table, address, key, hash, version, usage, expiresAt }: PackedEntry, value: Value): void {
+  #unpack(packed: PackedEntry, value: Value): void {
+    const { table, address, key, hash, version, createVersion, usage, expiresAt } = packed;
     table.delete(address, hash);
-    const entry = this.#addToHeap(key, hash, value, version, usage);
+    const entry = this.#addToHeap(key, hash, value, version, usage, createVersion);
     this.setExpiry(entry, expiresAt);
   }
 }

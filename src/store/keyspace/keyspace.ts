@@ -4,15 +4,15 @@
  * An expired key is missing for every command. Reads leave its entry in place. The entry is
  * removed by the next write to the key, or by an expiry operation in the log.
  */
-import { ExpiryHeap, type Timed } from './expiry-heap.ts';
-import { type Entry, TimedEntry } from './entry.ts';
+import type { Common } from './common.ts';
+import { type Entry, type KeyAttributes, TimedEntry } from './entry.ts';
 import { isPacked, KeyTable, onHeap } from './key-table.ts';
 import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
-import { LargeMap } from '../base/large-map.ts';
 import { meter } from '../base/meter.ts';
 import type { EventClass } from './listener.ts';
-import { type NotificationTargets, reportChange, reportEvent } from './notifications.ts';
+import { reportChange, reportEvent } from './notifications.ts';
+import { PartExpiries } from './part-expiries.ts';
 import { ownObjectBytes, SavedKey } from './saved-key.ts';
 import type { StoredString } from './stored-string.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
@@ -53,35 +53,6 @@ export interface View {
   afterUndo(): void;
 }
 
-/** What the keyspaces of a store share. */
-export interface Common extends NotificationTargets {
-  /**
-   * Number of writes since the beginning of the log, and the version of keys that the current write changes.
-   * An entry's index would not do: a WATCH between two writes of one entry must notice that the second one
-   * changed the key.
-   */
-  writeNumber: number;
-  /** The sum of `bytes` over all keyspaces. */
-  bytes: number;
-  /** Whether `bytes` counts collections at their packed size: see `Databases.useFormat`. */
-  readonly countsPacked: boolean;
-  /** Whether the entry's format is below 6: see `Collection.keepLayout`. */
-  readonly keepsLayouts: boolean;
-  /** See `Databases.copiedBytes`. */
-  copiedBytes: number;
-  /** The time for access statistics and events, which are not replicated. Set before every command. */
-  readonly usage: UsageClock;
-  /** Whether entries are {@link TimedEntry}. */
-  readonly timed: boolean;
-  /**
-   * Whether `notify-keyspace-events` enables `overwritten` or `type_changed`. Checked first, because nearly
-   * every SET would cause one.
-   */
-  readonly reportsOverwrites: boolean;
-  /** Whether small values are packed into off-heap buffers: see `key-table.ts`. */
-  readonly packs: boolean;
-}
-
 export class Keyspace {
   /** The number of the database. */
   database: number;
@@ -99,9 +70,7 @@ export class Keyspace {
    * per bucket, some watches on missing keys fail spuriously when another key of the bucket is removed.
    */
   readonly #removals: Float64Array = new Float64Array(BUCKET_COUNT);
-  /** For each key whose value has parts with a TTL: when the first part expires. */
-  #partExpiries = new ExpiryHeap();
-  #partTimers = new LargeMap<string, Timed>();
+  #parts = new PartExpiries();
   #size = 0;
   /** The sums of `bytesOf` and of `savedBytesOf` over all keys. */
   #bytes = 0;
@@ -157,23 +126,23 @@ export class Keyspace {
 
   /** Whether a part of some value has a TTL, such as a field of a hash. */
   get hasExpiringParts(): boolean {
-    return this.#partTimers.size > 0;
+    return this.#parts.size > 0;
   }
 
   /** Number of keys whose values have a part with a TTL, such as a hash field. */
   get withExpiringParts(): number {
-    return this.#partTimers.size;
+    return this.#parts.size;
   }
 
   /** When the next key or part of a value expires, in ms since 1970, or Infinity. Amortised O(1). */
   get earliestExpiry(): number {
-    return Math.min(this.#table.earliestExpiry, this.#partExpiries.earliest());
+    return Math.min(this.#table.earliestExpiry, this.#parts.earliest);
   }
 
   /** Up to `max` keys: those expired at `now`, then those with expired parts, each kind in order of time. */
   due(now: number, max: number): string[] {
     const keys = this.#table.due(now, max);
-    return [...keys, ...this.#partExpiries.due(now, max - keys.length)];
+    return [...keys, ...this.#parts.due(now, max - keys.length)];
   }
 
   /** Read-only. Replaced by a new table when all keys are removed. */
@@ -194,6 +163,16 @@ export class Keyspace {
   /** For each bucket, the highest version of all removed keys; 0 for none. */
   get removals(): Readonly<Float64Array> {
     return this.#removals;
+  }
+
+  /** The ids of the leases that have keys here, in an order that differs between nodes. */
+  leasesInUse(): Iterable<number> {
+    return this.#table.leased.leases();
+  }
+
+  /** The keys of a lease, in an order that differs between nodes. Includes expired and hidden keys. */
+  keysOfLease(lease: number): ReadonlySet<string> {
+    return this.#table.leased.keysOf(lease);
   }
 
   /** Returns the entry even if it has expired. */
@@ -275,11 +254,11 @@ export class Keyspace {
   }
 
   /**
-   * Creates the key, with a `new` event, or overwrites it. `expiresAt` (ms since 1970, 0 for none) replaces
-   * its expiry time. Overwriting an expired key sends the same events as removing it first. Returns the key's
-   * entry. `known`: the entry, if the caller has it already.
+   * Creates the key, with a `new` event, or overwrites it. `expiresAt` (ms since 1970) and `lease` replace
+   * its own; 0 for none. Overwriting an expired key sends the same events as removing it first. Returns the
+   * key's entry. `known`: the entry, if the caller has it already.
    */
-  set(key: string, value: Value, expiresAt: number, known?: Entry): Entry {
+  set(key: string, value: Value, expiresAt: number, known?: Entry, lease = 0): Entry {
     const hash = known === undefined || this.#views.length > 0 ? fnv1a(key) : 0;
     let entry = known ?? this.#table.get(key, hash);
     if (!this.#common.undo.isOpen) meter.turnOff();
@@ -288,7 +267,7 @@ export class Keyspace {
       this.#save(key, entry);
     }
     if (entry === undefined) {
-      entry = this.#table.add(key, hash, value, this.writeNumber, this.usage.first());
+      entry = this.#table.add(key, hash, value, this.writeNumber, this.usage.first(), this.#createVersion);
       if (this.timed && entry instanceof TimedEntry) entry.createdAt = entry.updatedAt = this.usage.now;
       this.#size++;
       this.notify('n', 'new', key);
@@ -297,6 +276,7 @@ export class Keyspace {
       if (isExpired(entry, this.usage.now)) {
         this.#notifyExpired(key, entry.expiresAt, this.usage.now);
         this.notify('n', 'new', key);
+        entry.createVersion = this.#createVersion;
         if (this.timed && entry instanceof TimedEntry) entry.createdAt = this.usage.now;
       } else this.overwrites(key, entry, value);
       this.#uncountValue(entry);
@@ -304,12 +284,13 @@ export class Keyspace {
       this.#markWritten(entry);
       entry.usage = this.usage.next(entry.usage);
     }
+    this.#table.setLease(entry, lease);
     this.#countValue(key, entry, value);
     this.#table.setExpiry(entry, expiresAt);
     return entry;
   }
 
-  /** Replaces the value of an existing key and keeps its TTL. */
+  /** Replaces the value of an existing key and keeps its TTL and its lease. */
   replace(key: string, entry: Entry, value: Value): void {
     this.#beforeChange(key, entry);
     this.#uncountValue(entry);
@@ -350,7 +331,7 @@ export class Keyspace {
       const { key, value } = entry;
       this.#table.storeChanges(entry, value);
       this.#count(bytesOf(key, value), savedBytesOf(value));
-      this.#trackPartExpiry(key, value);
+      this.#parts.track(key, value);
       if (typeof value === 'string' || !value.vanishes) continue;
       this.delete(key);
       this.notify('g', 'del', key);
@@ -362,6 +343,18 @@ export class Keyspace {
     this.#beforeChange(key, entry);
     this.#markWritten(entry);
     this.#table.setExpiry(entry, expiresAt);
+    this.changed(key, entry);
+  }
+
+  /**
+   * Attaches an existing key to a lease; 0 detaches it. Must not be called between {@link change} and
+   * {@link settle} of that key.
+   */
+  setLease(key: string, entry: Entry, lease: number): void {
+    this.#beforeChange(key, entry);
+    meter.charge(KEY_BYTES);
+    this.#markWritten(entry);
+    this.#table.setLease(entry, lease);
     this.changed(key, entry);
   }
 
@@ -378,7 +371,7 @@ export class Keyspace {
     const { shard } = this.#common;
     if (shard.hides(key)) shard.hiddenRemoved(key, this.database, entry.expiresAt !== 0, this.#table, at);
     this.#table.delete(entry, hash);
-    this.#untrackPartExpiry(key);
+    this.#parts.untrack(key);
     this.#size--;
     this.changed(key, null);
     return true;
@@ -394,8 +387,7 @@ export class Keyspace {
       if (this.#table.sizeOf(bucket) > 0) this.#removals[bucket] = this.writeNumber;
     const { table, size } = this;
     this.#table = this.newTable();
-    this.#partExpiries = new ExpiryHeap();
-    this.#partTimers = new LargeMap();
+    this.#parts = new PartExpiries();
     this.#size = 0;
     this.#count(-this.#bytes, -this.#savedBytes);
     this.#changing = [];
@@ -455,12 +447,12 @@ export class Keyspace {
     return start;
   }
 
-  /** Inserts a key that is migrating from another shard, and keeps the version that it has there. */
-  adopt(key: string, value: Value, expiresAt: number, version: number, usage: number): void {
+  /** Inserts a key that is migrating from another shard, and keeps the attributes that it has there. */
+  adopt(key: string, value: Value, attributes: KeyAttributes, usage: number): void {
     this.delete(key);
     const hash = fnv1a(key);
     for (const view of this.#views) view.beforeAdopt(key, hash);
-    this.restore(key, value, expiresAt, version, usage);
+    this.restore(key, value, attributes, usage);
     this.#common.shard.hiddenAdded(this.#table, bucketOf(hash));
   }
 
@@ -476,26 +468,24 @@ export class Keyspace {
   restore(
     key: string,
     value: string | Collection,
-    expiresAt: number,
-    version: number,
+    attributes: KeyAttributes,
     usage: number = this.usage.first(),
   ): boolean {
     const hash = fnv1a(key);
     if (this.#table.get(key, hash) !== undefined) return false;
-    const entry = this.#table.add(key, hash, value, version, usage);
+    this.#table.insert(key, hash, value, attributes, usage);
     this.#size++;
     this.#count(bytesOf(key, value), savedBytesOf(value));
     if (typeof value !== 'string') this.#common.copiedBytes += value.unwrittenBytes ?? 0;
     if (typeOf(value) === 'stream') this.streamGrew(bytesOf(key, value));
-    if (expiresAt !== 0) this.#table.setExpiry(entry, expiresAt);
-    this.#trackPartExpiry(key, value);
+    this.#parts.track(key, value);
     return true;
   }
 
   /** Like `restore`, but faster for a short string. */
   restoreString(stored: StoredString): boolean {
     if (!this.#table.addStored(stored, this.usage.first()))
-      return this.restore(stored.key, stored.value, stored.expiresAt, stored.version);
+      return this.restore(stored.key, stored.value, stored);
     this.#size++;
     this.#count(KEY_OVERHEAD_BYTES + stored.keyLength + stored.valueLength, 0);
     return true;
@@ -535,11 +525,13 @@ export class Keyspace {
       if (entry === undefined) entry = this.#table.add(key, hash, value, saved.version, saved.usage);
       else this.#table.setValue(entry, value);
       entry.version = saved.version;
+      entry.createVersion = saved.createVersion;
       entry.usage = saved.usage;
       this.#table.setExpiry(entry, saved.expiresAt);
+      this.#table.setLease(entry, saved.lease);
       if (saved.times !== null) Object.assign(entry, saved.times);
     }
-    this.#trackPartExpiry(key, value ?? '');
+    this.#parts.track(key, value ?? '');
     this.#removals[bucketOf(hash)] = saved.removal;
     this.#size = saved.size;
     this.#bytes = saved.bytes;
@@ -555,6 +547,11 @@ export class Keyspace {
 
   removeView(view: View): void {
     this.#views = this.#views.filter((each) => each !== view);
+  }
+
+  /** The creation version of a key that the current write creates. */
+  get #createVersion(): number {
+    return this.#common.recordsCreation ? this.writeNumber : 0;
   }
 
   #counted(bytes: number, savedBytes: number): number {
@@ -594,32 +591,8 @@ export class Keyspace {
   #countValue(key: string, entry: Entry, value: Value): void {
     if (typeOf(value) === 'stream') this.streamGrew(bytesOf(key, value));
     this.#count(bytesOf(key, value), savedBytesOf(value));
-    this.#trackPartExpiry(key, value);
+    this.#parts.track(key, value);
     this.changed(key, entry);
-  }
-
-  /** Tracks when the first part of the value expires. */
-  #trackPartExpiry(key: string, value: Value): void {
-    const first = typeof value === 'string' ? Infinity : (value.expiring?.first ?? Infinity);
-    if (first === Infinity) {
-      this.#untrackPartExpiry(key);
-      return;
-    }
-    let timed = this.#partTimers.get(key);
-    if (timed === undefined) {
-      timed = { expiresAt: 0, timer: null };
-      this.#partTimers.set(key, timed);
-    }
-    this.#partExpiries.set(key, timed, first);
-  }
-
-  #untrackPartExpiry(key: string): void {
-    // Fast path: this runs for every write, and most stores have no hash fields with a TTL.
-    if (this.#partTimers.size === 0) return;
-    const timed = this.#partTimers.get(key);
-    if (timed === undefined) return;
-    this.#partExpiries.clear(timed);
-    this.#partTimers.delete(key);
   }
 
   /** Removes a key that has expired. */
@@ -654,11 +627,7 @@ export class Keyspace {
     if (!this.#common.undo.isOpen) return;
     const { database, swappedAt, table, size } = this;
     const [bytes, savedBytes] = [this.#bytes, this.#savedBytes];
-    const [partExpiries, partTimers, removals] = [
-      this.#partExpiries,
-      this.#partTimers,
-      this.#removals.slice(),
-    ];
+    const [parts, removals] = [this.#parts, this.#removals.slice()];
     const undo = (): void => {
       this.database = database;
       this.swappedAt = swappedAt;
@@ -666,8 +635,7 @@ export class Keyspace {
       this.#size = size;
       this.#bytes = bytes;
       this.#savedBytes = savedBytes;
-      this.#partExpiries = partExpiries;
-      this.#partTimers = partTimers;
+      this.#parts = parts;
       this.#removals.set(removals);
     };
     this.#common.undo.add({ undo }, KEYSPACE_BYTES);

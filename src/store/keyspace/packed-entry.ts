@@ -97,6 +97,21 @@ export class PackedEntry implements Entry {
     else this.table.setVersion(address, version);
   }
 
+  get createVersion(): number {
+    const { address } = this;
+    return address === 0 ? this.unpacked.createVersion : this.table.createVersionAt(address);
+  }
+
+  set createVersion(createVersion: number) {
+    const { address } = this;
+    if (address === 0) this.unpacked.createVersion = createVersion;
+    else this.table.initialize(address, this.version, createVersion, this.usage);
+  }
+
+  get lease(): number {
+    return this.address === 0 ? this.unpacked.lease : 0;
+  }
+
   get usage(): number {
     const { address } = this;
     return address === 0 ? this.unpacked.usage : this.table.usageAt(address);

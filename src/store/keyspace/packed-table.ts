@@ -2,7 +2,8 @@
  * Keys as bytes outside of V8's heap, each in one cell:
  *
  * ```
- * cell       := version:f64  usage:i32  timer:i32  keyLength:u16  valueLength:u16  key  (string | collection)
+ * cell       := usage:i32  timer:i32  keyLength:u16  valueLength:u16  versions  key  (string | collection)
+ * versions   := version:u52  createVersion:u52
  * collection := bytes:u16  savedBytes:u16  characters:u16  size:u8  kind:u8  elements
  * ```
  *
@@ -21,12 +22,22 @@ import { PackedIndex } from './packed-index.ts';
 import { bucketOf } from './scan-order.ts';
 import type { StoredString } from './stored-string.ts';
 
-const VERSION = 0;
-const USAGE = 8;
-const TIMER = 12;
-const KEY_LENGTH = 16;
-const VALUE_LENGTH = 18;
-const KEY = 20;
+const USAGE = 0;
+const TIMER = 4;
+const KEY_LENGTH = 8;
+const VALUE_LENGTH = 10;
+/**
+ * The low 32 bits of each version have a word of their own. The high 20 bits share five bytes, which are
+ * accessed as two overlapping words. No version reaches 2^52, because `Keyspace.version` must double it.
+ */
+const VERSION_LOW = 12;
+const CREATE_VERSION_LOW = 16;
+const VERSION_HIGH = 20;
+const CREATE_VERSION_HIGH = 21;
+const HIGH_BITS = 20;
+const HIGH_MASK: number = 2 ** HIGH_BITS - 1;
+const WORD_RANGE: number = 2 ** 32;
+const KEY = 25;
 const IS_COLLECTION = 0x8000;
 /** Offsets within a collection. */
 const BYTES = 0;
@@ -51,6 +62,18 @@ export type CellValue = string | CellCollection;
 
 function lengthOf(value: CellValue): number {
   return typeof value === 'string' ? value.length : ELEMENTS + value.packed.elements.length;
+}
+
+function writeVersion(numbers: DataView, cell: number, version: number): void {
+  const others = numbers.getInt32(cell + VERSION_HIGH, true) & ~HIGH_MASK;
+  numbers.setUint32(cell + VERSION_LOW, version >>> 0, true);
+  numbers.setInt32(cell + VERSION_HIGH, others | (version / WORD_RANGE), true);
+}
+
+function writeVersions(numbers: DataView, cell: number, version: number, createVersion: number): void {
+  numbers.setUint32(cell + CREATE_VERSION_LOW, createVersion >>> 0, true);
+  numbers.setInt32(cell + CREATE_VERSION_HIGH, (createVersion / WORD_RANGE) << (32 - HIGH_BITS), true);
+  writeVersion(numbers, cell, version);
 }
 
 export class PackedTable {
@@ -108,7 +131,7 @@ export class PackedTable {
     return (bytes[from] ?? 0) ^ (bytes[from + (reach >> 1)] ?? 0) ^ (bytes[from + reach] ?? 0);
   }
 
-  /** Adds a new key, whose version and usage must be set next. Returns 0 if it can't be packed. */
+  /** Adds a new key, for which `initialize` must be called next. Returns 0 if it can't be packed. */
   add(key: string, hash: number, value: CellValue): Address {
     if (this.#cells.isFull || !this.index.makeRoom(hash)) return 0;
     const address = this.#cells.allocate(KEY + key.length + lengthOf(value));
@@ -162,7 +185,7 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const { numbers } = page;
     const at = page.offsetOf(address);
-    numbers.setFloat64(at + VERSION, stored.version, true);
+    writeVersions(numbers, at, stored.version, stored.createVersion);
     numbers.setInt32(at + USAGE, usage, true);
     numbers.setInt32(at + TIMER, NO_TIMER, true);
     numbers.setUint16(at + KEY_LENGTH, keyLength, true);
@@ -269,12 +292,30 @@ export class PackedTable {
 
   versionAt(address: Address): number {
     const page = this.#cells.pageOf(address);
-    return page.numbers.getFloat64(page.offsetOf(address) + VERSION, true);
+    const { numbers } = page;
+    const at = page.offsetOf(address);
+    const high = numbers.getInt32(at + VERSION_HIGH, true) & HIGH_MASK;
+    return high * WORD_RANGE + numbers.getUint32(at + VERSION_LOW, true);
+  }
+
+  createVersionAt(address: Address): number {
+    const page = this.#cells.pageOf(address);
+    const { numbers } = page;
+    const at = page.offsetOf(address);
+    const high = numbers.getInt32(at + CREATE_VERSION_HIGH, true) >>> (32 - HIGH_BITS);
+    return high * WORD_RANGE + numbers.getUint32(at + CREATE_VERSION_LOW, true);
+  }
+
+  initialize(address: Address, version: number, createVersion: number, usage: number): void {
+    const page = this.#cells.pageOf(address);
+    const at = page.offsetOf(address);
+    writeVersions(page.numbers, at, version, createVersion);
+    page.numbers.setInt32(at + USAGE, usage, true);
   }
 
   setVersion(address: Address, version: number): void {
     const page = this.#cells.pageOf(address);
-    page.numbers.setFloat64(page.offsetOf(address) + VERSION, version, true);
+    writeVersion(page.numbers, page.offsetOf(address), version);
   }
 
   usageAt(address: Address): number {

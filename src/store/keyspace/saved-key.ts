@@ -30,6 +30,8 @@ export class SavedKey implements UndoStep {
   readonly value: Value | undefined;
   readonly expiresAt: number;
   readonly version: number;
+  readonly createVersion: number;
+  readonly lease: number;
   readonly usage: number;
   readonly times: Pick<TimedEntry, 'createdAt' | 'updatedAt'> | null;
   readonly size: number;
@@ -51,6 +53,8 @@ export class SavedKey implements UndoStep {
     this.value = typeof value === 'object' ? value.fork() : value;
     this.expiresAt = entry?.expiresAt ?? 0;
     this.version = entry?.version ?? 0;
+    this.createVersion = entry?.createVersion ?? 0;
+    this.lease = entry?.lease ?? 0;
     this.usage = entry?.usage ?? 0;
     this.times =
       entry instanceof TimedEntry ? { createdAt: entry.createdAt, updatedAt: entry.updatedAt } : null;

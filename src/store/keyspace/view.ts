@@ -6,7 +6,7 @@
  * with a newer version. So memory is needed only for existing keys that change before the reader reaches
  * them, and no write has to wait.
  */
-import { type Entry, TimedEntry } from './entry.ts';
+import { type Entry, type KeyAttributes, TimedEntry } from './entry.ts';
 import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { invariant } from '../base/invariant.ts';
@@ -16,7 +16,7 @@ import { forkOf } from '../types/value.ts';
 import type { Databases } from './databases.ts';
 
 /** The state of a key when the view was created. */
-export interface Image extends Readonly<Pick<Entry, 'value' | 'expiresAt' | 'expiring' | 'version'>> {
+export interface Image extends KeyAttributes, Pick<Entry, 'value' | 'expiring'> {
   /** In ms since 1970. Null if the store keeps no times. */
   readonly times: { readonly createdAt: number; readonly updatedAt: number } | null;
 }
@@ -163,8 +163,7 @@ class DatabaseView implements View {
   beforeChange(entry: Entry, hash: number): void {
     if (bucketOf(hash) < this.#nextBucket || this.#isCleared || !this.#isUnchanged(entry)) return;
     this.#old ??= this.#keyspace.newTable();
-    const image = this.#old.add(entry.key, hash, forkOf(entry.value), entry.version, 0);
-    this.#old.setExpiry(image, entry.expiresAt);
+    const image = this.#old.insert(entry.key, hash, forkOf(entry.value), entry, 0);
     if (image instanceof TimedEntry) Object.assign(image, timesOf(entry));
     this.heldBytes += bytesHeld(image);
     this.images++;
@@ -212,8 +211,8 @@ function timesOf(entry: Entry): Image['times'] {
 
 /** Returns a copy of a key's current state that later writes do not affect. */
 export function imageOf(entry: Entry): Image {
-  const { expiresAt, version } = entry;
+  const { expiresAt, version, createVersion, lease } = entry;
   const value = forkOf(entry.value);
   const expiring = typeof value === 'string' ? null : value.expiring;
-  return { value, expiresAt, expiring, version, times: timesOf(entry) };
+  return { value, expiresAt, expiring, version, createVersion, lease, times: timesOf(entry) };
 }

@@ -5,11 +5,10 @@
 import type { Meta } from './meta.ts';
 import { EVICTION_POLICIES, type EvictionPolicy } from './settings.ts';
 
-/** The size statistics of a keyspace or of a whole store. */
+/** The size statistics of a store. */
 interface Held {
   readonly bytes: number;
-  readonly size: number;
-  readonly expiring: number;
+  hasEvictable(among: 'size' | 'expiring'): boolean;
 }
 
 export function evictionPolicy(meta: Meta): EvictionPolicy {
@@ -24,10 +23,10 @@ export function excessBytes({ bytes }: Held, meta: Meta): number {
 }
 
 /** Whether there is a key that may be evicted. */
-export function mayEvict({ size, expiring }: Held, meta: Meta): boolean {
+export function mayEvict(held: Held, meta: Meta): boolean {
   const policy = evictionPolicy(meta);
   if (policy === 'noeviction') return false;
-  return policy.startsWith('allkeys') ? size > 0 : expiring > 0;
+  return held.hasEvictable(policy.startsWith('allkeys') ? 'size' : 'expiring');
 }
 
 /** Whether commands that need memory are rejected. */

@@ -14,7 +14,7 @@ import { rejectWith } from '../errors.ts';
 import { rememberScript } from '../replicated/scripts.ts';
 import type { Value } from '../types/value.ts';
 import { decodeChunk, type Cutover } from './chunk.ts';
-import { type Head, IncomingValue, ITEM, readHead } from './items.ts';
+import { type Head, IncomingValue, ITEM, readKey } from './items.ts';
 import { rangesText, shared } from './ranges.ts';
 import { merged } from './slot-map.ts';
 import {
@@ -165,7 +165,8 @@ function applyItem(context: Context, state: ShardState, arrival: IncomingMigrati
   const reader = new ByteReader(item);
   const put = ({ head, value }: { readonly head: Head; readonly value: Value }): void => {
     const usage = databases.usage.of(head.idleSeconds, head.frequency);
-    databases.at(head.database).adopt(head.key, value, head.expiresAt, head.version, usage);
+    const attributes = context.format >= FORMAT_WITH_BUDGETS ? head : { ...head, createVersion: 0, lease: 0 };
+    databases.at(head.database).adopt(head.key, value, attributes, usage);
     databases.shard.withheld.forget(head.database, head.key);
     addTo(arrival.keys, head.database, 1);
     if (head.expiresAt !== 0 && arrival.expiring !== undefined) addTo(arrival.expiring, head.database, 1);
@@ -174,7 +175,7 @@ function applyItem(context: Context, state: ShardState, arrival: IncomingMigrati
     return databases.shard.incoming.add(reader.characters(reader.remaining, 'a part'));
   switch (reader.byte('an item')) {
     case ITEM.string:
-      return put({ head: readHead(reader), value: reader.string('a value') });
+      return put(readKey(reader));
     case ITEM.end:
       return put(databases.shard.incoming.end());
     case ITEM.removed: {

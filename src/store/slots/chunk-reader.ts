@@ -15,7 +15,7 @@ import type { Meta } from '../replicated/meta.ts';
 import { forkOf } from '../types/value.ts';
 import type { Change } from './changes.ts';
 import { encodeChunk, type Cutover } from './chunk.ts';
-import { type Head, ITEM, itemsOf, PART_BYTES, writeHead } from './items.ts';
+import { type Head, ITEM, itemsOf, PART_BYTES, writeKey } from './items.ts';
 import { flagsOf } from './ranges.ts';
 import { keySlot } from './slot.ts';
 import type { Cursor, OutgoingMigration, Position } from './state.ts';
@@ -59,10 +59,10 @@ export function backlogOf(databases: Databases, change: number, bytesMax: number
 }
 
 function headOf(databases: Databases, database: number, entry: Entry): Head {
-  const { key, expiresAt, usage } = entry;
+  const { key, createVersion, expiresAt, lease, usage } = entry;
   const version = databases.at(database).versionOf(entry);
   const [idleSeconds, frequency] = [databases.usage.idleSeconds(usage), databases.usage.frequency(usage)];
-  return { database, key, version, expiresAt, idleSeconds, frequency };
+  return { database, key, version, createVersion, expiresAt, lease, idleSeconds, frequency };
 }
 
 type Progress = Pick<Position, 'cursor' | 'change'>;
@@ -211,8 +211,7 @@ export class ChunkReader {
     }
     this.#item.truncate(0);
     this.#item.byte(ITEM.string);
-    writeHead(this.#item, head);
-    this.#item.string(value);
+    writeKey(this.#item, head, value);
     this.#addItem();
     return true;
   }

@@ -3,7 +3,7 @@
  * source must record the removed keys as changes, and the target must put back the keys that it has copied.
  */
 import { meter } from '../base/meter.ts';
-import type { Entry } from '../keyspace/entry.ts';
+import type { Entry, KeyAttributes } from '../keyspace/entry.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { KeyTable } from '../keyspace/key-table.ts';
 import { PLAIN } from '../keyspace/usage.ts';
@@ -23,7 +23,7 @@ const FLUSHED = 'keys were flushed during the copy';
 
 interface FlushedKeyspace {
   readonly database: number;
-  adopt(key: string, value: Value, expiresAt: number, version: number, usage: number): void;
+  adopt(key: string, value: Value, attributes: KeyAttributes, usage: number): void;
 }
 
 /**
@@ -47,8 +47,8 @@ export function afterFlush(shard: Shard, keyspace: FlushedKeyspace, old: KeyTabl
   if (arrival !== null && restarts(arrival, database, isSmall))
     shard.drop({ outcome: 'again', reason: FLUSHED });
   else if (arrival !== null && (arrival.keys[database] ?? 0) > 0)
-    for (const { key, value, expiresAt, version, usage } of entriesIn(old, arrival.move.slots))
-      keyspace.adopt(key, forkOf(value), expiresAt, version, usage & ~PLAIN);
+    for (const entry of entriesIn(old, arrival.move.slots))
+      keyspace.adopt(entry.key, forkOf(entry.value), entry, entry.usage & ~PLAIN);
   for (const counts of [state.sweep?.keys, state.sweep?.expiring])
     if (counts !== undefined) addTo(counts, database, -Infinity);
 }

@@ -3,19 +3,22 @@
  *
  * ```
  * item    := kind:u8  body
- * string  (kind 1) := head  value
- * begin   (kind 2) := head  type              as in snapshots; empty for a string
+ * string  (kind 1) := head  value  [tail]
+ * begin   (kind 2) := head  type  [tail]      as in snapshots; empty for a string
  * part    (kind 3) := bytes                   of the current value, whose `begin` may be in an earlier chunk
  * end     (kind 4)
  * removed (kind 5) := database  key
  * session (kind 6), name (kind 7)             the records of `exactly-once.ts`
  * script  (kind 8) := sha  text
  * head    := database  key  version  expiresAt  idleSeconds  frequency
+ * tail    := createVersion  lease             left out if both are 0
  * ```
  *
- * Part of entries and snapshots of log format 7.
+ * Part of entries and snapshots of log format 7. Releases that know only that format ignore the tail, so it
+ * counts only in entries of format 8.
  */
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import type { KeyAttributes } from '../keyspace/entry.ts';
 import type { Collection } from '../types/collection.ts';
 import { nameOf, newCollection } from '../types/registry.ts';
 import type { Value } from '../types/value.ts';
@@ -35,41 +38,52 @@ export const ITEM = {
 export const PART_BYTES: number = 32 * 1024;
 
 /** A key and its metadata, without the value. */
-export interface Head {
+export interface Head extends KeyAttributes {
   readonly database: number;
   readonly key: string;
-  readonly version: number;
-  readonly expiresAt: number;
   readonly idleSeconds: number;
   readonly frequency: number;
 }
 
-export function writeHead(writer: ByteWriter, head: Head): void {
+/** Writes the body of a `string` or `begin` item. `text`: the value, or the name of its type. */
+export function writeKey(writer: ByteWriter, head: Head, text: string): void {
   writer.varint(head.database);
   writer.string(head.key);
   writer.varint(head.version);
   writer.varint(head.expiresAt);
   writer.varint(head.idleSeconds);
   writer.varint(head.frequency);
+  writer.string(text);
+  if (head.createVersion === 0 && head.lease === 0) return;
+  writer.varint(head.createVersion);
+  writer.varint(head.lease);
 }
 
-export function readHead(reader: ByteReader): Head {
-  return {
+/** Reads what {@link writeKey} has written. The reader must end with the item. */
+export function readKey(reader: ByteReader): { readonly head: Head; readonly value: string } {
+  const head = {
     database: reader.varint('a database'),
     key: reader.string('a key'),
     version: reader.varint('a version'),
     expiresAt: reader.varint('an expiry time'),
     idleSeconds: reader.varint('an idle time'),
     frequency: reader.varint('a frequency'),
+    createVersion: 0,
+    lease: 0,
   };
+  const value = reader.string('a value or its type');
+  if (reader.remaining > 0) {
+    head.createVersion = reader.varint('a creation version');
+    head.lease = reader.varint('a lease');
+  }
+  return { head, value };
 }
 
 /** Yields the `begin` and `part` items of a value. The value must not change during the iteration. */
 export function* itemsOf(head: Head, value: Value): Generator<string, void> {
   const writer = new ByteWriter(256);
   writer.byte(ITEM.begin);
-  writeHead(writer, head);
-  writer.string(typeof value === 'string' ? '' : nameOf(value));
+  writeKey(writer, head, typeof value === 'string' ? '' : nameOf(value));
   yield writer.view().toString('latin1');
   const part = String.fromCharCode(ITEM.part);
   if (typeof value === 'string')
@@ -97,8 +111,9 @@ export class IncomingValue {
     const reader = new ByteReader(Buffer.from(item, 'latin1'));
     if (reader.byte('an item') === ITEM.begin) {
       this.items.length = 0;
-      this.#head = readHead(reader);
-      this.#collection = newCollection(reader.string('a type'));
+      const { head, value: type } = readKey(reader);
+      this.#head = head;
+      this.#collection = newCollection(type);
     } else this.#collection?.decode(reader);
     this.items.push(item);
   }

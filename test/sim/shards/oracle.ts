@@ -37,7 +37,16 @@ const MAP_MS_MAX = 3000;
 const RECOVERED_EPOCH_MIN = 1_000_000;
 const NO_SLOTS: Ranges = [];
 const REMOVALS = new Set(['del', 'expired', 'evicted', 'rename_from', 'move_from']);
-const NO_HEAD = { database: 0, key: '', version: 0, expiresAt: 0, idleSeconds: 0, frequency: 0 };
+const NO_HEAD = {
+  database: 0,
+  key: '',
+  version: 0,
+  createVersion: 0,
+  expiresAt: 0,
+  lease: 0,
+  idleSeconds: 0,
+  frequency: 0,
+};
 
 export class Oracle {
   /** All keys that clients use. */
