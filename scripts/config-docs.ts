@@ -67,15 +67,6 @@ executable, and defaults to the container's limit in a container. Data may fill 
   \`maxmemory\` to two thirds of the limit when keys are evicted, the nodes differ in \`--memory\`, or single requests write megabytes. Otherwise
   V8 can abort a node.
 
-## I/O threads
-
-Leave \`--io-threads\` at its default, unless other busy processes share the node's cores: then set it to 1. The extra threads only write replies,
-so they help if the main thread is saturated by many clients that use neither pipelines nor TLS. They take about 10 MiB each, and need idle cores.
-
-The threads start after the node has served four or more connections at once 100 times. From then on, \`INFO\` reports \`io_threads_active:1\`, and
-\`io_threaded_writes_processed\` counts their writes. \`CONFIG SET io-threads\` has no effect. To measure the gain on your machine,
-[compare two settings](benchmarks.md#running-the-benchmarks).
-
 ## Secrets
 
 A secret or password consists of up to 512 printable ASCII characters, without spaces. Generate each with \`openssl rand -hex 24\`. The node and

@@ -20,7 +20,7 @@ test('intervals that start at different times fire together, each at its own rat
   expect(vi.getTimerCount()).toBe(0);
 });
 
-test('an interval that is no multiple of the shared one keeps its exact length', () => {
+test('an interval that is not a multiple of the shared one keeps its exact length', () => {
   const callback = vi.fn<() => void>();
   const stop = systemClock.every(30, callback);
   vi.advanceTimersByTime(100);

@@ -92,7 +92,7 @@ export interface Config {
   readonly tlsAllowPlain: boolean;
   readonly tlsCertUsers: boolean;
   readonly maxClients: number;
-  /** Threads that write replies, with the main thread; `null`: see `write-threads.ts`. */
+  /** Unused. */
   readonly ioThreads: number | null;
   /** The longest request that a client may send, all its arguments together. */
   readonly maxRequestBytes: number;
@@ -424,9 +424,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
   ioThreads: {
     flag: 'io-threads',
     argument: '<count>',
-    description:
-      'Threads that write replies to clients without TLS, the main thread included. 1 starts no other thread.',
-    defaultNote: '1 on up to two cores, 2 on three, otherwise 3; fewer with less than 1gb of `--memory`',
+    description: 'Has no effect, and is accepted for compatibility: the main thread writes all replies.',
     read: wholeNumber(1, 16),
   },
   maxRequestBytes: {

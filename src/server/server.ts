@@ -6,7 +6,6 @@
  * The HTTP port opens right after the directory is claimed: the initial members contact each other over it,
  * and health checks report what the node is waiting for.
  */
-import { availableParallelism } from 'node:os';
 import { randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fastify, { type FastifyBaseLogger, type FastifyInstance, LogController } from 'fastify';
@@ -32,7 +31,6 @@ import { Backups } from './backup/backups.ts';
 import type { DriverOptions } from './engine/driver-options.ts';
 import { addSnapshotRoute } from './http/snapshot-route.ts';
 import { Router } from './routing/router.ts';
-import { threadsFor, WriteThreads } from './sockets/write-threads.ts';
 import { ClientMemory } from './client-memory.ts';
 import { ClientPort } from './clients/client-port.ts';
 import { systemClock } from './clock.ts';
@@ -554,10 +552,6 @@ class Server {
         `--max-clients: ${this.#config.maxClients} is too high for a process that may have ${this.#filesMax} files open, so the limit is ` +
           `${maxClients}; let the process open more files (ulimit -n, LimitNOFILE of systemd) or specify a lower number`,
       );
-    const { ioThreads, memory } = this.#config;
-    // `availableParallelism` respects the CPU quota of a container.
-    const threads =
-      ioThreads === null ? threadsFor(availableParallelism(), memory ?? machineMemoryShare()) : ioThreads - 1;
     this.#port = new ClientPort({
       engine,
       host,
@@ -565,7 +559,6 @@ class Server {
       users: this.#users,
       maxClients,
       memory: this.#clientMemory,
-      threads: new WriteThreads(threads, this.#logger),
       tls: this.#tls,
       tlsPort: this.#config.tlsPort,
       maxRequestBytes,

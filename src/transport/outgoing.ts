@@ -63,10 +63,7 @@ export class OutgoingStream {
     });
     response.write(linkHeartbeat());
     if (response.socket === null || response.chunkedEncoding) return;
-    this.#fd = descriptorOf(response.socket, () => {
-      this.#fd = NO_DESCRIPTOR;
-      return false;
-    });
+    this.#fd = descriptorOf(response.socket, () => (this.#fd = NO_DESCRIPTOR));
   }
 
   /** Queues a frame; `false`: the queue is full or the stream closed, and the frame is dropped. */

@@ -9,7 +9,7 @@ test("this Node version supports reading into a shared buffer and writing to a s
   await once(server, 'listening');
   const buffers = new Set<Buffer>();
   server.on('connection', (socket) => {
-    const fd = descriptorOf(socket, () => false);
+    const fd = descriptorOf(socket, () => {});
     readFrom(socket, (length, bytes) => {
       buffers.add(bytes);
       writeNow(fd, bytes, 0, length);
@@ -24,7 +24,7 @@ test("this Node version supports reading into a shared buffer and writing to a s
 
 test("falls back to the stream for a socket without Node's internals", async () => {
   const socket = new PassThrough() as unknown as Socket;
-  expect(descriptorOf(socket, () => false)).toBe(NO_DESCRIPTOR);
+  expect(descriptorOf(socket, () => {})).toBe(NO_DESCRIPTOR);
   socket.write('PING');
   const text = await new Promise((resolve) => {
     readFrom(socket, (length, bytes) => resolve(bytes.toString('latin1', 0, length)));

@@ -46,18 +46,17 @@ export function divertReads(socket: Socket, onBytes: (length: number, bytes: Buf
 }
 
 /**
- * Returns the descriptor to write to. TLS and Windows have none. `keepsOpen` is called when the socket is
- * destroyed, also by Node itself. If it returns true, the descriptor stays open until the call of `close`.
+ * Returns the descriptor to write to. TLS and Windows have none. `onClose` is called just before the
+ * descriptor is closed, also by Node itself. The kernel may then reuse its number for any other file.
  */
-export function descriptorOf(socket: Socket, keepsOpen: (close: () => void) => boolean): number {
+export function descriptorOf(socket: Socket, onClose: () => void): number {
   const handle = plainHandle(socket);
   const fd = handle?.fd;
   if (typeof fd !== 'number' || fd < 0 || typeof handle?.close !== 'function') return NO_DESCRIPTOR;
   const close = handle.close.bind(handle);
   handle.close = (closed) => {
-    if (!keepsOpen(close)) close(closed);
-    // The event `close` does not wait for the descriptor: a closed client must not be served meanwhile.
-    else if (closed !== undefined) process.nextTick(closed);
+    onClose();
+    close(closed);
   };
   return fd;
 }

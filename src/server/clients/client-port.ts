@@ -35,7 +35,6 @@ import type { ClientPortHooks, Shards } from '../shards/shards.ts';
 import { isInPipeline, leaveMovedSlots, shardRedirection } from './slots.ts';
 import { Totals } from './totals.ts';
 import { portFor } from '../status.ts';
-import { WriteThreads } from '../sockets/write-threads.ts';
 import { Acceptor } from '../tls/acceptor.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
@@ -66,8 +65,6 @@ export interface ClientPortOptions {
   readonly maxClients: number;
   /** See {@link PortContext.memory}; without it there is no limit. */
   readonly memory?: ClientMemory;
-  /** Closed with the port. Without them the main thread writes all replies. */
-  readonly threads?: WriteThreads;
   /** Size limit in bytes for all arguments of one request, and of one transaction. */
   readonly maxRequestBytes: number;
   /** See {@link PortSettings.followerReads}. */
@@ -97,7 +94,6 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly users: Users;
   readonly aclLog: AclLog;
   readonly memory: ClientMemory;
-  readonly threads: WriteThreads;
   readonly statistics: PortStatistics;
   readonly connections: Map<number, Connection> = new Map();
   readonly byUser: ByUser<Connection> = new ByUser();
@@ -143,7 +139,6 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.copies = options.copies ?? (() => null);
     this.users = users;
     this.memory = options.memory ?? new ClientMemory();
-    this.threads = options.threads ?? new WriteThreads(0, options.logger);
     this.aclLog = new AclLog(() => engine.store.setting(ACL_LOG_SETTING));
     this.proxy = options.proxy;
     this.router = options.router;
@@ -252,7 +247,6 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     if (this.#poller !== null) clearInterval(this.#poller);
     if (this.#pauseTimer !== null) clearTimeout(this.#pauseTimer);
     if (this.#startTimer !== null) clearTimeout(this.#startTimer);
-    await this.threads.close();
   }
 
   get starting(): boolean {
@@ -427,12 +421,10 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly #turn = (): void => {
     const connections = this.#touched;
     this.#touched = [];
-    this.threads.begin(connections.length);
     for (const connection of connections) {
       connection.touched = false;
       connection.turn();
     }
-    this.threads.end();
   };
 
   #disconnectIfIsolated(): void {

@@ -3,7 +3,6 @@ import type { MemoryHolder } from '../client-memory.ts';
 import type { ClientConnection, PortContext } from '../commands/context.ts';
 import type { Client } from '../engine/request.ts';
 import type { RespWriter } from '../resp/writer.ts';
-import type { WriteThreads } from '../sockets/write-threads.ts';
 import type { BackPressure } from './back-pressure.ts';
 import type { ByUser } from './by-user.ts';
 import type { Totals } from './totals.ts';
@@ -12,7 +11,6 @@ import type { Transaction } from './transaction.ts';
 /** The part of a client port that its connections need. */
 export interface ConnectionOwner<C> extends PortContext {
   readonly byUser: ByUser<C>;
-  readonly threads: WriteThreads;
   readonly totals: Totals;
   /** Calls `turn` of the connection at the end of this event-loop turn. */
   touch(connection: C): void;

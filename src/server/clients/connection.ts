@@ -144,7 +144,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
   constructor(port: ConnectionOwner<Connection>, socket: Socket, id: number) {
     this.port = port;
     this.#socket = socket;
-    this.#output = new Output(socket, port.threads, () => port.touch(this));
+    this.#output = new Output(socket);
     this.writer = new RespWriter(OUTPUT_BYTES_MAX, port.engine.activity.errored, () =>
       port.memory.count(this),
     );
@@ -238,7 +238,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
     this.#flush(true);
     this.#finished = true;
     this.closing = true;
-    this.#output.inOrder(() => this.#socket.destroySoon());
+    this.#socket.destroySoon();
   }
 
   // --- For commands ----------------------------------------------------------------------------------------
@@ -664,7 +664,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
       this.destroy();
       return;
     }
-    if (writer.length === 0 || (!all && (backPressure.draining || this.#output.awaitsThread()))) return;
+    if (writer.length === 0 || (!all && backPressure.draining)) return;
     // The socket emits `drain` only after a write has exceeded its high-water mark.
     const piece = this.port.memory.crowded ? this.#socket.writableHighWaterMark : UNSENT_BYTES_SOFT;
     const before = writer.length;
@@ -697,7 +697,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
    */
   #finishIfIdle(): void {
     if (!this.pipeline.idle || this.backPressure.awaitsCompletion || this.#finished) return;
-    if (this.writer.length > 0 || this.#output.awaitsThread()) return;
+    if (this.writer.length > 0) return;
     this.#finished = true;
     this.closing = true;
     this.#socket.resume();

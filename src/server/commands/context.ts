@@ -144,8 +144,6 @@ export interface PortContext {
   /** The memory that clients make this node hold. */
   readonly memory: ClientMemory;
   readonly statistics: PortStatistics;
-  /** The threads that write replies: how many are ready, and how many writes they were given. */
-  readonly threads: { readonly running: number; readonly writes: number };
   readonly settings: PortSettings;
   /**
    * Pauses the requests of all connections, or only writes, for `ms`, starting with the next request. If a

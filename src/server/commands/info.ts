@@ -47,7 +47,8 @@ const NONE = {
   ),
   stats: zero(
     `migrate_cached_sockets slave_expires_tracked_keys active_defrag_hits active_defrag_misses active_defrag_key_hits
-    active_defrag_key_misses total_active_defrag_time current_active_defrag_time io_threaded_reads_processed`,
+    active_defrag_key_misses total_active_defrag_time current_active_defrag_time io_threaded_reads_processed
+    io_threaded_writes_processed`,
   ),
 };
 
@@ -113,7 +114,7 @@ function server(port: PortContext, status: NodeStatus): Fields {
     ['lru_clock', Math.floor(now / 1000) % 2 ** 24],
     ['executable', process.execPath],
     ['config_file', ''],
-    ['io_threads_active', port.threads.running > 0 ? 1 : 0],
+    ['io_threads_active', 0],
   ];
 }
 
@@ -226,15 +227,7 @@ function persistence({ engine }: PortContext, status: NodeStatus): Fields {
   ];
 }
 
-function stats({
-  threads,
-  statistics,
-  engine,
-  subscriptions,
-  tracking,
-  memory,
-  shards,
-}: PortContext): Fields {
+function stats({ statistics, engine, subscriptions, tracking, memory, shards }: PortContext): Fields {
   const { hits, misses } = engine.store.lookups;
   return [
     ['total_connections_received', statistics.connections],
@@ -242,7 +235,6 @@ function stats({
     ['instantaneous_ops_per_sec', statistics.commandsPerSecond],
     ['total_net_input_bytes', statistics.inputBytes],
     ['total_net_output_bytes', statistics.outputBytes],
-    ['io_threaded_writes_processed', threads.writes],
     ['instantaneous_input_kbps', (statistics.inputBytesPerSecond / 1024).toFixed(2)],
     ['instantaneous_output_kbps', (statistics.outputBytesPerSecond / 1024).toFixed(2)],
     ['rejected_connections', statistics.rejectedConnections],
