@@ -38,6 +38,7 @@ const SECTIONS: readonly (readonly [group: string, title: string])[] = [
   ['connection', 'Connections'],
   ['cluster', 'Cluster'],
   ['server', 'Server'],
+  ['lock', 'Leases and locks'],
   ['kvorum', 'Sessions'],
 ];
 

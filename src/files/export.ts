@@ -12,7 +12,7 @@ import type { FrozenKey } from '../store/keyspace/view.ts';
 import { isExpired } from '../store/keyspace/keyspace.ts';
 import { dumpOf } from '../store/rdb/dump.ts';
 import type { StateMachine } from '../store/state-machine.ts';
-import { isString, textOf } from '../store/types/value.ts';
+import { isString, textOf, typeOf } from '../store/types/value.ts';
 import { nodeStorage } from '../wal/node-storage.ts';
 import { StoreError } from './errors.ts';
 import { checkFormat } from './load-source.ts';
@@ -135,7 +135,7 @@ export function rdbVersionOf({ databases }: StateMachine): number {
   return databases.all.some((keyspace) => keyspace.hasExpiringParts) ? VERSION_FIELD_EXPIRY : VERSION;
 }
 
-/** Yields the libraries, then the keys that have not expired at `now`. */
+/** Yields the libraries, then the keys that have not expired at `now`. No format can hold locks. */
 export function* entriesOf(
   libraries: readonly string[],
   frozen: Iterable<FrozenKey>,
@@ -143,7 +143,7 @@ export function* entriesOf(
 ): Generator<Entry, void, void> {
   for (const code of libraries) yield { kind: 'library', code };
   for (const { database, key, image } of frozen) {
-    if (isExpired(image, now)) continue;
+    if (isExpired(image, now) || typeOf(image.value) === 'lock') continue;
     const expiresAt = image.expiresAt === 0 ? null : image.expiresAt;
     if (isString(image.value)) yield { kind: 'string', database, key, value: textOf(image.value), expiresAt };
     else {

@@ -107,6 +107,16 @@ export interface DataCommand extends CommandSpec {
   readonly anywhere?: true;
   /** The effect depends on the user, whose name is logged with the command: see `commands/on-behalf.ts`. */
   readonly ofUser?: true;
+  /**
+   * Returns the position of the argument to which the user's name is appended, or 0: see
+   * `commands/on-behalf.ts`. The arguments may be malformed.
+   */
+  readonly userAt?: (args: readonly string[]) => number;
+  /**
+   * Rejects a call that must not fail alone in a transaction. It is checked for all calls before any of them
+   * runs, and its error is then the transaction's reply. It must change nothing.
+   */
+  readonly precondition?: (context: Context, args: readonly string[]) => void;
   /** Runs code written by a client. */
   readonly runsScripts?: true;
   /** Additional steps that a script is charged for calling the command: see `scripts/costs.ts`. */
@@ -120,7 +130,7 @@ export interface DataCommand extends CommandSpec {
   readonly direct?: Directness | undefined;
   /**
    * Exempt from the memory budget and never aborted, because it changes state that the undo log does not
-   * cover. For internal commands only.
+   * cover, or must succeed when memory is full. In a transaction it is metered like any other command.
    */
   readonly unmetered?: true;
   /**
@@ -161,6 +171,11 @@ export function isKnownAt({ clusterVersion }: Pick<DataCommand, 'clusterVersion'
 export interface Call {
   readonly command: DataCommand;
   readonly args: readonly string[];
+}
+
+/** Whether every node needs the call to apply its transaction, although it may not write. */
+export function decidesOutcome({ write, precondition }: DataCommand): boolean {
+  return write || precondition !== undefined;
 }
 
 /** A key that must still have this version when the transaction runs; see `StoreState.version`. */

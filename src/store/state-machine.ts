@@ -42,6 +42,7 @@ import { invariant } from './base/invariant.ts';
 import { UNSETTLED } from './keyspace/keyspace.ts';
 import { type WaitingCall, WaitingCalls } from './replicated/waiting-calls.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once } from './replicated/exactly-once.ts';
+import { unmetPrecondition } from './preconditions.ts';
 import type { ReplyWriter } from './reply.ts';
 import type { RequestFilter } from './skipping.ts';
 import { ScriptBudget } from './scripts/budget.ts';
@@ -263,7 +264,8 @@ export class StateMachine extends StoreState {
 
   /**
    * Runs a transaction inside the entry. If the version of a watched key has changed, runs none of the calls
-   * and replies with a null array. A call that is skipped by a condition also gets a null reply: see
+   * and replies with a null array; if a precondition fails, replies with its error. A call that is skipped by
+   * a condition also gets a null reply: see
    * `commands/conditions.ts`. `first`: the initially selected database. Returns the same as `execute`.
    */
   executeTransaction(
@@ -276,6 +278,12 @@ export class StateMachine extends StoreState {
     if (!this.#unchanged(watches, this.logTime)) {
       this.#dryRunGrowth = 0;
       reply.nullArray();
+      return null;
+    }
+    const unmet = unmetPrecondition(this.writes, calls, first);
+    if (unmet !== null) {
+      this.#dryRunGrowth = 0;
+      reply.error(unmet);
       return null;
     }
     this.#beginReads();
@@ -467,6 +475,9 @@ export class StateMachine extends StoreState {
       reply.nullArray();
       return;
     }
+    this.reads.now = Math.max(now, this.logTime);
+    const unmet = unmetPrecondition(this.reads, calls, first);
+    if (unmet !== null) return reply.error(unmet);
     reply.array(calls.length);
     this.#beginReads();
     let database = first;

@@ -262,10 +262,11 @@ export class StoreState {
     return found;
   }
 
-  /** Whether the key has a lease. Such keys are never evicted. */
+  /** Whether the key has a lease or is a lock. Such keys are never evicted. */
   isPinned(key: string, database = 0): boolean {
     const keyspace = this.#databases.at(database);
-    return keyspace.table.leased.size > 0 && (keyspace.peek(key)?.lease ?? 0) !== 0;
+    const entry = keyspace.table.leased.size + keyspace.locks.size === 0 ? undefined : keyspace.peek(key);
+    return entry !== undefined && (entry.lease !== 0 || entry.type === 'lock');
   }
 
   /** See `Databases.hasEvictable`. */

@@ -5,6 +5,7 @@
 import { ScriptPermissions } from './acl/script-permissions.ts';
 import { invariant } from './base/invariant.ts';
 import { type Call, type CommandSpec, type DataCommand, NAME_MAX } from './command.ts';
+import { FORMAT_WITH_BUDGETS } from './entry-format.ts';
 import { bitFieldCommands } from './commands/bitfields.ts';
 import { bitmapCommands } from './commands/bitmaps.ts';
 import { bloomCommands } from './commands/bloom.ts';
@@ -21,9 +22,11 @@ import { jsonReadCommands } from './commands/json-reads.ts';
 import { jsonUpdateCommands } from './commands/json-updates.ts';
 import { jsonWriteCommands } from './commands/json-writes.ts';
 import { keyCommands } from './commands/keys.ts';
+import { leaseSubcommands } from './commands/leases.ts';
 import { listMoveCommands } from './commands/list-moves.ts';
 import { listPopCommands } from './commands/list-pops.ts';
 import { listCommands } from './commands/lists.ts';
+import { lockCommands } from './commands/locks.ts';
 import { pureCalls } from './commands/pure.ts';
 import { functionCommands, functionSubcommands } from './commands/functions.ts';
 import { type OnBehalfCommands, onBehalfCommands } from './commands/on-behalf.ts';
@@ -57,14 +60,14 @@ import { scriptOnlyCalls } from './scripts/waits.ts';
 /** Finds commands that scripts may call. Used only while a script runs: the tables below exist by then. */
 const finder: CommandFinder = {
   find: (args) => dataCommandOf(args) ?? pureCalls.get((args[0] ?? '').toLowerCase()),
-  isContainer: (name) => containers.has(name),
+  isContainer: (name, format) => format >= (containers.get(name) ?? Infinity),
   permissionsOf: (meta, user) => permissions.of(meta, user),
 };
 const permissions = new ScriptPermissions(() => [
   ...dataCommands.values(),
   ...pureCalls.values(),
   ...scriptOnlyCalls.values(),
-  ...Array.from(containers, (name) => containerOf(name)),
+  ...Array.from(containers.keys(), (name) => containerOf(name)),
 ]);
 
 /** By name in lower case. */
@@ -106,6 +109,7 @@ export const dataCommands: ReadonlyMap<string, DataCommand> = new Map(
     ...hyperLogLogCommands,
     ...streamGroupCommands,
     ...streamPendingCommands,
+    ...lockCommands,
     ...scriptCommands(finder),
     ...functionCommands(finder),
   ].map((command) => [command.name, command]),
@@ -123,13 +127,15 @@ export const dataSubcommands: ReadonlyMap<string, DataCommand> = new Map(
     ...streamInfoSubcommands,
     ...scriptSubcommands,
     ...functionSubcommands,
+    ...leaseSubcommands,
   ].map((command) => [command.name, command]),
 );
 
-/** Commands that have subcommands. */
-const containers: ReadonlySet<string> = new Set(
-  [...dataSubcommands.keys()].map((name) => name.slice(0, name.indexOf('|'))),
-);
+/** Commands that have subcommands, each with the first log format in which scripts know it. */
+const containers: ReadonlyMap<string, number> = new Map([
+  ...Array.from(dataSubcommands.keys(), (name) => [name.slice(0, name.indexOf('|')), 0] as const),
+  ['kvorum.lease', FORMAT_WITH_BUDGETS],
+]);
 
 /** Describes a container command for ACL rules, with the subcommands that this table has. */
 function containerOf(name: string): CommandSpec {

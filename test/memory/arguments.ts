@@ -15,6 +15,9 @@ export const CALL_NUMBER = '@i';
 export const USER = 'user';
 export const KNOWN_SCRIPT = 'return 1';
 
+/** The lease that requests name. Its ID is known only once it is granted. */
+export const lease = { id: '1' };
+
 export interface Limits {
   /** Approximate size of a request. */
   readonly bytes: number;
@@ -156,6 +159,10 @@ const VALUES: Readonly<Record<string, Values>> = {
   parameter: oneOf('slowlog-max-len'),
   'config|set:value': oneOf('128'),
   metric: oneOf('key-count'),
+  lease: () => lease.id,
+  'lock:limit': oneOf('1 1 10000'),
+  'kvorum.lock:milliseconds': oneOf('1'),
+  token: oneOf('1'),
 };
 
 function named(names: string, values: Values): Record<string, Values> {
@@ -232,7 +239,10 @@ export function generate(
     bytes: Math.ceil(limits.bytes / (1 + repeats * repeated.length)),
   };
   const newKey = (index: number): string => `out${index}${CALL_NUMBER}`;
-  const sourceKey = random.pick([() => source.key, () => source.key, () => random.pick(sources).key]);
+  const usesLock = /^kvorum\.(?:un)?lock/.test(command.name) && random.chance(0.8);
+  const sourceKey = usesLock
+    ? () => 'out:lock'
+    : random.pick([() => source.key, () => source.key, () => random.pick(sources).key]);
   const createsKeys =
     !usesSources || (command.flags.includes('denyoom') && keys.size === 1 && random.chance(0.4));
   const byName = new Map<string, { values: ReturnType<Values>; used: number }>();

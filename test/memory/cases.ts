@@ -16,6 +16,7 @@ export const NEVER_SUCCEED: ReadonlySet<string> = new Set([
   'client|caching',
   'sync',
   'kvorum.session|info',
+  'kvorum.guard',
   // They need something in progress, or a recorded event.
   'script|kill',
   'function|kill',

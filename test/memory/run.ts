@@ -9,7 +9,7 @@
 import type { CommandSpec } from '../../src/store/command.ts';
 import { Random } from '../sim/random.ts';
 import { SoakError } from '../support/soak.ts';
-import { generate, KNOWN_SCRIPT, type Limits, USER } from './arguments.ts';
+import { generate, lease, KNOWN_SCRIPT, type Limits, USER } from './arguments.ts';
 import { caseOf, COMMANDS, NEVER_SUCCEED, numbered } from './cases.ts';
 import { building, bulkFiller, FILLERS, type Request, type Source, sourceOf, TYPES } from './data.ts';
 import { Nodes } from './nodes.ts';
@@ -139,6 +139,7 @@ class Search {
     // OBJECT FREQ and OBJECT IDLETIME need different policies.
     const policy = ['CONFIG', 'SET', 'maxmemory-policy', random.pick(['noeviction', 'allkeys-lfu'])];
     await this.#nodes.call([['FLUSHALL'], policy, ...PREPARE, ...[...building(source)].flat()]);
+    if (command.group === 'lock' || command.name === 'set') await this.#grantLease();
     const args = numbered(generate(random, command, [source], SMALL).args, 0);
     this.#recent.push(JSON.stringify(args));
     const { first } = await this.#nodes.send([args]);
@@ -159,6 +160,7 @@ class Search {
     this.#recent.push('(building the sources and filling the node)');
 
     await nodes.call([...RESET, ['CONFIG', 'SET', 'maxmemory-policy', policy], ...PREPARE]);
+    await this.#grantLease();
     const sizes = new Map<Source, number>();
     for (const source of sources) sizes.set(source, await this.#build(source));
     if (filler !== null) await this.#fill(Random.of(round, 'filler'), filler, level * limit);
@@ -204,6 +206,11 @@ class Search {
     if (ms > this.#slowest.ms) this.#slowest = { ms, description };
     this.#cases++;
     this.#nodes.check();
+  }
+
+  async #grantLease(): Promise<void> {
+    const [id] = await this.#nodes.call([['KVORUM.LEASE', 'GRANT', '3600000']]);
+    if (typeof id === 'number') lease.id = String(id);
   }
 
   async #deleteResults(): Promise<void> {

@@ -12,6 +12,7 @@ import { spawn } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
+import { LEASES } from './leases.ts';
 import { MUTATION_VARIABLE } from './mutate.ts';
 import { type Edit, MUTATIONS, type Mutation } from './mutations.ts';
 import { TESTED, type TestedMutation } from './tested.ts';
@@ -114,7 +115,7 @@ async function test(mutation: TestedMutation): Promise<Outcome> {
   return { mutation, finding, false: same !== null, seconds: (performance.now() - began) / 1000 };
 }
 
-const ALL: readonly (Mutation | TestedMutation)[] = [...MUTATIONS, ...TESTED];
+const ALL: readonly (Mutation | TestedMutation)[] = [...MUTATIONS, ...TESTED, ...LEASES];
 
 function chosen(only: string | undefined): typeof ALL {
   if (only === undefined) return ALL;

@@ -527,7 +527,7 @@ export const TESTED: readonly TestedMutation[] = [
     name: 'conditions-as-whole',
     fault: 'a transaction runs without the condition that its user has no permission for',
     file: 'server/access/permission.ts',
-    find: 'request.calls.some(({ command }) => conditionCalls.has(command.name))',
+    find: 'request.calls.some(isCondition)',
     replace: 'false',
     test: 'src/server/access/permission.test.ts',
     title: 'a transaction does not run at all',

@@ -20,6 +20,7 @@ export interface Caller {
 export type Scene = (source: Source, caller: Caller, groups: readonly Group[]) => Promise<void>;
 
 const QUEUES = ['queue:0', 'queue:1'];
+const LOCKS = ['mutex', 'semaphore'];
 const USERS = ['ann', 'bob'];
 /** Number of idempotency keys. It is small enough that different commands reuse the same key. */
 const ONCE_KEYS = 200;
@@ -204,6 +205,31 @@ const shortOfMemory: Scene = async (source, caller, groups) => {
   await caller.send([['CONFIG', 'SET', 'maxmemory', '0']]);
 };
 
+/** Leases that hold keys and locks. Some are revoked, and the others end while nodes restart. */
+const leased: Scene = async (source, caller, groups) => {
+  const [id] = await caller.send([['KVORUM.LEASE', 'GRANT', String(100 + source.below(2000))]]);
+  if (typeof id !== 'number') return;
+  const lease = String(id);
+  const lock = source.chance(0.8) ? source.pick(LOCKS) : source.key();
+  const limit = lock === 'semaphore' ? '3' : '1';
+  const [token] = await caller.send([
+    ['KVORUM.LOCK', lock, lease, 'LIMIT', limit, 'VALUE', source.member(), 'QUEUE'],
+    ['SET', source.key(), source.value(), 'LEASE', lease],
+    ['KVORUM.LEASE', 'ATTACH', lease, source.key(), source.key()],
+    ['KVORUM.LEASE', 'DETACH', source.key()],
+  ]);
+  const guard = ['KVORUM.GUARD', lock, typeof token === 'number' ? String(token) : '1'];
+  await caller.send([['MULTI'], guard, ...some(source, groups, 4), ['EXEC']]);
+  await caller.send([
+    source.pick([
+      ['KVORUM.UNLOCK', lock, lease],
+      ['KVORUM.LOCK', lock, lease, 'LEAVE'],
+      ['KVORUM.LEASE', source.pick(['RENEW', 'MRENEW', 'REVOKE', 'KILL']), lease],
+      ['KVORUM.ADVANCE', String(source.below(1_000_000))],
+    ]),
+  ]);
+};
+
 /** Scenes with their relative frequency. */
 const SCENES: readonly (readonly [number, Scene])[] = [
   [500, commands],
@@ -216,6 +242,7 @@ const SCENES: readonly (readonly [number, Scene])[] = [
   [40, restored],
   [30, asUser],
   [10, shortOfMemory],
+  [60, leased],
 ];
 const SUM = SCENES.reduce((sum, [share]) => sum + share, 0);
 

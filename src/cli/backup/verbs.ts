@@ -9,6 +9,9 @@ import { quoted } from '../recover.ts';
 import { say } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';
 
+/** More writes than a cluster makes in ten days at a million per second. */
+const TOKENS_SKIPPED = 1e12;
+
 export async function verify(source: string, until: number | null): Promise<void> {
   say([`${source} is valid`, ...described(await load(source, until, process.env))].join('\n'));
 }
@@ -37,6 +40,11 @@ export async function restore(
     lines.push(
       'The shard serves no keys yet. Restore and start the other shards, then pass one node of each:',
       `  kvorum shard recover ${url} <url>…`,
+    );
+  if (loaded.store.databases.leases.lastId !== 0)
+    lines.push(
+      'Fencing tokens that were granted after the backup will be granted again. Before clients connect, skip them:',
+      `  KVORUM.ADVANCE ${loaded.store.writeNumber + TOKENS_SKIPPED}`,
     );
   say(lines.join('\n'));
 }
@@ -67,7 +75,7 @@ export function list(location: string): Promise<void> {
 
 function described({ store, clusterId, time }: Loaded): string[] {
   const shard = partOf(store);
-  const { visible } = store.databases;
+  const { visible, leases } = store.databases;
   return columns([
     [
       '  moment',
@@ -87,6 +95,7 @@ function described({ store, clusterId, time }: Loaded): string[] {
         ? `${visible}, of which ${store.expiring} have a TTL`
         : `${visible}, and ${store.size - visible} hidden keys of a slot migration`,
     ],
+    ...(leases.size === 0 ? [] : [['  leases', `${leases.size}`]]),
     ...(['users', 'settings', 'libraries', 'scripts'] as const).map((table) => [
       `  ${table}`,
       `${store.meta.entries(table).size}`,

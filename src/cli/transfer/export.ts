@@ -81,7 +81,7 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
     );
   if (origin.caveat !== null)
     note(`if clients were writing, this is not a point-in-time copy, because ${origin.caveat}`);
-  note('an export has no users and no settings; for those use kvorum backup');
+  note('an export has no users, settings, leases or locks; for those use kvorum backup');
 }
 
 /** Standard output can't be rewound to patch the header, so the RDB version has to be known in advance. */

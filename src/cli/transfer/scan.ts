@@ -13,6 +13,8 @@ const KEYS_MAX = 256;
 const REPLY_BYTES: number = 16 * 1024 * 1024;
 /** The reply of PEXPIRETIME and PTTL for a missing key. */
 const MISSING = -2;
+/** The reply of DUMP for a lock, which no format can hold. */
+const IS_LOCK = 'WRONGTYPE DUMP does not apply to a lock';
 
 /** Runs reads in one database, atomically if the server supports that. */
 export type Read = (requests: readonly Command[]) => Promise<readonly Reply[]>;
@@ -62,7 +64,7 @@ async function* inGroups(read: Read, keys: readonly string[]): AsyncGenerator<re
   if (step.length > 0) yield step;
 }
 
-/** Returns the entries for these keys, except keys that have been deleted since the scan. */
+/** Returns the entries for these keys, except locks and keys that have been deleted since the scan. */
 async function entriesFor(
   read: Read,
   keys: readonly string[],
@@ -79,6 +81,7 @@ async function entriesFor(
   const entries: Entry[] = [];
   for (const [index, key] of keys.entries()) {
     const [dump, deadline] = replies.slice(2 * index, 2 * index + 2);
+    if (dump instanceof ReplyError && dump.text === IS_LOCK) continue;
     for (const reply of [dump, deadline])
       if (reply instanceof ReplyError) throw new CommandError(`${quoted(key)} can't be read: ${reply.text}`);
     if (typeof dump !== 'string' || typeof deadline !== 'number' || deadline === MISSING) continue;

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { callOfCondition } from '../../store/commands/conditions.ts';
 import { call, Recorder } from '../../store/testing/harness.ts';
 import { catalogue } from '../commands/table.ts';
-import type { Client } from '../engine/request.ts';
+import { callsOf, type Client, type Request } from '../engine/request.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { permittedTo } from './permission.ts';
 import { Users } from './users.ts';
@@ -23,4 +23,39 @@ test('a transaction does not run at all when the permission for a condition is r
   const request = permittedTo(users.get('ann'), asked, { noteDenial() {} });
   if (request.kind === 'text') request.write(reply);
   expect(reply.replies.map(String)).toEqual(['OK', expect.stringContaining('NOPERM')]);
+});
+
+/** Returns the arguments of each call as it would be logged for a user with these rules, or the error. */
+function logged(rules: string, ...lines: string[]): unknown {
+  const [engine, users, reply] = [new FakeEngine(), new Users(null, catalogue), new Recorder()];
+  users.attach(engine);
+  const setUser = call(...(users.prepare(`ACL SETUSER ann on ${rules}`.split(' ')) as string[]));
+  engine.store.beginEntry(1, 1);
+  engine.store.execute(setUser.command, setUser.args, new Recorder());
+  const calls = lines.map((line) => call(...line.split(' ')));
+  const shared = { client: {} as Client, once: null };
+  const asked: Request =
+    calls.length === 1
+      ? { ...shared, kind: 'command', ...calls[0]! }
+      : { ...shared, kind: 'transaction', calls, watches: [] };
+  const request = permittedTo(users.get('ann'), asked, { noteDenial() {} });
+  if (request.kind !== 'text') return callsOf(request).map(({ args }) => args.join(' '));
+  request.write(reply);
+  return String(reply.replies[0]);
+}
+
+test.each(['+@all ~* &*', '+@all ~k'])('a lease is always named on behalf of the sender: %s', (rules) => {
+  expect(logged(rules, 'KVORUM.LEASE GRANT 500')).toEqual(['KVORUM.LEASE GRANT 500@ann']);
+  expect(logged(rules, 'KVORUM.LOCK k 7@bob')).toEqual(['KVORUM.LOCK k 7@ann']);
+  expect(logged(rules, 'SET k v', 'SET k v LEASE 7')).toEqual(['SET k v', 'SET k v LEASE 7@ann']);
+  expect(logged(rules, 'SET k v', 'KVORUM.UNLOCK k 7')).toEqual(['SET k v', 'KVORUM.UNLOCK k 7@ann']);
+});
+
+test('a transaction does not run without its guard when the guard is denied', () => {
+  expect(logged('+@all ~k', 'KVORUM.GUARD lock 5', 'SET k v')).toContain('NOPERM');
+});
+
+test('the right to read and write does not cover the leases of other users', () => {
+  for (const line of ['KVORUM.LEASE KILL 7', 'KVORUM.LEASE LIST', 'KVORUM.ADVANCE 7'])
+    expect(logged('+@read +@write ~*', line)).toContain('NOPERM');
 });

@@ -15,7 +15,7 @@ import type { Denial } from '../../store/acl/permissions.ts';
 import { sortDenialText, describeDenial } from '../../store/acl/permissions.ts';
 import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
 import { conditionCalls, ifCommand, readOfCondition } from '../../store/commands/conditions.ts';
-import { FOR_USER, needsUser } from '../../store/commands/on-behalf.ts';
+import { FOR_USER, needsUser, withUser } from '../../store/commands/on-behalf.ts';
 import { refusedCall, rejectedCommand } from '../../store/commands/pure.ts';
 import { slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
@@ -47,7 +47,8 @@ const ALREADY_CHECKED: ReadonlySet<string> = new Set([
 export function permittedTo(user: User | undefined, request: Request, requester: Requester): Request {
   if (request.kind === 'text') return request;
   if (user === undefined) return denied(request, errorText(ERRORS.noAuth));
-  if (!user.restricted && (request.kind !== 'command' || request.command.ofUser !== true)) return request;
+  if (!user.restricted && (request.kind !== 'command' || request.command.ofUser !== true))
+    return withLeaseUser(user, request);
   let { database = 0 } = request;
   switch (request.kind) {
     case 'command': {
@@ -64,8 +65,7 @@ export function permittedTo(user: User | undefined, request: Request, requester:
       return call === request ? request : { ...request, ...call };
     }
     case 'transaction':
-      if (request.calls.some(({ command }) => conditionCalls.has(command.name)))
-        return permittedAsWhole(user, request, requester);
+      if (request.calls.some(isCondition)) return permittedAsWhole(user, request, requester);
       return {
         ...request,
         calls: request.calls.map((call) =>
@@ -82,17 +82,40 @@ export function permittedTo(user: User | undefined, request: Request, requester:
   }
 }
 
+/** Adds the user's name to the calls that name a lease. */
+function withLeaseUser({ name }: User, request: Request): Request {
+  if (request.kind === 'command') {
+    const args = withUser(request, name);
+    return args === request.args ? request : { ...request, args };
+  }
+  if (request.kind !== 'transaction' || !request.calls.some(namesLease)) return request;
+  return { ...request, calls: request.calls.map((call) => ({ ...call, args: withUser(call, name) })) };
+}
+
+function namesLease({ command, args }: Call): boolean {
+  return (command.userAt?.(args) ?? 0) !== 0;
+}
+
+/** Whether the call decides if other calls of its transaction run. SET does so only if it names a lease. */
+function isCondition(call: Call): boolean {
+  const { name, precondition, userAt } = call.command;
+  return (
+    conditionCalls.has(name) || (precondition !== undefined && (userAt === undefined || namesLease(call)))
+  );
+}
+
 /**
- * A transaction with conditions runs only if all of it is allowed, because dropping a condition would be
- * unsafe.
+ * A transaction with conditions or guards runs only if all of it is allowed, because dropping a condition
+ * would be unsafe.
  */
 function permittedAsWhole(
   user: User,
   request: Request & { kind: 'transaction' },
   requester: Requester,
 ): Request {
-  const { database = 0 } = request;
+  let { database = 0 } = request;
   for (const call of request.calls) {
+    database = databaseAfter(call, database);
     const needed = permissionNeededFor(call);
     const denial = needed === null ? null : user.permissions.check(needed.command, needed.args, database);
     if (needed !== null && denial !== null) {
@@ -143,6 +166,7 @@ function deniedOptionOfSort(user: User, { command, args }: Call, database: numbe
  */
 function onBehalfOf(user: User, call: Call, requester: Requester): Call {
   const { command, args } = call;
+  if (namesLease(call)) return { command, args: withUser(call, user.name) };
   if (!needsUser(command, user.restricted)) return call;
   const outer = command.write ? onBehalf.writing : onBehalf.reading;
   return { command: requester.follow?.(outer) ?? outer, args: [outer.name, user.name, ...args] };

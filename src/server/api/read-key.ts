@@ -42,6 +42,7 @@ const READS: Readonly<Record<CollectionType, readonly string[]>> = {
   set: ['SMEMBERS'],
   zset: ['ZRANGE', '0', '-1', 'WITHSCORES'],
   stream: ['XRANGE', '-', '+'],
+  lock: ['KVORUM.LOCKINFO'],
   'MBbloom--': ['BF.INFO'],
   'ReJSON-RL': ['JSON.GET'],
 };

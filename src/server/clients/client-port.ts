@@ -280,10 +280,12 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     const until = Math.max(this.monotonic() + ms, this.#pause?.until ?? 0);
     this.#pause = { what: this.#pause?.what === 'all' ? 'all' : what, until };
     this.#setPauseTimer(until);
+    this.engine.pauseLeases(true);
   }
 
   unpause(): void {
     this.#pause = null;
+    this.engine.pauseLeases(false);
     if (this.#pauseTimer !== null) clearTimeout(this.#pauseTimer);
     this.#pauseTimer = null;
     this.#touchAll();

@@ -25,4 +25,5 @@ export const dataContainers: readonly LocalCommand[] = [
   dataContainer('scripting', 'function', '7.0.0', 'Groups subcommands that manage libraries of functions', [
     'scripting',
   ]),
+  dataContainer('lock', 'kvorum.lease', '7.0.0', 'Groups subcommands that manage leases', []),
 ];

@@ -475,6 +475,10 @@ export class Driver implements Engine {
     this.#step({ type: 'replicasAwaited' });
   }
 
+  pauseLeases(isPaused: boolean): void {
+    this.#requests.pauseLeases(isPaused);
+  }
+
   status(): NodeStatus {
     return this.view.status();
   }

@@ -67,6 +67,8 @@ export interface Engine {
   replicasAt(index: number): number;
   /** For a while, sends entries to all other nodes immediately: see `raft/deferral.ts`. */
   replicateToAll(): void;
+  /** Stops lease time while this node leads, or lets it run again. For CLIENT PAUSE. */
+  pauseLeases(isPaused: boolean): void;
   /** How many batches the log has stored with a direct write. */
   readonly directWrites: number;
   readonly snapshots: SnapshotStatus;

@@ -2,7 +2,7 @@
  * Client requests to the engine: how replies are delivered, which keys a request uses, and how much memory it
  * takes.
  */
-import { type Call, type DataCommand, keysOf, type Watch } from '../../store/command.ts';
+import { type Call, type DataCommand, decidesOutcome, keysOf, type Watch } from '../../store/command.ts';
 import type { Wait } from '../../store/context.ts';
 import { tooNew, unloggable, optionTooNew } from '../../store/encoding/logged.ts';
 import { hasKeys } from '../../store/key-specs.ts';
@@ -215,7 +215,7 @@ function firstError(
 }
 
 function unreadableCall(call: Call, version: number, once: Once | null): string | null {
-  if (!call.command.write && once === null) return null;
+  if (!decidesOutcome(call.command) && once === null) return null;
   const error = tooNew(call, version);
   return error === null || withOneDatabase.has(call.command.name) ? unloggable(call, once) : error;
 }

@@ -1051,3 +1051,33 @@ describe('the content of an entry', () => {
     expect(proposals[0]!.payload[0]).toBe(FORMAT_MAX);
   });
 });
+
+test('the leader starts each entry with a tick while a lease exists, and followers end the lease with it', () => {
+  const run = (...lines: string[]): void => {
+    send(...lines);
+    requests.expire();
+    requests.flush();
+    commit();
+  };
+  run();
+  run('KVORUM.LEASE GRANT 1500');
+  run(`SET k v LEASE ${store.databases.leases.lastId}`);
+  requests.leadershipLost();
+  steady += 900;
+  run();
+  steady += 900;
+  run();
+  expect(store.size).toBe(1);
+  steady += 600;
+  run();
+  expect([store.size, follower().digest()]).toEqual([0, store.digest()]);
+});
+
+test('a guard is not logged before all members know it', () => {
+  entryFormat = FORMAT_OF_ALL;
+  const calls = [command('KVORUM.GUARD l 1'), command('SET k v')];
+  requests.submit('log', { kind: 'transaction', client, calls, watches: [], once: null });
+  requests.flush();
+  commit();
+  expect(client.replies).toEqual(['-ERR']);
+});

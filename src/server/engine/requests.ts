@@ -97,7 +97,13 @@ export class Requests {
   expire(): void {
     // Called on every node: the next leader must know how much time has passed since the last entry.
     const now = this.now();
-    if (this.#options.proposer.isLeading() && this.#writes.needsUpkeep(now)) this.advanceTime();
+    if (!this.#options.proposer.isLeading()) return;
+    if (this.#writes.needsUpkeep(now)) this.advanceTime();
+    this.#writes.leaseClock.check();
+  }
+
+  pauseLeases(isPaused: boolean): void {
+    this.#writes.leaseClock.setPaused(isPaused);
   }
 
   /** See {@link WriteBatcher.advanceTime}. */

@@ -23,7 +23,9 @@ export class StoreEvents implements StoreEventHandlers {
     changed: [],
     cleared: [],
     crossedSlots: [],
+    dequeued: [],
     event: [],
+    leaseEnded: [],
     message: [],
     metaChanged: [],
     denied: [],
@@ -92,6 +94,14 @@ export class StoreEvents implements StoreEventHandlers {
 
   called(name: string, args: readonly string[], database: number, failed: boolean): void {
     for (const watcher of this.#watchers.called) watcher.called(name, args, database, failed);
+  }
+
+  dequeued(key: string, lease: number, database: number): void {
+    for (const watcher of this.#watchers.dequeued) watcher.dequeued(key, lease, database);
+  }
+
+  leaseEnded(id: number): void {
+    for (const watcher of this.#watchers.leaseEnded) watcher.leaseEnded(id);
   }
 
   shardChanged(): void {

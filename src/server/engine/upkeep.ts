@@ -1,4 +1,5 @@
 /** Maintenance operations that the leader adds to an entry, before the client requests. */
+import type { Call } from '../../store/command.ts';
 import type { BatchEncoder, Operation } from '../../store/encoding/batch.ts';
 import type { DatabaseKey } from '../../store/keyspace/databases.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -11,7 +12,9 @@ import type { StateMachine } from '../../store/state-machine.ts';
 const EXPIRED_KEYS_PER_ENTRY = 1000;
 const EXPIRED_BYTES_PER_ENTRY: number = 1024 * 1024;
 
-export type Upkeep = Extract<Operation, { kind: 'allowance' | 'databases' | 'select' | 'expire' | 'evict' }>;
+export type Upkeep =
+  | Extract<Operation, { kind: 'allowance' | 'databases' | 'select' | 'expire' | 'evict' }>
+  | ({ readonly kind: 'command'; readonly once: null } & Call);
 
 /** Returns expired keys, with an equal quota for each database. */
 export function expiredKeys(store: StateMachine, time: number): DatabaseKey[] {
@@ -34,6 +37,7 @@ export function removalOf(kind: 'expire' | 'evict', keys: readonly DatabaseKey[]
 
 export function encodeUpkeep(encoder: BatchEncoder, operation: Upkeep): void {
   if (operation.kind === 'allowance') encoder.addAllowance(operation);
+  else if (operation.kind === 'command') encoder.addCommand(operation.args);
   else if (operation.kind === 'databases') encoder.addDatabases(operation.count);
   else if (operation.kind === 'select') encoder.select(operation.database);
   else if (operation.kind === 'expire') encoder.addExpire(operation.keys);

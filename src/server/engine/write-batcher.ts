@@ -25,6 +25,7 @@ import { coalesced } from '../clock.ts';
 import { Batch, BATCH_BYTES_MAX, PendingBatches, WriteBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import { EntryWaits } from './entry-waits.ts';
+import { LeaseClock } from './lease-clock.ts';
 import type { QueueContext } from './queue-context.ts';
 import { type CommandRequest, inOneDatabase, isRetry, isWrite, type Request, sizeOf } from './request.ts';
 import { encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
@@ -35,6 +36,7 @@ const IN_FLIGHT_MS = 2;
 const USER_COMMANDS: ReadonlySet<CommandSpec> = new Set(userCommands);
 
 export class WriteBatcher {
+  readonly leaseClock: LeaseClock;
   readonly #context: QueueContext;
   readonly #cohort: Cohort;
   readonly #encoder = new BatchEncoder();
@@ -57,6 +59,7 @@ export class WriteBatcher {
   constructor(context: QueueContext) {
     this.#context = context;
     this.#cohort = new Cohort(context.clock);
+    this.leaseClock = new LeaseClock(context.store, context.clock, () => this.advanceTime());
     this.#flushLater = coalesced(context.clock, context.flush, IN_FLIGHT_MS);
   }
 
@@ -186,6 +189,8 @@ export class WriteBatcher {
     const count = format >= FORMAT_WITH_DATABASES ? this.#newDatabases : 0;
     if (format < FORMAT_WITH_DATABASES)
       requests.forEach((request, at) => (requests[at] = inOneDatabase(request)));
+    const tick = proposer.isLeading() ? this.leaseClock.nextTick() : null;
+    if (tick !== null) upkeep.push({ kind: 'command', once: null, ...tick });
     const allowance = requests.length === 0 ? null : eviction.allowance();
     if (allowance !== null && format >= FORMAT_WITH_BUDGETS) upkeep.push({ kind: 'allowance', ...allowance });
     else if (allowance !== null && proposer.isLeading()) admission.dryRun(batch, this.#inFlight);
@@ -277,7 +282,7 @@ export class WriteBatcher {
    * Runs a committed entry from its batch. Returns false unless this node proposed it as the current leader.
    */
   applyOwn({ index, term }: Entry, now: number): boolean {
-    const { activity, executor, scheduleFlush } = this.#context;
+    const { activity, executor, proposer, scheduleFlush } = this.#context;
     const batch = this.#inFlight[0];
     if (batch === undefined || batch.index !== index || batch.term !== term) return false;
     this.#inFlight.shift();
@@ -286,12 +291,14 @@ export class WriteBatcher {
     this.#completeRejected();
     this.#cohort.expect(batch.requests.length - (batch.waits?.unserved ?? 0) + this.#queuedRequests());
     if (this.#queued.length > 0 || this.#retries.length > 0) scheduleFlush();
+    else if (proposer.isLeading()) this.leaseClock.check();
     return true;
   }
 
   /** Completes all batches. Requests that were not proposed yet never will be. */
   leadershipLost(): void {
     const { executor } = this.#context;
+    this.leaseClock.leadershipLost();
     for (const batch of this.#inFlight.splice(0)) {
       if (batch.rejection === null) executor.abandon(batch);
       else executor.reject(batch, batch.rejection);

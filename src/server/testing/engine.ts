@@ -198,6 +198,8 @@ export class FakeEngine implements Engine {
     return this.leading ? this.replicas : 0;
   }
 
+  pauseLeases(): void {}
+
   replicateToAll(): void {
     this.replicatesToAll = true;
   }

@@ -19,7 +19,9 @@ describe('the command table', () => {
       // themselves, such as PUBLISH. Scripts are a special case.
       if (!command.flags.includes('may_replicate') && command.group !== 'scripting') {
         expect(command.flags).toContain(command.write ? 'write' : 'readonly');
-        expect(command.categories).toContain(command.write ? 'write' : 'read');
+        // Granting `@write` must not grant an administrator's command.
+        if (!command.flags.includes('admin'))
+          expect(command.categories).toContain(command.write ? 'write' : 'read');
       }
       expect(command.categories).toContain(command.flags.includes('fast') ? 'fast' : 'slow');
       expect(command.summary).toMatch(/^[A-Z].*[^.]$/);

@@ -3,6 +3,7 @@ import { parseInteger } from '../base/integer.ts';
 import type { Call, DataCommand, Run } from '../command.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { rejectWith, SAME_OBJECT } from '../errors.ts';
+import { rejectLock } from './locks.ts';
 import { integerArgument } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, internalCommand } from './rows.ts';
@@ -24,6 +25,7 @@ const runMove: Run = ({ keyspace, databases, now }, [, key = '', database], repl
   const target = databases.at(parseDatabase(database, databases.count));
   if (target === keyspace) rejectWith(SAME_OBJECT);
   const entry = keyspace.getForWrite(key, now);
+  rejectLock(entry, 'MOVE');
   if (entry === undefined || target.getForWrite(key, now) !== undefined) return reply.integer(0);
   const { value, expiresAt, lease } = entry;
   keyspace.delete(key);

@@ -9,6 +9,7 @@ import { FOOTER_BYTES, VERSION_FIELD_EXPIRY } from '../rdb/kinds.ts';
 import { isJsonDump, jsonExpansion } from '../rdb/json.ts';
 import { isIntact, isKnownVersion, valueOf } from '../rdb/restore.ts';
 import { isString, type Value } from '../types/value.ts';
+import { rejectLock } from './locks.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { meter } from '../base/meter.ts';
@@ -27,6 +28,7 @@ function charge(context: Context, value: Value): void {
 const runDump: Run = (context, args, reply) => {
   const entry = context.keyspace.get(args[1] ?? '', context.now);
   if (entry === undefined) return reply.bulk(null);
+  rejectLock(entry, 'DUMP');
   charge(context, entry.value);
   const dump = dumpOf(entry.value, context.now);
   if (dump === null)

@@ -3,6 +3,7 @@ import { cString } from '../base/c-string.ts';
 import { removeKey } from '../context.ts';
 import { rejectWith } from '../errors.ts';
 import type { DataCommand, Run } from '../command.ts';
+import { rejectLock } from './locks.ts';
 import { OptionReader } from './option-reader.ts';
 import {
   MILLISECONDS,
@@ -54,6 +55,7 @@ function runExpire(command: string, unit: TimeUnit): Run {
     const conditions = parseConditions(args);
     const deadline = parseExpiry(time, unit, context.now, command);
     const entry = context.keyspace.getForWrite(key, context.now);
+    rejectLock(entry, 'a TTL');
     if (entry === undefined || !conditionsHold(conditions, entry, deadline)) return reply.integer(0);
     if (deadline <= context.now) removeKey(context, key);
     else {

@@ -15,6 +15,7 @@ import {
   someKeys,
 } from '../scripts/costs.ts';
 import { bytesOf, forkOf, typeOf } from '../types/value.ts';
+import { rejectLock } from './locks.ts';
 import { OptionReader } from './option-reader.ts';
 import { ALL_KEYS, NO_KEYS, TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
@@ -226,6 +227,7 @@ function rename(context: Context, args: readonly string[], onlyIfFree: boolean):
   const [, from = '', to = ''] = args;
   const { keyspace, now } = context;
   const entry = keyspace.getForWrite(from, now) ?? rejectWith(NO_SUCH_KEY);
+  rejectLock(entry, 'RENAME');
   if (from === to) return !onlyIfFree;
   const taken = keyspace.getForWrite(to, now) !== undefined;
   if (onlyIfFree && taken) return false;
@@ -256,6 +258,7 @@ const runCopy: Run = ({ keyspace, databases, now }, args, reply) => {
   }
   if (from === to && target === keyspace) rejectWith(SAME_OBJECT);
   const entry = keyspace.getForWrite(from, now);
+  rejectLock(entry, 'COPY');
   const taken = entry !== undefined && target.getForWrite(to, now) !== undefined;
   if (entry === undefined || (!replace && taken)) return reply.integer(0);
   databases.copiedBytes += bytesOf(to, entry.value);

@@ -4,6 +4,9 @@
  * command. The node that receives the command from a client prefixes it with `kvorum.as <user>`; clients
  * cannot send that prefix themselves. The permissions that apply are those that the user has at the command's
  * position in the log.
+ *
+ * Commands that name a lease must keep their keys and flags, which the prefix would hide. For them the leader
+ * appends `@<user>` to a numeric argument instead, replacing any such suffix that the client has sent.
  */
 import { type Call, type DataCommand, type Run, runCommand } from '../command.ts';
 import { wrongArity, rejectWith } from '../errors.ts';
@@ -31,6 +34,26 @@ export function withoutOwner(args: readonly string[]): readonly string[] {
   const owned =
     (outer === FOR_USER.writing || outer === FOR_USER.reading) && name?.toLowerCase() === SESSION_COMMAND;
   return owned ? args.slice(2) : args;
+}
+
+const USER_MARK = '@';
+
+/** Returns the arguments with the user's name, or the same array if the call needs none. */
+export function withUser({ command, args }: Call, user: string): readonly string[] {
+  const at = command.userAt?.(args) ?? 0;
+  if (at === 0 || at >= args.length) return args;
+  return args.with(at, withoutUser(args[at] ?? '') + USER_MARK + user);
+}
+
+export function withoutUser(argument: string): string {
+  const at = argument.indexOf(USER_MARK);
+  return at === -1 ? argument : argument.slice(0, at);
+}
+
+/** Returns the user that {@link withUser} has appended, or null. */
+export function userIn(argument: string): string | null {
+  const at = argument.indexOf(USER_MARK);
+  return at === -1 ? null : argument.slice(at + 1);
 }
 
 export interface OnBehalfCommands {

@@ -23,8 +23,9 @@ import type { ReplyWriter } from '../reply.ts';
 import { append, isString, MAX_STRING_BYTES, type StringValue, textOf } from '../types/value.ts';
 import { ALL_KEYS, KEY_VALUE_PAIRS, NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
-import { FORMAT_WITH_DATABASES, hasNewOptions } from '../entry-format.ts';
+import { FORMAT_WITH_DATABASES, followsRedis8, hasNewOptions } from '../entry-format.ts';
 import { compares, type Comparison, COMPARISON_USAGE, COMPARISONS, isComparison } from './comparisons.ts';
+import { leaseArgument, requireRoomForKeys } from './lease-argument.ts';
 import { integerArgument, optionAmong } from './option-reader.ts';
 
 /** Replies with the value or the null bulk; for another type replies WRONGTYPE and returns false. */
@@ -39,8 +40,8 @@ function replyValue(entry: Entry | undefined, reply: ReplyWriter): boolean {
   return true;
 }
 
-function set(context: Context, key: string, value: string): void {
-  context.keyspace.set(key, value, 0);
+function set(context: Context, key: string, value: string, expiresAt = 0, lease = 0): void {
+  context.keyspace.set(key, value, expiresAt, undefined, lease);
   context.notify('$', 'set', key);
 }
 
@@ -48,9 +49,9 @@ function set(context: Context, key: string, value: string): void {
  * Sets the value with an expiry time (Unix time in milliseconds). If that time is in the past, the key does
  * not exist afterwards.
  */
-function setWithExpiry(context: Context, key: string, value: string, expiresAt: number): void {
+function setWithExpiry(context: Context, key: string, value: string, expiresAt: number, lease = 0): void {
   const past = expiresAt <= context.now;
-  if (!past) context.keyspace.set(key, value, expiresAt);
+  if (!past) context.keyspace.set(key, value, expiresAt, undefined, lease);
   else if (!context.keyspace.delete(key)) context.notify('n', 'new', key);
   context.notify('$', 'set', key);
   context.notify('g', 'expire', key);
@@ -77,13 +78,14 @@ interface SetOptions {
 
 /**
  * Parses the options of SET, MSETEX or GETEX, which begin at `from`. Does not use an `OptionReader`, which
- * would cost SET an allocation.
+ * would cost SET an allocation. `leaseAt`: the position of the value of LEASE, which is skipped, or 0.
  */
 function parseSetOptions(
   args: readonly string[],
   from: number,
   mayCompare: boolean,
   ttlFlag = 'keepttl',
+  leaseAt = 0,
 ): SetOptions {
   const options: SetOptions = {
     condition: null,
@@ -105,6 +107,7 @@ function parseSetOptions(
       if ((options.condition ?? word) !== word) rejectWith(SYNTAX_ERROR);
       options.condition = word;
     } else if (word === 'get') options.get = true;
+    else if (at + 1 === leaseAt) at++;
     else if (word === ttlFlag && options.unit === null) options.ttlFlag = true;
     else if (mayCompare && isComparison(word) && (options.condition ?? word) === word) {
       options.condition = word;
@@ -122,7 +125,7 @@ function isMet(context: Context, entry: Entry | undefined, { condition, operand 
 
 /**
  * Stores the value of a SET. `expiresAt`: the new expiry time, or 0 for none. `kept`: the key's entry, if its
- * expiry time is to be kept (KEEPTTL).
+ * expiry time and its lease are to be kept (KEEPTTL). `lease`: the new lease, or 0.
  */
 function store(
   context: Context,
@@ -130,14 +133,35 @@ function store(
   value: string,
   expiresAt: number,
   kept: Entry | undefined,
+  lease = 0,
 ): void {
-  if (expiresAt !== 0) setWithExpiry(context, key, value, expiresAt);
-  else if (kept === undefined) set(context, key, value);
+  if (expiresAt !== 0) setWithExpiry(context, key, value, expiresAt, lease);
+  else if (kept === undefined || lease !== 0) set(context, key, value, kept?.expiresAt, lease);
   else {
     context.keyspace.overwrites(key, kept, value);
     context.keyspace.replace(key, kept, value);
     context.notify('$', 'set', key);
   }
+}
+
+const LEASE = 'lease';
+
+/** Returns the position of the value of SET's LEASE option, or 0. The arguments may be malformed. */
+function leaseOfSet(args: readonly string[]): number {
+  // Saves converting the options of nearly every SET to lower case.
+  let last = args.length - 2;
+  while (last >= 3 && args[last]?.length !== LEASE.length) last--;
+  for (let at = 3; at <= last; at++) {
+    const word = (args[at] ?? '').toLowerCase();
+    if (word === LEASE) return at + 1;
+    if (TIME_OPTIONS.has(word) || isComparison(word)) at++;
+  }
+  return 0;
+}
+
+function requireLeaseOfSet(context: Context, args: readonly string[]): void {
+  const at = followsRedis8(context) ? leaseOfSet(args) : 0;
+  if (at !== 0) leaseArgument(context, args[at]);
 }
 
 const runSet: Run = (context, args, reply) => {
@@ -148,13 +172,16 @@ const runSet: Run = (context, args, reply) => {
     reply.ok();
     return;
   }
-  const options = parseSetOptions(args, 3, hasNewOptions(context));
+  const leaseAt = followsRedis8(context) ? leaseOfSet(args) : 0;
+  const options = parseSetOptions(args, 3, hasNewOptions(context), 'keepttl', leaseAt);
+  const lease = leaseAt === 0 ? 0 : leaseArgument(context, args[leaseAt]).id;
   let expiresAt = 0;
   if (options.unit !== null) expiresAt = parsePositiveExpiry(options.time, options.unit, context.now, 'set');
   const entry = context.keyspace.getForWrite(key, context.now);
   const blocked = !isMet(context, entry, options);
+  if (lease !== 0 && !blocked && entry?.lease !== lease) requireRoomForKeys(context, lease, 1);
   if (options.get && !replyValue(entry, reply)) return;
-  if (!blocked) store(context, key, value, expiresAt, options.ttlFlag ? entry : undefined);
+  if (!blocked) store(context, key, value, expiresAt, options.ttlFlag ? entry : undefined, lease);
   if (options.get) return;
   if (blocked) reply.bulk(null);
   else reply.ok();
@@ -436,8 +463,11 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
     ],
     findKeys: keysOfSet,
     newOption: comparisonOfSet,
-    usage: `<key> <value> [NX|XX|${COMPARISON_USAGE}] [GET] ${EXPIRY_USAGE}`,
-    summary: 'Sets a key; options add a condition or an expiry time',
+    optionOfFormat8: (args) => (leaseOfSet(args) === 0 ? null : 'LEASE'),
+    userAt: leaseOfSet,
+    precondition: requireLeaseOfSet,
+    usage: `<key> <value> [NX|XX|${COMPARISON_USAGE}] [GET] ${EXPIRY_USAGE} [LEASE <lease>]`,
+    summary: 'Sets a key; options add a condition, an expiry time or a lease',
     since: '1.0.0',
     complexity: 'O(1)',
     run: runSet,

@@ -8,7 +8,7 @@
  *            | key  fingerprint           with flag 2      (absent if neither flag is set)
  * user      := 0 | 1 string
  * command     (kind 1) := arguments
- * transaction (kind 2) := count  { key  version }*   count  arguments*     watches, then writes and rejected calls;
+ * transaction (kind 2) := count  { key  version }*   count  arguments*     watches, then writes, guards, rejected calls;
  *                                                    with flag 4 all calls, whose replies are stored
  * expire      (kind 3) := count  key*                 keys that have expired
  * evict       (kind 4) := count  key*                 keys evicted to free memory
@@ -34,7 +34,7 @@
  * | 5 | users of sessions; reply-only commands in idempotent writes; retries after a rejection |
  * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  * | 7 | the calls of `commands/shards.ts`; the setting `cross-slot-requests` |
- * | 8 | kinds 9, 10; requests are metered, and rolled back when aborted; the setting `script-step-limit` |
+ * | 8 | kinds 9, 10; metered requests with rollback; the setting `script-step-limit`; leases, locks |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
@@ -45,7 +45,7 @@
 import { arrayFor } from '../base/arguments.ts';
 import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
 import type { Allowance } from '../budget.ts';
-import type { Call, Watch } from '../command.ts';
+import { type Call, decidesOutcome, type Watch } from '../command.ts';
 import { invariant } from '../base/invariant.ts';
 import {
   DATABASES_MAX,
@@ -192,8 +192,9 @@ export class BatchEncoder {
   }
 
   /**
-   * Adds only the writes among `calls`, because reads change nothing, or all calls if every node must know
-   * the reply. Rejected calls are added too, because an idempotent write that did not run can be retried.
+   * Adds only the writes and guards among `calls`, because other reads change nothing, or all calls if every
+   * node must know the reply. Rejected calls are added too, because an idempotent write that did not run can
+   * be retried.
    */
   addTransaction(calls: readonly Call[], watches: readonly Watch[], once: Once | null = null): void {
     const all = once !== null && keepsReply(calls, this.format);
@@ -381,9 +382,11 @@ function readKeys(reader: ByteReader): string[] {
   return keys;
 }
 
-/** Whether the call can change the state. `recordsErrors`: whether rejected calls count as changes. */
+/** Whether the call can affect the state. `recordsErrors`: whether rejected calls count as changes. */
 function changes({ command }: Call, recordsErrors: boolean): boolean {
-  return command.write || command === selectedCommand || (recordsErrors && command === rejectedCommand);
+  return (
+    decidesOutcome(command) || command === selectedCommand || (recordsErrors && command === rejectedCommand)
+  );
 }
 
 /**

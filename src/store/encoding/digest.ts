@@ -1,18 +1,19 @@
 /**
  * A hash of the whole state, for comparing nodes. It is the sum of one hash per key, the hashes of the
- * removal versions, settings and scripts, and a hash of the idempotent writes. Summing makes the order of
- * keys within a node irrelevant, but the order of idempotent writes does count. It detects accidental
- * divergence and is not cryptographic.
+ * removal versions, settings, scripts and leases, and a hash of the idempotent writes. Summing makes the
+ * order of keys within a node irrelevant, but the order of idempotent writes does count. It detects
+ * accidental divergence and is not cryptographic.
  */
 import { ByteWriter } from '../base/bytes.ts';
 import { KeyspaceView, type FrozenKey } from '../keyspace/view.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
+import type { LeaseRecord } from '../replicated/leases.ts';
 import type { Meta } from '../replicated/meta.ts';
 import type { OnceRecord, ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import { dumpOf } from '../rdb/dump.ts';
 import { CompressedString } from '../types/compressed-string.ts';
-import { isString, textOf, type Value } from '../types/value.ts';
+import { isString, textOf, typeOf, type Value } from '../types/value.ts';
 
 /**
  * `state`: everything that is replicated. `contents`: keys, values, expiry times and function libraries,
@@ -47,6 +48,7 @@ export function digestOf(
 export class Digest {
   readonly #keys: KeyspaceView;
   readonly #once: Iterator<OnceRecord> | null;
+  readonly #leases: Iterator<LeaseRecord, void> | null;
   readonly #scope: DigestScope;
   #high = 0;
   #low = 0;
@@ -57,6 +59,7 @@ export class Digest {
     this.#keys = new KeyspaceView(databases);
     this.#scope = scope;
     this.#once = null;
+    this.#leases = scope === 'state' ? databases.leases.records() : null;
     if (scope === 'contents') {
       this.#addMeta(meta.records(['libraries']));
       return;
@@ -112,9 +115,10 @@ export class Digest {
   #next(): number | null {
     if (this.#rest === null) {
       const next = this.#keys.peek();
-      if (next === undefined) return null;
+      if (next === undefined) return this.#nextLease();
       this.#keys.take();
       const { value } = next.image;
+      if (this.#scope === 'contents' && typeOf(value) === 'lock') return KEY_COST;
       const texts = textsOf(this.#scope === 'contents' ? contentsOf(value) : value);
       this.#rest = {
         key: next,
@@ -137,6 +141,13 @@ export class Digest {
     state.other = absorb(state.other, text.value);
     state.length += text.value.length;
     return text.value.length;
+  }
+
+  #nextLease(): number | null {
+    const record = this.#leases?.next().value;
+    if (record === undefined) return null;
+    this.#addMeta([record.type + record.body]);
+    return KEY_COST;
   }
 
   // A CRC would not do: a CRC is linear, so two keys that swap their values would cancel out in a sum.

@@ -3,8 +3,9 @@
  * they apply them. An entry that a node can't read would crash that node, and again at every restart.
  */
 import { hasArity } from '../arity.ts';
-import { type Call, type DataCommand, isKnownAt } from '../command.ts';
+import { type Call, type DataCommand, decidesOutcome, isKnownAt } from '../command.ts';
 import { conditionCalls } from '../commands/conditions.ts';
+import { tickCommand } from '../commands/leases.ts';
 import { FOR_USER } from '../commands/on-behalf.ts';
 import { keylessCalls, rejectedCommand } from '../commands/pure.ts';
 import { shardCalls, slotsCommand } from '../commands/shards.ts';
@@ -27,12 +28,12 @@ const SESSION_ENDED = `ERR a session has room for ${SEQUENCE_MAX} writes, and th
  */
 export function loggedCommand(args: readonly string[], reads: boolean): DataCommand | undefined {
   const command =
-    dataCommandOf(args) ??
+    (args[0] === tickCommand.name ? tickCommand : dataCommandOf(args)) ??
     keylessCalls.get((args[0] ?? '').toLowerCase()) ??
     conditionCalls.get(args[0] ?? '') ??
     shardCalls.get(args[0] ?? '');
   if (command === undefined || !hasArity(command, args)) return undefined;
-  return reads || command.write || command === rejectedCommand || command === selectedCommand
+  return reads || decidesOutcome(command) || command === rejectedCommand || command === selectedCommand
     ? command
     : undefined;
 }

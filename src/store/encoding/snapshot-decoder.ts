@@ -211,6 +211,12 @@ export class SnapshotDecoder {
       case RECORD_TYPE.shard:
         this.#databases.shard.restore(reader);
         break;
+      case RECORD_TYPE.leaseCounters:
+        this.#databases.leases.restoreCounters(reader);
+        break;
+      case RECORD_TYPE.lease:
+        this.#databases.leases.restoreLease(reader);
+        break;
       case RECORD_TYPE.removals:
         this.#removalRecords++;
         while (reader.remaining > 0) this.#restoreRemoval(reader);
@@ -282,7 +288,8 @@ export class SnapshotDecoder {
     this.#finishCollection(reader);
     const count = reader.varint('the number of records');
     const { sessions, keys } = this.#once;
-    const found = this.#databases.size + this.#meta.size + sessions + keys + this.#removalRecords;
+    const { size, leases } = this.#databases;
+    const found = size + leases.size + this.#meta.size + sessions + keys + this.#removalRecords;
     if (count !== found) reader.fail(`corrupt snapshot: expected ${count} records but found ${found}`);
     if (reader.remaining > 0) reader.fail('corrupt snapshot: trailing bytes');
     this.#bodies.take(this.#bodies.length);

@@ -20,17 +20,19 @@
  *   databases (type 11) := count                                 if not 1
  *   shard     (type 12) := as `slots/shard.ts` writes it         only in a cluster that has had several
  *   taken key (type 13) := as type 3                             an idempotency key received in a migration
+ *   lease counters (type 20) := leaseTime  lastId                if there has been a lease; see `leases.ts`
+ *   lease     (type 21) := id  ttl  deadline  owner              the deadline of a copy is 0
  * attributes := version  expiresAt  [age  lease]                the last two from version 8 on
  * ```
  *
  * The bodies of all frames form one stream. A record may continue in the next frame; the header and the end
  * never do. Numbers without a size are varints. Keys, values and replies are strings. The count at the end is
- * the number of the records of types 1 to 6 and 13.
+ * the number of the records of types 1 to 6, 13 and 21.
  *
  * Version 1 had only type 1, version 2 types 1 to 4. Version 4 adds type 8 to version 3. Version 5 is written
  * when the log has entries of format 5: sessions then belong to a user, if there is one, and end with that
  * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13.
- * Version 8 goes with entries of format 8.
+ * Version 8 goes with entries of format 8, and adds 20 and 21.
  *
  * `age` is `version + 1 - createVersion`, which takes one byte for a key that was written once, or 0 if the
  * creation version is unknown.
@@ -49,6 +51,7 @@ import { type Image, imageOf, KeyspaceView } from '../keyspace/view.ts';
 import { invariant } from '../base/invariant.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
+import type { LeaseRecord } from '../replicated/leases.ts';
 import type { Meta } from '../replicated/meta.ts';
 import type { OnceRecord, ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import { nameOf } from '../types/registry.ts';
@@ -80,6 +83,8 @@ export const RECORD_TYPE = {
   databases: 11,
   shard: 12,
   takenKey: 13,
+  leaseCounters: 20,
+  lease: 21,
 } as const;
 
 export const FRAME_HEADER_BYTES = 8;
@@ -135,12 +140,13 @@ export class SnapshotEncoder {
     header.varint(databases.writeNumber);
     const count = databases.count === 1 ? [] : numberPieces('databases', databases.count);
     const removals = databases.all.flatMap((keyspace) => this.#versionPieces(keyspace));
-    this.#count += meta.size;
+    this.#count += meta.size + databases.leases.size;
     const texts = meta.records().flatMap((body) => recordOf('text', body));
     const shard = databases.shard.records().flatMap((body) => recordOf('shard', body));
     this.#pieces = this.#allPieces(
       [header.view(), ...count, ...removals, ...texts, ...shard],
       once.records(),
+      databases.leases.records(),
     );
   }
 
@@ -223,8 +229,13 @@ export class SnapshotEncoder {
     }
   }
 
-  *#allPieces(first: readonly Piece[], named: Iterator<OnceRecord>): Generator<Piece, void> {
+  *#allPieces(
+    first: readonly Piece[],
+    named: Iterator<OnceRecord>,
+    leases: Iterable<LeaseRecord>,
+  ): Generator<Piece, void> {
     yield* first;
+    for (const { type, body } of leases) yield* recordOf(type, body);
     for (let next = named.next(); next.done !== true; next = named.next()) {
       this.#count++;
       yield* recordOf(next.value.type, next.value.body);

@@ -4,6 +4,7 @@
  */
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { Leases } from '../replicated/leases.ts';
 import { Shard } from '../slots/shard.ts';
 import type { Common } from './common.ts';
 import { Keyspace } from './keyspace.ts';
@@ -58,6 +59,7 @@ export class Databases implements Common {
   recordsCreation = false;
   readonly usage: UsageClock = new UsageClock();
   readonly undo: UndoLog = new UndoLog(this);
+  readonly leases: Leases = new Leases(this);
   listener: StoreListener | null = null;
   waiting: Common['waiting'] = null;
   readonly shard: Shard;
@@ -117,7 +119,10 @@ export class Databases implements Common {
 
   /** Whether some key, or some key with a TTL, is not pinned: see `StoreState.isPinned`. */
   hasEvictable(among: 'size' | 'expiring'): boolean {
-    for (const keyspace of this.#all) if (keyspace[among] > keyspace.table.leased[among]) return true;
+    for (const keyspace of this.#all) {
+      const { leased, locks } = keyspace.table;
+      if (keyspace[among] > leased[among] + (among === 'size' ? locks.size : 0)) return true;
+    }
     return false;
   }
 

@@ -10,6 +10,7 @@
  */
 import { fnv1a, fnv1aOfBytes } from '../base/fnv.ts';
 import type { Collection } from '../types/collection.ts';
+import { Lock } from '../types/lock.ts';
 import { PACKED_STRING_BYTES_MAX, savedBytesOf, type Value } from '../types/value.ts';
 import type { Address } from './cells.ts';
 import { bucketOf, RANK_COUNT } from './scan-order.ts';
@@ -18,6 +19,7 @@ import { ExpiryHeap } from './expiry-heap.ts';
 import { attributesOf, type Entry, HeapEntry, type KeyAttributes, TimedEntry } from './entry.ts';
 import { EntryTable } from './entry-table.ts';
 import { LeasedKeys } from './leased-keys.ts';
+import { LockIndex } from './lock-index.ts';
 import { PackedEntry } from './packed-entry.ts';
 import { type CellValue, PackedTable } from './packed-table.ts';
 
@@ -33,6 +35,7 @@ export class KeyTable {
   /** The off-heap keys. Null in a store that keeps all keys on the heap. */
   readonly packed: PackedTable | null;
   readonly leased: LeasedKeys = new LeasedKeys();
+  readonly locks: LockIndex = new LockIndex();
   readonly #heap = new EntryTable();
   #heapSize = 0;
   readonly #deadlines = new ExpiryHeap();
@@ -113,7 +116,9 @@ export class KeyTable {
   setValue(entry: Entry, value: Value): void {
     const content = pack(value);
     if (!isPacked(entry)) {
-      onHeap(entry).value = value;
+      const held = onHeap(entry);
+      this.#trackLock(held.key, held.value, value);
+      held.value = value;
       return;
     }
     entry.close();
@@ -177,6 +182,7 @@ export class KeyTable {
     this.#heap.delete(held, hash);
     this.#heapSize--;
     this.leased.setLease(held, 0);
+    this.#trackLock(held.key, held.value, '');
     this.#deadlines.clear(held);
     // A caller that still has the entry must not keep the value alive.
     held.value = '';
@@ -239,7 +245,15 @@ export class KeyTable {
       : new HeapEntry(key, value, version, usage, createVersion);
     this.#heap.add(entry, hash);
     this.#heapSize++;
+    this.#trackLock(key, '', value);
     return entry;
+  }
+
+  #trackLock(key: string, old: Value, value: Value): void {
+    // Checking for strings first avoids comparing their contents.
+    if (typeof old !== 'string' && old === value) return;
+    if (typeof old !== 'string' && old instanceof Lock) this.locks.delete(key, old);
+    if (typeof value !== 'string' && value instanceof Lock) this.locks.add(key, value);
   }
 
   #unpack(packed: PackedEntry, value: Value): void {

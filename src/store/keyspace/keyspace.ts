@@ -11,6 +11,7 @@ import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { meter } from '../base/meter.ts';
 import type { EventClass } from './listener.ts';
+import type { LockIndex } from './lock-index.ts';
 import { reportChange, reportEvent } from './notifications.ts';
 import { PartExpiries } from './part-expiries.ts';
 import { ownObjectBytes, SavedKey } from './saved-key.ts';
@@ -173,6 +174,11 @@ export class Keyspace {
   /** The keys of a lease, in an order that differs between nodes. Includes expired and hidden keys. */
   keysOfLease(lease: number): ReadonlySet<string> {
     return this.#table.leased.keysOf(lease);
+  }
+
+  /** Includes hidden keys. */
+  get locks(): LockIndex {
+    return this.#table.locks;
   }
 
   /** Returns the entry even if it has expired. */

@@ -45,6 +45,10 @@ export interface StoreListener {
   denied(user: string, reason: DenialReason, object: string): void;
   /** A script has run a command. Reported immediately, even if the script is rolled back later. */
   called?(name: string, args: readonly string[], database: number, failed: boolean): void;
+  /** A lease no longer waits for a lock: it has become a holder, or has left the queue. */
+  dequeued?(key: string, lease: number, database: number): void;
+  /** A lease has ended, after the changes of its keys and locks. */
+  leaseEnded?(id: number): void;
   /** The owned slots, the migrations or the list of shards have changed. */
   shardChanged?(): void;
   /** A script has used these keys of two slots, which only a cluster of one shard allows. */

@@ -35,8 +35,8 @@ export interface ScriptLimits {
 export interface CommandFinder {
   /** Returns the command or subcommand that `args` refer to. */
   find(args: readonly string[]): DataCommand | undefined;
-  /** Whether the command has subcommands. */
-  isContainer(name: string): boolean;
+  /** Whether the command has subcommands in entries of this format. */
+  isContainer(name: string, format: number): boolean;
   permissionsOf(meta: Meta, user: string): Permissions;
 }
 
@@ -264,7 +264,7 @@ export class ScriptCalls implements ScriptHost {
     if ((args[0] ?? '').length > NAME_MAX) return false;
     const name = (args[0] ?? '').toLowerCase();
     if (this.#find(args) !== undefined || this.#isNodeLocal(name)) return true;
-    return args.length === 1 && this.#finder.isContainer(name);
+    return args.length === 1 && this.#finder.isContainer(name, this.#context.format);
   }
 
   hasArity(args: readonly string[]): boolean {
@@ -343,6 +343,6 @@ export class ScriptCalls implements ScriptHost {
   #unknownCommandError(args: readonly string[]): string {
     const name = (args[0] ?? '').toLowerCase();
     if (this.#isNodeLocal(name)) return NOT_ALLOWED;
-    return args.length === 1 && this.#finder.isContainer(name) ? WRONG_ARITY : UNKNOWN;
+    return args.length === 1 && this.#finder.isContainer(name, this.#context.format) ? WRONG_ARITY : UNKNOWN;
   }
 }

@@ -68,12 +68,18 @@ export class Harness {
   /** Like `run`, for more arguments than a function call can take. */
   runLong(args: readonly string[]): Reply {
     const { command } = call(...args.slice(0, 2));
+    if (command.write) return this.write({ command, args });
     const recorder = new Recorder();
-    if (command.write) {
-      this.#addAllowance();
-      this.#batch.addCommand(args);
-      this.#entry(() => this.store.execute(command, args, recorder));
-    } else this.store.read(command, args, recorder, this.now);
+    this.store.read(command, args, recorder, this.now);
+    return recorder.replies[0] ?? null;
+  }
+
+  /** Runs a write, which may be an internal one. */
+  write({ command, args }: Call): Reply {
+    const recorder = new Recorder();
+    this.#addAllowance();
+    this.#batch.addCommand(args);
+    this.#entry(() => this.store.execute(command, args, recorder));
     return recorder.replies[0] ?? null;
   }
 

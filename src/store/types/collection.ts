@@ -18,6 +18,7 @@ export type CollectionType =
   | 'set'
   | 'zset'
   | 'stream'
+  | 'lock'
   | 'MBbloom--'
   | 'ReJSON-RL';
 

@@ -10,6 +10,7 @@ import { Hash } from './hash.ts';
 import { Bytes } from './bytes.ts';
 import { BloomFilter } from './bloom.ts';
 import { List } from './list.ts';
+import { Lock } from './lock.ts';
 import { SortedSet } from './sorted-set.ts';
 import { CompressedString } from './compressed-string.ts';
 import { MemberSet } from './set.ts';
@@ -29,6 +30,7 @@ const CLASSES: Readonly<Partial<Record<CollectionType | typeof PACKED, Collectio
   zset: SortedSet,
   set: MemberSet,
   stream: Stream,
+  lock: Lock,
 };
 
 /** The name of the collection's class in snapshots. */

@@ -19,6 +19,7 @@ const READS_BY_TYPE: Readonly<
   set: (_store, key) => [['SMEMBERS', key]],
   zset: (_store, key) => [['ZRANGE', key, '0', '-1', 'WITHSCORES']],
   stream: (_store, key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
+  lock: (_store, key) => [['KVORUM.LOCKINFO', key]],
   'ReJSON-RL': (_store, key) => [['JSON.GET', key]],
   'MBbloom--': (_store, key) => [['BF.INFO', key]],
   hash: (store, key) => {

@@ -1,0 +1,54 @@
+/** The argument that names a lease. The leader appends the user to it: see `on-behalf.ts`. */
+import { clampInteger, parseInteger } from '../base/integer.ts';
+import type { Call } from '../command.ts';
+import type { Context } from '../context.ts';
+import { rejectWith } from '../errors.ts';
+import { keyCountOf } from '../replicated/lease-effects.ts';
+import type { Lease } from '../replicated/leases.ts';
+import { userIn, withoutUser } from './on-behalf.ts';
+
+/** All keys of a lease are deleted in one entry, which blocks each node for about 1 µs per key. */
+export const LEASE_KEYS_MAX = 100_000;
+
+export function noLease(id: number): string {
+  return `NOLEASE lease ${id} has ended, does not exist or belongs to another user; grant a new one`;
+}
+
+export function parseLeaseId(text = ''): number {
+  return idIn(text) ?? rejectWith('ERR the lease ID is not an integer');
+}
+
+function idIn(text: string): number | undefined {
+  const id = parseInteger(withoutUser(text));
+  return id === undefined ? undefined : clampInteger(id);
+}
+
+/** The lease that a call names, or 0 if it names none or is malformed. */
+export function leaseOf({ command, args }: Call): number {
+  const at = command.name === 'kvorum.lease|grant' ? 0 : (command.userAt?.(args) ?? 0);
+  return at === 0 ? 0 : Math.max(0, idIn(args[at] ?? '') ?? 0);
+}
+
+/**
+ * The user who sent the argument. Null for the library, a node, or a script of a user with all permissions.
+ */
+export function senderOf(context: Context, text = ''): string | null {
+  return context.user ?? userIn(text);
+}
+
+export function mayUse(context: Context, { owner }: Lease, text: string | undefined): boolean {
+  return (senderOf(context, text) ?? owner) === owner;
+}
+
+/** Returns the lease that the argument names. Rejects with NOLEASE unless the sender may use it. */
+export function leaseArgument(context: Context, text: string | undefined): Lease {
+  const id = parseLeaseId(text);
+  const lease = context.databases.leases.live(id);
+  return lease !== undefined && mayUse(context, lease, text) ? lease : rejectWith(noLease(id));
+}
+
+/** Rejects the command if the lease can't take `count` more keys. */
+export function requireRoomForKeys({ databases }: Context, id: number, count: number): void {
+  if (count > 0 && keyCountOf(databases, id) + count > LEASE_KEYS_MAX)
+    rejectWith(`ERR lease ${id} would have more than ${LEASE_KEYS_MAX} keys; use several leases`);
+}

@@ -1,0 +1,94 @@
+/** What happens to keys and locks when a lease ends, or joins or leaves a lock. */
+import { meter, SLOT_BYTES } from '../base/meter.ts';
+import type { Databases } from '../keyspace/databases.ts';
+import type { Entry } from '../keyspace/entry.ts';
+import type { Keyspace } from '../keyspace/keyspace.ts';
+import { type Claim, CLAIM_BYTES, Lock } from '../types/lock.ts';
+
+/** Number of the lease's keys in all databases, including expired ones that are not removed yet. */
+export function keyCountOf({ all }: Databases, lease: number): number {
+  return all.reduce((sum, keyspace) => sum + keyspace.keysOfLease(lease).size, 0);
+}
+
+/** Number of locks that the lease holds or waits for, in all databases. */
+export function lockCountOf({ all }: Databases, lease: number): number {
+  return all.reduce((sum, { locks }) => sum + locks.of(lease).size, 0);
+}
+
+/**
+ * Deletes the lease's keys, leaves its locks and removes it. Returns the number of those keys and locks.
+ * `now`: the entry's time.
+ */
+export function endLease(databases: Databases, id: number, now: number): number {
+  let count = 0;
+  for (const keyspace of databases.all)
+    for (const key of inOrder(databases, keyspace.keysOfLease(id))) {
+      count++;
+      if (keyspace.getForWrite(key, now) !== undefined) deleteLeased(keyspace, key);
+    }
+  // The keys go first, so that a watcher who sees the next holder has also seen them deleted.
+  for (const keyspace of databases.all)
+    for (const key of inOrder(databases, keyspace.locks.of(id))) {
+      count++;
+      const entry = keyspace.peek(key) as Entry<Lock>;
+      if (entry.value.size === 1) deleteLeased(keyspace, key);
+      else leaveLock(databases, keyspace, entry, entry.value.claimOf(id) as Claim);
+    }
+  databases.leases.delete(id);
+  databases.undo.whenApplied(() => databases.listener?.leaseEnded?.(id));
+  return count;
+}
+
+/**
+ * Sorts the keys, because an index has a different order on a node that has loaded a snapshot. Leaves out
+ * those of slots that this shard does not own: only their owner may change them.
+ */
+function inOrder({ shard }: Databases, keys: ReadonlySet<string>): string[] {
+  meter.charge(2 * SLOT_BYTES * keys.size);
+  return [...keys].filter((key) => !shard.hides(key)).sort();
+}
+
+function deleteLeased(keyspace: Keyspace, key: string): void {
+  keyspace.delete(key);
+  keyspace.notify('x', 'lease_ended', key);
+}
+
+/** Appends a lease to the queue of the lock at `key`. `entry`: undefined to create the lock with `limit`. */
+export function joinLock(
+  databases: Databases,
+  keyspace: Keyspace,
+  entry: Entry<Lock> | undefined,
+  { key, limit, lease, value }: { key: string; limit: number; lease: number; value: string },
+): void {
+  meter.charge(CLAIM_BYTES);
+  const lock = entry?.value ?? new Lock(limit);
+  const token = lock.isFree ? nextToken(databases) : 0;
+  if (entry === undefined) {
+    lock.join(lease, value, token);
+    keyspace.set(key, lock, 0);
+  } else {
+    keyspace.change(key, entry);
+    keyspace.locks.join(key, lock, lease, value, token);
+  }
+  keyspace.notify('g', 'lock', key);
+}
+
+/** Removes a claim, and grants the lock to the next waiter if the claim was a holder's. */
+export function leaveLock(databases: Databases, keyspace: Keyspace, entry: Entry<Lock>, claim: Claim): void {
+  const { key, value: lock } = entry;
+  const [dequeued] = claim.token === 0 ? [claim] : lock.waiters(1);
+  const token = claim.token !== 0 && dequeued !== undefined ? nextToken(databases) : 0;
+  keyspace.change(key, entry);
+  keyspace.locks.leave(key, lock, claim, token);
+  keyspace.notify('g', 'unlock', key);
+  keyspace.settle();
+  if (dequeued === undefined) return;
+  const { database } = keyspace;
+  databases.undo.whenApplied(() => databases.listener?.dequeued?.(key, dequeued.lease, database));
+}
+
+/** Each grant gets its own write number, because one script or tick can grant a lock several times. */
+function nextToken(databases: Databases): number {
+  databases.leases.count('lockGrants');
+  return ++databases.writeNumber;
+}
