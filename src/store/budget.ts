@@ -180,6 +180,16 @@ export class WriteBudget {
 
   commit({ undo }: Databases, reply: ReplyWriter): void {
     undo.commit();
+    this.#reply(reply);
+  }
+
+  /** Undoes the request, but returns its reply. */
+  discard({ undo }: Databases, reply: ReplyWriter): void {
+    undo.rollBack();
+    this.#reply(reply);
+  }
+
+  #reply(reply: ReplyWriter): void {
     if (reply !== noReply) this.buffer.replay(reply);
     this.buffer.clear();
   }

@@ -32,7 +32,7 @@ import {
 } from './budget.ts';
 import { ByteReader } from './base/bytes.ts';
 import { type Call, type DataCommand, type Watch, runCommand } from './command.ts';
-import { elseCommand, ifCommand, isMet, versionsCommand } from './commands/conditions.ts';
+import { elseCommand, ifCommand, isMet, rollbackCommand, versionsCommand } from './commands/conditions.ts';
 import { rejectedCommand } from './commands/pure.ts';
 import type { StoreContext, Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
@@ -297,23 +297,29 @@ export class StateMachine extends StoreState {
     const written = this.#written;
     budget.begin(allowance, this.databases);
     this.databases.undo.open();
+    let isKept: boolean;
     try {
-      this.#runCalls(calls, budget.buffer, observer, first);
+      isKept = this.#runCalls(calls, budget.buffer, observer, first);
     } catch (error) {
       return this.#rollBack(error, reply, ordinal, written);
     }
-    return this.#commit(reply);
+    if (isKept) return this.#commit(reply);
+    this.#dryRunGrowth = 0;
+    budget.discard(this.databases, reply);
+    return null;
   }
 
   /**
    * Runs the calls of a transaction. Only the writes are charged to its memory budget, because only the
-   * leader runs the reads.
+   * leader runs the reads. Returns false if a `kvorum.rollback` applies.
    */
-  #runCalls(calls: readonly Call[], reply: ReplyWriter, observer: CallObserver, first: number): void {
+  #runCalls(calls: readonly Call[], reply: ReplyWriter, observer: CallObserver, first: number): boolean {
     const budget = this.#writeBudget;
     const { buffer } = budget;
     reply.array(calls.length);
     let runs = true;
+    let hasFailed = false;
+    let isKept = true;
     let database = first;
     for (const call of calls) {
       const { command, args } = call;
@@ -323,7 +329,10 @@ export class StateMachine extends StoreState {
         runs = command === elseCommand ? !runs : runs && isMet(this.writes, args);
         reply.boolean(runs);
       } else if (command === versionsCommand) command.run(this.writes, args, reply);
-      else if (runs) {
+      else if (command === rollbackCommand) {
+        isKept = args[1] === 'atomic' && !hasFailed;
+        reply.ok();
+      } else if (runs) {
         const start = buffer.length;
         observer.starts(command);
         if (!command.write) this.#runRead(command, args, reply, this.logTime, database);
@@ -333,9 +342,13 @@ export class StateMachine extends StoreState {
           this.#runWrite(command, args, reply, database);
           budget.pause(this.databases);
         }
-        observer.ran(args, buffer.isError('', start));
+        const isError = buffer.isError('', start);
+        // A failed read must not count, because followers may not run it.
+        hasFailed ||= isError && command.write;
+        observer.ran(args, isError);
       } else reply.nullArray();
     }
+    return isKept;
   }
 
   /**

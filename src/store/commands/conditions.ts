@@ -6,6 +6,7 @@
  * kvorum.if key version|value comparison operand…    the following calls run if all conditions hold
  * kvorum.else                                        the following calls run if any condition fails
  * kvorum.versions key…                               always runs
+ * kvorum.rollback atomic|preview                     undoes the transaction: if a write has failed, or always
  * ```
  *
  * `StateMachine.executeTransaction` interprets them. They count as writes, so they are never omitted from
@@ -13,7 +14,7 @@
  */
 import type { Call, DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
 import { isString } from '../types/value.ts';
 import { internalCommand } from './rows.ts';
 
@@ -55,8 +56,17 @@ export const versionsCommand: DataCommand = internalCommand({
   },
 });
 
+/** The replies of the transaction are returned even if it is rolled back. */
+export const rollbackCommand: DataCommand = internalCommand({
+  ...shared,
+  clusterVersion: FORMAT_WITH_BUDGETS,
+  name: 'kvorum.rollback',
+  arity: 2,
+  run: (_context, _args, reply) => reply.ok(),
+});
+
 export const conditionCalls: ReadonlyMap<string, DataCommand> = new Map(
-  [ifCommand, elseCommand, versionsCommand].map((command) => [command.name, command]),
+  [ifCommand, elseCommand, versionsCommand, rollbackCommand].map((command) => [command.name, command]),
 );
 
 export function callOfCondition({ key, of, comparison, operands }: Condition): Call {
