@@ -97,6 +97,14 @@ test.for([
   expect(missing(trio, 'c')).toBe(2);
 });
 
+test('an awaited commit reaches all members without a heartbeat, deferred ones included', () => {
+  const trio = cluster();
+  write(trio, 3);
+  expect(['b', 'c'].map((name) => trio.values(name).length)).toEqual([2, 0]);
+  trio.feed('a', { type: 'commitAwaited' });
+  expect(['b', 'c'].map((name) => trio.values(name).length)).toEqual([3, 3]);
+});
+
 test('a member that is catching up is not deferred', () => {
   const trio = new Trio(undefined, { deferMs, windowMessages: 1 });
   trio.elect('a');

@@ -73,6 +73,7 @@ import {
 } from './recovery.ts';
 import {
   advanceCommit,
+  broadcastCommit,
   appendOwn,
   broadcastHeartbeats,
   commitTo,
@@ -279,6 +280,11 @@ function dispatch(node: Node, event: Event): void {
       break;
     case 'replicasAwaited':
       if (node.role.name === 'leader') exemptFromDeferral(node, node.role, null);
+      break;
+    case 'commitAwaited':
+      if (node.role.name !== 'leader') break;
+      exemptFromDeferral(node, node.role, null);
+      broadcastCommit(node, node.role);
       break;
     case 'changeMembership':
       onChangeMembership(node, event.id, event.change);

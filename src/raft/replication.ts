@@ -35,6 +35,16 @@ export function broadcastAppends(node: Node, role: Leader): void {
   for (const [id, progress] of role.progress) sendAppends(node, id, progress);
 }
 
+/**
+ * Sends the commit index to the members that have been sent all entries. A heartbeat would not do: it commits
+ * only what the member has acknowledged, whereas an empty append follows the entries that are in flight.
+ */
+export function broadcastCommit(node: Node, role: Leader): void {
+  for (const [id, progress] of role.progress)
+    if (progress.state.name === 'replicate' && progress.next > node.log.lastIndex)
+      sendAppend(node, id, progress, []);
+}
+
 export function broadcastHeartbeats(node: Node, role: Leader): void {
   role.heartbeatAt = node.now + node.options.heartbeatMs;
   for (const [id, progress] of role.progress) sendHeartbeat(node, role, id, progress);

@@ -326,6 +326,7 @@ interface EventBase {
  * - `unreachable`: a message to the peer was dropped.
  * - `deferralExpired`: the timer of a `deferralTimer` effect has expired. Harmless at any other time.
  * - `replicasAwaited`: a client waits for more members than a quorum, so none should be deferred.
+ * - `commitAwaited`: a client of a follower waits for a committed entry, so the commit index is sent now.
  * - `changeMembership`: results in `membershipChanged` or `membershipRejected` with the same id.
  * - `transfer`: transfer leadership to `to`, or to the best follower; results in `transferEnded`.
  * - `campaign`: start an election now (used by a single-node cluster at startup).
@@ -349,6 +350,7 @@ export type Event = EventBase &
     | { readonly type: 'unreachable'; readonly peer: NodeId }
     | { readonly type: 'deferralExpired' }
     | { readonly type: 'replicasAwaited' }
+    | { readonly type: 'commitAwaited' }
     | { readonly type: 'changeMembership'; readonly id: number; readonly change: MembershipChange }
     /** `leaving`: this node is shutting down, so an unhealthy successor is better than none. */
     | { readonly type: 'transfer'; readonly to: NodeId | null; readonly leaving?: boolean }

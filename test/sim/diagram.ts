@@ -137,6 +137,7 @@ function eventWords(event: Event): string | null {
     case 'unreachable':
     case 'deferralExpired':
     case 'replicasAwaited':
+    case 'commitAwaited':
     case 'campaign':
       return null;
   }
