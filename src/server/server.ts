@@ -30,6 +30,7 @@ import { hideKey } from './api/url.ts';
 import { Backups } from './backup/backups.ts';
 import type { DriverOptions } from './engine/driver-options.ts';
 import { addSnapshotRoute } from './http/snapshot-route.ts';
+import { LockWaits } from './routing/lock-waits.ts';
 import { Router } from './routing/router.ts';
 import { ClientMemory } from './client-memory.ts';
 import { ClientPort } from './clients/client-port.ts';
@@ -313,6 +314,7 @@ class Server {
       () => clearInterval(this.#idleCollector),
       async () => (await this.#driver?.transferLeadership()) === true && sleep(REDIRECT_MS),
       () => this.#port?.close(),
+      () => this.#port?.lockWaits.endAll(),
       () => this.#shards?.stop(),
       () => this.#sender?.close(),
       () => this.#forwarder?.stop(),
@@ -473,8 +475,8 @@ class Server {
   }
 
   #commandTarget(): CommandTarget | null {
-    const [engine, router] = [this.#serving, this.#router];
-    return engine === null || router === null ? null : { engine, router, shards: this.#shards };
+    const [engine, router, lockWaits] = [this.#serving, this.#router, this.#port?.lockWaits];
+    return engine === null || router === null ? null : { engine, router, shards: this.#shards, lockWaits };
   }
 
   #bootstrapStage(): ReturnType<BootstrapNode['stage']> {
@@ -564,6 +566,13 @@ class Server {
       maxRequestBytes,
       followerReads,
       router,
+      lockWaits: new LockWaits({
+        engine,
+        router,
+        clock: systemClock,
+        remote: shards.remoteKeys,
+        announceCommit: () => engine.announceCommit(),
+      }),
       shards,
       copies: () => this.#backups.copies,
       proxy,

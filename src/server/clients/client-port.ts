@@ -15,6 +15,7 @@ import { ClientMemory } from '../client-memory.ts';
 import { KEEPALIVE_SECONDS } from '../commands/config.ts';
 import type { UnknownOutcome } from '../config.ts';
 import { usedMemory } from '../commands/memory.ts';
+import type { LockWaits } from '../routing/lock-waits.ts';
 import type { Router } from '../routing/router.ts';
 import { keepAlive } from '../sockets/keep-alive.ts';
 import { ByUser } from './by-user.ts';
@@ -70,6 +71,7 @@ export interface ClientPortOptions {
   /** See {@link PortSettings.followerReads}. */
   readonly followerReads: boolean;
   readonly router: Router;
+  readonly lockWaits: LockWaits;
   readonly shards?: Shards;
   /** See {@link PortContext.copies}. */
   readonly copies?: PortContext['copies'];
@@ -86,6 +88,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly engine: Engine;
   readonly proxy: PortContext['proxy'];
   readonly router: Router;
+  readonly lockWaits: LockWaits;
   readonly shards: Shards | null;
   readonly copies: PortContext['copies'];
   readonly subscriptions: Subscriptions = new Subscriptions();
@@ -142,6 +145,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.aclLog = new AclLog(() => engine.store.setting(ACL_LOG_SETTING));
     this.proxy = options.proxy;
     this.router = options.router;
+    this.lockWaits = options.lockWaits;
     this.shards = options.shards ?? null;
     if (this.shards !== null) this.shards.clients = this;
     this.tracking = new Tracking(engine.events, this.connections, this.memory);

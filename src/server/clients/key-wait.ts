@@ -1,16 +1,20 @@
 /**
  * Blocking commands, such as BLPOP. Such a command is submitted once all earlier requests have their replies,
  * and no later request is parsed until it has its own. `engine/blocked-clients.ts` holds the queues of
- * blocked clients.
+ * blocked clients, and `routing/lock-waits.ts` those that wait for a lock.
  */
 import type { DataCommand, Watch } from '../../store/command.ts';
+import { queuedLock } from '../../store/commands/lock-arguments.ts';
 import type { Wait } from '../../store/context.ts';
 import { type Ending, type Waiter, waiterBytes } from '../engine/blocked-clients.ts';
 import type { Request, Waits } from '../engine/request.ts';
 import { busy } from '../errors.ts';
+import { lockWaiterBytes } from '../routing/lock-waiter.ts';
 import { routeInShard, servesOnFollower } from '../routing/router.ts';
 import type { PipelinedConnection } from './pipeline.ts';
 import { remoteWaitRoute } from './slots.ts';
+
+const WHAT = 'a blocked command';
 
 export class KeyWait {
   readonly #connection: PipelinedConnection;
@@ -19,7 +23,7 @@ export class KeyWait {
    */
   #state: 'none' | 'held' | 'away' = 'none';
   /** The pending request, while it is blocked on a key. */
-  waiter: Waiter | null = null;
+  waiter: Pick<Waiter, 'end' | 'bytes'> | null = null;
   /** How to end the wait, if it was cancelled before it started. */
   #ending: Ending | null = null;
 
@@ -39,33 +43,54 @@ export class KeyWait {
 
   run(command: DataCommand, args: readonly string[]): void {
     const { pipeline, backPressure, database } = this.#connection;
+    const isLock = command.group === 'lock';
+    // Checked in advance, because a lease that has joined the queue stays there after an error.
+    const error = isLock ? this.#connection.stateRejection(lockWaiterBytes(args), WHAT) : null;
+    if (error !== null) return pipeline.respondWithError(error);
     this.#state = 'held';
     pipeline.whenIdle(() => {
       const waits: Waits = {
         again: false,
-        inEntry: command.write ? [] : undefined,
+        inEntry: command.write && !isLock ? [] : undefined,
         starts: () => true,
-        nothingYet: (wait, seen) => wait !== null && this.#wait(command, wait, seen),
+        nothingYet: (wait, seen) => {
+          if (wait === null || this.#endIfClosing()) return;
+          if (isLock) this.#waitForLock(command, args, seen);
+          else this.#wait(command, wait, seen);
+        },
       };
       this.#state = 'away';
+      const submitted = isLock ? queuedLock(args) : args;
       pipeline.add(
-        { kind: 'command', client: this.#connection, database, command, args, once: null, waits },
+        { kind: 'command', client: this.#connection, database, command, args: submitted, once: null, waits },
         command.write,
       );
       backPressure.hold();
     });
   }
 
+  /** Completes the request without a reply if its client can't wait. Returns whether it did. */
+  #endIfClosing(): boolean {
+    const client = this.#connection;
+    if (client.inputEnded) client.destroy();
+    if (!client.closed && !client.closing && !client.inputEnded) return false;
+    client.lost();
+    client.settled(1);
+    return true;
+  }
+
+  #waitForLock(command: DataCommand, args: readonly string[], [seen]: readonly Watch[]): void {
+    const client = this.#connection;
+    const { database, port } = client;
+    this.waiter = port.lockWaits.add({ client, database, command, args, version: seen?.version ?? 0 });
+    client.countMemory();
+    if (this.#ending !== null) this.waiter.end(this.#ending);
+  }
+
   #wait(command: DataCommand, wait: Wait, seen: readonly Watch[]): void {
     const client = this.#connection;
     const { engine, router } = client.port;
-    if (client.inputEnded) client.destroy();
-    if (client.closed || client.closing || client.inputEnded) {
-      client.lost();
-      client.settled(1);
-      return;
-    }
-    const error = client.stateRejection(waiterBytes(wait), 'a blocked command');
+    const error = client.stateRejection(waiterBytes(wait), WHAT);
     if (error !== null) return this.#reject(error);
     const submit =
       client.pipeline.route === 'read'

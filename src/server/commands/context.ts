@@ -13,6 +13,7 @@ import type { UnknownOutcome } from '../config.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import type { Tracker, Tracking } from '../pubsub/tracking.ts';
+import type { LockWaits } from '../routing/lock-waits.ts';
 import type { Router } from '../routing/router.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Users } from '../access/users.ts';
@@ -137,6 +138,8 @@ export interface PortContext {
   readonly aclLog: AclLog;
   /** The subscribers of this node. */
   readonly subscriptions: Subscriptions;
+  /** The clients that wait for a lock, including those of the HTTP port. */
+  readonly lockWaits: LockWaits;
   /** Client-side caching on this node. */
   readonly tracking: Tracking;
   readonly connections: ReadonlyMap<number, ClientConnection>;

@@ -635,7 +635,7 @@ export function runOrWait(
 
 /** Whether the key holds another type than the command waits for. */
 function holdsAnother(value: Value | undefined, command: DataCommand): boolean {
-  return value !== undefined && typeOf(value) !== awaitedBy(command);
+  return value !== undefined && typeOf(value) !== (awaitedBy(command) ?? typeOf(value));
 }
 
 function emptyLine({ command, retry }: Waiter): WaitQueue {

@@ -479,6 +479,10 @@ export class Driver implements Engine {
     this.#requests.pauseLeases(isPaused);
   }
 
+  announceCommit(): void {
+    this.#step({ type: 'commitAwaited' });
+  }
+
   status(): NodeStatus {
     return this.view.status();
   }

@@ -1,11 +1,13 @@
 /**
  * Supports clients that are blocked at a proxy on a key of another shard. The proxy long-polls that shard for
  * changes to the keys, and retries the blocked commands when a key changes. The command itself never blocks
- * remotely, so no element is popped for a client that has disconnected.
+ * remotely, so no element is popped for a client that has disconnected. For clients that wait for a lock, the
+ * proxy reads the lock instead of retrying.
  */
 import { keySlot } from '../../store/slots/slot.ts';
+import { type LockQuery, type LockView, ownsKey, viewOfLock } from '../engine/lock-view.ts';
 import type { RemoteShards } from './remote-shards.ts';
-import { Signal, orNull, type ShardNode, sleep } from './node.ts';
+import { Signal, orNull, readIndexRound, type ShardNode, sleep } from './node.ts';
 import type { RpcRequest } from './rpc.ts';
 
 /** Long-poll timeout. When it expires, the blocked clients retry. */
@@ -35,7 +37,15 @@ interface PollQueue {
   open: number;
 }
 
+/** Clients that wait for keys. */
+interface Follower {
+  has(key: string, database: number): boolean;
+  /** Called when the key may have changed. */
+  look(key: string, database: number): void;
+}
+
 export class RemoteKeys {
+  readonly #followers: Follower[];
   readonly #node: ShardNode;
   readonly #remoteShards: RemoteShards;
   readonly #pollQueues = new Map<string, PollQueue>();
@@ -50,6 +60,11 @@ export class RemoteKeys {
   constructor(node: ShardNode, remoteShards: RemoteShards) {
     this.#node = node;
     this.#remoteShards = remoteShards;
+    this.#followers = [node.engine.blocked];
+  }
+
+  addFollower(follower: Follower): void {
+    this.#followers.push(follower);
   }
 
   /** Polls a key of another shard for as long as clients are blocked on it here. */
@@ -60,11 +75,11 @@ export class RemoteKeys {
   }
 
   #queue(keys: readonly PolledKey[]): void {
-    const { engine, store, onFatal } = this.#node;
+    const { store, onFatal } = this.#node;
     for (const followed of keys) {
       const { key, database } = followed;
       const slot = keySlot(key);
-      if (!engine.blocked.has(key, database) || store.shard.owns(slot)) {
+      if (!this.#followers.some((follower) => follower.has(key, database)) || store.shard.owns(slot)) {
         this.#polled.delete(nameOf(key, database));
         continue;
       }
@@ -78,7 +93,7 @@ export class RemoteKeys {
   }
 
   async #poll(shard: string, lane: PollQueue): Promise<void> {
-    const { engine, clock } = this.#node;
+    const { clock } = this.#node;
     const asked = lane.keys.splice(0);
     const ms = ++lane.open < POLLS_MAX ? POLL_TIMEOUT_MS : SHORT_POLL_MS;
     const keys = asked.map(({ key, database, known }) => [key, database, known] as const);
@@ -88,13 +103,25 @@ export class RemoteKeys {
       const version = response?.result[at] ?? UNKNOWN;
       if (version !== UNKNOWN && (version !== followed.known || now - followed.triedAt >= POLL_TIMEOUT_MS)) {
         followed.triedAt = now;
-        engine.blocked.look(followed.key, followed.database);
+        for (const follower of this.#followers) follower.look(followed.key, followed.database);
       }
       followed.known = version;
     });
     if (asked.some(({ known }) => known === UNKNOWN)) await sleep(this.#node, RETRY_MS);
     lane.open--;
     this.#queue(asked);
+  }
+
+  /** Reads a lock of another shard. Resolves to null if that shard does not respond or no longer owns it. */
+  async viewOfLock(query: LockQuery): Promise<LockView | null> {
+    const shard = this.#remoteShards.ownerOf(keySlot(query.key));
+    return (await orNull(this.#remoteShards.ask(shard, { type: 'lock', ...query })))?.result ?? null;
+  }
+
+  async respondWithLock(query: LockQuery): Promise<LockView | null> {
+    const { store } = this.#node;
+    await readIndexRound(this.#node);
+    return ownsKey(store, query.key) && !store.shard.isFenced ? viewOfLock(store, query) : null;
   }
 
   async respond({ keys, ms }: RpcRequest<'versions'>): Promise<number[]> {
@@ -116,6 +143,7 @@ export class RemoteKeys {
       cleared: wakeAll,
       swapped: wakeAll,
       restored: wakeAll,
+      shardChanged: wakeAll,
     });
     await signal.next(Math.min(ms, POLL_TIMEOUT_MS));
     for (const name of names) {

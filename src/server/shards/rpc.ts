@@ -12,6 +12,7 @@ import type { Attempt } from '../../store/slots/departures.ts';
 import type { Common } from '../../store/slots/membership.ts';
 import type { SlotMap } from '../../store/slots/slot-map.ts';
 import type { Migration, Position, ShardState } from '../../store/slots/state.ts';
+import type { LockQuery, LockView } from '../engine/lock-view.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
 import type { MemberStatus } from '../status.ts';
 import { rpcErrorOf } from '../../transport/rpc.ts';
@@ -130,6 +131,8 @@ export interface ShardRpcs {
     { keys: readonly (readonly [key: string, database: number, known: number])[]; ms: number },
     readonly number[],
   ];
+  /** Reads a lock after a ReadIndex round. The result is null if another shard owns it. */
+  lock: [LockQuery, LockView | null];
   /** Returns the data size of each slot, in bytes. */
   weights: [object, readonly number[]];
   crossSlot: [object, CrossSlotReport];

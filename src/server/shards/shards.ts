@@ -260,6 +260,8 @@ export class Shards {
         return this.common.awaitVersion(rpc.version).then(() => null);
       case 'versions':
         return this.remoteKeys.respond(rpc);
+      case 'lock':
+        return this.remoteKeys.respondWithLock(rpc);
       case 'weights':
         return this.#weights();
       case 'crossSlot':

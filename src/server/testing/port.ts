@@ -2,10 +2,12 @@
 import { pino } from 'pino';
 import { onTestFinished } from 'vitest';
 import { ClientPort, type ClientPortOptions } from '../clients/client-port.ts';
+import { systemClock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import { catalogue } from '../commands/table.ts';
 import { Users } from '../access/users.ts';
 import type { Forwarder } from '../routing/follower.ts';
+import { LockWaits } from '../routing/lock-waits.ts';
 import { Router } from '../routing/router.ts';
 import { RawClient } from './socket.ts';
 
@@ -13,6 +15,7 @@ export type TestPortOptions = Partial<ClientPortOptions> & { readonly forwarder?
 
 /** A client port on a free TCP port, silent, without password or forwarding; `options` override this. */
 export function portOf(engine: Engine, options: TestPortOptions = {}): ClientPort {
+  const { router = new Router(engine, options.forwarder ?? { submit() {} }) } = options;
   return new ClientPort({
     engine,
     host: '127.0.0.1',
@@ -21,7 +24,8 @@ export function portOf(engine: Engine, options: TestPortOptions = {}): ClientPor
     maxClients: 100,
     maxRequestBytes: 64 * 1024 * 1024,
     followerReads: false,
-    router: new Router(engine, options.forwarder ?? { submit() {} }),
+    router,
+    lockWaits: new LockWaits({ engine, router, clock: systemClock }),
     proxy: false,
     logger: pino({ level: 'silent' }),
     ...options,

@@ -160,7 +160,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
     ...shared,
     name: 'kvorum.lock',
     arity: -3,
-    flags: ['write', 'denyoom'],
+    flags: ['write', 'denyoom', 'blocking'],
     userAt: () => 2,
     usage: '<key> <lease> [LIMIT <limit>] [VALUE <value>] [WAIT <milliseconds>] [QUEUE] [LEAVE]',
     summary: 'Acquires a lock for a lease and returns its fencing token, or nil; can queue and wait',

@@ -3,6 +3,7 @@
  * data. As in Redis, the client is served from that key, even if keys earlier in its list have data by then.
  * The command has already run once, so its arguments are valid.
  */
+import { hasLockOption } from './lock-arguments.ts';
 
 /** Returns the arguments restricted to `key`, which is one of the keys that the command is blocked on. */
 export function forOneKey(args: readonly string[], key: string): readonly string[] {
@@ -28,10 +29,14 @@ export function forOneKey(args: readonly string[], key: string): readonly string
   }
 }
 
-/** Whether the command may block with these arguments: XREAD and XREADGROUP block only with BLOCK. */
+/**
+ * Whether the command may block with these arguments: XREAD and XREADGROUP block only with BLOCK, and
+ * KVORUM.LOCK only with WAIT.
+ */
 export function mayWait({ flags }: { readonly flags: readonly string[] }, args: readonly string[]): boolean {
   if (!flags.includes('blocking')) return false;
   const name = (args[0] ?? '').toLowerCase();
+  if (name === 'kvorum.lock') return hasLockOption(args, 'wait');
   return (name !== 'xread' && name !== 'xreadgroup') || streamsOf(args).blocks;
 }
 
