@@ -3,6 +3,7 @@ import { machine, release, totalmem, type } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import { countOf } from '../../store/slots/ranges.ts';
+import { lockStatistics } from '../activity/lock-statistics.ts';
 import type { NodeStatus } from '../status.ts';
 import type { LocalCommand, PortContext } from './context.ts';
 import { VERSION } from '../version.ts';
@@ -30,6 +31,7 @@ const SECTIONS: ReadonlyMap<string, Section> = new Map([
   ['Latencystats', latencyStatistics],
   ['Cluster', cluster],
   ['Raft', raft],
+  ['Locks', locks],
   ['Alarms', alarms],
   ['Keyspace', keyspace],
 ]);
@@ -69,7 +71,7 @@ export const infoCommands: readonly LocalCommand[] = localCommands('server', [
     categories: ['slow', 'dangerous'],
     usage: '[<section> ...]',
     summary: 'Returns information and statistics of this node, all or by section',
-    differs: `${ONE_NODE} Adds a section Raft; leaves out fields that do not apply here.`,
+    differs: `${ONE_NODE} Adds the sections Raft and Locks; leaves out fields that do not apply here.`,
     since: '1.0.0',
     complexity: 'O(n) in the nodes',
     run(connection, args, reply) {
@@ -364,6 +366,22 @@ function cluster({ shards }: PortContext): Fields {
     ['cluster_shards', state?.shards.length ?? 1],
     ['shard_name', name],
     ['shard_slots', countOf(slots)],
+  ];
+}
+
+function locks(port: PortContext): Fields {
+  const numbers = lockStatistics(port.engine.store);
+  return [
+    ['leases', numbers.leases],
+    ['leased_keys', numbers.leasedKeys],
+    ['granted_leases', numbers.granted],
+    ['expired_leases', numbers.expired],
+    ['revoked_leases', numbers.revoked],
+    ['locks', numbers.locks],
+    ['lock_waiters', numbers.waiters],
+    ['lock_grants', numbers.lockGrants],
+    ['failed_guards', numbers.failedGuards],
+    ['lock_waiting_clients', port.lockWaits.size],
   ];
 }
 

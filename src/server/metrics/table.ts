@@ -9,6 +9,7 @@ import { countOf } from '../../store/slots/ranges.ts';
 import type { IncomingMigration } from '../../store/slots/state.ts';
 import type { CommandStatistics } from '../activity/activity.ts';
 import type { Distribution } from '../activity/durations.ts';
+import { lockStatistics } from '../activity/lock-statistics.ts';
 import type { PortContext } from '../commands/context.ts';
 import { commandTable } from '../commands/table.ts';
 import type { Driver } from '../engine/driver.ts';
@@ -317,6 +318,58 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
     name: 'kvorum_data_limit_bytes',
     help: 'Memory that keys and values may take: maxmemory, or the capacity of the smallest voter.',
     read: ({ driver }) => driver?.memoryLimit,
+  },
+
+  // --- Leases and locks ------------------------------------------------------------------------------------
+  {
+    name: 'kvorum_leases',
+    help: 'Leases. Shards other than the first count their copies.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).leases,
+  },
+  {
+    name: 'kvorum_leased_keys',
+    help: 'Keys that are attached to a lease.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).leasedKeys,
+  },
+  {
+    name: 'kvorum_granted_leases_total',
+    help: 'Leases that were created. Every node counts each lease.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).granted,
+  },
+  {
+    name: 'kvorum_expired_leases_total',
+    help: 'Leases that were not renewed in time. Every node counts each lease.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).expired,
+  },
+  {
+    name: 'kvorum_revoked_leases_total',
+    help: 'Leases that were revoked or killed. Every node counts each lease.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).revoked,
+  },
+  {
+    name: 'kvorum_locks',
+    help: 'Locks that are held.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).locks,
+  },
+  {
+    name: 'kvorum_lock_waiters',
+    help: 'Leases in the queues of all locks.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).waiters,
+  },
+  {
+    name: 'kvorum_lock_grants_total',
+    help: 'Times that a lock was granted. Every node counts each grant.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).lockGrants,
+  },
+  {
+    name: 'kvorum_failed_guards_total',
+    help: 'Guards that found their lock not held with the token.',
+    read: ({ driver }) => driver && lockStatistics(driver.store).failedGuards,
+  },
+  {
+    name: 'kvorum_lock_waiting_clients',
+    help: 'Redis clients and HTTP requests that wait for a lock at this node.',
+    read: ({ port }) => port?.lockWaits.size,
   },
 
   // --- Shards ----------------------------------------------------------------------------------------------
