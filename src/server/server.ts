@@ -424,7 +424,7 @@ class Server {
     const target = (): CommandTarget | null => this.#commandTarget();
     const forUsers = { users: this.#users, maxRequestBytes, tls, target, waiting };
     addCommandEndpoint(this.#http, forUsers);
-    const api = new Api(this.#http, forUsers, longResponses, this.#clientMemory);
+    const api = new Api(this.#http, forUsers, longResponses, this.#clientMemory, connectionsMax);
     addRoutes(this.#http, () => this.#stage);
     this.#metrics.addRoute(this.#http);
     addSnapshotRoute(this.#http, {

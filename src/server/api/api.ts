@@ -26,7 +26,9 @@ import { KeyOrder } from '../watch/key-order.ts';
 import { SharedItems } from '../watch/response-chunk.ts';
 import { Streams } from '../watch/streams.ts';
 import { answerAboutKeys } from './key-rpc-handler.ts';
+import { leaseRoutes } from './leases.ts';
 import { listRoutes } from './list.ts';
+import { lockRoutes } from './locks.ts';
 import { RAW_TYPE, readRoutes } from './read-key.ts';
 import type { Route, ApiServices } from './route.ts';
 import { transactionRoute } from './transaction.ts';
@@ -35,6 +37,7 @@ import { watchRoute } from './watch.ts';
 import { deleteRoute, putRoute } from './write-key.ts';
 
 const HISTORY_BYTES = Math.min(64 * 2 ** 20, heapBytes() / 32);
+const LOCK_REQUESTS_MAX = 10_000;
 
 /** Responses must not be cached, and browsers must not execute a value or expose it to another site. */
 const HEADERS = {
@@ -48,6 +51,7 @@ export class Api {
   readonly #options: UserRouteOptions;
   readonly #longResponses: LongResponses;
   readonly #memory: ClientMemory;
+  readonly #lockRequestsMax: number;
   #services: ApiServices | null = null;
 
   /** The app must have `hideKey` of `url.ts` as its `rewriteUrl`. */
@@ -56,7 +60,9 @@ export class Api {
     options: UserRouteOptions,
     longResponses: LongResponses,
     memory: ClientMemory,
+    connectionsMax: number = Infinity,
   ) {
+    this.#lockRequestsMax = Math.min(LOCK_REQUESTS_MAX, Math.floor(connectionsMax / 2));
     this.#memory = memory;
     this.#options = options;
     this.#longResponses = longResponses;
@@ -80,7 +86,7 @@ export class Api {
       scope.addContentTypeParser<Buffer>(RAW_TYPE, { parseAs: 'buffer' }, (_request, body, next) =>
         next(null, body.toString('latin1')),
       );
-      this.#add(scope, [putRoute, deleteRoute]);
+      this.#add(scope, [...leaseRoutes, ...lockRoutes, putRoute, deleteRoute]);
       done();
     });
   }
@@ -102,6 +108,7 @@ export class Api {
       ...keys,
       longResponses,
       memory: this.#memory,
+      lockRequests: { waiting: 0, max: this.#lockRequestsMax },
       streams: new Streams(keys, () => upToDate(engine), longResponses),
     };
   }

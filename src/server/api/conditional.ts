@@ -1,6 +1,6 @@
 /** Runs a transaction with conditions: see the store's `commands/conditions.ts`. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Call, isKnownAt } from '../../store/command.ts';
+import { type Call, type DataCommand, isKnownAt } from '../../store/command.ts';
 import {
   callOfCondition,
   type Condition,
@@ -42,7 +42,7 @@ export async function runConditional(
   const calls = [versions, ...conditions.map(callOfCondition), ...ifMet, orElse, ...otherwise, versions];
   for (const needed of calls.map(permissionNeededFor))
     if (needed !== null) checkPermissions(caller, needed.command, needed.args);
-  await requireVersion(caller);
+  await requireVersion(caller, versionsCommand);
   for (const { command, args } of calls) show(caller, command, args);
   const replies = (await submitTransaction(caller, calls)) as readonly Json[];
   const middle = calls.indexOf(orElse);
@@ -55,13 +55,14 @@ export async function runConditional(
   };
 }
 
-async function requireVersion({ engine }: Caller): Promise<void> {
-  for (let waited = 0; !isKnownAt(versionsCommand, engine.store.format); waited += VERSION_CHECK_MS) {
+/** Waits briefly for a cluster version that has the command. Rejects with 503 otherwise. */
+export async function requireVersion({ engine }: Caller, command: DataCommand): Promise<void> {
+  for (let waited = 0; !isKnownAt(command, engine.store.format); waited += VERSION_CHECK_MS) {
     if (waited >= VERSION_WAIT_MS)
       throw new HttpError(
         503,
         'version',
-        `this route needs cluster version ${versionsCommand.clusterVersion}, but the cluster has version ${engine.store.format}: upgrade and start all nodes, then run kvorum cluster finalize`,
+        `this route needs cluster version ${command.clusterVersion}, but the cluster has version ${engine.store.format}: upgrade and start all nodes, then run kvorum cluster finalize`,
       );
     await sleep(VERSION_CHECK_MS);
   }

@@ -37,7 +37,7 @@ const DESCRIPTIONS: Readonly<Record<string, FastifySchema>> = {
     body: { ...COMMAND, examples: [['INCR', 'visits']] },
     response: {
       200: { description: 'The reply.', ...having({ result: {} }) },
-      ...problems(OF_WRITES, { 'application/json': { schema: ERROR } }),
+      ...problems([404, 412, ...OF_WRITES], { 'application/json': { schema: ERROR } }),
     },
   },
   'GET /livez': forOperators('getLiveness', 'Whether the process works'),
@@ -72,8 +72,9 @@ export function addOpenApi(app: FastifyInstance): void {
   const routes: Described[] = [];
   app.addHook('onRoute', ({ method, url, schema: own }) => {
     const schema = { tags: ['keys'], ...own, ...DESCRIPTIONS[`${String(method)} ${url}`] };
-    if (url.endsWith(':key'))
-      schema.params = having({ key: text('Any bytes, percent-encoded. Slashes need no encoding.') });
+    const name = /:(key|name)$/.exec(url)?.[1];
+    if (name !== undefined && schema.tags[0] !== 'cluster')
+      schema.params = having({ [name]: text('Any bytes, percent-encoded. Slashes need no encoding.') });
     if (schema.operationId !== undefined) routes.push({ method, url, schema });
   });
   let site: Promise<{ readonly app: FastifyInstance }> | null = null;
@@ -100,6 +101,7 @@ async function siteOf(routes: readonly Described[]): Promise<{ readonly app: Fas
       },
       tags: [
         { name: 'keys', description: 'For users' },
+        { name: 'locks', description: 'Leases, locks and elections' },
         { name: 'cluster', description: 'For operators' },
       ],
       components: {

@@ -1,4 +1,5 @@
 /** What the routes over keys have in common. */
+import type { ServerResponse } from 'node:http';
 import type { FastifySchema, onSendHookHandler } from 'fastify';
 import { callOf } from '../../store/table.ts';
 import type { ClientMemory } from '../client-memory.ts';
@@ -13,6 +14,8 @@ export interface ApiServices extends Keys {
   readonly longResponses: LongResponses;
   readonly memory: ClientMemory;
   readonly streams: Streams;
+  /** How many requests wait for a lock, and how many may. */
+  readonly lockRequests: { waiting: number; readonly max: number };
 }
 
 export interface Route {
@@ -38,6 +41,26 @@ const GET = callOf(['get']).command;
 
 export function mayRead({ user, database }: Caller, key: string): boolean {
   return !user.restricted || user.permissions.check(GET, [GET.name, key], database) === null;
+}
+
+/**
+ * Counts a long-lived request in the memory for clients until its response ends. Throws 503 if it does not
+ * fit.
+ */
+export function reserveMemory(
+  memory: ClientMemory,
+  response: ServerResponse,
+  fixedBytes: number,
+  what: string,
+): void {
+  if (response.closed) return;
+  const { url = '', rawHeaders } = response.req;
+  // The URL is kept twice: as sent, and decoded.
+  const bytes = rawHeaders.reduce((sum, { length }) => sum + length, fixedBytes + 2 * url.length);
+  const error = memory.stateRejection(bytes, what);
+  if (error !== null) throw new HttpError(503, 'BUSY', HttpError.of(error).message);
+  memory.countState(bytes);
+  response.once('close', () => memory.countState(-bytes));
 }
 
 /** Call before reading the store, after the last `await`. */

@@ -9,20 +9,24 @@ import { copyOf } from '../../store/base/latin1.ts';
 import { invalidRequest } from '../http/errors.ts';
 import type { Schema } from '../validation.ts';
 
-const KEY_URL = /^(?:https?:\/\/[^/]*)?\/v1\/kv\/([^?]*)/;
+const KEY_URL = /^(?:https?:\/\/[^/]*)?\/v1\/(kv|locks)\/([^?]*)/;
 
 /**
  * For fastify's `rewriteUrl`: replaces the key in the URL with a fixed placeholder, so the router never sees
  * it.
  */
 export function hideKey({ url = '' }: IncomingMessage): string {
-  return url.replace(KEY_URL, '/v1/kv/key');
+  return url.replace(KEY_URL, '/v1/$1/key');
 }
 
+/** Returns the key, or the name of the lock, in the path. */
 export function keyOf({ originalUrl }: FastifyRequest): string {
-  const key = KEY_URL.exec(originalUrl)?.[1] ?? '';
+  const [, folder = 'kv', key = ''] = KEY_URL.exec(originalUrl) ?? [];
   // An empty key most likely comes from an unset variable in the client's URL.
-  if (key === '') throw invalidRequest('the key after /v1/kv/ is missing; GET /v1/kv lists keys');
+  if (key === '')
+    throw invalidRequest(
+      `the key after /v1/${folder}/ is missing; GET /v1/${folder} lists ${folder === 'kv' ? 'keys' : folder}`,
+    );
   return copyOf(decoded(key));
 }
 

@@ -1,7 +1,6 @@
 /** `GET /v1/watch`: changes as server-sent events. See `watch/watcher.ts` and `merged-watcher.ts`. */
 import type { ServerResponse } from 'node:http';
 import type { FastifyReply } from 'fastify';
-import type { ClientMemory } from '../client-memory.ts';
 import { HttpError, invalidRequest } from '../http/errors.ts';
 import { takeOver } from '../http/long-responses.ts';
 import { isEventId, logPositionOf, NO_POSITION } from '../watch/event-id.ts';
@@ -10,7 +9,7 @@ import { Watcher } from '../watch/watcher.ts';
 import { strictObject } from '../validation.ts';
 import { MergedWatcher } from './merged-watcher.ts';
 import { KeyOwners } from './owners.ts';
-import { mayRead, requireReadableStore, requirePermission, type Route } from './route.ts';
+import { mayRead, requireReadableStore, requirePermission, reserveMemory, type Route } from './route.ts';
 import { DATABASE, having, problems, text } from './schemas.ts';
 
 const EVENTS_TYPE = 'text/event-stream';
@@ -82,7 +81,12 @@ export const watchRoute: Route = {
         `this node has ${watchersMax} watchers; use another node, or watch a prefix instead of many keys`,
       );
     requireReadableStore(services);
-    reserveMemory(services.memory, reply.raw, owners === null ? WATCHER_BYTES : MERGED_WATCHER_BYTES);
+    reserveMemory(
+      services.memory,
+      reply.raw,
+      owners === null ? WATCHER_BYTES : MERGED_WATCHER_BYTES,
+      'another watcher',
+    );
 
     const id = String(request.headers['last-event-id'] ?? '') || after || (state ? NO_POSITION : null);
     if (id !== null && !isEventId(id))
@@ -129,18 +133,6 @@ export const watchRoute: Route = {
     return reply;
   },
 };
-
-/** Counts the watcher in the memory for clients until its response ends. Throws 503 if it does not fit. */
-function reserveMemory(memory: ClientMemory, response: ServerResponse, fixedBytes: number): void {
-  if (response.closed) return;
-  const { url = '', rawHeaders } = response.req;
-  // The URL is kept twice: as sent, and decoded.
-  const bytes = rawHeaders.reduce((sum, { length }) => sum + length, fixedBytes + 2 * url.length);
-  const error = memory.stateRejection(bytes, 'another watcher');
-  if (error !== null) throw new HttpError(503, 'BUSY', HttpError.of(error).message);
-  memory.countState(bytes);
-  response.once('close', () => memory.countState(-bytes));
-}
 
 function gone(id: string | null): HttpError {
   return new HttpError(

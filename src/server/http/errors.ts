@@ -31,6 +31,8 @@ const STATUS: Readonly<Record<string, number>> = {
   KEYREUSED: 422,
   NOAUTH: 401,
   NOPERM: 403,
+  NOLEASE: 404,
+  NOTHELD: 412,
 };
 
 /** Thrown by a route to reject its request. */

@@ -10,12 +10,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyRequest } from 'fastify';
 import type { Denial } from '../../store/acl/permissions.ts';
 import type { Call, CommandSpec } from '../../store/command.ts';
+import { queuedLock } from '../../store/commands/lock-arguments.ts';
 import { FOR_USER } from '../../store/commands/on-behalf.ts';
 import { KEY_BYTES_MAX, type Once } from '../../store/replicated/exactly-once.ts';
 import { deniedRequestOf } from '../access/acl-log.ts';
 import { type Requester, permittedTo } from '../access/permission.ts';
 import type { Command } from '../commands/context.ts';
-import { type Client, isWrite, type Request, unknownToLeader } from '../engine/request.ts';
+import { GONE } from '../engine/blocked-clients.ts';
+import { type Client, isWrite, type Request, unknownToLeader, type Waits } from '../engine/request.ts';
 import { slotsOf } from '../engine/gate.ts';
 import { CROSS_SLOT } from '../../store/slots/keys.ts';
 import { clusterDown } from '../errors.ts';
@@ -27,6 +29,8 @@ import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 
 /** Bytes kept of a command's SHA-256: half of it is plenty against accidental collisions. */
 const FINGERPRINT_BYTES = 16;
+const WAIT_ENDED =
+  'UNKNOWN outcome: this node is stopping or has no leader, and the lease may hold the lock or wait for it; repeat the request at any node';
 
 /** Resolves to the reply. Rejects with an {@link HttpError} if the reply is an error. */
 export function submitCommand(caller: Caller, call: Call): Promise<Json> {
@@ -44,6 +48,22 @@ export function submitTransaction(caller: Caller, calls: readonly Call[]): Promi
     watches: [],
     once,
   })).run();
+}
+
+/**
+ * Like {@link submitCommand}, for a KVORUM.LOCK with WAIT. It needs no Idempotency-Key, because its lease
+ * identifies it.
+ */
+export function submitWaiting(caller: Caller, call: Call): Promise<Json> {
+  const args = queuedLock(call.args);
+  return new Submission(caller, (client) => {
+    const waits: Waits = {
+      again: false,
+      starts: () => true,
+      nothingYet: (_wait, [seen]) => client.waitForLock(call, seen?.version ?? 0),
+    };
+    return { kind: 'command', client, command: call.command, args, once: null, waits };
+  }).run();
 }
 
 /** Shows a command to the clients that use MONITOR. */
@@ -95,9 +115,11 @@ class Submission implements Client, Requester {
   #passedOn = 0;
   /** Whether the request of a provisional caller was kept from running. */
   #isUnconfirmed = false;
+  /** Whether the request has run, so that its caller is no longer provisional. */
+  #hasRun = false;
   readonly #replied = Promise.withResolvers<void>();
 
-  constructor(caller: Caller, requestOf: (client: Client) => Request) {
+  constructor(caller: Caller, requestOf: (client: Submission) => Request) {
     this.reply = new JsonReply(caller.engine.activity.errored);
     this.remoteAddress = addressOf(caller.request);
     this.#caller = caller;
@@ -136,7 +158,8 @@ class Submission implements Client, Requester {
 
   permitted(request: Request): Request {
     const { users, user, provisionalAt = users.changes } = this.#caller;
-    if (provisionalAt === users.changes) return permittedTo(users.current(user), request, this);
+    if (provisionalAt === users.changes || this.#hasRun)
+      return permittedTo(users.current(user), request, this);
     this.#isUnconfirmed = true;
     return { kind: 'text', client: this, write: () => {} };
   }
@@ -149,6 +172,19 @@ class Submission implements Client, Requester {
   #submit(route: Route): void {
     this.#forwarded = isRemote(route);
     this.#caller.router.submit(route, this.#request, PROXY_MODE);
+  }
+
+  /** Called instead of a reply when the lease has joined the queue. */
+  waitForLock(call: Call, version: number): void {
+    const { lockWaits, database, reply } = this.#caller;
+    this.#hasRun = true;
+    const waiter = lockWaits?.add({ ...call, client: this, database, version });
+    if (reply.raw.closed) waiter?.end(GONE);
+    else reply.raw.once('close', () => waiter?.end(GONE));
+  }
+
+  lost(): void {
+    this.reply.error(WAIT_ENDED);
   }
 
   settled(): void {
