@@ -42,13 +42,13 @@ test.each([
   ['get "a', ''],
   [
     'SET a',
-    ' value [NX|XX|IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]',
+    ' value [NX|XX|IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] [LEASE lease]',
   ],
   [
     'SET a "b c" ex ',
-    'seconds [NX|XX|IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET]',
+    'seconds [NX|XX|IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET] [LEASE lease]',
   ],
-  ['SET a b ex 5 nx', ' [GET]'],
+  ['SET a b ex 5 nx', ' [GET] [LEASE lease]'],
   ['MSET a 1', ' [key value ...]'],
   ['MSET a 1 b', ' value [key value ...]'],
   ['BLPOP a', ' [key ...] timeout'],

@@ -7,7 +7,7 @@ import { keyCountOf } from '../replicated/lease-effects.ts';
 import type { Lease } from '../replicated/leases.ts';
 import { userIn, withoutUser } from './on-behalf.ts';
 
-/** All keys of a lease are deleted in one entry, which blocks each node for about 1 µs per key. */
+/** All keys of a lease are deleted in one entry, which blocks each node meanwhile. */
 export const LEASE_KEYS_MAX = 100_000;
 
 export function noLease(id: number): string {
