@@ -18,19 +18,42 @@ const NO_POSITION = 'none';
 /** A string if the bytes are valid UTF-8, otherwise the bytes. */
 export type Bytes = string | Uint8Array;
 
+/** Why a key was removed. `deleted`: by a command. */
+export type RemovalReason = 'deleted' | 'expired' | 'evicted' | 'leaseEnded';
+
 export type Target = { readonly key: Bytes } | { readonly prefix: Bytes };
 
 /**
  * - `set`: `value` is null for types other than string, and for long strings.
- * - `delete`: the key was deleted, has expired or was evicted.
+ * - `delete`: the key was removed, for the given `reason`.
  * - `clear`: all keys were removed.
  * - `reset`: discard all known keys. The changes up to `ready` contain the current state.
  *
- * `id`: pass it as `after` to resume after this change.
+ * `id`: pass it as `after` to resume after this change. `previous`, with that option: the value before the
+ * change; null unless that was a string of up to 4 KiB. Nodes of releases before 0.5 send no `reason`,
+ * `previous`,
+ * `createVersion` or `lease`.
  */
 export type Change = { readonly id: string } & (
-  | { readonly type: 'set'; readonly key: Bytes; readonly value: Bytes | null; readonly version: number }
-  | { readonly type: 'delete'; readonly key: Bytes }
+  | {
+      readonly type: 'set';
+      readonly key: Bytes;
+      /** The type of the key, as returned by `TYPE`. */
+      readonly keyType?: string;
+      readonly value: Bytes | null;
+      readonly version: number;
+      /** The version at which the key was created; 0 if unknown. */
+      readonly createVersion?: number;
+      /** The id of the lease that the key is attached to. */
+      readonly lease?: number | null;
+      readonly previous?: Bytes | null;
+    }
+  | {
+      readonly type: 'delete';
+      readonly key: Bytes;
+      readonly reason?: RemovalReason;
+      readonly previous?: Bytes | null;
+    }
   | { readonly type: 'clear' | 'reset' | 'ready' }
 );
 
@@ -41,6 +64,8 @@ export interface WatchOptions extends ClusterOptions {
   readonly after?: string | undefined;
   /** Without `after`: starts with `reset`, followed by the current keys. */
   readonly state?: boolean;
+  /** Adds the previous value to `set` and `delete` changes. */
+  readonly previous?: boolean | undefined;
   /** Ends the iteration without an error. */
   readonly signal?: AbortSignal;
   /**
@@ -76,7 +101,7 @@ export async function watch(
   return iterator;
 }
 
-function urlsOf(target: Target, { urls, database = 0 }: WatchOptions): string[] {
+function urlsOf(target: Target, { urls, database = 0, previous = false }: WatchOptions): string[] {
   const [name, bytes] = 'key' in target ? ['key', target.key] : ['prefix', target.prefix];
   if (typeof bytes !== 'string' && !(bytes instanceof Uint8Array))
     throw new WatchError(
@@ -91,7 +116,10 @@ function urlsOf(target: Target, { urls, database = 0 }: WatchOptions): string[] 
     );
   const encoded = Buffer.from(bytes).toString('hex').replace(/../g, '%$&');
   const db = database === 0 ? '' : `&db=${encodeURIComponent(database)}`;
-  return urls.map((url: string) => `${url.replace(/\/$/, '')}/v1/watch?${name}=${encoded}${db}`);
+  return urls.map(
+    (url: string) =>
+      `${url.replace(/\/$/, '')}/v1/watch?${name}=${encoded}${db}${previous ? '&previous=true' : ''}`,
+  );
 }
 
 /** Yields events from one node at a time. Each new connection resumes after the last event received. */
@@ -126,7 +154,7 @@ async function* follow(
       }
       failures.set(url, new Error('the node closed the stream'));
     } catch (error) {
-      if (error instanceof WatchError && FINAL.has(error.status)) throw error;
+      if (error instanceof WatchError && isFinal(error)) throw error;
       failures.set(url, error as Error);
     }
     if (before !== undefined && !signal.aborted && performance.now() - lastEventAt > patienceMs) {
@@ -139,7 +167,23 @@ async function* follow(
   }
 }
 
+/** During an upgrade, a node of an older release rejects `previous`, but another one may accept it. */
+function isFinal({ status, message }: WatchError): boolean {
+  return FINAL.has(status) && !(status === 400 && /\bprevious\b/.test(message));
+}
+
 type JsonBytes = string | { readonly base64: string };
+
+interface EventData {
+  readonly key: JsonBytes;
+  readonly type: string;
+  readonly value: JsonBytes | null;
+  readonly version: number;
+  readonly createVersion?: number;
+  readonly lease?: number | null;
+  readonly reason?: RemovalReason;
+  readonly previous?: JsonBytes | null;
+}
 
 async function* changesOf(
   first: IteratorResult<ServerEvent>,
@@ -149,14 +193,30 @@ async function* changesOf(
   let isReset = false;
   for (let next = first; next.done !== true && !signal.aborted; next = await rest.next()) {
     const { name: type, id, data } = next.value;
-    const { key, value, version } = JSON.parse(data) as {
-      key: JsonBytes;
-      value: JsonBytes | null;
-      version: number;
-    };
-    if (type === 'set')
-      yield { type, id, key: bytesOf(key), value: value === null ? null : bytesOf(value), version };
-    else if (type === 'delete') yield { type, id, key: bytesOf(key) };
+    const {
+      key,
+      type: keyType,
+      value,
+      version,
+      createVersion,
+      lease = null,
+      reason,
+      previous,
+    } = JSON.parse(data) as EventData;
+    const before = previous === undefined ? {} : { previous: previous === null ? null : bytesOf(previous) };
+    if (type === 'set') {
+      const origin = createVersion === undefined ? {} : { createVersion, lease };
+      yield {
+        type,
+        id,
+        key: bytesOf(key),
+        keyType,
+        value: value === null ? null : bytesOf(value),
+        version,
+        ...origin,
+        ...before,
+      };
+    } else if (type === 'delete') yield { type, id, key: bytesOf(key), ...(reason && { reason }), ...before };
     else if (type === 'clear') yield { type, id };
     else if (type === 'reset' || (type === 'ready' && isReset)) {
       isReset = type === 'reset';

@@ -7,13 +7,22 @@
  */
 import type { EventEmitter } from 'node:events';
 import { toText } from '../store/base/bytes.ts';
+import type { RemovalReason } from '../store/keyspace/listener.ts';
 import type { StateMachine } from '../store/state-machine.ts';
-import { isString, textOf } from '../store/types/value.ts';
+import { isString, type StringValue, textOf } from '../store/types/value.ts';
 import type { EvictionOrder } from './eviction.ts';
 import type { RecentEntries } from './recent-entries.ts';
 import { allKeys, KeyIndex } from './scan.ts';
 import { TEXT } from './views/encoding.ts';
 import { type Change, decoded, Watchers } from './views/watch.ts';
+
+/** What a key held before a write, and why the write has removed it. */
+interface Replaced {
+  readonly previous: StringValue | null;
+  readonly reason: RemovalReason | null;
+}
+
+const CREATED: Replaced = { previous: null, reason: null };
 
 export class ChangeNotifier {
   readonly index: KeyIndex;
@@ -28,6 +37,10 @@ export class ChangeNotifier {
   onChanged: ((key: string) => void) | null = null;
   /** Keys changed by the write in progress, if `listening`. */
   #changed: string[] = [];
+  /** For the same keys, while a watcher needs reasons or previous values. */
+  readonly #replaced = new Map<string, Replaced>();
+  /** What the store has reported about the next change. */
+  #replacing = CREATED;
   /** Whether a batch or transaction is being applied. Notifications are deferred until it is complete. */
   held = false;
   /** Queued notifications for the application; the first `#delivered` have been delivered. */
@@ -49,7 +62,13 @@ export class ChangeNotifier {
     this.index = new KeyIndex(machine);
     this.listening = order !== null;
     machine.listener = {
-      changed: (key) => {
+      replacing: (previous, reason) => {
+        // The library has no off-heap strings.
+        if (this.watchers.needsDetails)
+          this.#replacing = { previous: previous as StringValue | null, reason };
+      },
+      changed: (key, entry) => {
+        if (this.watchers.needsDetails && entry !== undefined) this.#recordReplaced(key, entry === null);
         recent.changed(key);
         this.onChanged?.(key);
         if (this.listening) this.#changed.push(key);
@@ -105,8 +124,9 @@ export class ChangeNotifier {
     this.#ended = true;
   }
 
-  /** Records the changed keys. The application is notified by the next `deliver`. */
-  recordChanges(): void {
+  /** Records the changed keys. The application is notified by the next `deliver`. `cause`: why keys were
+   * removed, if the store's own reason does not apply. */
+  recordChanges(cause?: RemovalReason): void {
     const keys = this.#changed.length === 1 ? this.#changed : new Set(this.#changed);
     this.#changed = [];
     const watched = this.watchers.size > 0 || this.#emitter.listenerCount('change') > 0;
@@ -117,18 +137,42 @@ export class ChangeNotifier {
         this.#order?.gone(key);
       } else this.#order?.used(key);
       if (!watched) continue;
+      const { previous: before, reason } = this.#replaced.get(key) ?? CREATED;
+      const previous = before === null ? null : textOf(before);
       this.#queueChange(
         value === undefined
-          ? { type: 'delete', key }
-          : { type: 'set', key, value: isString(value) ? textOf(value) : null },
+          ? { type: 'delete', key, reason: cause ?? reason ?? 'deleted', previous }
+          : { type: 'set', key, value: isString(value) ? textOf(value) : null, previous },
       );
     }
+    if (this.#replaced.size > 0) this.#replaced.clear();
+  }
+
+  /** All steps of a write on one key are one change, with the first previous value and the last reason. */
+  #recordReplaced(key: string, isRemoved: boolean): void {
+    const step = this.#replacing;
+    this.#replacing = CREATED;
+    let { previous, reason } = this.#replaced.get(key) ?? step;
+    if (reason === 'expired' && !isRemoved) {
+      // A key that is written after it has expired is a new key, so its expiry is a change of its own.
+      const expiry: Change = {
+        type: 'delete',
+        key,
+        reason,
+        previous: previous === null ? null : textOf(previous),
+      };
+      this.add(() => this.watchers.notify(expiry, true));
+      previous = null;
+    }
+    reason = isRemoved ? step.reason : null;
+    this.#replaced.set(key, { previous, reason });
   }
 
   #recordClear(): void {
     this.#recent.clear();
     if (!this.listening) return;
     this.#changed = [];
+    this.#replaced.clear();
     this.index.forget();
     this.#order?.cleared();
     this.#fillOrder();

@@ -36,7 +36,7 @@ export function expire(parts: Parts, keys: readonly string[], at: number): void 
     machine.evict(gone);
     journal?.batch.addEvict(gone);
   }
-  notifier.recordChanges();
+  notifier.recordChanges('expired');
 }
 
 /** Queues the calls of `onEvict`, `onExpire` and `onRemove`. */

@@ -422,7 +422,7 @@ export class StateMachine extends StoreState {
     const keyspace = this.databases.at(database);
     for (const key of keys) {
       this.databases.writeNumber++;
-      if (this.isEvictable(key, database, this.writes.format) && keyspace.delete(key))
+      if (this.isEvictable(key, database, this.writes.format) && keyspace.delete(key, 'evicted'))
         keyspace.notify('e', 'evicted', key);
     }
   }

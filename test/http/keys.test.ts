@@ -208,7 +208,16 @@ describe('a key listing', () => {
     await run('MSET', 'o a', '1', 'o b', '22', 'o c', '3');
     expect(await keysOf('gt=o+a&lte=o%20c&limit=1')).toEqual(['o b', 'o c']);
     expect((await ask('GET /v1/kv?gte=o+b&lt=o+c&values=true')).json['items']).toEqual([
-      { key: 'o b', type: 'string', version: expect.any(Number), size: 2, expiresAt: null, value: '22' },
+      {
+        key: 'o b',
+        type: 'string',
+        version: expect.any(Number),
+        createVersion: expect.any(Number),
+        lease: null,
+        size: 2,
+        expiresAt: null,
+        value: '22',
+      },
     ]);
   });
 

@@ -44,6 +44,27 @@ test('a watcher receives the current state, then changes with arbitrary bytes, a
     );
 });
 
+test('every node reports reasons, previous values and creation versions, also after resuming', async () => {
+  const live = await watch('prev', { urls, previous: true });
+  await run('SET', 'prev', { base64: '/w==' });
+  const { headers } = await send(node, 'GET /v1/kv/prev');
+  await run('SET', 'prev', 'new', 'PX', '1');
+  const changes = await take(live, 3);
+  const createVersion = Number(headers['kvorum-create-version']);
+  expect(changes).toMatchObject([
+    { type: 'set', keyType: 'string', version: createVersion, createVersion, lease: null, previous: null },
+    { type: 'set', value: 'new', createVersion, previous: Buffer.of(255) },
+    { type: 'delete', reason: 'expired', previous: 'new' },
+  ]);
+  for (const url of urls)
+    expect(
+      await take(await watch('prev', { urls: [url], previous: true, after: changes[0]!.id }), 2),
+    ).toEqual(changes.slice(1));
+  expect((await take(await watch('prev', { urls, after: changes[0]!.id }), 1))[0]).not.toHaveProperty(
+    'previous',
+  );
+});
+
 test('a watch ends on abort or return(), and fails on bad credentials or an unreachable node', async () => {
   const end = new AbortController();
   const [aborted, returned] = [

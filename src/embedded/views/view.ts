@@ -274,7 +274,9 @@ export class View<V, In = V> extends Keyed<V, In> {
     target: string | Target<Bytes>,
     options: WatchOptions & Partial<AsBuffers> = {},
   ): AsyncIterableIterator<Change<unknown, unknown>> {
-    const { name, codec } = this.#decoders(checked('watch', options, ['signal', 'buffer', 'buffers']));
+    const { name, codec } = this.#decoders(
+      checked('watch', options, ['signal', 'buffer', 'buffers', 'reason', 'previous']),
+    );
     const { writer, parts } = this.#core;
     writer.check();
     parts.notifier.listening = true;

@@ -11,12 +11,19 @@ import type { Codec } from './encoding.ts';
 /**
  * A change of the store.
  * - `set`: the key was written. `value` is its text; null if the value is not a string.
- * - `delete`: the key was deleted, expired or was evicted.
+ * - `delete`: the key was removed. The option `reason` adds why.
  * - `clear`: `clear`, `FLUSHALL` or `restore` has removed or replaced all keys.
+ *
+ * The option `previous` adds the value before the change; null if the key did not hold a string.
  */
 export type Change<V = string, K = string> =
-  | { readonly type: 'set'; readonly key: K; readonly value: V | null }
-  | { readonly type: 'delete'; readonly key: K }
+  | { readonly type: 'set'; readonly key: K; readonly value: V | null; readonly previous?: V | null }
+  | {
+      readonly type: 'delete';
+      readonly key: K;
+      readonly reason?: 'deleted' | 'expired' | 'evicted' | 'leaseEnded';
+      readonly previous?: V | null;
+    }
   | { readonly type: 'clear' };
 
 /** Options of a watcher. */
@@ -28,6 +35,10 @@ export interface WatchOptions {
    * the buffered ones. Default: 1024.
    */
   buffer?: number | undefined;
+  /** Adds `reason` to `delete` changes. Default: false, or true with `previous`. */
+  reason?: boolean | undefined;
+  /** Adds `previous` to `set` and `delete` changes. Default: false. */
+  previous?: boolean | undefined;
 }
 
 /** The keys to watch: one key, or all keys with a prefix. */
@@ -43,11 +54,22 @@ type Decoded = Change<unknown, unknown>;
 
 const BUFFER_DEFAULT = 1024;
 
-export function decoded<V, K>(change: Change, { name, codec }: Decoders<V, K>): Change<V, K> {
+/** The optional fields of a change that a watcher has asked for. */
+type Details = Pick<WatchOptions, 'reason' | 'previous'>;
+
+export function decoded<V, K>(
+  change: Change,
+  { name, codec }: Decoders<V, K>,
+  details: Details = {},
+): Change<V, K> {
   if (change.type === 'clear') return change;
   const key = name(change.key);
-  if (change.type === 'delete') return { type: 'delete', key };
-  return { type: 'set', key, value: change.value === null ? null : codec.decode(change.value, change.key) };
+  const decode = (value: string | null = null): V | null =>
+    value === null ? null : codec.decode(value, change.key);
+  const before = details.previous === true ? { previous: decode(change.previous) } : null;
+  if (change.type === 'set') return { type: 'set', key, value: decode(change.value), ...before };
+  const { reason = 'deleted' } = change;
+  return { type: 'delete', key, ...((details.reason ?? details.previous) === true && { reason }), ...before };
 }
 
 /**
@@ -77,6 +99,7 @@ export class Watchers {
   /** Called when a watcher was added or removed. */
   onSize: ((size: number) => void) | null = null;
   readonly #all = new Set<Watcher>();
+  readonly #detailed = new Set<Watcher>();
   /**
    * Watchers by the length of their prefix, then by the prefix. Watchers of a single key are stored under the
    * length `Infinity`.
@@ -87,31 +110,44 @@ export class Watchers {
     return this.#all.size;
   }
 
+  /** Whether a watcher has the option `reason` or `previous`. */
+  get needsDetails(): boolean {
+    return this.#detailed.size > 0;
+  }
+
   /**
    * Returns an iterator over all changes from now on. Changes before the first call of `next` are included.
    */
   add(
     target: Target,
-    { signal, buffer = BUFFER_DEFAULT }: WatchOptions,
+    { signal, buffer = BUFFER_DEFAULT, reason, previous }: WatchOptions,
     decoders: Decoders,
   ): AsyncIterableIterator<Decoded> {
     if (!Number.isInteger(buffer) || buffer < 1)
       throw invalidArgument('buffer', buffer, 'a positive integer');
     if (signal && typeof signal.addEventListener !== 'function')
       throw invalidArgument('signal', signal, 'an AbortSignal');
+    for (const [option, value] of Object.entries({ reason, previous }))
+      if (typeof (value ?? false) !== 'boolean') throw invalidArgument(option, value, 'true or false');
     const [name, length] = 'key' in target ? [target.key, Infinity] : [target.prefix, target.prefix.length];
     const table = this.#tables.get(length) ?? new Map<string, Set<Watcher>>();
     const group = table.get(name) ?? new Set();
     const abort = (): void => watcher.end(null);
-    const watcher = new Watcher(decoders, buffer, () => {
-      this.#all.delete(watcher);
-      this.onSize?.(this.size);
-      group.delete(watcher);
-      if (group.size === 0) table.delete(name);
-      if (table.size === 0) this.#tables.delete(length);
-      signal?.removeEventListener('abort', abort);
-    });
+    const watcher = new Watcher(
+      (change) => decoded(change, decoders, { reason, previous }),
+      buffer,
+      () => {
+        this.#detailed.delete(watcher);
+        this.#all.delete(watcher);
+        this.onSize?.(this.size);
+        group.delete(watcher);
+        if (group.size === 0) table.delete(name);
+        if (table.size === 0) this.#tables.delete(length);
+        signal?.removeEventListener('abort', abort);
+      },
+    );
     this.#all.add(watcher);
+    if (reason === true || previous === true) this.#detailed.add(watcher);
     this.onSize?.(this.size);
     this.#tables.set(length, table.set(name, group.add(watcher)));
     if (signal?.aborted === true) abort();
@@ -119,11 +155,13 @@ export class Watchers {
     return watcher;
   }
 
-  notify(change: Change): void {
+  /** `onlyDetailed`: skips the watchers without the option `reason` or `previous`. */
+  notify(change: Change, onlyDetailed = false): void {
     if (change.type === 'clear') for (const watcher of this.#all) watcher.notify(change);
     else
       for (const [length, table] of this.#tables)
-        for (const watcher of table.get(change.key.slice(0, length)) ?? []) watcher.notify(change);
+        for (const watcher of table.get(change.key.slice(0, length)) ?? [])
+          if (!onlyDetailed || this.#detailed.has(watcher)) watcher.notify(change);
   }
 
   /** Ends all watchers, because no more changes follow. */
@@ -133,7 +171,7 @@ export class Watchers {
 }
 
 class Watcher implements AsyncIterableIterator<Decoded> {
-  readonly #decoders: Decoders;
+  readonly #decode: (change: Change) => Decoded;
   readonly #buffer: number;
   readonly #onEnd: () => void;
   readonly #buffered: Change[] = [];
@@ -142,8 +180,8 @@ class Watcher implements AsyncIterableIterator<Decoded> {
   /** The error that ended the watcher; null if it ended without one; undefined while it is active. */
   #end: StoreError | null | undefined;
 
-  constructor(decoders: Decoders, buffer: number, left: () => void) {
-    this.#decoders = decoders;
+  constructor(decode: (change: Change) => Decoded, buffer: number, left: () => void) {
+    this.#decode = decode;
     this.#buffer = buffer;
     this.#onEnd = left;
   }
@@ -169,7 +207,7 @@ class Watcher implements AsyncIterableIterator<Decoded> {
   async next(): Promise<IteratorResult<Decoded>> {
     const next = await this.#next();
     try {
-      return next.done === true ? next : { done: false, value: decoded(next.value, this.#decoders) };
+      return next.done === true ? next : { done: false, value: this.#decode(next.value) };
     } catch (error) {
       // A `for await` loop does not close an iterator that has thrown.
       await this.return();

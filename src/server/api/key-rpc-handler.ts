@@ -39,10 +39,10 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
     needServing();
     return { slots: store.shard.slots, found: find() };
   };
-  const positionAfter = (id: string): number | null => {
+  const positionAfter = (id: string, previous: boolean): number | null => {
     const moment = logPositionOf(clusterId, id);
     const position = moment && history.positionAfter(moment);
-    return position === null || history.isLost(position, database) ? null : position;
+    return position === null || history.isLost(position, database, previous) ? null : position;
   };
   const order = services.orderOf(database);
   /** `find` returns null while the keys that it needs are not sorted. */
@@ -77,11 +77,12 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
       return { result: await inOrder(find, { from: rpc.gte, count: rpc.limit }) };
     }
     case 'moment': {
-      const { after, exact } = rpc;
+      const { after, exact, previous = false } = rpc;
+      if (previous) history.wantPrevious();
       const find = (): string | null => {
         if (after === null) return eventIdOf(clusterId, store.appliedIndex);
         const own = partOfEventId(clusterId, after);
-        const position = own === undefined ? null : positionAfter(own);
+        const position = own === undefined ? null : positionAfter(own, previous);
         // A watcher that spans several shards has to start again from a `reset` event when one of them is
         // flushed.
         return position === null || (!exact && history.isFlushed(position, database)) ? null : (own ?? null);
@@ -90,10 +91,10 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
     }
     case 'events': {
       needServing();
-      const { prefix, exact, place, waits } = rpc;
-      const position = positionAfter(place.eventId);
+      const { prefix, exact, previous = false, place, waits } = rpc;
+      const position = positionAfter(place.eventId, previous);
       if (position === null) return { result: null };
-      const interest = { database, prefix, exact, mayRead: () => true };
+      const interest = { database, prefix, exact, previous, mayRead: () => true };
       const watcher = Watcher.resumed(services, interest, position, place.unsent);
       return (await streams.excerpt(watcher, waits ? prefix : null)) ?? { result: null };
     }

@@ -44,11 +44,13 @@ const ITEM = having(
     key: BYTES,
     type: text('As returned by TYPE.'),
     version: VERSION,
+    createVersion: { ...VERSION, description: 'The version at which the key was created; 0 if unknown.' },
+    lease: orNull({ type: 'integer', description: 'The lease that the key is attached to.' }),
     size: { type: 'integer', description: 'The length of a string; the memory of other types, in bytes.' },
     expiresAt: orNull({ type: 'integer', description: 'In ms since 1970.' }),
     value: orNull(BYTES),
   },
-  ['key', 'type', 'version', 'size', 'expiresAt'],
+  ['key', 'type', 'version', 'createVersion', 'lease', 'size', 'expiresAt'],
 );
 
 const listRoute: Route = {
@@ -236,7 +238,8 @@ function mergedPage(caller: Caller, parts: readonly PagePart[]): ResponseChunk {
   const page = new ResponseChunk().text('{"items":[');
   let last = '';
   for (const [at, item] of items.slice(0, limit).entries()) {
-    page.text(at === 0 ? '' : ',').item(item);
+    const { createVersion = 0, lease = null } = item;
+    page.text(at === 0 ? '' : ',').item({ ...item, createVersion, lease });
     last = item.key;
   }
   const left = items[limit];
@@ -246,9 +249,17 @@ function mergedPage(caller: Caller, parts: readonly PagePart[]): ResponseChunk {
 }
 
 function itemOf(keyspace: Keyspace, entry: Readonly<Entry>, withValue: boolean): ListItem {
-  const { key, value, expiresAt } = entry;
+  const { key, value, createVersion, lease, expiresAt } = entry;
   const version = keyspace.versionOf(entry);
   const size = isString(value) ? value.length : keyspace.bytesOf(entry) - KEY_OVERHEAD_BYTES - key.length;
-  const item = { key, type: typeOf(value), version, size, expiresAt: expiresAt === 0 ? null : expiresAt };
+  const item = {
+    key,
+    type: typeOf(value),
+    version,
+    createVersion,
+    lease: lease || null,
+    size,
+    expiresAt: expiresAt || null,
+  };
   return withValue ? { ...item, value: shownOf(value) } : item;
 }

@@ -16,7 +16,7 @@ import type { KeyOwners } from './owners.ts';
 /** A keep-alive comment: clients treat silence as a dead node. */
 const COMMENT = Buffer.from(':\n\n');
 
-interface Interest extends WatchedKeys {
+interface Interest extends Required<WatchedKeys> {
   /** Null if the user may read all keys. */
   readonly mayRead: ((key: string) => boolean) | null;
 }
@@ -49,8 +49,8 @@ export class MergedWatcher {
 
   /** Starts after the given event, or now for null. Resolves to false if changes since then are missing. */
   async begin(after: string | null): Promise<boolean> {
-    const { prefix, exact } = this.#interest;
-    const rpc = { type: 'moment', ...this.#owners.read, after, exact } as const;
+    const { prefix, exact, previous } = this.#interest;
+    const rpc = { type: 'moment', ...this.#owners.read, after, exact, previous } as const;
     const moments = await this.#owners.queryOwners(exact ? prefix : null, rpc);
     this.#sources = moments.map(({ shard, found }) => ({
       shard,
@@ -115,11 +115,11 @@ export class MergedWatcher {
   }
 
   #poll(source: Source): NonNullable<Source['asked']> {
-    const { prefix, exact } = this.#interest;
+    const { prefix, exact, previous } = this.#interest;
     const { shard, place, isCaughtUp } = source;
     const waits = isCaughtUp || this.#mark !== 'ready';
     return this.#owners
-      .ask(shard, { type: 'events', ...this.#owners.read, prefix, exact, place, waits })
+      .ask(shard, { type: 'events', ...this.#owners.read, prefix, exact, previous, place, waits })
       .then(
         (response) => [source, response],
         (error: unknown) => [source, error as Error],

@@ -65,6 +65,8 @@ const raw = {
 const headers = {
   ...ETAG,
   'kvorum-type': text('The type, as returned by TYPE.'),
+  'kvorum-create-version': text('The version at which the key was created; 0 if unknown.'),
+  'kvorum-lease': text('The lease that the key is attached to, if any.'),
   'kvorum-expires-at': text('The expiry time of the key in ms since 1970, if it has one.'),
 };
 const schema = {
@@ -217,6 +219,8 @@ function find(
     facts: {
       type,
       version: store.databases.at(database).versionOf(entry),
+      createVersion: entry.createVersion,
+      lease: entry.lease,
       expiresAt: entry.expiresAt,
       size: isString(value) ? value.length : value.bytes,
       isString: isString(value),
@@ -250,8 +254,9 @@ function send(caller: Caller, services: ApiServices, key: string, found: Found |
   show(caller, command, args);
   if (command.name === 'get') engine.activity.counts(command);
   if (found === null) throw noSuchKey(key);
-  const { type, version, expiresAt, size } = found.facts;
-  reply.headers({ etag: etagOf(version), 'kvorum-type': type });
+  const { type, version, createVersion = 0, lease = 0, expiresAt, size } = found.facts;
+  reply.headers({ etag: etagOf(version), 'kvorum-type': type, 'kvorum-create-version': createVersion });
+  if (lease !== 0) reply.header('kvorum-lease', lease);
   if (expiresAt !== 0) reply.header('kvorum-expires-at', expiresAt);
   if (fails(preconditionOf(key, request.headers, 'if-match'), version)) throw preconditionFailed(version);
   if (fails(preconditionOf(key, request.headers, 'if-none-match'), version)) return reply.code(304).send();

@@ -21,6 +21,7 @@ const MERGED_WATCHER_BYTES: number = 64 * 1024;
 interface Query extends Partial<Record<'key' | 'prefix' | 'after', string>> {
   readonly state: boolean;
   readonly reset: boolean;
+  readonly previous: boolean;
 }
 
 export const watchRoute: Route = {
@@ -40,6 +41,11 @@ export const watchRoute: Route = {
         default: false,
         description: 'Without an event to resume from, starts with the current state of the keys.',
       },
+      previous: {
+        type: 'boolean',
+        default: false,
+        description: 'Adds to set and delete events the previous value, if that was a string of up to 4 KiB.',
+      },
       reset: {
         type: 'boolean',
         default: true,
@@ -51,7 +57,7 @@ export const watchRoute: Route = {
     response: {
       200: {
         description:
-          'The events set, delete, clear, reset, ready, progress and unavailable, each with JSON as its data.',
+          'The events set, delete, clear, reset, ready, progress and unavailable, each with JSON as its data. A delete has a reason: deleted, expired, evicted or leaseEnded.',
         content: { [EVENTS_TYPE]: { schema: { type: 'string' } } },
       },
       ...problems([410]),
@@ -67,7 +73,7 @@ export const watchRoute: Route = {
   async serve(caller, services) {
     const { request, reply, user, users } = caller;
     const { history, streams, clusterId } = services;
-    const { key, prefix: given, after, state, reset } = request.query as Query;
+    const { key, prefix: given, after, state, reset, previous } = request.query as Query;
     if ((key === undefined) === (given === undefined))
       throw invalidRequest('specify either key or prefix; an empty prefix matches all keys');
     if (key === undefined) requirePermission(caller, 'scan', '0');
@@ -96,6 +102,7 @@ export const watchRoute: Route = {
       database: caller.database,
       prefix,
       exact: key !== undefined,
+      previous,
       mayRead: (each: string) => mayRead(caller, each),
     };
     // When the user changes, the client has to reconnect and be authorized again.
@@ -123,7 +130,7 @@ export const watchRoute: Route = {
 
     const moment = id === null ? null : logPositionOf(clusterId, id);
     const position = id === null ? history.end : moment && history.positionAfter(moment);
-    const isGone = position === null || history.isLost(position, caller.database);
+    const isGone = position === null || history.isLost(position, caller.database, previous);
     if (isGone && !reset && id !== NO_POSITION) throw gone(id);
     const watcher = new Watcher(services, interest, position);
     // When a second shard is added, the client has to reconnect to get a merged stream.

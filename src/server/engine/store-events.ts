@@ -3,7 +3,14 @@
  * store itself calls one listener, in the middle of a command. Watchers are called in registration order. A
  * watcher must not access the store: it records the event and handles it once the entry is applied.
  */
-import type { Changed, DenialReason, EventClass, StoreListener } from '../../store/keyspace/listener.ts';
+import type {
+  Changed,
+  DenialReason,
+  EventClass,
+  PreviousValue,
+  RemovalReason,
+  StoreListener,
+} from '../../store/keyspace/listener.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 
 /** All events of a node's store. */
@@ -29,6 +36,7 @@ export class StoreEvents implements StoreEventHandlers {
     message: [],
     metaChanged: [],
     denied: [],
+    replacing: [],
     restored: [],
     scriptNeedsOneShard: [],
     shardChanged: [],
@@ -60,6 +68,10 @@ export class StoreEvents implements StoreEventHandlers {
 
   caughtUp(): void {
     for (const watcher of this.#watchers.caughtUp) watcher.caughtUp();
+  }
+
+  replacing(previous: PreviousValue, reason: RemovalReason | null): void {
+    for (const watcher of this.#watchers.replacing) watcher.replacing(previous, reason);
   }
 
   changed(key: string, entry: Changed | null | undefined, database: number): void {

@@ -9,6 +9,9 @@ import type { CollectionType } from '../../store/types/collection.ts';
 export interface KeyMetadata {
   readonly type: CollectionType;
   readonly version: number;
+  /** Nodes of releases before 0.5 omit these two. */
+  readonly createVersion?: number;
+  readonly lease?: number;
   readonly expiresAt: number;
   /** The length of a string, or the memory used by a collection. */
   readonly size: number;
@@ -27,6 +30,9 @@ export type ListItem = {
   readonly key: string;
   readonly type: string;
   readonly version: number;
+  /** Nodes of releases before 0.5 omit these two. */
+  readonly createVersion?: number;
+  readonly lease?: number | null;
   readonly size: number;
   readonly expiresAt: number | null;
   readonly value?: string | null;
@@ -52,6 +58,8 @@ export interface WatchedKeys {
   readonly prefix: string;
   /** Whether `prefix` must match the whole key. */
   readonly exact: boolean;
+  /** Whether changes include the previous value. Nodes of releases before 0.5 omit and ignore it. */
+  readonly previous?: boolean;
 }
 
 /** A shard's result, with the slots that the shard owned when it produced the result. */
@@ -89,7 +97,7 @@ export interface KeyRpcs {
    * Returns this shard's component of the event id `after`, or its current position if `after` is null.
    * `found` is null if the changes since then are no longer available.
    */
-  moment: [Read & { after: string | null; exact: boolean }, ShardResult<string | null>];
+  moment: [Read & { after: string | null; exact: boolean; previous?: boolean }, ShardResult<string | null>];
   /**
    * Reads events, which are returned in the payload. With `waits`, it waits up to a second for the next
    * change. The result is null if the changes are no longer available.

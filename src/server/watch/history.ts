@@ -6,17 +6,28 @@
  * Stored as a ring buffer with one array per field, because this runs on every write and must not allocate. A
  * *position* is the sequence number of a change in this process.
  */
-import type { Changed } from '../../store/keyspace/listener.ts';
+import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import type { Changed, PreviousValue, RemovalReason } from '../../store/keyspace/listener.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
 import { AppendedString } from '../../store/types/appended-string.ts';
 import { typeOf } from '../../store/types/value.ts';
+import { PreviousValues } from './previous-values.ts';
 import { TextRing } from './text-ring.ts';
 
 /** Longer values are left out of changes and of lists. */
 export const SHOWN_BYTES_MAX: number = 2 ** 20;
 /** The ring has one slot per this many bytes of capacity. */
 const BYTES_PER_SLOT = 256;
+/** Previous values get this share of the capacity in addition. */
+const PREVIOUS_SHARE: number = 1 / 8;
+/**
+ * Copying every previous value would cost a busy node about 5 % of its throughput. So unless a watcher has
+ * asked for them within `PREVIOUS_WANTED_MS`, a node copies only this many per second of log time, for
+ * watchers that may fail over to it.
+ */
+export const UNWANTED_PREVIOUS_PER_SECOND = 20_000;
+const PREVIOUS_WANTED_MS = 60_000;
 
 /** The point in the log after `count` changes of the entry at `index`; `Infinity`: after all of them. */
 export interface LogPosition {
@@ -25,11 +36,14 @@ export interface LogPosition {
 }
 
 export interface Change extends LogPosition {
-  /** The type of the key's new value, `delete` for a deleted key, or `clear` when all keys are deleted. */
-  readonly kind: CollectionType | 'delete' | 'clear';
+  /** The type of the key's new value, the reason why it was removed, or `clear` when all keys are deleted. */
+  readonly kind: CollectionType | RemovalReason | 'clear';
   readonly key: string;
   readonly value: string | null;
   readonly version: number;
+  readonly createVersion: number;
+  /** 0 for none. */
+  readonly lease: number;
 }
 
 export class History {
@@ -46,6 +60,18 @@ export class History {
   readonly #databases: Uint16Array;
   readonly #counts: Uint32Array;
   readonly #versions: Float64Array;
+  readonly #createVersions: Float64Array;
+  readonly #leases: Float64Array;
+  readonly #previous: PreviousValues;
+  /** The position after the last change whose previous value was not copied. */
+  #previousStart = 0;
+  /** Set while a watcher wants previous values. */
+  #wantsPrevious: NodeJS.Timeout | null = null;
+  /** Otherwise: how many may still be copied, until this log time. */
+  #copiesLeft = 0;
+  #copiesUntil = 0;
+  /** The reason that `replacing` has reported for the next change. */
+  #reason: RemovalReason | null = null;
   /** By database: the position after its last SWAPDB. */
   readonly #swaps: number[] = [];
   /** By database: the position after its last flush. */
@@ -63,17 +89,47 @@ export class History {
     this.#databases = new Uint16Array(this.#slots);
     this.#counts = new Uint32Array(this.#slots);
     this.#versions = new Float64Array(this.#slots);
+    this.#createVersions = new Float64Array(this.#slots);
+    this.#leases = new Float64Array(this.#slots);
+    this.#previous = new PreviousValues(this.#slots, Math.ceil(bytes * PREVIOUS_SHARE));
     this.#texts = new TextRing(this.#slots, bytes);
     this.#beginning = { index: store.appliedIndex, count: Infinity };
   }
 
-  changed(key: string, entry: Changed | null | undefined, database: number): void {
-    if (entry === null) this.#add('delete', key, null, database);
-    else if (entry !== undefined) {
-      const value = entry.value instanceof AppendedString ? entry.value.linked : entry.value;
-      const shown = typeof value === 'string' && value.length <= SHOWN_BYTES_MAX ? value : null;
-      this.#add(typeOf(value), key, shown, database);
+  replacing(previous: PreviousValue, reason: RemovalReason | null): void {
+    this.#reason = reason;
+    if (previous === null) return;
+    const { time } = this.#store;
+    if (time >= this.#copiesUntil) {
+      this.#copiesUntil = time + 1000;
+      this.#copiesLeft = UNWANTED_PREVIOUS_PER_SECOND;
     }
+    if (this.#wantsPrevious !== null || this.#copiesLeft-- > 0) this.#previous.stage(previous);
+    else this.#previousStart = this.end + 1;
+  }
+
+  /** Keeps all previous values for the next minute, however many changes there are. */
+  wantPrevious(): void {
+    (this.#wantsPrevious ??= setTimeout(
+      () => (this.#wantsPrevious = null),
+      PREVIOUS_WANTED_MS,
+    ).unref()).refresh();
+  }
+
+  changed(key: string, entry: Changed | null | undefined, database: number): void {
+    if (entry === undefined) return;
+    const reason = this.#reason ?? (entry === null ? 'deleted' : null);
+    this.#reason = null;
+    if (reason !== null) this.#add(reason, key, null, database);
+    if (entry === null) return;
+    const stored = entry.value;
+    const value = stored instanceof AppendedString ? stored.linked : stored;
+    const shown = typeof value === 'string' && value.length <= SHOWN_BYTES_MAX ? value : null;
+    const slot = this.#add(typeOf(value), key, shown, database);
+    this.#createVersions[slot] = entry.createVersion;
+    // Without leases the array is never written, so it takes no memory.
+    const { lease } = entry;
+    if (this.#leases[slot] !== lease) this.#leases[slot] = lease;
   }
 
   cleared(database: number): void {
@@ -88,9 +144,12 @@ export class History {
 
   /**
    * Whether changes from the position on were dropped, or include a SWAPDB, after which the keys are unknown.
+   * `withPrevious`: whether their previous values are needed, too.
    */
-  isLost(position: number, database: number): boolean {
-    return position < Math.max(this.start, this.#swaps[database] ?? 0);
+  isLost(position: number, database: number, withPrevious: boolean): boolean {
+    if (position < Math.max(this.start, this.#swaps[database] ?? 0)) return true;
+    if (!withPrevious || position === this.end) return false;
+    return position < this.#previousStart || this.#previous.isLost(position % this.#slots);
   }
 
   /** Whether a `clear` is among the changes from the position on. */
@@ -125,7 +184,14 @@ export class History {
       key: this.#texts.keyAt(slot),
       value: this.#texts.valueAt(slot),
       version: this.#versions[slot] ?? 0,
+      createVersion: this.#createVersions[slot] ?? 0,
+      lease: this.#leases[slot] ?? 0,
     };
+  }
+
+  /** Returns the value that a change has replaced or removed; `null` unless that was a short string. */
+  previousAt(position: number): string | null {
+    return this.#previous.at(position % this.#slots);
   }
 
   /** Returns the position of the first change after `moment`; `null` if that is too old or in the future. */
@@ -140,16 +206,19 @@ export class History {
     return low;
   }
 
-  #add(kind: Change['kind'], key: string, value: string | null, database: number): void {
+  /** Returns the slot of the change. */
+  #add(kind: Change['kind'], key: string, value: string | null, database: number): number {
     const index = this.#store.appliedIndex + 1;
     const version = this.#store.writeNumber;
     let count = 1;
+    let keepsPrevious = false;
     const last = (this.end - 1) % this.#slots;
     if (this.start < this.end && this.#indexes[last] === index) {
       count = this.#counts[last] ?? 0;
       // The steps of one command on one key are merged into one change.
       const isSameWrite = this.#versions[last] === version && this.#databases[last] === database;
-      if (isSameWrite && this.keyAt(this.end - 1) === key && kind !== 'clear') {
+      if (isSameWrite && this.keyAt(this.end - 1) === key && kind !== 'clear' && this.#mayMerge(last)) {
+        keepsPrevious = this.#kinds[last] !== 'expired';
         this.#bytesLeft += this.#texts.empty(last, 'newest');
         this.end--;
       } else count++;
@@ -165,7 +234,20 @@ export class History {
     this.#databases[slot] = database;
     this.#counts[slot] = count;
     this.#versions[slot] = version;
+    if (keepsPrevious) {
+      this.#previous.discard();
+      this.#previousStart = Math.min(this.#previousStart, this.end);
+    } else this.#previous.assign(slot);
     this.onChange?.(this.end - 1);
+    return slot;
+  }
+
+  /**
+   * The expiry of a key is a change of its own even if a write to the key has caused the removal. That needs
+   * format 8, because all members must count the changes of an entry alike.
+   */
+  #mayMerge(slot: number): boolean {
+    return this.#kinds[slot] !== 'expired' || this.#store.format < FORMAT_WITH_BUDGETS;
   }
 
   #dropOldest(): void {

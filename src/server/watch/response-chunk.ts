@@ -14,6 +14,7 @@ const SHARED_MAX = 256;
 export interface Item {
   readonly key: string;
   readonly value?: string | null;
+  readonly previous?: string | null;
   readonly [field: string]: Json | undefined;
 }
 
@@ -63,11 +64,12 @@ export class ResponseChunk {
 }
 
 function jsonOf(item: Item): string {
-  const { key, value } = item;
+  const { key, value, previous } = item;
   return JSON.stringify({
     ...item,
     key: shortest(key),
     value: typeof value === 'string' ? shortest(value) : value,
+    previous: typeof previous === 'string' ? jsonText(previous) : previous,
   });
 }
 

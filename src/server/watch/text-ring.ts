@@ -4,6 +4,7 @@
  * next one to be filled, so small changes leave most of the buffer untouched, and that takes no memory.
  */
 import { invariant } from '../../store/base/invariant.ts';
+import { writeLatin1 } from '../../store/base/latin1.ts';
 
 /** A key and value whose combined length exceeds this are kept as strings. */
 const SHORT_BYTES_MAX = 4096;
@@ -42,8 +43,8 @@ export class TextRing {
     if (this.#end + size >= (this.#page + 1) * PAGE_BYTES) this.#nextPage();
     this.#uses[this.#page] = (this.#uses[this.#page] ?? 0) + 1;
     this.#places[3 * slot] = this.#end;
-    this.#bytes.latin1Write(key, this.#end);
-    if (value !== null) this.#bytes.latin1Write(value, this.#end + key.length);
+    writeLatin1(this.#bytes, this.#end, key);
+    if (value !== null) writeLatin1(this.#bytes, this.#end + key.length, value);
     this.#end += size;
   }
 

@@ -1,16 +1,20 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { allowanceFor } from '../../store/budget.ts';
+import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { call, Harness } from '../../store/testing/harness.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { logPositionOf } from './event-id.ts';
-import { History } from './history.ts';
+import { History, UNWANTED_PREVIOUS_PER_SECOND } from './history.ts';
 import { KeyOrder } from './key-order.ts';
 import { type ResponseChunk, SharedItems } from './response-chunk.ts';
 import { WaitingWatchers } from './waiting-watchers.ts';
 import { type Keys, Watcher } from './watcher.ts';
 
-const INTEREST = { prefix: 'a', exact: false, database: 0, mayRead: () => true };
+const INTEREST = { prefix: 'a', exact: false, previous: false, database: 0, mayRead: () => true };
+const SMALL_BUDGET = allowanceFor(0, 0, 2 ** 20);
+const WITH_PREVIOUS = { ...INTEREST, prefix: '', previous: true };
 
 function keysOf(store: StateMachine, bytes = 2 ** 20): Keys {
   const [events, history] = [new StoreEvents(store), new History(store, bytes)];
@@ -25,7 +29,14 @@ function parsed(piece: ResponseChunk | null) {
     ([, name, id, data]) => ({
       name: name!,
       id: id!,
-      ...(JSON.parse(data!) as { key: string; value: string | null; version: number }),
+      ...(JSON.parse(data!) as {
+        key: string;
+        value: string | null;
+        version: number;
+        createVersion: number;
+        reason?: string;
+        previous?: string | null;
+      }),
     }),
   );
 }
@@ -75,6 +86,152 @@ test('a command produces one change for each key that it modifies', () => {
     '8.1@c clear',
     '8@c ready',
   ]);
+});
+
+/** Returns the changes as `<reason or value> <key> <previous>`. */
+function described(keys: Keys): string[] {
+  return rest(new Watcher(keys, WITH_PREVIOUS, 0))
+    .slice(0, -1)
+    .map(({ key, reason, value, previous }) => `${reason ?? value} ${key} ${previous}`);
+}
+
+test('a removal has its reason and the previous value', () => {
+  const harness = new Harness(FORMAT_MAX);
+  const { store } = harness;
+  const keys = keysOf(store);
+  harness.run('MSET', 'a', '1', 'b', '2', 'c', '3');
+  harness.run('PEXPIRE', 'b', '5');
+  harness.run('RPUSH', 'list', 'x');
+  harness.run('DEL', 'a', 'list');
+  harness.now += 5;
+  harness.expire(['b']);
+  store.beginEntry(store.appliedIndex + 1, harness.now, FORMAT_MAX);
+  store.evict(['c']);
+  store.endEntry();
+  expect(described(keys).slice(3)).toEqual([
+    '2 b 2',
+    'null list null',
+    'deleted a 1',
+    'deleted list null',
+    'expired b 2',
+    'evicted c 3',
+  ]);
+});
+
+test('a leased key has its lease in events, and is removed with the reason leaseEnded', () => {
+  const harness = new Harness(FORMAT_MAX);
+  const keys = keysOf(harness.store);
+  const lease = harness.run('KVORUM.LEASE', 'GRANT', '1000');
+  harness.run('SET', 'a', '1', 'LEASE', String(lease));
+  harness.transaction([call('SET', 'b', '2'), call('KVORUM.LEASE', 'ATTACH', String(lease), 'b')]);
+  harness.run('KVORUM.LEASE', 'REVOKE', String(lease));
+  expect(rest(new Watcher(keys, WITH_PREVIOUS, 0)).slice(0, -1)).toMatchObject([
+    { key: 'a', lease },
+    { key: 'b', lease: null },
+    { key: 'b', lease, previous: '2' },
+    { key: 'a', reason: 'leaseEnded', previous: '1' },
+    { key: 'b', reason: 'leaseEnded', previous: '2' },
+  ]);
+});
+
+test.each(['SET k 1', 'SET k 1 NX', 'INCR k', 'EVAL redis.call("SET","k",1) 0'])(
+  '%s on an expired key has no previous value, and from format 8 follows the expiry',
+  (line) => {
+    const changesIn = (format: number): string[] => {
+      const harness = new Harness(format);
+      harness.allowance = format === FORMAT_MAX ? SMALL_BUDGET : null;
+      const keys = keysOf(harness.store);
+      harness.run('SET', 'k', 'old', 'PX', '5');
+      harness.now += 5;
+      harness.run(...line.split(' '));
+      return described(keys).slice(1);
+    };
+    expect(changesIn(FORMAT_MAX)).toEqual(['expired k old', '1 k null']);
+    // Members of the previous release count one change.
+    expect(changesIn(7)).toEqual(['1 k null']);
+  },
+);
+
+test("each previous value is the value of the key's last event, on every node and despite rollbacks", () => {
+  const value = fc.constantFrom('', 'v', 'w'.repeat(40), 'x'.repeat(4096), 'y'.repeat(4097));
+  const script = 'for _, key in ipairs(KEYS) do redis.call("SET", key, ARGV[1]) end';
+  const write = fc.tuple(key, key, value).chain(([one, other, text]) =>
+    fc.oneof(
+      command(text),
+      fc.constantFrom(
+        ['SET', one, text, 'KEEPTTL'],
+        ['PEXPIRE', one, '3'],
+        ['SETRANGE', one, '1', 'z'],
+        ['COPY', one, other, 'REPLACE'],
+        ['EVAL', script, '3', one, other, one, text],
+        // Exceeds the memory budget, so the request is rolled back.
+        ['EVAL', `${script} string.rep("x", 1.5e6)`, '1', one, text],
+      ),
+    ),
+  );
+  let rollbacks = 0;
+  fc.assert(
+    fc.property(fc.array(fc.array(write, { minLength: 1, maxLength: 3 }), { minLength: 8 }), (entries) => {
+      const harness = new Harness(FORMAT_MAX);
+      const [leader, follower] = [
+        keysOf(harness.store),
+        keysOf(new StateMachine({ kind: 'heap', timed: false })),
+      ];
+      for (const entry of entries) {
+        harness.now++;
+        harness.allowance = SMALL_BUDGET;
+        const reply =
+          entry.length === 1
+            ? harness.runLong(entry[0]!)
+            : harness.transaction(entry.map((args) => call(...args)));
+        if (String(reply).includes('OOM')) rollbacks++;
+      }
+      for (const [at, payload] of harness.payloads.entries()) follower.store.applyBatch(at + 1, payload);
+      const events = rest(new Watcher(leader, WITH_PREVIOUS, 0));
+      expect(rest(new Watcher(follower, WITH_PREVIOUS, 0))).toEqual(events);
+      const model = new Map<string, (typeof events)[number]>();
+      for (const event of events.slice(0, -1)) {
+        const before = model.get(event.key);
+        const known = before?.value ?? null;
+        if (event.name === 'clear') model.clear();
+        else expect(event.previous).toBe(known !== null && known.length <= 4096 ? known : null);
+        if (event.name === 'set' && before === undefined) expect(event.createVersion).toBe(event.version);
+        if (event.name === 'set') model.set(event.key, event);
+        else model.delete(event.key);
+      }
+    }),
+    { numRuns: 60 },
+  );
+  expect(rollbacks).toBeGreaterThan(0);
+});
+
+test('only watchers of previous values are reset when those values have been dropped', () => {
+  const harness = new Harness();
+  const keys = keysOf(harness.store);
+  for (let count = 0; count < 40; count++) harness.run('SET', 'a', 'x'.repeat(4000));
+  const isLost = (interest: typeof INTEREST, position: number) =>
+    new Watcher(keys, interest, position).isLost;
+  expect([isLost(INTEREST, 0), isLost(WITH_PREVIOUS, 0), isLost(WITH_PREVIOUS, 10)]).toEqual([
+    false,
+    true,
+    false,
+  ]);
+});
+
+test('a node skips previous values of a burst only while no watcher wants them, and reports them lost', () => {
+  const harness = new Harness();
+  const { history, ...keys } = keysOf(harness.store, 2 ** 24);
+  const isLostAfter = (overwrites: number): boolean => {
+    const { end } = history;
+    harness.now += 1000;
+    harness.runLong(['MSET', ...Array.from({ length: overwrites }, (_, at) => [`k${at % 2}`, 'v']).flat()]);
+    return history.isLost(end + overwrites - 1, 0, true);
+  };
+  harness.run('MSET', 'k0', 'v', 'k1', 'v');
+  const limit = UNWANTED_PREVIOUS_PER_SECOND;
+  expect([isLostAfter(limit + 1), isLostAfter(limit)]).toEqual([true, false]);
+  const watcher = new Watcher({ history, ...keys }, WITH_PREVIOUS, history.end);
+  expect([isLostAfter(limit + 1), watcher.isLost]).toEqual([false, false]);
 });
 
 test('resuming after any event on another node sends exactly the remaining changes, or reports them lost', () => {

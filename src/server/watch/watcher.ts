@@ -11,6 +11,7 @@
  * the watcher receives the changes to the keys that it already has. So at `ready` it has a consistent state,
  * although no old values were kept for it.
  */
+import { REMOVAL_REASONS } from '../../store/keyspace/listener.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { typeOf } from '../../store/types/value.ts';
 import type { WatchPosition } from '../shards/key-rpc.ts';
@@ -22,6 +23,7 @@ import { type Item, ResponseChunk, type SharedItems, shownOf } from './response-
 /** A chunk ends with the event that brings it to this size, or after scanning this many keys. */
 const PIECE_BYTES = 256 * 1024;
 const PIECE_KEYS = 20_000;
+const REMOVALS: ReadonlySet<string> = new Set(REMOVAL_REASONS);
 
 /** The keys of this node, as lists and watchers see them. */
 export interface Keys {
@@ -37,6 +39,8 @@ export interface Interest {
   readonly prefix: string;
   /** Whether the prefix is the whole key. */
   readonly exact: boolean;
+  /** Whether changes include the previous value. */
+  readonly previous: boolean;
   readonly mayRead: (key: string) => boolean;
 }
 
@@ -55,6 +59,7 @@ export class Watcher {
     this.#keys = keys;
     this.#interest = interest;
     this.position = position ?? -1;
+    if (interest.previous) keys.history.wantPrevious();
   }
 
   /** Returns a watcher that resumes from the {@link place} of another, without `ready`. */
@@ -79,7 +84,7 @@ export class Watcher {
 
   /** Whether the next chunk is a reset. */
   get isLost(): boolean {
-    return this.#keys.history.isLost(this.position, this.#interest.database);
+    return this.#keys.history.isLost(this.position, this.#interest.database, this.#interest.previous);
   }
 
   get order(): KeyOrder {
@@ -94,6 +99,7 @@ export class Watcher {
   /** Schedules a `progress` event, which reports the watcher's position even if its keys have not changed. */
   confirm(): void {
     this.#mark ??= 'progress';
+    if (this.#interest.previous) this.#keys.history.wantPrevious();
   }
 
   /**
@@ -126,12 +132,19 @@ export class Watcher {
       if (history.databaseAt(this.position) !== this.#interest.database) continue;
       const key = history.keyAt(this.position);
       if (key !== null && (!this.#wants(key) || (unsent !== null && key >= unsent))) continue;
-      const { index, count, kind: type, version, value } = history.at(this.position);
+      const { index, count, kind: type, version, createVersion, lease, value } = history.at(this.position);
       const moment = eventIdOf(clusterId, index, count);
       const id = unsent === null ? moment : NO_POSITION;
-      if (key === null) this.#event(piece, type, id);
-      else if (type === 'delete') this.#event(piece, type, id, { key }, moment);
-      else this.#event(piece, 'set', id, { key, type, version, value }, moment);
+      if (key === null) {
+        this.#event(piece, type, id);
+        continue;
+      }
+      const [name, item] = REMOVALS.has(type)
+        ? ['delete', { key, reason: type }]
+        : ['set', { key, type, version, createVersion, lease: lease || null, value }];
+      if (!this.#interest.previous) this.#event(piece, name, id, item, moment);
+      else
+        this.#event(piece, name, id, { ...item, previous: history.previousAt(this.position) }, `${moment}+`);
     }
     return piece;
   }
@@ -154,14 +167,20 @@ export class Watcher {
     const keyspace = store.databases.at(this.#interest.database);
     const entry = this.#wants(key) ? keyspace.find(key, store.time) : undefined;
     if (entry === undefined) return;
-    const [value, version] = [entry.value, keyspace.versionOf(entry)];
-    this.#event(
-      piece,
-      'set',
-      NO_POSITION,
-      { key, type: typeOf(value), version, value: shownOf(value) },
-      `${keyspace.database} ${version}`,
-    );
+    const { value, createVersion, lease } = entry;
+    const version = keyspace.versionOf(entry);
+    const item = {
+      key,
+      type: typeOf(value),
+      version,
+      createVersion,
+      lease: lease || null,
+      value: shownOf(value),
+    };
+    const moment = `${keyspace.database} ${version}`;
+    if (this.#interest.previous)
+      this.#event(piece, 'set', NO_POSITION, { ...item, previous: null }, `${moment}+`);
+    else this.#event(piece, 'set', NO_POSITION, item, moment);
   }
 
   /** JSON has no line breaks, so no key or value can end the event. */

@@ -10,9 +10,9 @@ import { isPacked, KeyTable, onHeap } from './key-table.ts';
 import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { meter } from '../base/meter.ts';
-import type { EventClass } from './listener.ts';
+import type { EventClass, RemovalReason } from './listener.ts';
 import type { LockIndex } from './lock-index.ts';
-import { reportChange, reportEvent } from './notifications.ts';
+import { reportChange, reportEvent, reportPrevious } from './notifications.ts';
 import { PartExpiries } from './part-expiries.ts';
 import { ownObjectBytes, SavedKey } from './saved-key.ts';
 import type { StoredString } from './stored-string.ts';
@@ -279,7 +279,9 @@ export class Keyspace {
       this.notify('n', 'new', key);
     } else {
       if (this.#views.length > 0) this.#notifyViews(entry, hash);
-      if (isExpired(entry, this.usage.now)) {
+      const hasExpired = isExpired(entry, this.usage.now);
+      reportPrevious(this.#common, key, entry, hasExpired ? 'expired' : null);
+      if (hasExpired) {
         this.#notifyExpired(key, entry.expiresAt, this.usage.now);
         this.notify('n', 'new', key);
         entry.createVersion = this.#createVersion;
@@ -365,12 +367,14 @@ export class Keyspace {
   }
 
   /** Removes the key, expired or not. Returns false if there was none. */
-  delete(key: string): boolean {
+  delete(key: string, reason: RemovalReason = 'deleted'): boolean {
     const hash = fnv1a(key);
     const entry = this.#table.get(key, hash);
     if (entry === undefined) return false;
     if (this.#common.undo.isOpen) this.#save(key, entry);
     if (this.#views.length > 0) this.#notifyViews(entry, hash);
+    const hasExpired = reason === 'deleted' && isExpired(entry, this.usage.now);
+    reportPrevious(this.#common, key, entry, hasExpired ? 'expired' : reason);
     this.#uncountValue(entry);
     const at = bucketOf(hash);
     this.#removals[at] = Math.max(this.#removals[at] ?? 0, entry.version);
@@ -604,7 +608,7 @@ export class Keyspace {
   /** Removes a key that has expired. */
   #expire(key: string, entry: Entry, now: number): void {
     const { expiresAt } = entry;
-    this.delete(key);
+    this.delete(key, 'expired');
     this.#notifyExpired(key, expiresAt, now);
   }
 
@@ -655,6 +659,7 @@ export class Keyspace {
     if (this.#common.undo.isOpen) this.#save(key, entry);
     else meter.turnOff();
     if (this.#views.length > 0) this.#notifyViews(entry, fnv1a(key));
+    reportPrevious(this.#common, key, entry, null);
   }
 
   #notifyViews(entry: Entry, hash: number): void {

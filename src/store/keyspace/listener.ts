@@ -5,6 +5,7 @@
  */
 import type { Collection } from '../types/collection.ts';
 import type { StringValue } from '../types/value.ts';
+import type { PackedEntry } from './packed-entry.ts';
 
 /**
  * Classes of keyspace events, by the letters of `notify-keyspace-events`: generic, string, list, hash, set,
@@ -18,9 +19,26 @@ export type DenialReason = 'command' | 'database' | 'key' | 'channel';
 /** What a key holds after a change: a string, or the type of any other value. */
 export interface Changed {
   readonly value: StringValue | Pick<Collection, 'type'>;
+  readonly createVersion: number;
+  readonly lease: number;
 }
 
+/** Why a key was removed. `deleted`: by a command. */
+export const REMOVAL_REASONS = ['deleted', 'expired', 'evicted', 'leaseEnded'] as const;
+export type RemovalReason = (typeof REMOVAL_REASONS)[number];
+
+/**
+ * What a key held before a change: a string, or the entry of an off-heap string, which is valid only during
+ * the call. Null for other types, and for long strings that are modified in place.
+ */
+export type PreviousValue = StringValue | PackedEntry | null;
+
 export interface StoreListener {
+  /**
+   * A string is about to change, or a key of any type to be removed. The next call of `changed` is for that
+   * key. `reason` is null unless the key is removed, or has expired and is overwritten.
+   */
+  replacing?(previous: PreviousValue, reason: RemovalReason | null): void;
   /**
    * The key was set, changed or removed, or its TTL changed. May be called several times per command. `entry`
    * is null after a removal, and undefined if clients that are blocked on the key should only check it again.

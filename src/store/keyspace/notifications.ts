@@ -1,10 +1,13 @@
 /** Reports key changes: immediately, or at the commit if the undo log is open. */
 import type { Shard } from '../slots/shard.ts';
+import { keySlot } from '../slots/slot.ts';
 import type { Entry } from './entry.ts';
-import type { Changed, EventClass, StoreListener } from './listener.ts';
+import { isPacked } from './key-table.ts';
+import type { Changed, EventClass, PreviousValue, RemovalReason, StoreListener } from './listener.ts';
 import type { Notification, UndoLog } from './undo-log.ts';
+import { Bytes } from '../types/bytes.ts';
 import type { CollectionType } from '../types/collection.ts';
-import { isString, PACKED_STRING_BYTES_MAX } from '../types/value.ts';
+import { isString, PACKED_STRING_BYTES_MAX, readCopyBytes, type StringValue } from '../types/value.ts';
 
 /** The receivers of change notifications. */
 export interface NotificationTargets {
@@ -14,6 +17,30 @@ export interface NotificationTargets {
   readonly waiting: { changed(key: string, database: number): void } | null;
   readonly shard: Shard;
   readonly undo: UndoLog;
+}
+
+/** See `StoreListener.replacing`. */
+export function reportPrevious(
+  audience: NotificationTargets,
+  key: string,
+  entry: Entry,
+  reason: RemovalReason | null,
+): void {
+  const { undo } = audience;
+  const packed = isPacked(entry) ? entry : null;
+  if (!(packed === null ? isString(entry.value) : packed.isText)) {
+    if (reason === null) return;
+    if (undo.isOpen) undo.defer(new DeferredPrevious(audience, key, null, reason), 0);
+    else deliverPrevious(audience, key, null, reason);
+    return;
+  }
+  if (packed !== null && !undo.isOpen) return deliverPrevious(audience, key, packed, reason);
+  const value = entry.value as StringValue;
+  const previous = value instanceof Bytes ? null : value;
+  if (!undo.isOpen) return deliverPrevious(audience, key, previous, reason);
+  // The value from before the request is shared with the key's undo step, which was charged for it.
+  const bytes = entry.version > undo.writeNumber ? readCopyBytes(value) : 0;
+  undo.defer(new DeferredPrevious(audience, key, previous, reason), bytes);
 }
 
 /** See `StoreListener.changed`. */
@@ -26,10 +53,10 @@ export function reportChange(
   if (!audience.undo.isOpen) return deliverChange(audience, key, entry, database);
   const value = entry === null || entry === undefined ? entry : entry.value;
   if (value !== null && value !== undefined && !isString(value))
-    return audience.undo.defer(new DeferredChange(audience, key, onlyType(value.type), database), 0);
+    return audience.undo.defer(new DeferredChange(audience, key, entry, onlyType(value.type), database), 0);
   // An off-heap value takes memory twice until the commit: in its cell, and as a copy in this notification.
   const bytes = Math.min(value?.length ?? 0, PACKED_STRING_BYTES_MAX);
-  audience.undo.defer(new DeferredChange(audience, key, value, database), bytes);
+  audience.undo.defer(new DeferredChange(audience, key, entry, value, database), bytes);
 }
 
 const TYPES: { [Type in CollectionType]?: { readonly type: CollectionType } } = {};
@@ -65,16 +92,58 @@ function deliverChange(
   listener?.changed(key, entry, database);
 }
 
+function deliverPrevious(
+  { shard, listener }: NotificationTargets,
+  key: string,
+  previous: PreviousValue,
+  reason: RemovalReason | null,
+): void {
+  if (!shard.isMoving || shard.owns(keySlot(key))) listener?.replacing?.(previous, reason);
+}
+
+class DeferredPrevious implements Notification {
+  readonly #audience: NotificationTargets;
+  readonly #key: string;
+  readonly #previous: StringValue | null;
+  readonly #reason: RemovalReason | null;
+
+  constructor(
+    audience: NotificationTargets,
+    key: string,
+    previous: StringValue | null,
+    reason: RemovalReason | null,
+  ) {
+    this.#audience = audience;
+    this.#key = key;
+    this.#previous = previous;
+    this.#reason = reason;
+  }
+
+  deliver(): void {
+    deliverPrevious(this.#audience, this.#key, this.#previous, this.#reason);
+  }
+}
+
 class DeferredChange implements Notification {
   readonly #audience: NotificationTargets;
   readonly #key: string;
   readonly value: Changed['value'] | null | undefined;
+  readonly createVersion: number;
+  readonly lease: number;
   readonly #database: number;
 
-  constructor(audience: NotificationTargets, key: string, value: DeferredChange['value'], database: number) {
+  constructor(
+    audience: NotificationTargets,
+    key: string,
+    entry: Entry | null | undefined,
+    value: DeferredChange['value'],
+    database: number,
+  ) {
     this.#audience = audience;
     this.#key = key;
     this.value = value;
+    this.createVersion = entry?.createVersion ?? 0;
+    this.lease = entry?.lease ?? 0;
     this.#database = database;
   }
 

@@ -16,7 +16,7 @@ import { writeLatin1 } from '../base/latin1.ts';
 import type { ReplyWriter } from '../reply.ts';
 import type { PackedValue } from '../types/collection.ts';
 import { KEY_OVERHEAD_BYTES, type Value } from '../types/value.ts';
-import { type Address, cellBytesFor, Cells } from './cells.ts';
+import { type Address, cellBytesFor, Cells, type Page } from './cells.ts';
 import { PackedExpiryHeap } from './packed-expiry-heap.ts';
 import { PackedIndex } from './packed-index.ts';
 import { bucketOf } from './scan-order.ts';
@@ -49,6 +49,8 @@ const ELEMENTS = 8;
 const NO_TIMER = -1;
 /** From this length on, a native call compares faster than a loop. */
 const NATIVE_COMPARE_MIN = 96;
+/** From this length on, a native call copies faster than a loop over words. */
+const NATIVE_COPY_MIN = 256;
 const CACHE_LINE_BYTES = 64;
 
 /** A collection as a cell holds it. */
@@ -266,6 +268,22 @@ export class PackedTable {
 
   copyValue(address: Address, writer: ByteWriter): void {
     this.#copy(address, KEY + this.keyLengthAt(address), this.valueLengthAt(address), writer);
+  }
+
+  /** Copies the value to offset `at` of the target, and returns its length. */
+  copyValueTo(address: Address, target: Pick<Page, 'bytes' | 'numbers'>, at: number): number {
+    const page = this.#cells.pageOf(address);
+    const { numbers: source } = page;
+    const cell = page.offsetOf(address);
+    const from = cell + KEY + source.getUint16(cell + KEY_LENGTH, true);
+    const length = source.getUint16(cell + VALUE_LENGTH, true) & ~IS_COLLECTION;
+    if (length >= NATIVE_COPY_MIN) return page.bytes.copy(target.bytes, at, from, from + length);
+    const { numbers } = target;
+    let done = 0;
+    for (; done + 4 <= length; done += 4)
+      numbers.setInt32(at + done, source.getInt32(from + done, true), true);
+    for (; done < length; done++) numbers.setUint8(at + done, source.getUint8(from + done));
+    return length;
   }
 
   keyLengthAt(address: Address): number {

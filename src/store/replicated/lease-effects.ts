@@ -49,7 +49,7 @@ function inOrder({ shard }: Databases, keys: ReadonlySet<string>): string[] {
 }
 
 function deleteLeased(keyspace: Keyspace, key: string): void {
-  keyspace.delete(key);
+  keyspace.delete(key, 'leaseEnded');
   keyspace.notify('x', 'lease_ended', key);
 }
 

@@ -1,0 +1,73 @@
+/**
+ * The values that the most recent changes have replaced. They have a ring buffer of their own, so that they
+ * do not shorten the history for watchers that don't need them. A value is copied straight from its off-heap
+ * cell, without an allocation.
+ */
+import { writeLatin1 } from '../../store/base/latin1.ts';
+import type { PreviousValue } from '../../store/keyspace/listener.ts';
+import { PackedEntry } from '../../store/keyspace/packed-entry.ts';
+import { PACKED_STRING_BYTES_MAX, textOf } from '../../store/types/value.ts';
+
+/** Longer values are not kept. */
+export const PREVIOUS_BYTES_MAX: number = PACKED_STRING_BYTES_MAX;
+const NO_VALUE = -1;
+
+/** A value is first staged, and then either assigned to the slot of its change or discarded. */
+export class PreviousValues {
+  readonly #capacity: number;
+  readonly #ring: { readonly bytes: Buffer; readonly numbers: DataView };
+  /** The total size of all values so far, and its remainder in the ring, where the next value starts. */
+  #written = 0;
+  #end = 0;
+  #stagedLength = NO_VALUE;
+  /** For each slot: `#written` before its value, and the length of the value. */
+  readonly #starts: Float64Array;
+  readonly #lengths: Int16Array;
+
+  /** `bytes`: the total size of the values that are retained. */
+  constructor(slots: number, bytes: number) {
+    // The staged value overwrites the oldest bytes. A value that starts at the end of the ring extends beyond
+    // it, so that it is never split.
+    this.#capacity = bytes + PREVIOUS_BYTES_MAX;
+    const ring = Buffer.allocUnsafeSlow(this.#capacity + PREVIOUS_BYTES_MAX);
+    this.#ring = { bytes: ring, numbers: new DataView(ring.buffer, ring.byteOffset, ring.length) };
+    this.#starts = new Float64Array(slots);
+    this.#lengths = new Int16Array(slots);
+  }
+
+  stage(value: PreviousValue): void {
+    if (value instanceof PackedEntry)
+      this.#stagedLength = value.table.copyValueTo(value.address, this.#ring, this.#end);
+    else if (value !== null && value.length <= PREVIOUS_BYTES_MAX) {
+      writeLatin1(this.#ring.bytes, this.#end, textOf(value));
+      this.#stagedLength = value.length;
+    }
+  }
+
+  /** Gives the slot the staged value, or no value if none is staged. */
+  assign(slot: number): void {
+    const length = this.#stagedLength;
+    this.#starts[slot] = this.#written;
+    this.#lengths[slot] = length;
+    if (length === NO_VALUE) return;
+    this.#written += length;
+    this.#end += length;
+    if (this.#end >= this.#capacity) this.#end -= this.#capacity;
+    this.discard();
+  }
+
+  discard(): void {
+    this.#stagedLength = NO_VALUE;
+  }
+
+  /** Whether the value of this slot or of a later one may have been overwritten. */
+  isLost(slot: number): boolean {
+    return this.#written - (this.#starts[slot] ?? 0) > this.#capacity - PREVIOUS_BYTES_MAX;
+  }
+
+  at(slot: number): string | null {
+    const length = this.#lengths[slot] ?? NO_VALUE;
+    const from = (this.#starts[slot] ?? 0) % this.#capacity;
+    return length === NO_VALUE ? null : this.#ring.bytes.latin1Slice(from, from + length);
+  }
+}
