@@ -11,7 +11,7 @@ import { chosen, scanUnordered, type Visited } from './scan.ts';
 import { stringOf } from './text.ts';
 import { type Strings, type Value, ValueReply } from './value-reply.ts';
 import type { Runner } from './views/collections.ts';
-import { type RangeOptions, rangeOf } from './views/range.ts';
+import { type Range, type RangeOptions, rangeOf } from './views/range.ts';
 import type { Writer } from './writer.ts';
 import { allowanceOf, readTooLarge } from './capacity.ts';
 import { requestBytes } from '../store/budget.ts';
@@ -62,24 +62,30 @@ export class Core implements Runner {
   /** `strings`: entries of other types do not count towards the limit. The caller filters them out. */
   visit(prefix: string, options: RangeOptions, strings: boolean): IterableIterator<Visited> {
     this.writer.check();
-    const { machine, notifier, now } = this.parts;
     const range = rangeOf(prefix, options);
-    if (range.sorted) notifier.listening = true;
-    const all = range.sorted ? notifier.index.scan(range, now) : scanUnordered(machine, range, now);
+    const all = this.scan(range);
     const { filter } = options;
     if (filter === undefined && range.limit === Infinity) return all;
     return chosen(all, filter && ((key) => filter(toText(key.slice(prefix.length)))), range.limit, strings);
   }
 
-  execute({ command, args }: Call, strings: Strings): Value {
+  /** Visits all entries of the range, regardless of its limit. */
+  scan(range: Range): IterableIterator<Visited> {
+    const { machine, notifier, now } = this.parts;
+    if (range.sorted) notifier.listening = true;
+    return range.sorted ? notifier.index.scan(range, now) : scanUnordered(machine, range, now);
+  }
+
+  /** `at`: the time of a read in ms since 1970, if not now. */
+  execute({ command, args }: Call, strings: Strings, at?: number): Value {
     const reply = new ValueReply(command.name, strings);
     if (command.write) this.writer.execute(command, args, reply);
     else {
       this.writer.check();
       const { machine, order, now } = this.parts;
-      const format = versionFor(machine, command, args);
+      const format = Math.max(versionFor(machine, command, args), this.writer.formatMin);
       machine.readBytes = requestBytes(allowanceOf(this.parts, 0), machine.bytes);
-      machine.readIn(format, command, args, reply, now());
+      machine.readIn(format, command, args, reply, at ?? now());
       if (reply.errorCode === 'OOM') throw readTooLarge(command.name, machine.readBytes);
       if (order !== null)
         for (const key of keysOf(command, args)) if (machine.stored(key) !== undefined) order.used(key);

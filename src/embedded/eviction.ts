@@ -17,7 +17,7 @@ export interface EvictionOrder {
   cleared(): void;
   /**
    * Returns the key to evict next; undefined if no key may be evicted. `spared`: keys that must not be
-   * evicted.
+   * evicted, besides leased keys and locks.
    */
   next(spared: ReadonlySet<string>): string | undefined;
 }
@@ -28,9 +28,9 @@ export function evictionOrder(eviction: Eviction, machine: StateMachine): Evicti
     case 'none':
       return null;
     case 'lru':
-      return new UseOrder(0);
+      return withoutPinned(new UseOrder(0), machine);
     case 'lfu':
-      return new UseOrder(1);
+      return withoutPinned(new UseOrder(1), machine);
     case 'random':
       return { ...noTracking, next: (spared) => randomKey(machine, spared) };
     case 'ttl':
@@ -38,20 +38,37 @@ export function evictionOrder(eviction: Eviction, machine: StateMachine): Evicti
   }
 }
 
+/** Drops leased keys and locks from the order when they reach its front. Their next use adds them again. */
+function withoutPinned(order: UseOrder, machine: StateMachine): EvictionOrder {
+  return {
+    used: (key) => order.used(key),
+    gone: (key) => order.gone(key),
+    cleared: () => order.cleared(),
+    next(spared) {
+      for (;;) {
+        const key = order.next(spared);
+        if (key === undefined || !machine.isPinned(key)) return key;
+        order.gone(key);
+      }
+    },
+  };
+}
+
 const noTracking = { used(): void {}, gone(): void {}, cleared(): void {} };
 
 function randomKey(machine: StateMachine, spared: ReadonlySet<string>): string | undefined {
-  for (let left = machine.size === 0 ? 0 : SAMPLES_MAX; left > 0; left--) {
+  if (!machine.hasEvictable('size')) return undefined;
+  for (let left = SAMPLES_MAX; left > 0; left--) {
     const key = machine.sampleKeys('all', 1, Math.random)[0]?.key;
     if (key !== undefined && !spared.has(key)) return key;
   }
-  return allKeys(machine).find((key) => !spared.has(key));
+  return allKeys(machine).find((key) => !spared.has(key) && !machine.isPinned(key));
 }
 
 function firstToExpire(machine: StateMachine, spared: ReadonlySet<string>): string | undefined {
   for (let count = 1; ; count *= 2) {
     const keys = machine.dueKeys(Number.MAX_SAFE_INTEGER, count);
-    const key = keys.find((each) => !spared.has(each));
+    const key = keys.find((each) => !spared.has(each) && !machine.isPinned(each));
     if (key !== undefined || keys.length < count) return key;
   }
 }

@@ -3,6 +3,8 @@
  * current event loop turn must be open.
  */
 import { toBuffer, toText } from '../store/base/bytes.ts';
+import { noReply } from '../store/reply.ts';
+import { callOf } from '../store/table.ts';
 import { isString, textOf, type Value } from '../store/types/value.ts';
 import type { Parts } from './parts.ts';
 
@@ -35,6 +37,14 @@ export function expire(parts: Parts, keys: readonly string[], at: number): void 
     // they are evicted instead. Expired parts of values are left for the next log entry.
     machine.evict(gone);
     journal?.batch.addEvict(gone);
+    // Eviction skips leased keys.
+    const leased = gone.filter((key) => machine.isPinned(key));
+    if (leased.length > 0) {
+      const { command, args } = callOf(['DEL', ...leased]);
+      machine.allowance = null;
+      machine.execute(command, args, noReply);
+      journal?.batch.addCommand(args);
+    }
   }
   notifier.recordChanges('expired');
 }

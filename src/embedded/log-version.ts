@@ -21,7 +21,7 @@ const QUOTED_WORD = /(?<=['"[])[\w.+]+(?=['"\]])/g;
 /** Script features that need version 8: patterns for the source code, and for quoted words and arguments. */
 const CODE_OF_VERSION_8 = /\bos\.clock\b|\bdecode_array_with_array_mt\b|call\(\s*['"]wait(?:aof)?['"]/i;
 const WORD_OF_VERSION_8 =
-  /^(?:b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpopm(?:in|ax)|idmp|idmpauto|xcfgset|xidmprecord)$/;
+  /^(?:b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpopm(?:in|ax)|idmp|idmpauto|xcfgset|xidmprecord|kvorum\.(?:version|lease|locks?|unlock|lockinfo|guard))$/;
 const REFERENCES = ['keepref', 'delref', 'acked'];
 /**
  * For each command with options that need log format 6 (`newOption`), the words that indicate such an option

@@ -134,6 +134,7 @@ export class Snapshots {
       await readInto(copy, file, index);
       await journal?.replace(index, slices(copy.startSnapshot(), settings.snapshotCompression));
       machine.replaceWith(copy);
+      this.#writer.leaseTimer.start();
       this.#saved = machine.writeNumber;
     } finally {
       this.#writer.restoring = false;

@@ -9,6 +9,7 @@
  *                        watchers and listeners are notified                          change-notifier.ts
  * view, list, watch, …   prefixes and encodings                                       views/
  * batch, transaction     run on a draft first, then applied atomically                atomic/
+ * leases                 the writer's ticks advance lease time                        lease-timer.ts
  * refresh                the log of another process                                   follower.ts
  * snapshot, restore                                                                   snapshots.ts
  * load, export           files of other programs                                      ../files/
@@ -129,7 +130,9 @@ export async function open(directory?: string | StoreOptions): Promise<Store> {
     settings.directory === null || settings.persistence === 'none'
       ? null
       : await Journal.open(settings.directory, settings, machine);
-  return new Store(settings, machine, journal, heap);
+  const store = new Store(settings, machine, journal, heap);
+  store.core.writer.leaseTimer.start();
+  return store;
 }
 
 function applicationHeap(): HeapCapacity {
@@ -238,6 +241,11 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     }
     if (journal !== null && settings.snapshotInterval > 0)
       every(settings.snapshotInterval, () => this.#snapshots.writeInBackground());
+  }
+
+  /** @internal */
+  get core(): Core {
+    return this.#core;
   }
 
   /** @internal */
@@ -649,6 +657,7 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   async #close(): Promise<void> {
     this.#writer.endTurn();
     this.#writer.closed = true;
+    this.#writer.leaseTimer.stop();
     this.#recent.clear();
     for (const timer of this.#timers) clearInterval(timer);
     this.#parts.notifier.watchers.close();

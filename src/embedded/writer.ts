@@ -7,8 +7,9 @@
  * necessary. Only then does it change anything.
  */
 import { type DataCommand, keysOf } from '../store/command.ts';
-import { FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
+import { noReply } from '../store/reply.ts';
 import { dataCommands } from '../store/table.ts';
 import { CompressedString } from '../store/types/compressed-string.ts';
 import { bytesOf } from '../store/types/value.ts';
@@ -29,6 +30,7 @@ import {
   trimBytes,
 } from './capacity.ts';
 import { expire, expireDue } from './expiry.ts';
+import { LeaseTimer } from './lease-timer.ts';
 import { versionFor } from './log-version.ts';
 import type { Parts } from './parts.ts';
 import { type Value, ValueReply } from './value-reply.ts';
@@ -62,6 +64,9 @@ export class Writer {
   /** Whether a snapshot is being restored. Writes are rejected meanwhile. */
   restoring = false;
   closed = false;
+  /** The oldest log format whose rules apply. The first write raises an older log to it. */
+  formatMin: number = FORMAT_OF_ALL;
+  readonly leaseTimer: LeaseTimer;
   /**
    * Whether the writes in progress have passed a dry run that also freed memory for them. Nothing may expire
    * or be evicted between them.
@@ -72,6 +77,7 @@ export class Writer {
   constructor(parts: Parts, snapshotDue: () => void) {
     this.#parts = parts;
     this.#snapshotDue = snapshotDue;
+    this.leaseTimer = new LeaseTimer(parts.machine, () => this.advanceLeases());
   }
 
   /** Throws when the store is closed. */
@@ -102,7 +108,7 @@ export class Writer {
     if (this.restoring)
       throw new StoreError('BUSY', 'a snapshot is being restored; wait for the promise of restore()');
     journal?.check();
-    this.#beginEntry(at ?? now(), machine.format);
+    this.#beginEntry(at ?? now(), Math.max(machine.format, this.formatMin));
     this.#writing = true;
     if (journal === null) this.durable = DONE;
     else {
@@ -253,11 +259,15 @@ export class Writer {
     const { settings, machine, journal, notifier } = this.#parts;
     if (!notifier.held) this.#checkSizes(command, args);
     this.#begin();
+    // Without a tick, the next one would count time from before a grant or a renewal against the lease.
+    const changesLeases = command.name.startsWith('kvorum.lease|');
+    if (changesLeases) this.#tick();
     if (!this.#dryRunPassed) this.#makeRoomToRun(command, args);
     const version = versionFor(machine, command, args);
     if (version > machine.format) this.#nextEntry(machine.time, version);
     if (!this.#executeWithinBudget(command, args, reply)) return;
     journal?.batch.addCommand(args);
+    if (changesLeases) this.leaseTimer.schedule();
     if (this.#parts.loading.size > 0) this.#invalidateLoads(command, args);
     if (machine.bytes > settings.maxBytes && !notifier.held) trimBytes(this.#parts, keysOf(command, args));
     notifier.wrote();
@@ -319,7 +329,9 @@ export class Writer {
     let operations = given;
     if (!given.every(isPut)) operations = this.#dryRun(given, bytes, at);
     else if (given.some(({ value }) => value !== null)) {
-      if (settings.maxBytes !== Infinity) operations = this.#dryRun(given, bytes, at);
+      // With leases, eviction may find too few entries, because it spares leased keys and locks.
+      const mayRunOut = settings.maxEntries !== Infinity && this.#parts.machine.databases.leases.size > 0;
+      if (settings.maxBytes !== Infinity || mayRunOut) operations = this.#dryRun(given, bytes, at);
       else {
         freeHeap(this.#parts, bytes);
         checkCapacity(this.#parts, given);
@@ -386,6 +398,7 @@ export class Writer {
       () => time,
       settings.defaultTtl,
       (more) => freeHeap(parts, bytes + more, keys),
+      machine,
     );
     for (const operation of operations) draft.run(operation);
     if (operations.some(takesMemory)) freeHeap(parts, bytes, keys);
@@ -404,6 +417,26 @@ export class Writer {
       this.#cleaning = null;
       this.cleanUp();
     }, 0).unref();
+  }
+
+  /** Advances lease time, and ends overdue leases. */
+  advanceLeases(): void {
+    const { machine, notifier } = this.#parts;
+    if (machine.databases.leases.size === 0) return;
+    if (this.#mayWrite()) this.#tick();
+    // No lease can be renewed while writes are impossible, so that time does not count.
+    else if (!this.closed) this.leaseTimer.start();
+    notifier.deliver();
+  }
+
+  #tick(): void {
+    const { machine, journal, notifier } = this.#parts;
+    const tick = this.leaseTimer.takeTick();
+    if (tick === null) return;
+    machine.execute(tick.command, tick.args, noReply);
+    journal?.batch.addCommand(tick.args);
+    notifier.recordChanges();
+    this.leaseTimer.schedule();
   }
 
   #checkSizes(command: DataCommand, args: readonly string[]): void {

@@ -34,6 +34,7 @@ export class Attempt {
       // Require twice the bytes, because the commit builds the values again while the uncommitted copies
       // still exist.
       (bytes) => checkHeapReserve(parts, 2 * bytes),
+      parts.machine,
     );
   }
 

@@ -3,11 +3,15 @@
  * the values of their keys. A fork costs O(1), however large the collection is.
  */
 import { type Call, keysOf, runCommand } from '../../store/command.ts';
+import { LEASE_KEYS_MAX, leaseOf, tooManyKeys } from '../../store/commands/lease-argument.ts';
 import { StoreContext } from '../../store/context.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { Databases } from '../../store/keyspace/databases.ts';
 import { ExactlyOnceTable } from '../../store/replicated/exactly-once.ts';
+import { keyCountOf } from '../../store/replicated/lease-effects.ts';
 import { Meta } from '../../store/replicated/meta.ts';
+import type { StoreState } from '../../store/store-state.ts';
+import { CommandError } from '../../files/errors.ts';
 import { forkOf, type Value as StoredValue } from '../../store/types/value.ts';
 import { callOf, wholeMs } from '../arguments.ts';
 import { type Strings, type Value, ValueReply } from '../value-reply.ts';
@@ -39,17 +43,22 @@ export class Draft {
   readonly #requireMemory: (bytes: number) => void;
   /** Bytes that the commands have added beyond the size of their arguments. */
   #growth = 0;
+  readonly #store: StoreState;
+  /** Number of commands that attach a key to a lease. */
+  #attached = 0;
 
   /**
    * `below` looks up keys that the draft has not written. `requireMemory` throws if the heap can't hold the
-   * bytes that the commands add beyond the size of their arguments.
+   * bytes that the commands add beyond the size of their arguments. `store` has the leases.
    */
   constructor(
     below: (key: string) => Image | undefined,
     now: () => number,
     defaultTtl: number,
     requireMemory: (bytes: number) => void,
+    store: StoreState,
   ) {
+    this.#store = store;
     this.#requireMemory = requireMemory;
     this.#below = below;
     this.#now = now;
@@ -103,6 +112,7 @@ export class Draft {
         const image = this.find(key);
         if (image !== undefined) keyspace.set(key, forkOf(image.value), image.expiresAt);
       }
+      this.#copyLease(call, databases);
       const reply = new RecordingReply(command.name, strings);
       const { bytes } = databases;
       meter.left = budget;
@@ -125,6 +135,19 @@ export class Draft {
       meter.turnOff();
       databases.undo.rollBack();
     }
+  }
+
+  /**
+   * Makes the lease of a `SET … LEASE` usable in `target`, which lacks its other keys. So the limit of its
+   * keys is checked here, as if every such command of the draft added one.
+   */
+  #copyLease(call: Call, target: Databases): void {
+    const { databases } = this.#store;
+    const lease = databases.leases.size === 0 ? undefined : databases.leases.live(leaseOf(call));
+    if (lease === undefined) return;
+    if (keyCountOf(databases, lease.id) + ++this.#attached > LEASE_KEYS_MAX)
+      throw new CommandError(call.command.name, tooManyKeys(lease.id));
+    target.leases.addCopy(lease);
   }
 }
 

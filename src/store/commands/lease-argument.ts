@@ -14,6 +14,10 @@ export function noLease(id: number): string {
   return `NOLEASE lease ${id} has ended, does not exist or belongs to another user; grant a new one`;
 }
 
+export function tooManyKeys(id: number): string {
+  return `ERR lease ${id} would have more than ${LEASE_KEYS_MAX} keys; use several leases`;
+}
+
 export function parseLeaseId(text = ''): number {
   return idIn(text) ?? rejectWith('ERR the lease ID is not an integer');
 }
@@ -49,6 +53,5 @@ export function leaseArgument(context: Context, text: string | undefined): Lease
 
 /** Rejects the command if the lease can't take `count` more keys. */
 export function requireRoomForKeys({ databases }: Context, id: number, count: number): void {
-  if (count > 0 && keyCountOf(databases, id) + count > LEASE_KEYS_MAX)
-    rejectWith(`ERR lease ${id} would have more than ${LEASE_KEYS_MAX} keys; use several leases`);
+  if (count > 0 && keyCountOf(databases, id) + count > LEASE_KEYS_MAX) rejectWith(tooManyKeys(id));
 }

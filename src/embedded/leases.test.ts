@@ -1,0 +1,124 @@
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { StateMachine } from '../store/state-machine.ts';
+import type { Store } from './index.ts';
+import { readJournal } from './journal.ts';
+import { folder, opened, storeError } from './testing/stores.ts';
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance', 'Date'] }));
+afterEach(() => void vi.useRealTimers());
+
+const grant = (store: Store, ttl: number) => store.execute(['KVORUM.LEASE', 'GRANT', ttl]) as number;
+const keysOf = (store: Store) => [...store.keys({ sorted: true })];
+
+test('a lease ends one TTL after its last renewal, deletes its keys and passes its lock on', async () => {
+  const store = await opened();
+  const other = grant(store, 60_000);
+  await vi.advanceTimersByTimeAsync(300);
+  const lease = grant(store, 1000);
+  store.execute(['SET', 'a', '1', 'LEASE', lease]);
+  const token = store.execute(['KVORUM.LOCK', 'lock', lease]) as number;
+  expect(store.execute(['KVORUM.LOCK', 'lock', other, 'QUEUE', 'WAIT', 0])).toBeNull();
+  const changes: string[] = [];
+  store.on('change', (change) => changes.push(change.type));
+
+  await vi.advanceTimersByTimeAsync(900);
+  store.execute(['KVORUM.LEASE', 'RENEW', lease]);
+  vi.setSystemTime(Date.now() + 3_600_000);
+  await vi.advanceTimersByTimeAsync(999);
+  expect([store.get('a'), changes]).toEqual(['1', []]);
+  await vi.advanceTimersByTimeAsync(11);
+  expect([store.get('a'), changes]).toEqual([undefined, ['delete', 'set']]);
+  expect(store.execute(['KVORUM.LOCK', 'lock', other])).toBeGreaterThan(token);
+  expect(() => store.execute(['KVORUM.GUARD', 'lock', token])).toThrow('NOTHELD');
+});
+
+test('lease time passes only while a writer has the directory open', async () => {
+  const directory = folder();
+  const first = await opened({ directory });
+  first.execute(['SET', 'a', '1', 'LEASE', grant(first, 2000)]);
+  await vi.advanceTimersByTimeAsync(1000);
+  await first.close();
+  const reader = await opened({ directory, readOnly: true, refreshInterval: 0 });
+  await vi.advanceTimersByTimeAsync(60_000);
+  expect(reader.get('a')).toBe('1');
+
+  const second = await opened({ directory });
+  await vi.advanceTimersByTimeAsync(999);
+  expect(second.get('a')).toBe('1');
+  await vi.advanceTimersByTimeAsync(11);
+  await second.flush();
+  await reader.refresh();
+  expect([second.get('a'), reader.get('a')]).toEqual([undefined, undefined]);
+});
+
+test('restored leases run out', async () => {
+  const file = join(folder(), 'snapshot');
+  const [source, target] = [await opened(), await opened()];
+  source.execute(['SET', 'a', '1', 'LEASE', grant(source, 800)]);
+  await source.snapshot(file);
+  await vi.advanceTimersByTimeAsync(5000);
+  await target.restore(file);
+  await vi.advanceTimersByTimeAsync(799);
+  expect(target.get('a')).toBe('1');
+  await vi.advanceTimersByTimeAsync(11);
+  expect(target.get('a')).toBeUndefined();
+});
+
+test('a batch or transaction can set leased keys, and applies nothing if the lease has ended', async () => {
+  const store = await opened();
+  const lease = grant(store, 1000);
+  await store.batch().put('a', '1').execute(['SET', 'b', '1', 'LEASE', lease]).write();
+  const late = store.transaction(async (tx) => {
+    tx.set('c', '1');
+    tx.execute(['SET', 'd', '1', 'LEASE', lease]);
+    await vi.advanceTimersByTimeAsync(1010);
+  });
+  await expect(late).rejects.toThrow('NOLEASE');
+  expect(keysOf(store)).toEqual(['a']);
+});
+
+test.each(['lru', 'lfu', 'random', 'ttl'] as const)(
+  '%s eviction spares leased keys and locks',
+  async (eviction) => {
+    const store = await opened({ maxEntries: 3, eviction });
+    const lease = grant(store, 60_000);
+    store.execute(['SET', 'a', '1', 'LEASE', lease, 'PX', 1000]);
+    store.execute(['KVORUM.LOCK', 'b', lease]);
+    for (const key of ['c', 'd', 'e']) await store.set(key, '1', { ttl: 5000 });
+    expect(keysOf(store)).toEqual(['a', 'b', 'e']);
+
+    store.execute(['KVORUM.LEASE', 'ATTACH', lease, 'e']);
+    const full = storeError('maxEntries', 'STORE_FULL');
+    await expect(store.set('f', '1')).rejects.toEqual(full);
+    await expect(store.batch().put('a', '2').put('f', '1').write()).rejects.toEqual(full);
+    expect(store.get('a')).toBe('1');
+
+    store.execute(['KVORUM.LEASE', 'DETACH', 'a']);
+    await store.set('f', '1');
+    expect(keysOf(store)).toEqual(['b', 'e', 'f']);
+  },
+);
+
+test('a leased key that expires within a turn is removed, also in the replay', async () => {
+  const directory = folder();
+  const store = await opened({ directory });
+  store.execute(['SET', 'a', '1', 'LEASE', grant(store, 60_000), 'PX', 5]);
+  vi.setSystemTime(Date.now() + 10);
+  expect(store.execute(['APPEND', 'a', '2'])).toBe(1);
+  await store.close();
+  const machine = new StateMachine();
+  await readJournal(machine, directory);
+  expect(machine.digest()).toBe(store.core.parts.machine.digest());
+});
+
+test('an export has leased keys without their lease, and no locks', async () => {
+  const file = join(folder(), 'export.rdb');
+  const [source, target] = [await opened(), await opened()];
+  const lease = grant(source, 1000);
+  source.execute(['SET', 'a', '1', 'LEASE', lease]);
+  source.execute(['KVORUM.LOCK', 'b', lease]);
+  await source.export(file, 'rdb');
+  await target.load(file);
+  expect([keysOf(target), target.execute(['KVORUM.LEASE', 'OF', 'a'])]).toEqual([['a'], null]);
+});
