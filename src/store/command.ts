@@ -224,7 +224,10 @@ export function consumesSequence({ flags }: Pick<CommandSpec, 'flags'>): boolean
   return flags.includes('write') && !flags.includes('no_multi') && !flags.includes('blocking');
 }
 
-/** Whether the command changes users, settings or functions, which the first shard manages for all shards. */
-export function changesCommon({ anywhere, flags }: DataCommand): boolean {
-  return anywhere === true && flags.includes('write');
+/**
+ * Whether the command changes users, settings, functions or leases, which the first shard manages for all
+ * shards.
+ */
+export function changesCommon({ anywhere, flags, name }: DataCommand): boolean {
+  return anywhere === true && flags.includes('write') && name !== 'kvorum.advance';
 }

@@ -290,10 +290,15 @@ export class StoreState {
   }
 
   /** Returns the next chunk of the outgoing migration. Call only between entries. */
-  readChunk(reader: ChunkReader, departure: OutgoingMigration, position: Position): string {
+  readChunk(
+    reader: ChunkReader,
+    departure: OutgoingMigration,
+    position: Position,
+    leasesReceived: number = Infinity,
+  ): string {
     invariant(this.entry === 0, `cannot read a chunk while applying entry ${this.entry}`);
     return reader.read(
-      { databases: this.#databases, once: this.once, meta: this.#meta, time: this.logTime },
+      { databases: this.#databases, once: this.once, meta: this.#meta, time: this.logTime, leasesReceived },
       departure,
       position,
     );

@@ -14,7 +14,7 @@ import type { StateMachine } from '../../store/state-machine.ts';
 import { busy } from '../errors.ts';
 import type { Batch, WriteBatch } from './batch.ts';
 import { Eviction, type HeapLimits } from './eviction.ts';
-import { WRONG_SHARD, checkOwnership } from './gate.ts';
+import { WRONG_SHARD, checkOwnership, mayBeStale } from './gate.ts';
 import {
   isRetry,
   isWrite,
@@ -60,6 +60,11 @@ export class Admission {
 
   get pendingBytes(): number {
     return this.#pendingBytes;
+  }
+
+  /** Whether this shard rejects requests until it is recovered. */
+  get isShardStale(): boolean {
+    return mayBeStale(this.#store.shard, this.#clusterId);
   }
 
   reserve(bytes: number): void {

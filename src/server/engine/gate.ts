@@ -51,7 +51,7 @@ export function checkOwnership(
 ): string | typeof WRONG_SHARD | null {
   if (request.kind === 'text') return null;
   const { slot } = slotsOf(request);
-  if (mayBeStale(shard, clusterId) && (slot !== NO_SLOT || callsOf(request).some(isScript)))
+  if (mayBeStale(shard, clusterId) && (slot !== NO_SLOT || callsOf(request).some(needsCurrentState)))
     return errorText(ERRORS.shardRestored);
   if (slot === SEVERAL_SLOTS) return CROSS_SLOT;
   if (slot !== NO_SLOT && !shard.owns(slot)) return WRONG_SHARD;
@@ -62,6 +62,7 @@ export function checkOwnership(
     : errorText(ERRORS.commonInTransaction, { command: common.command.name });
 }
 
-function isScript({ command }: Call): boolean {
-  return command.runsScripts === true;
+/** KVORUM.ADVANCE is meant for a restored shard, before it serves clients. */
+function needsCurrentState({ command }: Call): boolean {
+  return command.runsScripts === true || (command.group === 'lock' && command.name !== 'kvorum.advance');
 }

@@ -19,17 +19,25 @@ export class LeaseClock {
   readonly #store: StateMachine;
   readonly #clock: Clock;
   readonly #propose: () => void;
+  readonly #isStopped: () => boolean;
   /** Monotonic time from which the next tick counts; null before the first proposal of a term. */
   #since: number | null = null;
   /** Monotonic time at which the current CLIENT PAUSE began, or Infinity. */
   #pausedAt = Infinity;
   #cancelTimer: (() => void) | null = null;
 
-  /** `propose`: ensures that an entry is proposed. */
-  constructor(store: StateMachine, clock: Clock, propose: () => void) {
+  /** `propose`: ensures that an entry is proposed. `isStopped`: whether renewals are being rejected. */
+  constructor(store: StateMachine, clock: Clock, propose: () => void, isStopped = (): boolean => false) {
     this.#store = store;
     this.#clock = clock;
     this.#propose = propose;
+    this.#isStopped = isStopped;
+  }
+
+  /** Infinity if no tick is needed. */
+  get #nextDue(): number {
+    const { nextDue } = this.#store.databases.leases;
+    return nextDue === Infinity || this.#isStopped() ? Infinity : nextDue;
   }
 
   /** Call for every entry that the leader proposes. Returns the tick that starts it, if leases need one. */
@@ -37,12 +45,12 @@ export class LeaseClock {
     const now = this.#clock.monotonic();
     const elapsed = Math.min(now, this.#pausedAt) - (this.#since ?? now);
     this.#since = now;
-    return this.#store.databases.leases.nextDue === Infinity ? null : tickCall(elapsed);
+    return this.#nextDue === Infinity ? null : tickCall(elapsed);
   }
 
   /** Proposes an entry if a tick is due, or sets a timer if one is due soon. Leader only. */
   check(): void {
-    const { nextDue } = this.#store.databases.leases;
+    const nextDue = this.#nextDue;
     if (nextDue === Infinity || this.#pausedAt !== Infinity || this.#cancelTimer !== null) return;
     const interval = Math.min(TICK_INTERVAL_MS, Math.max(TICK_INTERVAL_MS_MIN, nextDue));
     const ms = this.#since === null ? 0 : this.#since + interval - this.#clock.monotonic();

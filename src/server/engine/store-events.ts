@@ -33,6 +33,7 @@ export class StoreEvents implements StoreEventHandlers {
     dequeued: [],
     event: [],
     leaseEnded: [],
+    leasesAdded: [],
     message: [],
     metaChanged: [],
     denied: [],
@@ -110,6 +111,10 @@ export class StoreEvents implements StoreEventHandlers {
 
   dequeued(key: string, lease: number, database: number): void {
     for (const watcher of this.#watchers.dequeued) watcher.dequeued(key, lease, database);
+  }
+
+  leasesAdded(): void {
+    for (const watcher of this.#watchers.leasesAdded) watcher.leasesAdded();
   }
 
   leaseEnded(id: number): void {

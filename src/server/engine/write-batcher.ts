@@ -59,7 +59,12 @@ export class WriteBatcher {
   constructor(context: QueueContext) {
     this.#context = context;
     this.#cohort = new Cohort(context.clock);
-    this.leaseClock = new LeaseClock(context.store, context.clock, () => this.advanceTime());
+    this.leaseClock = new LeaseClock(
+      context.store,
+      context.clock,
+      () => this.advanceTime(),
+      () => context.admission.isShardStale,
+    );
     this.#flushLater = coalesced(context.clock, context.flush, IN_FLIGHT_MS);
   }
 

@@ -4,6 +4,7 @@
  */
 import type { Call } from '../../store/command.ts';
 import { noReply } from '../../store/reply.ts';
+import { isKeylessLeaseCommand } from '../../store/slots/all-keys.ts';
 import type { Engine } from '../engine/engine.ts';
 import { type Client, type Lane, NODE_CLIENT, type Request } from '../engine/request.ts';
 import { clusterDown } from '../errors.ts';
@@ -141,5 +142,7 @@ export function isRemote(route: Route): boolean {
 function isClusterWide(request: Request): boolean {
   if (request.kind !== 'command') return false;
   const { anywhere, ofUser, name } = request.command;
-  return anywhere === true || ofUser === true || name === 'clusterscan';
+  return (
+    anywhere === true || ofUser === true || name === 'clusterscan' || isKeylessLeaseCommand(request.command)
+  );
 }

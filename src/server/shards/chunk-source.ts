@@ -1,6 +1,7 @@
 /** The source's side of a slot migration: serves the chunk RPCs that the target sends from `mover.ts`. */
 import { backlogOf, CHUNK_BYTES, ChunkReader } from '../../store/slots/chunk-reader.ts';
 import { departureOf, type OfferRejection } from '../../store/slots/departures.ts';
+import { leasesAbove, UPDATED_LEASES_MAX } from '../../store/slots/lease-copies.ts';
 import type { OutgoingMigration } from '../../store/slots/state.ts';
 import { mayBeStale } from '../engine/gate.ts';
 import { change, orNull, readIndexRound, type ShardNode } from './node.ts';
@@ -33,12 +34,14 @@ export class ChunkSource {
   async respond(rpc: RpcRequest<'chunk'>): Promise<RpcResponse<'chunk'>> {
     const node = this.#node;
     const { store, engine } = node;
-    const { of, move, position, releaseBytes } = rpc;
+    const { of, move, position, releaseBytes, leasesReceived } = rpc;
     const without = (result: ChunkResponse): RpcResponse<'chunk'> => ({ result, bytes: NO_BYTES });
     if (mayBeStale(store.shard, node.clusterId))
       return without({ outcome: 'wait', reason: `kvorum shard recover at ${move.from}` });
     const objection = this.#canContinue(rpc) ? null : await this.#prepare(rpc);
     if (objection !== null) return without(objection);
+    if (releaseBytes !== null && this.#lacksManyLeases(rpc))
+      return without({ outcome: 'wait', reason: 'the newest leases' });
     const backlog = backlogOf(store.databases, position.change, Math.max(releaseBytes ?? 0, CHUNK_BYTES));
     if (releaseBytes !== null && backlog.bytes <= releaseBytes && this.#mayRelease(this.#departure(rpc)))
       await change(node, { type: 'release', of, change: position.change, bytesMax: releaseBytes });
@@ -46,9 +49,13 @@ export class ChunkSource {
     const behind = without({ outcome: 'wait', reason: `a node of ${move.from} to catch up` });
     if (departure === null || store.isEmptied || !this.#canContinue(rpc)) return behind;
     if (departure.spoiled !== null) return without({ outcome: 'again', reason: departure.spoiled });
+    if (leasesReceived === undefined && store.databases.leases.lastId > 0) {
+      const reason = `${move.to} does not support leases; upgrade it, run kvorum cluster finalize there, and retry`;
+      return without({ outcome: 'failed', reason });
+    }
     const isReleased = departure.epoch !== 0;
     const isBusy = engine.pendingBytes > 0;
-    const bytes = Buffer.from(store.readChunk(this.#reader, departure, position), 'latin1');
+    const bytes = Buffer.from(store.readChunk(this.#reader, departure, position, leasesReceived), 'latin1');
     if (!isReleased) this.#discardCopiedChanges(rpc);
     const commonVersion = store.shard.state?.commonVersion ?? 0;
     return {
@@ -63,6 +70,12 @@ export class ChunkSource {
       },
       bytes,
     };
+  }
+
+  /** Whether the last chunk would have to carry more leases than an update does. */
+  #lacksManyLeases({ leasesReceived = Infinity }: RpcRequest<'chunk'>): boolean {
+    const { databases } = this.#node.store;
+    return leasesAbove(databases, leasesReceived, UPDATED_LEASES_MAX + 1).length > UPDATED_LEASES_MAX;
   }
 
   /**

@@ -4,12 +4,14 @@ import { fnv1a } from '../../store/base/fnv.ts';
 import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { cursorAt, END_POSITION, positionAt, positionOf } from '../../store/keyspace/scan-order.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { coversAllKeys } from '../../store/slots/all-keys.ts';
+import { coversAllKeys, isKeylessLeaseCommand } from '../../store/slots/all-keys.ts';
 import { ALL_SLOTS, joined, without } from '../../store/slots/ranges.ts';
+import { mayBeStale } from '../engine/gate.ts';
 import type { CommandRequest } from '../engine/request.ts';
 import { ERRORS, errorText, errorCodeOf } from '../errors.ts';
 import { existingLibraryOf, LIBRARY_NOT_FOUND } from '../../store/commands/functions.ts';
 import type { CommonTables } from './common.ts';
+import type { LeaseCommands } from './lease-commands.ts';
 import type { ShardClient } from './shard-client.ts';
 import { orNull, readIndexRound, type ShardNode } from './node.ts';
 import type { Outages } from './outages.ts';
@@ -73,6 +75,7 @@ export interface FanOutParts {
   readonly common: CommonTables;
   readonly sessions: Sessions;
   readonly scripts: ScriptCopier;
+  readonly leases: LeaseCommands;
 }
 
 function coversAllSlots({ slots }: OwnerReplies): boolean {
@@ -94,6 +97,10 @@ export class FanOutCommands {
    */
   of({ command }: CommandRequest, isWhole: boolean): FanOutHandler | undefined {
     const { name, keys, write } = command;
+    if (isKeylessLeaseCommand(command))
+      return mayBeStale(this.#node.store.shard, this.#node.clusterId)
+        ? undefined
+        : this.#parts.leases.of(name);
     if (name === 'clusterscan' || (isWhole && coversAllKeys(command)))
       return write ? this.#flush : this.#readAllKeys;
     if (keys.first !== 0) return undefined;

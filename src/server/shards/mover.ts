@@ -146,7 +146,14 @@ export class Mover {
     const releaseBytes = this.#mayRelease ? pause.bytes : null;
     const [startedAt, sentAt] = [clock.monotonic(), node.engine.now()];
     this.#mayRelease = false;
-    const rpc = { type: 'chunk', of: { to: clusterId, attempt }, move, position, releaseBytes } as const;
+    const rpc = {
+      type: 'chunk',
+      of: { to: clusterId, attempt },
+      move,
+      position,
+      releaseBytes,
+      ...(arrival.format !== undefined && { leasesReceived: node.store.shard.leasesReceived }),
+    } as const;
     const { result, bytes } = await this.#remoteShards.ask(move.from, rpc, { ms: CHUNK_MS_MAX });
     if (result.outcome === 'wait') return this.#wait(result.reason, WAIT_MS);
     if (result.outcome !== 'chunk') {

@@ -3,7 +3,7 @@
  * interruption. They all reject with a {@link ShardError} on failure.
  */
 import type { ShardChange } from '../../store/commands/shards.ts';
-import { FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
 import { queueingError } from '../../store/slots/arrivals.ts';
 import { NOTHING_COPIED } from '../../store/slots/departures.ts';
 import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../../store/slots/ranges.ts';
@@ -314,7 +314,12 @@ export class Operator {
     const reports = frozen.map(({ report }) => report);
     const recovery = recoveryOf(reports);
     const highest = (of: (report: ShardReport) => number): number => Math.max(...reports.map(of));
+    const leases = {
+      ends: highest((report) => report.leases?.ends ?? 0) + 1,
+      lastId: highest((report) => report.leases?.lastId ?? 0),
+    };
     const all = {
+      ...((reports[0]?.clusterVersion ?? 0) >= FORMAT_WITH_BUDGETS && { leases }),
       shards: reports.map(recordOf),
       map: recovery.map,
       commonVersion: highest(({ view }) => view.commonVersion) + 1,

@@ -9,9 +9,10 @@
 import type { ShardChange } from '../../store/commands/shards.ts';
 import type { Backlog } from '../../store/slots/chunk-reader.ts';
 import type { Attempt } from '../../store/slots/departures.ts';
+import type { LeaseMark, LeaseUpdate } from '../../store/slots/lease-copies.ts';
 import type { Common } from '../../store/slots/membership.ts';
 import type { SlotMap } from '../../store/slots/slot-map.ts';
-import type { Migration, Position, ShardState } from '../../store/slots/state.ts';
+import type { LeaseProgress, Migration, Position, ShardState } from '../../store/slots/state.ts';
 import type { LockQuery, LockView } from '../engine/lock-view.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
 import type { MemberStatus } from '../status.ts';
@@ -87,6 +88,8 @@ export interface ShardReport {
   readonly obstacle: string | null;
   /** See `Shard.isFenced`. Missing from release 0.4.0. */
   readonly isFenced?: boolean;
+  /** Missing from release 0.4.0. */
+  readonly leases?: LeaseMark;
 }
 
 export type ChunkResponse =
@@ -116,9 +119,19 @@ export interface ShardRpcs {
   forward: [object, null];
   /**
    * Fetches the next chunk of a migration, as the payload. If `releaseBytes` is set and no more than that
-   * remains to be copied, the source first releases the slots.
+   * remains to be copied, the source first releases the slots. `leasesReceived`: the id up to which the
+   * target has received leases; missing if its log format has none.
    */
-  chunk: [{ of: Attempt; move: Migration; position: Position; releaseBytes: number | null }, ChunkResponse];
+  chunk: [
+    {
+      of: Attempt;
+      move: Migration;
+      position: Position;
+      releaseBytes: number | null;
+      leasesReceived?: number;
+    },
+    ChunkResponse,
+  ];
   /**
    * Fetches changes to the common tables. `known` has the table, key and SHA-1 of each entry that the caller
    * has.
@@ -126,6 +139,12 @@ export interface ShardRpcs {
   common: [{ from: number; known: readonly (readonly [string, string, string])[] }, Common];
   /** Waits until the shard has this version of the common tables. */
   sync: [{ version: number }, null];
+  /** Long poll of the first shard: waits until a lease is granted or ends. Null after the timeout. */
+  leases: [{ from: LeaseProgress }, LeaseUpdate | null];
+  /** Returns the first shard's mark, read after a ReadIndex round. */
+  leaseMark: [object, LeaseMark];
+  /** Waits until the shard's copies of leases have reached the mark, or until a timeout. */
+  leaseSync: [{ mark: LeaseMark }, null];
   /** Long poll: waits until one of the keys has a different version or has migrated to another shard. */
   versions: [
     { keys: readonly (readonly [key: string, database: number, known: number])[]; ms: number },

@@ -6,6 +6,7 @@
  * next shard's batch is sent once they have their replies. Consecutive reads may run concurrently; see
  * `parallel-reads.ts`.
  */
+import { isKeylessLeaseCommand } from '../../store/slots/all-keys.ts';
 import { mayBeStale, slotsOf } from '../engine/gate.ts';
 import type { Client, Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
@@ -72,11 +73,13 @@ export class ShardProxy {
   readonly #shardOf = (request: Request): string => {
     const { shard } = this.#node.store;
     const { slot } = slotsOf(request);
-    if (slot >= 0 && shard.hasOthers && !mayBeStale(shard, this.#node.clusterId))
-      return this.#parts.remoteShards.ownerOf(slot);
+    const isServing = shard.hasOthers && !mayBeStale(shard, this.#node.clusterId);
+    if (slot >= 0 && isServing) return this.#parts.remoteShards.ownerOf(slot);
+    if (request.kind !== 'command') return shard.name;
     // PUBLISH goes through the first shard's log, so that all subscribers see messages in the same order.
-    const isMessage = request.kind === 'command' && request.command.name === 'publish';
-    return (isMessage ? shard.state?.shards[0]?.name : undefined) ?? shard.name;
+    const isForFirst =
+      request.command.name === 'publish' || (isServing && isKeylessLeaseCommand(request.command));
+    return (isForFirst ? shard.state?.shards[0]?.name : undefined) ?? shard.name;
   };
 
   /** Runs requests from the head of the client's queue and removes them. Resolves to the number completed. */

@@ -12,10 +12,12 @@
  * | replicating users and settings to all shards | `common.ts` |
  * | proxy mode | `shard-proxy.ts`, `shard-client.ts`, `fan-out.ts`, `remote-keys.ts` |
  * | copying scripts and sessions to all shards | `script-copier.ts`, `sessions.ts` |
+ * | leases and locks | `lease-sync.ts`, `lease-commands.ts` |
  * | reads, listings and watches of the HTTP API | `key-rpc.ts`, `../api/owners.ts` |
  * | administrative operations | `operator.ts`, `plan.ts`, `../http/shard-routes.ts` |
  */
 import { BUCKET_COUNT } from '../../store/keyspace/entry-table.ts';
+import { markOf } from '../../store/slots/lease-copies.ts';
 import { whyNoShardCanBeAdded } from '../../store/slots/membership.ts';
 import { contains } from '../../store/slots/ranges.ts';
 import type { Shard } from '../../store/slots/shard.ts';
@@ -33,6 +35,8 @@ import { ShardClient } from './shard-client.ts';
 import { CrossSlotCounts, type Sender } from './cross-slot.ts';
 import { Fence } from './fence.ts';
 import type { KeyRpcHandler } from './key-rpc.ts';
+import { LeaseCommands } from './lease-commands.ts';
+import { LeaseSync } from './lease-sync.ts';
 import { Mover } from './mover.ts';
 import { RemoteShards } from './remote-shards.ts';
 import { PollResponder, viewOf } from './long-poll.ts';
@@ -79,6 +83,7 @@ export class Shards {
   isSharded = false;
   readonly #outages: Outages;
   readonly #sessions: Sessions;
+  readonly #leaseSync: LeaseSync;
   readonly #news: PollResponder;
   readonly #mover: Mover;
   readonly #chunks: ChunkSource;
@@ -105,7 +110,17 @@ export class Shards {
     const owners = new SlotOwners(node, remoteShards, shardClient, outages);
     const scripts = new ScriptCopier(node, shardClient, owners);
     const sessions = (this.#sessions = new Sessions(node, remoteShards, shardClient, outages, owners));
-    const fanOut = new FanOutCommands(node, { outages, shardClient, owners, common, sessions, scripts });
+    this.#leaseSync = new LeaseSync(node, remoteShards, outages, owners);
+    const leases = new LeaseCommands(shardClient, owners, this.#leaseSync);
+    const fanOut = new FanOutCommands(node, {
+      outages,
+      shardClient,
+      owners,
+      common,
+      sessions,
+      scripts,
+      leases,
+    });
     this.proxy = new ShardProxy(node, {
       remoteShards,
       outages,
@@ -191,6 +206,7 @@ export class Shards {
     this.#stopped = true;
     this.#stopPolling?.();
     this.#mover.stop();
+    this.#leaseSync.stop();
     this.fence.stop();
     this.shardClient.stop();
     this.remoteShards.stop();
@@ -207,6 +223,7 @@ export class Shards {
     this.#stopPolling ??= node.clock.every(POLL_INTERVAL_MS, () => {
       this.#outages.check();
       this.#sessions.check();
+      this.#leaseSync.check();
       this.#news.poll();
       this.common.poll();
       this.#mover.wake();
@@ -258,6 +275,12 @@ export class Shards {
         return this.common.respond(rpc);
       case 'sync':
         return this.common.awaitVersion(rpc.version).then(() => null);
+      case 'leases':
+        return this.#leaseSync.nextUpdate(rpc);
+      case 'leaseMark':
+        return this.#leaseSync.currentMark();
+      case 'leaseSync':
+        return this.#leaseSync.awaitMark(rpc);
       case 'versions':
         return this.remoteKeys.respond(rpc);
       case 'lock':
@@ -300,6 +323,7 @@ export class Shards {
       waitsFor: this.#mover.waitsFor,
       obstacle: whyNoShardCanBeAdded(store),
       isFenced: this.own.isFenced,
+      leases: markOf(store.databases),
     };
   }
 

@@ -3,7 +3,7 @@
  * reports them.
  */
 import { type Call, changesCommon } from '../../store/command.ts';
-import { coversAllKeys } from '../../store/slots/all-keys.ts';
+import { coversAllKeys, isKeylessLeaseCommand } from '../../store/slots/all-keys.ts';
 
 export type Unsupported =
   | 'undeclaredKey'
@@ -15,7 +15,8 @@ export type Unsupported =
 
 /** Whether a proxy runs the command in all shards, which it can't do inside a transaction. */
 export function needsAllShards({ command }: Call): boolean {
-  return coversAllKeys(command) || command.name === 'script|flush' || command.name === 'clusterscan';
+  if (coversAllKeys(command) || isKeylessLeaseCommand(command)) return true;
+  return command.name === 'script|flush' || command.name === 'clusterscan';
 }
 
 /**

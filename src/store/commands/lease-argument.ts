@@ -48,7 +48,11 @@ export function mayUse(context: Context, { owner }: Lease, text: string | undefi
 export function leaseArgument(context: Context, text: string | undefined): Lease {
   const id = parseLeaseId(text);
   const lease = context.databases.leases.live(id);
-  return lease !== undefined && mayUse(context, lease, text) ? lease : rejectWith(noLease(id));
+  if (lease !== undefined) return mayUse(context, lease, text) ? lease : rejectWith(noLease(id));
+  const { shard } = context.databases;
+  if (shard.isFirst || id <= shard.leasesReceived) rejectWith(noLease(id));
+  context.rejections += 1;
+  rejectWith(`TRYAGAIN the shard ${shard.name} has not received lease ${id} yet, or there is no such lease`);
 }
 
 /** Rejects the command if the lease can't take `count` more keys. */

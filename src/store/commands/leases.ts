@@ -4,7 +4,7 @@ import type { Call, DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
-import { endLease, keyCountOf, lockCountOf } from '../replicated/lease-effects.ts';
+import { endLease, visibleCountsOf } from '../replicated/lease-effects.ts';
 import { type Lease, MICROSECONDS_PER_MS } from '../replicated/leases.ts';
 import { replyFields, replyIntegerOrNull, replyStrings, type ReplyWriter } from '../reply.ts';
 import { leaseArgument, mayUse, parseLeaseId, requireRoomForKeys, senderOf } from './lease-argument.ts';
@@ -73,6 +73,7 @@ const runGrant: Run = (context, [, , text = ''], reply) => {
   const id = Math.max(leases.lastId + 1, now);
   leases.start({ id, ttl, owner: senderOf(context, text) ?? DEFAULT_OWNER });
   leases.count('granted');
+  databases.undo.whenApplied(() => databases.listener?.leasesAdded?.());
   reply.integer(id);
 };
 
@@ -149,14 +150,7 @@ function replyLease({ databases }: Context, lease: Lease, reply: ReplyWriter): v
   const { id, ttl, owner } = lease;
   const remaining = databases.leases.remaining(lease);
   reply.map(6);
-  replyFields(reply, {
-    id,
-    ttl,
-    remaining,
-    owner,
-    keys: keyCountOf(databases, id),
-    locks: lockCountOf(databases, id),
-  });
+  replyFields(reply, { id, ttl, remaining, owner, ...visibleCountsOf(databases, id) });
 }
 
 const runKeys: Run = (context, args, reply) => {

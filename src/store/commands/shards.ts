@@ -6,12 +6,14 @@
  * kvorum.shard change [chunk]      applies a {@link ShardChange} given as JSON; the reply is also JSON
  * kvorum.copy change chunk         the same, but rejected when memory is full
  * kvorum.slots [counted]           the slots that the shard owns, or whose keys DBSIZE counts
+ * kvorum.leased lease…             the numbers of keys and of locks that each lease has in this shard
  * ```
  */
 import type { Call, DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
+import { visibleCountsOf } from '../replicated/lease-effects.ts';
 import { begin, cancel, open, applyChunk, finishAttempt } from '../slots/arrivals.ts';
 import {
   type Attempt,
@@ -23,6 +25,7 @@ import {
   sweep,
   withdraw,
 } from '../slots/departures.ts';
+import { applyLeaseUpdate, endMissingLeases, type LeaseUpdate } from '../slots/lease-copies.ts';
 import {
   add,
   type Common,
@@ -35,10 +38,11 @@ import {
   retire,
   applyCommon,
 } from '../slots/membership.ts';
+import { without } from '../slots/ranges.ts';
 import { type IncomingMigration, type Migration, type ShardRecord } from '../slots/state.ts';
 import { internalCommand } from './rows.ts';
 
-/** Stored in log entries since log format 7; `fence` and `withdraw` since format 8. */
+/** Stored in log entries since log format 7; `fence`, `withdraw` and `leases` since format 8. */
 export type ShardChange =
   | { readonly type: 'add'; readonly own: ShardRecord; readonly added: ShardRecord }
   | { readonly type: 'join'; readonly first: ShardRecord; readonly own: ShardRecord }
@@ -48,6 +52,7 @@ export type ShardChange =
   | { readonly type: 'session'; readonly id: number; readonly owner: string }
   /** This type of change exists since log format 8. */
   | { readonly type: 'sessionsUsed'; readonly ids: readonly number[] }
+  | { readonly type: 'leases'; readonly update: LeaseUpdate }
   | { readonly type: 'freeze'; readonly epoch: number }
   | {
       readonly type: 'fence';
@@ -78,7 +83,7 @@ export type ShardChange =
     };
 
 /** Matches frequent changes that do not affect the slots, the users or the list of shards. */
-const ROUTINE = /^\{"type":"(?:take|sweep|copied|session|sessionsUsed)"/;
+const ROUTINE = /^\{"type":"(?:take|sweep|copied|session|sessionsUsed|leases)"/;
 
 function apply(context: Context, change: ShardChange, chunk: string): unknown {
   const { databases } = context;
@@ -105,6 +110,8 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
       return shard.recordChange('session', String(change.id));
     case 'sessionsUsed':
       return context.format >= FORMAT_WITH_BUDGETS ? context.once.touch(change.ids) : undefined;
+    case 'leases':
+      return applyLeaseUpdate(context, state, change.update);
     case 'open':
       return open(context, state, change.move);
     case 'begin':
@@ -137,12 +144,13 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
 
 const runChange: Run = (context, [, text = '', chunk = ''], reply) => {
   const { shard, listener, count } = context.databases;
-  const before = JSON.stringify(shard.slots);
+  const before = shard.slots;
   const result = apply(context, JSON.parse(text) as ShardChange, chunk);
   shard.update();
   // When the shard gains or loses slots, their keys appear or disappear. Report this to the listener as if
   // every database had been swapped.
-  const hasMoved = JSON.stringify(shard.slots) !== before;
+  const hasMoved = JSON.stringify(shard.slots) !== JSON.stringify(before);
+  if (hasMoved && without(shard.slots, before).length > 0) endMissingLeases(context);
   if (hasMoved)
     for (let database = 0; database < count; database++) listener?.swapped?.(database, database < count - 1);
   if (hasMoved || !ROUTINE.test(text)) listener?.shardChanged?.();
@@ -175,8 +183,24 @@ export const slotsCommand: DataCommand = internalCommand({
     reply.bulk(JSON.stringify(which === 'counted' ? shard.countedSlots : shard.slots)),
 });
 
+export const leaseCountsCommand: DataCommand = internalCommand({
+  ...shared,
+  name: 'kvorum.leased',
+  clusterVersion: FORMAT_WITH_BUDGETS,
+  arity: -2,
+  write: false,
+  run({ databases }, args, reply) {
+    reply.array(2 * (args.length - 1));
+    for (const id of args.slice(1)) {
+      const { keys, locks } = visibleCountsOf(databases, Number(id));
+      reply.integer(keys);
+      reply.integer(locks);
+    }
+  },
+});
+
 export const shardCalls: ReadonlyMap<string, DataCommand> = new Map(
-  [changeCommand, copyCommand, slotsCommand].map((command) => [command.name, command]),
+  [changeCommand, copyCommand, slotsCommand, leaseCountsCommand].map((command) => [command.name, command]),
 );
 
 /**

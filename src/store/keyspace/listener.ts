@@ -65,6 +65,8 @@ export interface StoreListener {
   called?(name: string, args: readonly string[], database: number, failed: boolean): void;
   /** A lease no longer waits for a lock: it has become a holder, or has left the queue. */
   dequeued?(key: string, lease: number, database: number): void;
+  /** A lease was granted, or this shard has updated its copies of the leases. */
+  leasesAdded?(): void;
   /** A lease has ended, after the changes of its keys and locks. */
   leaseEnded?(id: number): void;
   /** The owned slots, the migrations or the list of shards have changed. */

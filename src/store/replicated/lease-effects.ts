@@ -15,6 +15,17 @@ export function lockCountOf({ all }: Databases, lease: number): number {
   return all.reduce((sum, { locks }) => sum + locks.of(lease).size, 0);
 }
 
+/** Like the two above, but without the keys and locks of slots that this shard does not own. */
+export function visibleCountsOf(databases: Databases, lease: number): { keys: number; locks: number } {
+  const { all, shard } = databases;
+  const counts = { keys: keyCountOf(databases, lease), locks: lockCountOf(databases, lease) };
+  for (const keyspace of shard.isMoving ? all : []) {
+    for (const key of keyspace.keysOfLease(lease)) if (shard.hides(key)) counts.keys--;
+    for (const key of keyspace.locks.of(lease)) if (shard.hides(key)) counts.locks--;
+  }
+  return counts;
+}
+
 /**
  * Deletes the lease's keys, leaves its locks and removes it. Returns the number of those keys and locks.
  * `now`: the entry's time.
@@ -35,7 +46,10 @@ export function endLease(databases: Databases, id: number, now: number): number 
       else leaveLock(databases, keyspace, entry, entry.value.claimOf(id) as Claim);
     }
   databases.leases.delete(id);
-  databases.undo.whenApplied(() => databases.listener?.leaseEnded?.(id));
+  databases.undo.whenApplied(() => {
+    databases.shard.leaseEnded(id);
+    databases.listener?.leaseEnded?.(id);
+  });
   return count;
 }
 

@@ -4,8 +4,23 @@
  */
 import type { CommandSpec } from '../command.ts';
 
-const NAMES: ReadonlySet<string> = new Set(['dbsize', 'flushall', 'flushdb', 'keys', 'randomkey', 'scan']);
+const NAMES: ReadonlySet<string> = new Set([
+  'dbsize',
+  'flushall',
+  'flushdb',
+  'keys',
+  'kvorum.locks',
+  'randomkey',
+  'scan',
+]);
 
 export function coversAllKeys({ name }: Pick<CommandSpec, 'name'>): boolean {
   return NAMES.has(name);
+}
+
+/**
+ * Whether the command is about leases or locks and names no key, so that it is not for the shard of a slot.
+ */
+export function isKeylessLeaseCommand({ group, keys }: Pick<CommandSpec, 'group' | 'keys'>): boolean {
+  return group === 'lock' && keys.first === 0;
 }

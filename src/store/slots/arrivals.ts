@@ -15,6 +15,7 @@ import { rememberScript } from '../replicated/scripts.ts';
 import type { Value } from '../types/value.ts';
 import { decodeChunk, type Cutover } from './chunk.ts';
 import { type Head, IncomingValue, ITEM, readKey } from './items.ts';
+import { addCopies } from './lease-copies.ts';
 import { rangesText, shared } from './ranges.ts';
 import { merged } from './slot-map.ts';
 import {
@@ -208,6 +209,7 @@ function accept(
   arrival.phase = 'accepted';
   state.map = merged([...state.map, { owner: state.name, epoch: handover.epoch, slots: arrival.move.slots }]);
   state.time = Math.max(state.time, handover.time);
+  addCopies(databases, handover.leases ?? []);
   for (const database of handover.databases) databases.at(database).raiseRemovals();
   const events = databases.shard.withheld.take(arrival.move.slots);
   // The source needs the number of keys that it had when it stopped serving the slots. So add the keys that

@@ -16,6 +16,7 @@ import { forkOf } from '../types/value.ts';
 import type { Change } from './changes.ts';
 import { encodeChunk, type Cutover } from './chunk.ts';
 import { type Head, ITEM, itemsOf, PART_BYTES, writeKey } from './items.ts';
+import { leasesAbove } from './lease-copies.ts';
 import { flagsOf } from './ranges.ts';
 import { keySlot } from './slot.ts';
 import type { Cursor, OutgoingMigration, Position } from './state.ts';
@@ -39,6 +40,8 @@ export interface Source {
   readonly once: ExactlyOnceTable;
   readonly meta: Meta;
   readonly time: number;
+  /** The target has received the leases up to this id. */
+  readonly leasesReceived: number;
 }
 
 /** The amount of data that remains to be copied after a given change. */
@@ -240,8 +243,10 @@ export class ChunkReader {
   }
 }
 
-function cutoverOf({ databases, once, time }: Source, epoch: number): Cutover {
+function cutoverOf({ databases, once, time, leasesReceived }: Source, epoch: number): Cutover {
+  const leases = leasesAbove(databases, leasesReceived, Infinity);
   return {
+    ...(leases.length > 0 && { leases }),
     epoch,
     time,
     databases: databases.all.flatMap(({ database, removals }) => (removals.some(Boolean) ? [database] : [])),

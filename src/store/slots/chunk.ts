@@ -7,6 +7,7 @@
  * ```
  */
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import type { LeaseTerms } from '../replicated/leases.ts';
 import type { Position } from './state.ts';
 import type { WithheldEvent } from './withheld-events.ts';
 
@@ -19,6 +20,8 @@ export interface Cutover {
   readonly databases: readonly number[];
   /** The ids of all sessions if the source has ever evicted one, otherwise null. */
   readonly sessions: readonly number[] | null;
+  /** The leases that the target had not received from the first shard, if any. From log format 8 on. */
+  readonly leases?: readonly LeaseTerms[];
 }
 
 export interface ChunkHeader {

@@ -10,6 +10,7 @@ import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { MetaTable } from '../replicated/meta.ts';
 import { Changes } from './changes.ts';
 import { IncomingValue } from './items.ts';
+import { type LeaseMark, recoverLeases } from './lease-copies.ts';
 import { ALL_SLOTS, flagsOf, type Ranges, rangesText, without } from './ranges.ts';
 import { CROSS_SLOT_SETTING } from './shard.ts';
 import { keySlot } from './slot.ts';
@@ -73,6 +74,10 @@ export function join({ databases }: Context, first: ShardRecord, own: ShardRecor
     rejectWith(
       `ERR these nodes hold ${databases.size} keys; a new shard must be empty. Export the keys, and import them later`,
     );
+  if (databases.leases.size > 0)
+    rejectWith(
+      `ERR these nodes hold ${databases.leases.size} leases; a new shard must be empty. End them with KVORUM.LEASE KILL`,
+    );
   databases.shard.state = newState(
     own.name,
     own.clusterId,
@@ -132,6 +137,8 @@ export interface Recovered extends Pick<ShardState, 'name' | 'shards' | 'commonV
    * the epochs nor deletes leftover keys.
    */
   readonly attempts?: Readonly<Record<string, number>>;
+  /** Ahead of every shard's lease table. Missing if the first shard does not have log format 8. */
+  readonly leases?: LeaseMark;
 }
 
 /**
@@ -199,6 +206,7 @@ export function recover({ databases, format }: Context, recovered: Recovered): v
   if (format < FORMAT_WITH_BUDGETS) return;
   // An old copy of the data directory may be missing attempts that the other shards know about.
   shard.state.attempts = Math.max(before.attempts, attempts?.[own.clusterId] ?? 0);
+  recoverLeases(databases, shard.state, recovered.leases ?? { ends: 0, lastId: 0 });
   if (mayHide) shard.restartSweep(countHidden(databases));
   deliver(databases, events);
 }

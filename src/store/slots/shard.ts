@@ -21,6 +21,8 @@ import {
   FIRST_CURSOR,
   FIRST_SHARD,
   type KeyCounts,
+  type LeaseProgress,
+  NO_LEASE_PROGRESS,
   type ShardState,
 } from './state.ts';
 import { WithheldEvents } from './withheld-events.ts';
@@ -31,6 +33,8 @@ export const CROSS_SLOT_SETTING = 'cross-slot-requests';
 
 const RECORD = { state: 0, changes: 1, item: 2, events: 3 } as const;
 const RECORD_BYTES = 64 * 1024;
+/** A node of the first shard remembers at least this many ends of leases, and at most twice as many. */
+const LEASE_ENDS_KEPT = 65_536;
 
 export class Shard {
   /** Null in a cluster that never had a second shard. Call {@link update} after a change. */
@@ -49,6 +53,8 @@ export class Shard {
    * record it.
    */
   isFenced = false;
+  /** The ids of the leases that have ended last, in order. Only an optimization, and not replicated. */
+  endedLeases: number[] = [];
   /**
    * A lower bound of the number of hidden keys (keys of slots that this shard does not own), by table and
    * bucket. Only an optimization, and not replicated.
@@ -103,6 +109,23 @@ export class Shard {
   get released(): OutgoingMigration | null {
     const departure = this.state?.departure ?? null;
     return departure?.epoch === 0 ? null : departure;
+  }
+
+  get leaseProgress(): LeaseProgress {
+    return this.state?.leases ?? NO_LEASE_PROGRESS;
+  }
+
+  /** A lease with a higher id may exist without this shard knowing of it. */
+  get leasesReceived(): number {
+    return this.isFirst ? Number.MAX_SAFE_INTEGER : this.leaseProgress.received;
+  }
+
+  /**
+   * Returns up to `count` leases that ended after the first `ends`; null if this node no longer knows them.
+   */
+  leasesEndedAfter(ends: number, count: number): number[] | null {
+    const from = this.endedLeases.length - (this.leaseProgress.ends - ends);
+    return from < 0 ? null : this.endedLeases.slice(from, from + count);
   }
 
   /** Whether all keys of a request must be in one slot. */
@@ -234,6 +257,14 @@ export class Shard {
     if (state === null || !this.isFirst) return;
     const others = (state.usersCreatedAt ?? []).filter(([each]) => each !== name);
     state.usersCreatedAt = exists ? [...others, [name, state.commonVersion]] : others;
+  }
+
+  /** Called when a lease is removed from the table. */
+  leaseEnded(id: number): void {
+    const { state, leaseProgress } = this;
+    if (state === null || !this.isFirst) return;
+    state.leases = { ...leaseProgress, ends: leaseProgress.ends + 1 };
+    if (this.endedLeases.push(id) === 2 * LEASE_ENDS_KEPT) this.endedLeases.splice(0, LEASE_ENDS_KEPT);
   }
 
   /** Aborts the incoming migration, if one is in progress. */

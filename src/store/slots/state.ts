@@ -118,6 +118,18 @@ export interface EndedMigration {
   readonly endedAt: number;
 }
 
+/** How far a shard has copied the first shard's lease table: see `lease-copies.ts`. */
+export interface LeaseProgress {
+  /** The number of leases that have ended. The first shard counts them, and uses no other field. */
+  readonly ends: number;
+  /** Among the ids up to this one, the only outdated copies are those of later ends. */
+  readonly checked: number;
+  /** A lease with an id up to this one has either a copy or has ended. */
+  readonly received: number;
+}
+
+export const NO_LEASE_PROGRESS: LeaseProgress = { ends: 0, checked: 0, received: 0 };
+
 export interface ShardState {
   readonly name: string;
   /** The id of the Raft group in which this state is valid. In any other group the shard serves no keys. */
@@ -161,6 +173,8 @@ export interface ShardState {
    * 8 on.
    */
   cutovers?: Readonly<Record<string, Claim>>;
+  /** From log format 8 on. */
+  leases?: LeaseProgress;
 }
 
 export function newState(
