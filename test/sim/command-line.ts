@@ -3,6 +3,7 @@
  *
  *   [--seeds N] [--from K] [--all]     N seeds, starting at K; with --all, continues after a failure
  *   --seed K                           one seed, with its trace
+ *   --workload NAME                    only this workload, if the simulator has several
  *
  * Prints in how many seeds each situation occurred. Exit code 1: an invariant was violated.
  */
@@ -19,8 +20,9 @@ export interface SeedResult {
 
 export interface Simulator {
   readonly defaultSeeds: number;
+  readonly workloads?: readonly string[];
   /** Runs one seed. If `traces` is true, also prints its trace. */
-  simulate(seed: number, traces: boolean): Promise<SeedResult>;
+  simulate(seed: number, traces: boolean, workload: string | undefined): Promise<SeedResult>;
   /** Prints further results before the summary, given the number of seeds that reached each situation. */
   report(seeds: number, seedsWith: ReadonlyMap<string, number>): void;
 }
@@ -28,8 +30,14 @@ export interface Simulator {
 export async function runCommandLine(simulator: Simulator): Promise<void> {
   const text = { type: 'string' } as const;
   const { values } = parseArgs({
-    options: { seeds: text, from: text, seed: text, all: { type: 'boolean' } },
+    options: { seeds: text, from: text, seed: text, workload: text, all: { type: 'boolean' } },
   });
+  const { workload } = values;
+  const { workloads = [] } = simulator;
+  if (workload !== undefined && !workloads.includes(workload))
+    throw new Error(
+      `--workload ${workload}: unknown workload; this simulator has ${workloads.join(', ') || 'none'}`,
+    );
   const traces = values.seed !== undefined;
   const from = natural('seed', values.seed, natural('from', values.from, 1));
   const count = traces ? 1 : natural('seeds', values.seeds, simulator.defaultSeeds);
@@ -44,7 +52,7 @@ export async function runCommandLine(simulator: Simulator): Promise<void> {
     `${done} seeds from ${from}, ${failed} failed, ${totalSteps} steps, ${((performance.now() - began) / 1000).toFixed(1)} s`;
   while (done < count && (failed === 0 || values.all === true)) {
     const seed = from + done++;
-    const { failure, steps, situations } = await simulator.simulate(seed, traces);
+    const { failure, steps, situations } = await simulator.simulate(seed, traces, workload);
     // The product's real timers keep a world from being garbage-collected until they have fired.
     await setImmediate();
     totalSteps += steps;

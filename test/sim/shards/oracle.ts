@@ -36,7 +36,7 @@ interface Left {
 const MAP_MS_MAX = 3000;
 const RECOVERED_EPOCH_MIN = 1_000_000;
 const NO_SLOTS: Ranges = [];
-const REMOVALS = new Set(['del', 'expired', 'evicted', 'rename_from', 'move_from']);
+const REMOVALS = new Set(['del', 'expired', 'evicted', 'rename_from', 'move_from', 'lease_ended']);
 const NO_HEAD = {
   database: 0,
   key: '',
@@ -80,6 +80,7 @@ export class Oracle {
     if (witness.shard.withheld.list.bytes > 0) this.#world.count('event withheld');
     if (state?.sweep && state.arrivals[0]?.phase === 'queued') this.#world.count('slots wait for the sweep');
     this.#checkOwnership(group);
+    if (this.#world.plan.hasLocks) this.#world.leases.committed(group);
   }
 
   /**
@@ -199,6 +200,7 @@ export class Oracle {
           if (event === 'expired' && !wasAlive && !this.#flushed.has(database) && !this.hasLostShard)
             world.fail(`EX: ${key} of database ${database} expires twice`);
         }
+        if (event === 'lease_ended') world.leases.keyDeleted(key);
         const left = this.#left[database]!.get(key);
         if (event === 'evicted' && left !== undefined) left.isFlushed = true;
         if (witness.shard.isMoving && (event === 'evicted' || event === 'expired'))
@@ -216,6 +218,7 @@ export class Oracle {
       // Called in the middle of an entry, so more writes may follow in the same entry.
       shardChanged: () => this.#checkOwnership(group),
       message: (...message) => (world.subscribers.published(group, message), 0),
+      leaseEnded: (id) => world.leases.leaseEnded(group, id),
       metaChanged() {},
       denied() {},
       restored() {},

@@ -14,6 +14,7 @@ const PLAIN: Partial<Plan> = {
   outage: null,
   isUpgraded: false,
   hasDisaster: false,
+  hasLocks: false,
 };
 
 test.for(SCENARIOS)(

@@ -140,6 +140,20 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
     { actions: ['append', 'pipeline', 'reads'] },
     'reads in order across shards',
   ],
+  [
+    'leases-end-in-a-move',
+    { hasLocks: true, actions: [], faults: ['cut', 'stall'], steps: ['close', 'release'] },
+    'copy of a lease ended in a move',
+    'hidden key without its lease',
+    'lock handoffs',
+    'lock expiries',
+    'lock rejectedWrites',
+  ],
+  [
+    'leases-ahead-of-the-target',
+    { hasLocks: true, actions: [], shards: 3, trouble: 0.04 },
+    'lease carried by a migration',
+  ],
   ['scripts-move', { actions: ['script'] }, 'eval after a move', 'evalsha after a move'],
   [
     'subscribers-stay',

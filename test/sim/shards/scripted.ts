@@ -97,7 +97,14 @@ export class Story {
 
 /** Runs `play`, starting with separate clusters named `main`, `s2`, and so on. */
 export async function runScripted(shards: number, play: (story: Story) => Promise<void>): Promise<void> {
-  const calm = { faults: [], steps: [], outage: null, isUpgraded: false, hasDisaster: false };
+  const calm = {
+    faults: [],
+    steps: [],
+    outage: null,
+    isUpgraded: false,
+    hasDisaster: false,
+    hasLocks: false,
+  };
   const world = new World(1, { ...calm, shards, nodes: 1, chunkBytes: 250_000 });
   let isOver = false;
   const played = world.time

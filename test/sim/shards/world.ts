@@ -20,6 +20,9 @@
  * | PS | a subscriber receives each message once and in order, or is disconnected | `subscribers.ts` |
  * | UP | no sharding entry is written while a member cannot read it | `upgrade.ts` |
  * | FR | only a stale restored shard stops serving; a lost slot starts empty | `disaster.ts`, `oracle.ts` |
+ * | LT | no shard ends a lease before its TTL after the last renewal was sent | `lease-oracle.ts` |
+ * | LK | leased keys stay until their lease ends, then go everywhere, once | `lease-oracle.ts` |
+ * | LO | limits, order, tokens and guards of locks hold | `test/locks/checker.ts` |
  */
 import { snapshotOf } from '../../../src/store/testing/harness.ts';
 import { Random } from '../random.ts';
@@ -27,6 +30,8 @@ import { Admin, type Order, ORDERS } from './admin.ts';
 import { type Action, ACTIONS, Clients, RARE_ACTIONS } from './clients.ts';
 import { COPIES, type Copy, loseAndRecover } from './disaster.ts';
 import { Group } from './group.ts';
+import { LeaseOracle } from './lease-oracle.ts';
+import { LockClient } from './lock-clients.ts';
 import { type Fault, FAULTS, Nemesis, type Outage, type Step, STEPS } from './nemesis.ts';
 import { Network } from './network.ts';
 import type { SimNode } from './node.ts';
@@ -39,6 +44,7 @@ import { upgrade } from './upgrade.ts';
 const FAULT_PHASE_MS = 1000;
 const RUN_MS_MAX = 180_000;
 const CLIENTS = 3;
+const LOCK_CLIENTS = 4;
 
 /**
  * The parameters of a run. Each seed selects a subset of each list, because a fault that would be rare among
@@ -63,7 +69,17 @@ export interface Plan {
   /** Whether a shard is lost and restored from an old copy. */
   readonly hasDisaster: boolean;
   readonly copy: Copy;
+  /** Whether clients use leases and locks. They don't in runs with an upgrade or with FLUSHALL. */
+  readonly hasLocks: boolean;
 }
+
+/** Runs only the clients of leases and locks. */
+export const LOCKS_ONLY: Partial<Plan> = {
+  hasLocks: true,
+  actions: [],
+  hasLongValues: false,
+  isUpgraded: false,
+};
 
 function planOf(random: Random): Plan {
   const some = <Item>(items: readonly Item[], share: number): Item[] =>
@@ -87,6 +103,7 @@ function planOf(random: Random): Plan {
     isUpgraded: random.chance(0.05),
     hasDisaster,
     copy: random.pick(COPIES),
+    hasLocks: random.chance(0.3),
   };
 }
 
@@ -122,6 +139,7 @@ export class World {
   readonly admin: Admin = new Admin(this);
   readonly subscribers: Subscribers = new Subscribers(this);
   readonly clients: Clients;
+  readonly leases: LeaseOracle;
   readonly groups: Group[] = [];
   faultsStopped = false;
   readonly #trace: ((line: string) => void) | undefined;
@@ -138,6 +156,7 @@ export class World {
     this.clients = new Clients(this);
     for (const name of ['main', 's2', 's3'].slice(0, this.plan.shards))
       this.groups.push(new Group(this, name, this.plan.nodes));
+    this.leases = new LeaseOracle(this);
   }
 
   /** Resolves to the first failure. */
@@ -220,6 +239,11 @@ export class World {
     this.#failure ??= error instanceof Error ? (error.stack ?? error.message) : String(error);
   }
 
+  get #usesLocks(): boolean {
+    const { hasLocks, isUpgraded, actions, faults } = this.plan;
+    return hasLocks && !isUpgraded && !actions.includes('flushAll') && !faults.includes('flushAll');
+  }
+
   async #play(): Promise<void> {
     const { time, groups, admin, oracle, plan, clients } = this;
     // Wait for the first entries, which set the version of each cluster.
@@ -230,6 +254,11 @@ export class World {
       const upgrades = Promise.all(groups.map((group) => upgrade(this, group))).then(() => (isOver = true));
       await Promise.all([upgrades, clients.runUntil(() => isOver)]);
     }
+    // These clients start first, so that the cluster has leases when its second shard is added.
+    const lockClients = Array.from({ length: this.#usesLocks ? LOCK_CLIENTS : 0 }, (_, at) =>
+      LockClient.runMany(this, `c${at}`),
+    );
+    this.start(Promise.all(lockClients));
     const unsharded = plan.hasDisaster ? groups.map(({ witness }) => snapshotOf(witness)) : [];
     while (!(await admin.forbidCrossSlot())) await time.sleep(10);
     for (const group of groups.slice(1, plan.orders.includes('add') ? 2 : 3))
@@ -238,7 +267,8 @@ export class World {
     if (plan.actions.includes('push')) this.start(clients.consume());
     this.start(this.nemesis.run());
     const actors = Promise.all([
-      ...sessions.map((session) => clients.run(session)),
+      ...(plan.actions.length > 0 ? sessions : []).map((session) => clients.run(session)),
+      ...lockClients,
       admin.run(),
       admin.run(),
       ...(plan.hasDisaster ? [loseAndRecover(this, unsharded)] : []),
@@ -249,11 +279,15 @@ export class World {
     await this.nemesis.heal();
     await actors;
     const pendingWork = (): string | null =>
-      oracle.pendingWork() ?? clients.pendingWork() ?? this.subscribers.pendingWork();
+      oracle.pendingWork() ??
+      this.leases.pendingWork() ??
+      clients.pendingWork() ??
+      this.subscribers.pendingWork();
     await this.until(pendingWork);
     await clients.finish();
     await this.until(pendingWork);
     oracle.finish();
+    this.leases.finish();
     for (const { witness } of groups)
       for (const { outcome, retries } of witness.shard.state?.history ?? [])
         this.count(retries > 0 ? 'move tried again' : `move ${outcome}`);
