@@ -46,15 +46,19 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     typesOf: [],
   },
   files: { imports: ['store', 'memory', 'wal', 'formats'], typesOf: ['raft'] },
-  embedded: { imports: ['store', 'memory', 'wal', 'formats', 'files'], typesOf: ['raft'] },
+  common: { imports: [], typesOf: [], modules: ['files/errors.ts'] },
+  embedded: { imports: ['store', 'memory', 'wal', 'formats', 'files', 'common'], typesOf: ['raft'] },
   backup: { imports: ['store', 'memory', 'wal', 'formats', 'files'], typesOf: ['raft'] },
-  client: { imports: [], typesOf: [] },
+  client: { imports: ['common'], typesOf: ['embedded'], modules: ['files/errors.ts'] },
   cli: {
-    imports: ['server', 'backup', 'embedded', 'files', 'memory', 'wal', 'formats'],
+    imports: ['server', 'backup', 'embedded', 'client', 'common', 'files', 'memory', 'wal', 'formats'],
     typesOf: [],
     modules: ['transport/node-request.ts', 'transport/rpc.ts'],
   },
 };
+
+/** The client's backend for a directory, which is loaded only on demand. */
+const CLIENT_DIRECTORY: Layer = { imports: ['common', 'embedded', 'store', 'files'], typesOf: [] };
 
 /**
  * The folders of `src/server`. Each may import only those before it. `.` stands for the files at the root,
@@ -108,7 +112,7 @@ export function violations(root: string): string[] {
   for (const file of sources(root)) {
     const path = relative(root, file).split(sep).join('/');
     const folder = path.includes('/') ? path.slice(0, path.indexOf('/')) : '';
-    const layer = LAYERS[folder];
+    const layer = path.startsWith('client/directory') ? CLIENT_DIRECTORY : LAYERS[folder];
     if (layer === undefined) {
       found.push(`${path}: the folder "${folder}" is not in the layer table; add it there first`);
       continue;

@@ -13,8 +13,8 @@ import { isString, type StringValue, textOf } from '../store/types/value.ts';
 import type { EvictionOrder } from './eviction.ts';
 import type { RecentEntries } from './recent-entries.ts';
 import { allKeys, KeyIndex } from './scan.ts';
-import { TEXT } from './views/encoding.ts';
-import { type Change, decoded, Watchers } from './views/watch.ts';
+import { TEXT } from '../common/encoding.ts';
+import { type Change, decoded, Watchers } from '../common/watch.ts';
 
 /** What a key held before a write, and why the write has removed it. */
 interface Replaced {

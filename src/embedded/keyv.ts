@@ -1,7 +1,7 @@
 /** `kvorum/keyv`: a storage adapter for Keyv 5 and 6. */
 import { EventEmitter } from 'node:events';
 import { type Bytes, open, Store, type StoreOptions, type View } from './index.ts';
-import { shown } from './shown.ts';
+import { shown } from '../common/shown.ts';
 
 const SHARED_WARNING = 'KVORUM_SHARED_ADAPTER';
 

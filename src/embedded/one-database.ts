@@ -1,7 +1,8 @@
 /** MOVE and SWAPDB for REPL sessions. A store has one database, so their replies do not depend on any key. */
 import { withOneDatabase } from '../store/commands/databases.ts';
 import { StateMachine } from '../store/state-machine.ts';
-import { type Value, ValueReply } from './value-reply.ts';
+import type { Value } from '../common/value.ts';
+import { ValueReply } from './value-reply.ts';
 
 /** Returns the reply, or throws an error reply; undefined for all other commands. */
 export function replyWithOneDatabase(name: string, args: readonly string[]): Value | undefined {

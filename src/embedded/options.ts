@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs';
 import { isAddress, pathMistake } from '../formats/typing-mistakes.ts';
 import { MAX_STRING_BYTES } from '../store/base/bytes.ts';
-import { isRecord } from './arguments.ts';
+import { isRecord } from '../common/arguments.ts';
 import type { Compression } from '../files/compression.ts';
 import { StoreError } from '../files/errors.ts';
 import { REQUEST_ID } from './replay.ts';

@@ -8,7 +8,7 @@
  * are contiguous in memory.
  */
 import type { Entry } from '../store/keyspace/entry.ts';
-import type { Bytes } from './text.ts';
+import type { Bytes } from '../common/text.ts';
 
 /**
  * Maximum number of keys, about 7 MB with their slots. A full cache is cleared; keys are cached again on

@@ -6,7 +6,7 @@ import { BUCKET_COUNT } from '../store/keyspace/entry-table.ts';
 import { orderByBytes } from '../store/base/sort-by-bytes.ts';
 import { Tree } from '../store/base/tree.ts';
 import { isString, type Value } from '../store/types/value.ts';
-import type { Range, RangeOptions } from './views/range.ts';
+import type { Range, RangeOptions } from '../common/range.ts';
 
 /** Number of created and deleted keys that are buffered before the index is updated. */
 const CHANGED_KEYS_MAX = 1024;

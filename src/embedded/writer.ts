@@ -16,7 +16,7 @@ import { bytesOf } from '../store/types/value.ts';
 import type { BatchResult } from './atomic/batch.ts';
 import { Draft } from './atomic/draft.ts';
 import { isPut, keysOfOperation, type Operation } from './atomic/operation.ts';
-import { wholeMs } from './arguments.ts';
+import { wholeMs } from '../common/arguments.ts';
 import { StoreError, type StoreErrorCode } from '../files/errors.ts';
 import {
   allowanceOf,
@@ -33,7 +33,8 @@ import { expire, expireDue } from './expiry.ts';
 import { LeaseTimer } from './lease-timer.ts';
 import { versionFor } from './log-version.ts';
 import type { Parts } from './parts.ts';
-import { type Value, ValueReply } from './value-reply.ts';
+import type { Value } from '../common/value.ts';
+import { ValueReply } from './value-reply.ts';
 
 /**
  * A read extends a TTL only if it gains at least this fraction of `defaultTtl`. One log entry per read would

@@ -23,6 +23,16 @@
  *   again. If the disk is only full, the message says so; the write is kept in memory and is persisted by the
  *   next write once there is space.
  * - `CLOSED`: the store is closed, or the transaction has ended.
+ *
+ * Only from `connect()` in `kvorum/client`, where `LOCKED` also means that a lock was not granted in time:
+ *
+ * - `UNAVAILABLE`: no node could serve the request within `timeout`. Nothing was changed.
+ * - `UNKNOWN`: the write may or may not have been applied, and may still be applied later.
+ * - `APPLIED`: the write was applied, but its reply was lost or is too large.
+ * - `NOAUTH`, `NOPERM`: the password is invalid, or the user does not have permission. Nothing was changed.
+ * - `NOLEASE`: the lease has ended; nothing was changed. As the reason of a signal: it may have ended.
+ * - `NOTHELD`: the lock of a guard is not held; nothing was changed. As the reason of a signal: it may be
+ *   lost.
  */
 export type StoreErrorCode =
   | 'INVALID_OPTION'
@@ -39,7 +49,14 @@ export type StoreErrorCode =
   | 'DAMAGED'
   | 'STUCK'
   | 'DISK'
-  | 'CLOSED';
+  | 'CLOSED'
+  | 'UNAVAILABLE'
+  | 'UNKNOWN'
+  | 'APPLIED'
+  | 'NOAUTH'
+  | 'NOPERM'
+  | 'NOLEASE'
+  | 'NOTHELD';
 
 /** An error of the library. Files that can't be opened or written cause the system's own error instead. */
 export class StoreError extends Error {

@@ -1,5 +1,5 @@
 /** Converts the result of a command in an embedded store to the reply that a server would send. */
-import type { Value } from '../../embedded/value-reply.ts';
+import type { Value } from '../../common/value.ts';
 import { CommandError as CommandReplyError } from '../../files/errors.ts';
 import type { Reply } from './reply.ts';
 import { utf8Of } from '../../formats/text.ts';

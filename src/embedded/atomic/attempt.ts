@@ -2,7 +2,7 @@
 import { StoreError } from '../../files/errors.ts';
 import type { Parts } from '../parts.ts';
 import { checkHeapReserve } from '../capacity.ts';
-import type { Strings, Value } from '../value-reply.ts';
+import type { Strings, Value } from '../../common/value.ts';
 import { Draft, type Image } from './draft.ts';
 import { isPut, type Operation } from './operation.ts';
 

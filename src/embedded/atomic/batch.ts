@@ -1,10 +1,10 @@
 /** Writes that are collected and applied together. */
 import { StoreError } from '../../files/errors.ts';
-import { showAs } from '../shown.ts';
-import { type Bytes, toStored } from '../text.ts';
-import type { Argument } from '../value-reply.ts';
-import { checked, checkNoSurplus } from '../arguments.ts';
-import { type Scope, type Scoped, scopeOf } from '../views/scope.ts';
+import { showAs } from '../../common/shown.ts';
+import { type Bytes, toStored } from '../../common/text.ts';
+import type { Argument } from '../../common/value.ts';
+import { checked, checkNoSurplus } from '../../common/arguments.ts';
+import { type Scope, type Scoped, scopeOf } from '../../common/scope.ts';
 import { deleteOperation, keyedCall, type Operation, putOperation } from './operation.ts';
 
 /** The operations that a batch shares with the batches that `in()` derives from it. */

@@ -13,8 +13,11 @@ import { Meta } from '../../store/replicated/meta.ts';
 import type { StoreState } from '../../store/store-state.ts';
 import { CommandError } from '../../files/errors.ts';
 import { forkOf, type Value as StoredValue } from '../../store/types/value.ts';
-import { callOf, wholeMs } from '../arguments.ts';
-import { type Strings, type Value, ValueReply } from '../value-reply.ts';
+import { callOf } from '../calls.ts';
+import { wholeMs } from '../../common/arguments.ts';
+import type { Strings, Value } from '../../common/value.ts';
+import { ValueReply } from '../value-reply.ts';
+import { makesChoice, withChoice } from '../../common/deterministic.ts';
 import { isPut, type Operation } from './operation.ts';
 import { meter, RequestStopped } from '../../store/base/meter.ts';
 import { REQUEST_BYTES_MIN } from '../../store/budget.ts';
@@ -129,7 +132,9 @@ export class Draft {
         const entry = keyspace.peek(key);
         this.written.set(key, entry && { value: entry.value, expiresAt: entry.expiresAt });
       }
-      this.operations.push(deterministic(call, reply.strings));
+      this.operations.push(
+        makesChoice(command.name) ? callOf(withChoice(command.name, args, reply.strings)) : call,
+      );
       return result;
     } finally {
       meter.turnOff();
@@ -159,26 +164,4 @@ class RecordingReply extends ValueReply {
     if (value !== null) this.strings.push(value);
     super.bulk(value);
   }
-}
-
-/**
- * Makes a command deterministic: replaces a random or time-based choice (SPOP, XADD) with the result in its
- * reply.
- */
-function deterministic(call: Call, replied: readonly string[]): Call {
-  const { command, args } = call;
-  const [first] = replied;
-  if (first === undefined) return call;
-  if (command.name === 'spop') return callOf(['SREM', args[1] ?? '', ...replied]);
-  return command.name === 'xadd' ? { command, args: args.with(positionOfId(args), first) } : call;
-}
-
-/** Returns the position of the id in a valid XADD: the first argument that is not an option or its value. */
-function positionOfId(args: readonly string[]): number {
-  return args.findIndex(
-    (arg, at) =>
-      at >= 2 &&
-      /^[^a-z~=]/i.test(arg) &&
-      (at === 2 || !/^(?:maxlen|minid|limit|~|=)$/i.test(args[at - 1] ?? '')),
-  );
 }

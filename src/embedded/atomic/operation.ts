@@ -1,11 +1,12 @@
 /** A write of a batch or a transaction. */
 import { type Call, keysOf } from '../../store/command.ts';
 import { keyReferences } from '../../store/key-specs.ts';
-import { callOf, toArguments } from '../arguments.ts';
+import { callOf } from '../calls.ts';
+import { toArguments } from '../../common/arguments.ts';
 import { StoreError } from '../../files/errors.ts';
-import { type Bytes, toStored } from '../text.ts';
-import type { Argument } from '../value-reply.ts';
-import type { Scope } from '../views/scope.ts';
+import { type Bytes, toStored } from '../../common/text.ts';
+import type { Argument } from '../../common/value.ts';
+import type { Scope } from '../../common/scope.ts';
 
 /** A set or delete, with key and value as byte strings. */
 export interface Put {

@@ -1,11 +1,13 @@
 /** Transactions: reads and writes without other writes in between. */
 import { toBuffer } from '../../store/base/bytes.ts';
-import { callOf, checked, checkFunction, checkNoSurplus } from '../arguments.ts';
-import { showAs } from '../shown.ts';
-import { type Bytes, stringOf, toStored } from '../text.ts';
-import type { Argument, ExecuteOptions, Value } from '../value-reply.ts';
+import { callOf } from '../calls.ts';
+import { checked, checkFunction, checkNoSurplus } from '../../common/arguments.ts';
+import { showAs } from '../../common/shown.ts';
+import { type Bytes, toStored } from '../../common/text.ts';
+import { stringOf } from '../strings.ts';
+import type { Argument, ExecuteOptions, Value } from '../../common/value.ts';
 import { Keyed } from '../views/keyed.ts';
-import { type Scope, type Scoped, scopeOf } from '../views/scope.ts';
+import { type Scope, type Scoped, scopeOf } from '../../common/scope.ts';
 import type { Attempt } from './attempt.ts';
 import { deleteOperation, keyedCall, putOperation } from './operation.ts';
 import type { Transactions } from './transactions.ts';

@@ -1,39 +1,24 @@
 /**
  * Runs the transactions of a store with optimistic concurrency control. A function runs without locks, and is
- * retried if a key that it has read has changed. Retries for the same key run one at a time, because
- * otherwise only one of them would succeed in each round.
+ * retried if a key that it has read has changed.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { StoreError } from '../../files/errors.ts';
 import { toText } from '../../store/base/bytes.ts';
 import type { Parts } from '../parts.ts';
-import { shown } from '../shown.ts';
-import type { Strings, Value } from '../value-reply.ts';
+import { ATTEMPTS_MAX, RetryQueues } from '../../common/retry-queues.ts';
+import { shown } from '../../common/shown.ts';
+import type { Strings, Value } from '../../common/value.ts';
 import type { Writer } from '../writer.ts';
 import { Attempt } from './attempt.ts';
 import { isPut, keysOfOperation, type Operation } from './operation.ts';
-
-/** Maximum number of runs before the promise of a transaction rejects with `CONFLICT`. */
-const ATTEMPTS_MAX = 100;
-/**
- * Retries for the same key run one at a time. After this time the next one starts anyway, because the running
- * one may be waiting for it.
- */
-const TURN_MS_MAX = 1000;
-
-/** For each key, a promise that resolves when the last queued retry has ended. */
-type Turns = Map<string, Promise<void>>;
 
 export class Transactions {
   readonly #parts: Parts;
   readonly #writer: Writer;
   /** The transaction attempts from whose functions the current code was called, outermost first. */
   readonly #callers = new AsyncLocalStorage<readonly Attempt[]>();
-  /**
-   * The retry queues of nested transactions, by their parent attempt. Those of top-level transactions are
-   * stored under `this`.
-   */
-  readonly #turns = new WeakMap<object, Turns>();
+  readonly #retries = new RetryQueues();
   #running = 0;
 
   constructor(parts: Parts, writer: Writer) {
@@ -46,7 +31,7 @@ export class Transactions {
     const changedOutside = new Set<string>();
     let conflict: string | undefined;
     for (let count = 0; count < ATTEMPTS_MAX; count++) {
-      const endTurn = conflict === undefined ? null : await this.#turn(parent ?? this, conflict);
+      const endTurn = conflict === undefined ? null : await this.#retries.wait(parent ?? this, conflict);
       const attempt = new Attempt(this.#parts, parent);
       const callers = this.#enter();
       try {
@@ -122,22 +107,6 @@ export class Transactions {
     this.#parts.notifier.onChanged = null;
     // On Node 22, an enabled AsyncLocalStorage slows down every promise of the application.
     this.#callers.disable();
-  }
-
-  /** Waits for earlier retries for the key; resolves to a function that lets the next retry start. */
-  async #turn(place: object, key: string): Promise<() => void> {
-    const turns: Turns = this.#turns.get(place) ?? new Map();
-    this.#turns.set(place, turns);
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const earlier = turns.get(key);
-    turns.set(key, promise);
-    await earlier;
-    const timer = setTimeout(resolve, TURN_MS_MAX);
-    return () => {
-      clearTimeout(timer);
-      if (turns.get(key) === promise) turns.delete(key);
-      resolve();
-    };
   }
 }
 

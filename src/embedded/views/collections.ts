@@ -5,12 +5,24 @@
  */
 import { toText } from '../../store/base/bytes.ts';
 import { parseInteger } from '../../store/base/integer.ts';
-import { checked, checkNoSurplus, invalidArgument, isRecord, toArgument } from '../arguments.ts';
+import { checked, checkNoSurplus, invalidArgument, toArgument } from '../../common/arguments.ts';
+import {
+  count,
+  items,
+  lastOf,
+  number,
+  pairsOf,
+  scoreText,
+  text,
+  unexpected,
+  whole,
+  yes,
+} from '../../common/collection-values.ts';
 import { CommandError } from '../../files/errors.ts';
-import { showAs } from '../shown.ts';
-import type { Bytes } from '../text.ts';
-import type { Value } from '../value-reply.ts';
-import type { Codec } from './encoding.ts';
+import { showAs } from '../../common/shown.ts';
+import type { Bytes } from '../../common/text.ts';
+import type { Value } from '../../common/value.ts';
+import type { Codec } from '../../common/encoding.ts';
 
 /** Runs commands in a store or in a transaction. */
 export interface Runner {
@@ -353,59 +365,4 @@ export class Counter extends Collection<unknown, unknown> {
   add(by: number | bigint = 1): Promise<number | bigint> {
     return this.write(() => whole(this.run('INCRBY', [toArgument(by)])));
   }
-}
-
-/** Returns the last index, included, of a slice that ends before `end`. */
-function lastOf(end: number | undefined): string {
-  return String(end === undefined || end === Infinity ? -1 : end - 1);
-}
-
-function pairsOf<In>(
-  fields: Readonly<Record<string, In>> | Iterable<readonly [Bytes, In]>,
-): (readonly [Bytes, In])[] {
-  if (typeof fields === 'object' && fields !== null && Symbol.iterator in fields) {
-    const pairs = [...fields];
-    if (pairs.every((pair) => Array.isArray(pair) && pair.length === 2)) return pairs;
-  } else if (isRecord(fields)) return Object.entries(fields);
-  throw invalidArgument('assign', fields, 'an object, a Map, or pairs of field and value');
-}
-
-function scoreText(score: number): string {
-  if (score === Infinity) return '+inf';
-  return score === -Infinity ? '-inf' : String(score);
-}
-
-// --- Reply conversion --------------------------------------------------------------------------------------
-
-function whole(reply: Value): number | bigint {
-  if (typeof reply === 'number' || typeof reply === 'bigint') return reply;
-  throw unexpected(reply);
-}
-
-/** Returns a number; `undefined` for a null reply. */
-function number(reply: Value): number | undefined {
-  return reply === null ? undefined : count(reply);
-}
-
-function count(reply: Value): number {
-  return Number(whole(reply));
-}
-
-function yes(reply: Value): boolean {
-  return reply === 1;
-}
-
-function text(reply: Value): string {
-  if (typeof reply === 'string') return reply;
-  throw unexpected(reply);
-}
-
-function items(reply: Value): readonly Value[] {
-  if (Array.isArray(reply)) return reply;
-  throw unexpected(reply);
-}
-
-/** Returns the error for a reply of an undocumented type, which is a bug. */
-function unexpected(reply: Value): Error {
-  return new Error(`a command replied with ${JSON.stringify(reply)}, which is not its documented reply type`);
 }

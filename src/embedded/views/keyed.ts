@@ -1,9 +1,9 @@
 /** The collections of a view or a transaction. */
-import { checked, toArgument } from '../arguments.ts';
-import type { Bytes } from '../text.ts';
+import { checked, toArgument } from '../../common/arguments.ts';
+import type { Bytes } from '../../common/text.ts';
 import { Counter, Hash, List, MemberSet, type Place, type Runner, SortedSet } from './collections.ts';
-import { BYTES, TEXT } from './encoding.ts';
-import type { Scope } from './scope.ts';
+import { BYTES, TEXT } from '../../common/encoding.ts';
+import type { Scope } from '../../common/scope.ts';
 
 /** Makes a call return keys, fields and values as the bytes that are stored, without any encoding. */
 export interface AsBuffers {

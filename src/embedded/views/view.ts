@@ -1,8 +1,8 @@
 /** The methods that operate on keys. A store itself is the view without a prefix, with text for values. */
 import { toBuffer, toText } from '../../store/base/bytes.ts';
 import { isString, textOf } from '../../store/types/value.ts';
+import { callOf } from '../calls.ts';
 import {
-  callOf,
   checked,
   checkFunction,
   checkNoMore,
@@ -10,20 +10,21 @@ import {
   invalidArgument,
   rejectSurplus,
   wholeMs,
-} from '../arguments.ts';
+} from '../../common/arguments.ts';
 import { Batch } from '../atomic/batch.ts';
 import { deleteOperation, keyedCall } from '../atomic/operation.ts';
 import { Transaction } from '../atomic/transaction.ts';
 import type { Core } from '../core.ts';
 import { type Visited } from '../scan.ts';
-import { showAs } from '../shown.ts';
-import { type Bytes, stringOf, toStored } from '../text.ts';
-import type { Argument, ExecuteOptions, Value } from '../value-reply.ts';
-import { BYTES, type Codec, codecOf, type Encoding, isEqual, TEXT } from './encoding.ts';
+import { showAs } from '../../common/shown.ts';
+import { type Bytes, toStored } from '../../common/text.ts';
+import { stringOf } from '../strings.ts';
+import type { Argument, ExecuteOptions, Value } from '../../common/value.ts';
+import { BYTES, type Codec, codecOf, type Encoding, isEqual, TEXT } from '../../common/encoding.ts';
 import { type AsBuffers, Keyed } from './keyed.ts';
-import { RANGE_OPTIONS, type RangeOptions } from './range.ts';
-import type { Scope } from './scope.ts';
-import { type Change, storedTarget, type Target, type WatchOptions } from './watch.ts';
+import { RANGE_OPTIONS, type RangeOptions } from '../../common/range.ts';
+import type { Scope } from '../../common/scope.ts';
+import { type Change, storedTarget, type Target, type WatchOptions } from '../../common/watch.ts';
 
 /** Options for setting a key. */
 export interface SetOptions {

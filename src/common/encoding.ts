@@ -1,11 +1,10 @@
 /** Conversions between the application's values and the store's byte strings. */
 import { isDeepStrictEqual } from 'node:util';
 import { deserialize, serialize } from 'node:v8';
-import { toBuffer, toText } from '../../store/base/bytes.ts';
-import { invalidArgument, toArgument } from '../arguments.ts';
-import { StoreError } from '../../files/errors.ts';
-import { shown } from '../shown.ts';
-import { type Bytes, toStored } from '../text.ts';
+import { invalidArgument, toArgument } from './arguments.ts';
+import { StoreError } from '../files/errors.ts';
+import { shown } from './shown.ts';
+import { type Bytes, toBuffer, toStored, toText } from './text.ts';
 
 /** An encoding of your own for a `View`, such as MessagePack, or JSON that is checked against a schema. */
 export interface Encoding<V> {

@@ -3,10 +3,11 @@
  * JavaScript strings, which are held as UTF-8, or buffers. Plain ASCII is the same in all three, and is
  * recognised by its length.
  */
-import { MAX_STRING_BYTES, toText } from '../store/base/bytes.ts';
-import { isString, textOf, type Value } from '../store/types/value.ts';
-import { CommandError, StoreError } from '../files/errors.ts';
+import { StoreError } from '../files/errors.ts';
 import { shown } from './shown.ts';
+
+/** V8's limit for the length of a string. */
+const MAX_STRING_BYTES = 2 ** 29 - 24;
 
 /** A key or a value: text, held as UTF-8, or bytes. */
 export type Bytes = string | Uint8Array;
@@ -20,6 +21,15 @@ export function toStored(value: Bytes, what = 'key'): string {
   if (!ArrayBuffer.isView(value)) throw notBytes(what, value);
   const { buffer, byteOffset, byteLength } = fitting(value, value.byteLength);
   return Buffer.from(buffer, byteOffset, byteLength).latin1Slice();
+}
+
+/** Decodes a byte string as UTF-8. Invalid bytes become U+FFFD. */
+export function toText(stored: string): string {
+  return Buffer.byteLength(stored) === stored.length ? stored : toBuffer(stored).toString();
+}
+
+export function toBuffer(stored: string): Buffer {
+  return Buffer.from(stored, 'latin1');
 }
 
 function notBytes(what: string, value: unknown): StoreError {
@@ -41,16 +51,4 @@ function fitting<T extends Bytes>(value: T, bytes: number): T {
       `a key or a value of ${bytes} bytes is too large; the maximum in any store is ${MAX_STRING_BYTES}`,
     );
   return value;
-}
-
-/** Returns the text of a value; null if there is none or if it is not a string. */
-export function textOrNull(value: Value | undefined): string | null {
-  return value !== undefined && isString(value) ? toText(textOf(value)) : null;
-}
-
-/** Returns the bytes of a string. Throws a `CommandError` for other types. */
-export function stringOf(value: Value): string {
-  if (!isString(value))
-    throw new CommandError('get', 'WRONGTYPE Operation against a key holding the wrong kind of value');
-  return textOf(value);
 }

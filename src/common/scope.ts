@@ -1,5 +1,5 @@
 /** The prefix and the encoding that a view shares with its batches, transactions and collections. */
-import { invalidArgument } from '../arguments.ts';
+import { invalidArgument } from './arguments.ts';
 import type { Codec } from './encoding.ts';
 
 export interface Scope<V, In> {

@@ -3,9 +3,9 @@
  * the watcher receives the buffered changes and ends with `OVERFLOW`, because a sequence with gaps is
  * useless.
  */
-import { checked, invalidArgument } from '../arguments.ts';
-import { StoreError } from '../../files/errors.ts';
-import { type Bytes, toStored } from '../text.ts';
+import { checked, invalidArgument } from './arguments.ts';
+import { StoreError } from '../files/errors.ts';
+import { type Bytes, toStored } from './text.ts';
 import type { Codec } from './encoding.ts';
 
 /**

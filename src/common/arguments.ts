@@ -1,12 +1,8 @@
 /** Validates arguments at run time, for callers without type checking. Nothing is silently ignored. */
-import { hasArity } from '../store/arity.ts';
-import type { Call } from '../store/command.ts';
-import { withOneDatabase } from '../store/commands/databases.ts';
-import { dataCommandOf } from '../store/table.ts';
-import { CommandError, StoreError } from '../files/errors.ts';
+import { StoreError } from '../files/errors.ts';
 import { shown } from './shown.ts';
 import { toStored } from './text.ts';
-import type { Argument } from './value-reply.ts';
+import type { Argument } from './value.ts';
 
 export function invalidArgument(name: string, value: unknown, expected: string): StoreError {
   return new StoreError('INVALID_ARGUMENT', `${name}: ${shown(value)}; expected ${expected}`);
@@ -96,18 +92,4 @@ export function toArguments(args: readonly Argument[]): string[] {
   if (!Array.isArray(args) || args.length === 0)
     throw invalidArgument('execute', args, "an array of a command and its arguments, such as ['GET', 'a']");
   return Array.from(args, toArgument);
-}
-
-/** Looks up the command in the arguments, and checks its arity. */
-export function callOf(args: readonly string[]): Call {
-  const command = dataCommandOf(args);
-  // The library has database 0 only.
-  if (command === undefined || withOneDatabase.has(command.name))
-    throw new StoreError(
-      'INVALID_ARGUMENT',
-      `${args[0]}: no such command in the library; expected a data command`,
-    );
-  if (!hasArity(command, args))
-    throw new CommandError(command.name, `ERR wrong number of arguments for '${command.name}' command`);
-  return { command, args };
 }

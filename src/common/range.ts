@@ -1,7 +1,7 @@
 /** Bounds and order of an iteration. */
-import { checkFunction } from '../arguments.ts';
-import { StoreError } from '../../files/errors.ts';
-import { type Bytes, toStored } from '../text.ts';
+import { checkFunction } from './arguments.ts';
+import { StoreError } from '../files/errors.ts';
+import { type Bytes, toStored } from './text.ts';
 
 /** Bounds and order of an iteration. */
 export interface RangeOptions {
