@@ -199,6 +199,64 @@ test('during slot migration, reads and listings are complete and watchers eventu
   expect(versions).toEqual(versions.toSorted((left, right) => left - right));
 });
 
+test('events, listings and reads have the same details for keys of both shards', async () => {
+  const changes = await watch(
+    { prefix: 'rich:' },
+    { urls: [urlOf(main)], previous: true, signal: end.signal },
+  );
+  const next = async (): Promise<unknown> => (await changes.next()).value;
+  for (const key of [`rich:${LOW}`, `rich:${HIGH}`]) {
+    const createVersion = Number(JSON.parse((await put(key, 'one')).headers.etag!));
+    await put(key, 'two');
+    expect((await send(main, `HEAD /v1/kv/${key}`)).headers['kvorum-create-version']).toBe(
+      `${createVersion}`,
+    );
+    expect((await send(main, `GET /v1/kv?prefix=${key}`)).json['items']).toMatchObject([
+      { createVersion, lease: null },
+    ]);
+    await run('DEL', key);
+    expect([await next(), await next(), await next()]).toMatchObject([
+      { key, createVersion, previous: null },
+      { key, createVersion, previous: 'one' },
+      { key, reason: 'deleted', previous: 'two' },
+    ]);
+  }
+  await changes.return!();
+});
+
+test('a deletion by prefix takes one entry per shard, and can be retried at another shard', async () => {
+  await Promise.all(numbered('few:', 40).map((key) => put(key, '1')));
+  const changes = await watch({ prefix: 'few:' }, { urls: [urlOf(main)] });
+  const remove = (node: NodeProcess) =>
+    send(node, 'DELETE /v1/kv?prefix=few:', undefined, { 'idempotency-key': 'few' });
+  expect((await remove(main)).json).toEqual({ deleted: 40 });
+  const ids: string[] = [];
+  for await (const { id } of changes) if (ids.push(id) === 40) break;
+  const entries = ids.flatMap((id) =>
+    Array.from(id.matchAll(/(\d+)\.\d+(@\w+)/g), ([, index, shard]) => index! + shard!),
+  );
+  expect(new Set(entries).size).toBe(2);
+  await put('few:new', '1');
+  expect((await remove(second)).json).toEqual({ deleted: 40 });
+  expect(await list('prefix=few:')).toEqual(['few:new']);
+});
+
+test('a deletion by prefix misses no key during slot migration', async () => {
+  const state = { isMoving: true };
+  const moves = (async () => {
+    for (const shard of ['main', 's2', 'main', 's2']) await sharded.move(UPPER_HALF, shard);
+  })().finally(() => (state.isMoving = false));
+  const keys = numbered('many:', 2500).map((key, at) => key + (at % 2 === 0 ? LOW : HIGH));
+  while (state.isMoving) {
+    for (const tag of [LOW, HIGH])
+      await run('MSET', ...keys.filter((key) => key.endsWith(tag)).flatMap((key) => [key, '1']));
+    for (const query of ['&dryRun=true', ''])
+      expect((await send(second, `DELETE /v1/kv?prefix=many:${query}`)).json).toEqual({ deleted: 2500 });
+  }
+  await moves;
+  expect(await list('prefix=many:')).toEqual([]);
+});
+
 test("flushing one shard removes only that shard's keys from a watcher's copy", async () => {
   for (const tag of [LOW, HIGH]) await put(tag, 'kept', '?db=2');
   const { holds } = await mirror({ prefix: '' }, main, { database: 2 });

@@ -16,6 +16,11 @@ import { sortDenialText, describeDenial } from '../../store/acl/permissions.ts';
 import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
 import { conditionCalls, ifCommand, readOfCondition } from '../../store/commands/conditions.ts';
 import { FOR_USER, needsUser, withUser } from '../../store/commands/on-behalf.ts';
+import {
+  deleteListedCommand,
+  deletionResultCommand,
+  listedKeysOf,
+} from '../../store/commands/prefix-deletion.ts';
 import { refusedCall, rejectedCommand } from '../../store/commands/pure.ts';
 import { slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
@@ -38,6 +43,7 @@ const ALREADY_CHECKED: ReadonlySet<string> = new Set([
   FOR_USER.writing,
   FOR_USER.reading,
   slotsCommand.name,
+  deletionResultCommand.name,
 ]);
 
 /**
@@ -52,8 +58,9 @@ export function permittedTo(user: User | undefined, request: Request, requester:
   let { database = 0 } = request;
   switch (request.kind) {
     case 'command': {
-      const { command, args } = request;
-      if (ALREADY_CHECKED.has(command.name)) return request;
+      const needed = permissionNeededFor(request);
+      if (needed === null) return request;
+      const { command, args } = needed;
       const denial = user.permissions.check(command, args, database);
       if (denial !== null) {
         requester.noteDenial(denial, command, args, false);
@@ -134,6 +141,7 @@ function permittedAsWhole(
 export function permissionNeededFor(call: Call): Call | null {
   const { command, args } = call;
   if (command === ifCommand) return callOf(readOfCondition(args));
+  if (command === deleteListedCommand) return callOf(['del', ...listedKeysOf(args)]);
   return conditionCalls.has(command.name) || ALREADY_CHECKED.has(command.name) ? null : call;
 }
 

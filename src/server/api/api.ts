@@ -25,6 +25,7 @@ import { History } from '../watch/history.ts';
 import { KeyOrder } from '../watch/key-order.ts';
 import { SharedItems } from '../watch/response-chunk.ts';
 import { Streams } from '../watch/streams.ts';
+import { deletePrefixRoute } from './delete-prefix.ts';
 import { answerAboutKeys } from './key-rpc-handler.ts';
 import { leaseRoutes } from './leases.ts';
 import { listRoutes } from './list.ts';
@@ -86,7 +87,7 @@ export class Api {
       scope.addContentTypeParser<Buffer>(RAW_TYPE, { parseAs: 'buffer' }, (_request, body, next) =>
         next(null, body.toString('latin1')),
       );
-      this.#add(scope, [...leaseRoutes, ...lockRoutes, putRoute, deleteRoute]);
+      this.#add(scope, [...leaseRoutes, ...lockRoutes, putRoute, deleteRoute, deletePrefixRoute]);
       done();
     });
   }

@@ -211,7 +211,7 @@ export function partOfPage({ store, clusterId, orderOf }: Keys, rpc: KeyRpcReque
       throw new HttpError(
         502,
         'TOOLONG',
-        `a key has ${key.length} bytes, and a list of several shards takes at most ${SHARED_KEY_BYTES_MAX}; use SCAN with POST /v1/command`,
+        `a key has ${key.length} bytes, and this request supports at most ${SHARED_KEY_BYTES_MAX}; use SCAN with POST /v1/command`,
       );
     return items.length === limit || bytes >= rpc.bytes;
   };

@@ -32,9 +32,12 @@ const FINGERPRINT_BYTES = 16;
 const WAIT_ENDED =
   'UNKNOWN outcome: this node is stopping or has no leader, and the lease may hold the lock or wait for it; repeat the request at any node';
 
-/** Resolves to the reply. Rejects with an {@link HttpError} if the reply is an error. */
-export function submitCommand(caller: Caller, call: Call): Promise<Json> {
-  const once = call.command.write ? onceFor(caller, [call]) : null;
+/**
+ * Resolves to the reply. Rejects with an {@link HttpError} if the reply is an error. `identity`: the call
+ * that the request's Idempotency-Key stands for; null to run without that key.
+ */
+export function submitCommand(caller: Caller, call: Call, identity: Call | null = call): Promise<Json> {
+  const once = call.command.write && identity !== null ? onceFor(caller, [identity]) : null;
   return new Submission(caller, (client) => ({ kind: 'command', client, ...call, once })).run();
 }
 

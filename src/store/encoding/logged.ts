@@ -7,6 +7,7 @@ import { type Call, type DataCommand, decidesOutcome, isKnownAt } from '../comma
 import { conditionCalls } from '../commands/conditions.ts';
 import { tickCommand } from '../commands/leases.ts';
 import { FOR_USER } from '../commands/on-behalf.ts';
+import { prefixDeletionCalls } from '../commands/prefix-deletion.ts';
 import { keylessCalls, rejectedCommand } from '../commands/pure.ts';
 import { shardCalls, slotsCommand } from '../commands/shards.ts';
 import { formatOfSettings } from '../commands/settings.ts';
@@ -31,6 +32,7 @@ export function loggedCommand(args: readonly string[], reads: boolean): DataComm
     (args[0] === tickCommand.name ? tickCommand : dataCommandOf(args)) ??
     keylessCalls.get((args[0] ?? '').toLowerCase()) ??
     conditionCalls.get(args[0] ?? '') ??
+    prefixDeletionCalls.get(args[0] ?? '') ??
     shardCalls.get(args[0] ?? '');
   if (command === undefined || !hasArity(command, args)) return undefined;
   return reads || decidesOutcome(command) || command === rejectedCommand || command === selectedCommand
