@@ -8,7 +8,7 @@ import type { Lease } from '../replicated/leases.ts';
 import { userIn, withoutUser } from './on-behalf.ts';
 
 /** All keys of a lease are deleted in one entry, which blocks each node meanwhile. */
-export const LEASE_KEYS_MAX = 100_000;
+export const LEASE_KEYS_MAX = 50_000;
 
 export function noLease(id: number): string {
   return `NOLEASE lease ${id} has ended, does not exist or belongs to another user; grant a new one`;
