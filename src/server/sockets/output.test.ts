@@ -21,7 +21,7 @@ test('sends all bytes in order when the socket fills up', async () => {
   const output = new Output(socket);
   const sent: Buffer[] = [];
   while (output.direct) {
-    const bytes = Buffer.alloc(30_001, sent.length % 256);
+    const bytes = Buffer.from(`${sent.length}:`.padEnd(30_001, '0123456789abcdefg'));
     output.put(bytes, 1, 30_000);
     sent.push(bytes.subarray(1));
   }
