@@ -32,7 +32,7 @@ test('the first list is served before all keys are sorted, and later ones afterw
 });
 
 test('a limited set of keys gives the right keys or none, whatever changes while it is filled', () => {
-  const key = fc.nat(40).map(keyOf);
+  const key = fc.string({ unit: fc.constantFrom('\0', 'k', '\xff'), maxLength: 3 });
   const changes = fc.array(fc.tuple(fc.boolean(), key, fc.nat(300)), { maxLength: 40 });
   fc.assert(
     fc.property(

@@ -26,8 +26,8 @@ export class SortedKeys {
   addBucket(store: StateMachine, database: number): void {
     // Skip the keys of slots that this shard does not own. They become visible only when their slots migrate
     // here, and the index is then discarded.
-    for (const { key } of store.entriesOf(this.#bucket++, database))
-      if (this.#covers(key) && !store.shard.hides(key)) this.add(key);
+    for (const key of store.databases.at(database).table.keysBetween(this.#bucket++, this.#from, this.#end))
+      if (!store.shard.hides(key)) this.add(key);
   }
 
   add(key: string): void {

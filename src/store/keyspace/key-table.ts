@@ -81,6 +81,20 @@ export class KeyTable {
     return entries;
   }
 
+  /** Returns the keys of a bucket in the range `[from, end)`, in no particular order. `null`: no end. */
+  keysBetween(bucket: number, from: string, end: string | null): string[] {
+    const keys: string[] = [];
+    for (const { key } of this.#heap.entriesOf(bucket))
+      if (key >= from && (end === null || key < end)) keys.push(key);
+    const { packed } = this;
+    packed?.prefetchBucket(bucket);
+    packed?.index.visit(bucket, (_hash, address) => {
+      if ((end === null || packed.isKeyBefore(address, end)) && !packed.isKeyBefore(address, from))
+        keys.push(packed.keyAt(address));
+    });
+    return keys;
+  }
+
   /** Like `entriesOf`, for the ranks `[from, to)`: see `scan-order.ts`. */
   entriesByRank(bucket: number, from: number, to: number): Entry[] {
     if (to - from === RANK_COUNT) return this.entriesOf(bucket);

@@ -122,7 +122,12 @@ export class PackedTable {
 
   /** Prefetches the cells of a bucket. */
   prefetchBucket(bucket: number): void {
-    this.index.visit(bucket, (_hash, address) => void (this.#touched ^= this.#touch(address)));
+    const addresses: Address[] = [];
+    this.index.visit(bucket, (_hash, address) => addresses.push(address));
+    // A loop without unpredictable branches lets the CPU overlap the cache misses.
+    let read = this.#touched;
+    for (const address of addresses) read ^= this.#touch(address);
+    this.#touched = read;
   }
 
   #touch(address: Address): number {
@@ -229,6 +234,20 @@ export class PackedTable {
     const page = this.#cells.pageOf(address);
     const from = page.offsetOf(address) + KEY;
     return fnv1aOfBytes(page.bytes, from, from + this.keyLengthAt(address));
+  }
+
+  /** Whether the cell's key comes before `key` in byte order. Allocates nothing. */
+  isKeyBefore(address: Address, key: string): boolean {
+    const page = this.#cells.pageOf(address);
+    const at = page.offsetOf(address);
+    const { numbers } = page;
+    const length = numbers.getUint16(at + KEY_LENGTH, true);
+    const common = Math.min(length, key.length);
+    for (let each = 0; each < common; each++) {
+      const difference = numbers.getUint8(at + KEY + each) - key.charCodeAt(each);
+      if (difference !== 0) return difference < 0;
+    }
+    return length < key.length;
   }
 
   keyAt(address: Address): string {
