@@ -7,6 +7,7 @@ import { invalidRequest } from '../http/errors.ts';
 import { bytesFrom } from '../http/json-bytes.ts';
 import { strictObject, type Schema } from '../validation.ts';
 import { runConditional } from './conditional.ts';
+import { TOKEN } from './coordination.ts';
 import type { Route } from './route.ts';
 import {
   DATABASE,
@@ -26,7 +27,10 @@ const ITEMS_MAX = 10_000;
 const NO_BASE64 = 'a field "base64" holds something that is not base64';
 
 interface GivenCondition {
-  readonly key: unknown;
+  readonly key?: unknown;
+  readonly lock?: unknown;
+  readonly token?: number;
+  readonly createVersion?: number;
   readonly exists?: boolean;
   readonly version?: number;
   readonly value?: unknown;
@@ -37,11 +41,12 @@ type Body = { readonly if?: readonly GivenCondition[] } & Partial<
   Record<'then' | 'else', readonly unknown[][]>
 >;
 
-const CONDITION = strictObject(
+const OF_KEY = strictObject(
   {
     key: BYTES,
     exists: { type: 'boolean' },
     version: VERSION,
+    createVersion: { ...VERSION, description: 'The version that created the key; 0 for a missing key.' },
     value: BYTES,
     compare: {
       ...text('How the version or value of the key compares with the given one; = if missing.'),
@@ -50,6 +55,7 @@ const CONDITION = strictObject(
   },
   ['key'],
 );
+const CONDITION: Schema = { anyOf: [OF_KEY, strictObject({ lock: BYTES, token: TOKEN }, ['lock', 'token'])] };
 
 function some(items: Schema, description: string, example: unknown): Schema {
   return { ...listOf(items), maxItems: ITEMS_MAX, description, examples: [[example]] };
@@ -65,10 +71,14 @@ export const transactionRoute: Route = {
     querystring: strictObject({ db: DATABASE }),
     headers: having(IDEMPOTENCY, []),
     body: strictObject({
-      if: some(CONDITION, 'Each has a key and one of exists, version and value.', {
-        key: 'lock',
-        exists: false,
-      }),
+      if: some(
+        CONDITION,
+        'Each has a key and one of exists, version, createVersion and value; or a lock and the token that it is held with.',
+        {
+          key: 'lock',
+          exists: false,
+        },
+      ),
       // oxlint-disable-next-line unicorn/no-thenable -- no function, so `await` leaves it alone
       then: some(COMMAND, 'Run if all conditions hold.', ['SET', 'lock', 'mine', 'EX', '10']),
       else: some(COMMAND, 'Run if one does not.', ['GET', 'lock']),
@@ -85,7 +95,7 @@ export const transactionRoute: Route = {
           },
         }),
       },
-      ...problems(OF_WRITES),
+      ...problems([404, 412, ...OF_WRITES]),
     },
   },
   async serve(caller) {
@@ -102,15 +112,21 @@ export const transactionRoute: Route = {
 };
 
 function conditionOf(given: GivenCondition, at: number): Condition {
-  const { exists, version, value, compare } = given;
+  const { exists, version, createVersion, value, compare, lock, token } = given;
+  if (lock !== undefined)
+    return { key: bytesFrom(lock, NO_BASE64), of: 'token', comparison: '=', operands: [String(token)] };
   const key = bytesFrom(given.key, NO_BASE64);
-  if ([exists, version, value].filter((field) => field !== undefined).length !== 1)
-    throw invalidRequest(`body/if/${at} must have exactly one of exists, version and value`);
+  if ([exists, version, createVersion, value].filter((field) => field !== undefined).length !== 1)
+    throw invalidRequest(`body/if/${at} must have exactly one of exists, version, createVersion and value`);
   const comparison = compare ?? '=';
   if (version !== undefined) return { key, of: 'version', comparison, operands: [String(version)] };
+  if (createVersion !== undefined)
+    return { key, of: 'createVersion', comparison, operands: [String(createVersion)] };
   if (value !== undefined) return { key, of: 'value', comparison, operands: [bytesFrom(value, NO_BASE64)] };
   if (compare !== undefined)
-    throw invalidRequest(`body/if/${at} has compare, which is valid only with version or value`);
+    throw invalidRequest(
+      `body/if/${at} has compare, which is valid only with version, createVersion or value`,
+    );
   return { key, of: 'version', comparison: exists === true ? '!=' : '=', operands: ['0'] };
 }
 

@@ -3,7 +3,7 @@
  * commands of a transaction:
  *
  * ```
- * kvorum.if key version|value comparison operand…    the following calls run if all conditions hold
+ * kvorum.if key of comparison operand…               the following calls run if all conditions hold
  * kvorum.else                                        the following calls run if any condition fails
  * kvorum.versions key…                               always runs
  * kvorum.rollback atomic|preview                     undoes the transaction: if a write has failed, or always
@@ -16,14 +16,19 @@ import type { Call, DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
 import { isString } from '../types/value.ts';
+import { isHeld } from './locks.ts';
 import { internalCommand } from './rows.ts';
 
 export type Comparison = '=' | '!=' | '<' | '>';
 
 export interface Condition {
   readonly key: string;
-  /** A missing key has version 0. If the key does not hold a string, every value comparison fails. */
-  readonly of: 'version' | 'value';
+  /**
+   * Both versions of a missing key are 0. Every comparison fails for the value of a key that does not hold a
+   * string, and for a creation version that is unknown. `token`: the key is a lock that is held with the
+   * operand.
+   */
+  readonly of: 'version' | 'createVersion' | 'value' | 'token';
   readonly comparison: Comparison;
   /** `!=` must hold for all operands; the other comparisons must hold for at least one. */
   readonly operands: readonly string[];
@@ -36,6 +41,7 @@ export const ifCommand: DataCommand = internalCommand({
   ...shared,
   name: 'kvorum.if',
   arity: -4,
+  optionOfFormat8: ([, , of]) => (of === 'createVersion' || of === 'token' ? of : null),
   run: (context, args, reply) => reply.boolean(isMet(context, args)),
 });
 
@@ -78,6 +84,7 @@ export function callOfCondition({ key, of, comparison, operands }: Condition): C
  * run that command.
  */
 export function readOfCondition([, key = '', of]: readonly string[]): readonly string[] {
+  if (of === 'token') return ['kvorum.guard', key, '0'];
   return [of === 'value' ? 'get' : 'exists', key];
 }
 
@@ -85,7 +92,12 @@ export function readOfCondition([, key = '', of]: readonly string[]): readonly s
 export function isMet(context: Context, args: readonly string[]): boolean {
   const [, key = '', of, comparison = '', ...operands] = args;
   if (of === 'version') return compares(versionOf(context, key), comparison, operands.map(Number));
+  if (of === 'token') return isHeld(context, key, Number(operands[0]));
   const entry = context.keyspace.find(key, context.now);
+  if (of === 'createVersion')
+    return (
+      entry?.createVersion !== 0 && compares(entry?.createVersion ?? 0, comparison, operands.map(Number))
+    );
   if (entry === undefined || !isString(entry.value)) return false;
   // Compare only a prefix: the rest of a long string cannot affect the result, and would have to be copied.
   const longest = operands.reduce((most, { length }) => Math.max(most, length), 0);
