@@ -2,6 +2,9 @@
  * Replies as JSON values. Byte strings that are UTF-8 become strings, others `{"base64": "…"}`. Whole numbers
  * beyond 2^53 and doubles that JSON can't express become strings, maps become objects, and sets become
  * arrays. An error inside an array becomes `{"error": {"code": …, "message": …}}`.
+ *
+ * A typed reply loses nothing: it has `{"integer": "…"}`, `{"double": "inf"}`, `{"status": "OK"}` and
+ * `{"map": [name, value, …]}` instead.
  */
 import { isUtf8 } from 'node:buffer';
 import { doubleText } from '../store/base/double.ts';
@@ -30,6 +33,7 @@ const SHORT_BYTES = 64 * 1024;
 
 /** Builds one reply as a JSON value. */
 export class JsonReply extends TreeReply<Json> {
+  isTyped = false;
   #result: Json | undefined;
   #error: ReplyError | null = null;
   readonly #bytesMax: number;
@@ -69,7 +73,19 @@ export class JsonReply extends TreeReply<Json> {
   }
 
   integer(value: number | bigint): void {
-    this.add(typeof value === 'number' ? value : String(value));
+    this.add(typeof value === 'number' ? value : this.#tagged('integer', String(value)));
+  }
+
+  override bigNumber(digits: string): void {
+    this.add(this.#tagged('integer', digits));
+  }
+
+  override ok(): void {
+    this.add(this.#tagged('status', 'OK'));
+  }
+
+  override simple(text: string): void {
+    if (this.#reserve(text)) this.add(this.#tagged('status', jsonText(text)));
   }
 
   bulk(value: string | null): void {
@@ -78,7 +94,7 @@ export class JsonReply extends TreeReply<Json> {
   }
 
   override double(value: number): void {
-    this.add(Number.isFinite(value) ? value : doubleText(value));
+    this.add(Number.isFinite(value) ? value : this.#tagged('double', doubleText(value)));
   }
 
   protected complete(reply: Json): void {
@@ -86,6 +102,7 @@ export class JsonReply extends TreeReply<Json> {
   }
 
   protected mapOf(items: Json[]): Json {
+    if (this.isTyped) return { map: items };
     const fields: [string, Json][] = [];
     for (let at = 0; at + 1 < items.length; at += 2) {
       const name = items[at] ?? null;
@@ -101,6 +118,10 @@ export class JsonReply extends TreeReply<Json> {
   protected override add(value: Json): void {
     if (!this.unread) this.#count(ELEMENT_BYTES);
     if (!this.unread) super.add(value);
+  }
+
+  #tagged(type: string, value: Json): Json {
+    return this.isTyped ? { [type]: value } : value;
   }
 
   #count(bytes: number): void {

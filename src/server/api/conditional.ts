@@ -5,6 +5,7 @@ import {
   callOfCondition,
   type Condition,
   elseCommand,
+  rollbackCommand,
   versionsCommand,
 } from '../../store/commands/conditions.ts';
 import { permissionNeededFor } from '../access/permission.ts';
@@ -23,6 +24,8 @@ export interface Conditional {
    * name them.
    */
   readonly keys: readonly string[];
+  /** `atomic`: a failed write undoes the others. `preview`: all writes are undone. */
+  readonly mode?: 'atomic' | 'preview' | undefined;
 }
 
 export interface Outcome {
@@ -35,23 +38,25 @@ export interface Outcome {
 
 export async function runConditional(
   caller: Caller,
-  { conditions, ifMet, otherwise, keys }: Conditional,
+  { conditions, ifMet, otherwise, keys, mode }: Conditional,
 ): Promise<Outcome> {
   const versions: Call = { command: versionsCommand, args: [versionsCommand.name, ...keys] };
   const orElse: Call = { command: elseCommand, args: [elseCommand.name] };
   const calls = [versions, ...conditions.map(callOfCondition), ...ifMet, orElse, ...otherwise, versions];
+  if (mode !== undefined) calls.push({ command: rollbackCommand, args: [rollbackCommand.name, mode] });
   for (const needed of calls.map(permissionNeededFor))
     if (needed !== null) checkPermissions(caller, needed.command, needed.args);
-  await requireVersion(caller, versionsCommand);
+  await requireVersion(caller, mode === undefined ? versionsCommand : rollbackCommand);
   for (const { command, args } of calls) show(caller, command, args);
   const replies = (await submitTransaction(caller, calls)) as readonly Json[];
   const middle = calls.indexOf(orElse);
+  const last = calls.lastIndexOf(versions);
   const succeeded = replies[middle] === false;
   return {
     succeeded,
-    results: succeeded ? replies.slice(middle - ifMet.length, middle) : replies.slice(middle + 1, -1),
+    results: succeeded ? replies.slice(middle - ifMet.length, middle) : replies.slice(middle + 1, last),
     versionsBefore: replies[0] as readonly number[],
-    versions: replies.at(-1) as readonly number[],
+    versions: replies[last] as readonly number[],
   };
 }
 

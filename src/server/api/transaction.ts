@@ -1,12 +1,13 @@
 /** `POST /v1/transaction`: conditions, and commands for either outcome, run atomically in one log entry. */
 import type { Call } from '../../store/command.ts';
 import type { Comparison, Condition } from '../../store/commands/conditions.ts';
+import { hasKeys } from '../../store/key-specs.ts';
 import { resolve } from '../commands/table.ts';
 import { type Caller, checkSelect, rejectHttpRequest } from '../http/admission.ts';
 import { invalidRequest } from '../http/errors.ts';
 import { bytesFrom } from '../http/json-bytes.ts';
 import { strictObject, type Schema } from '../validation.ts';
-import { runConditional } from './conditional.ts';
+import { type Conditional, runConditional } from './conditional.ts';
 import { TOKEN } from './coordination.ts';
 import type { Route } from './route.ts';
 import {
@@ -37,7 +38,7 @@ interface GivenCondition {
   readonly compare?: Comparison;
 }
 
-type Body = { readonly if?: readonly GivenCondition[] } & Partial<
+type Body = { readonly if?: readonly GivenCondition[]; readonly mode?: Conditional['mode'] } & Partial<
   Record<'then' | 'else', readonly unknown[][]>
 >;
 
@@ -82,6 +83,10 @@ export const transactionRoute: Route = {
       // oxlint-disable-next-line unicorn/no-thenable -- no function, so `await` leaves it alone
       then: some(COMMAND, 'Run if all conditions hold.', ['SET', 'lock', 'mine', 'EX', '10']),
       else: some(COMMAND, 'Run if one does not.', ['GET', 'lock']),
+      mode: {
+        ...text('atomic: a write that fails undoes the others. preview: all writes are undone.'),
+        enum: ['atomic', 'preview'],
+      },
     }),
     response: {
       200: {
@@ -103,6 +108,7 @@ export const transactionRoute: Route = {
     const conditions = (body.if ?? []).map(conditionOf);
     const { succeeded, results, versions } = await runConditional(caller, {
       conditions,
+      mode: body.mode,
       ifMet: (body.then ?? []).map((items) => callFrom(caller, items)),
       otherwise: (body.else ?? []).map((items) => callFrom(caller, items)),
       keys: conditions.map(({ key }) => key),
@@ -135,6 +141,9 @@ function callFrom(caller: Caller, items: readonly unknown[]): Call {
   const command = resolve(args);
   if (typeof command === 'string') rejectHttpRequest(caller, command);
   checkSelect(caller, command, args);
+  const { mode } = caller.request.body as Body;
+  if (mode !== undefined && (!hasKeys(command) || (command.kind === 'data' && command.runsScripts === true)))
+    throw invalidRequest(`the mode ${mode} takes only commands on keys, and no scripts: ${command.name}`);
   if (command.kind === 'pure') return { command: command.call, args };
   if (command.kind === 'data' && !command.flags.includes('no_multi')) return { command, args };
   return rejectHttpRequest(caller, `ERR '${command.name}' can't be part of a transaction over HTTP`);

@@ -23,8 +23,8 @@ import {
 } from './admission.ts';
 import { HttpError } from './errors.ts';
 import { bytesFrom } from './json-bytes.ts';
-import { type Json, JsonReply } from '../json-reply.ts';
-import { idempotencyKeyOf, resultOf, show, submitCommand } from './submission.ts';
+import type { Json } from '../json-reply.ts';
+import { idempotencyKeyOf, replyFor, resultOf, show, submitCommand } from './submission.ts';
 
 const NO_ARGUMENTS =
   'the body must be a JSON array: the command and its arguments, each a string, a number or {"base64": "…"}';
@@ -62,7 +62,7 @@ async function run(caller: Caller, command: Command, args: readonly string[]): P
     checkSelect(caller, command, args);
     show(caller, command, args);
     engine.activity.counts(command);
-    const json = new JsonReply(engine.activity.errored);
+    const json = replyFor(caller);
     command.writeReply(args, engine.now(), json);
     return resultOf(json);
   }

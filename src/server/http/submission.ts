@@ -29,6 +29,8 @@ import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 
 /** Bytes kept of a command's SHA-256: half of it is plenty against accidental collisions. */
 const FINGERPRINT_BYTES = 16;
+/** The routes that pass replies on to the client. All others interpret them. */
+const TYPED_ROUTES: ReadonlySet<string | undefined> = new Set(['/v1/command', '/v1/transaction']);
 const WAIT_ENDED =
   'UNKNOWN outcome: this node is stopping or has no leader, and the lease may hold the lock or wait for it; repeat the request at any node';
 
@@ -73,6 +75,12 @@ export function submitWaiting(caller: Caller, call: Call): Promise<Json> {
 export function show({ engine, request, database }: Caller, command: Command, args: readonly string[]): void {
   const { monitors } = engine.activity;
   if (!monitors.none) monitors.show(command, args, addressOf(request), engine.now(), database);
+}
+
+export function replyFor({ engine, request }: Caller): JsonReply {
+  const reply = new JsonReply(engine.activity.errored);
+  reply.isTyped = request.headers['kvorum-replies'] === 'typed' && TYPED_ROUTES.has(request.routeOptions.url);
+  return reply;
 }
 
 export function resultOf({ failure, result }: JsonReply): Json {
@@ -123,7 +131,7 @@ class Submission implements Client, Requester {
   readonly #replied = Promise.withResolvers<void>();
 
   constructor(caller: Caller, requestOf: (client: Submission) => Request) {
-    this.reply = new JsonReply(caller.engine.activity.errored);
+    this.reply = replyFor(caller);
     this.remoteAddress = addressOf(caller.request);
     this.#caller = caller;
     this.#request = { ...requestOf(this), database: caller.database };
