@@ -1,7 +1,7 @@
 /**
- * Writes `docs/reference/api.md`, the reference of the library, from the comments on the exports of
- * `src/embedded/index.ts`, in their order; with `--check`, fails if the file is out of date. Always fails if
- * an export has no comment.
+ * Writes the references of the library and of the client, from the comments on the exports of their
+ * `index.ts`, in their order; with `--check`, fails if a file is out of date. Always fails if an export has
+ * no comment.
  *
  * The sources are read by the TypeScript compiler, which is installed anyway. Its interface for this may
  * still change: its version is pinned, and nothing but this page depends on it.
@@ -23,7 +23,7 @@ import { API } from 'typescript/unstable/sync';
 import { writeOrCheck } from './generated.ts';
 
 const ROOT = join(import.meta.dirname, '..');
-const HEAD = `# API reference of the library
+const LIBRARY_HEAD = `# API reference of the library
 
 <!-- Written by scripts/api-docs.ts from the comments in src/embedded, src/common and src/files: change them there, then run npm run docs. -->
 
@@ -31,35 +31,51 @@ This page lists every export of the \`kvorum\` package. [The library](../library
 
 `;
 
+const CLIENT_HEAD = `# API reference of the client
+
+<!-- Written by scripts/api-docs.ts from the comments in src/client: change them there, then run npm run docs. -->
+
+This page lists the exports of \`kvorum/client\` for [\`connect()\`](../guides/connect.md). The errors, \`Encoding\`, \`RangeOptions\` and the other
+types are [those of the library](api.md). The function \`watch\` is described with [the HTTP API](../guides/http.md#from-nodejs).
+
+`;
+
+/** `sources`: the files whose declarations the page shows. */
+const PAGES = [
+  { name: 'api.md', head: LIBRARY_HEAD, index: 'src/embedded/index.ts', sources: /./ },
+  {
+    name: 'client-api.md',
+    head: CLIENT_HEAD,
+    index: 'src/client/index.ts',
+    sources: /\/client\/(?:connect\.ts|api\/|coordination\/)/,
+  },
+] as const;
+
+type Page = (typeof PAGES)[number];
+
 /** What the package exports, by name, in the order of the index. */
 type Exports = ReadonlyMap<string, Node>;
 
 /** The whole text of the page. Throws when a comment is missing. */
-export function apiDocs(): string {
-  const api = new API({ cwd: ROOT });
-  try {
-    const exported = exportsOf(api);
-    const sections = [...exported].map(([name, node]) => section(name, node));
-    const contents = [...exported.keys()].map((name) => `[${name}](#${name.toLowerCase()})`).join(' · ');
-    return linked(`${HEAD}${contents}\n${sections.join('')}`, exported);
-  } finally {
-    api.close();
-  }
+function textOf(api: API, page: Page): string {
+  const exported = exportsOf(api, page);
+  const sections = [...exported].map(([name, node]) => section(name, node));
+  const contents = [...exported.keys()].map((name) => `[${name}](#${name.toLowerCase()})`).join(' · ');
+  return linked(`${page.head}${contents}\n${sections.join('')}`, exported);
 }
 
-function exportsOf(api: API): Exports {
+function exportsOf(api: API, page: Page): Exports {
   const config = join(ROOT, 'tsconfig.json');
   const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
-  const index = project?.program.getSourceFile(join(ROOT, 'src/embedded/index.ts'));
+  const index = project?.program.getSourceFile(join(ROOT, page.index));
   const module = index && project?.checker.getSymbolAtLocation(index);
-  if (project === undefined || module === undefined)
-    throw new Error(`${config} has no src/embedded/index.ts`);
+  if (project === undefined || module === undefined) throw new Error(`${config} has no ${page.index}`);
   const { checker } = project;
   return new Map(
-    checker.getExportsOfModule(module).map((symbol) => {
+    checker.getExportsOfModule(module).flatMap((symbol) => {
       const node = checker.getAliasedSymbol(symbol).declarations[0]?.resolve();
       if (node === undefined) throw new Error(`${symbol.name} is exported but has no declaration`);
-      return [symbol.name, node];
+      return page.sources.test(node.getSourceFile().fileName) ? [[symbol.name, node]] : [];
     }),
   );
 }
@@ -171,7 +187,7 @@ function typeOf(node: Node | undefined): string {
 function commentOf(node: Node, name: string): string {
   const comment = [...triviaOf(node).matchAll(/\/\*\*(.*?)\*\//gs)].at(-1)?.[1];
   if (comment === undefined)
-    throw new Error(`${name}: every export needs a doc comment, for docs/reference/api.md`);
+    throw new Error(`${name}: every export needs a doc comment, for the API reference`);
   return comment.replaceAll(/^\s*\* ?/gm, '').trim();
 }
 
@@ -201,4 +217,11 @@ function linked(text: string, exported: Exports): string {
     );
 }
 
-if (import.meta.main) writeOrCheck('reference/api.md', apiDocs());
+if (import.meta.main) {
+  const api = new API({ cwd: ROOT });
+  try {
+    for (const page of PAGES) writeOrCheck(`reference/${page.name}`, textOf(api, page));
+  } finally {
+    api.close();
+  }
+}

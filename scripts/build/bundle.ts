@@ -18,8 +18,7 @@ import { licensesOf } from './licenses.ts';
  */
 const GROUPS: readonly (readonly string[])[] = [
   PROGRAMS,
-  ['embedded/index', 'embedded/check-runtime', 'embedded/browser', 'embedded/keyv'],
-  ['client/index'],
+  ['embedded/index', 'embedded/check-runtime', 'embedded/browser', 'embedded/keyv', 'client/index'],
 ];
 
 /**

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { type Change, CommandError, open, Store, StoreError, type StoreOptions } from 'kvorum';
+import { connect, type Grant } from 'kvorum/client';
 import { KeyvKvorum } from 'kvorum/keyv';
 
 const options: StoreOptions = { directory: './library', snapshotCompression: 'zstd' };
@@ -49,4 +50,19 @@ await reader.refresh();
 assert.equal(reader.get('name'), 'Zoë');
 await using cache = await open();
 for (let at = 0; at < 20_000; at++) await cache.set(`key:${at}`, `${at}`.padEnd(10_000));
+
+// The client, which loads its backend for a directory on demand.
+await using kv = await connect('./library/client');
+await using lease = await kv.lease();
+await using services = await kv.mirror('services/');
+await kv.lock('job', async ({ guard, signal }: Grant) => {
+  await kv.transaction(async (tx) => tx.set('services/a', `${await tx.list('ids').push('a')}`, { lease }), {
+    guard,
+  });
+  signal.throwIfAborted();
+});
+for await (const { size } of services.changes()) if (size === 1) break;
+assert.equal(services.get('services/a'), await kv.get('services/a'));
+// The client and the library have the same error classes.
+await assert.rejects(kv.get('ids'), CommandError);
 console.log('done');

@@ -1,0 +1,103 @@
+/**
+ * The leases and locks of a connection.
+ *
+ * ```
+ * lease()   user-lease.ts ─┐
+ * lock()    claim.ts ──────┴─▶ leases.ts ─▶ renewals.ts ─▶ lease-state.ts
+ * ```
+ */
+import { checked, invalidArgument } from '../../common/arguments.ts';
+import { toStored } from '../../common/text.ts';
+import { closedError } from '../errors.ts';
+import { checkSignal, onAbort } from '../signals.ts';
+import { Claim } from './claim.ts';
+import { Leases } from './leases.ts';
+import type { Clock, LeaseService } from './service.ts';
+import type { Grant, Lease, LeaseOptions, LockOptions } from './types.ts';
+import { UserLease } from './user-lease.ts';
+
+const TTL_MS_DEFAULT = 10_000;
+const TTL_MS_MIN = 100;
+const TTL_MS_MAX = 365 * 24 * 3_600_000;
+
+export class Coordinator {
+  readonly #leases: Leases;
+  /** Claims, and leases that are being granted. */
+  readonly #active = new Set<{ end(reason: unknown): Promise<unknown> }>();
+  #isClosed = false;
+
+  /** `timeoutMs`: how long to retry a request while the cluster is unreachable. */
+  constructor(service: LeaseService, clock: Clock, timeoutMs: number) {
+    this.#leases = new Leases(service, clock, timeoutMs);
+  }
+
+  async lease(options: LeaseOptions = {}): Promise<Lease> {
+    const { ttl = TTL_MS_DEFAULT, signal } = checked('lease', options, ['ttl', 'signal']);
+    this.#check(ttl, signal);
+    const leases = this.#leases;
+    const controller = new AbortController();
+    const unlisten = onAbort(signal, () => controller.abort(signal?.reason));
+    const granted = leases.grant(Math.ceil(ttl), leases.clock.now() + leases.timeoutMs, controller.signal);
+    const pending = {
+      end(reason: unknown): Promise<unknown> {
+        controller.abort(reason);
+        return granted.catch(() => {});
+      },
+    };
+    this.#active.add(pending);
+    try {
+      const state = await granted;
+      if (controller.signal.aborted) void leases.revoke(state);
+      controller.signal.throwIfAborted();
+      return new UserLease(leases, state);
+    } finally {
+      unlisten();
+      this.#active.delete(pending);
+    }
+  }
+
+  async lock(name: string, options: LockOptions = {}): Promise<Grant> {
+    checked('lock', options, ['wait', 'limit', 'ttl', 'lease', 'value', 'signal']);
+    const { wait = Infinity, limit = 1, lease, ttl = lease?.ttl ?? TTL_MS_DEFAULT, value, signal } = options;
+    if (lease !== undefined && !(lease instanceof UserLease))
+      throw invalidArgument('lease', lease, 'the result of await lease()');
+    if (typeof wait !== 'number' || !(wait >= 0))
+      throw invalidArgument('wait', wait, 'milliseconds, at least 0');
+    if (!Number.isSafeInteger(limit) || limit < 1)
+      throw invalidArgument('limit', limit, 'a positive integer');
+    this.#check(ttl, signal);
+    const request = {
+      name: lockNameOf(name),
+      value: value === undefined ? undefined : toStored(value, 'value'),
+      limit,
+      ttl: Math.ceil(ttl),
+      wait,
+      parent: lease,
+      signal,
+    };
+    const claim: Claim = new Claim(this.#leases, request, () => void this.#active.delete(claim));
+    this.#active.add(claim);
+    return claim.acquire();
+  }
+
+  /** Aborts all signals, releases all locks and revokes all leases. Never rejects. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all(Array.from(this.#active, (each) => each.end(closedError())));
+    await this.#leases.close();
+  }
+
+  #check(ttl: number, signal: AbortSignal | undefined): void {
+    if (this.#isClosed) throw closedError();
+    if (typeof ttl !== 'number' || !(ttl >= TTL_MS_MIN && ttl <= TTL_MS_MAX))
+      throw invalidArgument('ttl', ttl, `milliseconds, from ${TTL_MS_MIN} to 365 days`);
+    checkSignal(signal);
+  }
+}
+
+/** Returns the name as a byte string. */
+export function lockNameOf(name: string): string {
+  if (typeof name !== 'string' || name === '')
+    throw invalidArgument('name', name, 'the name of a lock, as text');
+  return toStored(name);
+}

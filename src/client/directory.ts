@@ -1,0 +1,181 @@
+/**
+ * The backend of `connect()` for a local directory: the library's store behind the interface of a cluster.
+ * Loaded only when a directory is opened, so that the client of a cluster loads no store.
+ */
+import type { Range } from '../common/range.ts';
+import type { Strings, Value } from '../common/value.ts';
+import type { Target } from '../common/watch.ts';
+import { Draft } from '../embedded/atomic/draft.ts';
+import { callOf } from '../embedded/calls.ts';
+import { checkHeapReserve } from '../embedded/capacity.ts';
+import type { Core } from '../embedded/core.ts';
+import type { Visited } from '../embedded/scan.ts';
+import { open, type Store } from '../embedded/store.ts';
+import { CommandError } from '../files/errors.ts';
+import { toBuffer } from '../store/base/bytes.ts';
+import { FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
+import { isString, textOf } from '../store/types/value.ts';
+import type {
+  Backend,
+  Command,
+  Condition,
+  ListItem,
+  RequestOptions,
+  TransactionRequest,
+  TransactionResult,
+  WatchEvent,
+  WatchRequest,
+} from './backend.ts';
+import { changesOf, DirectoryLeases } from './directory-leases.ts';
+
+const PAGE_KEYS_MAX = 1000;
+
+export async function openDirectory(directory: string): Promise<Backend> {
+  return new DirectoryBackend(await open(directory));
+}
+
+/** Every request runs synchronously. It settles only when all that it has seen or written is durable. */
+class DirectoryBackend implements Backend {
+  readonly leases: DirectoryLeases;
+  readonly #store: Store;
+  readonly #core: Core;
+
+  constructor(store: Store) {
+    this.#store = store;
+    this.#core = store.core;
+    this.leases = new DirectoryLeases(store.core);
+    // Commands must behave as in a cluster, and keys must get creation versions.
+    store.core.writer.formatMin = FORMAT_WITH_BUDGETS;
+  }
+
+  command(args: Command, { strings = 'stored' }: RequestOptions = {}): Promise<Value> {
+    return this.#core.write(() => this.#core.execute(callOf(args), strings));
+  }
+
+  transaction(request: TransactionRequest): Promise<TransactionResult | null> {
+    const { mode, guard, conditions = [], versionsOf = [], commands, strings = 'stored' } = request;
+    const core = this.#core;
+    return core.write(() => {
+      core.writer.check();
+      const at = core.parts.now();
+      if (guard !== undefined) core.run(['KVORUM.GUARD', guard.lock, String(guard.token)]);
+      if (!conditions.every((condition) => this.#isMet(condition, at))) return null;
+      const versions = versionsOf.map((key) => this.#versionOf(key, at));
+      if (mode !== 'read') return { versions, replies: this.#runOnDraft(commands, strings, mode, at) };
+      return {
+        versions,
+        replies: commands.map((args) => replyOf(() => core.execute(callOf(args), strings, at))),
+      };
+    });
+  }
+
+  #runOnDraft(
+    commands: readonly Command[],
+    strings: Strings,
+    mode: 'commit' | 'preview',
+    at: number,
+  ): Value[] {
+    const { parts, writer } = this.#core;
+    const { machine } = parts;
+    const requireMemory = (bytes: number): void => checkHeapReserve(parts, 2 * bytes);
+    const draft = new Draft(
+      (key) => machine.find(key, at),
+      () => at,
+      0,
+      requireMemory,
+      machine,
+    );
+    const replies: Value[] = [];
+    for (const args of commands) {
+      const reply = replyOf(() => draft.run(callOf(args), strings));
+      replies.push(reply);
+      if (!(reply instanceof CommandError)) continue;
+      if (reply.reply.startsWith('NOLEASE')) throw reply;
+      if (mode === 'commit') return replies;
+    }
+    // The caller waits for the same durability, and reports its failure.
+    if (mode === 'commit') writer.apply(draft.operations, at).catch(() => undefined);
+    return replies;
+  }
+
+  #isMet(condition: Condition, at: number): boolean {
+    if ('version' in condition) return this.#versionOf(condition.key, at) === condition.version;
+    const value = this.#core.parts.machine.find(condition.key, at)?.value;
+    return value !== undefined && isString(value) && textOf(value) === condition.value;
+  }
+
+  #versionOf(key: string, at: number): number {
+    const { machine } = this.#core.parts;
+    const entry = machine.find(key, at);
+    return entry === undefined ? 0 : machine.databases.at(0).versionOf(entry);
+  }
+
+  async *list(range: Range, values: boolean): AsyncIterable<readonly ListItem[]> {
+    const core = this.#core;
+    core.writer.check();
+    const size = Math.min(range.limit, PAGE_KEYS_MAX);
+    let page: ListItem[] = [];
+    for (const visited of core.scan(range)) {
+      if (values && !isString(visited.value)) continue;
+      if (page.push({ key: visited.key, value: values ? stringIn(visited) : null }) < size) continue;
+      await core.writer.durable;
+      yield page;
+      core.writer.check();
+      page = [];
+    }
+    await core.writer.durable;
+    if (page.length > 0) yield page;
+  }
+
+  clear(prefix: string): Promise<void> {
+    return this.#store.clear({ prefix: toBuffer(prefix) });
+  }
+
+  async watch(target: Target, request: WatchRequest): Promise<AsyncIterable<WatchEvent>> {
+    const core = this.#core;
+    const { signal, buffer, details } = request;
+    const state = request.state ? this.#stateOf(target) : [];
+    const changes = changesOf(core, target, { signal, buffer, ...(details && { previous: true }) });
+    return (async function* () {
+      try {
+        await core.writer.durable;
+        for (const event of state.splice(0)) if (!signal.aborted) yield event;
+        for await (const change of changes) {
+          await core.writer.durable;
+          yield change;
+        }
+      } finally {
+        await changes.return?.();
+      }
+    })();
+  }
+
+  #stateOf(target: Target): WatchEvent[] {
+    const core = this.#core;
+    const found =
+      'key' in target ? [core.find(target.key)] : core.visit(target.prefix, { sorted: true }, false);
+    const events: WatchEvent[] = [{ type: 'reset' }];
+    for (const entry of found)
+      if (entry !== undefined) events.push({ type: 'set', key: entry.key, value: stringIn(entry) });
+    events.push({ type: 'ready' });
+    return events;
+  }
+
+  close(): Promise<void> {
+    return this.#store.close();
+  }
+}
+
+function stringIn({ value }: Pick<Visited, 'value'>): string | null {
+  return isString(value) ? textOf(value) : null;
+}
+
+/** Returns an error reply instead of throwing it. */
+function replyOf(run: () => Value): Value {
+  try {
+    return run();
+  } catch (error) {
+    if (error instanceof CommandError) return error;
+    throw error;
+  }
+}

@@ -1,0 +1,36 @@
+/** Helpers for `AbortSignal`. */
+import { invalidArgument } from '../common/arguments.ts';
+
+export function checkSignal(signal: AbortSignal | undefined): void {
+  if (signal !== undefined && typeof signal?.addEventListener !== 'function')
+    throw invalidArgument('signal', signal, 'an AbortSignal');
+}
+
+/** Calls `run` when the signal aborts, or now if it has. Returns a function that removes the listener. */
+export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
+  if (signal?.aborted === true) run();
+  else signal?.addEventListener('abort', run, { once: true });
+  return () => signal?.removeEventListener('abort', run);
+}
+
+/**
+ * Returns a controller whose signal calls `check` whenever it is inspected. `check` can then abort it even
+ * though a blocked event loop has not run the timer for that.
+ */
+export function checkedController(check: () => void): AbortController {
+  const controller = new AbortController();
+  const { signal } = controller;
+  const isAborted = (): boolean => {
+    check();
+    return Reflect.get(AbortSignal.prototype, 'aborted', signal);
+  };
+  Object.defineProperties(signal, {
+    aborted: { get: isAborted },
+    throwIfAborted: {
+      value(): void {
+        if (isAborted()) throw signal.reason;
+      },
+    },
+  });
+  return controller;
+}
