@@ -57,9 +57,10 @@ export function checkOwnership(
   if (slot !== NO_SLOT && !shard.owns(slot)) return WRONG_SHARD;
   if (!shard.hasOthers || (request.kind === 'command' && (shard.isFirst || slot !== NO_SLOT))) return null;
   const common = callsOf(request).find(({ command }) => changesCommon(command));
-  return common === undefined
-    ? null
-    : errorText(ERRORS.commonInTransaction, { command: common.command.name });
+  if (common === undefined) return null;
+  // A follower that had not yet applied a recovery may have forwarded a lease command to its own leader.
+  if (request.kind === 'command' && common.command.group === 'lock') return WRONG_SHARD;
+  return errorText(ERRORS.commonInTransaction, { command: common.command.name });
 }
 
 /** KVORUM.ADVANCE is meant for a restored shard, before it serves clients. */

@@ -45,6 +45,7 @@ export function endLease(databases: Databases, id: number, now: number): number 
       if (entry.value.size === 1) deleteLeased(keyspace, key);
       else leaveLock(databases, keyspace, entry, entry.value.claimOf(id) as Claim);
     }
+  if (databases.leases.get(id) === undefined) return count;
   databases.leases.delete(id);
   databases.undo.whenApplied(() => {
     databases.shard.leaseEnded(id);
