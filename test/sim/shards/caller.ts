@@ -88,6 +88,20 @@ export function blockingPop(world: World, key: string): RequestFactory {
   };
 }
 
+/** KVORUM.LOCK with QUEUE and WAIT, as `key-wait.ts` submits it. */
+export function waitingLock(args: readonly string[]): RequestFactory {
+  return (client, node) => {
+    const call = callOf(args);
+    const waits: Waits = {
+      again: false,
+      starts: () => true,
+      nothingYet: (_wait, [seen]) =>
+        node.lockWaits.add({ client, database: 0, ...call, version: seen!.version }),
+    };
+    return { kind: 'command', client, ...call, once: null, waits };
+  };
+}
+
 export async function call(
   world: World,
   way: Routing,

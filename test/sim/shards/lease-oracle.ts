@@ -33,6 +33,8 @@ export interface KnownLease {
 export class LeaseOracle {
   readonly history: LockEvent[] = [];
   readonly locks: readonly SimLock[];
+  /** The number of requests without a reply, including those of clients that were killed. */
+  requests = 0;
   readonly #world: World;
   readonly #first: Group;
   readonly #known = new Map<number, KnownLease>();
@@ -106,9 +108,11 @@ export class LeaseOracle {
       world.time.after(COPY_MS_MAX, () => this.#checkCopiesEnded(id, `${COPY_MS_MAX} ms after its end`));
   }
 
-  keyDeleted(key: string): void {
+  keyDeleted(group: Group, key: string): void {
     if (!key.includes('member') || this.#world.oracle.hasLostShard) return;
     this.#world.check(!this.#deleted.has(key), () => `LK: the deletion of ${key} is reported twice`);
+    const hasEnded = group === this.#first || this.#endedAt.has(Number(key.split(' ')[1]));
+    this.#world.check(hasEnded, () => `LT: ${key} goes before its lease`);
     this.#deleted.add(key);
   }
 
@@ -157,10 +161,11 @@ export class LeaseOracle {
 
   // --- The end of a run ------------------------------------------------------------------------------------
 
-  /** Once all clients have stopped, every lease must end everywhere. */
+  /** Once all clients have stopped, every lease must end everywhere, and with it every wait for a lock. */
   pendingWork(): string | null {
     const group = this.#world.knownGroups().find(({ witness }) => witness.databases.leases.size > 0);
-    return group === undefined ? null : `${group.name} still has leases`;
+    if (group !== undefined) return `${group.name} still has leases`;
+    return this.requests === 0 ? null : 'a lock client has no reply';
   }
 
   finish(): void {

@@ -5,7 +5,7 @@
 import { callOf } from '../../../src/store/table.ts';
 import type { Reply } from '../../../src/store/testing/harness.ts';
 import type { ProgressEvent } from '../../locks/history.ts';
-import { call, command, type RequestFactory, type Routing, transaction } from './caller.ts';
+import { call, command, type RequestFactory, type Routing, transaction, waitingLock } from './caller.ts';
 import { TAGS } from './clients.ts';
 import type { KnownLease, SimLock } from './lease-oracle.ts';
 import type { World } from './world.ts';
@@ -149,10 +149,15 @@ export class LockClient {
     const lease = held.known.id;
     const attempt = (held.attempt = `${this.#name}/${++this.#attempts}`);
     history.push({ type: 'request', at: time.now, attempt, client: this.#name, lock: key, limit, lease });
-    const ask = command(['kvorum.lock', key, String(lease), 'limit', String(limit), 'queue']);
+    const args = ['kvorum.lock', key, String(lease), 'limit', String(limit), 'queue'];
+    const waitMs = random.pick([null, '0', '100']);
+    const ask = (): Promise<unknown> =>
+      waitMs === null
+        ? this.#send(this.#anyWay(), command(args))
+        : this.#send('proxy', waitingLock([...args, 'wait', waitMs]));
     let isCertain = true;
     let token: unknown;
-    while (typeof (token = await this.#send(this.#anyWay(), ask)) !== 'number') {
+    while (typeof (token = await ask()) !== 'number') {
       if (token === null) this.#record(held, 'queued');
       isCertain &&= token !== UNKNOWN;
       if (held.isLost || token instanceof Error || world.faultsStopped) return false;
@@ -195,7 +200,9 @@ export class LockClient {
   }
 
   async #send(way: Routing, ask: RequestFactory): Promise<Reply | typeof UNKNOWN | typeof NOT_RUN> {
+    this.#world.leases.requests++;
     const outcome = await call(this.#world, way, ask);
+    this.#world.leases.requests--;
     await this.#sleep(0);
     if (outcome.kind !== 'reply') return outcome.kind === 'refused' ? NOT_RUN : UNKNOWN;
     const { reply } = outcome;

@@ -13,6 +13,7 @@ import { Requests } from '../../../src/server/engine/requests.ts';
 import { StoreEvents } from '../../../src/server/engine/store-events.ts';
 import { Forwarder } from '../../../src/server/routing/follower.ts';
 import { runForwarded } from '../../../src/server/routing/leader.ts';
+import { LockWaits } from '../../../src/server/routing/lock-waits.ts';
 import type { Members } from '../../../src/server/health/members.ts';
 import { ClusterVersion, type ClusterVersionOptions } from '../../../src/server/health/upgrade.ts';
 import { Router } from '../../../src/server/routing/router.ts';
@@ -58,6 +59,8 @@ export class SimNode {
   readonly accounts: Users = new Users(null, catalogue);
   readonly router: Router;
   readonly shards: Shards;
+  readonly lockWaits: LockWaits;
+  readonly isStuck = false;
   /** Callbacks that are called when the process dies. */
   readonly exitListeners: Set<() => void> = new Set();
   readonly #world: World;
@@ -137,6 +140,8 @@ export class SimNode {
       onFatal: (error) => world.fail(error),
       chunkBytes: world.plan.chunkBytes,
     });
+    const remote = this.shards.remoteKeys;
+    this.lockWaits = new LockWaits({ engine: this, router: this.router, clock, remote });
     this.shards.clients = {
       proxy: true,
       slotsChanged: () => this.slotsChanged.notify(),

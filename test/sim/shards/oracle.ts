@@ -200,7 +200,7 @@ export class Oracle {
           if (event === 'expired' && !wasAlive && !this.#flushed.has(database) && !this.hasLostShard)
             world.fail(`EX: ${key} of database ${database} expires twice`);
         }
-        if (event === 'lease_ended') world.leases.keyDeleted(key);
+        if (event === 'lease_ended') world.leases.keyDeleted(group, key);
         const left = this.#left[database]!.get(key);
         if (event === 'evicted' && left !== undefined) left.isFlushed = true;
         if (witness.shard.isMoving && (event === 'evicted' || event === 'expired'))

@@ -69,22 +69,26 @@ export interface Plan {
   /** Whether a shard is lost and restored from an old copy. */
   readonly hasDisaster: boolean;
   readonly copy: Copy;
-  /** Whether clients use leases and locks. They don't in runs with an upgrade or with FLUSHALL. */
+  /** Whether clients use leases and locks. Such runs have no FLUSHALL. */
   readonly hasLocks: boolean;
 }
 
-/** Runs only the clients of leases and locks. */
+/** Short runs with only the clients of leases and locks. */
 export const LOCKS_ONLY: Partial<Plan> = {
   hasLocks: true,
   actions: [],
+  nodes: 2,
   hasLongValues: false,
+  outage: null,
   isUpgraded: false,
 };
 
-function planOf(random: Random): Plan {
+function planOf(random: Random, fixed: Partial<Plan>): Plan {
   const some = <Item>(items: readonly Item[], share: number): Item[] =>
     items.filter(() => random.chance(share));
   const hasDisaster = random.chance(0.2);
+  const isUpgraded = fixed.isUpgraded ?? random.chance(0.05);
+  const hasLocks = fixed.hasLocks ?? (!isUpgraded && random.chance(0.3));
   // Runs with a lost shard neither add or remove shards nor limit memory: the operator of a recovery must
   // know which shards exist, and the oracle must not mistake an eviction for data loss.
   const fits = (item: Order | Fault): boolean => !hasDisaster || !['add', 'remove', 'memory'].includes(item);
@@ -94,16 +98,17 @@ function planOf(random: Random): Plan {
     chunkBytes: random.pick([200, 600, 2000, 50_000]),
     hasLongValues: random.chance(0.2),
     trouble: random.pick([0, 0, 0.01, 0.04]),
-    actions: ['named', 'churn', ...some(ACTIONS, 0.6), ...some(RARE_ACTIONS, 0.1)],
+    actions: ['named', 'churn', ...some(ACTIONS, 0.6), ...some(RARE_ACTIONS, hasLocks ? 0 : 0.1)],
     churn: null,
     orders: ['move', 'move', ...some(ORDERS, 0.5).filter(fits)],
-    faults: [...some(FAULTS, 0.3).filter(fits), ...some<Fault>(['flushAll'], 0.05)],
+    faults: [...some(FAULTS, 0.3).filter(fits), ...some<Fault>(['flushAll'], hasLocks ? 0 : 0.05)],
     steps: some(STEPS, 0.3),
     outage: random.chance(0.02) ? random.pick<Outage>(['down', 'down', 'cut', 'cut', 'silent']) : null,
-    isUpgraded: random.chance(0.05),
+    isUpgraded,
     hasDisaster,
     copy: random.pick(COPIES),
-    hasLocks: random.chance(0.3),
+    hasLocks,
+    ...fixed,
   };
 }
 
@@ -150,7 +155,7 @@ export class World {
 
   constructor(seed: number, fixed: Partial<Plan>, trace?: (line: string) => void) {
     this.random = Random.of(seed, 'shards');
-    this.plan = { ...planOf(this.random), ...fixed };
+    this.plan = planOf(this.random, fixed);
     this.#trace = trace;
     this.note(JSON.stringify(this.plan));
     this.clients = new Clients(this);
@@ -239,11 +244,6 @@ export class World {
     this.#failure ??= error instanceof Error ? (error.stack ?? error.message) : String(error);
   }
 
-  get #usesLocks(): boolean {
-    const { hasLocks, isUpgraded, actions, faults } = this.plan;
-    return hasLocks && !isUpgraded && !actions.includes('flushAll') && !faults.includes('flushAll');
-  }
-
   async #play(): Promise<void> {
     const { time, groups, admin, oracle, plan, clients } = this;
     // Wait for the first entries, which set the version of each cluster.
@@ -255,7 +255,7 @@ export class World {
       await Promise.all([upgrades, clients.runUntil(() => isOver)]);
     }
     // These clients start first, so that the cluster has leases when its second shard is added.
-    const lockClients = Array.from({ length: this.#usesLocks ? LOCK_CLIENTS : 0 }, (_, at) =>
+    const lockClients = Array.from({ length: plan.hasLocks ? LOCK_CLIENTS : 0 }, (_, at) =>
       LockClient.runMany(this, `c${at}`),
     );
     this.start(Promise.all(lockClients));
