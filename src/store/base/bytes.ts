@@ -157,6 +157,15 @@ export class ByteReader {
   }
 
   varint(what: string): number {
+    // Fast path for up to 28 bits, in integer arithmetic. A snapshot has four numbers for each key.
+    const bytes = this.#bytes;
+    for (let at = this.#at, shift = 0, value = 0; shift < 28 && at < bytes.length; shift += 7) {
+      const byte = bytes[at++] ?? 0;
+      value |= (byte & 0x7f) << shift;
+      if (byte >= 0x80) continue;
+      this.#at = at;
+      return value;
+    }
     return this.#varint(what, Number.MAX_SAFE_INTEGER);
   }
 

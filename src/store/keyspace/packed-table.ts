@@ -72,10 +72,13 @@ function writeVersion(numbers: DataView, cell: number, version: number): void {
   numbers.setInt32(cell + VERSION_HIGH, others | (version / WORD_RANGE), true);
 }
 
+/** Does not read the cell, which is new and may not be in the CPU cache. */
 function writeVersions(numbers: DataView, cell: number, version: number, createVersion: number): void {
+  const createHigh = (createVersion / WORD_RANGE) | 0;
+  numbers.setUint32(cell + VERSION_LOW, version >>> 0, true);
   numbers.setUint32(cell + CREATE_VERSION_LOW, createVersion >>> 0, true);
-  numbers.setInt32(cell + CREATE_VERSION_HIGH, (createVersion / WORD_RANGE) << (32 - HIGH_BITS), true);
-  writeVersion(numbers, cell, version);
+  numbers.setInt32(cell + CREATE_VERSION_HIGH, createHigh << (32 - HIGH_BITS), true);
+  numbers.setInt32(cell + VERSION_HIGH, (createHigh << HIGH_BITS) | (version / WORD_RANGE), true);
 }
 
 export class PackedTable {
