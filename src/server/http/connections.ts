@@ -11,7 +11,8 @@ import { fail } from '../http-failure.ts';
 
 /** Prefix of the routes between nodes. */
 export const NODE_PATH = '/raft/';
-const WATCH_PATH = '/v1/watch';
+/** Watchers, and requests that wait for a lock. */
+const LONG_LIVED = /^\/v1\/(?:watch|locks\/.*[?&]wait=)/;
 const LOG_EVERY_MS = 60_000;
 
 interface Use {
@@ -31,10 +32,10 @@ export function limitConnections(app: FastifyInstance, max: number, memory: Clie
     // the first. Sockets of the other servers are first seen here.
     connections.add(socket);
     if (connections.begin(socket, request.url.startsWith(NODE_PATH))) {
-      const watchers = request.url.startsWith(WATCH_PATH) ? 1 : 0;
-      connections.watchers += watchers;
+      const longLived = LONG_LIVED.test(request.url) ? 1 : 0;
+      connections.longLived += longLived;
       reply.raw.once('close', () => {
-        connections.watchers -= watchers;
+        connections.longLived -= longLived;
         connections.end(socket, reply.raw.statusCode < 400);
       });
       next();
@@ -48,10 +49,10 @@ export function limitConnections(app: FastifyInstance, max: number, memory: Clie
 
 class HttpConnections {
   /**
-   * Watchers are admitted by their own route, and must not use up the connections that are reserved for each
-   * port.
+   * Long-lived requests are admitted by their own route, and must not use up the connections that are
+   * reserved for each port.
    */
-  watchers = 0;
+  longLived = 0;
   readonly #max: number;
   readonly #memory: ClientMemory;
   readonly #warn: (message: string) => void;
@@ -114,7 +115,7 @@ class HttpConnections {
    */
   #evictIdle(newest: Socket): boolean {
     const clients = this.#uses.size - this.#nodes;
-    if (clients <= this.#max && this.#memory.admitsConnection(clients - this.watchers - 1)) return true;
+    if (clients <= this.#max && this.#memory.admitsConnection(clients - this.longLived - 1)) return true;
     this.#warnAboutLimit(clients);
     for (const [socket, { requests, byNode }] of this.#uses) {
       if (requests > 0 || byNode || socket === newest) continue;
