@@ -16,7 +16,7 @@ type Content = Record<string, { readonly schema: Schema & { $ref?: string } }>;
 interface Operation {
   readonly operationId: string;
   readonly tags: readonly string[];
-  readonly parameters?: readonly { in: string; name: string; schema: Schema }[];
+  readonly parameters?: readonly { in: string; name: string; required?: boolean; schema: Schema }[];
   readonly requestBody?: { readonly content: Content };
   readonly responses: Record<string, { readonly content?: Content }>;
 }
@@ -38,13 +38,15 @@ interface Request {
 const EXCLUDED_OPERATIONS = ['addMember', 'moveMember', 'removeMember', 'addShard', 'recoverShards'];
 /** Both branches of every transaction write this key. */
 const TRACE = 'the trace of a transaction';
+/** A write with a random value in one of these parameters always fails. */
+const RARE = ['lease', 'lock', 'token'];
 const DATABASES = 16;
 const MARK = 'the end of a request';
 
 /** Resolves to how often each operation had each status. */
 export async function sendRandomRequests(
   seed: number,
-  shouldContinue: (sent: number) => boolean,
+  shouldContinue: (sent: number, counts: Readonly<Record<string, number>>) => boolean,
   pauseMs = 0,
 ): Promise<Record<string, number>> {
   const cluster = await Cluster.start(3, ['--heartbeat', '300']);
@@ -55,7 +57,7 @@ export async function sendRandomRequests(
     const watchers: AsyncIterator<Change>[] = [];
     const requests = requestsOf(document);
     const counts: Record<string, number> = {};
-    for (let sent = 0; shouldContinue(sent); sent++, await sleep(pauseMs)) {
+    for (let sent = 0; shouldContinue(sent, counts); sent++, await sleep(pauseMs)) {
       const [request] = fc.sample(requests, { seed: seed + sent, numRuns: 1, unbiased: true }) as [Request];
       const { operation, line, body, headers } = request;
       const responses: HttpResult[] = [];
@@ -103,7 +105,9 @@ function requestsFor(route: string, operation: Operation): fc.Arbitrary<Request>
   const { parameters = [], requestBody } = operation;
   const [type, content] = Object.entries(requestBody?.content ?? {})[0] ?? [];
   const values = fc.tuple(
-    ...parameters.map(({ name, schema }) => fc.tuple(fc.nat(2), valuesOf(schema, name))),
+    ...parameters.map(({ name, required, schema }) =>
+      fc.tuple(fc.nat(required === true ? 0 : RARE.includes(name) ? 20 : 2), valuesOf(schema, name)),
+    ),
   );
   return fc.tuple(values, valuesOf(content?.schema ?? {})).map(([given, value]) => {
     const headers: Record<string, string> = type === undefined ? {} : { 'content-type': type };

@@ -4,10 +4,13 @@ import { watchWhileKilling } from './killed-nodes.ts';
 import { sendRandomRequests } from './random-requests.ts';
 
 test('random requests get responses that match the OpenAPI document, and write at most once', async () => {
-  const counts = await sendRandomRequests(1, (sent) => sent < 400);
-  expect(Object.keys(counts)).toEqual(
-    expect.arrayContaining(['putKey 201', 'getKey 200', 'runTransaction 200', 'watchKeys 200']),
+  const wanted = ['putKey 201', 'getKey 200', 'runTransaction 200', 'watchKeys 200'];
+  // Every new route changes the requests of a seed, so the run continues until it has covered these.
+  const counts = await sendRandomRequests(
+    1,
+    (sent, seen) => sent < (wanted.every((name) => name in seen) ? 400 : 2000),
   );
+  expect(Object.keys(counts)).toEqual(expect.arrayContaining(wanted));
 });
 
 test('watchers see every change in the log exactly once while each node is killed in turn', async () => {
