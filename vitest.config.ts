@@ -35,7 +35,8 @@ const PROJECTS: readonly Project[] = [
   { name: 'upgrade', include: ['test/upgrade/**/*.test.ts'], exclude: [SLOW], ...PROCESSES },
   { name: 'system', include: ['test/{system,http}/**/*.test.ts'], ...PROCESSES },
   { name: 'libraries', include: ['test/libraries/*.test.ts'], ...PROCESSES },
-  { name: 'console', include: ['test/console/*.test.ts'], ...PROCESSES, maxWorkers: 1 },
+  { name: 'console', include: ['test/console/*.test.ts'], exclude: [SLOW], ...PROCESSES, maxWorkers: 1 },
+  { name: 'console-slow', include: [`test/console/${SLOW}`], ...PROCESSES, maxWorkers: 1 },
   {
     // Containers: an image is built first, and one cluster at a time has the machine to itself.
     name: 'cluster',

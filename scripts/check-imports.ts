@@ -32,6 +32,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     packages: ['preact', 'preact/hooks'],
     modules: [
       'server/console/views.ts',
+      'server/key-tree.ts',
       'server/shards/status-types.ts',
       'server/commands/hints.ts',
       'server/commands/help.ts',

@@ -1,45 +1,70 @@
 /** The layout around the pages. The URL fragment selects the page. */
 import type { VNode } from 'preact';
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Session } from '../server/console/views.ts';
+import { ClientsPage } from './activity/clients.tsx';
 import { SlowLog } from './activity/slow-log.tsx';
 import { Timeline } from './activity/timeline.tsx';
 import { hasCredentials, selected, signOut } from './base/api.ts';
 import { shown } from './base/bytes.ts';
+import { linkTo, navigate, type Params, usePlace } from './base/place.ts';
 import { Live } from './base/use-load.ts';
 import { OverviewPage } from './cluster/overview.tsx';
 import { ShardsPage } from './cluster/shards.tsx';
 import { CommandLine } from './command/command-line.tsx';
 import { KeyBrowser } from './keys/browser.tsx';
 import { LargestKeys } from './keys/largest.tsx';
+import { Confirm } from './parts/dialog.tsx';
 
-/** The pages of the console. `icon` is an SVG path in a 16 × 16 view box. */
-const PAGES = [
-  { hash: '#overview', title: 'Overview', Page: OverviewPage, live: true, icon: 'M1 8h3l2-5 4 10 2-5h3' },
+/**
+ * The pages of the console. `icon` is an SVG path in a 16 × 16 view box. `live`: the page refreshes itself.
+ * `keys`: it shows the selected database. `allShards`: it is not limited to the shard of the serving node.
+ */
+const PAGES: readonly [PageRow, ...PageRow[]] = [
+  { name: 'overview', title: 'Overview', Page: OverviewPage, live: true, icon: 'M1 8h3l2-5 4 10 2-5h3' },
   {
-    hash: '#shards',
+    name: 'shards',
     title: 'Shards',
     Page: ShardsPage,
     live: true,
+    allShards: true,
     icon: 'M2 2h5v5H2zm7 0h5v5H9zM2 9h5v5H2zm7 0h5v5H9z',
   },
   {
-    hash: '#timeline',
+    name: 'timeline',
     title: 'Timeline',
     Page: Timeline,
     live: true,
     icon: 'M2 3h1m3 0h8M2 8h1m3 0h8M2 13h1m3 0h8',
   },
-  { hash: '#keys', title: 'Keys', Page: KeyBrowser, live: false, icon: 'M7 8a3 3 0 1 0 0 .1h8v3m-3-3v2' },
-  { hash: '#largest', title: 'Largest keys', Page: LargestKeys, live: false, icon: 'M3 14V2m5 12V7m5 7v-3' },
-  { hash: '#slowlog', title: 'Slow log', Page: SlowLog, live: true, icon: 'M14 8a6 6 0 1 0 0 .1M8 5v3l2 2' },
-  { hash: '#command', title: 'Command line', Page: CommandLine, live: false, icon: 'm2 4 4 4-4 4m6 1h6' },
-] as const;
+  {
+    name: 'keys',
+    title: 'Keys',
+    Page: KeyBrowser,
+    live: true,
+    keys: true,
+    allShards: true,
+    icon: 'M7 8a3 3 0 1 0 0 .1h8v3m-3-3v2',
+  },
+  { name: 'largest', title: 'Largest keys', Page: LargestKeys, keys: true, icon: 'M3 14V2m5 12V7m5 7v-3' },
+  { name: 'clients', title: 'Clients', Page: ClientsPage, live: true, icon: 'M2 3h12v8H2zm3 11h6M8 11v3' },
+  { name: 'slowlog', title: 'Slow log', Page: SlowLog, live: true, icon: 'M14 8a6 6 0 1 0 0 .1M8 5v3l2 2' },
+  {
+    name: 'command',
+    title: 'Command line',
+    Page: CommandLine,
+    keys: true,
+    allShards: true,
+    icon: 'm2 4 4 4-4 4m6 1h6',
+  },
+];
 
-/**
- * The pages that show all shards. The other pages show only the shard of the node that serves the console.
- */
-const OF_ALL_SHARDS: readonly string[] = ['#shards', '#keys', '#command'];
+interface PageRow extends Partial<Record<'live' | 'keys' | 'allShards', true>> {
+  readonly name: string;
+  readonly title: string;
+  readonly Page: (props: { session: Session; params: Params }) => VNode;
+  readonly icon: string;
+}
 
 const THEME = 'kvorum.theme';
 const { dataset } = document.documentElement;
@@ -60,21 +85,23 @@ export function Brand(): VNode {
 }
 
 export function Shell({ session, switchUser }: { session: Session; switchUser: () => void }): VNode {
-  const [hash, setHash] = useState(location.hash);
+  const { name, params } = usePlace();
+  const confirm = useContext(Confirm);
   const [live, setLive] = useState(true);
-  const [database, setDatabase] = useState(selected.database);
   const heading = useRef<HTMLHeadingElement>(null);
   const { shard } = session;
-  const pages = PAGES.filter((each) => each.hash !== '#shards' || shard !== null);
+  const { database } = selected;
+  const pages = PAGES.filter((each) => each.name !== 'shards' || shard !== null);
   const node = shard === null ? session.node : `${session.node} of ${shard}`;
-  const page = pages.find((each) => each.hash === hash) ?? PAGES[0];
+  const page = pages.find((each) => each.name === name) ?? PAGES[0];
+  const shownPage = useRef(page);
   useLayoutEffect(() => {
-    window.onhashchange = () => {
-      setHash(location.hash);
-      heading.current?.focus();
-    };
+    if (shownPage.current !== page) heading.current?.focus();
+    shownPage.current = page;
     document.title = `${page.title} · ${node} · kvorum`;
   }, [page]);
+  // The browser's Back button can select another database, which an open dialog must not change.
+  useLayoutEffect(() => confirm(null), [database]);
   return (
     <div class="shell">
       <header>
@@ -84,7 +111,7 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
         <Brand />
         <nav aria-label="Pages">
           {pages.map((each) => (
-            <a href={each.hash} aria-current={each === page && 'page'}>
+            <a href={linkTo(each.name)} aria-current={each === page && 'page'}>
               <svg viewBox="0 0 16 16" aria-hidden="true">
                 <path d={each.icon} />
               </svg>
@@ -94,10 +121,10 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
         </nav>
       </header>
       <main class="stack">
-        <div class="row spread">
-          <h1 ref={heading} tabIndex={-1}>
+        <div class="row title">
+          <h1 class="grow" ref={heading} tabIndex={-1}>
             {page.title}
-            {shard !== null && !OF_ALL_SHARDS.includes(page.hash) && ` of shard ${shard}`}
+            {shard !== null && !page.allShards && ` of shard ${shard}`}
           </h1>
           {page.live && (
             <label class="inline">
@@ -105,12 +132,12 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
               Live
             </label>
           )}
-          {!page.live && session.databases > 1 && (
+          {page.keys && session.databases > 1 && (
             <label class="inline">
               Database
               <select
                 onChange={({ currentTarget }) =>
-                  setDatabase((selected.database = currentTarget.selectedIndex))
+                  navigate(linkTo(page.name, { ...params, key: undefined, db: currentTarget.value }))
                 }
               >
                 {Array.from({ length: session.databases }, (_, number) => (
@@ -120,8 +147,8 @@ export function Shell({ session, switchUser }: { session: Session; switchUser: (
             </label>
           )}
         </div>
-        <Live.Provider value={live}>
-          <page.Page key={database} session={session} />
+        <Live.Provider value={live && page.live === true}>
+          <page.Page key={database} session={session} params={params} />
         </Live.Provider>
       </main>
       <footer>

@@ -61,6 +61,15 @@ export function go(page: Page, name: string): Promise<void> {
   return page.getByRole('link', { name, exact: true }).click();
 }
 
+/** Returns the rows of a table, each as its text with single spaces. */
+export async function rowsOf(page: Page, table: string): Promise<string[]> {
+  const rows = await page
+    .getByRole('table', { name: table, exact: true })
+    .locator('tbody tr')
+    .allInnerTexts();
+  return rows.map((row) => row.replaceAll(/\s+/g, ' ').trim());
+}
+
 /** Fills in the dialog and submits it. Waits until it closes, or until it shows `rejection`. */
 export async function confirm(
   page: Page,
@@ -79,9 +88,25 @@ export async function signIn(page: Page, user: string, password: string): Promis
   await page.keyboard.press('Enter');
 }
 
+/** Finds words that are split over two lines. Keys and values may be. */
+const BROKEN_WORDS = `(() => {
+  const broken = [];
+  const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+  for (let text; (text = texts.nextNode()); ) {
+    if (text.parentElement.closest('.data, code')) continue;
+    for (const { 0: word, index } of text.data.matchAll(/\\w+/g)) {
+      const range = new Range();
+      range.setStart(text, index);
+      range.setEnd(text, index + word.length);
+      if (new Set([...range.getClientRects()].map(({ top }) => top)).size > 1) broken.push(word);
+    }
+  }
+  return broken;
+})()`;
+
 /**
- * Checks that axe finds no violations and nothing overflows the window, both in a narrow dark view and in a
- * wide light one.
+ * Checks that axe finds no violations, nothing overflows the window and no word is broken, both in a narrow
+ * dark view and in a wide light one.
  */
 export async function expectAccessible(page: Page): Promise<void> {
   if (!(await page.evaluate('"axe" in window'))) await page.evaluate(axe.source);
@@ -96,6 +121,7 @@ export async function expectAccessible(page: Page): Promise<void> {
     );
     expect(found.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`))).toEqual([]);
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(width);
+    expect(await page.evaluate(BROKEN_WORDS)).toEqual([]);
   }
 }
 

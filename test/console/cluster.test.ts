@@ -3,10 +3,21 @@ import { statSync } from 'node:fs';
 import type { Page } from 'playwright-core';
 import { expect, onTestFinished, test } from 'vitest';
 import { type NodeProcess, urlOf } from '../integration/cluster.ts';
-import { startCluster, suiteCluster } from '../support/resources.ts';
+import { connectTo, startCluster, suiteCluster } from '../support/resources.ts';
 import { until } from '../support/wait.ts';
 import { PreviousRelease } from '../upgrade/release.ts';
-import { click, confirm, expectAccessible, go, post, waitForText, send, signIn, visit } from './browser.ts';
+import {
+  click,
+  confirm,
+  expectAccessible,
+  go,
+  post,
+  rowsOf,
+  waitForText,
+  send,
+  signIn,
+  visit,
+} from './browser.ts';
 
 const SECRET = { 'Cluster secret': 'among-nodes' };
 const cluster = suiteCluster(3, [
@@ -34,7 +45,11 @@ test('a user can see and do only what the ACL rules allow', async () => {
     shards: {},
     timeline: {},
     slowlog: {},
+    clients: { order: 'Newest', text: '' },
     largest: { from: 0 },
+    tree: {},
+    names: {},
+    delete: {},
     local: { args: ['INFO'] },
     newcomer: { url: urlOf(node) },
   };
@@ -49,11 +64,19 @@ test('a user can see and do only what the ACL rules allow', async () => {
   for (const [name, right] of Object.entries({
     Overview: 'info',
     Timeline: 'acl|log',
+    Clients: 'client|list',
     'Slow log': 'slowlog|get',
   })) {
     await go(page, name);
     await waitForText(page, `no permissions to run the '${right}'`);
   }
+  await go(page, 'Keys');
+  await expect.poll(() => rowsOf(page, 'Keys')).toEqual(['ann: 1 key Delete']);
+  await click(page, 'Delete all keys');
+  await waitForText(page, '0 keys will be deleted');
+  await click(page, 'Cancel');
+  const forbidden = await post(node, '/v1/console/delete', { keys: [['ann:1', 1]] }, 'änn:pä:ss');
+  expect(await forbidden.json()).toEqual({ deleted: 0, problem: expect.stringContaining("'del'") });
   await go(page, 'Largest keys');
   await waitForText(page, 'All keys scanned');
   expect(await page.content()).not.toContain('bob:1');
@@ -98,6 +121,27 @@ test('actions ask for confirmation, require the cluster secret, and appear in th
   await go(page, 'Timeline');
   for (const text of ['backup sent', 'removed=n4', 'transfers leadership to']) await waitForText(page, text);
   await expectAccessible(page);
+  await click(page, 'Elections');
+  const { term } = (await cluster.status(node))!;
+  const [latest, previous] = await rowsOf(page, 'Events');
+  expect(latest).toContain(`n1, n2, n3 ${node.id} leads in term ${term}`);
+  expect(previous).toContain(`in term ${term - 1}`);
+});
+
+test('the clients of all nodes are listed, and can be filtered', async () => {
+  const [leader, node] = [await cluster.leader(), await cluster.follower()];
+  const [worker, listener] = [await connectTo(leader), await connectTo(node)];
+  await worker.call('HELLO', '2', 'AUTH', 'default', 'secret', 'SETNAME', '<b>worker</b>');
+  await listener.call('AUTH', 'secret');
+  await listener.call('SUBSCRIBE', 'news');
+  const page = await visit(node, '#clients');
+  await signIn(page, 'default', 'secret');
+  await waitForText(page.getByRole('row', { name: 'subscribed' }), node.id);
+  await expectAccessible(page);
+  await page.getByLabel('Filter').fill('WORKER');
+  await expect
+    .poll(() => rowsOf(page, 'Clients'))
+    .toEqual([expect.stringMatching(`^<b>worker</b> .* ${leader.id} default 0 .* HELLO$`)]);
 });
 
 test("a follower shows the leader's slow log, the node that lags, and the loss of the majority", async () => {

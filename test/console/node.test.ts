@@ -90,7 +90,7 @@ test("an edit preserves binary data and the TTL, and does not overwrite another 
   await send(node, 'SET', '..', value, 'EX', '1000');
   await send(node, 'RPUSH', 'queue', ...Array.from({ length: 60 }, (_, at) => `job ${at}`));
   const page = await visit(node, '#keys');
-  await click(page, '..');
+  await go(page, '..');
   await click(page, 'Edit');
   await confirm(page);
   expect(await send(node, 'GET', '..')).toEqual(value);
@@ -99,7 +99,7 @@ test("an edit preserves binary data and the TTL, and does not overwrite another 
   await send(node, 'SET', '..', 'theirs');
   await confirm(page, { Value: 'mine' }, 'Another client');
   await click(page, 'Cancel');
-  await click(page, 'queue');
+  await go(page, 'queue');
   await click(page, 'Next');
   await click(page, 'Remove 50');
   await send(node, 'LPOP', 'queue');
@@ -113,7 +113,7 @@ test('the key browser uses the selected database', async () => {
   const page = await visit(node, '#keys');
   await waitForText(page, 'stays');
   await page.getByLabel('Database').selectOption('3');
-  await click(page, 'moved');
+  await go(page, 'moved');
   await click(page, 'Edit');
   await confirm(page, { Value: 'edited' });
   await send(node, 'SWAPDB', '0', '3');
@@ -123,7 +123,7 @@ test('the key browser uses the selected database', async () => {
 test('a JSON document is shown exactly, edited, and searched by a path', async () => {
   await send(node, 'JSON.SET', 'doc', '$', '{"id":9007199254740993,"tags":["<b>"]}');
   const page = await visit(node, '#keys');
-  await click(page, 'doc');
+  await go(page, 'doc');
   await waitForText(page, '"id": 9007199254740993');
   await click(page, 'Edit');
   await confirm(page, { Value: '{"price": 1.0}' });
@@ -138,9 +138,9 @@ test('an edited field keeps its TTL, a deleted key is not recreated, and a Bloom
   await send(node, 'HSETEX', 'h', 'EX', '1000', 'FIELDS', '1', 'f', 'v');
   await send(node, 'BF.ADD', 'filter', 'x');
   const page = await visit(node, '#keys');
-  await click(page, 'filter');
+  await go(page, 'filter');
   await waitForText(page, 'BF.EXISTS');
-  await click(page, 'h');
+  await go(page, 'h');
   await click(page, 'Edit f');
   await confirm(page, { Value: 'edited' });
   await waitForText(page, 'edited');
@@ -153,7 +153,7 @@ test('an edited field keeps its TTL, a deleted key is not recreated, and a Bloom
 test('a key can be given a TTL, renamed and deleted', async () => {
   await send(node, 'MSET', '', 'nameless', 'taken', 'kept');
   const page = await visit(node, '#keys');
-  await click(page, '(empty name)');
+  await go(page, '(empty name)');
   await click(page, 'Set TTL');
   await confirm(page, { Seconds: '720h' });
   await waitForText(page, 'in 30 d');
@@ -190,11 +190,15 @@ test('markup, formulas, control characters and a 10 MB value are shown as short 
   await keys.nth(2).click();
   await waitForText(page.getByRole('table', { name: 'Elements' }), shown);
   await expectAccessible(page);
-  for (const name of ['Keys', 'Slow log']) {
-    await go(page, name);
-    await harmless();
-    await expectAccessible(page);
-  }
+  await go(page, 'Keys');
+  await click(page, '=1+1<script>alert(1)</');
+  await harmless();
+  await page.getByRole('button', { name: /^n{200}/ }).click();
+  await waitForText(page, 'under a long name');
+  await expectAccessible(page);
+  await go(page, 'Slow log');
+  await harmless();
+  await expectAccessible(page);
   await go(page, 'Command line');
   await page.getByRole('textbox').pressSequentially('GET huge\nKEYS *\n');
   await harmless();
@@ -225,6 +229,8 @@ test('a third-party page cannot read, write or frame the console, even if its do
     'console/timeline': {},
     'console/slowlog': {},
     'console/largest': { from: 0 },
+    'console/clients': { order: 'Newest', text: '' },
+    'console/delete': { keys: [] },
     'console/local': { args: ['INFO'] },
     'console/newcomer': { url },
   });

@@ -4,7 +4,7 @@ import { urlOf } from '../integration/cluster.ts';
 import { Sharded } from '../integration/sharded.ts';
 import { call } from '../support/resp-client.ts';
 import { until } from '../support/wait.ts';
-import { expectAccessible, go, post, waitForText, visit } from './browser.ts';
+import { click, confirm, expectAccessible, go, post, send, waitForText, visit } from './browser.ts';
 
 test('shows the shards, a migration with its progress, and the keys of both shards', async () => {
   const sharded = await Sharded.start(2, 1);
@@ -42,6 +42,18 @@ test('shows the shards, a migration with its progress, and the keys of both shar
   await waitForText(page, '{a}moved');
   await page.getByText('{b}stays').click();
   await waitForText(page, 'near');
+  await waitForText(page, /^302 keys$/);
+  await page.getByLabel('Prefix or pattern').fill('{[ac]}*');
+  await click(page, 'Delete matching keys');
+  await waitForText(page, '301 keys will be deleted');
+  await confirm(page, { 'Type the number': '301' });
+  expect(await send(s2, 'KEYS', '*')).toEqual(['{b}stays']);
+
+  await send(main, 'ACL', 'SETUSER', 'ann', 'on', '>pw', '~{a}*', '+@all');
+  await send(main, 'SET', '{a}hers', '1');
+  const query = { prefix: '', pattern: '', type: '', from: 0, to: 4096, purpose: 'read' };
+  const names = await post(s2, '/v1/console/names', query, 'ann:pw');
+  expect(await names.json()).toMatchObject({ parts: [{ matched: 0, keys: [] }, { matched: 1 }] });
 
   await sharded.shards.get('main')!.kill(main);
   await go(page, 'Shards');

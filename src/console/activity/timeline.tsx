@@ -1,12 +1,13 @@
 /** The events of all nodes with their causes, newest first. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { TimelineEvent, Views } from '../../server/console/views.ts';
+import type { TimelineEvent } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
 import { visible } from '../base/bytes.ts';
 import { localTime } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Choice, Missing, Pending, Table } from '../parts/widgets.tsx';
+import { rowsOf } from './timeline-rows.ts';
 
 const KINDS: Readonly<Record<TimelineEvent['kind'], string>> = {
   election: 'Elections',
@@ -16,8 +17,6 @@ const KINDS: Readonly<Record<TimelineEvent['kind'], string>> = {
   refusal: 'Rejections',
   other: 'Other',
 };
-/** Identical events from different nodes within this time share a row. */
-const MERGE_WINDOW_MS = 2000;
 
 export function Timeline(): VNode {
   const loaded = useLoad(() => view('timeline'), [], 'live');
@@ -43,12 +42,13 @@ export function Timeline(): VNode {
                 <td class="muted">{localTime(at)}</td>
                 <td>
                   <span class={`badge ${kind === 'election' ? 'accent' : level}`}>
-                    {kind === 'other' ? level : kind}
+                    {kind === 'other' ? level : kind === 'refusal' ? 'rejection' : kind}
                   </span>
                 </td>
                 <td>{nodes.sort().join(', ')}</td>
                 <td>
-                  {visible(message)} <small class="data">{visible(details)}</small>
+                  {visible(message)}{' '}
+                  <small class={kind === 'election' ? 'causes' : 'data'}>{visible(details)}</small>
                 </td>
               </tr>
             ))}
@@ -58,23 +58,4 @@ export function Timeline(): VNode {
       )}
     </>
   );
-}
-
-/** Rewrites an election event so that its text is the same on all nodes, and it takes only one row. */
-function named(event: Views['timeline']['items'][number]): typeof event {
-  if (event.kind !== 'election') return event;
-  return { ...event, message: event.message.replaceAll('this node', event.node), details: '' };
-}
-
-function rowsOf(events: Views['timeline']['items']): (TimelineEvent & { readonly nodes: string[] })[] {
-  const rows: ReturnType<typeof rowsOf> = [];
-  for (const event of events.map(named).sort((one, other) => one.at - other.at)) {
-    const same = rows.findLast(
-      ({ message, details }) => message === event.message && details === event.details,
-    );
-    if (same && event.at - same.at < MERGE_WINDOW_MS && !same.nodes.includes(event.node))
-      same.nodes.push(event.node);
-    else rows.push({ ...event, nodes: [event.node] });
-  }
-  return rows.reverse();
 }

@@ -11,7 +11,7 @@ const RESPONSE_TIMEOUT_MS = 30_000;
  * the browser would send it with the requests of other pages, too.
  */
 const CREDENTIALS = 'kvorum.credentials';
-const KEY_ROUTES = /^v1\/(kv|transaction|command|console\/largest)/;
+const KEY_ROUTES = /^v1\/(kv|transaction|command|locks|console\/(largest|tree|names|delete))/;
 
 /** Emits `change` when the user may have changed or signed out. */
 export const login: EventTarget = new EventTarget();
@@ -33,6 +33,8 @@ export interface RequestOptions {
   readonly body?: unknown;
   /** An Authorization header to send instead of the signed-in user's credentials. */
   readonly authorization?: string;
+  /** For work that takes several requests, during which the user may select another database. */
+  readonly database?: number;
 }
 
 export async function signIn(user: string, password: string): Promise<void> {
@@ -53,7 +55,7 @@ export function hasCredentials(): boolean {
 
 /** Returns a successful response. Rejects with an {@link ApiError}. */
 export async function send(path: string, sending: RequestOptions = {}): Promise<Response> {
-  const { body, method = body === undefined ? 'GET' : 'POST' } = sending;
+  const { body, method = body === undefined ? 'GET' : 'POST', database = selected.database } = sending;
   const authorization = sending.authorization ?? sessionStorage.getItem(CREDENTIALS);
   const headers = {
     accept: 'application/json, application/problem+json',
@@ -69,7 +71,7 @@ export async function send(path: string, sending: RequestOptions = {}): Promise<
     body: body === undefined ? null : JSON.stringify(body),
     signal: late.signal,
   };
-  const db = KEY_ROUTES.test(path) ? `${path.includes('?') ? '&' : '?'}db=${selected.database}` : '';
+  const db = KEY_ROUTES.test(path) ? `${path.includes('?') ? '&' : '?'}db=${database}` : '';
   const response = await fetch(path + db, { ...options, cache: 'no-store' }).catch(() => null);
   clearTimeout(timer);
   if (response === null)
@@ -94,8 +96,12 @@ export async function ask<Body>(path: string, sending?: RequestOptions): Promise
   );
 }
 
-export function view<Name extends keyof Views>(name: Name, body: object = {}): Promise<Views[Name]> {
-  return ask(`v1/console/${name}`, { body });
+export function view<Name extends keyof Views>(
+  name: Name,
+  body: object = {},
+  database: number = selected.database,
+): Promise<Views[Name]> {
+  return ask(`v1/console/${name}`, { body, database });
 }
 
 /** Runs a command and resolves to its reply. `args` are byte strings: one character per byte. */

@@ -65,10 +65,10 @@ export function shown(bytes: string, max = 200): string {
   return (text === null ? head.replaceAll(/[^ -~]/g, escaped) : visible(text)) + (cut ? '…' : '');
 }
 
-export function shownKey(key: string): string {
+export function shownKey(key: string, max?: number): string {
   return key === ''
     ? '(empty name)'
     : key.startsWith(' ') || key.endsWith(' ')
-      ? `"${shown(key)}"`
-      : shown(key);
+      ? `"${shown(key, max)}"`
+      : shown(key, max);
 }

@@ -17,10 +17,19 @@ function scaled(value: number, units: Units): string {
 }
 
 export const count = (value: number): string => WHOLE.format(value);
+export const counted = (value: number, noun: string): string =>
+  `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
 export const rate = (perSecond: number): string => `${COMPACT.format(perSecond)}/s`;
 export const size = (bytes: number): string =>
   scaled(bytes, { B: 1024, KiB: 1024, MiB: 1024, GiB: 1024, TiB: Infinity });
 export const duration = (ms: number): string => scaled(ms, { ms: 1000, s: 60, min: 60, h: 24, d: Infinity });
+
+/** Local date and time, with milliseconds; empty if `ms` is beyond the range of dates. */
+export function preciseTime(ms: number): string {
+  const date = new Date(ms);
+  if (Number.isNaN(date.getTime())) return '';
+  return `${date.toLocaleString('sv')}.${String(date.getMilliseconds()).padStart(3, '0')}`;
+}
 
 /** Local time, with the date unless it is today. */
 export function localTime(ms: number): string {

@@ -4,6 +4,8 @@ import { useContext, useEffect, useState } from 'preact/hooks';
 import { ApiError } from './api.ts';
 
 const REFRESH_MS = 2000;
+/** A paced load pauses this many times as long as it took, which bounds its share of a node's time. */
+const PAUSE_FACTOR = 15;
 
 /** Whether pages refresh automatically. Users can turn this off to read at their own pace. */
 export const Live: Context<boolean> = createContext(true);
@@ -15,36 +17,39 @@ export interface Loaded<Data> {
   readonly reload: () => void;
 }
 
-/** Loads when `inputs` change. `live`: also polls while the tab is visible, one request at a time. */
+/**
+ * Loads when `inputs` change, and aborts the signal of the previous load. `live`: also polls while the tab is
+ * visible, one request at a time. `paced`: the same, with longer pauses after longer loads.
+ */
 export function useLoad<Data>(
-  load: () => Promise<Data>,
+  load: (signal: AbortSignal) => Promise<Data>,
   inputs: readonly unknown[],
-  mode?: 'live',
+  mode?: 'live' | 'paced',
 ): Loaded<Data> {
   const [state, setState] = useState<Omit<Loaded<Data>, 'reload'>>({});
   const [round, setRound] = useState(0);
-  const repeats = useContext(Live) && mode === 'live';
+  const repeats = useContext(Live) && mode !== undefined;
   useEffect(() => {
-    let current = true;
-    const again = (): void => {
-      if (current && repeats)
-        setTimeout(() => (document.hidden || !current ? again() : void run()), REFRESH_MS);
+    const controller = new AbortController();
+    const { signal } = controller;
+    const again = (ms: number): void => {
+      if (!signal.aborted && repeats)
+        setTimeout(() => (document.hidden || signal.aborted ? again(REFRESH_MS) : void run()), ms);
     };
     const run = async (): Promise<void> => {
+      const start = performance.now();
       try {
-        const data = await load();
-        if (current) setState({ data });
+        const data = await load(signal);
+        if (!signal.aborted) setState({ data });
+        again(Math.max(REFRESH_MS, mode === 'paced' ? PAUSE_FACTOR * (performance.now() - start) : 0));
       } catch (error) {
-        if (current) setState((before) => ({ ...before, error: error as Error }));
+        if (!signal.aborted) setState((before) => ({ ...before, error: error as Error }));
         // Stop polling when permission is denied: retries would only fill the ACL log.
-        if (error instanceof ApiError && error.code === 'NOPERM') return;
+        if (!(error instanceof ApiError && error.code === 'NOPERM')) again(REFRESH_MS);
       }
-      again();
     };
     void run();
-    return () => {
-      current = false;
-    };
+    return () => controller.abort();
   }, [...inputs, round, repeats]);
   return { ...state, reload: () => setRound((before) => before + 1) };
 }

@@ -1,30 +1,39 @@
-/** The key browser: a paginated list of keys by name, next to the open key. */
+/** The key browser: a search and the tree of its keys, next to the open key. The URL holds both. */
 import type { VNode } from 'preact';
-import { useContext, useEffect, useState } from 'preact/hooks';
-import { bytesOf } from '../base/bytes.ts';
-import { useLoad } from '../base/use-load.ts';
+import { useContext, useState } from 'preact/hooks';
+import type { Session } from '../../server/console/views.ts';
+import { selected } from '../base/api.ts';
+import { changeParams, LINKED_BYTES_MAX, linkTo, type Params } from '../base/place.ts';
 import { Confirm } from '../parts/dialog.tsx';
-import { Pending, usePages } from '../parts/widgets.tsx';
+import { Search, Select } from '../parts/widgets.tsx';
+import { bulkDeletion } from './bulk-deletion.tsx';
 import { BytesField, bytesIn } from './fields.tsx';
-import { KeyTable, Split } from './split.tsx';
-import { listKeys, runIf } from './store.ts';
-import { COLLECTIONS, STRING } from './types.ts';
+import { filterOf } from './scan.ts';
+import { Split } from './split.tsx';
+import { runIf } from './store.ts';
+import { KeyTree } from './tree.tsx';
+import { COLLECTIONS, STRING, TYPE_NAMES, typeName } from './types.ts';
 
-/** Debounce delay between typing a prefix and listing its keys. */
-const TYPING_MS = 250;
-const PREFIX_CHARS_MAX = 1000;
+const MATCH_CHARS_MAX = 1000;
+const ALL_SEPARATORS = ':/';
+const LAYOUTS = { [ALL_SEPARATORS]: 'Tree by : and /', ':': 'Tree by :', '/': 'Tree by /', '': 'Flat list' };
 
-export function KeyBrowser(): VNode {
+export function KeyBrowser({ session, params }: { session: Session; params: Params }): VNode {
   const confirm = useContext(Confirm);
-  const [typed, setTyped] = useState('');
-  const [prefix, setPrefix] = useState('');
-  const [open, setOpen] = useState<string | null>(null);
+  const { match = '', type = '', by = ALL_SEPARATORS } = params;
+  const separators = Object.hasOwn(LAYOUTS, by) ? by : ALL_SEPARATORS;
+  const scope = { ...filterOf(match, type), database: selected.database, buckets: session.buckets };
+  /** The open key, if its name is too long for the URL. */
+  const [unlinked, setUnlinked] = useState<string | null>(null);
+  const open = params['key'] ?? unlinked;
   const [round, setRound] = useState({});
   const changed = (): void => setRound({});
-  useEffect(() => {
-    const timer = setTimeout(() => setPrefix(bytesOf(typed)), TYPING_MS);
-    return () => clearTimeout(timer);
-  }, [typed]);
+  const change = (changes: Params, mode?: 'replace'): void => changeParams('keys', changes, mode);
+  const setOpen = (key: string | null): void => {
+    const isLinked = key !== null && key.length <= LINKED_BYTES_MAX;
+    setUnlinked(isLinked ? null : key);
+    change({ key: isLinked ? key : undefined });
+  };
   const create = (): void =>
     confirm({
       title: 'New key',
@@ -46,53 +55,43 @@ export function KeyBrowser(): VNode {
   return (
     <Split open={open} setOpen={setOpen} changed={changed}>
       <div class="row">
-        <input
-          class="grow"
-          type="search"
-          aria-label="Keys that begin with"
-          placeholder="Keys that begin with…"
-          maxLength={PREFIX_CHARS_MAX}
-          value={typed}
-          onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+        <Search
+          name="Prefix or pattern"
+          placeholder="Prefix, or pattern with *"
+          maxLength={MATCH_CHARS_MAX}
+          value={match}
+          search={(text) => change({ match: text || undefined }, 'replace')}
         />
-        <button onClick={changed}>Reload</button>
         <button class="primary" onClick={create}>
           New key
         </button>
       </div>
-      <Listing key={prefix} prefix={prefix} round={round} open={open} setOpen={setOpen} />
+      <div class="row filters">
+        <Select
+          name="Show"
+          options={{ '': 'All types', ...TYPE_NAMES }}
+          value={type}
+          choose={(chosen) => change({ type: chosen || undefined })}
+        />
+        <Select
+          name="Layout"
+          options={LAYOUTS}
+          value={separators}
+          choose={(chosen) => change({ by: chosen === ALL_SEPARATORS ? undefined : chosen })}
+        />
+        <button onClick={changed}>Reload</button>
+      </div>
+      <KeyTree
+        key={JSON.stringify([match, type, separators])}
+        scope={scope}
+        separators={separators}
+        round={round}
+        open={open}
+        setOpen={setOpen}
+        linkTo={(key) => linkTo('keys', { ...params, key })}
+        remove={(prefix) => confirm(bulkDeletion({ ...scope, prefix }, changed))}
+      />
     </Split>
-  );
-}
-
-function Listing({
-  prefix,
-  round,
-  open,
-  setOpen,
-}: {
-  prefix: string;
-  round: object;
-  open: string | null;
-  setOpen: (key: string) => void;
-}): VNode {
-  const [cursor, pager] = usePages('');
-  const loaded = useLoad(() => listKeys(prefix, cursor), [cursor, round]);
-  const { keys, next = null } = loaded.data ?? {};
-  const none =
-    prefix === ''
-      ? 'There are no keys yet.'
-      : 'No key begins with this text. Patterns such as * are not expanded.';
-  return (
-    <>
-      <Pending of={loaded} />
-      {loaded.error && prefix !== '' && (
-        <button onClick={() => setOpen(prefix)}>Open the key of exactly this name</button>
-      )}
-      {keys && <KeyTable key={cursor} keys={keys} open={open} choose={({ key }) => setOpen(key)} />}
-      {keys?.length === 0 && <p class="empty">{none}</p>}
-      {pager(next)}
-    </>
   );
 }
 
@@ -105,7 +104,7 @@ function NewKey(): VNode {
         Type
         <select name="type" onChange={({ currentTarget }) => setType(currentTarget.value)}>
           {['string', ...Object.keys(COLLECTIONS)].map((name) => (
-            <option>{name}</option>
+            <option value={name}>{typeName(name)}</option>
           ))}
         </select>
       </label>

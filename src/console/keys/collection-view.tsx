@@ -5,10 +5,10 @@ import { shown } from '../base/bytes.ts';
 import { size } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
-import { Pending, Table, usePages } from '../parts/widgets.tsx';
+import { Choice, Pending, Table, usePages } from '../parts/widgets.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
 import { GONE, runIf, runIfStill } from './store.ts';
-import type { CollectionType, KeyFacts, Row } from './types.ts';
+import { type CollectionType, type KeyFacts, type Row, typeName } from './types.ts';
 
 /** Maximum number of elements per page. A page has fewer if they are large on average. */
 const PAGE_ELEMENTS_MAX = 50;
@@ -16,24 +16,21 @@ const PAGE_BYTES = 4 * 2 ** 20;
 const CELL_BYTES = 200;
 const LABEL_BYTES = 40;
 
-export function CollectionView({
-  facts,
-  type,
-  edited,
-}: {
-  facts: KeyFacts;
-  type: CollectionType;
-  edited: () => void;
-}): VNode {
-  const { key, length, bytes } = facts;
-  const { columns, fields, cell } = type;
+interface Props {
+  readonly facts: KeyFacts;
+  readonly type: CollectionType;
+  readonly edited: () => void;
+}
+
+export function CollectionView(props: Props): VNode {
+  const { facts, type, edited } = props;
+  const { key } = facts;
+  const { columns, fields, orders = [] } = type;
   const confirm = useContext(Confirm);
-  const [cursor, pager] = usePages('0');
-  const count = Math.min(PAGE_ELEMENTS_MAX, 1 + Math.floor((PAGE_BYTES * length) / (bytes ?? 1)));
-  const loaded = useLoad(() => type.page(key, cursor, count), [facts, cursor]);
+  const [order, setOrder] = useState(orders[0] ?? '');
   const add = (): void =>
     confirm({
-      title: `Add to the ${facts.type}`,
+      title: `Add to the ${typeName(facts.type).toLowerCase()}`,
       body: fields.map((name) => <BytesField name={name} />),
       verb: 'Add',
       async act(values) {
@@ -47,6 +44,27 @@ export function CollectionView({
         return 'The element is added.';
       },
     });
+  return (
+    <>
+      <div class="row">
+        {orders.length > 0 && <Choice name="Order" among={orders} value={order} choose={setOrder} />}
+        <span class="grow" />
+        <button class="primary" onClick={add}>
+          Add element
+        </button>
+      </div>
+      <Elements key={order} {...props} reversed={order === orders[1]} />
+    </>
+  );
+}
+
+function Elements({ facts, type, edited, reversed }: Props & { reversed: boolean }): VNode {
+  const { key, length, bytes } = facts;
+  const { columns, cell, remark } = type;
+  const confirm = useContext(Confirm);
+  const [cursor, pager] = usePages('0');
+  const count = Math.min(PAGE_ELEMENTS_MAX, 1 + Math.floor((PAGE_BYTES * length) / (bytes ?? 1)));
+  const loaded = useLoad(() => type.page(key, cursor, count, reversed), [facts, cursor]);
   const edit = ([name = '', value = '']: Row, { read, write }: NonNullable<typeof cell>): void => {
     const [, column = ''] = columns;
     confirm({
@@ -79,21 +97,16 @@ export function CollectionView({
     });
   return (
     <>
-      <div class="row end">
-        <button class="primary" onClick={add}>
-          Add element
-        </button>
-      </div>
       <Pending of={loaded} />
       <div class="scroll" key={cursor}>
-        <Table name="Elements" class="elements" columns={[...columns, 'Actions']}>
+        <Table name="Elements" class={`elements of-${facts.type}`} columns={[...columns, 'Actions']}>
           {loaded.data?.rows.map((row) => {
             const [name = '', value = ''] = row;
             const label = shown(name, LABEL_BYTES);
             return (
-              <tr>
-                {row.map((text) => (
-                  <Cell bytes={text} />
+              <tr key={name}>
+                {row.map((text, at) => (
+                  <Cell bytes={text} remark={at === 0 ? remark?.(name) : undefined} />
                 ))}
                 <td>
                   {cell && value.length <= PART_BYTES && (
@@ -115,11 +128,12 @@ export function CollectionView({
   );
 }
 
-function Cell({ bytes }: { bytes: string }): VNode {
+function Cell({ bytes, remark }: { bytes: string; remark: string | undefined }): VNode {
   const [long, setLong] = useState(false);
   return (
     <td>
       <p class="data">{shown(bytes, long ? PART_BYTES : CELL_BYTES)}</p>
+      {remark && <small>{remark}</small>}
       {bytes.length > CELL_BYTES && (
         <button class="link" aria-expanded={long} onClick={() => setLong(!long)}>
           {long ? 'Less' : `More of ${size(bytes.length)}`}

@@ -14,7 +14,6 @@ import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
 import { runIfStill } from './store.ts';
 import type { KeyFacts } from './types.ts';
 
-export const DOCUMENT = 'ReJSON-RL';
 /** Values that take more memory than this are not fetched. */
 const SHOWN_BYTES_MAX = 2 ** 20;
 const ROOT = '.';

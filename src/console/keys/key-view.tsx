@@ -1,20 +1,25 @@
 /** One key: its metadata, the actions that apply to any key, and the view for its type. */
 import type { VNode } from 'preact';
-import { useContext, useEffect, useRef } from 'preact/hooks';
-import { command } from '../base/api.ts';
+import { useContext, useEffect, useRef, useState } from 'preact/hooks';
+import { ApiError, command } from '../base/api.ts';
 import { shownKey } from '../base/bytes.ts';
 import { count, duration, size } from '../base/format.ts';
-import { useLoad } from '../base/use-load.ts';
+import { type Loaded, useLoad } from '../base/use-load.ts';
 import { Confirm } from '../parts/dialog.tsx';
-import { Fact, Pending } from '../parts/widgets.tsx';
+import { Choice, Fact, Pending } from '../parts/widgets.tsx';
 import { CollectionView } from './collection-view.tsx';
-import { DOCUMENT, DocumentView } from './document-view.tsx';
+import { ConsumerGroups } from './consumer-groups.tsx';
+import { DocumentView } from './document-view.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
 import { GONE, runIf } from './store.ts';
 import { StringView } from './string-view.tsx';
-import { COLLECTIONS, type KeyFacts, STRING } from './types.ts';
+import { TypeBadge } from './key-name.tsx';
+import { BLOOM, COLLECTIONS, DOCUMENT, type KeyFacts, STRING } from './types.ts';
 
-const BLOOM = 'MBbloom--';
+/** A longer name is shown in full only on request. */
+const HEADING_BYTES = 200;
+/** A key with a longer name is not polled. */
+const POLLED_NAME_BYTES_MAX = 4096;
 const UNIT_MS: Readonly<Record<string, number>> = {
   '': 1000,
   ms: 1,
@@ -44,7 +49,43 @@ async function factsOf(key: string): Promise<KeyFacts> {
   const ttlMs = Number(await command(['PTTL', key]));
   // The value is shown even if the user may not run MEMORY USAGE.
   const bytes = await command<number | null>(['MEMORY', 'USAGE', key]).catch(() => null);
-  return { key, type, length, ttlMs, bytes };
+  return { key, type, length, expiresAt: ttlMs < 0 ? null : Date.now() + ttlMs, bytes };
+}
+
+/**
+ * Loads the facts of a key. While the page is live it polls only the key's version, and returns the same
+ * object until that changes, so that the value is not read again.
+ */
+function useFacts(key: string): Loaded<KeyFacts> {
+  const last = useRef<{ readonly version: number | null; readonly facts: KeyFacts }>(null);
+  const hasVersion = useRef(key.length <= POLLED_NAME_BYTES_MAX);
+  const versionOf = async (): Promise<number | null> => {
+    try {
+      if (hasVersion.current)
+        return (await command<{ version: number } | null>(['KVORUM.VERSION', key]))?.version ?? null;
+    } catch (error) {
+      // The user may not run the command, or the cluster's upgrade is not finalized.
+      if (!(error instanceof ApiError && ['NOPERM', 'ERR'].includes(error.code))) throw error;
+      hasVersion.current = false;
+    }
+    return null;
+  };
+  const loaded = useLoad(
+    async (signal) => {
+      const version = await versionOf();
+      if (last.current?.version === version) return last.current.facts;
+      const facts = await factsOf(key);
+      if (!signal.aborted) last.current = { version, facts };
+      return facts;
+    },
+    [],
+    'live',
+  );
+  const reload = (): void => {
+    last.current = null;
+    loaded.reload();
+  };
+  return { ...loaded, reload };
 }
 
 export function KeyView({
@@ -57,10 +98,13 @@ export function KeyView({
   changed: () => void;
 }): VNode {
   const confirm = useContext(Confirm);
-  const loaded = useLoad(() => factsOf(name), []);
+  const loaded = useFacts(name);
+  const [wholeName, setWholeName] = useState(false);
+  const [streamPart, setStreamPart] = useState('Entries');
   const heading = useRef<HTMLHeadingElement>(null);
   useEffect(() => heading.current?.focus(), []);
   const facts = loaded.data;
+  const ttlMs = facts?.expiresAt ? Math.max(0, facts.expiresAt - Date.now()) : null;
   const collection = COLLECTIONS[facts?.type ?? ''];
   const edited = (): void => {
     loaded.reload();
@@ -75,7 +119,7 @@ export function KeyView({
           <input
             name="seconds"
             autocomplete="off"
-            defaultValue={facts && facts.ttlMs > 0 ? `${Math.ceil(facts.ttlMs / 1000)}` : ''}
+            defaultValue={ttlMs === null ? '' : `${Math.ceil(ttlMs / 1000)}`}
           />
         </label>
       ),
@@ -88,7 +132,7 @@ export function KeyView({
           [seconds === '' ? ['PERSIST', name] : ['PEXPIRE', name, `${msOf(seconds)}`]],
           GONE,
         );
-        loaded.reload();
+        edited();
         return 'The time to live is set.';
       },
     });
@@ -123,8 +167,13 @@ export function KeyView({
     <>
       <div class="row">
         <h2 class="data grow" ref={heading} tabIndex={-1}>
-          {shownKey(name)}
+          {shownKey(name, wholeName ? PART_BYTES : HEADING_BYTES)}
         </h2>
+        {name.length > HEADING_BYTES && (
+          <button aria-expanded={wholeName} onClick={() => setWholeName(!wholeName)}>
+            {wholeName ? 'Short name' : 'Full name'}
+          </button>
+        )}
         <button onClick={loaded.reload}>Refresh</button>
         <button onClick={() => setOpen(null)}>Close</button>
       </div>
@@ -133,23 +182,35 @@ export function KeyView({
       {facts && facts.type !== 'none' && (
         <>
           <div class="row about">
-            <dl class="row grow">
+            <dl class="row wide grow">
               <Fact name="Type">
-                <span class={`badge ${facts.type}`}>{facts.type}</span>
+                <TypeBadge type={facts.type} />
               </Fact>
               {facts.type !== DOCUMENT && (
                 <Fact name={facts.type === 'string' ? 'Bytes' : 'Elements'}>{count(facts.length)}</Fact>
               )}
               {facts.bytes !== null && <Fact name="Memory">{size(facts.bytes)}</Fact>}
-              <Fact name="Expires">{facts.ttlMs < 0 ? 'never' : `in ${duration(facts.ttlMs)}`}</Fact>
+              <Fact name="Expires">{ttlMs === null ? 'never' : `in ${duration(ttlMs)}`}</Fact>
             </dl>
-            <button onClick={expire}>Set TTL</button>
-            <button onClick={rename}>Rename</button>
-            <button class="danger" onClick={remove}>
-              Delete
-            </button>
+            <div class="row">
+              <button onClick={expire}>Set TTL</button>
+              <button onClick={rename}>Rename</button>
+              <button class="danger" onClick={remove}>
+                Delete
+              </button>
+            </div>
           </div>
-          {collection ? (
+          {facts.type === 'stream' && (
+            <Choice
+              name="Part of the stream"
+              among={['Entries', 'Consumer groups']}
+              value={streamPart}
+              choose={setStreamPart}
+            />
+          )}
+          {facts.type === 'stream' && streamPart !== 'Entries' ? (
+            <ConsumerGroups facts={facts} />
+          ) : collection ? (
             <CollectionView key={facts.type} facts={facts} type={collection} edited={edited} />
           ) : facts.type === DOCUMENT ? (
             <DocumentView facts={facts} edited={edited} />

@@ -1,11 +1,13 @@
 /** The keys that use the most memory. The list fills as the scan progresses. */
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { LargeKey, Views } from '../../server/console/views.ts';
+import type { Views } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
-import { Problem } from '../parts/widgets.tsx';
-import { KeyTable, Split } from './split.tsx';
-import { listKeys } from './store.ts';
+import { size } from '../base/format.ts';
+import { Bar, Problem, Table } from '../parts/widgets.tsx';
+import { KeyName, TypeBadge } from './key-name.tsx';
+import { wholeName } from './scan.ts';
+import { Split } from './split.tsx';
 
 const KEYS_MAX = 50;
 const BEGINNING: Views['largest'] = { keys: [], next: 0, end: 1 };
@@ -37,27 +39,35 @@ export function LargestKeys(): VNode {
         <button onClick={again}>Scan again</button>
       </div>
       <Problem error={error} />
-      <KeyTable
-        keys={keys}
-        open={open}
-        largest={keys[0]?.size ?? 1}
-        choose={(key) => void wholeName(key).then(setOpen, setError)}
-      />
+      <div class="scroll">
+        <Table name="Keys" class="keys" columns={['Key', 'Type', 'Memory']}>
+          {keys.map(({ key, cut, bucket, version, type, size: bytes }) => (
+            <tr aria-current={key === open}>
+              <td>
+                <button
+                  class="link data"
+                  onClick={() =>
+                    void wholeName({ name: key, bucket: cut ? bucket : null, version }).then(
+                      setOpen,
+                      setError,
+                    )
+                  }
+                >
+                  <KeyName name={key} />
+                </button>
+              </td>
+              <td>
+                <TypeBadge type={type} />
+              </td>
+              <td>
+                {size(bytes)}
+                <Bar share={bytes / (keys[0]?.size ?? 1)} />
+              </td>
+            </tr>
+          ))}
+        </Table>
+      </div>
       {next === end && keys.length === 0 && <p class="empty">There are no keys that you may read.</p>}
     </Split>
   );
-}
-
-async function wholeName({ key, cut }: LargeKey): Promise<string> {
-  if (!cut) return key;
-  const {
-    keys: [only, other],
-    next,
-  } = await listKeys(key);
-  const several = other !== undefined || (next !== null && (await listKeys(key, next)).keys.length > 0);
-  if (only === undefined || several)
-    throw new Error(
-      'This name was truncated and does not identify a single key; look for it on the Keys page.',
-    );
-  return only.key;
 }

@@ -1,9 +1,8 @@
-/** Lists keys, and writes them without overwriting what another client has written meanwhile. */
+/** Writes keys without overwriting what another client has written meanwhile. */
 import { ApiError, ask } from '../base/api.ts';
-import { bytesOf, type JsonBytes, jsonOf, percentEncoded } from '../base/bytes.ts';
+import { jsonOf } from '../base/bytes.ts';
 import { type Call, cellOf } from './types.ts';
 
-const PAGE_KEYS = 50;
 const CHANGED =
   'Another client has changed this key meanwhile; nothing was written. Copy what you typed, and cancel to see the new value.';
 export const GONE = 'The key does not exist any more; nothing was written.';
@@ -12,26 +11,6 @@ export const GONE = 'The key does not exist any more; nothing was written.';
  * the collection at the same time.
  */
 const TRIES_MAX = 30;
-
-export interface Listed {
-  readonly key: string;
-  readonly type: string;
-  readonly size: number;
-}
-
-export async function listKeys(
-  prefix: string,
-  cursor = '',
-): Promise<{ keys: Listed[]; next: string | null }> {
-  const from = cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`;
-  type KeyPage = { items: (Omit<Listed, 'key'> & { key: JsonBytes })[]; next: string | null };
-  const { items, next } = await ask<KeyPage>(
-    `v1/kv?limit=${PAGE_KEYS}&prefix=${percentEncoded(prefix)}${from}`,
-  );
-  // Skip an empty page, which occurs if the user may read none of its keys.
-  if (items.length === 0 && next !== null) return listKeys(prefix, next);
-  return { keys: items.map((item) => ({ ...item, key: bytesOf(item.key) })), next };
-}
 
 interface Outcome {
   readonly results: readonly unknown[];

@@ -1,6 +1,9 @@
 /** How each type of value is read and changed. All strings are byte strings. */
 import { command } from '../base/api.ts';
 import { bytesOf, type JsonBytes } from '../base/bytes.ts';
+import { preciseTime } from '../base/format.ts';
+
+const TIME_MS_MIN = Date.UTC(2000, 0);
 
 export type Call = readonly string[];
 /** The cells of one element. */
@@ -11,8 +14,8 @@ export interface KeyFacts {
   readonly type: string;
   /** The number of elements, or for a string the number of bytes. */
   readonly length: number;
-  /** Negative if the key has no TTL. */
-  readonly ttlMs: number;
+  /** By the browser's clock, in ms since 1970; `null` if the key has no TTL. */
+  readonly expiresAt: number | null;
   readonly bytes: number | null;
 }
 
@@ -31,8 +34,12 @@ export interface ValueType {
 
 export interface CollectionType extends ValueType {
   readonly columns: readonly string[];
+  /** Labels for the default order of the elements and its reverse, if the type can be read in both. */
+  readonly orders?: readonly [string, string];
   /** Reads one page of elements. `cursor` is "0" for the first page. */
-  readonly page: (key: string, cursor: string, count: number) => Promise<Page>;
+  readonly page: (key: string, cursor: string, count: number, reversed: boolean) => Promise<Page>;
+  /** Returns a remark to show below the first cell of a row. */
+  readonly remark?: (name: string) => string;
   readonly remove: (key: string, name: string) => readonly Call[];
   /**
    * For types whose second column is editable: reads and writes that cell, identified by the first column.
@@ -41,6 +48,25 @@ export interface CollectionType extends ValueType {
     readonly read: string;
     readonly write: (key: string, name: string, value: string) => Call;
   };
+}
+
+export const DOCUMENT = 'ReJSON-RL';
+export const BLOOM = 'MBbloom--';
+
+/** The readable name of each type that TYPE returns. */
+export const TYPE_NAMES: Readonly<Record<string, string>> = {
+  string: 'String',
+  hash: 'Hash',
+  list: 'List',
+  set: 'Set',
+  zset: 'Sorted set',
+  stream: 'Stream',
+  [DOCUMENT]: 'JSON',
+  [BLOOM]: 'Bloom filter',
+};
+
+export function typeName(type: string): string {
+  return Object.hasOwn(TYPE_NAMES, type) ? (TYPE_NAMES[type] ?? type) : type;
 }
 
 export const STRING: ValueType = {
@@ -95,9 +121,17 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     length: 'ZCARD',
     columns: ['Member', 'Score'],
     fields: ['Member', 'Score'],
-    async page(key, from, count) {
+    orders: ['Lowest first', 'Highest first'],
+    async page(key, from, count, reversed) {
       const end = `${Number(from) + count}`;
-      const pairs = await command<unknown[][]>(['ZRANGE', key, from, end, 'WITHSCORES']);
+      const pairs = await command<unknown[][]>([
+        'ZRANGE',
+        key,
+        from,
+        end,
+        ...(reversed ? ['REV'] : []),
+        'WITHSCORES',
+      ]);
       return pageOf(
         pairs.map((pair) => pair.map(cellOf)),
         count,
@@ -112,16 +146,13 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     length: 'XLEN',
     columns: ['ID', 'Fields'],
     fields: ['Field', 'Value'],
-    async page(key, cursor, count) {
-      const newest = cursor === '0' ? '+' : cursor;
-      const entries = await command<[string, JsonBytes[]][]>([
-        'XREVRANGE',
-        key,
-        newest,
-        '-',
-        'COUNT',
-        `${count + 1}`,
-      ]);
+    orders: ['Newest first', 'Oldest first'],
+    remark: timeOfStreamId,
+    async page(key, cursor, count, reversed) {
+      const range = reversed
+        ? ['XRANGE', key, cursor, '+']
+        : ['XREVRANGE', key, cursor === '0' ? '+' : cursor, '-'];
+      const entries = await command<[string, JsonBytes[]][]>([...range, 'COUNT', `${count + 1}`]);
       const text = (fields: JsonBytes[]): string =>
         rowsOf(fields, 2)
           .map((pair) => pair.join(': '))
@@ -136,6 +167,12 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     remove: (key, id) => [['XDEL', key, id]],
   },
 };
+
+/** Returns the time in an entry's id; empty for small ids, which applications use as plain counters. */
+export function timeOfStreamId(id: string): string {
+  const ms = Number.parseInt(id, 10);
+  return ms < TIME_MS_MIN ? '' : preciseTime(ms);
+}
 
 export function cellOf(reply: unknown): string {
   return typeof reply === 'number' ? `${reply}` : bytesOf(reply as JsonBytes);

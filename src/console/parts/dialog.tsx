@@ -14,12 +14,15 @@ export interface DialogOptions {
   /** The label of the submit button. */
   readonly verb: string;
   readonly danger?: boolean;
+  /** Whether closing the dialog stops the action. */
+  readonly stoppable?: boolean;
   /** Resolves to the message for the toast. If this rejects, the dialog stays open and shows the error. */
   readonly act: (values: FormValues) => Promise<string>;
 }
 
-export const Confirm: Context<(options: DialogOptions) => void> = createContext(
-  (_options: DialogOptions) => {},
+/** Opens a dialog; `null` closes it. */
+export const Confirm: Context<(options: DialogOptions | null) => void> = createContext(
+  (_options: DialogOptions | null) => {},
 );
 
 export function Dialogs({ children }: { children: ComponentChildren }): VNode {
@@ -84,7 +87,7 @@ function Dialog({
         <Problem error={error} />
         <div class="row end">
           <button type="button" onClick={close}>
-            {busy ? 'Hide' : 'Cancel'}
+            {busy ? (options.stoppable ? 'Stop' : 'Hide') : 'Cancel'}
           </button>
           <button class={options.danger ? 'primary danger' : 'primary'} aria-disabled={busy}>
             {busy ? 'Working…' : options.verb}

@@ -1,11 +1,13 @@
 /** Small parts that several pages share. */
 import type { ComponentChildren, VNode } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { ApiError } from '../base/api.ts';
-import { visible } from '../base/bytes.ts';
+import { bytesOf, textOf, visible } from '../base/bytes.ts';
 import type { Loaded } from '../base/use-load.ts';
 
 const MESSAGE_CHARS_MAX = 1000;
+/** Debounce delay between typing and searching. */
+const TYPING_MS = 250;
 
 export function Problem({ error }: { error: Error | undefined }): VNode | null {
   if (error === undefined) return null;
@@ -88,28 +90,92 @@ export function Choice<Value extends string>(props: {
   );
 }
 
+/** A search field. `value` and the argument of `search` are byte strings. */
+export function Search(props: {
+  name: string;
+  placeholder: string;
+  maxLength: number;
+  value: string;
+  search: (value: string) => void;
+}): VNode {
+  const { value } = props;
+  /** `null` unless the user has typed something that is not searched for yet. */
+  const [typed, setTyped] = useState<string | null>(null);
+  useEffect(() => {
+    if (typed === null) return undefined;
+    const timer = setTimeout(() => {
+      props.search(bytesOf(typed));
+      setTyped(null);
+    }, TYPING_MS);
+    return () => clearTimeout(timer);
+  }, [typed]);
+  return (
+    <input
+      class="grow"
+      type="search"
+      aria-label={props.name}
+      placeholder={props.placeholder}
+      maxLength={props.maxLength}
+      autocapitalize="off"
+      spellcheck={false}
+      value={typed ?? textOf(value) ?? value}
+      onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+    />
+  );
+}
+
+/** `options` maps each value to its label. */
+export function Select(props: {
+  name: string;
+  options: Readonly<Record<string, string>>;
+  value: string;
+  choose: (value: string) => void;
+}): VNode {
+  return (
+    <select aria-label={props.name} onChange={({ currentTarget }) => props.choose(currentTarget.value)}>
+      {Object.entries(props.options).map(([value, label]) => (
+        <option value={value} selected={value === props.value}>
+          {label}
+        </option>
+      ))}
+    </select>
+  );
+}
+
+export function Pager(props: {
+  /** Starts at 1. */
+  page: number;
+  previous: () => void;
+  next: (() => void) | null;
+}): VNode | null {
+  const { page, previous, next } = props;
+  // The buttons do not use the `disabled` attribute, because a button would then lose the keyboard focus when
+  // the last page is reached.
+  return page === 1 && next === null ? null : (
+    <div class="row pager">
+      <button aria-disabled={page === 1} onClick={() => page > 1 && previous()}>
+        Previous
+      </button>
+      <span class="muted" aria-live="polite">
+        Page {page}
+      </span>
+      <button aria-disabled={next === null} onClick={() => next?.()}>
+        Next
+      </button>
+    </div>
+  );
+}
+
 /** Returns the cursor of the current page, and a function that draws the buttons for a `next` cursor. */
 export function usePages<Cursor>(first: Cursor): [Cursor, (next: Cursor | null) => VNode | null] {
   const [trail, setTrail] = useState<readonly Cursor[]>([]);
   const cursor = trail.at(-1) ?? first;
-  // The buttons do not use the `disabled` attribute, because a button would then lose the keyboard focus when
-  // the last page is reached.
-  const buttons = (next: Cursor | null): VNode | null =>
-    trail.length === 0 && next === null ? null : (
-      <div class="row pager">
-        <button aria-disabled={trail.length === 0} onClick={() => setTrail(trail.slice(0, -1))}>
-          Previous
-        </button>
-        <span class="muted" aria-live="polite">
-          Page {trail.length + 1}
-        </span>
-        <button
-          aria-disabled={next === null}
-          onClick={() => next !== null && next !== cursor && setTrail([...trail, next])}
-        >
-          Next
-        </button>
-      </div>
-    );
+  const buttons = (next: Cursor | null): VNode => (
+    <Pager
+      page={trail.length + 1}
+      previous={() => setTrail(trail.slice(0, -1))}
+      next={next === null ? null : () => next !== cursor && setTrail([...trail, next])}
+    />
+  );
   return [cursor, buttons];
 }

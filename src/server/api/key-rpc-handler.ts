@@ -8,6 +8,7 @@ import { eventIdOf, logPositionOf, partOfEventId } from '../watch/event-id.ts';
 import type { Wanted } from '../watch/key-order.ts';
 import { Watcher } from '../watch/watcher.ts';
 import { findKeyOfCursor } from './cursor.ts';
+import { scanKeys } from './key-scan.ts';
 import { partOfPage } from './list.ts';
 import { awaitExpiry, keyForShard } from './read-key.ts';
 import { requireReadableStore, type ApiServices } from './route.ts';
@@ -65,6 +66,10 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
       );
       return { result: { slots, found: found.facts }, bytes: found.bytes };
     }
+    case 'scan':
+      return {
+        result: await scanKeys(shards.node, rpc, (slice) => longResponses.turns.run(() => share(slice))),
+      };
     case 'cursor':
       return {
         result: await inOrder(() => (order.isBuilt ? share(() => findKeyOfCursor(rpc.cursor, order)) : null)),

@@ -118,7 +118,7 @@ export class KeyOwners {
     try {
       return (await remoteShards.ask(
         shard,
-        { type: 'keys', about },
+        { type: about.type === 'scan' ? 'scan' : 'keys', about },
         { ms: RESPONSE_MS_MAX },
       )) as KeyRpcResponse<Type>;
     } catch (error) {

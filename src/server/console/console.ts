@@ -13,17 +13,18 @@ import type { UserRouteOptions } from '../http/admission.ts';
 import { HttpError, invalidRequest } from '../http/errors.ts';
 import type { DiskMeter } from '../metrics/disk-use.ts';
 import { VERSION } from '../version.ts';
+import { clientReport } from './clients.ts';
 import { addFiles } from './files.ts';
 import { History, SAMPLE_MS } from './history.ts';
 import { MemberReports } from './members.ts';
 import { addNewcomerRoute } from './newcomer.ts';
 import { addViewRoutes, type Running } from './routes.ts';
 import { Timeline } from './timeline.ts';
-import type { NodeReport, Reports } from './views.ts';
+import { CLIENT_ORDERS, type ClientOrder, type NodeReport, type Reports } from './views.ts';
 
-/** Name of the RPC between nodes. Its body is the topic. */
+/** Name of the RPC between nodes. Its body is the topic, and its arguments after spaces. */
 const CONSOLE_RPC = 'console';
-const TOPIC_BYTES_MAX = 64;
+const TOPIC_BYTES_MAX = 256;
 const SLOW_ENTRIES_MAX = 128;
 
 export interface ConsoleOptions extends UserRouteOptions {
@@ -72,8 +73,10 @@ export class WebConsole {
     if (running === null) throw new HttpError(503, 'starting', 'this node is starting');
     if (topic === 'timeline') return this.timeline.events;
     if (topic === 'slowlog') return running.driver.activity.slowLog.entries.slice(0, SLOW_ENTRIES_MAX);
+    const [, order = '', text = ''] = /^clients (\w+) (.*)$/s.exec(topic) ?? [];
+    if (Object.hasOwn(CLIENT_ORDERS, order)) return [clientReport(running.port, order as ClientOrder, text)];
     if (topic !== 'state')
-      throw invalidRequest(`unknown topic ${topic}; expected state, timeline or slowlog`);
+      throw invalidRequest(`unknown topic ${topic}; expected state, timeline, slowlog or clients`);
     await disk.refresh();
     return stateOf(running, running.history, disk);
   }

@@ -35,7 +35,14 @@ export async function largestKeys(
         if (size <= (keys[LARGEST_KEYS_MAX - 1]?.size ?? 0)) continue;
         if (store.isExpired(entry, () => now) || store.shard.hides(key) || !permitted(key)) continue;
         const cut = key.length > NAME_BYTES_MAX;
-        keys.push({ key: key.slice(0, NAME_BYTES_MAX), cut, type, size });
+        keys.push({
+          key: key.slice(0, NAME_BYTES_MAX),
+          cut,
+          bucket: next,
+          version: keyspace.versionOf(entry),
+          type,
+          size,
+        });
         keys.sort((one, other) => other.size - one.size).splice(LARGEST_KEYS_MAX);
       }
     }

@@ -11,8 +11,11 @@ import type { Collected, NodeReport, Overview, Reports } from './views.ts';
 /** A member that takes longer is shown as not responding. */
 const REPORT_MS_MAX = 1500;
 
-/** Returns the report of a member, which may be this node. Rejects if the member gives none. */
-type Ask = (id: NodeId, topic: keyof Reports, signal: AbortSignal) => Promise<unknown>;
+/**
+ * Returns the report of a member, which may be this node. Rejects if the member gives none. `query`: a topic,
+ * and after a space its arguments, if any.
+ */
+type Ask = (id: NodeId, query: string, signal: AbortSignal) => Promise<unknown>;
 
 export class MemberReports {
   readonly #ask: Ask;
@@ -44,13 +47,14 @@ export class MemberReports {
     return { clusterId, leader, term, members: views };
   }
 
-  async collect<Topic extends 'timeline' | 'slowlog'>(
+  async collect<Topic extends Exclude<keyof Reports, 'state'>>(
     { members }: NodeStatus,
     topic: Topic,
+    ...args: string[]
   ): Promise<Collected<Reports[Topic][number]>> {
     const items: (Reports[Topic][number] & { node: string })[] = [];
     const missing: string[] = [];
-    const reports = await Promise.all(members.map(({ id }) => this.#reportOf(id, topic)));
+    const reports = await Promise.all(members.map(({ id }) => this.#reportOf(id, topic, args)));
     for (const [at, { id }] of members.entries()) {
       const report: readonly Reports[Topic][number][] | string = reports[at] ?? 'failed';
       if (typeof report === 'string') missing.push(id);
@@ -70,14 +74,16 @@ export class MemberReports {
   #reportOf<Topic extends keyof Reports>(
     id: NodeId,
     topic: Topic,
+    args: readonly string[] = [],
   ): Promise<Reports[Topic] | 'failed' | 'late'> {
-    const name = `${id} ${topic}`;
+    const query = [topic, ...args].join(' ');
+    const name = `${id} ${query}`;
     let report = this.#inFlight.get(name);
     if (report === undefined) {
       const signal = AbortSignal.timeout(REPORT_MS_MAX);
       // An RPC checks its abort signal only once it has a connection.
       const late = once(signal, 'abort').then(() => 'late');
-      report = Promise.race([late, this.#ask(id, topic, signal).catch(() => 'failed')]).finally(() =>
+      report = Promise.race([late, this.#ask(id, query, signal).catch(() => 'failed')]).finally(() =>
         this.#inFlight.delete(name),
       );
       this.#inFlight.set(name, report);

@@ -11,14 +11,22 @@ import { describedCommands } from '../commands/described.ts';
 import { resolve } from '../commands/table.ts';
 import type { Driver } from '../engine/driver.ts';
 import { upToDate } from '../engine/read-round.ts';
-import { type Caller, callerOf, checkPermissions, type UserRouteOptions } from '../http/admission.ts';
+import {
+  type Caller,
+  callerOf,
+  checkPermissions,
+  rejectUnauthenticated,
+  type UserRouteOptions,
+} from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
+import type { NamesPart, TreePart } from '../key-tree.ts';
 import { strictObject, type Schema } from '../validation.ts';
+import { DELETE_FIELDS, deleteUnchanged, NAMES_FIELDS, scanShards, TREE_FIELDS } from './keys.ts';
 import { largestKeys } from './largest-keys.ts';
 import { LOCAL_COMMANDS, runLocal } from './local-commands.ts';
 import type { MemberReports } from './members.ts';
 import { shardsView } from './shards.ts';
-import type { Views } from './views.ts';
+import { CLIENT_FILTER_BYTES_MAX, CLIENT_ORDERS, type Views } from './views.ts';
 
 const BODY_BYTES_MAX = 16 * 1024;
 /** Above this number of keys, the command line asks for confirmation before KEYS. */
@@ -57,7 +65,12 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
     fields: Readonly<Record<string, Schema>> = {},
   ): void => {
     const schema = { body: strictObject(fields, Object.keys(fields)) };
-    const route = { schema, bodyLimit: BODY_BYTES_MAX, config: { ownGuard: true, problems: true } };
+    // Names of keys may be long, and only users may send a long body.
+    const limits =
+      shows === 'data'
+        ? { bodyLimit: options.maxRequestBytes, onRequest: rejectUnauthenticated(options) }
+        : { bodyLimit: BODY_BYTES_MAX };
+    const route = { schema, ...limits, config: { ownGuard: true, problems: true } };
     app.post(`/v1/console/${name}`, route, async (request, reply) => {
       const caller = await admit(options, shows, request, reply);
       return caller === null ? reply : respond(caller);
@@ -69,6 +82,7 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
     node: driver.id,
     shard: store.shard.hasOthers ? store.shard.name : null,
     databases: driver.databases,
+    buckets: BUCKET_COUNT,
     hasSecret,
   }));
   add('commands', 'status', ({ store }) => ({
@@ -101,6 +115,23 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
     return { ...(await members.collect(driver.status(), 'slowlog')), slowerThanMicroseconds };
   });
 
+  add(
+    'clients',
+    'node',
+    (caller) => {
+      demand(caller, ['CLIENT', 'LIST']);
+      const { order, text } = caller.request.body as Record<'order' | 'text', string>;
+      return members.collect(caller.driver.status(), 'clients', order, text);
+    },
+    {
+      order: { enum: Object.keys(CLIENT_ORDERS) },
+      text: { type: 'string', maxLength: CLIENT_FILTER_BYTES_MAX, pattern: '^[\\x00-\\xff]*$' },
+    },
+  );
+
+  add('tree', 'data', scanShards<TreePart>, TREE_FIELDS);
+  add('names', 'data', scanShards<NamesPart>, NAMES_FIELDS);
+  add('delete', 'data', deleteUnchanged, DELETE_FIELDS);
   add('largest', 'data', largest, { from: { type: 'integer', minimum: 0, maximum: BUCKET_COUNT } });
   add('local', 'node', local, { args: { type: 'array', minItems: 1, items: { type: 'string' } } });
 }

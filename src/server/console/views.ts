@@ -4,6 +4,7 @@
  * send each other {@link Reports}: fields may be added, but not changed.
  */
 import type { Described } from '../commands/hints.ts';
+import type { NamesPart, TreePart } from '../key-tree.ts';
 import type { MoveStatus, ShardStatus } from '../shards/status-types.ts';
 
 export interface Views {
@@ -12,7 +13,13 @@ export interface Views {
   readonly shards: { readonly shards: readonly ShardView[]; readonly moves: readonly MoveStatus[] };
   readonly timeline: Collected<TimelineEvent>;
   readonly slowlog: Collected<SlowEntry> & { readonly slowerThanMicroseconds: number };
+  readonly clients: Collected<ClientReport>;
   readonly largest: LargestKeys;
+  /** One part for each shard. */
+  readonly tree: { readonly parts: readonly TreePart[] };
+  readonly names: { readonly parts: readonly NamesPart[] };
+  /** `problem`: why some of the keys may not have been deleted, other than that they have changed. */
+  readonly delete: { readonly deleted: number; readonly problem: string | null };
   /** `local`: names of the commands that `local-commands.ts` runs. */
   readonly commands: {
     readonly all: readonly Described[];
@@ -26,10 +33,13 @@ export interface Reports {
   readonly state: NodeReport;
   readonly timeline: readonly TimelineEvent[];
   readonly slowlog: readonly SlowEntry[];
+  readonly clients: readonly [ClientReport];
 }
 
 export interface Session {
   readonly databases: number;
+  /** The number of buckets of the key table. */
+  readonly buckets: number;
   readonly user: string;
   readonly node: string;
   /** The shard of the node; `null` while there is only one. */
@@ -139,6 +149,40 @@ export interface SlowEntry {
   readonly name: string;
 }
 
+export interface ClientReport {
+  readonly total: number;
+  readonly matched: number;
+  /** The first of the matching clients. */
+  readonly clients: readonly ClientView[];
+}
+
+export interface ClientView {
+  readonly id: number;
+  readonly address: string;
+  readonly name: string;
+  readonly user: string;
+  readonly library: string;
+  readonly database: number;
+  readonly command: string;
+  /** As in CLIENT LIST. */
+  readonly flags: string;
+  readonly ageMs: number;
+  readonly idleMs: number;
+  /** Buffered requests and replies. */
+  readonly bytes: number;
+}
+
+export type ClientOrder = 'Newest' | 'Oldest' | 'Idlest' | 'Largest';
+
+export const CLIENT_ORDERS: Readonly<Record<ClientOrder, (one: ClientView, other: ClientView) => number>> = {
+  Newest: (one, other) => one.ageMs - other.ageMs || other.id - one.id,
+  Oldest: (one, other) => other.ageMs - one.ageMs || one.id - other.id,
+  Idlest: (one, other) => other.idleMs - one.idleMs,
+  Largest: (one, other) => other.bytes - one.bytes,
+};
+
+export const CLIENT_FILTER_BYTES_MAX = 100;
+
 /** The largest keys of one part of the keyspace. The scan is over when `next` is `end`. */
 export interface LargestKeys {
   readonly keys: readonly LargeKey[];
@@ -150,6 +194,8 @@ export interface LargeKey {
   /** Only a prefix of the key, if `cut`. */
   readonly key: string;
   readonly cut: boolean;
+  readonly bucket: number;
+  readonly version: number;
   readonly type: string;
   readonly size: number;
 }

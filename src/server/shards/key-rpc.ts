@@ -4,6 +4,7 @@
  */
 import type { Ranges } from '../../store/slots/ranges.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
+import type { NamesPart, NamesQuery, TreePart, TreeQuery } from '../key-tree.ts';
 
 /** A key's metadata. */
 export interface KeyMetadata {
@@ -87,6 +88,8 @@ export interface KeyRpcs {
     Read & { key: string; isHead: boolean; headers: Readonly<Record<string, string | undefined>> },
     ShardResult<KeyMetadata | null>,
   ];
+  /** A query of the console's key browser, on the keys that `user` may read. */
+  scan: [Read & { user: string; query: TreeQuery | NamesQuery }, ShardResult<TreePart | NamesPart>];
   /** Resolves the cursor of a long key to the full key, if the shard has a key with the same prefix. */
   cursor: [Read & { cursor: string }, ShardResult<string | null> | 'sorting'];
   page: [

@@ -156,6 +156,8 @@ export interface ShardRpcs {
   weights: [object, readonly number[]];
   crossSlot: [object, CrossSlotReport];
   keys: [{ about: KeyRpcRequest }, KeyRpcResponse['result']];
+  /** Like `keys`, for the type `scan`. Release 0.4.0 rejects an unknown type properly only at this level. */
+  scan: ShardRpcs['keys'];
 }
 
 export type RpcRequest<Type extends keyof ShardRpcs = keyof ShardRpcs> = {

@@ -250,7 +250,7 @@ export class Shards {
       if (!this.node.engine.caughtUp && (rpc.type === 'forward' || rpc.type === 'chunk'))
         throw new ShardError('CLUSTERDOWN the node is starting', false);
       if (rpc.type === 'forward') return encodeMessage({ result: null }, await this.#runForwarded(bytes));
-      if (rpc.type === 'keys' && aboutKeys !== undefined) {
+      if ((rpc.type === 'keys' || rpc.type === 'scan') && aboutKeys !== undefined) {
         const found = await aboutKeys(rpc.about);
         return encodeMessage({ result: found.result }, found.bytes);
       }

@@ -1,0 +1,125 @@
+/** The connections to the client ports of all nodes. */
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import {
+  CLIENT_FILTER_BYTES_MAX,
+  CLIENT_ORDERS,
+  type ClientOrder,
+  type ClientView,
+} from '../../server/console/views.ts';
+import { view } from '../base/api.ts';
+import { shown } from '../base/bytes.ts';
+import { count, counted, duration, size } from '../base/format.ts';
+import { useLoad } from '../base/use-load.ts';
+import { Missing, Pending, Search, Select, Table } from '../parts/widgets.tsx';
+
+const ROWS_MAX = 100;
+const ORDERS: Readonly<Record<ClientOrder, string>> = {
+  Newest: 'Newest first',
+  Oldest: 'Oldest first',
+  Idlest: 'Longest idle first',
+  Largest: 'Largest buffers first',
+};
+/** The flags of CLIENT LIST that are worth a badge. */
+const STATES: Readonly<Record<string, string>> = {
+  b: 'blocked',
+  x: 'in MULTI',
+  P: 'subscribed',
+  O: 'monitor',
+  t: 'tracking',
+  r: 'read-only',
+  c: 'closing',
+};
+
+export function ClientsPage(): VNode {
+  const [order, setOrder] = useState<ClientOrder>('Newest');
+  const [text, setText] = useState('');
+  const loaded = useLoad(
+    () => view('clients', { order, text: text.slice(0, CLIENT_FILTER_BYTES_MAX) }),
+    [order, text],
+    'live',
+  );
+  const { items = [], missing } = loaded.data ?? {};
+  const matched = items.reduce((sum, report) => sum + report.matched, 0);
+  const clients = items
+    .flatMap(({ node, clients: ofNode }) => ofNode.map((client) => ({ ...client, node })))
+    .sort(CLIENT_ORDERS[order])
+    .slice(0, ROWS_MAX);
+  return (
+    <>
+      <div class="row">
+        <Search
+          name="Filter"
+          placeholder="Address, name, user…"
+          maxLength={CLIENT_FILTER_BYTES_MAX}
+          value={text}
+          search={setText}
+        />
+        <Select
+          name="Order"
+          options={ORDERS}
+          value={order}
+          choose={(chosen) => setOrder(chosen as ClientOrder)}
+        />
+      </div>
+      <Pending of={loaded} />
+      <Missing nodes={missing} />
+      {loaded.data && (
+        <div class="card stack">
+          <p class="muted">
+            {counted(matched, text === '' ? 'client' : 'matching client')}:{' '}
+            {items.map((report) => `${count(report.matched)} on ${report.node}`).join(', ')}.
+            {matched > clients.length && ` The first ${clients.length} are shown.`}
+          </p>
+          {clients.length === 0 ? (
+            <p class="empty">
+              {text === '' ? 'No client is connected over the Redis protocol.' : 'No client matches.'}
+            </p>
+          ) : (
+            <Table
+              name="Clients"
+              class="labelled clients"
+              columns={['Client', 'Node', 'User', 'Database', 'Connected', 'Idle', 'Buffers', 'Last command']}
+            >
+              {clients.map((client) => (
+                <Client key={`${client.node} ${client.id}`} client={client} />
+              ))}
+            </Table>
+          )}
+        </div>
+      )}
+    </>
+  );
+}
+
+function Client({ client }: { client: ClientView & { node: string } }): VNode {
+  const { id, address, name, library, node, user, database, ageMs, idleMs, bytes, command, flags } = client;
+  return (
+    <tr>
+      <td>
+        <p class="data">
+          <strong>{name === '' ? address : shown(name)}</strong>
+        </p>
+        <small>{[`id ${id}`, name && address, shown(library)].filter(Boolean).join(' · ')}</small>
+      </td>
+      <td data-label="Node">{node}</td>
+      <td data-label="User">{shown(user)}</td>
+      <td data-label="Database">{database}</td>
+      <td data-label="Connected">{duration(ageMs)}</td>
+      <td data-label="Idle">{duration(idleMs)}</td>
+      <td data-label="Buffers">{size(bytes)}</td>
+      <td data-label="Last command">
+        <code>{command === 'NULL' ? '–' : command.replace('|', ' ').toUpperCase()}</code>
+        {Object.entries(STATES).map(
+          ([flag, state]) =>
+            flags.includes(flag) && (
+              <>
+                {' '}
+                <span class="badge">{state}</span>
+              </>
+            ),
+        )}
+      </td>
+    </tr>
+  );
+}

@@ -1,0 +1,59 @@
+/** Scans the keys of all shards, one range of buckets after the other: see the server's `key-tree.ts`. */
+import type { Views } from '../../server/console/views.ts';
+import type { KeyFilter, KeyRow } from '../../server/key-tree.ts';
+import { ApiError, view } from '../base/api.ts';
+
+const FIRST_RANGE_BUCKETS = 128;
+
+/** What the user is looking for, and where. */
+export interface Scope extends KeyFilter {
+  readonly database: number;
+  /** The number of buckets of the key table. */
+  readonly buckets: number;
+}
+
+/**
+ * Text without `*`, `?` or `[` is a prefix. For a pattern, the prefix is the text before its first wildcard.
+ */
+export function filterOf(match: string, type: string): KeyFilter {
+  if (!/[*?[]/.test(match)) return { prefix: match, pattern: '', type };
+  return { prefix: /^[^*?[\\]*/.exec(match)?.[0] ?? '', pattern: match, type };
+}
+
+/** Yields the parts of each range, and the share of the scan that is done. */
+export async function* scan<Name extends 'tree' | 'names'>(
+  name: Name,
+  { database, buckets, ...filter }: Scope,
+  fields: object,
+  signal: AbortSignal,
+): AsyncGenerator<[parts: Views[Name]['parts'], done: number]> {
+  for (let [from, width] = [0, FIRST_RANGE_BUCKETS]; from < buckets; ) {
+    const to = Math.min(buckets, from + width);
+    const response = await view(name, { ...filter, ...fields, from, to }, database).catch(
+      (error: unknown) => {
+        if (error instanceof ApiError && error.code === 'TOOLONG' && to - from > 1) return null;
+        throw error;
+      },
+    );
+    signal.throwIfAborted();
+    const load = response === null ? 8 : Math.max(...response.parts.map((part) => part.load));
+    width = Math.max(1, Math.floor((to - from) / load));
+    if (response === null) continue;
+    yield [response.parts, to / buckets];
+    from = to;
+  }
+}
+
+/** Returns the name of a key whose row may have only its beginning. */
+export async function wholeName({
+  name,
+  bucket,
+  version,
+}: Pick<KeyRow, 'name' | 'bucket' | 'version'>): Promise<string> {
+  if (bucket === null) return name;
+  const query = { prefix: name, pattern: '', type: '', from: bucket, to: bucket + 1, purpose: 'read' };
+  const keys = (await view('names', query)).parts.flatMap((part) => part.keys);
+  const [whole] = keys.find((key) => keys.length === 1 || key[1] === version) ?? [];
+  if (whole === undefined) throw new Error('This key has changed or is gone. Reload the list.');
+  return whole;
+}

@@ -1,0 +1,150 @@
+/** Runs the queries of the console's key browser on this shard's keys: see `../key-tree.ts`. */
+import { matchesGlob } from '../../store/base/glob.ts';
+import type { Entry } from '../../store/keyspace/entry.ts';
+import type { StateMachine } from '../../store/state-machine.ts';
+import { callOf } from '../../store/table.ts';
+import type { User } from '../access/users.ts';
+import { HttpError } from '../http/errors.ts';
+import {
+  FirstRows,
+  type KeyVersion,
+  type NamesPart,
+  type NamesQuery,
+  ROW_NAME_BYTES_MAX,
+  type ScanPart,
+  type ScanQuery,
+  subfolderOf,
+  type TreePart,
+  type TreeQuery,
+} from '../key-tree.ts';
+import type { KeyRpcRequest, ShardResult } from '../shards/key-rpc.ts';
+import type { ShardNode } from '../shards/node.ts';
+
+/** Length of a time slice, after which the scan yields to the event loop. */
+const SLICE_MS = 2;
+/** The work, and the size of the names, that give a range a load of 1. */
+const RANGE_MS = 50;
+const RANGE_BYTES = 2 ** 19;
+/** Names above this size are rejected. The page then splits the range, down to a single bucket. */
+const RANGE_BYTES_MAX = 4 * RANGE_BYTES;
+const BUCKET_BYTES_MAX = 16 * 2 ** 20;
+/** What a name takes in a response, besides its text. */
+const NAME_OVERHEAD_BYTES = 16;
+
+const [GET, DEL] = [callOf(['get']).command, callOf(['del']).command];
+
+interface ScanContext {
+  readonly store: StateMachine;
+  readonly database: number;
+  /** Undefined if this shard does not know the user, who then may read nothing. */
+  readonly user: User | undefined;
+  /** Returns the time in ms since 1970. */
+  readonly now: () => number;
+  readonly inTurn: (slice: () => void) => Promise<void>;
+}
+
+/** `inTurn` runs one time slice if the store may be read, and adds the slots that the shard owned then. */
+export async function scanKeys(
+  { store, engine, users }: ShardNode,
+  { database, user, query }: KeyRpcRequest<'scan'>,
+  inTurn: (slice: () => void) => Promise<ShardResult<void>>,
+): Promise<ShardResult<TreePart | NamesPart>> {
+  const { slots } = store.shard;
+  const context: ScanContext = {
+    store,
+    database,
+    user: users.get(user),
+    now: () => engine.now(),
+    async inTurn(slice) {
+      const owned = (await inTurn(slice)).slots;
+      if (owned !== slots && String(owned) !== String(slots))
+        throw new HttpError(503, 'TRYAGAIN', 'slots were migrated during the scan; retry');
+    },
+  };
+  return { slots, found: await ('folders' in query ? scanTree(context, query) : scanNames(context, query)) };
+}
+
+async function scanTree(context: ScanContext, query: TreeQuery): Promise<TreePart> {
+  const { store, database, now } = context;
+  const { separators, folders } = query;
+  const open = new Map(folders.map(({ name, after }) => [name, new FirstRows(after)]));
+  const root = folders[0]?.name ?? '';
+  const part = await scan(context, query, (entry, bucket) => {
+    const { key } = entry;
+    for (let parent = root, rows = open.get(root); rows !== undefined; rows = open.get(parent)) {
+      const folder = subfolderOf(key, parent, separators);
+      if (folder !== null) {
+        rows.add({ id: `d${folder}`, name: folder, count: 1 });
+        parent = folder;
+        continue;
+      }
+      const keyspace = store.databases.at(database);
+      const isCut = key.length > ROW_NAME_BYTES_MAX;
+      const name = isCut ? key.slice(0, ROW_NAME_BYTES_MAX) : key;
+      const id = isCut ? `k${name} ${bucket} ${key.length} ${entry.version}` : `k${name}`;
+      if (!rows.accepts(id)) return;
+      rows.add({
+        id,
+        name,
+        bucket: isCut ? bucket : null,
+        version: keyspace.versionOf(entry),
+        type: entry.type,
+        size: keyspace.bytesOf(entry),
+        ttlMs: entry.expiresAt === 0 ? null : Math.max(0, entry.expiresAt - now()),
+      });
+      return;
+    }
+  });
+  return { ...part, rows: folders.map(({ name }) => open.get(name)?.sorted() ?? []) };
+}
+
+async function scanNames(context: ScanContext, query: NamesQuery): Promise<NamesPart> {
+  const { store, database } = context;
+  const bytesMax = query.to - query.from > 1 ? RANGE_BYTES_MAX : BUCKET_BYTES_MAX;
+  const keys: KeyVersion[] = [];
+  let bytes = 0;
+  const { matched, load } = await scan(context, query, (entry) => {
+    const { key } = entry;
+    const type: string = entry.type;
+    if (query.purpose === 'delete' && (!permits(context, DEL, key) || (type === 'lock' && query.type === '')))
+      return;
+    bytes += key.length + NAME_OVERHEAD_BYTES;
+    if (bytes > bytesMax)
+      throw new HttpError(502, 'TOOLONG', 'the names of these keys are too long to list; use kvorum repl');
+    keys.push([key, store.databases.at(database).versionOf(entry)]);
+  });
+  return { matched, load: Math.max(load, bytes / RANGE_BYTES), keys };
+}
+
+/** Visits the keys of the range that pass the filter and that the user may read. */
+async function scan(
+  context: ScanContext,
+  { prefix, pattern, type, from, to }: ScanQuery,
+  visit: (entry: Readonly<Entry>, bucket: number) => void,
+): Promise<ScanPart> {
+  const { store, database, now } = context;
+  const hasPattern = pattern !== '' && pattern !== '*';
+  let [bucket, matched, workMs] = [from, 0, 0];
+  const slice = (): void => {
+    const start = performance.now();
+    do {
+      for (const entry of store.entriesOf(bucket, database)) {
+        const { key } = entry;
+        if (!key.startsWith(prefix) || (hasPattern && !matchesGlob(pattern, key))) continue;
+        if ((type !== '' && entry.type !== type) || store.isExpired(entry, now)) continue;
+        if (store.shard.hides(key) || !permits(context, GET, key)) continue;
+        matched++;
+        visit(entry, bucket);
+      }
+    } while (++bucket < to && performance.now() < start + SLICE_MS);
+    workMs += performance.now() - start;
+  };
+  // oxlint-disable-next-line no-unmodified-loop-condition -- `slice` advances it
+  while (bucket < to) await context.inTurn(slice);
+  return { matched, load: workMs / RANGE_MS };
+}
+
+function permits({ user, database }: ScanContext, command: typeof GET, key: string): boolean {
+  if (user === undefined) return false;
+  return !user.restricted || user.permissions.check(command, [command.name, key], database) === null;
+}
