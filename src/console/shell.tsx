@@ -14,6 +14,7 @@ import { ShardsPage } from './cluster/shards.tsx';
 import { CommandLine } from './command/command-line.tsx';
 import { KeyBrowser } from './keys/browser.tsx';
 import { LargestKeys } from './keys/largest.tsx';
+import { LocksPage } from './locks/locks.tsx';
 import { Confirm } from './parts/dialog.tsx';
 
 /**
@@ -47,6 +48,15 @@ const PAGES: readonly [PageRow, ...PageRow[]] = [
     icon: 'M7 8a3 3 0 1 0 0 .1h8v3m-3-3v2',
   },
   { name: 'largest', title: 'Largest keys', Page: LargestKeys, keys: true, icon: 'M3 14V2m5 12V7m5 7v-3' },
+  {
+    name: 'locks',
+    title: 'Locks',
+    Page: LocksPage,
+    live: true,
+    keys: true,
+    allShards: true,
+    icon: 'M3 7h10v7H3zm2 0V5a3 3 0 0 1 6 0v2',
+  },
   { name: 'clients', title: 'Clients', Page: ClientsPage, live: true, icon: 'M2 3h12v8H2zm3 11h6M8 11v3' },
   { name: 'slowlog', title: 'Slow log', Page: SlowLog, live: true, icon: 'M14 8a6 6 0 1 0 0 .1M8 5v3l2 2' },
   {

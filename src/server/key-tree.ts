@@ -15,13 +15,15 @@ export const ROW_NAME_BYTES_MAX = 1024;
 /** Keys in one request for deletion. */
 export const DELETED_KEYS_MAX = 500;
 
-/** A key must pass all three tests. An empty string disables a test. */
+/** A key must pass all tests. An empty string, or 0, disables a test. */
 export interface KeyFilter {
   readonly prefix: string;
   /** A glob pattern, as for SCAN. */
   readonly pattern: string;
   /** As returned by TYPE. */
   readonly type: string;
+  /** The key is attached to this lease, or is a lock that the lease holds or waits for. */
+  readonly lease: number;
 }
 
 /** The buckets `[from, to)`. */

@@ -57,8 +57,8 @@ export function click(scope: Page | Locator, name: string): Promise<void> {
   return scope.getByRole('button', { name, exact: true }).click();
 }
 
-export function go(page: Page, name: string): Promise<void> {
-  return page.getByRole('link', { name, exact: true }).click();
+export function go(scope: Page | Locator, name: string): Promise<void> {
+  return scope.getByRole('link', { name, exact: true }).click();
 }
 
 /** Returns the rows of a table, each as its text with single spaces. */

@@ -51,7 +51,7 @@ test('shows the shards, a migration with its progress, and the keys of both shar
 
   await send(main, 'ACL', 'SETUSER', 'ann', 'on', '>pw', '~{a}*', '+@all');
   await send(main, 'SET', '{a}hers', '1');
-  const query = { prefix: '', pattern: '', type: '', from: 0, to: 4096, purpose: 'read' };
+  const query = { prefix: '', pattern: '', type: '', lease: 0, from: 0, to: 4096, purpose: 'read' };
   const names = await post(s2, '/v1/console/names', query, 'ann:pw');
   expect(await names.json()).toMatchObject({ parts: [{ matched: 0, keys: [] }, { matched: 1 }] });
 

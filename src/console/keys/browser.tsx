@@ -8,6 +8,7 @@ import { Confirm } from '../parts/dialog.tsx';
 import { Search, Select } from '../parts/widgets.tsx';
 import { bulkDeletion } from './bulk-deletion.tsx';
 import { BytesField, bytesIn } from './fields.tsx';
+import { LeaseLink } from './lock-view.tsx';
 import { filterOf } from './scan.ts';
 import { Split } from './split.tsx';
 import { runIf } from './store.ts';
@@ -22,7 +23,8 @@ export function KeyBrowser({ session, params }: { session: Session; params: Para
   const confirm = useContext(Confirm);
   const { match = '', type = '', by = ALL_SEPARATORS } = params;
   const separators = Object.hasOwn(LAYOUTS, by) ? by : ALL_SEPARATORS;
-  const scope = { ...filterOf(match, type), database: selected.database, buckets: session.buckets };
+  const lease = /^\d{1,15}$/.test(params['lease'] ?? '') ? Number(params['lease']) : 0;
+  const scope = { ...filterOf(match), type, lease, database: selected.database, buckets: session.buckets };
   /** The open key, if its name is too long for the URL. */
   const [unlinked, setUnlinked] = useState<string | null>(null);
   const open = params['key'] ?? unlinked;
@@ -81,8 +83,18 @@ export function KeyBrowser({ session, params }: { session: Session; params: Para
         />
         <button onClick={changed}>Reload</button>
       </div>
+      {lease !== 0 && (
+        <p class="row">
+          <span>
+            Only keys and locks of lease <LeaseLink id={lease} />
+          </span>
+          <button class="link" onClick={() => change({ lease: undefined })}>
+            Show all
+          </button>
+        </p>
+      )}
       <KeyTree
-        key={JSON.stringify([match, type, separators])}
+        key={JSON.stringify([match, type, lease, separators])}
         scope={scope}
         separators={separators}
         round={round}

@@ -10,8 +10,9 @@ import { shown, shownKey } from '../base/bytes.ts';
 import { count, counted } from '../base/format.ts';
 import type { DialogOptions } from '../parts/dialog.tsx';
 import { Fact, Problem } from '../parts/widgets.tsx';
+import { ForcedRelease } from './lock-view.tsx';
 import { filterOf, scan, type Scope } from './scan.ts';
-import { typeName } from './types.ts';
+import { LOCK, typeName } from './types.ts';
 
 /** The preview stops when it has this many keys, or names of this size. */
 const KEYS_MAX = 2_000_000;
@@ -109,13 +110,13 @@ function Preview({ deletion }: { deletion: Deletion }): VNode {
     return () => deletion.stopped.abort();
   }, []);
   const { scope, keys, matched, scanned, stage, sent, deleted } = deletion;
-  const { database, prefix, pattern, type } = scope;
+  const { database, prefix, pattern, type, lease } = scope;
   const sample = keys.slice(0, SAMPLE_KEYS).map(([name]) => name);
   return (
     <>
       <dl class="row wide">
         <Fact name="Database">{database}</Fact>
-        {(pattern === '' || prefix !== filterOf(pattern, type).prefix) && (
+        {(pattern === '' || prefix !== filterOf(pattern).prefix) && (
           <Fact name="Names begin with">{prefix === '' ? 'anything' : <code>{shownKey(prefix)}</code>}</Fact>
         )}
         {pattern !== '' && (
@@ -124,7 +125,9 @@ function Preview({ deletion }: { deletion: Deletion }): VNode {
           </Fact>
         )}
         <Fact name="Type">{type === '' ? 'any' : shown(typeName(type))}</Fact>
+        {lease !== 0 && <Fact name="Lease">{lease}</Fact>}
       </dl>
+      {type === LOCK && <ForcedRelease />}
       <Problem error={error} />
       {stage === 'scanning' ? (
         <label>

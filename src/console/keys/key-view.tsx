@@ -11,10 +11,11 @@ import { CollectionView } from './collection-view.tsx';
 import { ConsumerGroups } from './consumer-groups.tsx';
 import { DocumentView } from './document-view.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
+import { ForcedRelease, LeaseLink, LockView } from './lock-view.tsx';
 import { GONE, runIf } from './store.ts';
 import { StringView } from './string-view.tsx';
 import { TypeBadge } from './key-name.tsx';
-import { BLOOM, COLLECTIONS, DOCUMENT, type KeyFacts, STRING } from './types.ts';
+import { BLOOM, COLLECTIONS, DOCUMENT, type KeyFacts, LOCK, STRING } from './types.ts';
 
 /** A longer name is shown in full only on request. */
 const HEADING_BYTES = 200;
@@ -40,16 +41,19 @@ function msOf(text: string): number {
 /**
  * Sends the commands one at a time: with a key name of megabytes, concurrent requests would stall the node.
  */
-async function factsOf(key: string): Promise<KeyFacts> {
+async function factsOf(key: string, hasLeases: boolean): Promise<KeyFacts> {
   const type = await command<string>(['TYPE', key]);
   const length =
-    type === DOCUMENT
+    type === DOCUMENT || type === LOCK
       ? 0
       : await command<number>([type === BLOOM ? 'BF.CARD' : (COLLECTIONS[type] ?? STRING).length, key]);
   const ttlMs = Number(await command(['PTTL', key]));
   // The value is shown even if the user may not run MEMORY USAGE.
   const bytes = await command<number | null>(['MEMORY', 'USAGE', key]).catch(() => null);
-  return { key, type, length, expiresAt: ttlMs < 0 ? null : Date.now() + ttlMs, bytes };
+  const lease = hasLeases
+    ? await command<number | null>(['KVORUM.LEASE', 'OF', key]).catch(() => null)
+    : null;
+  return { key, type, length, expiresAt: ttlMs < 0 ? null : Date.now() + ttlMs, bytes, lease };
 }
 
 /**
@@ -74,7 +78,7 @@ function useFacts(key: string): Loaded<KeyFacts> {
     async (signal) => {
       const version = await versionOf();
       if (last.current?.version === version) return last.current.facts;
-      const facts = await factsOf(key);
+      const facts = await factsOf(key, hasVersion.current);
       if (!signal.aborted) last.current = { version, facts };
       return facts;
     },
@@ -105,6 +109,7 @@ export function KeyView({
   useEffect(() => heading.current?.focus(), []);
   const facts = loaded.data;
   const ttlMs = facts?.expiresAt ? Math.max(0, facts.expiresAt - Date.now()) : null;
+  const isLock = facts?.type === LOCK;
   const collection = COLLECTIONS[facts?.type ?? ''];
   const edited = (): void => {
     loaded.reload();
@@ -153,7 +158,12 @@ export function KeyView({
   const remove = (): void =>
     confirm({
       title: 'Delete this key?',
-      body: <p class="data">{shownKey(name)}</p>,
+      body: (
+        <>
+          <p class="data">{shownKey(name)}</p>
+          {isLock && <ForcedRelease />}
+        </>
+      ),
       verb: 'Delete',
       danger: true,
       async act() {
@@ -186,15 +196,28 @@ export function KeyView({
               <Fact name="Type">
                 <TypeBadge type={facts.type} />
               </Fact>
-              {facts.type !== DOCUMENT && (
+              {facts.type !== DOCUMENT && !isLock && (
                 <Fact name={facts.type === 'string' ? 'Bytes' : 'Elements'}>{count(facts.length)}</Fact>
               )}
               {facts.bytes !== null && <Fact name="Memory">{size(facts.bytes)}</Fact>}
-              <Fact name="Expires">{ttlMs === null ? 'never' : `in ${duration(ttlMs)}`}</Fact>
+              {!isLock && (
+                <Fact name="Expires">
+                  {ttlMs !== null
+                    ? `in ${duration(ttlMs)}`
+                    : facts.lease === null
+                      ? 'never'
+                      : 'with its lease'}
+                </Fact>
+              )}
+              {facts.lease !== null && (
+                <Fact name="Lease">
+                  <LeaseLink id={facts.lease} />
+                </Fact>
+              )}
             </dl>
             <div class="row">
-              <button onClick={expire}>Set TTL</button>
-              <button onClick={rename}>Rename</button>
+              {!isLock && <button onClick={expire}>Set TTL</button>}
+              {!isLock && <button onClick={rename}>Rename</button>}
               <button class="danger" onClick={remove}>
                 Delete
               </button>
@@ -214,6 +237,8 @@ export function KeyView({
             <CollectionView key={facts.type} facts={facts} type={collection} edited={edited} />
           ) : facts.type === DOCUMENT ? (
             <DocumentView facts={facts} edited={edited} />
+          ) : isLock ? (
+            <LockView facts={facts} />
           ) : facts.type === BLOOM ? (
             <p class="empty">
               A Bloom filter can’t list its elements. Query it with BF.EXISTS on the command line.

@@ -15,9 +15,9 @@ export interface Scope extends KeyFilter {
 /**
  * Text without `*`, `?` or `[` is a prefix. For a pattern, the prefix is the text before its first wildcard.
  */
-export function filterOf(match: string, type: string): KeyFilter {
-  if (!/[*?[]/.test(match)) return { prefix: match, pattern: '', type };
-  return { prefix: /^[^*?[\\]*/.exec(match)?.[0] ?? '', pattern: match, type };
+export function filterOf(match: string): Pick<KeyFilter, 'prefix' | 'pattern'> {
+  if (!/[*?[]/.test(match)) return { prefix: match, pattern: '' };
+  return { prefix: /^[^*?[\\]*/.exec(match)?.[0] ?? '', pattern: match };
 }
 
 /** Yields the parts of each range, and the share of the scan that is done. */
@@ -51,7 +51,15 @@ export async function wholeName({
   version,
 }: Pick<KeyRow, 'name' | 'bucket' | 'version'>): Promise<string> {
   if (bucket === null) return name;
-  const query = { prefix: name, pattern: '', type: '', from: bucket, to: bucket + 1, purpose: 'read' };
+  const query = {
+    prefix: name,
+    pattern: '',
+    type: '',
+    lease: 0,
+    from: bucket,
+    to: bucket + 1,
+    purpose: 'read',
+  };
   const keys = (await view('names', query)).parts.flatMap((part) => part.keys);
   const [whole] = keys.find((key) => keys.length === 1 || key[1] === version) ?? [];
   if (whole === undefined) throw new Error('This key has changed or is gone. Reload the list.');

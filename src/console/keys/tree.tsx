@@ -108,7 +108,7 @@ export function KeyTree(props: Props): VNode {
   const { matched = 0 } = loaded.data ?? partial ?? {};
   const isScanning =
     !loaded.error && [...folders.keys()].some((name) => pageOf(loaded.data, name) === undefined);
-  const isFiltered = scope.prefix + scope.pattern + scope.type !== '';
+  const isFiltered = scope.prefix + scope.pattern + scope.type !== '' || scope.lease !== 0;
   return (
     <>
       <div class="row status">

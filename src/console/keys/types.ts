@@ -17,6 +17,8 @@ export interface KeyFacts {
   /** By the browser's clock, in ms since 1970; `null` if the key has no TTL. */
   readonly expiresAt: number | null;
   readonly bytes: number | null;
+  /** `null` if the key has none, or the user may not ask. */
+  readonly lease: number | null;
 }
 
 export interface Page {
@@ -51,6 +53,7 @@ export interface CollectionType extends ValueType {
 }
 
 export const DOCUMENT = 'ReJSON-RL';
+export const LOCK = 'lock';
 export const BLOOM = 'MBbloom--';
 
 /** The readable name of each type that TYPE returns. */
@@ -63,6 +66,7 @@ export const TYPE_NAMES: Readonly<Record<string, string>> = {
   stream: 'Stream',
   [DOCUMENT]: 'JSON',
   [BLOOM]: 'Bloom filter',
+  [LOCK]: 'Lock',
 };
 
 export function typeName(type: string): string {

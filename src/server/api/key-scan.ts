@@ -3,6 +3,7 @@ import { matchesGlob } from '../../store/base/glob.ts';
 import type { Entry } from '../../store/keyspace/entry.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { callOf } from '../../store/table.ts';
+import type { Lock } from '../../store/types/lock.ts';
 import type { User } from '../access/users.ts';
 import { HttpError } from '../http/errors.ts';
 import {
@@ -105,9 +106,8 @@ async function scanNames(context: ScanContext, query: NamesQuery): Promise<Names
   let bytes = 0;
   const { matched, load } = await scan(context, query, (entry) => {
     const { key } = entry;
-    const type: string = entry.type;
-    if (query.purpose === 'delete' && (!permits(context, DEL, key) || (type === 'lock' && query.type === '')))
-      return;
+    const isSpared = query.type === '' && entry.type === 'lock';
+    if (query.purpose === 'delete' && (isSpared || !permits(context, DEL, key))) return;
     bytes += key.length + NAME_OVERHEAD_BYTES;
     if (bytes > bytesMax)
       throw new HttpError(502, 'TOOLONG', 'the names of these keys are too long to list; use kvorum repl');
@@ -119,7 +119,7 @@ async function scanNames(context: ScanContext, query: NamesQuery): Promise<Names
 /** Visits the keys of the range that pass the filter and that the user may read. */
 async function scan(
   context: ScanContext,
-  { prefix, pattern, type, from, to }: ScanQuery,
+  { prefix, pattern, type, lease, from, to }: ScanQuery,
   visit: (entry: Readonly<Entry>, bucket: number) => void,
 ): Promise<ScanPart> {
   const { store, database, now } = context;
@@ -132,6 +132,7 @@ async function scan(
         const { key } = entry;
         if (!key.startsWith(prefix) || (hasPattern && !matchesGlob(pattern, key))) continue;
         if ((type !== '' && entry.type !== type) || store.isExpired(entry, now)) continue;
+        if (lease !== 0 && !belongsTo(lease, entry)) continue;
         if (store.shard.hides(key) || !permits(context, GET, key)) continue;
         matched++;
         visit(entry, bucket);
@@ -142,6 +143,10 @@ async function scan(
   // oxlint-disable-next-line no-unmodified-loop-condition -- `slice` advances it
   while (bucket < to) await context.inTurn(slice);
   return { matched, load: workMs / RANGE_MS };
+}
+
+function belongsTo(lease: number, entry: Readonly<Entry>): boolean {
+  return entry.type === 'lock' ? (entry.value as Lock).claimOf(lease) !== undefined : entry.lease === lease;
 }
 
 function permits({ user, database }: ScanContext, command: typeof GET, key: string): boolean {

@@ -24,7 +24,14 @@ import type { Views } from './views.ts';
 const BYTE_STRING = { type: 'string', not: { type: 'string', pattern: '[^\\x00-\\xff]' } };
 const NAME = { ...BYTE_STRING, maxLength: 4 * ROW_NAME_BYTES_MAX };
 const BUCKET = { type: 'integer', minimum: 0, maximum: BUCKET_COUNT };
-const SCAN_FIELDS = { prefix: NAME, pattern: NAME, type: NAME, from: BUCKET, to: BUCKET };
+const SCAN_FIELDS = {
+  prefix: NAME,
+  pattern: NAME,
+  type: NAME,
+  lease: { type: 'integer' },
+  from: BUCKET,
+  to: BUCKET,
+};
 
 type Fields = Readonly<Record<string, Schema>>;
 

@@ -1,0 +1,88 @@
+/** A lock: its holders, and its queue in the order in which it will be served. */
+import type { VNode } from 'preact';
+import { command } from '../base/api.ts';
+import { bytesOf, type JsonBytes, shown } from '../base/bytes.ts';
+import { count } from '../base/format.ts';
+import { linkTo } from '../base/place.ts';
+import { useLoad } from '../base/use-load.ts';
+import { Fact, Pending, Table } from '../parts/widgets.tsx';
+import type { KeyFacts } from './types.ts';
+
+const CLAIMS_MAX = 100;
+
+export interface Claim {
+  readonly lease: number;
+  /** Missing for a waiter. */
+  readonly token?: number;
+  readonly value: JsonBytes;
+}
+
+export interface LockInfo {
+  readonly limit: number;
+  readonly holders: readonly Claim[];
+  readonly waiting: number;
+  /** The first of the queue. */
+  readonly waiters: readonly Claim[];
+}
+
+export function LockView({ facts }: { facts: KeyFacts }): VNode {
+  const loaded = useLoad(
+    () => command<LockInfo | null>(['KVORUM.LOCKINFO', facts.key, 'COUNT', `${CLAIMS_MAX}`]),
+    [facts],
+  );
+  if (!loaded.data) return <Pending of={loaded} />;
+  const { limit, holders, waiting, waiters } = loaded.data;
+  return (
+    <>
+      <Pending of={loaded} />
+      <dl class="row wide">
+        <Fact name="Holders">
+          {count(holders.length)} of {count(limit)}
+        </Fact>
+        <Fact name="Waiting">{count(waiting)}</Fact>
+      </dl>
+      <div class="scroll stack">
+        <Claims name="Holders" first="Token" claims={holders} total={holders.length} />
+        {waiting > 0 && <Claims name="Queue" first="Position" claims={waiters} total={waiting} />}
+      </div>
+    </>
+  );
+}
+
+function Claims(props: { name: string; first: string; claims: readonly Claim[]; total: number }): VNode {
+  const { name, first, claims, total } = props;
+  return (
+    <div>
+      <h3>{name}</h3>
+      <Table name={name} class="claims" columns={[first, 'Lease', 'Value']}>
+        {claims.slice(0, CLAIMS_MAX).map(({ lease, token, value }, at) => (
+          <tr key={lease}>
+            <td class="data">{token ?? at + 1}</td>
+            <td>
+              <LeaseLink id={lease} />
+            </td>
+            <td class="data">{shown(bytesOf(value))}</td>
+          </tr>
+        ))}
+      </Table>
+      {total > CLAIMS_MAX && <p class="muted">and {count(total - CLAIMS_MAX)} more</p>}
+    </div>
+  );
+}
+
+export function ForcedRelease(): VNode {
+  return (
+    <p class="notice warning">
+      Deleting a lock does not stop its holders, and a waiter can acquire it immediately. Only their guarded
+      writes are rejected.
+    </p>
+  );
+}
+
+export function LeaseLink({ id }: { id: number }): VNode {
+  return (
+    <a class="data" href={linkTo('locks', { lease: `${id}` })}>
+      {id}
+    </a>
+  );
+}
