@@ -12,6 +12,8 @@ export const FOLDER_ROWS = 100;
 export const OPEN_FOLDERS_MAX = 32;
 /** A row has at most this much of a name, and only separators within it form folders. */
 export const ROW_NAME_BYTES_MAX = 1024;
+/** The work of a node that gives a range a load of 1. */
+export const RANGE_MS = 50;
 /** Keys in one request for deletion. */
 export const DELETED_KEYS_MAX = 500;
 

@@ -27,7 +27,7 @@ test('a million keys are counted, searched and deleted with small responses and 
     longestResponse = Math.max(longestResponse, Number(response.headers()['content-length'] ?? 0));
   });
   const cpuMs = async (): Promise<number> => {
-    const times = String(await client.call('INFO', 'cpu')).matchAll(/used_cpu_(?:sys|user):([\d.]+)/g);
+    const times = (await client.call<string>('INFO', 'cpu')).matchAll(/used_cpu_(?:sys|user):([\d.]+)/g);
     return 1000 * [...times].reduce((sum, [, seconds]) => sum + Number(seconds), 0);
   };
   const figures: Record<string, Record<string, number>> = {};

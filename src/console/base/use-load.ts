@@ -4,8 +4,6 @@ import { useContext, useEffect, useState } from 'preact/hooks';
 import { ApiError } from './api.ts';
 
 const REFRESH_MS = 2000;
-/** A paced load pauses this many times as long as it took, which bounds its share of a node's time. */
-const PAUSE_FACTOR = 15;
 
 /** Whether pages refresh automatically. Users can turn this off to read at their own pace. */
 export const Live: Context<boolean> = createContext(true);
@@ -19,16 +17,17 @@ export interface Loaded<Data> {
 
 /**
  * Loads when `inputs` change, and aborts the signal of the previous load. `live`: also polls while the tab is
- * visible, one request at a time. `paced`: the same, with longer pauses after longer loads.
+ * visible, one request at a time. `pauseMs` can lengthen the pause after a load.
  */
 export function useLoad<Data>(
   load: (signal: AbortSignal) => Promise<Data>,
   inputs: readonly unknown[],
-  mode?: 'live' | 'paced',
+  mode?: 'live',
+  pauseMs?: (data: Data) => number,
 ): Loaded<Data> {
   const [state, setState] = useState<Omit<Loaded<Data>, 'reload'>>({});
   const [round, setRound] = useState(0);
-  const repeats = useContext(Live) && mode !== undefined;
+  const repeats = useContext(Live) && mode === 'live';
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
@@ -37,11 +36,10 @@ export function useLoad<Data>(
         setTimeout(() => (document.hidden || signal.aborted ? again(REFRESH_MS) : void run()), ms);
     };
     const run = async (): Promise<void> => {
-      const start = performance.now();
       try {
         const data = await load(signal);
         if (!signal.aborted) setState({ data });
-        again(Math.max(REFRESH_MS, mode === 'paced' ? PAUSE_FACTOR * (performance.now() - start) : 0));
+        again(Math.max(REFRESH_MS, pauseMs?.(data) ?? 0));
       } catch (error) {
         if (!signal.aborted) setState((before) => ({ ...before, error: error as Error }));
         // Stop polling when permission is denied: retries would only fill the ACL log.

@@ -29,7 +29,7 @@ type PendingEntry = readonly [id: string, consumer: JsonBytes, idleMs: number, d
 
 /** Reading and acknowledging entries does not change the key's version, so these views poll on their own. */
 export function ConsumerGroups({ facts }: { facts: KeyFacts }): VNode {
-  const loaded = useLoad(() => command<Group[]>(['XINFO', 'GROUPS', facts.key]), [facts], 'paced');
+  const loaded = useLoad(() => command<Group[]>(['XINFO', 'GROUPS', facts.key]), [facts], 'live');
   const [groups, pager] = usePageOf(loaded.data);
   return (
     <div class="scroll stack">
@@ -74,7 +74,7 @@ function Members({ facts, group }: { facts: KeyFacts; group: string }): VNode {
         command<PendingEntry[]>(['XPENDING', facts.key, group, from, '+', `${PAGE_ROWS + 1}`]),
       ]),
     [facts, from],
-    'paced',
+    'live',
   );
   const [all, pending = []] = loaded.data ?? [];
   const [consumers, consumerPager] = usePageOf(all);

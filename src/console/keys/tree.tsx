@@ -8,6 +8,7 @@ import {
   type FolderRow,
   type KeyRow,
   OPEN_FOLDERS_MAX,
+  RANGE_MS,
   subfolderOf,
   type TreeRow,
 } from '../../server/key-tree.ts';
@@ -21,6 +22,8 @@ import { scan, type Scope, wholeName } from './scan.ts';
 const COLUMNS = ['Key', 'Type', 'TTL', 'Memory'];
 /** Deeper rows are not indented further. */
 const INDENTS_MAX = 6;
+/** The pause between scans is this multiple of a node's work, so that a live page takes 5 % of its time. */
+const PAUSE_FACTOR = 19;
 
 /** The open folders, oldest first, each with the cursors of the pages that the user has moved on to. */
 type OpenFolders = ReadonlyMap<string, readonly string[]>;
@@ -29,6 +32,7 @@ interface Scanned {
   readonly matched: number;
   /** The share of the keys that has been scanned. */
   readonly done: number;
+  readonly workMs: number;
   readonly pages: readonly (FolderPage & { readonly rows: readonly TreeRow[] })[];
 }
 
@@ -57,7 +61,12 @@ export function KeyTree(props: Props): VNode {
   // Closing a folder starts no scan, but the next one leaves it out.
   const wanted = useRef(folders);
   wanted.current = folders;
-  const loaded = useLoad((signal) => scanTree(props, wanted.current, signal, setPartial), [round], 'paced');
+  const loaded = useLoad(
+    (signal) => scanTree(props, wanted.current, signal, setPartial),
+    [round],
+    'live',
+    ({ workMs }) => PAUSE_FACTOR * workMs,
+  );
 
   const show = (name: string, trail: readonly string[]): void => {
     const next = new Map(folders).set(name, trail);
@@ -146,7 +155,7 @@ async function scanTree(
 ): Promise<Scanned> {
   const folders = Array.from(open, ([name, trail]) => ({ name, after: trail.at(-1) ?? '' }));
   const merged = folders.map(() => new FirstRows());
-  let scanned: Scanned = { matched: 0, done: 0, pages: [] };
+  let scanned: Scanned = { matched: 0, done: 0, workMs: 0, pages: [] };
   for await (const [parts, done] of scan('tree', scope, { separators, folders }, signal)) {
     let { matched } = scanned;
     for (const part of parts) {
@@ -156,6 +165,7 @@ async function scanTree(
     scanned = {
       matched,
       done,
+      workMs: scanned.workMs + RANGE_MS * Math.max(...parts.map(({ load }) => load)),
       pages: folders.map((page, at) => ({ ...page, rows: merged[at]?.sorted() ?? [] })),
     };
     progress(scanned);

@@ -11,6 +11,7 @@ import {
   type KeyVersion,
   type NamesPart,
   type NamesQuery,
+  RANGE_MS,
   ROW_NAME_BYTES_MAX,
   type ScanPart,
   type ScanQuery,
@@ -23,8 +24,7 @@ import type { ShardNode } from '../shards/node.ts';
 
 /** Length of a time slice, after which the scan yields to the event loop. */
 const SLICE_MS = 2;
-/** The work, and the size of the names, that give a range a load of 1. */
-const RANGE_MS = 50;
+/** The size of the names that gives a range a load of 1. */
 const RANGE_BYTES = 2 ** 19;
 /** Names above this size are rejected. The page then splits the range, down to a single bucket. */
 const RANGE_BYTES_MAX = 4 * RANGE_BYTES;

@@ -55,9 +55,7 @@ export const DELETE_FIELDS: Fields = {
 };
 
 /** Resolves to one part for each shard. */
-export async function scanShards<Part extends TreePart | NamesPart>(
-  caller: Caller,
-): Promise<{ parts: Part[] }> {
+export async function scanShards(caller: Caller): Promise<{ parts: (TreePart | NamesPart)[] }> {
   const { request, user, database } = caller;
   requirePermission(caller, 'scan', '0');
   const query = request.body as TreeQuery | NamesQuery;
@@ -65,12 +63,12 @@ export async function scanShards<Part extends TreePart | NamesPart>(
   const owners = KeyOwners.of(caller);
   if (owners !== null) {
     const owned = await owners.queryOwners(null, { ...rpc, isStale: false });
-    return { parts: owned.map(({ found }) => found as Part) };
+    return { parts: owned.map(({ found }) => found) };
   }
   try {
     // The caller was admitted after a ReadIndex round.
     const response = await request.server.answerAboutKeys({ ...rpc, isStale: true });
-    return { parts: [(response as KeyRpcResponse<'scan'>).result.found as Part] };
+    return { parts: [(response as KeyRpcResponse<'scan'>).result.found] };
   } catch (error) {
     throw error instanceof ShardError ? HttpError.of(error.message) : error;
   }

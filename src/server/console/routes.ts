@@ -19,7 +19,6 @@ import {
   type UserRouteOptions,
 } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
-import type { NamesPart, TreePart } from '../key-tree.ts';
 import { strictObject, type Schema } from '../validation.ts';
 import { DELETE_FIELDS, deleteUnchanged, NAMES_FIELDS, scanShards, TREE_FIELDS } from './keys.ts';
 import { largestKeys } from './largest-keys.ts';
@@ -129,8 +128,8 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
     },
   );
 
-  add('tree', 'data', scanShards<TreePart>, TREE_FIELDS);
-  add('names', 'data', scanShards<NamesPart>, NAMES_FIELDS);
+  add('tree', 'data', (caller) => scanShards(caller) as Promise<Views['tree']>, TREE_FIELDS);
+  add('names', 'data', (caller) => scanShards(caller) as Promise<Views['names']>, NAMES_FIELDS);
   add('delete', 'data', deleteUnchanged, DELETE_FIELDS);
   add('largest', 'data', largest, { from: { type: 'integer', minimum: 0, maximum: BUCKET_COUNT } });
   add('local', 'node', local, { args: { type: 'array', minItems: 1, items: { type: 'string' } } });
