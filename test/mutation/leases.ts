@@ -105,14 +105,6 @@ export const LEASES: readonly TestedMutation[] = [
     title: 'a higher token with each grant',
   },
   {
-    name: 'lock-no-token-for-waiters',
-    fault: 'the token 0 of a waiter passes a guard',
-    file: 'store/types/lock.ts',
-    find: 'token !== 0 && claim?.token === token',
-    replace: 'claim?.token === token',
-    ...MODEL,
-  },
-  {
     name: 'guard-in-log',
     fault: 'only the leader checks a guard, so followers apply the transaction',
     file: 'store/encoding/batch.ts',

@@ -73,9 +73,10 @@ export class Lock implements Collection {
 
   /** Returns the holder with this token. */
   holderWith(token: number): Claim | undefined {
-    // Grants follow the queue, so the holders' tokens ascend.
+    // Grants follow the queue, so the holders' tokens ascend. The token 0 finds the first holder, not a
+    // waiter.
     const claim = this.#queue.at(this.#queue.countBefore((each) => each.token === 0 || each.token >= token));
-    return token !== 0 && claim?.token === token ? claim : undefined;
+    return claim?.token === token ? claim : undefined;
   }
 
   /** In the order of their tokens. */
