@@ -269,7 +269,8 @@ class LockCheck {
         const position = firstWhere(attempts, (attempt) => attempt.at >= sentAt);
         const attempt = attempts[position - 1];
         // The read may have seen the lease's next attempt.
-        if (attempt === undefined || (attempts[position]?.at ?? Infinity) <= at) continue;
+        if (attempt === undefined || Math.min(attempt.releasingAt, attempts[position]?.at ?? Infinity) <= at)
+          continue;
         attempt.queuedAt = Math.min(attempt.queuedAt, at);
         if (attempt.token === null) continue;
         if (ahead !== undefined && !compared.has(`${ahead.attempt} ${attempt.attempt}`)) {

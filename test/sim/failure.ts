@@ -18,6 +18,7 @@ export const INVARIANTS = {
   AV: 'the cluster serves while every majority it needs is healthy',
   LV: 'when faults stop, the cluster converges and serves',
   UN: 'a write reported as turned away never appears in a log',
+  LK: 'leases and locks keep their guarantees',
   DC: "the core keeps its driver's contract",
   AS: 'no assertion of the core fails',
 } as const;

@@ -105,3 +105,10 @@ for (const name of INEXACT) {
 export function newProgram(other: boolean): Program {
   return copy(other ? OTHER_MATH : Math);
 }
+
+let shared: Program | undefined;
+
+/** Returns the same instance every time. Its code stays optimized, so it runs several times as fast. */
+export function sharedProgram(): Program {
+  return (shared ??= copy(Math));
+}

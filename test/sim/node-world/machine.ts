@@ -22,13 +22,14 @@ import {
 } from '../../../src/raft/types.ts';
 import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
 import type { Driver } from '../../../src/server/engine/driver.ts';
+import type { LockWaits } from '../../../src/server/routing/lock-waits.ts';
 import type { StateMachine } from '../../../src/store/state-machine.ts';
 import type { Reply } from '../../../src/store/testing/harness.ts';
 import { type Wal, WalError } from '../../../src/wal/wal.ts';
 import type { Subject } from '../checks.ts';
 import type { Process } from '../schedule.ts';
 import { MachineClock } from './clock.ts';
-import { newProgram, type Program } from './copies.ts';
+import { newProgram, type Program, sharedProgram } from './copies.ts';
 import type { NodeScenario } from './coverage.ts';
 import { PeersOf } from './peers.ts';
 import { Shadow } from './shadow.ts';
@@ -41,6 +42,9 @@ const quiet: Logger = pino({ enabled: false });
 
 /** One in this many processes of a machine gets a fresh instance of the server's modules: see `copies.ts`. */
 const FRESH_EVERY = 4;
+
+/** Interval of health reports in a light world, where they would take much of the time. */
+const LIGHT_REPORT_MS = 500;
 
 /** Keyspace events that are counted. */
 const EVENTS: Readonly<Record<string, NodeScenario>> = {
@@ -60,6 +64,7 @@ export class Machine implements Subject, Process {
   isUp = false;
   /** Set once the node has finished starting. */
   driver: Driver | null = null;
+  lockWaits: LockWaits | null = null;
   wal: Wal | null = null;
   store: StateMachine | null = null;
   /** The Raft core. Set after its first step. */
@@ -106,7 +111,7 @@ export class Machine implements Subject, Process {
   }
 
   get program(): Program {
-    this.#program ??= newProgram(this.id === 'n2');
+    this.#program ??= this.#world.options.isLight === true ? sharedProgram() : newProgram(this.id === 'n2');
     return this.#program;
   }
 
@@ -200,6 +205,7 @@ export class Machine implements Subject, Process {
     this.wal = wal;
     this.store = store;
     this.driver = driver;
+    this.lockWaits = program.lockWaitsOf(driver, clock);
     for (const { id: peer } of world.machines)
       if (peer !== id) driver.onPeerFacts(peer, { host: peer, port: 1, logFormat: FORMAT_MAX, settings: '' });
     driver.connectPeers();
@@ -209,7 +215,7 @@ export class Machine implements Subject, Process {
       for (const machine of world.machines) if (machine !== this) this.reportHealth(machine);
     };
     tellAll();
-    clock.every(world.options.heartbeatMs, tellAll);
+    clock.every(world.options.isLight === true ? LIGHT_REPORT_MS : world.options.heartbeatMs, tellAll);
   }
 
   /** Sends this node's health report to another node, as the link heartbeats do. */
@@ -246,6 +252,7 @@ export class Machine implements Subject, Process {
     this.appliedBefore = Math.max(this.appliedBefore, this.applied);
     this.isUp = false;
     this.driver = null;
+    this.lockWaits = null;
     this.wal = null;
     this.store = null;
     this.node = null;

@@ -26,6 +26,7 @@ export class Session implements Client {
   watches: readonly Watch[] = [];
   readonly #listener: SessionListener;
   #waiter: Waiter | null = null;
+  #lockWaiter: Pick<Waiter, 'end'> | null = null;
   #closed = false;
 
   constructor(machine: Machine, listener: SessionListener) {
@@ -88,10 +89,29 @@ export class Session implements Client {
     return request;
   }
 
+  /** Like {@link mayWait}, for KVORUM.LOCK with WAIT. */
+  mayWaitForLock(args: Words): CommandRequest {
+    const { program, lockWaits } = this.machine;
+    const request = this.command(program.queuedLock(args));
+    const nothingYet: Waits['nothingYet'] = (wait, [seen]) => {
+      if (wait === null || this.#closed) return;
+      const queued = {
+        client: this,
+        database: 0,
+        command: request.command,
+        args,
+        version: seen?.version ?? 0,
+      };
+      this.#lockWaiter = lockWaits?.add(queued) ?? null;
+    };
+    return { ...request, waits: { again: false, starts: () => true, nothingYet } };
+  }
+
   /** Closes the connection. Later replies are dropped. */
   close(): void {
     this.#closed = true;
     this.#waiter?.end(GONE);
+    this.#lockWaiter?.end(GONE);
   }
 
   #wait(command: DataCommand, wait: Wait, seen: readonly Watch[]): void {

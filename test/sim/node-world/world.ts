@@ -80,6 +80,11 @@ export interface NodeWorldOptions {
   readonly waitingKeys: number;
   /** No reply is checked before the end of the run, so commands may change any key and may flush all keys. */
   readonly wild: boolean;
+  /**
+   * For workloads that need many seeds: all processes share one instance of the server's modules, and stores
+   * are compared in full only by `compareAll`.
+   */
+  readonly isLight?: boolean;
   readonly watch: ((record: TraceRecord) => void) | null;
 }
 
@@ -135,6 +140,8 @@ export class NodeWorld {
   failure: Failure | null = null;
   /** Called after every step, before its effects are executed, for faults that target specific events. */
   onStepped: ((machine: Machine, effects: readonly Effect[]) => void) | null = null;
+  /** Called after every scheduled action, when all code that it unblocked has run. */
+  onSettled: (() => void) | null = null;
   /** Called when a node has refused to start because its disk is corrupt. */
   onRefused: ((machine: Machine) => void) | null = null;
   readonly #byId = new Map<NodeId, Machine>();
@@ -235,6 +242,7 @@ export class NodeWorld {
     if (!this.schedule.next()) throw new Error('the schedule is empty, so the simulation cannot continue');
     if (this.#disturbed) await this.settle();
     if (this.#changed !== null) this.#compareStore(this.#changed);
+    this.onSettled?.();
     for (const { id, driver, node } of this.machines)
       check(
         driver === null || node?.role.name === 'leader' || driver.blocked.size === 0,
@@ -471,6 +479,7 @@ export class NodeWorld {
       end();
       this.#compareSummaries(machine, store);
     };
+    if (this.options.isLight === true) return;
     const start = store.startSnapshot.bind(store);
     store.startSnapshot = () => {
       this.#compare(machine, store);
@@ -489,6 +498,7 @@ export class NodeWorld {
       'SM',
       () => `${machine.id} restored snapshot ${snapshot.index} but its store is at ${store.appliedIndex}`,
     );
+    if (this.options.isLight === true) return;
     this.#compare(machine, store, 'digests compared after a start from a snapshot');
     this.#comparePortraits(machine, store);
   }
@@ -567,7 +577,7 @@ export class NodeWorld {
       'EO',
       () => `${machine.id} was given entries up to ${applied}, but its store is at ${store.appliedIndex}`,
     );
-    if (applied % DIGEST_ENTRIES !== 0) return;
+    if (applied % DIGEST_ENTRIES !== 0 || this.options.isLight === true) return;
     this.#compare(
       machine,
       store,
@@ -617,7 +627,7 @@ export class NodeWorld {
         machine.applied = event.index;
         machine.state = this.#states[event.index] ?? 0;
         this.coverage.count('snapshots installed');
-        if (store !== null) {
+        if (store !== null && this.options.isLight !== true) {
           this.#compare(machine, store, 'digests compared after an installation');
           this.#comparePortraits(machine, store);
         }
@@ -714,9 +724,9 @@ export class NodeWorld {
       const { store } = machine;
       if (store === null) continue;
       this.#compare(machine, store);
-      this.#comparePortraits(machine, store);
+      if (this.options.isLight !== true) this.#comparePortraits(machine, store);
     }
-    const leader = this.leader();
+    const leader = this.options.isLight === true ? null : this.leader();
     if (leader !== null && leader.store !== null) this.#roundTrip(leader, leader.store);
   }
 }

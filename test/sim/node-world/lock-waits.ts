@@ -1,0 +1,19 @@
+/** Assembles what a node needs for clients that wait for a lock. */
+import type { Clock } from '../../../src/server/clock.ts';
+import type { Driver } from '../../../src/server/engine/driver.ts';
+import type { Request } from '../../../src/server/engine/request.ts';
+import { LockWaits } from '../../../src/server/routing/lock-waits.ts';
+import { Router } from '../../../src/server/routing/router.ts';
+
+export { queuedLock } from '../../../src/store/commands/lock-arguments.ts';
+
+/** Forwarding is not simulated: a follower's request fails as if it could not reach the leader. */
+export function lockWaitsOf(engine: Driver, clock: Clock): LockWaits {
+  const submit = (request: Request): void =>
+    clock.soon(() => {
+      request.client.refused(request);
+      request.client.settled(1);
+    });
+  const router = new Router(engine, { submit });
+  return new LockWaits({ engine, router, clock, announceCommit: () => engine.announceCommit() });
+}
