@@ -19,7 +19,7 @@ const TXN_BYTES_MAX = 2 ** 20;
 
 // --- Protobuf ----------------------------------------------------------------------------------------------
 
-function varint(value: number): Buffer {
+export function varint(value: number): Buffer {
   const bytes: number[] = [];
   let rest = value;
   for (; rest > 0x7f; rest = Math.floor(rest / 128)) bytes.push((rest % 128) | 0x80);
@@ -28,7 +28,7 @@ function varint(value: number): Buffer {
 }
 
 /** A length-delimited field: bytes, a string or a message. */
-function field(number: number, content: Buffer | string): Buffer {
+export function field(number: number, content: Buffer | string): Buffer {
   const bytes = typeof content === 'string' ? Buffer.from(content, 'latin1') : content;
   return Buffer.concat([varint(number * 8 + 2), varint(bytes.length), bytes]);
 }
@@ -47,7 +47,7 @@ function numbered(template: Buffer, number: number): Buffer {
  * The fields of a message, in order: bytes of a varint as hex (ids have 64 bits), or a length-delimited
  * content.
  */
-function* fields(message: Buffer): Generator<{ number: number; value: string | Buffer }> {
+export function* fields(message: Buffer): Generator<{ number: number; value: string | Buffer }> {
   let at = 0;
   const varintBytes = (): Buffer => {
     const start = at;
@@ -69,7 +69,7 @@ function* fields(message: Buffer): Generator<{ number: number; value: string | B
 
 // --- Calls -------------------------------------------------------------------------------------------------
 
-function callOnce(connection: GrpcConnection, request: Buffer): Promise<Buffer> {
+export function callOnce(connection: GrpcConnection, request: Buffer): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     connection.call([request], (reply) => {
       if (reply instanceof Error) reject(reply);

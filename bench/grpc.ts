@@ -1,5 +1,5 @@
 /**
- * Unary gRPC calls, with HTTP/2 written directly to a socket. With `node:http2`, a call costs the load
+ * gRPC calls, with HTTP/2 written directly to a socket. With `node:http2`, a call costs the load
  * generator nearly as much CPU time as it costs an etcd node, which lowers etcd's rate on a shared machine.
  *
  * Response headers are not decoded: a unary call has succeeded if it returns a message.
@@ -34,6 +34,8 @@ interface Call {
   /** The stream's send window, less the server's initial window, which can change during a call. */
   credit: number;
   received: Buffer;
+  /** Neither side ends its stream of messages. */
+  readonly isStreaming: boolean;
 }
 
 /** A connection for calls of one method. */
@@ -82,23 +84,31 @@ export class GrpcConnection {
 
   /** Makes a call for each message, concurrently. `reply` is called once for each. */
   call(messages: readonly Buffer[], reply: Reply): void {
-    for (const message of messages) {
-      const stream = this.#nextStream;
-      this.#nextStream += 2;
-      const unsent = Buffer.allocUnsafe(MESSAGE_HEAD_BYTES + message.length);
-      unsent[0] = 0;
-      unsent.writeUInt32BE(message.length, 1);
-      unsent.set(message, MESSAGE_HEAD_BYTES);
-      this.#calls.set(stream, { stream, reply, unsent, credit: 0, received: EMPTY });
-      this.#queue(FRAME.headers, END_HEADERS, stream, this.#headers);
-      this.#headers = this.#indexedHeaders;
-    }
+    for (const message of messages) this.#start(framed(message), reply, false);
     if (this.#socket.destroyed) this.#fail(new Error(`the connection for ${this.#path} is closed`));
     else this.#flush();
   }
 
+  /** Starts a streaming call. Returns a function that sends a message; `reply` gets each of the server's. */
+  stream(reply: Reply): (message: Buffer) => void {
+    const call = this.#start(EMPTY, reply, true);
+    return (message) => {
+      call.unsent = Buffer.concat([call.unsent, framed(message)]);
+      this.#flush();
+    };
+  }
+
   close(): void {
     this.#socket.destroy();
+  }
+
+  #start(unsent: Buffer, reply: Reply, isStreaming: boolean): Call {
+    const call = { stream: this.#nextStream, reply, unsent, credit: 0, received: EMPTY, isStreaming };
+    this.#nextStream += 2;
+    this.#calls.set(call.stream, call);
+    this.#queue(FRAME.headers, END_HEADERS, call.stream, this.#headers);
+    this.#headers = this.#indexedHeaders;
+    return call;
   }
 
   /**
@@ -127,7 +137,7 @@ export class GrpcConnection {
         }
         this.#queue(
           FRAME.data,
-          length === unsent.length ? END_STREAM : 0,
+          length === unsent.length && !call.isStreaming ? END_STREAM : 0,
           stream,
           unsent.subarray(0, length),
         );
@@ -161,6 +171,7 @@ export class GrpcConnection {
       case FRAME.data:
         if (call !== undefined)
           call.received = call.received.length === 0 ? payload : Buffer.concat([call.received, payload]);
+        if (call?.isStreaming === true) deliverMessages(call);
         this.#receivedBytes += payload.length;
         if (this.#receivedBytes < WINDOW_BYTES / 2) return;
         this.#queue(FRAME.windowUpdate, 0, 0, uint32(this.#receivedBytes));
@@ -199,6 +210,23 @@ export class GrpcConnection {
     const calls = [...this.#calls.values()];
     this.#calls.clear();
     for (const { reply } of calls) reply(error);
+  }
+}
+
+function framed(message: Buffer): Buffer {
+  const bytes = Buffer.allocUnsafe(MESSAGE_HEAD_BYTES + message.length);
+  bytes[0] = 0;
+  bytes.writeUInt32BE(message.length, 1);
+  bytes.set(message, MESSAGE_HEAD_BYTES);
+  return bytes;
+}
+
+function deliverMessages(call: Call): void {
+  while (call.received.length >= MESSAGE_HEAD_BYTES) {
+    const end = MESSAGE_HEAD_BYTES + call.received.readUInt32BE(1);
+    if (end > call.received.length) return;
+    call.reply(call.received.subarray(MESSAGE_HEAD_BYTES, end));
+    call.received = call.received.subarray(end);
   }
 }
 
