@@ -6,5 +6,6 @@ export const EXIT_UNKNOWN = 3;
 export function isCheck([, , verb, ...args]: readonly string[]): boolean {
   if (verb === 'check' || verb === 'doctor' || (verb === 'cluster' && args[0] === 'alarms')) return true;
   if (verb === 'shard' && args[0] === 'check') return true;
-  return verb !== 'repl' && [verb, ...args].includes('--check');
+  // These subcommands pass arguments on to a command.
+  return !['repl', 'lock', 'watch'].includes(verb ?? '') && [verb, ...args].includes('--check');
 }

@@ -23,6 +23,15 @@ export function urlOption(): Option {
   );
 }
 
+export function userOption(): Option {
+  return new Option('--user <name>', 'user to log in as').default('default');
+}
+
+export function passwordOption(): Option {
+  const variable = variableOf(SETTINGS.password);
+  return new Option('--password <text>', `password of that user (${variable}, default: none)`);
+}
+
 export function optionOf(setting: Setting<unknown>): Option {
   const { flag, argument, description } = setting;
   const fallback = setting.defaultNote ?? (argument === null ? undefined : setting.default);

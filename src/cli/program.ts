@@ -8,7 +8,7 @@ import { heapBytes } from '../memory/heap.ts';
 import { tooLittleMemory } from '../memory/minimum.ts';
 import { availableMemory } from '../memory/process-memory.ts';
 import { FORMATS, IMPORT_FORMATS } from '../formats/format.ts';
-import { SETTINGS, variableOf } from '../server/config.ts';
+import { SETTINGS } from '../server/config.ts';
 import { VERSION } from '../server/version.ts';
 import { ConfigError } from '../server/config-values.ts';
 import { readConfig, readOne } from '../server/read-config.ts';
@@ -20,14 +20,17 @@ import {
   DEFAULT_URLS,
   flagsOf,
   optionOf,
+  passwordOption,
   targetOf,
   type TargetOptions,
   urlOption,
+  userOption,
   addClusterCommand,
   type PrepareProcess,
   prepareWith,
 } from './options.ts';
 import { shardCommand } from './shard/commands.ts';
+import { lockCommand, watchCommand } from './shell/commands.ts';
 import { addTlsOptions, TLS_FILE_FLAGS } from './tls.ts';
 import { DEFAULT_CLIENT_ADDRESS } from './transfer/addresses.ts';
 import type { CredentialFlags, ExportFlags, ImportFlags } from './transfer/flags.ts';
@@ -90,6 +93,8 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   kvorum.addCommand(backupCommand(prepare));
   kvorum.addCommand(restoreCommand(prepare));
   kvorum.addCommand(replCommand());
+  kvorum.addCommand(lockCommand());
+  kvorum.addCommand(watchCommand());
   kvorum.addCommand(importCommand());
   kvorum.addCommand(exportCommand());
   addTlsOptions(kvorum);
@@ -402,15 +407,6 @@ function credentialsOf({ user, password }: CredentialFlags): Credentials {
 
 function formatOption(otherwise: string): Option {
   return new Option('--format <format>', `format of the file (default: ${otherwise})`).choices(FORMATS);
-}
-
-function userOption(): Option {
-  return new Option('--user <name>', 'user to log in as').default('default');
-}
-
-function passwordOption(): Option {
-  const variable = variableOf(SETTINGS.password);
-  return new Option('--password <text>', `password of that user (${variable}, default: none)`);
 }
 
 function serveCommand(prepare: PrepareProcess): Command {

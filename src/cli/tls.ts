@@ -1,12 +1,15 @@
 /** Adds the TLS options to every subcommand that connects to a node, and applies them before it runs. */
 import { type Command, Option } from 'commander';
-import { SETTINGS, variableOf } from '../server/config.ts';
+import { type Config, SETTINGS, variableOf } from '../server/config.ts';
 import { readOne } from '../server/read-config.ts';
 import { secureWith } from './address.ts';
 import { optionOf, type TargetOptions, urlOption } from './options.ts';
 
 /** Subcommands that use the client port. Those that use HTTP are recognised by their {@link urlOption}. */
 const CLIENT_SUBCOMMANDS: readonly string[] = ['repl', 'import', 'export'];
+
+/** Subcommands that use `kvorum/client`. They log in as a user, and apply the TLS options themselves. */
+const USER_SUBCOMMANDS: readonly string[] = ['lock', 'watch'];
 
 const FILES = [
   [SETTINGS.tlsCa, 'use TLS, and trust the CAs in this PEM file'],
@@ -29,9 +32,13 @@ export function addTlsOptions(command: Command): void {
   for (const verb of command.commands) addTlsOptions(verb);
   const overHttp = command.options.some(({ flags }) => flags === urlOption().flags);
   if (!overHttp && !CLIENT_SUBCOMMANDS.includes(command.name())) return;
+  const files = FILES.map(
+    ([row, text]) => new Option(`--${row.flag} <file>`, `${text} (${variableOf(row)})`),
+  );
+  if (USER_SUBCOMMANDS.includes(command.name())) return files.forEach((option) => command.addOption(option));
   const options = [
     overHttp ? optionOf(SETTINGS.clusterSecret) : new Option('--tls', 'use TLS, and trust the public CAs'),
-    ...FILES.map(([row, text]) => new Option(`--${row.flag} <file>`, `${text} (${variableOf(row)})`)),
+    ...files,
   ];
   for (const option of options)
     if (!command.options.some(({ long }) => long === option.long)) command.addOption(option);
@@ -40,13 +47,17 @@ export function addTlsOptions(command: Command): void {
   );
 }
 
-async function apply(command: Command, overHttp: boolean): Promise<void> {
-  const given = command.opts<TlsOptions>();
-  const files = {
+export function tlsFilesOf(given: TlsOptions): Pick<Config, 'tlsCa' | 'tlsCert' | 'tlsKey'> {
+  return {
     tlsCa: readOne('tlsCa', given.tlsCa, process.env),
     tlsCert: readOne('tlsCert', given.tlsCert, process.env),
     tlsKey: readOne('tlsKey', given.tlsKey, process.env),
   };
+}
+
+async function apply(command: Command, overHttp: boolean): Promise<void> {
+  const given = command.opts<TlsOptions>();
+  const files = tlsFilesOf(given);
   const asked =
     given.tls === true || given.url?.some((url) => URL.parse(url)?.protocol === 'https:') === true;
   if (!asked && Object.values(files).every((file) => file === null)) return;

@@ -1,0 +1,122 @@
+/** Defines `kvorum lock` and `kvorum watch`, the subcommands for shell scripts. */
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { ConfigError } from '../../server/config-values.ts';
+import { CommandError } from '../command-error.ts';
+import { passwordOption, urlOption, userOption } from '../options.ts';
+import { note } from '../visible.ts';
+import { EXIT, type LockFlags, type WatchFlags } from './flags.ts';
+
+const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+/** A shorter TTL leaves no time to stop the command. The maximum fits into one timer. */
+const TTL_MS_MIN = 1000;
+const DURATION_MS_MAX: number = 24 * 86_400_000;
+
+export function lockCommand(): Command {
+  return clientCommand('lock')
+    .description(
+      `Run a command while holding a lock, with the fencing token in KVORUM_TOKEN. Exits with the code of the command, with ${EXIT.locked} if the lock was not acquired in time, with ${EXIT.lost} if it was lost, and with ${EXIT.failed} on other errors.`,
+    )
+    .usage('<name> [options] -- <command...>')
+    .argument('<name>', 'the key of the lock')
+    .argument('<command...>', 'after --: the program and its arguments, which no shell interprets')
+    .addOption(
+      new Option('--ttl <duration>', 'how long the lock outlasts this process or its connection')
+        .argParser((text) => readMs(text, TTL_MS_MIN))
+        .default(10_000, '10s'),
+    )
+    .option(
+      '-w, --wait <duration>',
+      'how long to wait for the lock; 0 only tries (default: no limit)',
+      (text) => readMs(text, 0),
+    )
+    .option('-n, --limit <count>', 'number of holders at a time', readLimit, 1)
+    .option(
+      '-E, --conflict-exit-code <code>',
+      'exit code if the lock was not acquired; 0 also omits the message',
+      (text) => readInteger(text, 0, 255),
+      EXIT.locked,
+    )
+    .action((name: string, argv: string[], flags: LockFlags, self: Command) =>
+      reportingErrors(async () => {
+        requireSeparator(self, argv);
+        await (await import('./lock.ts')).lock(name, argv, flags);
+      }),
+    );
+}
+
+export function watchCommand(): Command {
+  return clientCommand('watch')
+    .description(
+      'Print the changes of all keys with a prefix, or run a command after them. Continues at another node when one fails.',
+    )
+    .usage('<prefix> [options] [-- <command...>]')
+    .argument('<prefix>', "the prefix; '' for all keys")
+    .argument(
+      '[command...]',
+      'after --: a program and its arguments; it gets the changes as JSON lines on stdin',
+    )
+    .option('--json', 'print JSON, one line per change')
+    .option('--state', 'start with the current keys')
+    .option('--previous', 'include the previous values')
+    .option('--after <id>', 'start after the change with this id')
+    .addOption(
+      new Option('--delay <duration>', 'how long to collect changes before running the command')
+        .argParser((text) => readMs(text, 0))
+        .default(100, '100ms'),
+    )
+    .action((prefix: string, argv: string[], flags: WatchFlags, self: Command) =>
+      reportingErrors(async () => {
+        requireSeparator(self, argv);
+        await (await import('./watch.ts')).watchPrefix(prefix, argv, flags);
+      }),
+    );
+}
+
+function clientCommand(name: string): Command {
+  return new Command(name)
+    .addOption(urlOption())
+    .addOption(userOption())
+    .addOption(passwordOption())
+    .option('--db <number>', 'the database', (text) => readInteger(text, 0, 2 ** 16), 0)
+    .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : EXIT.failed));
+}
+
+/** Scripts must be able to tell kvorum's own errors from the exit codes of the command. */
+async function reportingErrors(run: () => Promise<void>): Promise<void> {
+  try {
+    await run();
+  } catch (error) {
+    const isExpected =
+      error instanceof ConfigError ||
+      error instanceof CommandError ||
+      (error instanceof Error && 'code' in error);
+    if (!isExpected) throw error;
+    note(`kvorum: ${error.message}`);
+    process.exitCode = EXIT.failed;
+  }
+}
+
+/** Without `--`, options of the command would be taken for those of kvorum. */
+function requireSeparator(self: Command, argv: readonly string[]): void {
+  if (argv.length > 0 && self.parent?.args.at(-argv.length - 1) !== '--')
+    throw new CommandError(`put -- before the command: kvorum ${self.name()} ${self.usage()}`);
+}
+
+function readMs(text: string, min: number): number {
+  const [, number, unit = 's'] = /^(\d+(?:\.\d+)?)(ms|[smhd])?$/.exec(text) ?? [];
+  const ms = Math.round(Number(number) * (MS_PER[unit] ?? 0));
+  if (ms >= min && ms <= DURATION_MS_MAX) return ms;
+  throw new InvalidArgumentError(`Use a duration from ${min / 1000}s to 24d, such as 1500ms, 10s or 5m.`);
+}
+
+function readLimit(text: string): number {
+  // In flock(1), -n has no argument and means "do not wait".
+  if (!/^\d+$/.test(text))
+    throw new InvalidArgumentError('Specify the number of holders. To try without waiting, use --wait 0.');
+  return readInteger(text, 1, 2 ** 31);
+}
+
+function readInteger(text: string, min: number, max: number): number {
+  if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+  throw new InvalidArgumentError(`Use a whole number from ${min} to ${max}.`);
+}

@@ -1,0 +1,191 @@
+/** `kvorum lock` and `kvorum watch` as shell scripts use them. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { send } from '../http/send.ts';
+import { type NodeProcess, urlOf } from '../integration/cluster.ts';
+import { type Program, type ProgramOptions, startKvorum } from '../support/processes.ts';
+import { folder, stopAfterTest, suiteCluster } from '../support/resources.ts';
+import { until } from '../support/wait.ts';
+
+const cluster = suiteCluster(1);
+let node: NodeProcess;
+
+beforeAll(async () => {
+  node = await cluster.leader();
+});
+
+const run = async (...args: unknown[]) => (await send(node, 'POST /v1/command', args)).json['result'];
+
+/** `line`: the subcommand with its options, separated by spaces. */
+function start(line: string, command: readonly string[] = [], options?: ProgramOptions): Program {
+  const args = [...line.split(' '), '--url', urlOf(node), ...(command.length > 0 ? ['--', ...command] : [])];
+  return stopAfterTest(startKvorum(args, options));
+}
+
+const sh = (script: string): string[] => ['sh', '-c', script];
+/** Runs until it reads a line. */
+const HOLD = sh('echo held; read line');
+
+async function holding(line: string, command = HOLD): Promise<Program> {
+  const holder = start(line, command);
+  await holder.prints('held');
+  return holder;
+}
+
+const queued = (name: string, count: number) =>
+  until(
+    `${count} waiters`,
+    async () => (await send(node, `GET /v1/locks/${name}`)).json['waiting'] === count,
+  );
+
+describe('kvorum lock', () => {
+  test('passes arguments, streams, a rising token and the exit code, and releases the lock', async () => {
+    const script = 'cat; echo "$KVORUM_TOKEN $0 $1"; echo problem >&2; exit 7';
+    const tokens: number[] = [];
+    for (let count = 0; count < 2; count++) {
+      const { code, out, err } = await start('lock plain -w 0', [...sh(script), '$HOME; *', '--check'], {
+        input: 'in ',
+      }).ended;
+      expect({ code, out, err }).toEqual({
+        code: 7,
+        out: expect.stringMatching(/^in \d+ \$HOME; \* --check\n$/),
+        err: 'problem\n',
+      });
+      tokens.push(Number(out.split(' ')[1]));
+    }
+    expect(tokens[1]).toBeGreaterThan(tokens[0]!);
+    expect(await run('EXISTS', 'plain')).toBe(0);
+  });
+
+  test('does not run the command beyond the limit, and runs it after a release', async () => {
+    const [holder] = [await holding('lock two -n 2'), await holding('lock two -n 2')];
+    expect(await start('lock two -n 2 --wait 50ms', ['echo']).ended).toMatchObject({ code: 75, out: '' });
+    expect(await start('lock two -n 2 -w 0 -E 0', ['echo']).ended).toEqual({ code: 0, out: '', err: '' });
+    const [interrupted, waiter] = [start('lock two -n 2', ['echo']), start('lock two -n 2', ['echo', 'ran'])];
+    await queued('two', 2);
+    expect(await interrupted.stop('SIGTERM')).toEqual({ code: 143, out: '', err: '' });
+    expect((await send(node, 'GET /v1/locks/two')).json['waiting']).toBe(1);
+    holder.child.stdin.end('\n');
+    expect(await waiter.ended).toMatchObject({ code: 0, out: 'ran\n' });
+  });
+
+  test('forwards a signal, and keeps the lock until the command has exited', async () => {
+    const holder = await holding(
+      'lock signal',
+      sh('trap "echo trapped; read line; exit 3" TERM; echo held; sleep 60 & wait'),
+    );
+    holder.child.kill('SIGTERM');
+    await holder.prints('trapped');
+    expect((await start('lock signal -w 0', ['true']).ended).code).toBe(75);
+    holder.child.stdin.end('\n');
+    expect((await holder.ended).code).toBe(3);
+    expect(await run('EXISTS', 'signal')).toBe(0);
+  });
+
+  test('ends by SIGINT if the command does, so that a calling script stops', async () => {
+    const holder = await holding('lock interrupt');
+    await holder.stop('SIGINT');
+    expect(holder.child.signalCode).toBe('SIGINT');
+    expect(await run('EXISTS', 'interrupt')).toBe(0);
+  });
+
+  // In these tests, `ended` also waits for every process that has inherited the output.
+  test('stops all processes of the command when the cluster does not respond, even those that ignore SIGTERM', async () => {
+    const stubborn = 'trap "echo terminated" TERM; echo held; while :; do sleep 1; done';
+    const holder = await holding('lock frozen --ttl 3s', sh(`sh -c '${stubborn}' & wait`));
+    node.process!.kill('SIGSTOP');
+    onTestFinished(() => void node.process!.kill('SIGCONT'));
+    expect(await holder.ended).toMatchObject({
+      code: 76,
+      out: 'held\nterminated\n',
+      err: expect.stringContaining('lost'),
+    });
+  });
+
+  test('stops the command when its lease is revoked', async () => {
+    const holder = await holding('lock revoked --ttl 3s');
+    const { holders } = (await send(node, 'GET /v1/locks/revoked')).json as { holders: { lease: number }[] };
+    await run('KVORUM.LEASE', 'KILL', holders[0]!.lease);
+    expect((await holder.ended).code).toBe(76);
+  });
+
+  test('takes the command with it when it is killed, and the lock then expires', async () => {
+    const holder = await holding('lock killed --ttl 3s', sh('echo held; sleep 600 & wait'));
+    await holder.stop('SIGKILL');
+    expect((await start('lock killed', ['true']).ended).code).toBe(0);
+  });
+
+  test.each([
+    ['lock errors', ['no-such-program'], 127, 'not found'],
+    ['lock errors', ['/'], 126, 'cannot run'],
+    ['lock errors ls', [], 125, 'put -- before'],
+    ['lock errors -n', ['true'], 125, '--wait 0'],
+    ['lock errors --ttl 10ms', ['true'], 125, 'from 1s'],
+    ['lock errors --user nobody --password 0123456789abcdef', ['true'], 125, 'password'],
+  ])('%s -- %s exits with %i', async (line, command, code, message) => {
+    expect(await start(line, command).ended).toMatchObject({ code, err: expect.stringContaining(message) });
+    expect(await run('EXISTS', 'errors')).toBe(0);
+  });
+});
+
+describe('kvorum watch', () => {
+  test('prints each change on one line without control characters, as text or JSON', async () => {
+    const [text, json] = [start('watch p/ --state --previous'), start('watch p/ --state --json')];
+    for (const watcher of [text, json]) await watcher.prints('ready');
+    await run('SET', 'p/\n', '\x1b[2J\x9bé');
+    await run('SET', 'p/\n', { base64: '/w==' });
+    await run('RPUSH', 'p/list', 'x');
+    await run('DEL', 'p/list');
+    for (const watcher of [text, json]) await watcher.prints('deleted');
+    expect(text.out.split('\n').slice(2, -1)).toEqual([
+      String.raw`set "p/\n" "\u001b[2J\u009bé"`,
+      String.raw`set "p/\n" "\xff" was "\u001b[2J\u009bé"`,
+      'set "p/list" (list)',
+      'delete "p/list" (deleted)',
+    ]);
+    expect(json.out).not.toContain('\x9b');
+    expect(
+      json.out
+        .split('\n')
+        .slice(2, 4)
+        .map((line) => JSON.parse(line)),
+    ).toMatchObject([{ type: 'set', key: 'p/\n', value: '\x1b[2J\x9bé' }, { value: { base64: '/w==' } }]);
+  });
+
+  test('ends quietly when its output is closed', async () => {
+    const watcher = start('watch closed --state');
+    await watcher.prints('ready');
+    watcher.child.stdout.destroy();
+    await run('SET', 'closed', '1');
+    expect(await watcher.ended).toMatchObject({ code: 0, err: '' });
+  });
+
+  test('passes the changes during a run to one further run, even after a failure', async () => {
+    const cwd = folder();
+    const script = 'echo start; cat >>input; until [ -e go ]; do sleep 0.02; done; echo end; exit 1';
+    const watcher = start('watch r/ --state --delay 1s', sh(script), { cwd });
+    await watcher.prints('start');
+    const keys = ['r/$(touch injected)', 'r/2', 'r/3'];
+    for (const key of keys) await run('SET', key, '`touch injected`');
+    writeFileSync(join(cwd, 'go'), '');
+    await watcher.prints('start\nend\nstart\nend\n');
+    expect(await watcher.stop('SIGTERM')).toMatchObject({
+      code: 143,
+      out: 'start\nend\nstart\nend\n',
+      err: expect.stringContaining('code 1'),
+    });
+    const lines = readFileSync(join(cwd, 'input'), 'utf8').trim().split('\n');
+    expect(lines.map((line) => JSON.parse(line)).map(({ type, key }) => key ?? type)).toEqual([
+      'reset',
+      'ready',
+      ...keys,
+    ]);
+    expect(existsSync(join(cwd, 'injected'))).toBe(false);
+  });
+
+  test('exits if the command cannot be started, or the user is rejected', async () => {
+    expect((await start('watch x --state', ['no-such-program']).ended).code).toBe(127);
+    expect((await start('watch x --user nobody').ended).code).toBe(125);
+  });
+});
