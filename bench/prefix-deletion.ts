@@ -2,12 +2,13 @@
  * `node bench/prefix-deletion.ts [keys]`: deletes a million keys by their prefix on one node, and reports how
  * long that takes and how long it delays another client.
  */
-import { send } from '../test/http/send.ts';
 import { Cluster } from '../test/integration/cluster.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { setup } from '../test/support/build.ts';
 import { RespClient } from '../test/support/resp-client.ts';
 
 const KEYS_PER_WRITE = 1000;
+const TIMEOUT_MS = 280_000;
 const keys = Number(process.argv[2] ?? 1e6);
 
 await setup();
@@ -24,14 +25,17 @@ try {
   }
   const start = performance.now();
   const state = { isDeleting: true };
-  const deletion = send(node, 'DELETE /v1/kv?prefix=doomed:').finally(() => (state.isDeleting = false));
+  const deletion = cluster
+    .request(node, 'DELETE /v1/kv?prefix=doomed:', undefined, TIMEOUT_MS)
+    .finally(() => (state.isDeleting = false));
   const delays: number[] = [];
   while (state.isDeleting) {
     const sentAt = performance.now();
     await client.send([['GET', 'other']]);
     delays.push(performance.now() - sentAt);
+    await sleep(1);
   }
-  console.log(`${(await deletion).text} in ${((performance.now() - start) / 1000).toFixed(1)} s`);
+  console.log(`${await (await deletion).text()} in ${((performance.now() - start) / 1000).toFixed(1)} s`);
   delays.sort((one, other) => one - other);
   const at = (share: number): string => (delays.at(Math.floor(share * (delays.length - 1))) ?? 0).toFixed(1);
   console.log(`GET meanwhile: p50 ${at(0.5)} ms, p99 ${at(0.99)} ms, max ${at(1)} ms`);
