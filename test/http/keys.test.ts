@@ -159,7 +159,13 @@ test.each<[string, unknown, Record<string, string>, number, string]>([
   ['GET /v1/watch', undefined, {}, 400, 'prefix'],
   ['POST /v1/transaction', { if: [{ key: 'k', verison: 1 }] }, {}, 400, 'verison'],
   ['POST /v1/transaction', { then: [['SET', 'bad', 'v'], ['kvorum.else']] }, {}, 400, 'unknown command'],
-  ['POST /v1/transaction', { mode: 'atomic', then: [['SET', 'bad', 'v'], ['FLUSHALL']] }, {}, 400, 'only commands on keys'],
+  [
+    'POST /v1/transaction',
+    { mode: 'atomic', then: [['SET', 'bad', 'v'], ['FLUSHALL']] },
+    {},
+    400,
+    'only commands on keys',
+  ],
   ['POST /v1/transaction', { then: [['SET', 'bad', 'v']], else: [['INFO']] }, {}, 400, 'info'],
 ])('%s %j %j gets a problem+json error, and writes nothing', async (line, body, headers, status, word) => {
   const response = await ask(line, body, headers);

@@ -195,7 +195,7 @@ function checkWrites(
 ): void {
   // A leader change has left the outcome unknown.
   if (responses.some(({ status }) => status === 504)) return;
-  const { status, headers } = responses.find((response) => response.status !== 503) ?? responses[0]!;
+  const { status, headers, json } = responses.find((response) => response.status !== 503) ?? responses[0]!;
   const isRun = status < 300 && headers['idempotency-replayed'] === undefined;
   // Checks rely mainly on `set` events, because a deletion may also be caused by an expiring key.
   const sets = changes.filter((change) => change.type === 'set');
@@ -209,9 +209,14 @@ function checkWrites(
       changes.filter((change) => change.type === 'delete' && bytesOf(change.key) === key).length,
       1,
     );
-  else if (isRun && operationId === 'runTransaction')
-    assert.equal(sets.filter((set) => set.key === TRACE).length, 1);
-  else if (isRun && operationId === 'runCommand') {
+  else if (isRun && operationId === 'runTransaction') {
+    const { mode } = JSON.parse(body ?? '{}') as { mode?: string };
+    const hasFailed = (json['results'] as ({ error?: unknown } | null)[]).some((each) => each?.error);
+    // A read that fails undoes nothing, so either outcome is possible.
+    const isUndone = mode === 'preview' || (mode === 'atomic' && hasFailed && sets.length === 0);
+    if (isUndone) assert.deepEqual(sets, []);
+    else assert.equal(sets.filter((set) => set.key === TRACE).length, 1);
+  } else if (isRun && operationId === 'runCommand') {
     const alwaysWrites = /^\["(SET|INCR|RPUSH|XADD)"/.test(body ?? '');
     assert(alwaysWrites ? sets.length === 1 : sets.length <= 1, `${sets.length} keys were written`);
   } else assert.deepEqual(sets, []);
