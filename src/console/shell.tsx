@@ -50,7 +50,7 @@ const PAGES: readonly [PageRow, ...PageRow[]] = [
   { name: 'largest', title: 'Largest keys', Page: LargestKeys, keys: true, icon: 'M3 14V2m5 12V7m5 7v-3' },
   {
     name: 'locks',
-    title: 'Locks',
+    title: 'Locks and leases',
     Page: LocksPage,
     live: true,
     keys: true,

@@ -4,6 +4,7 @@ import { FirstRows, FOLDER_ROWS } from './key-tree.ts';
 
 test('merging the first rows of each part gives the first rows of the whole, with exact counts', () => {
   const ids = fc.array(fc.integer({ min: 1000, max: 1500 }).map(String), { maxLength: 800, size: 'max' });
+  const ascending = Array.from({ length: 300 }, (_, at) => `${1000 + at}`);
   fc.assert(
     fc.property(fc.array(ids, { maxLength: 4 }), fc.constantFrom('', '1200', '1450'), (parts, after) => {
       const merged = new FirstRows();
@@ -16,6 +17,6 @@ test('merging the first rows of each part gives the first rows of the whole, wit
       const expected = Array.from(all, ([id, { length }]) => ({ id, name: id, count: length }));
       expect(merged.sorted()).toEqual(expected.filter(({ id }) => id > after).slice(0, FOLDER_ROWS + 1));
     }),
-    { numRuns: 30 },
+    { numRuns: 30, examples: [[[[...ascending, ...ascending]], '']] },
   );
 });

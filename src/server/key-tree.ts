@@ -91,6 +91,7 @@ export interface KeyRow {
   /** Memory in bytes. */
   readonly size: number;
   readonly ttlMs: number | null;
+  readonly isLeased: boolean;
 }
 
 /** Returns the folder directly inside `parent` that holds the key, or `null` if `parent` itself holds it. */

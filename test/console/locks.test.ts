@@ -29,6 +29,7 @@ test("a lock shows its holder and queue, and revoking another user's lease passe
     .first()
     .click();
   await waitForText(page, '2 matching keys');
+  await waitForText(page, 'by lease');
   await click(page, 'Delete matching keys');
   await waitForText(page, '1 key will be deleted');
   await click(page, 'Cancel');

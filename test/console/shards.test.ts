@@ -55,6 +55,11 @@ test('shows the shards, a migration with its progress, and the keys of both shar
   const names = await post(s2, '/v1/console/names', query, 'ann:pw');
   expect(await names.json()).toMatchObject({ parts: [{ matched: 0, keys: [] }, { matched: 1 }] });
 
+  const lease = await send(s2, 'KVORUM.LEASE', 'GRANT', '600000');
+  for (const name of ['{a}lock', '{b}lock']) await send(s2, 'KVORUM.LOCK', name, lease);
+  await go(page, 'Locks and leases');
+  for (const text of ['{a}lock', '{b}lock', 'of 10 min']) await waitForText(page, text);
+
   await sharded.shards.get('main')!.kill(main);
   await go(page, 'Shards');
   await waitForText(card, 'unreachable');

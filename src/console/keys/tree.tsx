@@ -220,7 +220,8 @@ function Folder(
 }
 
 function Key(props: Placed & Props & { row: KeyRow; choose: () => void }): VNode {
-  const { name, bucket, type, ttlMs, size: bytes } = props.row;
+  const { name, bucket, type, ttlMs, isLeased, size: bytes } = props.row;
+  const ttl = ttlMs === null ? (isLeased ? 'by lease' : null) : duration(ttlMs);
   const label = <KeyName name={name} folder={props.parent} />;
   return (
     <tr aria-current={bucket === null && name === props.open} style={indented(props.depth)}>
@@ -238,7 +239,7 @@ function Key(props: Placed & Props & { row: KeyRow; choose: () => void }): VNode
       <td>
         <TypeBadge type={type} />
       </td>
-      <td class={ttlMs === null ? 'muted none' : 'ttl'}>{ttlMs === null ? '–' : duration(ttlMs)}</td>
+      <td class={ttl === null ? 'muted none' : 'ttl'}>{ttl ?? '–'}</td>
       <td>{size(bytes)}</td>
     </tr>
   );

@@ -92,6 +92,7 @@ async function scanTree(context: ScanContext, query: TreeQuery): Promise<TreePar
         type: entry.type,
         size: keyspace.bytesOf(entry),
         ttlMs: entry.expiresAt === 0 ? null : Math.max(0, entry.expiresAt - now()),
+        isLeased: entry.lease !== 0,
       });
       return;
     }
