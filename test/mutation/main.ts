@@ -15,6 +15,7 @@ import { parseArgs } from 'node:util';
 import { LEASES } from './leases.ts';
 import { MUTATION_VARIABLE } from './mutate.ts';
 import { type Edit, MUTATIONS, type Mutation } from './mutations.ts';
+import { SHARD_LEASES } from './shard-leases.ts';
 import { TESTED, type TestedMutation } from './tested.ts';
 
 /** Maximum number of seeds to try for detecting the removal of a guard, for each of the three simulators. */
@@ -115,7 +116,7 @@ async function test(mutation: TestedMutation): Promise<Outcome> {
   return { mutation, finding, false: same !== null, seconds: (performance.now() - began) / 1000 };
 }
 
-const ALL: readonly (Mutation | TestedMutation)[] = [...MUTATIONS, ...TESTED, ...LEASES];
+const ALL: readonly (Mutation | TestedMutation)[] = [...MUTATIONS, ...TESTED, ...LEASES, ...SHARD_LEASES];
 
 function chosen(only: string | undefined): typeof ALL {
   if (only === undefined) return ALL;

@@ -211,34 +211,6 @@ export const SHARD_GUARDS: readonly Edit[] = [
   },
   // --- Leases ----------------------------------------------------------------------------------------------
   {
-    name: 'shard-lease-emptied',
-    fault: 'a node that is installing a snapshot tells other shards that no lease exists',
-    file: 'server/shards/lease-sync.ts',
-    find: ' || store.isEmptied',
-    replace: '',
-  },
-  {
-    name: 'shard-lease-update-once',
-    fault: 'a shard applies a delayed update of its leases',
-    file: 'store/slots/lease-copies.ts',
-    find: ' || from.ends !== own.ends || from.checked !== own.checked',
-    replace: '',
-  },
-  {
-    name: 'shard-lease-lagging',
-    fault: 'a lagging node of the first shard reports leases whose ends a shard has already passed',
-    file: 'store/slots/lease-copies.ts',
-    find: 'if (mark.ends < from.ends) return null;',
-    replace: '',
-  },
-  {
-    name: 'shard-lease-no-return',
-    fault: 'a copy of a lease that arrives after its end is kept',
-    file: 'store/slots/lease-copies.ts',
-    find: 'copy.id > shard.leasesReceived && ',
-    replace: '',
-  },
-  {
     name: 'shard-lease-missed-ends',
     fault: 'a shard keeps the leases whose ends it has missed',
     file: 'store/slots/lease-copies.ts',
@@ -272,13 +244,6 @@ export const SHARD_GUARDS: readonly Edit[] = [
     file: 'store/slots/lease-copies.ts',
     find: 'leases.addCopy(copy);',
     replace: 'leases.start(copy);',
-  },
-  {
-    name: 'shard-lease-revoke-waits',
-    fault: 'REVOKE replies before the other shards have ended the lease',
-    file: 'server/shards/lease-commands.ts',
-    find: 'await this.#sync.awaitAllShards();',
-    replace: ';',
   },
   // --- Timeouts, routing and pub/sub -----------------------------------------------------------------------
   {

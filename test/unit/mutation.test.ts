@@ -2,9 +2,10 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { MUTATIONS } from '../mutation/mutations.ts';
 import { LEASES } from '../mutation/leases.ts';
+import { SHARD_LEASES } from '../mutation/shard-leases.ts';
 import { TESTED } from '../mutation/tested.ts';
 
-const GUARDS = [...MUTATIONS, ...TESTED, ...LEASES];
+const GUARDS = [...MUTATIONS, ...TESTED, ...LEASES, ...SHARD_LEASES];
 
 test.each(GUARDS)(
   'the source text that the mutation $name replaces occurs exactly once',

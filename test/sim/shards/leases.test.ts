@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Operator } from '../../../src/server/shards/operator.ts';
 import { UPDATED_LEASES_MAX } from '../../../src/store/slots/lease-copies.ts';
-import { FIRST_POSITION } from '../../../src/store/slots/state.ts';
+import { FIRST_POSITION, NO_LEASE_PROGRESS } from '../../../src/store/slots/state.ts';
 import { callOf } from '../../../src/store/table.ts';
 import { callAt, command, transaction } from './caller.ts';
 import { HIGH, LOW, runScripted, runSharded, type Story, UPPER_HALF } from './scripted.ts';
@@ -64,6 +64,31 @@ test.for(['main', 's2'])('a node of %s grants, describes and revokes a lease for
     ]);
   }),
 );
+
+test('GRANT and REVOKE reply only when a slow shard has applied them', () =>
+  runSharded(2, async (story) => {
+    const second = story.group('s2');
+    const stall = (): void => {
+      second.isDiskFull = true;
+      story.world.time.after(300, () => (second.isDiskFull = false));
+    };
+    stall();
+    const id = await grant(story, 'main');
+    expect(leasesIn(story, 's2')).toContain(id);
+    stall();
+    await story.send('main', `kvorum.lease revoke ${id}`);
+    expect(leasesIn(story, 's2')).not.toContain(id);
+  }));
+
+test('a node of the first shard serves no update while it installs a snapshot', () =>
+  runSharded(2, async (story) => {
+    await grant(story, 'main');
+    story.node('main').store.emptyForRestore();
+    const update = story
+      .node('s2')
+      .shards.remoteShards.ask('main', { type: 'leases', from: NO_LEASE_PROGRESS });
+    await expect(update).rejects.toThrow('does not have the lease table');
+  }));
 
 test('a renewal at another shard extends the lease, and adds no entry to that shard', () =>
   runSharded(2, async (story) => {

@@ -149,6 +149,7 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
     'lock expiries',
     'lock rejectedWrites',
   ],
+  ['leases-without-faults', { hasLocks: true, actions: [] }, 'copy of a lease ended', 'lock expiries'],
   [
     'leases-ahead-of-the-target',
     { hasLocks: true, actions: [], shards: 3, trouble: 0.04 },

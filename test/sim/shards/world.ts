@@ -78,6 +78,7 @@ export const LOCKS_ONLY: Partial<Plan> = {
   hasLocks: true,
   actions: [],
   nodes: 2,
+  chunkBytes: 600,
   hasLongValues: false,
   outage: null,
   isUpgraded: false,
@@ -248,7 +249,8 @@ export class World {
     const { time, groups, admin, oracle, plan, clients } = this;
     // Wait for the first entries, which set the version of each cluster.
     await time.sleep(120);
-    const sessions = await clients.prepare(CLIENTS);
+    const hasClients = plan.actions.length > 0;
+    const sessions = hasClients ? await clients.prepare(CLIENTS) : [];
     if (plan.isUpgraded) {
       let isOver = false;
       const upgrades = Promise.all(groups.map((group) => upgrade(this, group))).then(() => (isOver = true));
@@ -267,10 +269,10 @@ export class World {
     if (plan.actions.includes('push')) this.start(clients.consume());
     this.start(this.nemesis.run());
     const actors = Promise.all([
-      ...(plan.actions.length > 0 ? sessions : []).map((session) => clients.run(session)),
+      ...sessions.map((session) => clients.run(session)),
       ...lockClients,
       admin.run(),
-      admin.run(),
+      ...(hasClients ? [admin.run()] : []),
       ...(plan.hasDisaster ? [loseAndRecover(this, unsharded)] : []),
     ]);
     this.start(actors);
@@ -284,7 +286,7 @@ export class World {
       clients.pendingWork() ??
       this.subscribers.pendingWork();
     await this.until(pendingWork);
-    await clients.finish();
+    if (hasClients) await clients.finish();
     await this.until(pendingWork);
     oracle.finish();
     this.leases.finish();

@@ -1,0 +1,68 @@
+/** The guards of lease copies that the shard simulator reaches too rarely: see `tested.ts`. */
+import type { TestedMutation } from './tested.ts';
+
+export const SHARD_LEASES: readonly TestedMutation[] = [
+  {
+    name: 'shard-lease-emptied',
+    fault: 'a node that is installing a snapshot tells other shards that no lease exists',
+    file: 'server/shards/lease-sync.ts',
+    find: ' || store.isEmptied',
+    replace: '',
+    test: 'test/sim/shards/leases.test.ts',
+    title: 'serves no update while it installs a snapshot',
+  },
+  {
+    name: 'shard-lease-update-once',
+    fault: 'a shard applies a delayed update of its leases',
+    file: 'store/slots/lease-copies.ts',
+    find: ' || from.ends !== own.ends || from.checked !== own.checked',
+    replace: '',
+    test: 'src/store/slots/lease-copies.test.ts',
+    title: 'a duplicated update',
+  },
+  {
+    name: 'shard-lease-lagging',
+    fault: 'a lagging node of the first shard reports leases whose ends a shard has already passed',
+    file: 'store/slots/lease-copies.ts',
+    find: 'if (mark.ends < from.ends) return null;',
+    replace: '',
+    test: 'src/store/slots/lease-copies.test.ts',
+    title: 'a lagging node does not list',
+  },
+  {
+    name: 'shard-lease-no-return',
+    fault: 'a copy of a lease that arrives after its end is kept',
+    file: 'store/slots/lease-copies.ts',
+    find: 'copy.id > shard.leasesReceived && ',
+    replace: '',
+    test: 'src/store/slots/lease-copies.test.ts',
+    title: 'a migration delivers after the end',
+  },
+  {
+    name: 'shard-lease-revoke-waits',
+    fault: 'REVOKE replies before the other shards have ended the lease',
+    file: 'server/shards/lease-commands.ts',
+    find: 'await this.#sync.awaitAllShards();',
+    replace: ';',
+    test: 'test/sim/shards/leases.test.ts',
+    title: 'reply only when a slow shard',
+  },
+  {
+    name: 'shard-lease-time-stops',
+    fault: 'leases run out while a frozen first shard rejects their renewals',
+    file: 'server/engine/lease-clock.ts',
+    find: ' || this.#isStopped()',
+    replace: '',
+    test: 'test/sim/shards/leases.test.ts',
+    title: 'do not run out while the first shard waits',
+  },
+  {
+    name: 'shard-lease-old-target',
+    fault: 'leased keys and locks migrate to a shard whose log format has none',
+    file: 'server/shards/chunk-source.ts',
+    find: 'leasesReceived === undefined && ',
+    replace: 'false && ',
+    test: 'test/sim/shards/leases.test.ts',
+    title: 'migrates no slots to a shard whose log format has none',
+  },
+];
