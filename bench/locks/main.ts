@@ -40,7 +40,7 @@ console.log(
 );
 await compareHandoffs();
 if (Number(options.leases) > 0) await compareLeases(Number(options.leases), Number(options['lease-seconds']));
-process.exit(0);
+process.exit();
 
 async function compareHandoffs(): Promise<void> {
   const running = { etcd: await SYSTEMS.etcd.start(), kvorum: await SYSTEMS.kvorum.start() };
@@ -120,6 +120,11 @@ async function compareLeases(count: number, seconds: number): Promise<void> {
     const busy = await whileRenewing(client, running, count, async () => {
       await sleep(Math.min(RENEWAL_INTERVAL_MS, seconds * 1000));
       return percentOfCore(running, seconds);
+    }).catch((error: unknown) => {
+      // The other systems' figures are still valid.
+      console.log(`${client.name} did not keep its leases alive: ${String(error)}\n`);
+      process.exitCode = 1;
+      return [Number.NaN];
     });
     rows.push([client.name, ...[sum(idle), sum(busy), busy[0] ?? 0].map(short)]);
     await running.stop();
@@ -158,17 +163,20 @@ async function whileRenewing<Result>(
       sent += 1;
     }
   }, 1);
-  for (let at = 0; at < LEASE_CONNECTIONS; at += 1) {
-    const connection = connections[at % connections.length] as Leases;
-    for (const [position, id] of (await connection.grant(step)).entries())
-      slots[position * LEASE_CONNECTIONS + at] = { connection, id };
+  try {
+    for (let at = 0; at < LEASE_CONNECTIONS; at += 1) {
+      const connection = connections[at % connections.length] as Leases;
+      for (const [position, id] of (await connection.grant(step)).entries())
+        slots[position * LEASE_CONNECTIONS + at] = { connection, id };
+    }
+    const result = await measure();
+    if (failed > 0 || sent - confirmed > count)
+      throw new Error(`${failed} renewals failed, and ${sent - confirmed} have no reply`);
+    return result;
+  } finally {
+    clearInterval(timer);
+    await Promise.all(connections.map((connection) => connection.close()));
   }
-  const result = await measure();
-  clearInterval(timer);
-  if (failed > 0 || sent - confirmed > count)
-    throw new Error(`${client.name}: ${failed} renewals failed, and ${sent - confirmed} have no reply`);
-  await Promise.all(connections.map((connection) => connection.close()));
-  return result;
 }
 
 /** Resolves to the CPU usage of each node during the next seconds, the leader's first. */
