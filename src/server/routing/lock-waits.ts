@@ -133,7 +133,11 @@ export class LockWaits implements WaiterOwner {
       cleared: lookAtAll,
       swapped: lookAtAll,
       restored: lookAtAll,
-      shardChanged: lookAtAll,
+      shardChanged: () => {
+        // A recovery may set a shard's write number back, so that all its views would seem outdated.
+        if (this.#options.engine.store.shard.state?.clusterId === '') this.clock.soon(() => this.endAll());
+        else lookAtAll();
+      },
     });
     this.#leaderSeenAt = this.clock.monotonic();
     const cancel = this.clock.every(LEADER_CHECK_MS, () => this.#checkLeader());
