@@ -1,3 +1,4 @@
+import { getEventListeners } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
@@ -40,10 +41,13 @@ test.each<[unknown, object]>([
 });
 
 describe('retries', () => {
-  /** A status and an error code, or a broken connection. The last one is repeated. */
-  type Outcome = readonly [number, string] | 'break';
+  /** A status and an error code, a broken connection, or no response. The last one is repeated. */
+  type Outcome = readonly [number, string] | 'break' | 'silence';
 
-  async function connectTo(outcomes: readonly Outcome[]): Promise<{ kv: Connection; keys: unknown[] }> {
+  async function connectTo(
+    outcomes: readonly Outcome[],
+    timeout?: number,
+  ): Promise<{ kv: Connection; keys: unknown[] }> {
     const keys: unknown[] = [];
     let isConnected = false;
     const server = createServer(({ headers }: IncomingMessage, response: ServerResponse) => {
@@ -51,11 +55,12 @@ describe('retries', () => {
         ? outcomes[Math.min(keys.push(headers['idempotency-key']), outcomes.length) - 1]!
         : [200];
       if (outcome === 'break') return void response.destroy();
+      if (outcome === 'silence') return;
       response.writeHead(outcome[0], { 'content-type': 'application/json' });
       response.end(JSON.stringify(outcome[0] === 200 ? { result: 1 } : { code: outcome[1], detail: 'test' }));
     });
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-    const kv = await connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+    const kv = await connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`, { timeout });
     isConnected = true;
     onTestFinished(async () => void (await kv.close(), server.close()));
     return { kv, keys };
@@ -99,5 +104,25 @@ describe('retries', () => {
     const read = kv.execute(['GET', 'k'], { signal: controller.signal }).catch((error: unknown) => error);
     controller.abort('stop');
     expect([await write, await read]).toMatchObject([{ code: 'UNKNOWN' }, 'stop']);
+  });
+
+  test('requests that queue in the client end when their signal aborts', async () => {
+    const { kv } = await connectTo(['silence'], Infinity);
+    const [first, second] = [new AbortController(), new AbortController()];
+    onTestFinished(() => first.abort());
+    const sent = Array.from({ length: 64 }, () => kv.execute(['GET', 'k'], { signal: first.signal }));
+    const settled = Promise.allSettled(sent);
+    const { signal } = second;
+    const queued = Promise.allSettled([
+      kv.set('k', '1', { signal }),
+      kv.lock('l', { signal }),
+      kv.lease({ signal }),
+    ]);
+    // Adding a listener takes time in proportion to their number.
+    expect(getEventListeners(signal, 'abort')).toHaveLength(1);
+    second.abort('stop');
+    for (const result of await queued) expect(result).toEqual({ status: 'rejected', reason: 'stop' });
+    first.abort();
+    await settled;
   });
 });

@@ -6,11 +6,27 @@ export function checkSignal(signal: AbortSignal | undefined): void {
     throw invalidArgument('signal', signal, 'an AbortSignal');
 }
 
+/** All functions of a signal share one listener, because adding a listener searches the existing ones. */
+const callbacks = new WeakMap<AbortSignal, Set<() => void>>();
+
+function runCallbacks(this: AbortSignal): void {
+  for (const run of callbacks.get(this) ?? []) run();
+  callbacks.delete(this);
+}
+
 /** Calls `run` when the signal aborts, or now if it has. Returns a function that removes the listener. */
 export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
-  if (signal?.aborted === true) run();
-  else signal?.addEventListener('abort', run, { once: true });
-  return () => signal?.removeEventListener('abort', run);
+  if (signal === undefined) return () => {};
+  if (signal.aborted) {
+    run();
+    return () => {};
+  }
+  const all = callbacks.get(signal) ?? new Set();
+  callbacks.set(signal, all.add(run));
+  signal.addEventListener('abort', runCallbacks, { once: true });
+  return () => {
+    if (all.delete(run) && all.size === 0) signal.removeEventListener('abort', runCallbacks);
+  };
 }
 
 /**

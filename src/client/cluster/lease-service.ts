@@ -61,7 +61,7 @@ export class HttpLeaseService implements LeaseService {
     } as const;
     const { nodes, attemptMs } = requests;
     const response = await (waitMs === 0
-      ? nodes.limited(() => nodes.send(request, attemptMs, signal))
+      ? requests.attempt(request, signal)
       : nodes.poll(request, waitMs + attemptMs, signal));
     return problemOf(response)?.code === 'locked'
       ? null
@@ -85,11 +85,8 @@ export class HttpLeaseService implements LeaseService {
   }
 
   async #command(args: Command, signal: AbortSignal): Promise<Value> {
-    const { nodes, attemptMs } = this.#requests;
-    return replyOf(
-      await nodes.limited(() => nodes.send(this.#requests.command(args), attemptMs, signal)),
-      args,
-    );
+    const requests = this.#requests;
+    return replyOf(await requests.attempt(requests.command(args), signal), args);
   }
 }
 

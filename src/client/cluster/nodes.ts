@@ -4,6 +4,7 @@
  */
 import { CommandError, StoreError } from '../../files/errors.ts';
 import type { ClusterOptions } from '../connection.ts';
+import { onAbort } from '../signals.ts';
 import { Endpoint, type HttpRequest, type HttpResponse } from './http.ts';
 
 /** Further requests wait in the client. Renewals and waits for locks are not counted. */
@@ -48,10 +49,10 @@ export class Nodes {
     return Array.from(this.#failures.values()).join('; ');
   }
 
-  /** Runs `work` when few enough other requests are in flight. */
-  async limited<T>(work: () => Promise<T>): Promise<T> {
+  /** Runs `work` when few enough other requests are in flight. Until then, the signal cancels it. */
+  async limited<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
     if (this.#inFlight < REQUESTS_IN_FLIGHT_MAX) this.#inFlight++;
-    else await new Promise<void>((resolve) => this.#waiting.add(resolve));
+    else await this.#waitForTurn(signal);
     try {
       return await work();
     } finally {
@@ -137,6 +138,15 @@ export class Nodes {
   close(): void {
     this.#isClosed = true;
     for (const node of this.#all) node.close();
+  }
+
+  #waitForTurn(signal: AbortSignal | undefined): Promise<void> {
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    this.#waiting.add(resolve);
+    const unlisten = onAbort(signal, () => {
+      if (this.#waiting.delete(resolve)) reject(signal?.reason);
+    });
+    return promise.finally(unlisten);
   }
 
   #moveTo(at: number): void {

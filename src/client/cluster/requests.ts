@@ -55,6 +55,15 @@ export class Requests {
     return this.post('/v1/command', args.map(toJson));
   }
 
+  /** Makes a single attempt, with the errors of `Nodes.send`. */
+  attempt(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+    const { nodes, attemptMs, timeoutMs } = this;
+    return this.#queued(signal, async (until) => {
+      if (performance.now() < until) return nodes.send(request, attemptMs, signal);
+      throw new StoreError('UNAVAILABLE', `no node responded within ${timeoutMs} ms (${nodes.failures})`);
+    });
+  }
+
   /** Resolves to the body of the response. */
   async run(given: HttpRequest, { name, isWrite, signal, isSlow }: RetryOptions): Promise<unknown> {
     const { nodes, timeoutMs } = this;
@@ -64,12 +73,9 @@ export class Requests {
     let attemptMs = isSlow === true ? timeoutMs : this.attemptMs;
     let isInDoubt = false;
     let response: HttpResponse;
-    const queuedAt = performance.now();
     try {
-      response = await nodes.limited(() => {
-        // Time in the client's own queue counts only while the cluster is failing.
-        const until = Math.max(queuedAt, nodes.failingSince ?? performance.now()) + timeoutMs;
-        return retry(systemClock, until, signal, async () => {
+      response = await this.#queued(signal, (until) =>
+        retry(systemClock, until, signal, async () => {
           const start = performance.now();
           if (start >= until) throw new StoreError('UNAVAILABLE', 'timeout');
           try {
@@ -79,8 +85,8 @@ export class Requests {
             if (performance.now() - start >= attemptMs - 1) attemptMs *= 2;
             throw error;
           }
-        });
-      });
+        }),
+      );
     } catch (error) {
       const isAborted = signal?.aborted === true;
       const why = isAborted ? 'aborted' : `no node served it within ${timeoutMs} ms (${nodes.failures})`;
@@ -93,6 +99,17 @@ export class Requests {
     if (isInDoubt && !isOutcome(response))
       throw unknownOutcome(name, `a retry got ${problem?.code ?? response.status}`);
     return bodyOf(response, name);
+  }
+
+  /**
+   * Passes the deadline to `work`. Time in the client's own queue counts only while the cluster is failing.
+   */
+  #queued<T>(signal: AbortSignal | undefined, work: (until: number) => Promise<T>): Promise<T> {
+    const { nodes, timeoutMs } = this;
+    const queuedAt = performance.now();
+    return nodes.limited(signal, () =>
+      work(Math.max(queuedAt, nodes.failingSince ?? performance.now()) + timeoutMs),
+    );
   }
 }
 
