@@ -1,6 +1,8 @@
 /** One connection to `GET /v1/watch` of one node. */
+import * as http from 'node:http';
+import * as https from 'node:https';
+import { json } from 'node:stream/consumers';
 import type { ConnectionOptions } from 'node:tls';
-import { Client } from 'undici';
 
 /** A node sends data every second. A node that is silent for this long is frozen or unreachable. */
 const SILENT_MS_MAX = 6000;
@@ -41,32 +43,28 @@ export async function* eventsAt(
   cluster: ClusterOptions,
   signal: AbortSignal,
 ): AsyncGenerator<ServerEvent> {
-  const { user, password, tls } = cluster;
-  const login = Buffer.from(`${user ?? 'default'}:${password ?? ''}`).toString('base64');
-  const client = new Client(url.origin, {
-    connect: { ...tls, timeout: SILENT_MS_MAX },
-    headersTimeout: SILENT_MS_MAX,
-    bodyTimeout: SILENT_MS_MAX,
+  const options = { ...cluster.tls, headers: credentialsOf(cluster), agent: false, signal };
+  const request = (url.protocol === 'https:' ? https : http).get(url, options);
+  const responded = new Promise<http.IncomingMessage>((resolve, reject) => {
+    request.on('response', resolve).on('error', reject);
   });
   try {
-    const { statusCode, body } = await client.request({
-      method: 'GET',
-      path: url.pathname + url.search,
-      headers: (user ?? password) === undefined ? {} : { authorization: `Basic ${login}` },
-      signal,
-    });
+    const response = await fromNode(responded);
+    const { statusCode = 0 } = response;
     if (statusCode !== 200) {
-      const { code = 'failed', detail = `the node responded with status ${statusCode}` } = (await body
-        .json()
-        .catch(() => ({}))) as Partial<Record<string, string>>;
+      const problem = (await fromNode(json(response)).catch(() => null)) as Partial<
+        Record<string, string>
+      > | null;
+      const { code = 'failed', detail = `the node responded with status ${statusCode}` } = problem ?? {};
       throw new WatchError(code, detail, statusCode);
     }
+    const chunks: AsyncIterator<Uint8Array> = response[Symbol.asyncIterator]();
     const decoder = new TextDecoder();
     const fields = new Map<string, string>();
     let begun = '';
-    for await (const chunk of body as AsyncIterable<Uint8Array>) {
+    for (let next = await fromNode(chunks.next()); next.done !== true; next = await fromNode(chunks.next())) {
       // Does not use readline, which also ends a line at U+2028, and reads ahead.
-      const lines = decoder.decode(chunk, { stream: true }).split('\n');
+      const lines = decoder.decode(next.value, { stream: true }).split('\n');
       lines[0] = begun + lines[0];
       begun = lines.pop() ?? '';
       for (const line of lines) {
@@ -78,6 +76,21 @@ export async function* eventsAt(
       }
     }
   } finally {
-    await client.destroy();
+    request.destroy();
   }
+}
+
+/** Fails if the node stays silent. The time that the caller takes between two events does not count. */
+function fromNode<Result>(pending: Promise<Result>): Promise<Result> {
+  const { promise: silence, reject } = Promise.withResolvers<never>();
+  const timer = setTimeout(() => reject(new Error(`no data for ${SILENT_MS_MAX} ms`)), SILENT_MS_MAX);
+  return Promise.race([pending, silence]).finally(() => clearTimeout(timer));
+}
+
+/** Returns the request headers that authenticate the user. */
+export function credentialsOf({ user, password }: Omit<ClusterOptions, 'urls'>): Record<string, string> {
+  if ((user ?? password) === undefined) return {};
+  return {
+    authorization: `Basic ${Buffer.from(`${user ?? 'default'}:${password ?? ''}`).toString('base64')}`,
+  };
 }

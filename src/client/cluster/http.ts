@@ -2,7 +2,7 @@
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { StoreError } from '../../files/errors.ts';
-import type { ClusterOptions } from '../connection.ts';
+import { type ClusterOptions, credentialsOf } from '../connection.ts';
 import { onAbort } from '../signals.ts';
 import { systemClock } from '../system-clock.ts';
 
@@ -31,21 +31,19 @@ export class Endpoint {
   readonly host: string;
   readonly #options: http.RequestOptions;
   readonly #basePath: string;
-  readonly #headers: Record<string, string> = {};
+  readonly #headers: Record<string, string>;
   readonly #agent: http.Agent;
   readonly #isTls: boolean;
 
-  constructor(address: string, { user, password, tls }: Omit<ClusterOptions, 'urls'>) {
+  constructor(address: string, options: Omit<ClusterOptions, 'urls'>) {
     const url = new URL(address);
     this.host = url.host;
     this.#isTls = url.protocol === 'https:';
     this.#basePath = url.pathname.replace(/\/$/, '');
     const pooling = { keepAlive: true, noDelay: true, timeout: IDLE_MS };
-    this.#agent = this.#isTls ? new https.Agent({ ...tls, ...pooling }) : new http.Agent(pooling);
+    this.#agent = this.#isTls ? new https.Agent({ ...options.tls, ...pooling }) : new http.Agent(pooling);
     this.#options = { hostname: url.hostname.replace(/^\[|\]$/g, ''), port: url.port, agent: this.#agent };
-    if ((user ?? password) !== undefined)
-      this.#headers['authorization'] =
-        `Basic ${Buffer.from(`${user ?? 'default'}:${password ?? ''}`).toString('base64')}`;
+    this.#headers = credentialsOf(options);
   }
 
   /**
