@@ -19,6 +19,8 @@ import { typed } from './errors.ts';
 import { Session } from './session.ts';
 
 const TIMEOUT_MS_DEFAULT = 10_000;
+/** A URL, or a list that starts with `host:port`: opened as a directory, its locks would exclude nobody. */
+const ADDRESS = /^\s*(?:[a-z][\w+]+:\/\/|(?:[\w.-]*|\[[\da-f:.]+\]):\d{2,5}\/?\s*(?:,|$))/i;
 
 /** Options of `connect()`. A directory ignores `user`, `password` and `tls`. */
 export interface ConnectOptions {
@@ -62,7 +64,7 @@ export async function connect(
   const { user, password, tls, database = 0, timeout = TIMEOUT_MS_DEFAULT, signal } = options;
   signal?.throwIfAborted();
   let backend: Backend;
-  if (typeof target === 'string' && !/^\s*[a-z][\w+]+:\/\//i.test(target)) {
+  if (typeof target === 'string' && !ADDRESS.test(target)) {
     if (database !== 0)
       throw invalidOption('database', shown(database), '0, the only database of a directory');
     backend = await (await import('./directory.ts')).openDirectory(target);
