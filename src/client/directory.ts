@@ -11,7 +11,7 @@ import { checkHeapReserve } from '../embedded/capacity.ts';
 import type { Core } from '../embedded/core.ts';
 import type { Visited } from '../embedded/scan.ts';
 import { open, type Store } from '../embedded/store.ts';
-import { CommandError } from '../files/errors.ts';
+import { CommandError, StoreError } from '../files/errors.ts';
 import { toBuffer } from '../store/base/bytes.ts';
 import { FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
 import { isString, textOf } from '../store/types/value.ts';
@@ -31,7 +31,18 @@ import { changesOf, DirectoryLeases } from './directory-leases.ts';
 const PAGE_KEYS_MAX = 1000;
 
 export async function openDirectory(directory: string): Promise<Backend> {
-  return new DirectoryBackend(await open(directory));
+  try {
+    return new DirectoryBackend(await open(directory));
+  } catch (error) {
+    if (!(error instanceof StoreError) || error.code !== 'LOCKED') throw error;
+    // The message of `open` recommends options that `connect` does not have.
+    const advice = 'share one connection, or for several processes run kvorum serve and connect to its URL';
+    throw new StoreError(
+      'LOCKED',
+      `${directory} is open already, in this process or another; ${advice}`,
+      error,
+    );
+  }
 }
 
 /** Every request runs synchronously. It settles only when all that it has seen or written is durable. */

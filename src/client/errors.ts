@@ -1,6 +1,10 @@
 /** Gives error replies the codes of the API, so that they are the same for every backend. */
 import { CommandError, StoreError, type StoreErrorCode } from '../files/errors.ts';
 
+/** For a cluster that cannot be reached at the start. */
+export const UNREACHABLE_ADVICE =
+  'check that a majority of the nodes is running, and that these are their HTTP ports (by default the client port plus 1000)';
+
 const CODES: readonly (readonly [reply: RegExp, code: StoreErrorCode])[] = [
   [/^NOLEASE\b/, 'NOLEASE'],
   [/^NOTHELD\b/, 'NOTHELD'],

@@ -259,7 +259,7 @@ function directoryMistake(directory: string): string | null {
   if (directory === ':memory:') return 'would be a directory on disk; open() makes a store in memory';
   if (/^file:\//i.test(directory)) return 'is a URL; convert it with fileURLToPath() of node:url';
   if (isAddress(directory))
-    return 'is an address, but open() takes a local directory; connect to a cluster with a Redis client, or watch it with kvorum/client';
+    return 'is an address, but open() takes a local directory; connect to a cluster with a Redis client, or with connect() of kvorum/client';
   return pathMistake(directory);
 }
 

@@ -16,6 +16,8 @@ const AJV_OPTIONS: AjvCompiler.Options = {
   removeAdditional: false,
   coerceTypes: false,
   validateSchema: false,
+  // Errors then include the schema, whose description is part of their message.
+  verbose: true,
   code: { optimize: false },
 };
 
@@ -53,6 +55,19 @@ export interface Schema {
   readonly type?: string;
   readonly properties?: Readonly<Record<string, Schema>>;
   readonly [keyword: string]: unknown;
+}
+
+/** The description of the field that is invalid or missing, which gives its meaning and unit. */
+export function descriptionOf(error: {
+  params: Record<string, unknown>;
+  parentSchema?: Schema;
+}): string | undefined {
+  const { params, parentSchema } = error;
+  const missing = params['missingProperty'];
+  const description = (typeof missing === 'string' ? parentSchema?.properties?.[missing] : parentSchema)?.[
+    'description'
+  ];
+  return typeof description === 'string' ? description : undefined;
 }
 
 /** An object without other fields: a misspelt condition must not go unnoticed. */

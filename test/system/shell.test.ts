@@ -122,7 +122,9 @@ describe('kvorum lock', () => {
     ['lock errors ls', [], 125, 'put -- before'],
     ['lock errors -n', ['true'], 125, '--wait 0'],
     ['lock errors --ttl 10ms', ['true'], 125, 'from 1s'],
-    ['lock errors --user nobody --password 0123456789abcdef', ['true'], 125, 'password'],
+    ['lock errors --user nobody --password 0123456789abcdef', ['true'], 125, 'KVORUM_PASSWORD'],
+    ['watch errors --user nobody', [], 125, 'KVORUM_PASSWORD'],
+    ['lock errors', ['echo | cat'], 127, 'sh -c'],
   ])('%s -- %s exits with %i', async (line, command, code, message) => {
     expect(await start(line, command).ended).toMatchObject({ code, err: expect.stringContaining(message) });
     expect(await run('EXISTS', 'errors')).toBe(0);

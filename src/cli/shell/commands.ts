@@ -1,5 +1,6 @@
 /** Defines `kvorum lock` and `kvorum watch`, the subcommands for shell scripts. */
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { UNREACHABLE_ADVICE } from '../../client/errors.ts';
 import { ConfigError } from '../../server/config-values.ts';
 import { CommandError } from '../command-error.ts';
 import { passwordOption, urlOption, userOption } from '../options.ts';
@@ -20,13 +21,16 @@ export function lockCommand(): Command {
     .argument('<name>', 'the key of the lock')
     .argument('<command...>', 'after --: the program and its arguments, which no shell interprets')
     .addOption(
-      new Option('--ttl <duration>', 'how long the lock outlasts this process or its connection')
+      new Option(
+        '--ttl <duration>',
+        'how long the lock outlasts this process or its connection, such as 30s or 5m',
+      )
         .argParser((text) => readMs(text, TTL_MS_MIN))
         .default(10_000, '10s'),
     )
     .option(
       '-w, --wait <duration>',
-      'how long to wait for the lock; 0 only tries (default: no limit)',
+      'how long to wait for the lock, such as 500ms or 5m; 0 only tries (default: no limit)',
       (text) => readMs(text, 0),
     )
     .option('-n, --limit <count>', 'number of holders at a time', readLimit, 1)
@@ -91,15 +95,26 @@ async function reportingErrors(run: () => Promise<void>): Promise<void> {
       error instanceof CommandError ||
       (error instanceof Error && 'code' in error);
     if (!isExpected) throw error;
-    note(`kvorum: ${error.message}`);
+    note(`kvorum: ${messageOf(error)}`);
     process.exitCode = EXIT.failed;
   }
+}
+
+function messageOf({ code, message }: Error & { code?: unknown }): string {
+  if (code === 'NOAUTH')
+    return 'the user or password is missing or wrong; check --user, and KVORUM_PASSWORD or --password';
+  if (code === 'UNREACHABLE') return `${message}; ${UNREACHABLE_ADVICE}`;
+  if (code === 'COMMAND' && message.includes('WRONGTYPE'))
+    return 'a key with the name of the lock holds other data; choose another name for the lock';
+  return message;
 }
 
 /** Without `--`, options of the command would be taken for those of kvorum. */
 function requireSeparator(self: Command, argv: readonly string[]): void {
   if (argv.length > 0 && self.parent?.args.at(-argv.length - 1) !== '--')
-    throw new CommandError(`put -- before the command: kvorum ${self.name()} ${self.usage()}`);
+    throw new CommandError(
+      `put -- before the command, and the ${self.registeredArguments[0]?.name()} before --: kvorum ${self.name()} ${self.usage()}`,
+    );
 }
 
 function readMs(text: string, min: number): number {

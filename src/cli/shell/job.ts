@@ -103,8 +103,11 @@ export class Job {
       return result;
     } catch (error) {
       const isMissing = program === '' || (error as NodeJS.ErrnoException).code === 'ENOENT';
+      const missing = program.includes(' ')
+        ? "not found; for a shell command, use -- sh -c '…'"
+        : 'not found';
       note(
-        `kvorum: cannot run ${JSON.stringify(program)}: ${isMissing ? 'not found' : (error as Error).message}`,
+        `kvorum: cannot run ${JSON.stringify(program)}: ${isMissing ? missing : (error as Error).message}`,
       );
       return { code: isMissing ? EXIT.notFound : EXIT.notExecutable, signal: null, hasStarted: false };
     } finally {

@@ -10,7 +10,7 @@
 import type { Range } from '../../common/range.ts';
 import type { Value } from '../../common/value.ts';
 import type { Target } from '../../common/watch.ts';
-import { CommandError, type StoreError } from '../../files/errors.ts';
+import { CommandError, StoreError } from '../../files/errors.ts';
 import type {
   Backend,
   Command,
@@ -24,7 +24,7 @@ import type {
 import { mayWrite } from '../command-keys.ts';
 import type { ClusterOptions } from '../connection.ts';
 import type { LeaseService } from '../coordination/service.ts';
-import { hasCode } from '../errors.ts';
+import { hasCode, UNREACHABLE_ADVICE } from '../errors.ts';
 import { systemClock } from '../system-clock.ts';
 import { watchEvents } from './events.ts';
 import { HttpLeaseService } from './lease-service.ts';
@@ -60,11 +60,30 @@ export async function openCluster(
   } catch (error) {
     if (error instanceof CommandError && error.reply.startsWith('NOPERM')) return backend;
     nodes.close();
-    throw error;
+    throw withAdvice(error, nodes);
   } finally {
     letExit();
   }
   return backend;
+}
+
+/** The first request usually fails because of a wrong address or login. */
+function withAdvice(error: unknown, nodes: Nodes): unknown {
+  if (hasCode(error, 'NOAUTH'))
+    return new StoreError('NOAUTH', 'connect: the user or password is missing or wrong', error);
+  if (hasCode(error, 'UNAVAILABLE'))
+    return new StoreError(
+      'UNAVAILABLE',
+      `connect: no node is available (${nodes.failures}); ${UNREACHABLE_ADVICE}`,
+      error,
+    );
+  if (error instanceof CommandError && error.reply.startsWith('notFound'))
+    return new StoreError(
+      'INVALID_OPTION',
+      'connect: the URL has no API; give the address of a node, without /v1',
+      error,
+    );
+  return error;
 }
 
 class ClusterBackend implements Backend {

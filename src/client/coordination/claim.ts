@@ -99,7 +99,10 @@ export class Claim {
           if (clock.now() >= retryUntil) throw new StoreError('UNAVAILABLE', loss.message, loss);
           await this.#recover(lease, retryUntil);
         } else if (clock.now() >= waitUntil)
-          throw new StoreError('LOCKED', `the lock ${this.#name} was not granted within ${wait} ms`);
+          throw new StoreError(
+            'LOCKED',
+            `the lock ${this.#name} ${wait === 0 ? 'is already held' : `was not granted within ${wait} ms`}`,
+          );
       }
     } catch (error) {
       await pause(clock, LEAVE_MS_MAX, undefined, this.#leave());

@@ -1,0 +1,64 @@
+/** The errors for common mistakes must say what to do. */
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { folder } from '../../test/support/resources.ts';
+import { httpUrlOf } from '../server/addresses.ts';
+import { readConfig } from '../server/read-config.ts';
+import { type RunningServer, startServer } from '../server/server.ts';
+import { connect } from './index.ts';
+
+const dataDir = folder(afterAll);
+let node: RunningServer;
+let url: string;
+
+beforeAll(async () => {
+  node = await startServer(readConfig({ dataDir, port: '0', httpPort: '0', logLevel: 'silent' }, {}));
+  url = httpUrlOf(node.httpAddress);
+});
+afterAll(() => node.stop());
+
+const error = (code: string, text: string) => ({ code, message: expect.stringContaining(text) });
+
+test.each(['localhost:7380', 'a:7380,b:7380', '[::1]:7380/, [::1]:7381/', ':7380', 'a:7380,http://b:7380'])(
+  'addresses without a scheme are not opened as a directory: %s',
+  async (target) => {
+    await expect(connect(target)).rejects.toMatchObject(error('INVALID_OPTION', 'such as http://'));
+  },
+);
+
+test('a directory that is open already', async () => {
+  const directory = folder();
+  const kv = await connect(directory);
+  onTestFinished(() => kv.close());
+  await expect(connect(directory)).rejects.toMatchObject(error('LOCKED', 'kvorum serve'));
+});
+
+test('a wrong password', async () => {
+  await expect(connect(url, { user: 'nobody', password: 'wrong' })).rejects.toMatchObject(
+    error('NOAUTH', 'connect: the user or password'),
+  );
+});
+
+test('the client port', async () => {
+  await expect(connect(httpUrlOf(node.address), { timeout: 50 })).rejects.toMatchObject(
+    error('UNAVAILABLE', 'HTTP ports'),
+  );
+});
+
+test('a URL with the path of the API', async () => {
+  await expect(connect(`${url}/v1`)).rejects.toMatchObject(error('INVALID_OPTION', 'without /v1'));
+});
+
+test('a lock that is only tried', async () => {
+  const kv = await connect(url);
+  onTestFinished(() => kv.close());
+  await kv.lock('held');
+  await expect(kv.lock('held', { wait: 0 })).rejects.toMatchObject(error('LOCKED', 'is already held'));
+});
+
+test.each(['leases', 'leases?ttl=10s', 'locks/a?lease=1&wait=5000'])(
+  'POST /v1/%s names the unit',
+  async (path) => {
+    const response = await fetch(`${url}/v1/${path}`, { method: 'POST' });
+    expect(await response.json()).toMatchObject({ status: 400, detail: expect.stringContaining('Seconds') });
+  },
+);
