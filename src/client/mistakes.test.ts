@@ -55,6 +55,15 @@ test('a lock that is only tried', async () => {
   await expect(kv.lock('held', { wait: 0 })).rejects.toMatchObject(error('LOCKED', 'is already held'));
 });
 
+test('options after the function are not ignored', async () => {
+  const kv = await connect(url);
+  onTestFinished(() => kv.close());
+  const [run, options] = [(() => 1) as never, { wait: 0 } as never];
+  const expected = error('INVALID_ARGUMENT', 'options before the function');
+  await expect(kv.lock('late', run, options)).rejects.toMatchObject(expected);
+  await expect(kv.elect('late', 'me', run, options)).rejects.toMatchObject(expected);
+});
+
 test.each(['leases', 'leases?ttl=10s', 'locks/a?lease=1&wait=5000'])(
   'POST /v1/%s names the unit',
   async (path) => {

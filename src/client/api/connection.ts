@@ -1,5 +1,11 @@
 /** What `connect()` returns: the view of all keys, with leases, locks and elections. */
-import { checked, checkFunction, checkNoSurplus, toArguments } from '../../common/arguments.ts';
+import {
+  checked,
+  checkFunction,
+  checkNoSurplus,
+  invalidArgument,
+  toArguments,
+} from '../../common/arguments.ts';
 import { count, items, text } from '../../common/collection-values.ts';
 import { TEXT } from '../../common/encoding.ts';
 import type { RangeOptions } from '../../common/range.ts';
@@ -119,7 +125,8 @@ export class Connection extends View<string, Bytes> implements AsyncDisposable {
   lock<T>(name: string, run: (grant: Grant) => T | Promise<T>): Promise<T>;
   /** The same with options. */
   lock<T>(name: string, options: LockOptions, run: (grant: Grant) => T | Promise<T>): Promise<T>;
-  lock<T>(name: string, options: LockOptions | Work<T> = {}, run?: Work<T>): Promise<Grant | T> {
+  async lock<T>(name: string, options: LockOptions | Work<T> = {}, run?: Work<T>): Promise<Grant | T> {
+    checkOrder('lock', options, run);
     return typeof options === 'function' ? this.#hold(name, {}, options) : this.#hold(name, options, run);
   }
 
@@ -143,6 +150,7 @@ export class Connection extends View<string, Bytes> implements AsyncDisposable {
     run?: Work<T>,
   ): Promise<Grant | T> {
     toStored(value, 'value');
+    checkOrder('elect', options, run);
     if (typeof options === 'function') return this.#hold(name, { value }, options);
     return this.#hold(name, { ...checked('elect', options, ['wait', 'ttl', 'lease', 'signal']), value }, run);
   }
@@ -224,6 +232,12 @@ export class Connection extends View<string, Bytes> implements AsyncDisposable {
     if (holder === undefined) return undefined;
     return { value: text(field(holder, 'value') ?? ''), token: count(field(holder, 'token')) };
   }
+}
+
+/** `transaction` takes its options last, so this mistake is likely; ignoring them would drop `wait`. */
+function checkOrder(method: string, options: unknown, run: unknown): void {
+  if (typeof options === 'function' && run !== undefined)
+    throw invalidArgument(method, run, 'the options before the function');
 }
 
 function field(map: Value, name: string): Value {
