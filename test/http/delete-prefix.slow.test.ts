@@ -58,6 +58,12 @@ test('deletes all keys of a database only with all=true', async () => {
   expect(await run('EXISTS', 'k')).toBe(1);
 });
 
+test.each(['if-match', 'if-none-match'])('rejects %s instead of ignoring it', async (header) => {
+  await create('conditional');
+  expect((await remove('prefix=conditional', { [header]: '"1"' })).status).toBe(400);
+  expect(await run('DEL', 'conditional')).toBe(1);
+});
+
 test('a retry with the same Idempotency-Key gets the first response, and keeps newer keys', async () => {
   const headers = { 'idempotency-key': 'once' };
   await create(...numbered('c/', 1500), 'd/1');
