@@ -1,6 +1,7 @@
 /** Watches a cluster for changes, and resumes on another node when one fails. */
 import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { percentEncoded } from './cluster/wire.ts';
 import { type ClusterOptions, eventsAt, type ServerEvent, WatchError } from './connection.ts';
 
 const UNREACHABLE_TIMEOUT_MS = 60_000;
@@ -114,7 +115,7 @@ function urlsOf(target: Target, { urls, database = 0, previous = false }: WatchO
       'INVALID_ARGUMENT',
       "urls: expected a list such as ['http://127.0.0.1:7380'], without passwords",
     );
-  const encoded = Buffer.from(bytes).toString('hex').replace(/../g, '%$&');
+  const encoded = percentEncoded(Buffer.from(bytes).toString('latin1'));
   const db = database === 0 ? '' : `&db=${encodeURIComponent(database)}`;
   return urls.map(
     (url: string) =>

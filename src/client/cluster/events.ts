@@ -59,5 +59,8 @@ async function* eventsOf(
 }
 
 function errorOf(error: unknown): unknown {
-  return error instanceof WatchError ? new CommandError('watch', `${error.code} ${error.message}`) : error;
+  if (!(error instanceof WatchError)) return error;
+  if (error.status === 431)
+    return new StoreError('KEY_TOO_LARGE', 'watch: the name or prefix is too long for a URL');
+  return new CommandError('watch', `${error.code} ${error.message}`);
 }
