@@ -69,6 +69,11 @@ async function compareHandoffs(): Promise<void> {
     'log entries',
   ];
   console.log(`${table(head, rows)}\n`);
+  console.log(
+    "All clients use the leader. A new waiter of etcd's lock can take up to 100 ms to notice a release, " +
+      'because etcd catches watchers up at that interval. So with few contenders and short holds, its rate ' +
+      'reflects that timer rather than its capacity.\n',
+  );
   await Promise.all([running.etcd.stop(), running.kvorum.stop()]);
 }
 
