@@ -13,6 +13,7 @@ import { hasCode } from '../errors.ts';
 import { checkedController, onAbort } from '../signals.ts';
 import type { LeaseState } from './lease-state.ts';
 import { asNotRun, type Leases } from './leases.ts';
+import type { LocalQueues } from './local-queues.ts';
 import { pause, retry } from './retry.ts';
 import type { Guard } from './service.ts';
 import type { Grant } from './types.ts';
@@ -68,8 +69,8 @@ export class Claim {
     else this.#cleanUps.push(parent.state.subscribe(follow));
   }
 
-  acquire(): Promise<Grant> {
-    return (this.#acquisition = this.#acquire());
+  acquire(queues: LocalQueues): Promise<Grant> {
+    return (this.#acquisition = this.#acquire(queues));
   }
 
   /** Stops waiting, or releases the lock. Never rejects. */
@@ -79,13 +80,19 @@ export class Claim {
     await this.#leave();
   }
 
-  async #acquire(): Promise<Grant> {
+  async #acquire(queues: LocalQueues): Promise<Grant> {
     const { clock, timeoutMs } = this.#leases;
-    const { wait, ttl } = this.#request;
+    const { name, wait, ttl } = this.#request;
     const { signal } = this.#controller;
     const waitUntil = clock.now() + wait;
     const retryUntil = clock.now() + Math.max(wait, timeoutMs);
+    const place = queues.enter(name);
     try {
+      if (place.turn !== null && wait > 0) {
+        await pause(clock, wait, signal, place.turn);
+        signal.throwIfAborted();
+        if (clock.now() >= waitUntil) throw this.#lockedError();
+      }
       for (;;) {
         signal.throwIfAborted();
         this.#lease ??= this.#leases.takeIdle(ttl) ?? (await this.#leases.grant(ttl, retryUntil, signal));
@@ -98,16 +105,20 @@ export class Claim {
         if (loss !== null) {
           if (clock.now() >= retryUntil) throw new StoreError('UNAVAILABLE', loss.message, loss);
           await this.#recover(lease, retryUntil);
-        } else if (clock.now() >= waitUntil)
-          throw new StoreError(
-            'LOCKED',
-            `the lock ${this.#name} ${wait === 0 ? 'is already held' : `was not granted within ${wait} ms`}`,
-          );
+        } else if (clock.now() >= waitUntil) throw this.#lockedError();
       }
     } catch (error) {
       await pause(clock, LEAVE_MS_MAX, undefined, this.#leave());
       throw asNotRun(error);
+    } finally {
+      place.leave();
     }
+  }
+
+  #lockedError(): StoreError {
+    const { wait } = this.#request;
+    const why = wait === 0 ? 'is already held' : `was not granted within ${wait} ms`;
+    return new StoreError('LOCKED', `the lock ${this.#name} ${why}`);
   }
 
   async #attempt(lease: LeaseState, waitUntil: number): Promise<number | null> {

@@ -3,6 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { CommandError, StoreError } from '../../files/errors.ts';
 import { Coordinator } from './coordinator.ts';
+import { CLUSTER_WAITERS_MAX } from './local-queues.ts';
 import type { Clock, LeaseService, LockRequest } from './service.ts';
 import type { Grant } from './types.ts';
 
@@ -294,4 +295,28 @@ test('close ends holders, waiters and leases', async () => {
   await world.client.close();
   expect([waiter.error, grant.signal.reason]).toMatchObject([{ code: 'CLOSED' }, { code: 'CLOSED' }]);
   expect([lease.signal.aborted, world.live.size, world.keptAlive]).toEqual([true, 0, 0]);
+});
+
+test('calls beyond the limit of waiters wait in the client, where they can time out, abort or get their turn', async () => {
+  const world = new World();
+  const holder = await world.client.lock('a');
+  const order: number[] = [];
+  const lock = async (at: number): Promise<void> => {
+    await using _grant = await world.client.lock('a');
+    order.push(at);
+  };
+  const calls = Array.from({ length: CLUSTER_WAITERS_MAX }, (_, at) => lock(at));
+  const stop = new AbortController();
+  const late = outcomeOf(world.client.lock('a', { wait: 100 }));
+  const aborted = outcomeOf(world.client.lock('a', { signal: stop.signal }));
+  calls.push(lock(calls.length), lock(calls.length + 1));
+  await world.advance(99);
+  expect([late, aborted]).toEqual([{}, {}]);
+  stop.abort('stop');
+  await world.advance(1);
+  expect([late, aborted]).toMatchObject([{ error: { code: 'LOCKED' } }, { error: 'stop' }]);
+  expect(world.queue).toHaveLength(1 + CLUSTER_WAITERS_MAX);
+  await holder.release();
+  await Promise.all(calls);
+  expect(order).toEqual([...calls.keys()]);
 });

@@ -12,6 +12,7 @@ import { closedError } from '../errors.ts';
 import { checkSignal, onAbort } from '../signals.ts';
 import { Claim } from './claim.ts';
 import { Leases } from './leases.ts';
+import { LocalQueues } from './local-queues.ts';
 import type { Clock, LeaseService } from './service.ts';
 import type { Grant, Lease, LeaseOptions, LockOptions } from './types.ts';
 import { UserLease } from './user-lease.ts';
@@ -22,6 +23,7 @@ const TTL_MS_MAX = 365 * 24 * 3_600_000;
 
 export class Coordinator {
   readonly #leases: Leases;
+  readonly #queues = new LocalQueues();
   /** Claims, and leases that are being granted. */
   readonly #active = new Set<{ end(reason: unknown): Promise<unknown> }>();
   #isClosed = false;
@@ -77,7 +79,7 @@ export class Coordinator {
     };
     const claim: Claim = new Claim(this.#leases, request, () => void this.#active.delete(claim));
     this.#active.add(claim);
-    return claim.acquire();
+    return claim.acquire(this.#queues);
   }
 
   /** Aborts all signals, releases all locks and revokes all leases. Never rejects. */
