@@ -16,8 +16,6 @@ const AJV_OPTIONS: AjvCompiler.Options = {
   removeAdditional: false,
   coerceTypes: false,
   validateSchema: false,
-  // Errors then include the schema, whose description is part of their message.
-  verbose: true,
   code: { optimize: false },
 };
 
@@ -34,10 +32,23 @@ const compileLazily: FastifySchemaCompiler<object> = (route) => {
     validate ??= (compile ??= loadCompiler())(route);
     const valid = validate(data) === true;
     validateLazily.errors = validate.errors ?? null;
+    if (!valid && route.httpPart === 'querystring')
+      for (const error of validate.errors ?? []) addDescription(error, route.schema as Schema);
     return valid;
   };
   return validateLazily;
 };
+
+/** The description of an invalid or missing query parameter gives its meaning and unit. */
+function addDescription(
+  error: { readonly instancePath: string; readonly params: Record<string, unknown>; message?: string },
+  { properties }: Schema,
+): void {
+  const missing = error.params['missingProperty'];
+  const description =
+    properties?.[typeof missing === 'string' ? missing : error.instancePath.slice(1)]?.['description'];
+  if (typeof description === 'string') error.message = `${error.message ?? 'is invalid'}: ${description}`;
+}
 
 type Factories = NonNullable<NonNullable<FastifyServerOptions['schemaController']>['compilersFactory']>;
 
@@ -55,19 +66,6 @@ export interface Schema {
   readonly type?: string;
   readonly properties?: Readonly<Record<string, Schema>>;
   readonly [keyword: string]: unknown;
-}
-
-/** The description of the field that is invalid or missing, which gives its meaning and unit. */
-export function descriptionOf(error: {
-  params: Record<string, unknown>;
-  parentSchema?: Schema;
-}): string | undefined {
-  const { params, parentSchema } = error;
-  const missing = params['missingProperty'];
-  const description = (typeof missing === 'string' ? parentSchema?.properties?.[missing] : parentSchema)?.[
-    'description'
-  ];
-  return typeof description === 'string' ? description : undefined;
 }
 
 /** An object without other fields: a misspelt condition must not go unnoticed. */

@@ -38,7 +38,7 @@ import {
 } from '../../raft/types.ts';
 import { type Guard, REJECTIONS } from '../../transport/identity.ts';
 import type { MembershipOutcome } from '../membership-outcome.ts';
-import { descriptionOf, LAZY_SCHEMAS, strictObject } from '../validation.ts';
+import { LAZY_SCHEMAS, strictObject } from '../validation.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import { abilitiesAt, missingCapability } from './abilities.ts';
 import type { Driver } from '../engine/driver.ts';
@@ -104,9 +104,7 @@ export const STRICT: Pick<FastifyServerOptions, 'schemaController' | 'schemaErro
       return new Error(`${where} has no field "${String(error.params['additionalProperty'])}"`);
     const meaning = MEANINGS[String(error?.params['pattern'])];
     const text = meaning === undefined ? error?.message : `must be ${meaning}`;
-    const message = `${where}${error?.instancePath ?? ''} ${text ?? 'is invalid'}`;
-    const description = where === 'querystring' && error !== undefined ? descriptionOf(error) : undefined;
-    return new Error(description === undefined ? message : `${message}: ${description}`);
+    return new Error(`${where}${error?.instancePath ?? ''} ${text ?? 'is invalid'}`);
   },
 };
 
