@@ -2,7 +2,7 @@
  * Compares locks and leases with those of etcd. Both systems have three nodes on one disk, and sync a write
  * on a majority before they reply.
  *
- *   npm run bench:locks -- [--contenders 2,8,64] [--seconds 2] [--rounds 3]
+ *   npm run bench:locks -- [--contenders 2,8,64] [--seconds 2] [--rounds 3] [--warm-up 20]
  *                          [--leases 10000] [--lease-seconds 10]
  *
  * Handoffs: each contender takes one shared lock and releases it, in a loop. The run fails if two contenders
@@ -21,6 +21,8 @@ const { values: options } = parseArgs({
     contenders: { type: 'string', default: '2,8,64' },
     seconds: { type: 'string', default: '2' },
     rounds: { type: 'string', default: '3' },
+    // In seconds per client. V8 needs thousands of handoffs to optimize their code.
+    'warm-up': { type: 'string', default: '20' },
     leases: { type: 'string', default: '10000' },
     'lease-seconds': { type: 'string', default: '10' },
   },
@@ -46,7 +48,8 @@ async function compareHandoffs(): Promise<void> {
   const running = { etcd: await SYSTEMS.etcd.start(), kvorum: await SYSTEMS.kvorum.start() };
   const rows: string[][] = [];
   const seconds = Number(options.seconds);
-  for (const client of CLIENTS) await measureHandoffs(client, running[client.system], 8, 3 * seconds);
+  for (const client of CLIENTS)
+    await measureHandoffs(client, running[client.system], 8, Number(options['warm-up']));
   for (const contenders of options.contenders.split(',').map(Number)) {
     const samples = new Map(CLIENTS.map((client) => [client, [] as number[][]]));
     for (let round = 0; round < Number(options.rounds); round += 1)
