@@ -69,7 +69,7 @@ const SERVER_ORDER: readonly string[] = [
   '. resp sockets activity health',
   'rescue engine',
   'access tls pubsub',
-  'routing',
+  'routing transactions',
   'shards cluster backup',
   'commands clients',
   'http watch api metrics console',
