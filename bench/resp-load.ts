@@ -31,7 +31,7 @@ export function encode(words: Command): string {
 }
 
 /** A socket with one exchange in flight at a time. */
-class RespSocket {
+export class RespSocket {
   readonly socket: Socket;
   readonly #replies = new ReplyCounter();
   #done: Done | null = null;

@@ -4,14 +4,14 @@
  *
  *   npm run bench:shards -- [--nodes 3] [--seconds 2] [--rounds 5]
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { contains, parseRanges } from '../src/store/slots/ranges.ts';
 import { keySlot } from '../src/store/slots/slot.ts';
-import type { MoveStatus, ShardsStatus } from '../src/server/shards/status-types.ts';
+import type { MoveStatus } from '../src/server/shards/status-types.ts';
 import { type Connection, randomKeysFor, randomKeysWhile, withClients } from './load.ts';
-import { until } from './processes.ts';
-import { ask, type Running, startKvorumSystem } from './systems.ts';
+import { median } from './results.ts';
+import { joinShards, migrate, slotsOfShards } from './sharding.ts';
+import { type Running, startKvorumSystem } from './systems.ts';
 import { watchUsage } from './usage.ts';
 import { keyOf, KEYS, NUMBER, titleOf, type Workload, workloadOf } from './workloads.ts';
 
@@ -32,18 +32,15 @@ const begin = (): Promise<Running> => startKvorumSystem(Number(options.nodes), {
 const [alone, main, second, third] = [await begin(), await begin(), await begin(), await begin()];
 await alone.fillKeys(fill);
 await main.fillKeys(fill);
-await ask(main.leader, 'CONFIG', 'SET', 'cross-slot-requests', 'no');
-await requestShards('', { name: 's2', url: second.leader.url });
-await requestShards('', { name: 's3', url: third.leader.url });
-await moved('/rebalance', {});
+await joinShards(main, second, third);
 const slotOf = (number: number): number =>
   keySlot(keyOf(fill).replace(NUMBER, String(number).padStart(NUMBER.length, '0')));
 const numbers = Array.from({ length: KEYS }, (_, number) => number).filter(
   (number) => !contains(parseRanges(MOVED) ?? [], slotOf(number)),
 );
-const shares = (await requestShards<ShardsStatus>('')).shards
-  .map(({ slots }) => parseRanges(slots) ?? [])
-  .map((slots) => numbers.filter((number) => contains(slots, slotOf(number))));
+const shares = (await slotsOfShards(main)).map((slots) =>
+  numbers.filter((number) => contains(slots, slotOf(number))),
+);
 const one = { name: 'one shard', shards: [alone], shares: [numbers] };
 const three = { name: 'three shards', shards: [main, second, third], shares };
 
@@ -108,33 +105,12 @@ async function measure(system: typeof one, workload: Workload): Promise<number[]
   });
 }
 
-async function requestShards<Result>(path: string, body?: object): Promise<Result> {
-  const post = body && {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify(body),
-  };
-  const response = await fetch(`${main.leader.url}/v1/shards${path}`, post);
-  if (!response.ok) throw new Error(await response.text());
-  return (await response.json()) as Result;
-}
-
-async function moved(path: string, body: object): Promise<MoveStatus[]> {
-  const { moves } = await requestShards<{ moves: readonly { id: string }[] }>(path, body);
-  return until('the migrations end', async () => {
-    // Each poll costs every shard a ReadIndex round.
-    await sleep(500);
-    const ended = (await requestShards<ShardsStatus>('')).moves.filter(
-      ({ id, endedAt }) => endedAt > 0 && moves.some((move) => move.id === id),
-    );
-    return ended.length === moves.length ? ended : null;
-  });
-}
-
 async function moveAround(): Promise<MoveStatus[]> {
   const moves: MoveStatus[] = [];
   while (moves.length < MOVES)
-    moves.push(...(await moved('/move', { slots: MOVED, to: moves.length % 2 === 0 ? 's2' : 'main' })));
+    moves.push(
+      ...(await migrate(main, '/move', { slots: MOVED, to: moves.length % 2 === 0 ? 's2' : 'main' })),
+    );
   return moves;
 }
 
@@ -142,10 +118,6 @@ function report(when: string, moves: readonly MoveStatus[]): void {
   const pauses = moves.map(({ pauseMs }) => pauseMs ?? Number.NaN);
   const copy = `${median(moves.map(({ keys }) => keys))} keys in ${median(moves.map(({ startedAt, endedAt }) => endedAt - startedAt))} ms`;
   console.log(
-    `- ${when}: ${copy}; the handover takes ${median(pauses)} ms, at most ${Math.max(...pauses)} ms`,
+    `- ${when}: ${copy}; the cutover takes ${median(pauses)} ms, at most ${Math.max(...pauses)} ms`,
   );
-}
-
-function median(values: readonly number[]): number {
-  return values.toSorted((first, other) => first - other)[values.length >> 1] ?? Number.NaN;
 }
