@@ -23,7 +23,7 @@ import {
   type Skip,
 } from './catalogue.ts';
 import { BackupError, ColdStorageError } from './errors.ts';
-import { fieldsOf, isCount, type ByteStream } from './file.ts';
+import { fieldsOf, FileCheck, isCount, type ByteStream } from './file.ts';
 import { partIn, type ShardPart } from './shard-part.ts';
 import type { BackupTarget } from './target.ts';
 
@@ -66,6 +66,23 @@ export class Archive {
 
   get path(): string {
     return this.#target.pathOf(this.#folder);
+  }
+
+  /** Returns the id of the cluster. It is read from a backup if the target is the folder itself. */
+  async clusterId(): Promise<string> {
+    if (this.#folder !== '') return this.#folder.slice(0, -1);
+    const backup = (await this.catalogue()).backups.at(-1);
+    if (backup === undefined) throw this.noBackupError();
+    const check = new FileCheck(this.pathOf(backup), 'backup');
+    for await (const piece of await this.read(backup)) {
+      check.push(piece);
+      if (check.header !== null) break;
+    }
+    return (check.header ?? check.finish()).clusterId;
+  }
+
+  noBackupError(): BackupError {
+    return new BackupError(`${this.path}: holds no finished backup; check the alarms in kvorum status`);
   }
 
   pathOf(file: ArchiveFile): string {

@@ -82,6 +82,11 @@ export class FileCheck {
     this.name = name;
   }
 
+  /** `null` until the header has arrived. */
+  get header(): Header | null {
+    return this.#header;
+  }
+
   /** Returns the compressed blocks that `piece` completes. */
   push(piece: Uint8Array): Buffer[] {
     const input = this.#input;

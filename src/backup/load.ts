@@ -20,6 +20,9 @@ import { SHARDS_FILE } from './shard-part.ts';
 import type { Environment, BackupTarget } from './target.ts';
 import { loadSnapshot } from '../files/load-snapshot.ts';
 
+export const CHOOSE_SHARDS =
+  'pass --shard <name> to restore them one by one, or --merge to restore all of them into a single shard';
+
 /** The state of a cluster at one point in time. */
 export interface Loaded {
   readonly store: StateMachine;
@@ -34,24 +37,32 @@ export interface Loaded {
  * latest. Rejects with a {@link BackupError} or a system error.
  */
 export async function load(source: string, until: number | null, environment: Environment): Promise<Loaded> {
-  try {
-    const isFile =
-      source === '-' || (isUrl(source) ? source.endsWith('.backup') : !(await stat(source)).isDirectory());
-    if (!isFile)
-      return await withTarget(source, environment, async (target) =>
-        loadArchive(await onlyArchive(target), until),
-      );
-    if (until !== null)
-      throw new BackupError(
-        `--until: ${source} holds only one point in time; specify the --backup-to location of a node, which has the log`,
-      );
-    return await loadFile(source, environment);
-  } catch (error) {
+  if (!(await isFile(source)))
+    return withTarget(source, environment, async (target) => loadArchive(await onlyArchive(target), until));
+  rejectUntil(source, until);
+  return withContext(source, loadFile(source, environment));
+}
+
+export async function isFile(source: string): Promise<boolean> {
+  return source === '-' || (isUrl(source) ? source.endsWith('.backup') : !(await stat(source)).isDirectory());
+}
+
+/** Throws if a point in time was requested, because `source` is not an archive. */
+export function rejectUntil(source: string, until: number | null): void {
+  if (until !== null)
+    throw new BackupError(
+      `--until: ${source} holds only one point in time; specify the --backup-to location of a node, which has the log`,
+    );
+}
+
+/** Converts the store's errors about invalid data into errors that name their source. */
+function withContext(source: string, loading: Promise<Loaded>): Promise<Loaded> {
+  return loading.catch((error: unknown) => {
     if (error instanceof CorruptError) throw new BackupError(`${source}: ${error.what}; use another copy`);
     if (error instanceof FormatError || error instanceof UnknownWriteError)
       throw new BackupError(`${source}: ${error.message}`, { cause: error });
     throw error;
-  }
+  });
 }
 
 /** Opens a target, runs `use`, and closes the target. */
@@ -68,17 +79,19 @@ async function loadFile(source: string, environment: Environment): Promise<Loade
   if (source === '-') return loadBackup('the standard input', process.stdin);
   if (isUrl(source)) {
     const at = source.lastIndexOf('/');
-    return withTarget(source.slice(0, at), environment, async (target) => {
-      const pieces = await target.read(source.slice(at + 1));
-      if (pieces === null)
-        throw new BackupError(`${source}: there is no such object; see kvorum backup list`);
-      return loadBackup(source, pieces);
-    });
+    return withTarget(source.slice(0, at), environment, (target) => loadFrom(target, source.slice(at + 1)));
   }
   if (!(await isSnapshot(source))) return loadBackup(source, createReadStream(source));
   const store = new StateMachine();
   await decodeSnapshotFile(store.beginRestore(), source);
   return { store, clusterId: null, time: store.time };
+}
+
+/** Loads a backup file of a target. */
+export async function loadFrom(target: BackupTarget, name: string): Promise<Loaded> {
+  const [path, pieces] = [target.pathOf(name), await target.read(name)];
+  if (pieces === null) throw new BackupError(`${path}: there is no such file; see kvorum backup list`);
+  return withContext(path, loadBackup(path, pieces));
 }
 
 async function isSnapshot(path: string): Promise<boolean> {
@@ -97,28 +110,37 @@ async function loadBackup(name: string, file: ByteStream): Promise<Loaded & Head
 }
 
 async function onlyArchive(target: BackupTarget): Promise<Archive> {
-  const names = await target.list('');
-  if (names.includes(SHARDS_FILE)) {
-    const files = names.filter((name) => name.endsWith('.backup')).map((name) => `  ${target.pathOf(name)}`);
-    throw new BackupError(
-      [`${target.pathOf('')}: holds a backup of each shard; specify one at a time:`, ...files].join('\n'),
-    );
-  }
+  const path = target.pathOf('');
+  if ((await target.list('')).includes(SHARDS_FILE))
+    throw new BackupError(`${path}: holds a backup of several shards; ${CHOOSE_SHARDS}`);
   const archives = await Archive.allIn(target);
   if (archives.length === 1 && archives[0] !== undefined) return archives[0];
-  const lines = [`${target.pathOf('')}: holds backups of ${archives.length} clusters; specify one of these:`];
+  const statuses = await Promise.all(archives.map((archive) => archive.readWriterStatus()));
+  const problem = statuses.some((status) => status?.shard !== undefined)
+    ? `${path}: holds backups of several shards; ${CHOOSE_SHARDS}. To replace one shard of a running cluster, specify its folder:`
+    : `${path}: holds backups of ${archives.length} clusters; specify one of these:`;
+  throw new BackupError([problem, ...(await describeArchives(archives))].join('\n'));
+}
+
+/** Returns an indented line for each archive: its path, its shard and the times that it can restore. */
+export async function describeArchives(archives: readonly Archive[]): Promise<string[]> {
+  const lines: string[] = [];
   for (const archive of archives) {
     const shard = (await archive.readWriterStatus())?.shard;
     const name = shard === undefined ? '' : `  shard ${shard.name}`;
     lines.push(`  ${archive.path}${name}  ${(await archive.catalogue()).restorableRanges()}`);
   }
-  throw new BackupError(lines.join('\n'));
+  return lines;
 }
 
-async function loadArchive(archive: Archive, until: number | null): Promise<Loaded> {
+/** `until`: Unix time in ms; `null` for the latest. */
+export function loadArchive(archive: Archive, until: number | null): Promise<Loaded> {
+  return withContext(archive.path, loadChain(archive, until));
+}
+
+async function loadChain(archive: Archive, until: number | null): Promise<Loaded> {
   const catalogue = await archive.catalogue();
-  if (catalogue.backups.length === 0)
-    throw new BackupError(`${archive.path}: holds no finished backup; check the alarms in kvorum status`);
+  if (catalogue.backups.length === 0) throw archive.noBackupError();
   const chain = catalogue.chainTo(until);
   if (chain === null) {
     const problem =
@@ -186,7 +208,7 @@ export function passEntry(store: StateMachine): void {
   store.endEntry();
 }
 
-function checkMemory(
+export function checkMemory(
   fit: FitCheck,
   name: string,
   { bytes, packedBytes }: Pick<StateMachine, 'bytes' | 'packedBytes'>,

@@ -177,9 +177,9 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-recovery-newest',
     fault: 'a recovery gives slots back to the old copy of their former owner',
-    file: 'server/shards/recovery.ts',
-    find: 'merged(reports.flatMap(claimsOf));',
-    replace: 'merged(reports.flatMap(claimsOf).map((claim) => ({ ...claim, epoch: -claim.epoch })));',
+    file: 'store/slots/recovered-map.ts',
+    find: 'merged(shards.flatMap(claimsOf));',
+    replace: 'merged(shards.flatMap(claimsOf).map((claim) => ({ ...claim, epoch: -claim.epoch })));',
   },
   {
     name: 'shard-late-freeze',

@@ -1,5 +1,5 @@
 /** Defines the subcommands `backup` and `restore`. Their code is loaded only when they run. */
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { SETTINGS } from '../../server/config.ts';
 import { CommandError } from '../command-error.ts';
 import {
@@ -11,7 +11,9 @@ import {
   type PrepareProcess,
   prepareWith,
 } from '../options.ts';
+import { readUrl } from '../read-url.ts';
 import { readTimestamp } from './timestamp.ts';
+import type { Source } from './verbs.ts';
 import { throwCommandError } from '../system-error.ts';
 import { readOne } from '../../server/read-config.ts';
 
@@ -20,6 +22,15 @@ type BackupFlags = TargetOptions & { direct?: true; shard?: string; user: string
 interface SourceFlags {
   readonly until?: string;
   readonly memory?: string;
+}
+
+interface RestoreFlags extends SourceFlags {
+  readonly dataDir?: string;
+  readonly id?: string;
+  readonly httpUrl?: string;
+  readonly shard?: string;
+  readonly mainUrl?: string;
+  readonly merge?: true;
 }
 
 export function backupCommand(prepare: PrepareProcess): Command {
@@ -47,10 +58,10 @@ export function backupCommand(prepare: PrepareProcess): Command {
     .description(
       'Load a backup as a restore would, without a cluster, and show its contents. Exits with 1 if it is corrupt.',
     )
-    .action(async (source: string, flags: SourceFlags) => {
+    .action(async (locations: Source['locations'], flags: SourceFlags) => {
       const until = await prepared(prepare, flags);
       const { verify } = await import('./verbs.ts');
-      await verify(source, until).catch(throwCommandError);
+      await verify({ locations, until }).catch(throwCommandError);
     });
   backup
     .command('list')
@@ -75,26 +86,34 @@ export function restoreCommand(prepare: PrepareProcess): Command {
         defaultNote: DEFAULT_URLS.join(),
       }),
     )
-    .action(
-      async (source: string, flags: SourceFlags & { dataDir?: string; id?: string; httpUrl?: string }) => {
-        const until = await prepared(prepare, flags);
-        const directory = readOne('dataDir', flags.dataDir, process.env);
-        const id = readOne('id', flags.id, process.env);
-        const url = readOne('httpUrl', flags.httpUrl, process.env) ?? DEFAULT_URLS.join();
-        if (directory === null || id === null) throw new CommandError('restore needs --data-dir and --id');
-        const { restore } = await import('./verbs.ts');
-        const { freshId } = await import('../../server/cluster/auto-id.ts');
-        const node = { id: id === 'auto' ? freshId('node') : id, url };
-        await restore(source, until, directory, node).catch(throwCommandError);
-      },
-    );
+    .option('--shard <name>', 'restore this shard of a backup of several shards; run once for each shard')
+    .option('--main-url <url>', 'with --shard: the --http-url of the restored first shard')
+    .addOption(
+      new Option('--merge', 'restore all shards of the backup into a single shard').conflicts('shard'),
+    )
+    .action(async (locations: Source['locations'], flags: RestoreFlags) => {
+      const { shard = null, merge: merges = false } = flags;
+      const mainUrl = flags.mainUrl === undefined ? null : readUrl('--main-url', flags.mainUrl);
+      if (mainUrl !== null && shard === null) throw new CommandError('--main-url needs --shard');
+      const until = await prepared(prepare, flags);
+      const directory = readOne('dataDir', flags.dataDir, process.env);
+      const id = readOne('id', flags.id, process.env);
+      const url = readOne('httpUrl', flags.httpUrl, process.env) ?? DEFAULT_URLS.join();
+      if (directory === null || id === null) throw new CommandError('restore needs --data-dir and --id');
+      const { restore } = await import('./verbs.ts');
+      const { freshId } = await import('../../server/cluster/auto-id.ts');
+      const node = { id: id === 'auto' ? freshId('node') : id, url };
+      await restore({ locations, until }, { directory, node, shard, mainUrl, merges }).catch(
+        throwCommandError,
+      );
+    });
 }
 
 function withSource(command: Command): Command {
   return command
     .argument(
-      '<source>',
-      'a backup file, - for standard input, a .snap file, or a --backup-to location (directory or s3://…)',
+      '<source...>',
+      'a backup, - for standard input, a .snap file, or the --backup-to locations of the shards (directories or s3://…)',
     )
     .option('--until <time>', 'point in time, for example 2026-03-01T14:30:00Z (default: the latest)')
     .addOption(

@@ -1,10 +1,14 @@
 /** `kvorum restore`, `kvorum backup verify` and `kvorum backup list`. None of them needs a cluster. */
 import { Archive } from '../../backup/archive.ts';
 import { nameOf, timeText } from '../../backup/catalogue.ts';
-import { load, type Loaded, withTarget } from '../../backup/load.ts';
+import { Cut } from '../../backup/cut.ts';
+import { CHOOSE_SHARDS, load, type Loaded, withTarget } from '../../backup/load.ts';
+import { merge } from '../../backup/merge.ts';
 import { assertEmpty, restoreInto } from '../../backup/restore.ts';
 import { partOf } from '../../backup/shard-part.ts';
+import { holdsSeveral, withShardSources } from '../../backup/shard-sources.ts';
 import { columns } from '../columns.ts';
+import { CommandError } from '../command-error.ts';
 import { quoted } from '../recover.ts';
 import { say } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';
@@ -12,19 +16,43 @@ import { hostOf } from '../../server/addresses.ts';
 /** More writes than a cluster makes in ten days at a million per second. */
 const TOKENS_SKIPPED = 1e12;
 
-export async function verify(source: string, until: number | null): Promise<void> {
-  say([`${source} is valid`, ...described(await load(source, until, process.env))].join('\n'));
+/** The backup to read. */
+export interface Source {
+  readonly locations: readonly [string, ...string[]];
+  /** Unix time in ms; `null` for the latest. */
+  readonly until: number | null;
 }
 
-export async function restore(
-  source: string,
-  until: number | null,
-  directory: string,
-  node: Parameters<typeof restoreInto>[2],
-): Promise<void> {
+export interface RestoreOptions {
+  readonly directory: string;
+  readonly node: Parameters<typeof restoreInto>[2];
+  /** The shard to restore as a part of the whole cluster, and the address of the restored first shard. */
+  readonly shard: string | null;
+  readonly mainUrl: string | null;
+  /** Whether to restore all shards into one. */
+  readonly merges: boolean;
+}
+
+/** What a restore has loaded, and the steps that follow the start of its nodes. */
+interface Restored {
+  readonly loaded: Loaded;
+  readonly next: readonly string[];
+}
+
+export async function verify(source: Source): Promise<void> {
+  const { locations, until } = source;
+  const isWhole = locations.length > 1 || (await holdsSeveral(locations[0], process.env));
+  const lines = isWhole
+    ? await withCut(source, describedCut)
+    : described(await load(locations[0], until, process.env));
+  say([`${locations.join(' ')} is valid`, ...lines].join('\n'));
+}
+
+export async function restore(source: Source, options: RestoreOptions): Promise<void> {
+  const { directory, node } = options;
   // Check before loading the backup, which may take a long time.
   await assertEmpty(directory);
-  const loaded = await load(source, until, process.env);
+  const { loaded, next } = await loadForRestore(source, options);
   const content = described(loaded);
   const clusterId = await restoreInto(directory, loaded.store, node, loaded.clusterId);
   const { id, url } = node;
@@ -35,18 +63,52 @@ export async function restore(
     `  kvorum serve --id ${id} --data-dir ${quoted(directory)} --host ${hostOf(url)} --http-url ${url}`,
     'Then add nodes, each with an empty directory:',
     `  kvorum serve --id <name> --data-dir <new> --host <address> --join ${url}`,
+    ...next,
   ];
-  if (partOf(loaded.store) !== undefined)
-    lines.push(
-      'The shard serves no keys yet. Restore and start the other shards, then pass one node of each:',
-      `  kvorum shard recover ${url} <url>…`,
-    );
   if (loaded.store.databases.leases.lastId !== 0)
     lines.push(
       'Fencing tokens that were granted after the backup will be granted again. Before clients connect, skip them:',
       `  KVORUM.ADVANCE ${loaded.store.writeNumber + TOKENS_SKIPPED}`,
     );
   say(lines.join('\n'));
+}
+
+async function loadForRestore(source: Source, options: RestoreOptions): Promise<Restored> {
+  const { shard, merges, node } = options;
+  if (merges) return { loaded: await withCut(source, merge), next: [] };
+  if (shard !== null) return withCut(source, (cut) => loadShard(cut, shard, source, options));
+  if (source.locations.length > 1)
+    throw new CommandError(`several sources hold several shards; ${CHOOSE_SHARDS}`);
+  const loaded = await load(source.locations[0], source.until, process.env);
+  const next = [
+    'The shard serves no keys yet. When the other shards are running, pass one node of each:',
+    `  kvorum shard recover ${node.url} <url>…`,
+  ];
+  return { loaded, next: partOf(loaded.store) === undefined ? [] : next };
+}
+
+async function loadShard(
+  cut: Cut,
+  name: string,
+  { locations }: Source,
+  { mainUrl, node }: RestoreOptions,
+): Promise<Restored> {
+  const [first, ...others] = cut.names;
+  if (mainUrl === null && others.includes(name))
+    throw new CommandError(`--shard ${name} needs --main-url: the --http-url of the restored shard ${first}`);
+  const firstUrl = name === first ? node.url : (mainUrl ?? '');
+  const loaded = await cut.loadAsShard(name, firstUrl);
+  const until = cut.until === null ? '' : ` --until ${timeText(cut.until)}`;
+  const commandFor = (other: string): string =>
+    `  kvorum restore ${locations.map(quoted).join(' ')}${until} --shard ${quoted(other)} --data-dir <new> ` +
+    (other === first ? `--http-url ${firstUrl}` : `--http-url <url> --main-url ${firstUrl}`);
+  const commands = cut.names.filter((other) => other !== name).map(commandFor);
+  const intro = 'The cluster serves keys as soon as all shards are running. Restore each of the others once:';
+  return { loaded, next: commands.length === 0 ? [] : [intro, ...commands] };
+}
+
+function withCut<T>({ locations, until }: Source, use: (cut: Cut) => Promise<T>): Promise<T> {
+  return withShardSources(locations, until, process.env, async (sources) => use(await Cut.read(sources)));
 }
 
 export function list(location: string): Promise<void> {
@@ -71,6 +133,17 @@ export function list(location: string): Promise<void> {
         `this location has no backup of these shards: ${missing.join(', ')}; start their nodes with --backup-to, too`,
       );
   });
+}
+
+async function describedCut(cut: Cut): Promise<string[]> {
+  const shards: string[] = [];
+  let keys = 0;
+  const add = (loaded: Loaded): void => {
+    keys += loaded.store.size;
+    shards.push('', ...described(loaded));
+  };
+  for (const name of cut.names) add(await cut.load(name));
+  return [`  ${keys} keys in the shards ${cut.names.join(', ')}, as of ${timeText(cut.time)}`, ...shards];
 }
 
 function described({ store, clusterId, time }: Loaded): string[] {

@@ -1,23 +1,13 @@
 /**
- * Decides which shard owns each slot when an operator reassembles a cluster from restored or surviving
- * shards.
+ * Checks and plans a recovery, in which an operator reassembles a cluster from restored or surviving shards.
  */
-import { ALL_SLOTS, joined, type Ranges, shared, without } from '../../store/slots/ranges.ts';
-import { type Claim, highestEpoch, merged, type SlotMap, slotsOf } from '../../store/slots/slot-map.ts';
+import { shared } from '../../store/slots/ranges.ts';
+import { type RecoveredMap, recoveredMap, RECOVERY_EPOCHS } from '../../store/slots/recovered-map.ts';
+import { highestEpoch, type SlotMap, slotsOf } from '../../store/slots/slot-map.ts';
 import { haveSameLineage, canReplace } from '../../wal/cluster-id.ts';
 import type { ShardReport } from './rpc.ts';
 
-/**
- * A recovery adds this to the epochs, so that they exceed any epoch that a missing shard can have reached.
- */
-const RECOVERY_EPOCHS = 1_000_000;
-
-export interface Recovery {
-  readonly map: SlotMap;
-  /** Slots whose keys no shard has. They start out empty. */
-  readonly lost: Ranges;
-  /** Slots that had migrated to a newer owner, so the recovered keys are older than that owner's were. */
-  readonly outdated: Ranges;
+export interface Recovery extends RecoveredMap {
   /** Shards that were in the shard list and are not part of the recovered cluster. */
   readonly omitted: readonly string[];
   /** Whether another shard has newer users, settings or functions than the first shard, whose tables win. */
@@ -51,27 +41,10 @@ export function recoveryObstacle(
 }
 
 export function recoveryOf(reports: readonly Pick<ShardReport, 'view' | 'state'>[]): Recovery {
-  const held = merged(reports.flatMap(claimsOf));
-  const newest = merged(reports.flatMap(({ view }) => view.map));
-  const lost = without(ALL_SLOTS, joined(held.flatMap(({ slots }) => slots)));
-  const outdated = held.flatMap((claim) =>
-    newest.flatMap(({ epoch, slots }) => (epoch > claim.epoch ? shared(slots, claim.slots) : [])),
-  );
   const names = reports.map(({ view }) => view.name);
-  const epoch = (newest[0]?.epoch ?? 0) + RECOVERY_EPOCHS;
   const listed = reports.flatMap(({ state }) => state?.shards.map(({ name }) => name) ?? []);
-  const emptyAgain = [
-    ...newest.filter(({ owner }) => names.includes(owner)),
-    { owner: names[0] ?? '', epoch: -1, slots: ALL_SLOTS },
-  ];
-  const claims = [
-    ...held,
-    ...merged(emptyAgain).map((claim) => ({ ...claim, slots: shared(claim.slots, lost) })),
-  ];
   return {
-    map: merged(names.map((owner) => ({ owner, epoch, slots: slotsOf(claims, owner) }))),
-    lost,
-    outdated: joined(outdated),
+    ...recoveredMap(reports.map(({ view, state }) => ({ ...view, departure: state?.departure ?? null }))),
     omitted: [...new Set(listed)].filter((name) => !names.includes(name)),
     isCommonOutdated: reports.some(({ view }) => view.commonVersion > (reports[0]?.view.commonVersion ?? 0)),
   };
@@ -104,15 +77,4 @@ function wasLeftOut({ name, map }: Pick<ShardReport['view'], 'name' | 'map'>, ne
     ({ owner, epoch, slots }) =>
       epoch > since && owner !== name && shared(slots, slotsOf(map, name)).length > 0,
   );
-}
-
-/**
- * Returns ownership claims for the slots whose keys a shard holds. Slots that it has given up in an
- * unfinished cutover get a slightly lower epoch, so that the target's claim wins if the target has them.
- */
-function claimsOf({ view, state }: Pick<ShardReport, 'view' | 'state'>): Claim[] {
-  const owned = view.map.filter(({ owner }) => owner === view.name);
-  const departure = state?.departure ?? null;
-  if (departure === null || departure.epoch === 0) return owned;
-  return [...owned, { owner: view.name, epoch: departure.epoch - 0.5, slots: departure.move.slots }];
 }

@@ -175,6 +175,11 @@ export interface ShardState {
   cutovers?: Readonly<Record<string, Claim>>;
   /** From log format 8 on. */
   leases?: LeaseProgress;
+  /**
+   * Set by `kvorum restore --shard`, until this shard has connected to the others that were restored from the
+   * backup `id`. `firstUrl`: an HTTP address of the first of them.
+   */
+  restore?: { readonly id: string; readonly firstUrl: string };
 }
 
 export function newState(

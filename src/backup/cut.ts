@@ -1,0 +1,157 @@
+/**
+ * A *cut* is the state of all shards of a cluster in one backup. Restoring any shard starts by reading all of
+ * them, one at a time, because only the whole cut shows which shard has the keys of a migrating slot. The
+ * result depends only on the backup, so restores on different machines agree without communicating.
+ */
+import { createHash } from 'node:crypto';
+import { FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
+import { type LeaseMark, markOf } from '../store/slots/lease-copies.ts';
+import type { Recovered } from '../store/slots/membership.ts';
+import { joined, type Ranges, rangesText, shared } from '../store/slots/ranges.ts';
+import { recoveredMap } from '../store/slots/recovered-map.ts';
+import { slotsOf } from '../store/slots/slot-map.ts';
+import { FIRST_MAP, FIRST_SHARD, newState, type ShardState } from '../store/slots/state.ts';
+import { timeText } from './catalogue.ts';
+import { BackupError } from './errors.ts';
+import type { Loaded } from './load.ts';
+import { applyChange, sweepAll } from './shard-changes.ts';
+import type { ShardSource, ShardSources } from './shard-sources.ts';
+
+/** What is kept of a shard's state while the other shards are read. */
+interface Summary {
+  readonly source: ShardSource;
+  readonly state: ShardState;
+  readonly clusterId: string;
+  /** The shard's point in time, and the time of its last entry. Unix times in ms. */
+  readonly time: number;
+  readonly logTime: number;
+  readonly format: number;
+  readonly writeNumber: number;
+  readonly leases: LeaseMark;
+}
+
+export class Cut {
+  /** Differs between backups, and between points in time of an archive. */
+  readonly id: string;
+  /** The names of the shards. The first one has the users, settings and leases. */
+  readonly names: readonly string[];
+  /** The point in time, as Unix time in ms. Every write that was acknowledged before it is included. */
+  readonly time: number;
+  /** The same if the shards are restored from archives, otherwise `null`. */
+  readonly until: number | null;
+  readonly #shards: readonly Summary[];
+  readonly #recovered: Omit<Recovered, 'name'>;
+
+  /** Reads and verifies all shards. Rejects with a {@link BackupError} unless they form a whole cluster. */
+  static async read(sources: ShardSources): Promise<Cut> {
+    const shards: Summary[] = [];
+    for (const source of sources.shards) shards.push(await summaryOf(source));
+    return new Cut(shards, sources);
+  }
+
+  private constructor(shards: readonly Summary[], { until, skipped }: ShardSources) {
+    this.#shards = shards;
+    this.until = until;
+    this.names = shards.map(({ state }) => state.name);
+    this.time = Math.min(...shards.map(({ time }) => time));
+    const incomplete = (problem: string, remedy: string): BackupError =>
+      new BackupError(
+        [`the backup of ${timeText(this.time)} is incomplete: ${problem}`, ...skipped, remedy].join('; '),
+      );
+    const first = shards[0]?.state.shards[0]?.name ?? FIRST_SHARD;
+    if (first !== this.names[0]) throw incomplete(`the first shard, ${first}, is missing`, RECOVER);
+    const { map, lost } = recoveredMap(shards.map(({ state }) => state));
+    const remedy = until === null ? RECOVER : `${OTHER_TIME}, or ${RECOVER}`;
+    if (lost.length > 0) throw incomplete(`no shard has the slots ${rangesText(lost)}`, remedy);
+    const contested = until === null ? [] : ownedTwice(shards);
+    if (contested.length > 0) throw incomplete(`two shards own the slots ${rangesText(contested)}`, remedy);
+
+    const highest = (of: (shard: Summary) => number): number => Math.max(...shards.map(of));
+    const leases = {
+      ends: highest((shard) => shard.leases.ends) + 1,
+      lastId: highest((shard) => shard.leases.lastId),
+    };
+    this.#recovered = {
+      ...((shards[0]?.format ?? 0) >= FORMAT_WITH_BUDGETS && { leases }),
+      // Without addresses, a restored shard can't reach the cluster that was backed up.
+      shards: shards.map(({ state, clusterId }) => ({ name: state.name, clusterId, urls: [] })),
+      map,
+      commonVersion: highest(({ state }) => state.commonVersion) + 1,
+      time: highest(({ logTime }) => logTime),
+      writeNumber: highest(({ writeNumber }) => writeNumber),
+      attempts: {},
+    };
+    const identity = [this.#recovered, shards.map(({ time, writeNumber }) => [time, writeNumber])];
+    this.id = createHash('sha256').update(JSON.stringify(identity)).digest('hex').slice(0, ID_DIGITS);
+  }
+
+  /** The newest log format of any shard. */
+  get format(): number {
+    return Math.max(...this.#shards.map(({ format }) => format));
+  }
+
+  slotsOf(name: string): Ranges {
+    return slotsOf(this.#recovered.map, name);
+  }
+
+  /** Loads a shard, and ends its migrations. Afterwards it holds exactly the keys of {@link slotsOf}. */
+  async load(name: string): Promise<Loaded> {
+    const shard = this.#shards.find(({ state }) => state.name === name);
+    if (shard === undefined)
+      throw new BackupError(`--shard: the backup has no shard ${name}, only ${this.names.join(', ')}`);
+    const loaded = await shard.source.load();
+    const { store } = loaded;
+    if (store.writeNumber !== shard.writeNumber)
+      throw new BackupError(`${shard.source.path}: has changed while it was being read; try again`);
+    if (store.shard.hasOthers || this.names.length > 1) {
+      applyChange(store, { type: 'recover', recovered: { ...this.#recovered, name } });
+      sweepAll(store);
+    }
+    return loaded;
+  }
+
+  /**
+   * Like {@link load}, for a shard that connects to the other restored shards when it starts. `firstUrl`: the
+   * HTTP address of the restored first shard.
+   */
+  async loadAsShard(name: string, firstUrl: string): Promise<Loaded> {
+    const loaded = await this.load(name);
+    const { state, hasOthers } = loaded.store.shard;
+    if (state !== null && hasOthers) state.restore = { id: this.id, firstUrl };
+    return loaded;
+  }
+}
+
+const ID_DIGITS = 32;
+const OTHER_TIME = 'pass an --until that is a few seconds earlier';
+const RECOVER =
+  'to accept the loss, restore each shard from its own file or folder, and run kvorum shard recover';
+
+async function summaryOf(source: ShardSource): Promise<Summary> {
+  const { store, clusterId, time } = await source.load();
+  const { shard, format, writeNumber } = store;
+  const validIn = shard.state?.clusterId;
+  if (shard.hasOthers && (validIn === '' || validIn !== (clusterId ?? validIn)))
+    throw new BackupError(
+      `${source.path}: the shard ${shard.name} was itself waiting for a recovery at ${timeText(time)}; use another backup, or ${RECOVER}`,
+    );
+  return {
+    source,
+    state: shard.state ?? newState(FIRST_SHARD, '', [], FIRST_MAP),
+    clusterId: clusterId ?? validIn ?? '',
+    time,
+    logTime: store.time,
+    format,
+    writeNumber,
+    leases: markOf(store.databases),
+  };
+}
+
+/**
+ * At one point in time, a slot has at most one owner. Two archives can disagree only if the target of a
+ * migration had a slower clock than the source, and then the target has writes from after that point.
+ */
+function ownedTwice(shards: readonly Summary[]): Ranges {
+  const owned = shards.map(({ state }) => slotsOf(state.map, state.name));
+  return joined(owned.flatMap((slots, at) => shared(slots, joined(owned.slice(0, at).flat()))));
+}
