@@ -160,6 +160,12 @@ export const ERRORS = {
     retryable: true,
     hint: 'retry in a moment; a cutover waits while one of its two shards has no leader',
   },
+  versionRises: {
+    code: 'TRYAGAIN',
+    message: 'the request needs a newer cluster version, which may be about to take effect',
+    retryable: true,
+    hint: 'retry in a moment; a new cluster raises its version once all its initial members have started',
+  },
   shardRestored: {
     code: 'CLUSTERDOWN',
     message: 'this shard was restored, and its slots may have another owner by now; run kvorum shard recover',
@@ -284,6 +290,11 @@ export function wrongSubcommand(container: string, name: string): string {
 export function unknownSubcommand(container: string, name: string): string {
   const quoted = name.slice(0, QUOTED_BYTES_MAX);
   return `ERR unknown subcommand '${quoted}'. Try ${container.toUpperCase()} HELP.`;
+}
+
+/** Replaces the error of a cluster version check with a retryable one while the version may still rise. */
+export function versionError(error: string | null, rises: boolean): string | null {
+  return error !== null && rises ? errorText(ERRORS.versionRises) : error;
 }
 
 /** `version`: of a cluster that has only database 0. */

@@ -32,7 +32,9 @@ import type { Engine } from '../engine/engine.ts';
 import { type Login, LoginQueue } from './login-queue.ts';
 import { DenialLogger } from './denial-logger.ts';
 import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
-import { noDatabasesAt, userTooLarge } from '../errors.ts';
+import { ERRORS, errorText, noDatabasesAt, userTooLarge } from '../errors.ts';
+
+type UsersEngine = Pick<Engine, 'store' | 'caughtUp' | 'events'> & { readonly versionRises?: boolean };
 
 /** A user. The object is the same for as long as the user exists. */
 export class User {
@@ -98,7 +100,7 @@ export class Users {
   readonly #logins = new LoginQueue(systemClock);
   readonly #passwordHash: string | null;
   readonly #users = new Map<string, User>();
-  #engine: Pick<Engine, 'store' | 'caughtUp'> | null = null;
+  #engine: UsersEngine | null = null;
   #watcher: UsersWatcher | null = null;
   #deletedAt = 0;
   #changes = 0;
@@ -113,7 +115,7 @@ export class Users {
   }
 
   /** Follows the users of this node's store from now on. */
-  attach(engine: Pick<Engine, 'store' | 'caughtUp' | 'events'>): void {
+  attach(engine: UsersEngine): void {
     this.#engine = engine;
     this.#deletedAt = engine.store.appliedIndex;
     this.#loadAll();
@@ -226,7 +228,8 @@ export class Users {
     const merged = mergeSelectors(added);
     if (typeof merged === 'string') return merged;
     const version = this.#engine?.store.format ?? 0;
-    if (version < FORMAT_WITH_DATABASES && merged.some(namesDatabases)) return noDatabasesAt(version);
+    if (version < FORMAT_WITH_DATABASES && merged.some(namesDatabases))
+      return this.#engine?.versionRises === true ? errorText(ERRORS.versionRises) : noDatabasesAt(version);
     const isInitial = kept === undefined && name === DEFAULT_USER;
     const rules =
       kept !== undefined

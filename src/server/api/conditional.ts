@@ -1,5 +1,4 @@
 /** Runs a transaction with conditions: see the store's `commands/conditions.ts`. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { type Call, type DataCommand, isKnownAt } from '../../store/command.ts';
 import {
   callOfCondition,
@@ -13,7 +12,7 @@ import { type Caller, checkPermissions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
 import type { Json } from '../json-reply.ts';
 import { show, submitTransaction } from '../http/submission.ts';
-import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
+import { awaitVersion } from '../health/upgrade.ts';
 
 export interface Conditional {
   readonly conditions: readonly Condition[];
@@ -62,13 +61,12 @@ export async function runConditional(
 
 /** Waits briefly for a cluster version that has the command. Rejects with 503 otherwise. */
 export async function requireVersion({ engine }: Caller, command: DataCommand): Promise<void> {
-  for (let waited = 0; !isKnownAt(command, engine.store.format); waited += VERSION_CHECK_MS) {
-    if (waited >= VERSION_WAIT_MS)
-      throw new HttpError(
-        503,
-        'version',
-        `this route needs cluster version ${command.clusterVersion}, but the cluster has version ${engine.store.format}: upgrade and start all nodes, then run kvorum cluster finalize`,
-      );
-    await sleep(VERSION_CHECK_MS);
-  }
+  const isEarly = (): boolean => !isKnownAt(command, engine.store.format);
+  await awaitVersion(isEarly);
+  if (isEarly())
+    throw new HttpError(
+      503,
+      'version',
+      `this route needs cluster version ${command.clusterVersion}, but the cluster has version ${engine.store.format}: upgrade and start all nodes, then run kvorum cluster finalize`,
+    );
 }

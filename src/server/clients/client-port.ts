@@ -258,12 +258,14 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   }
 
   /**
-   * Extends the startup period while a new cluster raises its version: its first clients may need the newest
-   * one.
+   * Extends or resumes the startup period while a new cluster raises its version: its first clients may need
+   * the newest one.
    */
   #endStartupAfterVersion(left = VERSION_WAIT_MS): void {
-    if (!this.engine.versionRises || left <= 0) this.#endStartup();
-    else setTimeout(() => this.#endStartupAfterVersion(left - VERSION_CHECK_MS), VERSION_CHECK_MS).unref();
+    if (!this.engine.versionRises || left <= 0) return this.#endStartup();
+    if (this.#startTimer !== null) clearTimeout(this.#startTimer);
+    const check = (): void => this.#endStartupAfterVersion(left - VERSION_CHECK_MS);
+    this.#startTimer = setTimeout(check, VERSION_CHECK_MS).unref();
   }
 
   #endStartup(): void {

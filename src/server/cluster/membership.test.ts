@@ -35,6 +35,7 @@ const member = (id: string): Member => ({
 class FakeDriver {
   readonly id = asNodeId('n1');
   leading = true;
+  versionRises = false;
   leader: MemberAddress | null = null;
   outcome: MembershipOutcome | Promise<MembershipOutcome> = { ok: true };
   transferred = true;
@@ -148,6 +149,16 @@ test('requesting the data digest requires the cluster secret', async () => {
 });
 
 const NEW = { id: 'n4', url: 'http://n4:7380', incarnation: '00112233445566ff' };
+
+test('a new cluster adds a node only after it has raised its version', async () => {
+  const node = await start();
+  let checks = 0;
+  Object.defineProperty(node.driver, 'versionRises', {
+    get: () => ++checks < 3 && node.driver.changes.length === 0,
+  });
+  await node.ask('POST', '/v1/cluster/members', { ...NEW, url: 'http://127.0.0.1:1' });
+  expect([checks, node.driver.changes.length]).toEqual([3, 1]);
+});
 
 /** Members at addresses where no node listens. */
 const AWAY: readonly Member[] = ['n1', 'n2', 'n3'].map((id, at) => ({

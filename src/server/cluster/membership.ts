@@ -46,7 +46,7 @@ import type { ClusterView } from '../engine/status-view.ts';
 import type { NodeStatus, Stuck } from '../status.ts';
 import { ID_PATTERN } from './bootstrap.ts';
 import { probeNode, type NodeResponse, tryRequestNode } from '../../transport/node-request.ts';
-import { describeUpgrade } from '../health/upgrade.ts';
+import { awaitVersion, describeUpgrade } from '../health/upgrade.ts';
 import { VERSION } from '../version.ts';
 
 export const CLUSTER_PATH = '/v1/cluster';
@@ -157,6 +157,8 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
         replaces: idOrNull(replaces),
       };
       return atLeader(request, reply, options, async (driver) => {
+        // The new node could not tell that the version is about to rise, and would reject requests.
+        await awaitVersion(() => driver.versionRises);
         const abilities = await abilitiesAt(url);
         const missing = abilities === null ? null : missingCapability(learner.id, abilities, driver.store);
         return missing === null

@@ -11,7 +11,7 @@
 import { heapBytes } from '../../memory/heap.ts';
 import { UNLIMITED } from '../../store/budget.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
-import { busy } from '../errors.ts';
+import { busy, versionError } from '../errors.ts';
 import type { Batch, WriteBatch } from './batch.ts';
 import { Eviction, type HeapLimits } from './eviction.ts';
 import { WRONG_SHARD, checkOwnership, mayBeStale } from './gate.ts';
@@ -24,6 +24,7 @@ import {
   type Request,
   sizeOf,
   unknownOption,
+  unknownToLeader,
   unreadable,
 } from './request.ts';
 import { dryRunRequests } from './dry-run.ts';
@@ -39,15 +40,25 @@ export interface AdmissionOptions {
   readonly smallest?: () => readonly string[];
   /** The id of this Raft group. */
   readonly clusterId?: string;
+  /** See `Engine.versionRises`. */
+  readonly versionRises?: () => boolean;
 }
 
 export class Admission {
   readonly eviction: Eviction;
   readonly #store: StateMachine;
   readonly #clusterId: string;
+  readonly #versionRises: () => boolean;
   #pendingBytes = 0;
 
-  constructor({ store, heap, smallest = () => [], clusterId = '' }: AdmissionOptions) {
+  constructor({
+    store,
+    heap,
+    smallest = () => [],
+    clusterId = '',
+    versionRises = () => false,
+  }: AdmissionOptions) {
+    this.#versionRises = versionRises;
     this.#store = store;
     this.#clusterId = clusterId;
     this.eviction = new Eviction({
@@ -79,11 +90,14 @@ export class Admission {
   onSubmit(lane: Lane, request: Request, bytes: number): string | null {
     const pending = this.#pendingBytes;
     if (pending > 0 && pending + bytes > PENDING_BYTES_MAX && request.kind !== 'text') return busy(pending);
-    return (
-      this.eviction.memoryError(request, bytes) ??
-      unknownOption(request, this.#store.format) ??
-      (lane === 'log' ? unreadable(request, this.#store.format) : null)
-    );
+    return this.eviction.memoryError(request, bytes) ?? this.#formatError(lane, request);
+  }
+
+  #formatError(lane: Lane, request: Request): string | null {
+    const { format } = this.#store;
+    const error = unknownOption(request, format) ?? (lane === 'log' ? unreadable(request, format) : null);
+    if (error === null || unknownToLeader(request, format) === null) return error;
+    return versionError(error, this.#versionRises());
   }
 
   /** Checks the slots of all requests, and the permissions for the writes. */

@@ -17,6 +17,7 @@ import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import type { Wal } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
+import { RecordingClient, requestOf } from '../testing/requests.ts';
 import type { DriverOptions, Peers } from './driver-options.ts';
 import { Driver } from './driver.ts';
 import { newConfiguration, memberOf, numberedMembers } from '../../raft/testing/configurations.ts';
@@ -204,6 +205,28 @@ test('a single node has caught up once it leads and has applied its own first en
   await driver.stop();
   expect(driver.caughtUp).toBe(true);
 });
+
+test.each([
+  ['an upgraded', false, /^-ERR kvorum.lease grant needs version 8/],
+  ['a new', true, /^:\d+/],
+])(
+  'a node of %s cluster rejects a command as too new only once its version is settled',
+  async (_, founds, final) => {
+    const driver = open(undefined, undefined, peers, [], founds);
+    const grant = async (): Promise<string | undefined> => {
+      const client = new RecordingClient({ errorTexts: true });
+      driver.submit('log', requestOf('KVORUM.LEASE GRANT 1000', client));
+      await written(driver, () => client.replies.length > 0);
+      return client.replies[0];
+    };
+    driver.start();
+    await expect.poll(() => driver.leading || log.writes.shift()?.resolve()).toBe(true);
+    expect(await grant()).toMatch(/^-TRYAGAIN /);
+    await written(driver, () => !driver.versionRises);
+    expect(await grant()).toMatch(final);
+    await driver.stop();
+  },
+);
 
 test('a node does not count as caught up while it verifies its slot ownership with other shards', async () => {
   const driver = open();

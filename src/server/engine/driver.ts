@@ -28,7 +28,7 @@ import {
   type Persist,
   type SnapshotMeta,
 } from '../../raft/types.ts';
-import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { PeerFacts } from '../../transport/identity.ts';
 import { Activity } from '../activity/activity.ts';
@@ -164,6 +164,7 @@ export class Driver implements Engine {
       databases: options.databases,
       clusterId: options.clusterId,
       smallest: () => this.members.smallestHeap.nodes,
+      versionRises: () => this.versionRises,
       proposer: {
         time: () => this.#memberHealth.time(),
         isLeading: () => this.leading && !this.isStuck,
@@ -395,14 +396,14 @@ export class Driver implements Engine {
   }
 
   get versionRises(): boolean {
-    return this.#version.rises;
+    return this.#version.rises || (this.store.format < FORMAT_MAX && !(this.caughtUp && this.#knowsUsers));
   }
 
   get databases(): number {
     const { store, databases = 1 } = this.#options;
     // A node that does not know the cluster version yet accepts SELECT, because after an error some clients
     // continue in database 0.
-    const isOld = store.format < FORMAT_WITH_DATABASES && this.caughtUp && !this.versionRises;
+    const isOld = store.format < FORMAT_WITH_DATABASES && this.caughtUp && !this.#version.rises;
     return isOld ? 1 : Math.max(databases, store.databases.count);
   }
 

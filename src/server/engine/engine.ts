@@ -57,7 +57,10 @@ export interface Engine {
    * capacity of the smallest node.
    */
   readonly memoryLimit: number;
-  /** Whether the version is about to rise, as it does a moment after a new cluster has a leader. */
+  /**
+   * Whether `store.format` may be about to rise: the cluster is new, or this node has just started or been
+   * elected and has not applied all earlier entries.
+   */
   readonly versionRises: boolean;
   /** How many databases clients may select. */
   readonly databases: number;

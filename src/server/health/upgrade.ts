@@ -7,6 +7,7 @@
  * version. The leader's next entry then makes that permanent on all nodes. A new cluster starts at the newest
  * version that its initial members support.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeId } from '../../raft/types.ts';
 import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -17,6 +18,12 @@ import type { Members, MembersOptions } from './members.ts';
 /** How long requests wait for a new cluster's version to be set, and how often they check. */
 export const VERSION_WAIT_MS = 3000;
 export const VERSION_CHECK_MS = 10;
+
+/** Waits while `isEarly` holds, for at most {@link VERSION_WAIT_MS}. */
+export async function awaitVersion(isEarly: () => boolean): Promise<void> {
+  for (let left = VERSION_WAIT_MS; left > 0 && isEarly(); left -= VERSION_CHECK_MS)
+    await sleep(VERSION_CHECK_MS);
+}
 
 export interface ClusterVersionOptions extends Pick<MembersOptions, 'id' | 'logger' | 'notes'> {
   readonly store: StateMachine;

@@ -6,7 +6,6 @@
  * `exactly-once.ts`. A repeated request gets the first response, and the header `Idempotency-Replayed: true`.
  */
 import { createHash } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyRequest } from 'fastify';
 import type { Denial } from '../../store/acl/permissions.ts';
 import type { Call, CommandSpec } from '../../store/command.ts';
@@ -25,7 +24,7 @@ import { isRemote, PROXY_MODE, type Route } from '../routing/router.ts';
 import { addressOf, type Caller, clientOf, Unconfirmed } from './admission.ts';
 import { HttpError } from './errors.ts';
 import { type Json, JsonReply } from '../json-reply.ts';
-import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
+import { awaitVersion } from '../health/upgrade.ts';
 
 /** Bytes kept of a command's SHA-256: half of it is plenty against accidental collisions. */
 const FINGERPRINT_BYTES = 16;
@@ -143,8 +142,7 @@ class Submission implements Client, Requester {
 
   async run(): Promise<Json> {
     const { engine, shards, router } = this.#caller;
-    for (let left = VERSION_WAIT_MS; left > 0 && this.#awaitsVersion; left -= VERSION_CHECK_MS)
-      await sleep(VERSION_CHECK_MS);
+    if (this.#awaitsVersion) await awaitVersion(() => this.#awaitsVersion);
     shards?.crossSlot.inspect(this.#request, this, true, engine);
     if (
       shards?.crosses(

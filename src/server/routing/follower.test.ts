@@ -18,7 +18,7 @@ import {
   type Outcome,
 } from './codec.ts';
 import { runForwarded } from './leader.ts';
-import { Forwarder } from './follower.ts';
+import { Forwarder, type ForwarderOptions } from './follower.ts';
 import { catalogue } from '../commands/table.ts';
 import { FakeEngine, OTHER, SELF } from '../testing/engine.ts';
 import { Users } from '../access/users.ts';
@@ -43,6 +43,7 @@ let successor: NodeId | null;
 let own: Request[];
 let rpcs: Rpc[];
 let remote: FakeEngine;
+let local: ForwarderOptions['engine'];
 let forwarder: Forwarder;
 let client: RecordingClient;
 
@@ -58,7 +59,7 @@ beforeEach(() => {
   client = new RecordingClient();
   forwarder = new Forwarder({
     self: SELF.id,
-    engine: {
+    engine: (local = {
       get leading() {
         return leading;
       },
@@ -71,7 +72,7 @@ beforeEach(() => {
         expect(lane).toBe('log');
         own.push(request);
       },
-    },
+    }),
     clock: {
       monotonic: () => now,
       waited: () => now,
@@ -491,4 +492,13 @@ describe('large replies', () => {
     expect(rpcs).toEqual([]);
     expect(forwarder.pendingBytes).toBe(0);
   });
+});
+
+test.each([
+  [false, '-ERR'],
+  [true, '-TRYAGAIN'],
+])('a command that is too new is retryable only if the version may rise: %s', async (versionRises, code) => {
+  Object.assign(local, { versionRises, store: { format: FORMAT_OF_ALL, appliedIndex: 7 } });
+  await submit(command('KVORUM.LEASE GRANT 1000'));
+  expect(client.replies).toEqual([code]);
 });

@@ -44,7 +44,7 @@ import {
   replyUnknown,
   unknownToLeader,
 } from '../engine/request.ts';
-import { busy, replyTooLong } from '../errors.ts';
+import { busy, replyTooLong, versionError } from '../errors.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import {
   decodeOutcomes,
@@ -94,6 +94,7 @@ export interface ForwarderOptions {
   readonly self: NodeId;
   readonly engine: LocalEngine & {
     readonly store: Pick<Engine['store'], 'format' | 'appliedIndex'>;
+    readonly versionRises?: boolean;
     leaderAddress(): { readonly id: NodeId } | null;
   };
   readonly clock: Clock;
@@ -133,7 +134,8 @@ export class Forwarder {
     const size = sizeOf(request);
     const held = this.#pendingBytes;
     const full = held > 0 && held + size > PENDING_BYTES_MAX && request.kind !== 'text' && !isRetry(request);
-    const rejection = full ? busy(held) : unknownToLeader(request, this.#options.engine.store.format);
+    const { store, versionRises = false } = this.#options.engine;
+    const rejection = full ? busy(held) : versionError(unknownToLeader(request, store.format), versionRises);
     const taken = rejection === null ? request : rejectedWith(rejection, request);
     const bytes = rejection === null ? size : sizeOf(taken);
     this.#pendingBytes += bytes;

@@ -28,7 +28,7 @@ export interface ShardNode {
     | 'now'
     | 'pendingBytes'
     | 'memoryLimit'
-  > & { status(): Pick<NodeStatus, 'id' | 'term' | 'leader' | 'members'> };
+  > & { readonly versionRises?: boolean; status(): Pick<NodeStatus, 'id' | 'term' | 'leader' | 'members'> };
   readonly store: StateMachine;
   readonly router: Router;
   readonly users: KnownUsers;

@@ -477,7 +477,9 @@ function movesFor(
 }
 
 function requireShardSupport(which: string, report: ShardReport): void {
-  const { clusterVersion } = report;
+  const { clusterVersion, versionRises } = report;
+  if (versionRises === true)
+    fail(`TRYAGAIN ${which} is still raising its version; start all its nodes, and retry`);
   if (clusterVersion < FORMAT_WITH_SHARDS)
     fail(
       `ERR ${which} has version ${clusterVersion}, and shards need ${FORMAT_WITH_SHARDS}: upgrade all nodes, then run kvorum cluster finalize --url ${recordOf(report).urls.join()}`,

@@ -76,6 +76,8 @@ export interface PollResult {
 export interface ShardReport {
   readonly clusterId: string;
   readonly clusterVersion: number;
+  /** See `Engine.versionRises`. */
+  readonly versionRises?: boolean | undefined;
   readonly view: ShardView;
   readonly state: ShardState | null;
   readonly keys: number;

@@ -9,11 +9,14 @@ import { LockWorld, simulateLocks } from './world.ts';
 const TTL_MS = 10_000;
 const SEEDS = [1, 2, 3];
 
-test.each([1, 2, 3, 4, 5])('seed %i violates no invariant, and produces the same run twice', async (seed) => {
-  const run = await simulateLocks(seed);
-  expect(run.failure).toBeNull();
-  expect(await simulateLocks(seed)).toEqual(run);
-});
+test.each([1, 2, 3, 4, 5, 2548])(
+  'seed %i violates no invariant, and produces the same run twice',
+  async (seed) => {
+    const run = await simulateLocks(seed);
+    expect(run.failure).toBeNull();
+    expect(await simulateLocks(seed)).toEqual(run);
+  },
+);
 
 /** Starts three nodes and a client that has registered a key with its lease. */
 async function registered(seed: number) {
