@@ -1,28 +1,32 @@
 /** `kvorum cluster alarms`: lists the problems of all nodes, without duplicates, and how to fix each. */
-import type { NodeReport } from './node-report.ts';
-import { sayOtherShards } from './shard/others.ts';
-import { alarmsIn, queryFirstResponding, HEALTH, healthOf, type SharedAlarm, stateOf } from './status.ts';
+import type { ClusterReport, NodeReport, SharedAlarm } from './node-report.ts';
+import { queryCluster } from './query-cluster.ts';
+import { alarmsIn, HEALTH, healthOf, inShard, placeOf, stateOf } from './status.ts';
 import { say } from './visible.ts';
 
 /** Sets the exit code as `status --check` does. */
-export async function alarms(urls: readonly string[], json: boolean): Promise<void> {
-  const reports = await queryFirstResponding(urls);
-  if (reports === null) {
+export async function alarms(urls: readonly string[], json: boolean, shard?: string): Promise<void> {
+  const cluster = await queryCluster(urls, shard);
+  if (cluster === null) {
     process.exitCode = HEALTH.error;
     return;
   }
-  const problems = problemsOf(reports);
+  const problems = problemsOf(cluster);
   process.exitCode = Math.max(HEALTH.ok, ...problems.map(({ level }) => HEALTH[level]));
   const texts = problems.map(
-    ({ level, name, nodes, message, remedy }) =>
-      `${level}: ${name} (${nodes.join(', ')})\n  ${message}\n  What to do: ${remedy}`,
+    (problem) =>
+      `${problem.level}: ${problem.name} (${placeOf(problem)})\n  ${problem.message}\n  What to do: ${problem.remedy}`,
   );
   say(json ? JSON.stringify({ alarms: problems }, null, 2) : texts.join('\n\n') || 'no alarms');
-  await sayOtherShards(reports, 'cluster alarms', json);
 }
 
 /** Returns the alarms, and the problems for which no node has raised an alarm yet. Errors come first. */
-export function problemsOf(reports: readonly NodeReport[]): SharedAlarm[] {
+export function problemsOf({ shards, problems }: ClusterReport): SharedAlarm[] {
+  const ofNodes = shards.flatMap(({ name, nodes }) => problemsIn(nodes).map((each) => inShard(each, name)));
+  return [...problems, ...ofNodes].sort((one, other) => HEALTH[other.level] - HEALTH[one.level]);
+}
+
+function problemsIn(reports: readonly NodeReport[]): SharedAlarm[] {
   const raised = alarmsIn(reports);
   const others = reports.flatMap((report): SharedAlarm[] => {
     const { id, url } = report;
@@ -44,5 +48,5 @@ export function problemsOf(reports: readonly NodeReport[]): SharedAlarm[] {
         };
     return [{ ...problem, level, member: id, nodes: [id] }];
   });
-  return [...raised, ...others].sort((one, other) => HEALTH[other.level] - HEALTH[one.level]);
+  return [...raised, ...others];
 }

@@ -18,8 +18,8 @@ import type { ClusterTarget } from './cluster.ts';
 import { columns } from './columns.ts';
 import { exit } from './exit.ts';
 import type { NodeReport } from './node-report.ts';
-import { sayOtherShards } from './shard/others.ts';
-import { queryFirstResponding, HEALTH } from './status.ts';
+import { queryCluster } from './query-cluster.ts';
+import { HEALTH, inShard } from './status.ts';
 import { say } from './visible.ts';
 
 const RESPONSE_TIMEOUT_MS = 20_000;
@@ -36,11 +36,15 @@ const MEMORY_RATIO_MAX = 1.25;
 
 interface Line extends Finding {
   readonly node: string;
+  /** Missing if the finding is about all shards, or if only one shard is examined. */
+  readonly shard?: string;
 }
 
 /** A member, with the result of its self-check if it returned one. */
 export interface Examined {
   readonly report: NodeReport;
+  /** Missing if only one shard is examined. */
+  readonly shard?: string;
   readonly examination: Examination | null;
   readonly findings: readonly Finding[];
 }
@@ -55,21 +59,40 @@ export async function doctorOfMachine(config: Config, json: boolean): Promise<vo
   exit(Number(process.exitCode));
 }
 
-export async function doctorOfCluster({ urls, secret }: ClusterTarget, json: boolean): Promise<void> {
-  const reports = await queryFirstResponding(urls);
-  if (reports === null) {
+/** `only`: the name of the one shard to examine. */
+export async function doctorOfCluster(
+  { urls, secret }: ClusterTarget,
+  json: boolean,
+  only?: string,
+): Promise<void> {
+  const cluster = await queryCluster(urls, only);
+  if (cluster === null) {
     process.exitCode = HEALTH.error;
     return;
   }
-  const members: Examined[] = [];
-  // One node at a time, so that the disk probes leave a majority of the disks free for the Raft log.
-  for (const report of reports) members.push(await examine(report, secret));
-  const alarms = problemsOf(reports).map(({ nodes, level, message, remedy }): Line => {
-    return { node: nodes.join(), topic: 'alarms', level, message, remedy };
-  });
-  const lines = members.flatMap(({ report, findings }) => about(report.id, findings));
-  print([...lines, ...about('all', judgeCluster(members)), ...alarms], json);
-  await sayOtherShards(reports, 'doctor', json);
+  const lines: Line[] = [];
+  const all: Examined[] = [];
+  for (const { name, nodes } of cluster.shards) {
+    const members: Examined[] = [];
+    // One node at a time, so that the disk probes leave a majority of the disks free for the Raft log. Shards
+    // may share their machines.
+    for (const report of nodes) members.push(inShard(await examine(report, secret), name));
+    const ofShard = [
+      ...members.flatMap(({ report, findings }) => about(report.id, findings)),
+      ...about('all', judgeCluster(members)),
+    ];
+    lines.push(...ofShard.map((line) => inShard(line, name)));
+    all.push(...members);
+  }
+  if (cluster.summary !== null) {
+    const { summaryFindings } = await import('./shard/summary-text.ts');
+    lines.push(...about('all', [...judgeAcrossShards(all), ...summaryFindings(cluster.summary)]));
+  }
+  for (const { nodes, shard = null, level, message, remedy } of problemsOf(cluster))
+    lines.push(
+      inShard<Line>({ node: nodes.join() || 'all', topic: 'alarms', level, message, remedy }, shard),
+    );
+  print(lines, json);
 }
 
 async function examine(report: NodeReport, secret: string | null): Promise<Examined> {
@@ -130,7 +153,7 @@ async function examineAddress(client: HostPort, url: string): Promise<Finding> {
   return finding('addresses', message, problem !== null, remedy);
 }
 
-/** Returns the findings that come from comparing the members. */
+/** Returns the findings that come from comparing the members of one shard. */
 export function judgeCluster(members: readonly Examined[]): Finding[] {
   const reports = members.map(({ report }) => report);
   const voters = reports.filter(({ learner }) => !learner).length;
@@ -138,10 +161,6 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
     (report) => !report.learner && !report.reachable && report.seen === undefined,
   ).length;
   const spare = Math.max(0, Math.floor((voters - 1) / 2) - down);
-  const releases = Map.groupBy(
-    reports.filter((report) => report.reachable),
-    ({ status }) => status.version,
-  );
   const findings = [
     finding(
       'members',
@@ -151,16 +170,9 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
         ? 'restart the voters that are down, and do not stop any others'
         : 'use three or five voters: see docs/operations/membership.md',
     ),
-    finding(
-      'versions',
-      Array.from(releases, ([version, nodes]) => `${version} on ${idsOf(nodes)}`).join('; '),
-      releases.size > 1,
-      'finish the upgrade: see docs/operations/upgrading.md',
-    ),
+    judgeVersions(reports),
   ];
-  const nodes = members.flatMap(({ report, examination }) =>
-    examination === null ? [] : [{ ...report, ...examination }],
-  );
+  const nodes = examinationsOf(members);
   for (const together of Map.groupBy(nodes, ({ machine }) => machine).values()) {
     if (together.length === 1) continue;
     const voting = together.filter(({ learner }) => !learner);
@@ -173,18 +185,7 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
           'give each voter a machine of its own',
         ),
       );
-    const [taken, there] = [
-      together.reduce((sum, { memory }) => sum + memory, 0),
-      together[0]?.machineMemory ?? 0,
-    ];
-    findings.push(
-      finding(
-        'memory',
-        `${idsOf(together)} may use ${sizeOf(taken)} of their machine's ${sizeOf(there)}`,
-        taken > there,
-        'give each a smaller --memory',
-      ),
-    );
+    findings.push(judgeSharedMemory(together));
   }
   const sizes = nodes.map(({ memory }) => memory);
   if (nodes.length > 1 && Math.max(...sizes) > Math.min(...sizes) * MEMORY_RATIO_MAX) {
@@ -201,8 +202,55 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
   return findings;
 }
 
+/** Returns the findings that come from comparing the nodes of different shards. */
+export function judgeAcrossShards(all: readonly Examined[]): Finding[] {
+  const named = all.map((node) => ({
+    ...node,
+    report: { ...node.report, id: `${node.shard}/${node.report.id}` },
+  }));
+  const machines = Array.from(Map.groupBy(examinationsOf(named), ({ machine }) => machine).values());
+  const versions = judgeVersions(all.map(({ shard = '', report }) => ({ ...report, id: shard })));
+  return [
+    versions,
+    ...machines
+      .filter((nodes) => nodes.some(({ shard }) => shard !== nodes[0]?.shard))
+      .map(judgeSharedMemory),
+  ];
+}
+
+function examinationsOf(members: readonly Examined[]): (NodeReport & Examination & { shard?: string })[] {
+  return members.flatMap(({ report, examination, shard = null }) =>
+    examination === null ? [] : [inShard({ ...report, ...examination }, shard)],
+  );
+}
+
+function judgeVersions(reports: readonly NodeReport[]): Finding {
+  const releases = Map.groupBy(
+    reports.filter((report) => report.reachable),
+    ({ status }) => status.version,
+  );
+  return finding(
+    'versions',
+    Array.from(releases, ([version, nodes]) => `${version} on ${idsOf(nodes)}`).join('; ') || 'unknown',
+    releases.size > 1,
+    'finish the upgrade: see docs/operations/upgrading.md',
+  );
+}
+
+/** `together`: the nodes of one machine. */
+function judgeSharedMemory(together: readonly (NodeReport & Examination)[]): Finding {
+  const taken = together.reduce((sum, { memory }) => sum + memory, 0);
+  const there = together[0]?.machineMemory ?? 0;
+  return finding(
+    'memory',
+    `${idsOf(together)} may use ${sizeOf(taken)} of their machine's ${sizeOf(there)}`,
+    taken > there,
+    'give each a smaller --memory',
+  );
+}
+
 function idsOf(nodes: readonly { readonly id: string }[]): string {
-  return nodes.map(({ id }) => id).join(', ');
+  return [...new Set(nodes.map(({ id }) => id))].join(', ');
 }
 
 function about(node: string, findings: readonly Finding[]): Line[] {
@@ -212,8 +260,13 @@ function about(node: string, findings: readonly Finding[]): Line[] {
 function print(findings: readonly Line[], json: boolean): void {
   process.exitCode = Math.max(...findings.map(({ level }) => HEALTH[level]));
   if (json) return say(JSON.stringify({ findings }, null, 2));
-  const rows = findings.flatMap(({ node, topic, level, message, remedy }) => [
-    [level === 'ok' ? level : level.toUpperCase(), node, topic, message],
+  const rows = findings.flatMap(({ shard, node, topic, level, message, remedy }) => [
+    [
+      level === 'ok' ? level : level.toUpperCase(),
+      shard === undefined ? node : `${shard}/${node}`,
+      topic,
+      message,
+    ],
     ...(remedy === undefined ? [] : [['', '', '', `What to do: ${remedy}`]]),
   ]);
   say(columns(rows).join('\n'));

@@ -1,9 +1,10 @@
-/** The status of one node, as the CLI collects it. */
+/** The status of the nodes and of the whole cluster, as the CLI collects it. */
 import type { StateDigest } from '../server/engine/replica-check.ts';
+import type { ClusterSummary, NodeActivity } from '../server/shards/status-types.ts';
 import type { Alarm, MemberStatus, NodeStatus } from '../server/status.ts';
 
 /** The response to `GET /v1/status`. */
-export interface StatusReply extends Omit<NodeStatus, 'alarms'> {
+export interface StatusReply extends Omit<NodeStatus, 'alarms'>, NodeActivity {
   /** Missing if the node runs an older release. */
   readonly alarms?: readonly Alarm[];
   readonly version: string;
@@ -36,3 +37,27 @@ export type NodeReport = {
       readonly answered?: true;
     }
 );
+
+/** An alarm with the nodes that have it. A problem of the whole cluster has no nodes. */
+export interface SharedAlarm extends Omit<Alarm, 'member'> {
+  readonly member: string | null;
+  readonly nodes: readonly string[];
+  /** Missing unless the output covers several shards. */
+  readonly shard?: string;
+}
+
+export interface ShardNodes {
+  /** Null if the report covers only this shard. */
+  readonly name: string | null;
+  /** Whether this is the shard of the node that was queried first. */
+  readonly isQueried: boolean;
+  readonly nodes: readonly NodeReport[];
+}
+
+export interface ClusterReport {
+  readonly shards: readonly ShardNodes[];
+  /** Null if the report covers only one shard. */
+  readonly summary: ClusterSummary | null;
+  /** The problems that only a view of all shards reveals. */
+  readonly problems: readonly SharedAlarm[];
+}

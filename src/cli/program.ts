@@ -101,6 +101,12 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   return kvorum;
 }
 
+type ShardOptions = TargetOptions & { readonly shard?: string };
+
+function shardOption(): Option {
+  return new Option('--shard <name>', 'cover only the nodes of this shard (default: all shards)');
+}
+
 function statusCommand(): Command {
   return new Command('status')
     .description('Show the state of all nodes, given the address of any one. Exits with 1 if none responds.')
@@ -114,14 +120,15 @@ function statusCommand(): Command {
       '--digest',
       'also show a hash of the data on each node, with its log index; takes each node a few seconds per GB',
     )
+    .addOption(shardOption())
     .addOption(optionOf(SETTINGS.clusterSecret))
-    .action(async (options: TargetOptions & { json?: true; digest?: true; check?: true }) => {
+    .action(async (options: ShardOptions & { json?: true; digest?: true; check?: true }) => {
       const { status } = await import('./status.ts');
       const { url = DEFAULT_URLS, json = false, digest = false, check = false } = options;
       // Only digests need the secret. Without `--digest` it is not read, so an invalid secret causes no
       // error.
       const secret = digest ? targetOf(options).secret : null;
-      await status(url, json, { digest, secret, check });
+      await status(url, json, { digest, secret, check, shard: options.shard });
     });
 }
 
@@ -154,13 +161,14 @@ function doctorCommand(): Command {
       new Option(
         '--data-dir <path>',
         'instead: examine this machine for a node that will keep its data there, with the settings in KVORUM_* variables',
-      ).conflicts('url'),
+      ).conflicts(['url', 'shard']),
     )
+    .addOption(shardOption())
     .option('--json', 'print JSON instead of text')
-    .action(async (options: TargetOptions & { dataDir?: string; json?: true }) => {
+    .action(async (options: ShardOptions & { dataDir?: string; json?: true }) => {
       const { doctorOfCluster, doctorOfMachine } = await import('./doctor.ts');
       const { dataDir, json = false } = options;
-      if (dataDir === undefined) await doctorOfCluster(targetOf(options), json);
+      if (dataDir === undefined) await doctorOfCluster(targetOf(options), json, options.shard);
       else await doctorOfMachine(readConfig({ dataDir }, process.env), json);
     });
 }
@@ -271,10 +279,11 @@ function clusterCommand(): Command {
     addClusterCommand(cluster, usage, description);
   cluster.addCommand(statusCommand());
   verb('alarms', 'List the problems of the cluster and how to fix them. Exits as status --check does.')
+    .addOption(shardOption())
     .option('--json', 'print JSON instead of text')
-    .action(async (options: TargetOptions & { json?: true }) => {
+    .action(async (options: ShardOptions & { json?: true }) => {
       const { alarms } = await import('./alarms.ts');
-      await alarms(targetOf(options).urls, options.json ?? false);
+      await alarms(targetOf(options).urls, options.json ?? false, options.shard);
     });
   verb('add <node-url>', 'Add the node that waits at this HTTP address (kvorum serve --join wait).')
     .option('--learner', 'keep it a non-voting learner until it is promoted')

@@ -5,7 +5,10 @@ import type { Alarm } from '../server/status.ts';
 import type { MemberStatus } from '../server/status.ts';
 import { asNodeId } from '../raft/types.ts';
 import type { NodeReport, StatusReply } from './node-report.ts';
-import { ask, status, table } from './status.ts';
+import { ask } from './query-nodes.ts';
+import { status, table as tableOfShards } from './status.ts';
+
+const table = (nodes: readonly NodeReport[]): string => tableOfShards([{ name: null, nodes }]);
 
 /** A fake node that responds to `/v1/status` with the result of `body`. */
 async function listen(body: () => unknown, code = 200): Promise<string> {

@@ -1,18 +1,13 @@
-/** `kvorum status`: shows the status of all nodes of the cluster side by side, and their alarms. */
-import type { Alarm } from '../server/status.ts';
+/** `kvorum status`: shows the status of all nodes side by side, their alarms, and a summary of the shards. */
 import { RpcError } from '../transport/rpc.ts';
 import { nameOf } from './address.ts';
 import { columns } from './columns.ts';
 import type { StateDigest } from '../server/engine/replica-check.ts';
 import { DIGEST_PATH } from '../server/cluster/membership.ts';
 import { requestNode, errorOf, secretHeaders } from '../transport/node-request.ts';
-import type { NodeReport, StatusReply } from './node-report.ts';
-import { sayOtherShards } from './shard/others.ts';
+import type { ClusterReport, NodeReport, ShardNodes, SharedAlarm, StatusReply } from './node-report.ts';
+import { queryCluster } from './query-cluster.ts';
 import { note, say } from './visible.ts';
-import { messageOf } from '../backup/errors.ts';
-
-/** A node that takes longer than this to return its status counts as unreachable. */
-const RESPONSE_TIMEOUT_MS = 2000;
 
 /** A digest covers all data, which takes time on a large node. */
 const DIGEST_MS_MAX = 60_000;
@@ -24,6 +19,8 @@ export interface StatusOptions {
   readonly secret: string | null;
   /** Sets the exit code to the health of the cluster; see {@link HEALTH}. */
   readonly check: boolean;
+  /** Limits the output and the exit code to the nodes of this shard. */
+  readonly shard?: string | undefined;
 }
 
 /** Exit codes of `--check`, as monitoring plugins use them. */
@@ -36,40 +33,44 @@ export const HEALTH = { ok: 0, warning: 1, error: 2 } as const;
 export async function status(
   urls: readonly string[],
   json: boolean,
-  { digest, secret, check }: StatusOptions = { digest: false, secret: null, check: false },
+  { digest, secret, check, shard }: StatusOptions = { digest: false, secret: null, check: false },
 ): Promise<void> {
-  const asked = await queryFirstResponding(urls);
-  if (asked === null) {
+  const cluster = await queryCluster(urls, shard);
+  if (cluster === null) {
     process.exitCode = check ? HEALTH.error : 1;
     return;
   }
-  const reports = digest ? await Promise.all(asked.map((report) => withDigest(report, secret))) : asked;
-  if (check) process.exitCode = Math.max(...reports.map((report) => HEALTH[healthOf(report)]));
-  say(
-    json ? JSON.stringify({ nodes: reports }, null, 2) : [table(reports), ...alarmLines(reports)].join('\n'),
-  );
-  await sayOtherShards(reports, 'status', json);
+  const shards = digest ? await withDigests(cluster.shards, secret) : cluster.shards;
+  if (check) {
+    const ofNodes = shards.flatMap(({ nodes }) => nodes.map(healthOf));
+    const levels = [...ofNodes, ...cluster.problems.map(({ level }) => level)];
+    process.exitCode = Math.max(...levels.map((level) => HEALTH[level]));
+  }
+  say(json ? JSON.stringify(jsonOf({ ...cluster, shards }), null, 2) : await textOf({ ...cluster, shards }));
 }
 
-/**
- * Tries the addresses in order, and returns the reports for the cluster of the first node that returns its
- * status. If none does, prints the reasons and returns `null`.
- */
-export async function queryFirstResponding(urls: readonly string[]): Promise<NodeReport[] | null> {
-  const silent: string[] = [];
-  for (const url of urls) {
-    const reports = await ask(url);
-    const [first] = reports;
-    if (first?.reachable !== false || reports.length > 1) return reports;
-    const { reason, answered: responded = false } = first;
-    silent.push(
-      responded
-        ? `kvorum: no status from ${url}: ${reason}`
-        : `kvorum: no response from ${url} (${reason}); specify the HTTP address of a running node with --url`,
-    );
-  }
-  for (const text of silent) note(text);
-  return null;
+/** `nodes` has only the shard of the node that was queried, so that it never has more than one leader. */
+function jsonOf({ shards, summary, problems }: ClusterReport): object {
+  const nodes = shards.find(({ isQueried }) => isQueried)?.nodes;
+  if (summary === null) return { nodes, ...(problems.length > 0 && { problems }) };
+  const withNodes = summary.shards.map((shard) => ({
+    ...shard,
+    nodes: shards.find(({ name }) => name === shard.name)?.nodes ?? [],
+  }));
+  return { nodes, ...summary, shards: withNodes, problems };
+}
+
+async function textOf({ shards, summary, problems }: ClusterReport): Promise<string> {
+  const alarms = [
+    ...problems,
+    ...shards.flatMap(({ name, nodes }) => alarmsIn(nodes).map((alarm) => inShard(alarm, name))),
+  ];
+  const parts = [
+    ...(summary === null ? [] : (await import('./shard/summary-text.ts')).summaryParts(summary)),
+    [table(shards)],
+    alarms.map((alarm) => `${placeOf(alarm)}: ${alarm.level}: ${alarm.message}. What to do: ${alarm.remedy}`),
+  ];
+  return parts.flatMap((lines) => (lines.length === 0 ? [] : lines.join('\n'))).join('\n\n');
 }
 
 export function healthOf(report: NodeReport): keyof typeof HEALTH {
@@ -80,50 +81,13 @@ export function healthOf(report: NodeReport): keyof typeof HEALTH {
   return alarms.length > 0 ? 'warning' : 'ok';
 }
 
-/**
- * Queries the node at `url`, then every other member that it lists. Returns a single report if the first node
- * returns no status. Never rejects.
- */
-export async function ask(url: string): Promise<NodeReport[]> {
-  let own: StatusReply;
-  try {
-    own = await fetchStatus(url);
-  } catch (error) {
-    const responded = error instanceof RpcError ? {} : ({ answered: true } as const);
-    return [
-      {
-        id: '?',
-        url,
-        client: null,
-        learner: false,
-        reachable: false,
-        reason: messageOf(error),
-        ...responded,
-      },
-    ];
-  }
-  const self = { id: own.id, url, client: null, learner: false, reachable: true, status: own } as const;
-  // A node that has just joined knows no members yet, and a removed node is not among the members.
-  const alone: readonly NodeReport[] = own.members.some((member) => member.self) ? [] : [self];
-  const members = await Promise.all(
-    own.members.map(async (member): Promise<NodeReport> => {
-      const { id, client } = member;
-      const learner = member.role === 'learner';
-      if (member.self) return { id, url, client, learner, reachable: true, status: own };
-      try {
-        const status = await fetchStatus(member.url);
-        if (status.clusterId !== own.clusterId)
-          throw new Error(`${status.id} of another cluster (${status.clusterId}) responds at that address`);
-        if (status.id !== id) throw new Error(`${status.id} responds at that address`);
-        return { id, url: member.url, client, learner, reachable: true, status };
-      } catch (error) {
-        const { url, connected, role, match } = member;
-        const known = connected && error instanceof RpcError ? { seen: { by: own.id, role, match } } : {};
-        return { id, url, client, learner, reachable: false, reason: messageOf(error), ...known };
-      }
-    }),
+function withDigests(shards: readonly ShardNodes[], secret: string | null): Promise<ShardNodes[]> {
+  return Promise.all(
+    shards.map(async (shard) => ({
+      ...shard,
+      nodes: await Promise.all(shard.nodes.map((report) => withDigest(report, secret))),
+    })),
   );
-  return [...alone, ...members];
 }
 
 /** Adds the node's digest to its report; `null` if the node returned none. */
@@ -147,12 +111,16 @@ async function withDigest(report: NodeReport, secret: string | null): Promise<No
 }
 
 /** Formats the reports as a table with one line per node. */
-export function table(reports: readonly NodeReport[]): string {
+export function table(shards: readonly Pick<ShardNodes, 'name' | 'nodes'>[]): string {
   const head = ['NODE', 'ROLE', 'TERM', 'LAST', 'COMMIT', 'APPLIED', 'LAG', 'CLIENT', 'STATE'];
-  // Lag is measured against the highest commit index of all nodes, so that it is defined without a leader,
-  // too.
-  const commit = Math.max(...reports.map((report) => (report.reachable ? report.status.commitIndex : 0)));
-  const lines = [head, ...reports.map((report) => row(report, commit))];
+  const lines = [shards.some(({ name }) => name !== null) ? ['SHARD', ...head] : head];
+  for (const { name, nodes } of shards) {
+    // Lag is measured against the highest commit index of the shard's nodes, so that it is defined without a
+    // leader, too.
+    const commit = Math.max(...nodes.map((report) => (report.reachable ? report.status.commitIndex : 0)));
+    for (const report of nodes) lines.push([...(name === null ? [] : [name]), ...row(report, commit)]);
+  }
+  const reports = shards.flatMap(({ nodes }) => nodes);
   for (const column of [releases(reports), digests(reports)])
     column.forEach((cell, at) => lines[at]?.push(cell));
   return columns(lines).join('\n');
@@ -212,47 +180,27 @@ export function stateOf({ state, leader, recovering, diskLow, alarms = [] }: Sta
   return problems.length === 0 ? 'ok' : [...new Set(problems)].join(', ');
 }
 
-/** An alarm with the nodes that have it. */
-export interface SharedAlarm extends Omit<Alarm, 'member'> {
-  readonly member: string | null;
-  readonly nodes: readonly string[];
-}
-
 /** Returns each alarm once. */
 export function alarmsIn(reports: readonly NodeReport[]): SharedAlarm[] {
   const found = new Map<string, SharedAlarm>();
   for (const report of reports) {
     if (!report.reachable) continue;
     for (const alarm of report.status.alarms ?? []) {
-      const key = `${alarm.message}${alarm.remedy}`;
+      // Each node has its own figures for the outage of another shard.
+      const key = alarm.name === 'shard-unreachable' ? alarm.name : `${alarm.message}${alarm.remedy}`;
       found.set(key, { ...alarm, nodes: [...(found.get(key)?.nodes ?? []), report.id] });
     }
   }
   return [...found.values()];
 }
 
-function alarmLines(reports: readonly NodeReport[]): string[] {
-  const found = alarmsIn(reports).map(
-    ({ nodes, level, message, remedy }) => `${nodes.join(', ')}: ${level}: ${message}. What to do: ${remedy}`,
-  );
-  return found.length === 0 ? [] : ['', ...found];
+/** Adds the name of the shard, if it has one. */
+export function inShard<Item extends object>(item: Item, shard: string | null): Item & { shard?: string } {
+  return shard === null ? item : { ...item, shard };
 }
 
-async function fetchStatus(url: string): Promise<StatusReply> {
-  const response = await requestNode(url, {
-    method: 'GET',
-    path: '/v1/status',
-    timeoutMs: RESPONSE_TIMEOUT_MS,
-  });
-  if (response.status !== 200) throw new Error(errorOf(response).message);
-  if (!isStatus(response.body)) throw new Error('not the status of a kvorum node');
-  return response.body;
-}
-
-/** Checks only the fields that the report needs: a node of another version may send more or fewer. */
-function isStatus(body: unknown): body is StatusReply {
-  if (typeof body !== 'object' || body === null) return false;
-  const fields = body as Partial<Record<keyof StatusReply, unknown>>;
-  const numbers = [fields.term, fields.lastIndex, fields.commitIndex, fields.appliedIndex];
-  return numbers.every((value) => typeof value === 'number') && Array.isArray(fields.members);
+/** Returns where an alarm was raised, for example `n1, n2 of s2`. */
+export function placeOf({ nodes, shard }: SharedAlarm): string {
+  if (nodes.length === 0) return shard ?? 'cluster';
+  return nodes.join(', ') + (shard === undefined ? '' : ` of ${shard}`);
 }

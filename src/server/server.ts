@@ -425,7 +425,11 @@ class Server {
     const forUsers = { users: this.#users, maxRequestBytes, tls, target, waiting };
     addCommandEndpoint(this.#http, forUsers);
     const api = new Api(this.#http, forUsers, longResponses, this.#clientMemory, connectionsMax);
-    addRoutes(this.#http, () => this.#stage);
+    addRoutes(
+      this.#http,
+      () => this.#stage,
+      () => this.#console.activity,
+    );
     this.#metrics.addRoute(this.#http);
     addSnapshotRoute(this.#http, {
       guard: secretGuard,

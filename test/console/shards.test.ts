@@ -28,6 +28,9 @@ test('shows the shards, a migration with its progress, and the keys of both shar
   expect(await card.getByRole('link').getAttribute('href')).toBe(urlOf(main));
   await waitForText(page.getByRole('row', { name: /copying/ }), /\d+ % · \d+ key/);
   await waitForText(page.getByRole('row', { name: /done/ }), '8192-16383');
+  await waitForText(page.getByRole('region', { name: 'Totals' }), '302');
+  await page.getByRole('img', { name: 's2 owns 8,192 slots: 8192-16383' }).waitFor();
+  await waitForText(card, /\d\/s/);
   await expectAccessible(page);
 
   // Keys that have been copied to the target stay hidden until their slot is cut over.
@@ -63,4 +66,7 @@ test('shows the shards, a migration with its progress, and the keys of both shar
   await sharded.shards.get('main')!.kill(main);
   await go(page, 'Shards');
   await waitForText(card, 'unreachable');
+  await waitForText(page, '8,192 slots unavailable');
+  await page.getByRole('img', { name: 'Unavailable: 0-8191' }).waitFor();
+  await expectAccessible(page);
 });

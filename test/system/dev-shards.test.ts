@@ -1,4 +1,4 @@
-/** Tests `kvorum dev --shards`, and the output of single-shard subcommands in a cluster with two shards. */
+/** Tests `kvorum dev --shards`, and the output of other subcommands in a cluster with two shards. */
 import { expect, test } from 'vitest';
 import { freePort } from '../support/ports.ts';
 import { type Program, startKvorum } from '../support/processes.ts';
@@ -27,8 +27,7 @@ test('kvorum dev creates two balanced shards, and a restart keeps their keys and
 
   const running = await dev(line);
   expect(await kvorum(`shard status ${first}`)).toMatch(/^main +ok +n1 +8192 .*\ns2 +ok +n2 +8192 /m);
-  for (const verb of ['status', 'doctor', 'cluster alarms'])
-    expect(await kvorum(`${verb} ${first}`)).toContain(`  s2 (ok): kvorum ${verb} ${second}\n`);
+  expect(await kvorum(`status ${second}`)).toMatch(/^main +n1 +leader .* ok\ns2 +n2 +leader .* ok$/m);
   expect(await kvorum(`repl :${port} SET a 1`)).toContain('OK');
   expect(await kvorum(`repl :${port} DBSIZE`)).toMatch(
     /^0\nkvorum: DBSIZE covers only the shard main, one of 2/,

@@ -31,7 +31,7 @@ export function shardTable(shards: readonly ShardStatus[]): string[] {
 }
 
 /** Returns what is wrong with a shard; null if nothing is. */
-function problemOf(shard: ShardStatus): { readonly message: string; readonly remedy: string } | null {
+export function problemOf(shard: ShardStatus): { readonly message: string; readonly remedy: string } | null {
   const { name, state, problem, warning, urls } = shard;
   if (problem === NOT_ASKED)
     return { message: `the shard ${name} is ${problem}`, remedy: `for its state, use --url ${urls.join()}` };
@@ -88,7 +88,7 @@ export function moveLine(move: MoveStatus): string {
 }
 
 /** Abbreviates a long list of slot ranges. The JSON output has all of them. */
-function briefly(slots: string): string {
+export function briefly(slots: string): string {
   const ranges = slots.split(',');
   const more = ranges.length - RANGES_SHOWN;
   return more > 0 ? `${ranges.slice(0, RANGES_SHOWN).join()} and ${more} more` : slots || '-';

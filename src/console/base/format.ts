@@ -3,6 +3,7 @@
 const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 const COMPACT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3, notation: 'compact' });
+const RANGES_MAX = 12;
 
 /** Maps each unit to how many of it make the next larger unit. */
 type Units = Readonly<Record<string, number>>;
@@ -36,4 +37,11 @@ export function localTime(ms: number): string {
   const date = new Date(ms);
   const day = date.toDateString() === new Date().toDateString() ? '' : `${date.toLocaleDateString('sv')} `;
   return day + date.toLocaleTimeString('en-GB');
+}
+
+/** Formats a list of slot ranges, and truncates a long one. */
+export function slotRanges(slots: string): string {
+  const ranges = slots.split(',');
+  const more = ranges.length - RANGES_MAX;
+  return ranges.slice(0, RANGES_MAX).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }

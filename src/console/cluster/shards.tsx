@@ -1,25 +1,32 @@
-/** All shards with their slots, and the slot migrations between them. */
+/** The whole cluster: totals, the slot map, each shard, and the slot migrations between them. */
 import type { VNode } from 'preact';
-import type { Session, ShardView } from '../../server/console/views.ts';
+import type { Session, ShardsView, ShardView } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
-import { count, duration, localTime, size } from '../base/format.ts';
+import { count, counted, duration, localTime, rate, size, slotRanges } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Bar, Fact, Pending, Table } from '../parts/widgets.tsx';
 import type { MoveStatus } from '../../server/shards/status-types.ts';
-
-const SLOTS = 16_384;
-/** A longer list of slot ranges is truncated. */
-const RANGES_MAX = 12;
+import { SlotMap, SLOTS } from './slot-map.tsx';
 
 export function ShardsPage({ session }: { session: Session }): VNode {
   const loaded = useLoad(() => view('shards'), [], 'live');
   if (loaded.data === undefined) return <Pending of={loaded} />;
-  const { shards, moves } = loaded.data;
+  const { shards, moves, unavailable } = loaded.data;
   const open = moves.filter(({ endedAt }) => endedAt === 0);
   const ended = moves.filter(({ endedAt }) => endedAt > 0).reverse();
   return (
     <>
       <Pending of={loaded} />
+      <Totals of={loaded.data} isStale={loaded.error !== undefined} />
+      {unavailable.map(({ slots, reason, remedy }) => (
+        <p class="notice error">
+          <strong>Unavailable slots</strong> {slotRanges(slots)}: {reason}
+          <br />
+          What to do: {remedy}
+        </p>
+      ))}
+      <h2>Slot map</h2>
+      <SlotMap summary={loaded.data} />
       <div class="grid">
         {shards.map((shard) => (
           <Shard key={shard.name} shard={shard} isOwn={shard.name === session.shard} />
@@ -42,8 +49,53 @@ export function ShardsPage({ session }: { session: Session }): VNode {
   );
 }
 
+function Totals({ of: cluster, isStale }: { of: ShardsView; isStale: boolean }): VNode {
+  const { nodes, nodesUp, keys, bytes, withoutKeys, rates, withoutRates } = cluster.totals;
+  const [tone, verdict] = isStale ? ['error', 'Out of date'] : verdictOf(cluster);
+  const except = (names: readonly string[]): VNode | false =>
+    names.length > 0 && <small> without {names.join(', ')}</small>;
+  return (
+    <section class="card summary" aria-label="Totals">
+      <div>
+        <p class={`verdict ${tone}`} aria-live="polite">
+          {verdict}
+        </p>
+        <p class="muted">{counted(cluster.shards.length, 'shard')}</p>
+      </div>
+      <dl>
+        <Fact name="Nodes up">
+          {nodesUp} of {nodes}
+        </Fact>
+        <Fact name="Commands">
+          {rate(rates.reads + rates.writes)}
+          {except(withoutRates)}
+        </Fact>
+        <Fact name="Keys">
+          {count(keys)}
+          {except(withoutKeys)}
+        </Fact>
+        <Fact name="Data">
+          {size(bytes)}
+          {except(withoutKeys)}
+        </Fact>
+      </dl>
+    </section>
+  );
+}
+
+function verdictOf({ totals, shards }: ShardsView): [tone: string, text: string] {
+  if (totals.unavailableSlots > 0)
+    return ['error', `${counted(totals.unavailableSlots, 'slot')} unavailable`];
+  const alarms = shards.flatMap((shard) => shard.alarms);
+  if (alarms.some(({ level }) => level === 'error')) return ['error', 'Needs attention'];
+  const isHealthy =
+    alarms.length === 0 && totals.nodesUp >= totals.nodes && shards.every(({ state }) => state === 'ok');
+  return isHealthy ? ['good', 'Healthy'] : ['warning', 'Needs attention'];
+}
+
 function Shard({ shard, isOwn }: { shard: ShardView; isOwn: boolean }): VNode {
   const { name, state, problem, leader, leaderUrl, urls, slots, slotCount, keys, bytes } = shard;
+  const { nodesUp, rates, alarms } = shard;
   return (
     <article class="card stack member" aria-label={name}>
       <div class="row">
@@ -64,17 +116,27 @@ function Shard({ shard, isOwn }: { shard: ShardView; isOwn: boolean }): VNode {
             <Fact name="Leader">
               {leaderUrl === null ? 'none' : <a href={leaderUrl}>{`${leader} at ${hostOf(leaderUrl)}`}</a>}
             </Fact>
-            <Fact name="Nodes">{urls.length}</Fact>
+            <Fact name="Nodes up">
+              {nodesUp} of {urls.length}
+            </Fact>
             <Fact name="Keys">{count(keys)}</Fact>
             <Fact name="Data">{size(bytes)}</Fact>
+            <Fact name="Writes">{rates === null ? '–' : rate(rates.writes)}</Fact>
+            <Fact name="Reads">{rates === null ? '–' : rate(rates.reads)}</Fact>
+            <Fact name="Rejected">{rates === null ? '–' : rate(rates.rejected)}</Fact>
             <Fact name="Slots">
               {count(slotCount)} <small>of {count(SLOTS)}</small>
               <Bar share={slotCount / SLOTS} />
             </Fact>
           </dl>
-          <p class="muted">{rangesOf(slots)}</p>
+          <p class="muted">{slotRanges(slots)}</p>
         </>
       )}
+      {alarms.map(({ name, level, message }) => (
+        <p class={`notice ${level}`}>
+          <strong>{name}</strong>: {message}
+        </p>
+      ))}
       {state === 'restored' && (
         <p>
           Serves no keys until <code>kvorum shard recover</code>.
@@ -102,7 +164,7 @@ function Move({ move }: { move: MoveStatus }): VNode {
       <td>{from}</td>
       <td>{to}</td>
       <td>
-        <p>{rangesOf(slots)}</p>
+        <p>{slotRanges(slots)}</p>
         <small>{figures.join(' · ')}</small>
       </td>
     </tr>
@@ -111,10 +173,4 @@ function Move({ move }: { move: MoveStatus }): VNode {
 
 function hostOf(url: string): string {
   return url.replace(/^.*\/\//, '');
-}
-
-function rangesOf(slots: string): string {
-  const ranges = slots.split(',');
-  const more = ranges.length - RANGES_MAX;
-  return ranges.slice(0, RANGES_MAX).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }

@@ -12,6 +12,7 @@ import type { MembershipOptions } from '../cluster/membership.ts';
 import type { UserRouteOptions } from '../http/admission.ts';
 import { HttpError, invalidRequest } from '../http/errors.ts';
 import type { DiskMeter } from '../metrics/disk-use.ts';
+import type { NodeActivity } from '../shards/status-types.ts';
 import { VERSION } from '../version.ts';
 import { clientReport } from './clients.ts';
 import { addFiles } from './files.ts';
@@ -59,6 +60,13 @@ export class WebConsole {
       next();
     });
     app.addHook('onClose', async () => this.#stopSampling?.());
+  }
+
+  get activity(): NodeActivity {
+    const last = this.#running?.history.last;
+    return last === undefined
+      ? {}
+      : { rates: { reads: last.reads, writes: last.writes, rejected: last.refused } };
   }
 
   /** Call when the client port exists. */

@@ -51,6 +51,10 @@ export class History {
     return this.#samples.map(({ at, ...sample }) => ({ ...sample, ageMs: Math.round(now - at) }));
   }
 
+  get last(): Sample | undefined {
+    return this.#samples.at(-1);
+  }
+
   /** Call every {@link SAMPLE_MS}. */
   sample(): void {
     const [before, now] = [this.#last, this.#counters()];

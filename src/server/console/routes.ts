@@ -19,6 +19,7 @@ import {
   type UserRouteOptions,
 } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
+import type { Shards } from '../shards/shards.ts';
 import { strictObject, type Schema } from '../validation.ts';
 import { DELETE_FIELDS, deleteUnchanged, NAMES_FIELDS, scanShards, TREE_FIELDS } from './keys.ts';
 import { largestKeys } from './largest-keys.ts';
@@ -97,8 +98,7 @@ export function addViewRoutes(app: FastifyInstance, options: Options): void {
 
   add('shards', 'status', (caller) => {
     demand(caller, ['INFO']);
-    const { shards } = caller.port;
-    return shards === null ? { shards: [], moves: [] } : shardsView(shards);
+    return shardsView(caller.port.shards as Shards);
   });
 
   add('timeline', 'node', (caller) => {

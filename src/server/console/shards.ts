@@ -1,18 +1,39 @@
-/** All shards and their slot migrations, for the Shards page. */
-import { Operator } from '../shards/operator.ts';
+/** The summary of the whole cluster, for the Shards page. */
+import { probeNode } from '../../transport/node-request.ts';
+import { NOT_ASKED, Operator } from '../shards/operator.ts';
 import type { Shards } from '../shards/shards.ts';
 import { statusOf } from '../shards/status.ts';
-import type { Views } from './views.ts';
+import type { NodeActivity, ShardStatus } from '../shards/status-types.ts';
+import { summaryOf } from '../shards/summary.ts';
+import type { NodeStatus } from '../status.ts';
+import type { ShardsView } from './views.ts';
 
-export async function shardsView(own: Shards): Promise<Views['shards']> {
+export async function shardsView(own: Shards): Promise<ShardsView> {
   const operator = new Operator(own);
-  const standings = await operator.standings();
-  const { shards, moves } = statusOf(standings, operator.needsGivenPassword);
+  const status = statusOf(await operator.standings(), operator.needsGivenPassword);
+  const nodes = new Map(
+    await Promise.all(status.shards.map(async (shard) => [shard.name, await nodesOf(shard)] as const)),
+  );
+  const summary = summaryOf(status, (name) => nodes.get(name) ?? []);
   return {
-    shards: shards.map((shard, at) => ({
-      ...shard,
-      leaderUrl: standings[at]?.report?.view.members.find(({ id }) => id === shard.leader)?.url ?? null,
-    })),
-    moves,
+    ...summary,
+    shards: summary.shards.map((shard) => {
+      const alarms = nodes.get(shard.name)?.flatMap((node) => node.alarms) ?? [];
+      return {
+        ...shard,
+        leaderUrl: shard.members?.find(({ id }) => id === shard.leader)?.url ?? null,
+        alarms: [...new Map(alarms.map((alarm) => [alarm.name, alarm])).values()],
+      };
+    }),
   };
+}
+
+/** Returns the status of each node that responds. Unlike the shard's report, it needs no majority. */
+async function nodesOf({ name, urls, problem }: ShardStatus): Promise<(NodeStatus & NodeActivity)[]> {
+  if (problem === NOT_ASKED) return [];
+  const responses = await Promise.all(urls.map((url) => probeNode(url, '/v1/status')));
+  return responses.flatMap((response) => {
+    const status = response?.body as (NodeStatus & NodeActivity) | null | undefined;
+    return status?.shard === name ? status : [];
+  });
 }

@@ -5,12 +5,12 @@
  */
 import type { Described } from '../commands/hints.ts';
 import type { NamesPart, TreePart } from '../key-tree.ts';
-import type { MoveStatus, ShardStatus } from '../shards/status-types.ts';
+import type { ClusterSummary, ShardSummary } from '../shards/status-types.ts';
 
 export interface Views {
   readonly session: Session;
   readonly overview: Overview;
-  readonly shards: { readonly shards: readonly ShardView[]; readonly moves: readonly MoveStatus[] };
+  readonly shards: ShardsView;
   readonly timeline: Collected<TimelineEvent>;
   readonly slowlog: Collected<SlowEntry> & { readonly slowerThanMicroseconds: number };
   readonly clients: Collected<ClientReport>;
@@ -70,9 +70,14 @@ export interface MemberView {
   readonly problem: string | null;
 }
 
-/** A shard, with the URL of its leader. */
-export interface ShardView extends ShardStatus {
+export interface ShardsView extends ClusterSummary {
+  readonly shards: readonly ShardView[];
+}
+
+export interface ShardView extends ShardSummary {
   readonly leaderUrl: string | null;
+  /** The alarms of the shard's nodes, each name once. */
+  readonly alarms: readonly AlarmView[];
 }
 
 export interface NodeReport {

@@ -12,6 +12,10 @@ export interface Finding {
     | 'addresses'
     | 'versions'
     | 'members'
+    | 'shards'
+    | 'slots'
+    | 'migrations'
+    | 'transactions'
     | 'alarms';
   readonly level: 'ok' | 'warning' | 'error';
   readonly message: string;

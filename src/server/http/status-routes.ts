@@ -10,6 +10,7 @@
 import type { FastifyInstance } from 'fastify';
 import type { Driver } from '../engine/driver.ts';
 import type { FirstStage } from '../cluster/startup.ts';
+import type { NodeActivity } from '../shards/status-types.ts';
 import { VERSION } from '../version.ts';
 import { fail } from '../http-failure.ts';
 
@@ -87,7 +88,11 @@ export function obstacleOf(stage: Stage): string | null {
  * Adds the public routes. No password is needed: the responses show the state of the cluster and the amount
  * of data, never the data. With TLS see `gate.ts`.
  */
-export function addRoutes(app: FastifyInstance, stage: () => Stage): void {
+export function addRoutes(
+  app: FastifyInstance,
+  stage: () => Stage,
+  activity: () => NodeActivity = () => ({}),
+): void {
   const startedAt = performance.now();
 
   app.get('/health', (_request, reply) => {
@@ -110,6 +115,12 @@ export function addRoutes(app: FastifyInstance, stage: () => Stage): void {
     const uptimeSeconds = Math.floor((performance.now() - startedAt) / 1000);
     const status = current.driver.status();
     const state = current.name === 'rival' ? current.name : status.state;
-    reply.send({ ...status, state, version: VERSION, uptimeSeconds });
+    reply.send({
+      ...status,
+      state,
+      version: VERSION,
+      uptimeSeconds,
+      ...(status.shard !== undefined && activity()),
+    });
   });
 }

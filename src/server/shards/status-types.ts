@@ -1,6 +1,6 @@
 /**
- * The types of the response of `GET /v1/shards`. The console's page is compiled against them, so this file
- * imports nothing.
+ * The types of the response of `GET /v1/shards`, and of the summary of the whole cluster. The console's page
+ * is compiled against them, so this file imports nothing.
  */
 
 export interface ShardStatus {
@@ -12,6 +12,8 @@ export interface ShardStatus {
   readonly warning: string | null;
   readonly leader: string | null;
   readonly urls: readonly string[];
+  /** The members according to the shard's report. Missing without a report, and from release 0.4.0. */
+  readonly members?: readonly { readonly id: string; readonly url: string; readonly connected: boolean }[];
   readonly slots: string;
   readonly slotCount: number;
   readonly keys: number;
@@ -44,4 +46,50 @@ export interface ShardsStatus {
   readonly moves: readonly MoveStatus[];
   /** Why no shard can be added; null if one can. */
   readonly obstacle: string | null;
+}
+
+/** Commands per second. */
+export interface Rates {
+  readonly reads: number;
+  readonly writes: number;
+  readonly rejected: number;
+}
+
+/** The fields that `GET /v1/status` has only in a cluster of several shards. Missing from release 0.4.0. */
+export interface NodeActivity {
+  /** Missing in the first seconds after a start. */
+  readonly rates?: Rates;
+}
+
+export interface ShardSummary extends ShardStatus {
+  readonly nodesUp: number;
+  /** The sum over the shard's nodes; null if they are unknown for its leader. */
+  readonly rates: Rates | null;
+}
+
+export interface UnavailableSlots {
+  readonly slots: string;
+  readonly slotCount: number;
+  readonly reason: string;
+  readonly remedy: string;
+}
+
+/** The whole cluster, as `kvorum status`, `kvorum doctor` and the console show it. */
+export interface ClusterSummary {
+  readonly totals: {
+    readonly nodes: number;
+    readonly nodesUp: number;
+    readonly keys: number;
+    readonly bytes: number;
+    /** The shards whose keys and bytes are unknown, and not included. */
+    readonly withoutKeys: readonly string[];
+    readonly rates: Rates;
+    /** The shards whose rates are unknown, and not included. */
+    readonly withoutRates: readonly string[];
+    readonly unavailableSlots: number;
+  };
+  readonly shards: readonly ShardSummary[];
+  readonly moves: readonly MoveStatus[];
+  /** No slot is listed twice. */
+  readonly unavailable: readonly UnavailableSlots[];
 }

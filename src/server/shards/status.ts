@@ -71,6 +71,7 @@ function ofShard(
     warning: report && differenceOfShards((first ?? report).view, report.view, passwordCounts),
     leader: report?.view.leader ?? null,
     urls: report?.view.members.map(({ url }) => url) ?? standing.urls,
+    ...(report && { members: report.view.members.map(({ id, url, connected }) => ({ id, url, connected })) }),
     slots: rangesText(slots),
     slotCount: countOf(slots),
     keys: report?.keys ?? 0,
