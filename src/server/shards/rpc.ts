@@ -12,7 +12,7 @@ import type { Attempt } from '../../store/slots/departures.ts';
 import type { LeaseMark, LeaseUpdate } from '../../store/slots/lease-copies.ts';
 import type { Common } from '../../store/slots/membership.ts';
 import type { SlotMap } from '../../store/slots/slot-map.ts';
-import type { LeaseProgress, Migration, Position, ShardState } from '../../store/slots/state.ts';
+import type { LeaseProgress, Migration, Position, ShardRecord, ShardState } from '../../store/slots/state.ts';
 import type { LockQuery, LockView } from '../engine/lock-view.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
 import type { MemberStatus } from '../status.ts';
@@ -117,6 +117,8 @@ export interface ShardRpcs {
   news: [{ stamp: number; after: number | null; sharded: boolean; claims?: Claims }, PollResult];
   report: [object, ShardReport];
   change: [{ change: ShardChange }, unknown];
+  /** Introduces a restored shard to the first one, and returns the new list: see `restored-cluster.ts`. */
+  restored: [{ id: string; record: ShardRecord }, readonly ShardRecord[]];
   /** Forwards client requests. The payload is encoded by `routing/codec.ts`. */
   forward: [object, null];
   /**

@@ -8,6 +8,7 @@
  * | whether this shard may run a request | `../engine/gate.ts` |
  * | slot owners and their leaders | `remote-shards.ts`, `long-poll.ts` |
  * | detecting that this shard is a stale copy | `fence.ts` |
+ * | connecting the shards of a restored backup | `restored-cluster.ts` |
  * | slot migration | `mover.ts`, `chunk-source.ts`, `pause-budget.ts` |
  * | replicating users and settings to all shards | `common.ts` |
  * | proxy mode | `shard-proxy.ts`, `shard-client.ts`, `fan-out.ts`, `remote-keys.ts` |
@@ -43,6 +44,7 @@ import { PollResponder, viewOf } from './long-poll.ts';
 import { change, readIndexRound, ShardError, type ShardNode, sleep } from './node.ts';
 import { Outages } from './outages.ts';
 import { decodeMessage, encodeMessage, type Message, type RpcRequest, type ShardReport } from './rpc.ts';
+import { RestoredCluster } from './restored-cluster.ts';
 import { RemoteKeys } from './remote-keys.ts';
 import { ShardProxy } from './shard-proxy.ts';
 import { ScriptCopier } from './script-copier.ts';
@@ -86,6 +88,7 @@ export class Shards {
   readonly #leaseSync: LeaseSync;
   readonly #news: PollResponder;
   readonly #mover: Mover;
+  readonly #restored: RestoredCluster;
   readonly #chunks: ChunkSource;
   #stopPolling: (() => void) | null = null;
   #stopped = false;
@@ -132,6 +135,7 @@ export class Shards {
     this.remoteKeys = new RemoteKeys(node, remoteShards);
     this.#news = new PollResponder(node);
     this.#mover = new Mover(node, remoteShards);
+    this.#restored = new RestoredCluster(node);
     this.#chunks = new ChunkSource(node, () => this.clients?.arePipelinesOpen() === true);
     node.engine.events.watch({
       shardChanged: () => this.#update(),
@@ -206,6 +210,7 @@ export class Shards {
     this.#stopped = true;
     this.#stopPolling?.();
     this.#mover.stop();
+    this.#restored.stop();
     this.#leaseSync.stop();
     this.fence.stop();
     this.shardClient.stop();
@@ -224,6 +229,7 @@ export class Shards {
       this.#outages.check();
       this.#sessions.check();
       this.#leaseSync.check();
+      this.#restored.check();
       this.#news.poll();
       this.common.poll();
       this.#mover.wake();
@@ -271,6 +277,8 @@ export class Shards {
         return this.#report();
       case 'change':
         return change(this.node, rpc.change);
+      case 'restored':
+        return this.#restored.respond(rpc);
       case 'common':
         return this.common.respond(rpc);
       case 'sync':
