@@ -21,7 +21,7 @@ import {
   deletionResultCommand,
   listedKeysOf,
 } from '../../store/commands/prefix-deletion.ts';
-import { refusedCall, rejectedCommand } from '../../store/commands/pure.ts';
+import { permitCommand, refusedCall, rejectedCommand } from '../../store/commands/pure.ts';
 import { slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
 import { watchCommand } from '../../store/commands/transaction.ts';
@@ -36,6 +36,8 @@ export interface Requester {
   follow?(command: DataCommand): DataCommand;
 }
 
+const PREPARE = 'kvorum.prepare';
+
 /** Internal commands whose permissions were already checked; they are being sent to another node. */
 const ALREADY_CHECKED: ReadonlySet<string> = new Set([
   rejectedCommand.name,
@@ -44,6 +46,7 @@ const ALREADY_CHECKED: ReadonlySet<string> = new Set([
   FOR_USER.reading,
   slotsCommand.name,
   deletionResultCommand.name,
+  PREPARE,
 ]);
 
 /**
@@ -103,17 +106,22 @@ function namesLease({ command, args }: Call): boolean {
   return (command.userAt?.(args) ?? 0) !== 0;
 }
 
-/** Whether the call decides if other calls of its transaction run. SET does so only if it names a lease. */
+/** Whether the call's failure fails its whole transaction. SET does so only if it names a lease. */
+export function hasPrecondition(call: Call): boolean {
+  const { precondition, userAt } = call.command;
+  return precondition !== undefined && (userAt === undefined || namesLease(call));
+}
+
+/** Whether the call decides if other calls of its transaction run. */
 function isCondition(call: Call): boolean {
-  const { name, precondition, userAt } = call.command;
-  return (
-    conditionCalls.has(name) || (precondition !== undefined && (userAt === undefined || namesLease(call)))
-  );
+  const { name } = call.command;
+  return conditionCalls.has(name) || name === PREPARE || name === permitCommand.name || hasPrecondition(call);
 }
 
 /**
  * A transaction with conditions or guards runs only if all of it is allowed, because dropping a condition
- * would be unsafe.
+ * would be unsafe. So does a shard's part of a request across shards, which could otherwise apply half of a
+ * command.
  */
 function permittedAsWhole(
   user: User,
@@ -121,8 +129,9 @@ function permittedAsWhole(
   requester: Requester,
 ): Request {
   let { database = 0 } = request;
-  for (const call of request.calls) {
+  for (const [at, call] of request.calls.entries()) {
     database = databaseAfter(call, database);
+    if (request.calls[at - 1]?.command === permitCommand) continue;
     const needed = permissionNeededFor(call);
     const denial = needed === null ? null : user.permissions.check(needed.command, needed.args, database);
     if (needed !== null && denial !== null) {
@@ -141,6 +150,7 @@ function permittedAsWhole(
 export function permissionNeededFor(call: Call): Call | null {
   const { command, args } = call;
   if (command === ifCommand) return callOf(readOfCondition(args));
+  if (command === permitCommand) return callOf(args.slice(1));
   if (command === deleteListedCommand) return callOf(['del', ...listedKeysOf(args)]);
   return conditionCalls.has(command.name) || ALREADY_CHECKED.has(command.name) ? null : call;
 }

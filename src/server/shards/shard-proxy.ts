@@ -6,7 +6,7 @@
  * next shard's batch is sent once they have their replies. Consecutive reads may run concurrently; see
  * `parallel-reads.ts`.
  */
-import { isKeylessLeaseCommand } from '../../store/slots/all-keys.ts';
+import { isKeylessLeaseCommand, needsAllShards } from '../../store/slots/all-keys.ts';
 import { mayBeStale, slotsOf } from '../engine/gate.ts';
 import type { Client, Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
@@ -19,7 +19,6 @@ import { isVersionedRead, PARALLEL_ROUND_TRIPS, readInParallel } from './paralle
 import { writeBufferedReply } from './replies.ts';
 import type { ScriptCopier } from './script-copier.ts';
 import type { FanOutCommands } from './fan-out.ts';
-import { needsAllShards } from './unsupported.ts';
 
 /** Maximum number of concurrent reads per client. Their replies are buffered here and delivered in order. */
 const READS_MAX = 64;
@@ -122,7 +121,7 @@ export class ShardProxy {
   /** Returns the error for a transaction with a command that needs all shards, or null for other requests. */
   #rejection(request: Request, isWhole: boolean): string | null {
     if (request.kind !== 'transaction' || !isWhole || !this.#node.store.shard.hasOthers) return null;
-    const command = request.calls.find(needsAllShards)?.command.name;
+    const command = request.calls.find((call) => needsAllShards(call.command))?.command.name;
     return command === undefined ? null : errorText(ERRORS.allShardsInTransaction, { command });
   }
 

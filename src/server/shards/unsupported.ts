@@ -3,7 +3,7 @@
  * reports them.
  */
 import { type Call, changesCommon } from '../../store/command.ts';
-import { coversAllKeys, isKeylessLeaseCommand } from '../../store/slots/all-keys.ts';
+import { needsAllShards } from '../../store/slots/all-keys.ts';
 
 export type Unsupported =
   | 'undeclaredKey'
@@ -12,12 +12,6 @@ export type Unsupported =
   | 'swap'
   | 'atProxy'
   | 'notifications';
-
-/** Whether a proxy runs the command in all shards, which it can't do inside a transaction. */
-export function needsAllShards({ command }: Call): boolean {
-  if (coversAllKeys(command) || isKeylessLeaseCommand(command)) return true;
-  return command.name === 'script|flush' || command.name === 'clusterscan';
-}
 
 /**
  * Returns why a command that a proxy handles locally would miss events in other shards, or null if it would
@@ -32,5 +26,5 @@ export function unsupportedAtProxy(name: string, args: readonly string[]): Unsup
 /** Returns why a sharded cluster would reject this call inside a transaction, or null if it would run it. */
 export function unsupportedInTransaction(call: Call, isProxied: boolean): Unsupported | null {
   if (call.command.name === 'swapdb') return 'swap';
-  return changesCommon(call.command) || (isProxied && needsAllShards(call)) ? 'inTransaction' : null;
+  return changesCommon(call.command) || (isProxied && needsAllShards(call.command)) ? 'inTransaction' : null;
 }

@@ -9,7 +9,7 @@ import { parseDatabase, selectedCommand } from './databases.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { NO_KEYS } from './positions.ts';
 import { complete, internalCommand, type Row } from './rows.ts';
-import { followsRedis8, FORMAT_MAX } from '../entry-format.ts';
+import { followsRedis8, FORMAT_MAX, FORMAT_WITH_BUDGETS } from '../entry-format.ts';
 import { REDIS_VERSION, REDIS_VERSION_BEFORE_FORMAT_8 } from '../base/redis-version.ts';
 
 /**
@@ -133,10 +133,27 @@ export const rejectedCommand: DataCommand = internalCommand({
   },
 });
 
+/**
+ * Internal command that precedes a call which stands in for part of another command, such as the LPOP of an
+ * LMOVE across shards. Its arguments are that command, whose permissions then apply instead of the call's.
+ * Clients cannot send it.
+ */
+export const permitCommand: DataCommand = internalCommand({
+  write: false,
+  name: 'kvorum.permit',
+  arity: -2,
+  clusterVersion: FORMAT_WITH_BUDGETS,
+  // MONITOR omits commands with the `admin` flag.
+  flags: ['admin'],
+  run: (_context, _args, reply) => reply.ok(),
+});
+
 /** All keyless commands that can occur in a transaction, by name. */
 export const keylessCalls: ReadonlyMap<string, DataCommand> = new Map([
   ...pureCalls,
-  ...[queuedUnwatch, rejectedCommand, selectedCommand].map((command) => [command.name, command] as const),
+  ...[queuedUnwatch, rejectedCommand, selectedCommand, permitCommand].map(
+    (command) => [command.name, command] as const,
+  ),
 ]);
 
 /** See {@link rejectedCommand}. */

@@ -24,3 +24,9 @@ export function coversAllKeys({ name }: Pick<CommandSpec, 'name'>): boolean {
 export function isKeylessLeaseCommand({ group, keys }: Pick<CommandSpec, 'group' | 'keys'>): boolean {
   return group === 'lock' && keys.first === 0;
 }
+
+/** Whether a proxy runs the command in all shards, which it can't do inside a transaction. */
+export function needsAllShards(command: Pick<CommandSpec, 'name' | 'group' | 'keys'>): boolean {
+  if (coversAllKeys(command) || isKeylessLeaseCommand(command)) return true;
+  return command.name === 'script|flush' || command.name === 'clusterscan';
+}
