@@ -43,8 +43,8 @@ type Resolved =
   | (Extract<Operation, { kind: 'wait' }> & Call)
   | Exclude<Operation, { kind: 'command' | 'transaction' | 'wait' }>;
 
-/** Called before the request at a position of the entry runs. Returns false to skip it. */
-type PositionFilter = (position: number) => boolean;
+/** Called before the request at a position of the entry runs. See {@link RequestFilter}. */
+type PositionFilter = (position: number) => ReturnType<RequestFilter>;
 
 /** The methods of `StateMachine` that are needed to apply a log entry. */
 interface EntryTarget {
@@ -69,6 +69,7 @@ interface EntryTarget {
   ): boolean;
   waitInEntry(call: Omit<WaitingCall, 'run'>, run: (args: Call['args']) => Wait | null): void;
   serveWaiting(): void;
+  skipMessage(call: Call): void;
   put(key: string, value: string | CompressedString, expiresAt: number): void;
   expire(keys: readonly string[], database: number): void;
   evict(keys: readonly string[], database: number): void;
@@ -116,12 +117,16 @@ export function applyOperations(
     else if (run.kind === 'allowance') store.allowance = run;
     else if (run.kind === 'databases') store.databases.count = run.count;
     else if (run.kind === 'skip') continue;
-    else if (filter !== undefined && !filter(at)) skip(store, run);
-    else if (run.kind === 'expire') store.expire(run.keys, database);
-    else if (run.kind === 'evict') store.evict(run.keys, database);
-    else if (run.kind === 'put') store.put(run.key, run.value, run.expiresAt);
-    else if (run.kind === 'wait') wait(store, { ...run, database }, at, filter);
-    else applyWrite(store, run, noReply, database, format);
+    else {
+      const verdict = filter === undefined || filter(at);
+      if (verdict === 'stop') return;
+      if (!verdict) skip(store, run);
+      else if (run.kind === 'expire') store.expire(run.keys, database);
+      else if (run.kind === 'evict') store.evict(run.keys, database);
+      else if (run.kind === 'put') store.put(run.key, run.value, run.expiresAt);
+      else if (run.kind === 'wait') wait(store, { ...run, database }, at, filter);
+      else applyWrite(store, run, noReply, database, format);
+    }
     store.serveWaiting();
   }
 }
@@ -164,6 +169,7 @@ function execute(
  * it.
  */
 function skip(store: EntryTarget, run: Resolved): void {
+  if (run.kind === 'command') store.skipMessage(run);
   if ('once' in run && run.once !== null)
     store.executeOnce(run.once, true, noReply, (reply) => reply.error(SKIPPED));
 }

@@ -11,6 +11,7 @@ import { Random } from './base/random.ts';
 import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS } from './entry-format.ts';
 import { ReplyBuffer, TOKEN } from './recording.ts';
 import type { ReplyWriter } from './reply.ts';
+import type { Input } from './transactions/prepared.ts';
 
 /** Memory overhead of a published message that is deferred until the request commits. */
 const MESSAGE_BYTES = 128;
@@ -229,6 +230,11 @@ export function changeAs<C extends Collection>(
   created.usage = keyspace.usage.next(created.usage);
   keyspace.change(key, created);
   return collection;
+}
+
+/** For values that a write reads outside of its keys: see `TransactionTable.input`. */
+export function inputOf<Value extends Input>({ databases }: Pick<Context, 'databases'>, value: Value): Value {
+  return databases.shard.transactions.input(value);
 }
 
 /** Removes an existing key, and emits its `del` event. */

@@ -21,8 +21,11 @@ export type LoggedRequest = Extract<
   { kind: 'command' | 'transaction' | 'wait' | 'expire' | 'evict' | 'put' }
 >;
 
-/** Called before a request of an entry runs. Returns false to skip it. */
-export type RequestFilter = (position: number, request: LoggedRequest) => boolean;
+/**
+ * Called before a request of an entry runs. Returns false to skip it, or `stop` to end the entry as if it had
+ * no further operations.
+ */
+export type RequestFilter = (position: number, request: LoggedRequest) => boolean | 'stop';
 
 interface Description {
   readonly command: string;

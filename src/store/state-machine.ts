@@ -43,13 +43,18 @@ import { UNSETTLED } from './keyspace/keyspace.ts';
 import { type WaitingCall, WaitingCalls } from './replicated/waiting-calls.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once } from './replicated/exactly-once.ts';
 import { unmetPrecondition } from './preconditions.ts';
-import type { ReplyWriter } from './reply.ts';
+import { noReply, type ReplyWriter } from './reply.ts';
 import type { RequestFilter } from './skipping.ts';
 import { ScriptBudget } from './scripts/budget.ts';
 import type { CompressedString } from './types/compressed-string.ts';
 import { databaseAfter } from './commands/databases.ts';
 import { namesOverwrites, NOTIFY_SETTING } from './replicated/settings.ts';
 import { StoreState } from './store-state.ts';
+import { messageCommand, messageOf, prepareOf } from './transactions/calls.ts';
+import type { Message } from './transactions/messages.ts';
+import { Participant } from './transactions/participant.ts';
+import type { Environment } from './transactions/prepared.ts';
+import { isCallLocked, isTransactionLocked, SLOT_LOCKED } from './transactions/slot-locks.ts';
 
 /**
  * Maximum number of expired collection parts (hash fields) that one operation removes, which takes a few ms.
@@ -95,6 +100,19 @@ export class StateMachine extends StoreState {
    */
   #isDryRun = false;
   #dryRunGrowth = 0;
+  readonly #participant = new Participant({
+    context: this.writes,
+    environment: () => this.#environment,
+    trial: (environment, { calls, watches, reply, observer, database }, passed) =>
+      this.#runIn(environment, 0, this.writes.scripts, () =>
+        this.#runTransaction(calls, watches, reply, observer, database, passed),
+      ),
+    replay: (environment, position, { command, args }, database) =>
+      this.#runIn(environment, position, new ScriptBudget(Infinity), () =>
+        this.#runWrite(command, args, noReply, database),
+      ),
+    recordOnce: (once, reply) => this.#recordOnce(once, reply),
+  });
 
   // --- Entries ---------------------------------------------------------------------------------------------
 
@@ -179,10 +197,15 @@ export class StateMachine extends StoreState {
       this.#runRead(command, args, reply, this.logTime, database);
       return null;
     }
+    const { transactions } = this.shard;
+    if (transactions.size > 0 && isCallLocked(transactions, { command, args }))
+      return this.#rejectLocked(reply);
     const budget = this.#writeBudget;
     const allowance = budget.allowanceAt(this.databases.bytes);
     if (allowance === null || command.unmetered === true) {
-      this.#runWrite(command, args, reply, database);
+      if (command === messageCommand)
+        this.#participant.receive(messageOf({ command, args }) as Message, reply);
+      else this.#runWrite(command, args, reply, database);
       return null;
     }
     const databases = this.databases;
@@ -206,6 +229,12 @@ export class StateMachine extends StoreState {
       return this.#rollBack(error, reply, ordinal, written);
     }
     return this.#commit(reply);
+  }
+
+  #rejectLocked(reply: ReplyWriter): null {
+    this.writes.rejections += 1;
+    reply.error(SLOT_LOCKED);
+    return null;
   }
 
   #commit(reply: ReplyWriter): null {
@@ -275,6 +304,32 @@ export class StateMachine extends StoreState {
     observer: CallObserver = UNOBSERVED,
     first = 0,
   ): RequestStopped | null {
+    const prepare = prepareOf(calls);
+    if (prepare !== null) {
+      this.#participant.prepare(prepare, {
+        calls: calls.slice(1),
+        watches,
+        reply,
+        observer,
+        database: first,
+      });
+      return null;
+    }
+    const { transactions } = this.shard;
+    if (transactions.size > 0 && isTransactionLocked(transactions, calls, watches))
+      return this.#rejectLocked(reply);
+    return this.#runTransaction(calls, watches, reply, observer, first, null);
+  }
+
+  /** `passed`: makes this a trial run, see `Runner.trial`. */
+  #runTransaction(
+    calls: readonly Call[],
+    watches: readonly Watch[],
+    reply: ReplyWriter,
+    observer: CallObserver,
+    first: number,
+    passed: (() => void) | null,
+  ): RequestStopped | null {
     if (!this.#unchanged(watches, this.logTime)) {
       this.#dryRunGrowth = 0;
       reply.nullArray();
@@ -303,7 +358,8 @@ export class StateMachine extends StoreState {
     } catch (error) {
       return this.#rollBack(error, reply, ordinal, written);
     }
-    if (isKept) return this.#commit(reply);
+    if (isKept && passed === null) return this.#commit(reply);
+    if (isKept) passed?.();
     this.#dryRunGrowth = 0;
     budget.discard(this.databases, reply);
     return null;
@@ -381,13 +437,17 @@ export class StateMachine extends StoreState {
         // idempotency key.
         const refused = this.#written === written && this.#rejections !== rejections;
         if (refused && this.writes.format >= FORMAT_WITH_USERS) return false;
-        this.once.record(once, encoder.overflowed ? null : encoder.view().toString('latin1'));
-        if (this.shard.isMoving && once.kind === 'key') this.shard.recordChange('name', once.key);
-        else if (this.shard.isMoving && once.kind === 'session')
-          this.shard.recordChange('session', String(once.session));
+        this.#recordOnce(once, encoder.overflowed ? null : encoder.view().toString('latin1'));
         return false;
       }
     }
+  }
+
+  #recordOnce(once: Once, reply: string | null): void {
+    this.once.record(once, reply);
+    if (this.shard.isMoving && once.kind === 'key') this.shard.recordChange('name', once.key);
+    else if (this.shard.isMoving && once.kind === 'session')
+      this.shard.recordChange('session', String(once.session));
   }
 
   /**
@@ -413,7 +473,9 @@ export class StateMachine extends StoreState {
   expire(keys: readonly string[], database = 0): void {
     invariant(this.entry !== 0, 'cannot expire keys outside an entry');
     let parts = PARTS_EXPIRED_MAX;
-    for (const key of keys) parts -= this.databases.at(database).expire(key, this.logTime, parts);
+    for (const key of keys)
+      if (this.shard.transactions.lockOfKey(key) === undefined)
+        parts -= this.databases.at(database).expire(key, this.logTime, parts);
   }
 
   /** Removes keys that the leader has chosen, to free memory. */
@@ -433,6 +495,38 @@ export class StateMachine extends StoreState {
    */
   applyBatch(index: number, payload: Uint8Array, filter?: RequestFilter): void {
     applyBatch(this, index, payload, filter);
+  }
+
+  // --- Transactions across shards --------------------------------------------------------------------------
+
+  /** Call for a command that an operator has skipped: see `Participant.skip`. */
+  skipMessage(call: Call): void {
+    const message = messageOf(call);
+    if (message !== null) this.#participant.skip(message);
+  }
+
+  get #environment(): Environment {
+    const { logTime: time, entry, writes, databases } = this;
+    return { time, entry, ordinal: this.#ordinal, format: writes.format, databases: databases.count };
+  }
+
+  set #environment({ time, entry, ordinal, format, databases }: Environment) {
+    this.logTime = this.writes.now = this.databases.usage.now = time;
+    this.entry = entry;
+    this.#ordinal = ordinal;
+    this.writes.format = format;
+    this.databases.count = databases;
+  }
+
+  /** Calls `run` as if `position` writes had run in the environment. */
+  #runIn(environment: Environment, position: number, scripts: ScriptBudget, run: () => unknown): void {
+    const [own, ownScripts] = [this.#environment, this.writes.scripts];
+    this.#environment = environment;
+    this.writes.scripts = scripts;
+    const ordinal = (this.#ordinal += position);
+    run();
+    this.#environment = { ...own, ordinal: own.ordinal + this.#ordinal - ordinal };
+    this.writes.scripts = ownScripts;
   }
 
   // --- Reads -----------------------------------------------------------------------------------------------

@@ -96,7 +96,10 @@ export class StoreState {
     return this.#databases.expiring;
   }
 
-  /** Approximate memory of all keys and values in bytes. The same on every node. */
+  /**
+   * Approximate memory of all keys and values in bytes, plus what prepared transactions have reserved. The
+   * same on every node.
+   */
   get bytes(): number {
     return this.#databases.bytes;
   }
@@ -225,7 +228,7 @@ export class StoreState {
     return Math.min(next, expiresAt === 0 ? Infinity : expiresAt);
   }
 
-  /** Whether `dueKeys` would return a key of some database. Amortised O(1). */
+  /** Whether `dueKeys` would find a key of some database. Amortised O(1). */
   hasDue(now: number): boolean {
     for (const keyspace of this.#databases.all) if (keyspace.earliestExpiry <= now) return true;
     return false;
@@ -233,10 +236,21 @@ export class StoreState {
 
   /**
    * Returns up to `max` keys that have expired at `now`, earliest first, followed by keys whose collections
-   * have expired parts. The keys stay until an entry removes them.
+   * have expired parts. The keys stay until an entry removes them. Keys of locked slots are left out, and are
+   * not due again until their slots are unlocked.
    */
   dueKeys(now: number, max: number, database = 0): string[] {
-    return this.#databases.at(database).due(now, max);
+    const keyspace = this.#databases.at(database);
+    const { transactions } = this.shard;
+    const keys = keyspace.due(now, max);
+    if (transactions.size === 0) return keys;
+    return keys.filter((key) => {
+      const lock = transactions.lockOfKey(key);
+      if (lock === undefined) return true;
+      keyspace.suspendExpiry(key, true);
+      transactions.addSuspended(lock, { database, key });
+      return false;
+    });
   }
 
   /**
@@ -279,6 +293,7 @@ export class StoreState {
    * could not be reported: see `slots/withheld-events.ts`.
    */
   protected isEvictable(key: string, database: number, format: number): boolean {
+    if (this.shard.transactions.lockOfKey(key) !== undefined) return false;
     return (format >= FORMAT_WITH_BUDGETS || !this.shard.hides(key)) && !this.isPinned(key, database);
   }
 

@@ -61,7 +61,7 @@ import { scriptOnlyCalls } from './scripts/waits.ts';
 const finder: CommandFinder = {
   find: (args) => dataCommandOf(args) ?? pureCalls.get((args[0] ?? '').toLowerCase()),
   isContainer: (name, format) => format >= (containers.get(name) ?? Infinity),
-  permissionsOf: (meta, user) => permissions.of(meta, user),
+  permissionsOf: (user, rules) => permissions.of(user, rules),
 };
 const permissions = new ScriptPermissions(() => [
   ...dataCommands.values(),

@@ -13,9 +13,10 @@ import { V8_LIMITS } from './v8-limits.ts';
 
 /**
  * The limit that was exceeded: the request's `memory`, the size of all `data`, the `steps` of one script or
- * of all scripts of the `entry`, or another limit of a `script`.
+ * of all scripts of the `entry`, or another limit of a `script`. `locked`: a script has reached a locked
+ * slot.
  */
-export type StopReason = 'memory' | 'data' | 'steps' | 'entry' | 'script';
+export type StopReason = 'memory' | 'data' | 'steps' | 'entry' | 'script' | 'locked';
 
 /**
  * Thrown to abort a request that has exceeded a limit. Commands and scripts can't catch it. Has no stack

@@ -6,7 +6,7 @@
 import { cString } from '../base/c-string.ts';
 import { rejectWith } from '../errors.ts';
 import type { DataCommand, Run } from '../command.ts';
-import type { Context } from '../context.ts';
+import { type Context, inputOf } from '../context.ts';
 import { replyFields } from '../reply.ts';
 import type { CommandFinder } from '../scripts/calls.ts';
 import { engine, type LoadedLibrary, type Prepared } from '../scripts/engine.ts';
@@ -18,6 +18,7 @@ import {
   loadLibrary,
   setLibrary,
 } from '../scripts/function-index.ts';
+import { SCRIPT_FLAGS } from '../scripts/host.ts';
 import { codeFor, readCounts, runFor } from '../scripts/run.ts';
 import { OptionReader } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
@@ -36,15 +37,18 @@ const load = (code: string, followsRedis8: boolean): Prepared<LoadedLibrary> =>
 function runFcall(finder: CommandFinder, readOnly: boolean): Run {
   return (context, args, reply) => {
     const { library, found } = functionIndex(context.meta).functions.get((args[1] ?? '').toLowerCase()) ?? {};
-    if (library === undefined || found === undefined) rejectWith('ERR Function not found');
+    const code = inputOf(context, library?.code ?? null);
+    if (code === null) rejectWith('ERR Function not found');
+    const name = inputOf(context, found?.name ?? '');
+    const flags = new Set(
+      SCRIPT_FLAGS.filter((flag) => inputOf(context, found?.flags.includes(flag) === true)),
+    );
     const { keys, rest } = readCounts(args, 'ERR Bad number of keys provided');
-    const loaded = codeFor(context, library.code, load);
+    const loaded = codeFor(context, code, load);
     if (typeof loaded === 'string') rejectWith(loaded);
     if (loaded.kind === 'failed') rejectWith(`ERR ${loaded.error}`);
-    const flags = new Set(found.flags);
-    runFor(
-      { finder, context, reply, name: found.name, keys, args: rest, flags, readOnly },
-      (invocation, recording) => engine.runFunction(loaded.image, invocation, recording),
+    runFor({ finder, context, reply, name, keys, args: rest, flags, readOnly }, (invocation, recording) =>
+      engine.runFunction(loaded.image, invocation, recording),
     );
   };
 }

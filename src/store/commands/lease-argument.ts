@@ -1,7 +1,7 @@
 /** The argument that names a lease. The leader appends the user to it: see `on-behalf.ts`. */
 import { clampInteger, parseInteger } from '../base/integer.ts';
 import type { Call } from '../command.ts';
-import type { Context } from '../context.ts';
+import { type Context, inputOf } from '../context.ts';
 import { rejectWith } from '../errors.ts';
 import { keyCountOf } from '../replicated/lease-effects.ts';
 import type { Lease } from '../replicated/leases.ts';
@@ -44,18 +44,23 @@ export function mayUse(context: Context, { owner }: Lease, text: string | undefi
   return (senderOf(context, text) ?? owner) === owner;
 }
 
-/** Returns the lease that the argument names. Rejects with NOLEASE unless the sender may use it. */
-export function leaseArgument(context: Context, text: string | undefined): Lease {
+/** Returns the ID of the lease that the argument names. Rejects with NOLEASE unless the sender may use it. */
+export function leaseArgument(context: Context, text: string | undefined): number {
   const id = parseLeaseId(text);
-  const lease = context.databases.leases.live(id);
-  if (lease !== undefined) return mayUse(context, lease, text) ? lease : rejectWith(noLease(id));
-  const { shard } = context.databases;
-  if (shard.isFirst || id <= shard.leasesReceived) rejectWith(noLease(id));
+  const { shard, leases } = context.databases;
+  const lease = leases.live(id);
+  if (inputOf(context, lease !== undefined && mayUse(context, lease, text))) {
+    shard.transactions.usesLease(id);
+    return id;
+  }
+  if (inputOf(context, lease !== undefined || shard.isFirst || id <= shard.leasesReceived))
+    rejectWith(noLease(id));
   context.rejections += 1;
   rejectWith(`TRYAGAIN the shard ${shard.name} has not received lease ${id} yet, or there is no such lease`);
 }
 
 /** Rejects the command if the lease can't take `count` more keys. */
-export function requireRoomForKeys({ databases }: Context, id: number, count: number): void {
-  if (count > 0 && keyCountOf(databases, id) + count > LEASE_KEYS_MAX) rejectWith(tooManyKeys(id));
+export function requireRoomForKeys(context: Context, id: number, count: number): void {
+  if (count > 0 && inputOf(context, keyCountOf(context.databases, id) + count > LEASE_KEYS_MAX))
+    rejectWith(tooManyKeys(id));
 }

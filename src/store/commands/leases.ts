@@ -77,13 +77,17 @@ const runGrant: Run = (context, [, , text = ''], reply) => {
   reply.integer(id);
 };
 
+function namedLease(context: Context, text: string | undefined): Lease {
+  return context.databases.leases.get(leaseArgument(context, text)) as Lease;
+}
+
 function renew({ databases }: Context, lease: Lease): void {
   // Only the shard that owns a lease may give it a deadline.
   if (lease.deadline !== Infinity) databases.leases.start(lease);
 }
 
 const runRenew: Run = (context, args, reply) => {
-  const lease = leaseArgument(context, args[2]);
+  const lease = namedLease(context, args[2]);
   renew(context, lease);
   reply.integer(lease.ttl);
 };
@@ -113,7 +117,7 @@ function runRevoke(ofAnyUser: boolean): Run {
 
 const runAttach: Run = (context, args, reply) => {
   const { keyspace, now } = context;
-  const { id } = leaseArgument(context, args[2]);
+  const id = leaseArgument(context, args[2]);
   const keys = new Set<string>();
   let added = 0;
   for (const key of args.slice(3)) {
@@ -156,7 +160,7 @@ function replyLease({ databases }: Context, lease: Lease, reply: ReplyWriter): v
 const runKeys: Run = (context, args, reply) => {
   const { keyspace, databases, now } = context;
   const most = onlyCount(args, 3, Infinity);
-  const { id } = leaseArgument(context, args[2]);
+  const id = leaseArgument(context, args[2]);
   const [keys, locks] = [keyspace.keysOfLease(id), keyspace.locks.of(id)];
   meter.charge(3 * SLOT_BYTES * (keys.size + locks.size));
   const isVisible = (key: string): boolean =>
@@ -279,7 +283,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
     flags: ['readonly', 'noscript', 'fast'],
     summary: 'Returns the TTL, the remaining time and the owner of a lease, and counts its keys and locks.',
     complexity: 'O(log N) where N is the number of leases',
-    run: (context, args, reply) => replyLease(context, leaseArgument(context, args[2]), reply),
+    run: (context, args, reply) => replyLease(context, namedLease(context, args[2]), reply),
   },
   {
     ...ofLease,

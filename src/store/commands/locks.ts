@@ -1,7 +1,7 @@
 /** Locks, semaphores and elections, and the guard that makes a transaction depend on holding one. */
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import type { DataCommand, Run } from '../command.ts';
-import { type Context, entryAs, readAs } from '../context.ts';
+import { type Context, entryAs, inputOf, readAs } from '../context.ts';
 import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import type { Entry } from '../keyspace/entry.ts';
@@ -29,10 +29,11 @@ export function rejectLock(entry: Entry | undefined, command: string): void {
 }
 
 /** Whether the key is a lock, and a lease that has not ended holds it with this token. */
-export function isHeld({ keyspace, databases, now }: Context, key: string, token: number): boolean {
+export function isHeld(context: Context, key: string, token: number): boolean {
+  const { keyspace, databases, now } = context;
   const value = keyspace.find(key, now)?.value;
   const holder = value instanceof Lock ? value.holderWith(token) : undefined;
-  return holder !== undefined && databases.leases.live(holder.lease) !== undefined;
+  return holder !== undefined && inputOf(context, databases.leases.live(holder.lease) !== undefined);
 }
 
 function requireHeld(context: Context, [, key = '', text]: readonly string[]): void {
@@ -72,7 +73,7 @@ function join(context: Context, entry: Entry<Lock> | undefined, request: LockReq
   if (entry?.value.isFree === false && !queues) return;
   if ((entry?.value.waiting ?? 0) >= LOCK_WAITERS_MAX)
     rejectWith(`ERR the lock already has ${LOCK_WAITERS_MAX} waiters; try again later`);
-  if (lockCountOf(databases, lease) >= LEASE_LOCKS_MAX)
+  if (inputOf(context, lockCountOf(databases, lease) >= LEASE_LOCKS_MAX))
     rejectWith(`ERR lease ${lease} already holds or waits for ${LEASE_LOCKS_MAX} locks; use several leases`);
   joinLock(databases, keyspace, entry, { key, limit, lease, value: value ?? '' });
 }
@@ -81,7 +82,7 @@ const runUnlock: Run = (context, args, reply) => {
   const hasToken = args.length === 5 && args[3]?.toLowerCase() === 'token';
   if (args.length > 3 && !hasToken) rejectWith(SYNTAX_ERROR);
   const token = hasToken ? clampedArgument(args[4]) : null;
-  const { id } = leaseArgument(context, args[2]);
+  const id = leaseArgument(context, args[2]);
   const entry = entryAs(context, args[1] ?? '', Lock);
   const claim = entry?.value.claimOf(id);
   if (entry === undefined || claim === undefined) return reply.integer(0);

@@ -27,17 +27,19 @@ const shared = {
 
 /**
  * Keeps a key that has been created again since it was listed. Replies with the number of deleted keys,
- * followed by the indexes of the keys whose slots this shard does not own.
+ * followed by the indexes of the keys whose slots are locked, or not owned by this shard.
  */
 export const deleteListedCommand: DataCommand = internalCommand({
   ...shared,
   name: 'kvorum.delete',
   arity: -3,
   run(context, args, reply) {
+    const { shard } = context.databases;
     const elsewhere: number[] = [];
     let deleted = 0;
     for (const [at, key] of listedKeysOf(args).entries()) {
-      if (!context.databases.shard.owns(keySlot(key))) elsewhere.push(at);
+      const slot = keySlot(key);
+      if (!shard.owns(slot) || shard.transactions.lockOf(slot) !== undefined) elsewhere.push(at);
       else if (context.keyspace.getForWrite(key, context.now)?.createVersion === Number(args[2 * at + 2])) {
         removeKey(context, key);
         deleted++;

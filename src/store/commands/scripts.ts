@@ -4,7 +4,7 @@
  * so EVALSHA finds them on every node and after a restart.
  */
 import type { DataCommand, Run } from '../command.ts';
-import type { Context } from '../context.ts';
+import { type Context, inputOf } from '../context.ts';
 import { NOT_AN_INTEGER, rejectWith } from '../errors.ts';
 import { keysCountedAt, type KeySpec } from '../key-specs.ts';
 import { rememberScript } from '../replicated/scripts.ts';
@@ -48,8 +48,9 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
     if (bySha && script.length !== SHA1_CHARACTERS) rejectWith(NO_SCRIPT);
     const { keys, rest } = readCounts(args, NOT_AN_INTEGER);
     const sha = bySha ? script.toLowerCase() : sha1OfScript(script);
-    const body = context.meta.get('scripts', sha) ?? (bySha ? undefined : script);
-    if (body === undefined) rejectWith(NO_SCRIPT);
+    const cached = context.meta.get('scripts', sha) ?? null;
+    const body = bySha ? inputOf(context, cached) : (cached ?? script);
+    if (body === null) rejectWith(NO_SCRIPT);
     const { image, flags } = compiledScript(context, body);
     if (!readOnly) rememberScript(context, sha, body);
     runFor(

@@ -9,6 +9,7 @@
  * kvorum.leased lease…             the numbers of keys and of locks that each lease has in this shard
  * ```
  */
+import { jsonArgument } from '../base/json-argument.ts';
 import type { Call, DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../entry-format.ts';
@@ -209,12 +210,7 @@ export const shardCalls: ReadonlyMap<string, DataCommand> = new Map(
  */
 export function callOfChange(change: ShardChange, chunk = '', needsMemory = false): Call {
   const command = needsMemory ? copyCommand : changeCommand;
-  // Arguments hold one byte per character, so escape characters above U+00FF.
-  const text = JSON.stringify(change).replace(
-    /[\u0100-\uffff]/g,
-    (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
-  return { command, args: [command.name, text, chunk] };
+  return { command, args: [command.name, jsonArgument(change), chunk] };
 }
 
 /**

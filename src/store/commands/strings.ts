@@ -174,7 +174,7 @@ const runSet: Run = (context, args, reply) => {
   }
   const leaseAt = followsRedis8(context) ? leaseOfSet(args) : 0;
   const options = parseSetOptions(args, 3, hasNewOptions(context), 'keepttl', leaseAt);
-  const lease = leaseAt === 0 ? 0 : leaseArgument(context, args[leaseAt]).id;
+  const lease = leaseAt === 0 ? 0 : leaseArgument(context, args[leaseAt]);
   let expiresAt = 0;
   if (options.unit !== null) expiresAt = parsePositiveExpiry(options.time, options.unit, context.now, 'set');
   const entry = context.keyspace.getForWrite(key, context.now);

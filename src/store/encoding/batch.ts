@@ -34,7 +34,7 @@
  * | 5 | users of sessions; reply-only commands in idempotent writes; retries after a rejection |
  * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  * | 7 | the calls of `commands/shards.ts`; the setting `cross-slot-requests` |
- * | 8 | kinds 9, 10; metered requests with rollback; the setting `script-step-limit`; leases, locks |
+ * | 8 | kinds 9, 10; metering and rollback; `script-step-limit`; leases, locks; `transactions/calls.ts` |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.

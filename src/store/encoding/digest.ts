@@ -1,7 +1,7 @@
 /**
  * A hash of the whole state, for comparing nodes. It is the sum of one hash per key, the hashes of the
- * removal versions, settings, scripts and leases, and a hash of the idempotent writes. Summing makes the
- * order of keys within a node irrelevant, but the order of idempotent writes does count. It detects
+ * removal versions, settings, scripts, leases and transactions, and a hash of the idempotent writes. Summing
+ * makes the order of keys within a node irrelevant, but the order of idempotent writes does count. It detects
  * accidental divergence and is not cryptographic.
  */
 import { ByteWriter } from '../base/bytes.ts';
@@ -72,6 +72,10 @@ export class Digest {
     }
     this.#addNumber(-1, databases.count - 1);
     this.#addMeta([...meta.records(), ...databases.shard.records()]);
+    for (const [at, [type, body]] of databases.shard.transactions.records().entries()) {
+      const seed = mix(at, type.charCodeAt(0));
+      this.#add(absorb(seed, body), absorb(~seed, body));
+    }
   }
 
   #addNumber(place: number, number: number): void {

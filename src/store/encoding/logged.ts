@@ -15,6 +15,7 @@ import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, FORMAT_WITH_DATABASES } from '.
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
+import { transactionCalls } from '../transactions/calls.ts';
 import { selectedCommand, withOneDatabase } from '../commands/databases.ts';
 
 /** The highest sequence of a session that an entry can hold. The next number must be a safe integer, too. */
@@ -33,7 +34,8 @@ export function loggedCommand(args: readonly string[], reads: boolean): DataComm
     keylessCalls.get((args[0] ?? '').toLowerCase()) ??
     conditionCalls.get(args[0] ?? '') ??
     prefixDeletionCalls.get(args[0] ?? '') ??
-    shardCalls.get(args[0] ?? '');
+    shardCalls.get(args[0] ?? '') ??
+    transactionCalls.get(args[0] ?? '');
   if (command === undefined || !hasArity(command, args)) return undefined;
   return reads || decidesOutcome(command) || command === rejectedCommand || command === selectedCommand
     ? command

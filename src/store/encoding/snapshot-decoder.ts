@@ -211,6 +211,9 @@ export class SnapshotDecoder {
       case RECORD_TYPE.shard:
         this.#databases.shard.restore(reader);
         break;
+      case RECORD_TYPE.transactions:
+        this.#databases.shard.transactions.restore(reader, this.#databases);
+        break;
       case RECORD_TYPE.leaseCounters:
         this.#databases.leases.restoreCounters(reader);
         break;

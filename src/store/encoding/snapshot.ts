@@ -22,6 +22,7 @@
  *   taken key (type 13) := as type 3                             an idempotency key received in a migration
  *   lease counters (type 20) := leaseTime  lastId                if there has been a lease; see `leases.ts`
  *   lease     (type 21) := id  ttl  deadline  owner              the deadline of a copy is 0
+ *   transactions (type 22) := as `transactions/table.ts` writes it   only after a transaction across shards
  * attributes := version  expiresAt  [age  lease]                the last two from version 8 on
  * ```
  *
@@ -32,7 +33,7 @@
  * Version 1 had only type 1, version 2 types 1 to 4. Version 4 adds type 8 to version 3. Version 5 is written
  * when the log has entries of format 5: sessions then belong to a user, if there is one, and end with that
  * user. Version 6 goes with entries of format 6, and adds types 9 to 11; version 7 adds 12 and 13.
- * Version 8 goes with entries of format 8, and adds 20 and 21.
+ * Version 8 goes with entries of format 8, and adds 20 to 22.
  *
  * `age` is `version + 1 - createVersion`, which takes one byte for a key that was written once, or 0 if the
  * creation version is unknown.
@@ -85,6 +86,7 @@ export const RECORD_TYPE = {
   takenKey: 13,
   leaseCounters: 20,
   lease: 21,
+  transactions: 22,
 } as const;
 
 export const FRAME_HEADER_BYTES = 8;
@@ -143,8 +145,11 @@ export class SnapshotEncoder {
     this.#count += meta.size + databases.leases.size;
     const texts = meta.records().flatMap((body) => recordOf('text', body));
     const shard = databases.shard.records().flatMap((body) => recordOf('shard', body));
+    const transactions = databases.shard.transactions
+      .records()
+      .flatMap(([type, body]) => [recordHead('transactions', 1 + body.length) + type, body]);
     this.#pieces = this.#allPieces(
-      [header.view(), ...count, ...removals, ...texts, ...shard],
+      [header.view(), ...count, ...removals, ...texts, ...shard, ...transactions],
       once.records(),
       databases.leases.records(),
     );

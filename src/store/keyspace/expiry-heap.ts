@@ -20,7 +20,10 @@ export interface Timed {
 }
 
 export interface Timer {
-  /** The timer's sort key in the heap, in ms since 1970. Never later than the entry's expiry time. */
+  /**
+   * The timer's sort key in the heap, in ms since 1970. Never later than the entry's expiry time, unless it
+   * is suspended.
+   */
   at: number;
   readonly key: string;
   readonly entry: Timed;
@@ -51,6 +54,14 @@ export class ExpiryHeap {
     entry.timer = { at: expiresAt, key, entry };
     this.#heap.push(entry.timer);
     this.#siftUp(this.#heap.length - 1);
+    this.#dropStaleWhenMany();
+  }
+
+  /** Keeps the entry's expiry time, but does not report it as due until the next {@link set}. */
+  suspend(key: string, entry: Timed): void {
+    if (entry.timer === null) return;
+    entry.timer = { at: Infinity, key, entry };
+    this.#heap.push(entry.timer);
     this.#dropStaleWhenMany();
   }
 

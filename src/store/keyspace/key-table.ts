@@ -21,6 +21,7 @@ import { EntryTable } from './entry-table.ts';
 import { LeasedKeys } from './leased-keys.ts';
 import { LockIndex } from './lock-index.ts';
 import { PackedEntry } from './packed-entry.ts';
+import { suspended } from './packed-expiry-heap.ts';
 import { type CellValue, PackedTable } from './packed-table.ts';
 
 const KEY_BYTES_MAX = 1024;
@@ -178,6 +179,13 @@ export class KeyTable {
     this.leased.beforeExpiry(held, expiresAt);
     if (expiresAt === 0) this.#deadlines.clear(held);
     else this.#deadlines.set(held.key, held, expiresAt);
+  }
+
+  /** See `Keyspace.suspendExpiry`. The key must have a TTL. */
+  suspendExpiry(entry: Entry, isSuspended: boolean): void {
+    if (!isSuspended) this.setExpiry(entry, entry.expiresAt);
+    else if (isPacked(entry)) entry.table.setExpiry(entry.address, suspended(entry.expiresAt));
+    else this.#deadlines.suspend(entry.key, onHeap(entry));
   }
 
   /** `lease`: 0 for none. */

@@ -39,8 +39,10 @@ const KEYSPACE_BYTES: number = 192 * 1024;
 export interface View {
   /** Bytes of off-heap memory that only this view still needs. */
   readonly packedBytes: number;
-  /** Called before an existing key changes. Not called for a new key. */
+  /** Called before an existing key changes. */
   beforeChange(entry: Entry, hash: number): void;
+  /** Called before a write creates a key. */
+  beforeAdd(key: string, hash: number): void;
   /**
    * Called before a migrated key is added. Its version comes from another shard, and may be older than the
    * view.
@@ -144,6 +146,13 @@ export class Keyspace {
   due(now: number, max: number): string[] {
     const keys = this.#table.due(now, max);
     return [...keys, ...this.#parts.due(now, max - keys.length)];
+  }
+
+  /** Hides a key from {@link due} and {@link earliestExpiry}, or shows it again. Not replicated. */
+  suspendExpiry(key: string, isSuspended: boolean): void {
+    const entry = this.peek(key);
+    if (entry !== undefined && entry.expiresAt !== 0) this.#table.suspendExpiry(entry, isSuspended);
+    this.#parts.suspend(key, isSuspended);
   }
 
   /** Read-only. Replaced by a new table when all keys are removed. */
@@ -273,6 +282,7 @@ export class Keyspace {
       this.#save(key, entry);
     }
     if (entry === undefined) {
+      if (this.#views.length > 0) for (const view of this.#views) view.beforeAdd(key, hash);
       entry = this.#table.add(key, hash, value, this.writeNumber, this.usage.first(), this.#createVersion);
       if (this.timed && entry instanceof TimedEntry) entry.createdAt = entry.updatedAt = this.usage.now;
       this.#size++;

@@ -7,6 +7,18 @@ const CHILDREN = 4;
 const CHUNK_BITS = 10;
 const CHUNK_PLACES: number = 2 ** CHUNK_BITS;
 
+/** Far above any expiry time. Scaling by a power of two loses no precision. */
+const SUSPENDED_FACTOR: number = 2 ** 128;
+
+/** Encodes an expiry time so that it sorts after all others, and is never due. */
+export function suspended(expiresAt: number): number {
+  return expiresAt * SUSPENDED_FACTOR;
+}
+
+export function unsuspended(stored: number): number {
+  return stored < SUSPENDED_FACTOR ? stored : stored / SUSPENDED_FACTOR;
+}
+
 export class PackedExpiryHeap {
   count = 0;
   /** For each position: an expiry time in ms since 1970, and a cell address. */

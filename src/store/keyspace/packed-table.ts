@@ -17,7 +17,7 @@ import type { ReplyWriter } from '../reply.ts';
 import type { PackedValue } from '../types/collection.ts';
 import { KEY_OVERHEAD_BYTES, type Value } from '../types/value.ts';
 import { type Address, cellBytesFor, Cells, type Page } from './cells.ts';
-import { PackedExpiryHeap } from './packed-expiry-heap.ts';
+import { PackedExpiryHeap, unsuspended } from './packed-expiry-heap.ts';
 import { PackedIndex } from './packed-index.ts';
 import { bucketOf } from './scan-order.ts';
 import type { StoredString } from './stored-string.ts';
@@ -369,7 +369,7 @@ export class PackedTable {
   /** In ms since 1970, 0 for none. */
   expiryAt(address: Address): number {
     const place = this.#int32(address, TIMER);
-    return place === NO_TIMER ? 0 : this.deadlines.expiryAt(place);
+    return place === NO_TIMER ? 0 : unsuspended(this.deadlines.expiryAt(place));
   }
 
   setExpiry(address: Address, deadline: number): void {

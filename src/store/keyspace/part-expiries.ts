@@ -38,6 +38,14 @@ export class PartExpiries {
     this.#heap.set(key, timed, first);
   }
 
+  /** See `Keyspace.suspendExpiry`. */
+  suspend(key: string, isSuspended: boolean): void {
+    const timed = this.#timers.get(key);
+    if (timed === undefined) return;
+    if (isSuspended) this.#heap.suspend(key, timed);
+    else this.#heap.set(key, timed, timed.expiresAt);
+  }
+
   untrack(key: string): void {
     // Fast path: this runs for every write, and most stores have no hash fields with a TTL.
     if (this.#timers.size === 0) return;

@@ -110,13 +110,14 @@ class DatabaseView implements View {
   readonly #table: KeyTable;
   #old: KeyTable | null = null;
   /**
-   * By bucket: keys that a migration added after the view was created, although their versions may be older.
+   * By bucket: keys that were added after the view was created, although their versions may be older.
    */
   readonly #adopted = new Map<number, Set<string>>();
   /** The first bucket that has not been read, and the number of keys from there on. */
   #nextBucket = 0;
   #left: number;
-  #hasSeenUndo = false;
+  /** Whether a key that has an image may have a version from before the view. */
+  #hasStaleVersions = false;
 
   constructor(keyspace: Keyspace) {
     this.#keyspace = keyspace;
@@ -135,6 +136,13 @@ class DatabaseView implements View {
   /** Whether the original table was replaced by a flush. If so, it never changes again. */
   get #isCleared(): boolean {
     return this.#table !== this.#keyspace.table;
+  }
+
+  /**
+   * Whether the current write has a number from before the view, which a prepared transaction has reserved.
+   */
+  get #isWriteOlder(): boolean {
+    return this.#keyspace.writeNumber <= this.#writeNumber;
   }
 
   takeBucket(): FrozenBucket | undefined {
@@ -162,11 +170,16 @@ class DatabaseView implements View {
 
   beforeChange(entry: Entry, hash: number): void {
     if (bucketOf(hash) < this.#nextBucket || this.#isCleared || !this.#isUnchanged(entry)) return;
+    this.#hasStaleVersions ||= this.#isWriteOlder;
     this.#old ??= this.#keyspace.newTable();
     const image = this.#old.insert(entry.key, hash, forkOf(entry.value), entry, 0);
     if (image instanceof TimedEntry) Object.assign(image, timesOf(entry));
     this.heldBytes += bytesHeld(image);
     this.images++;
+  }
+
+  beforeAdd(key: string, hash: number): void {
+    if (this.#isWriteOlder) this.beforeAdopt(key, hash);
   }
 
   beforeAdopt(key: string, hash: number): void {
@@ -180,7 +193,7 @@ class DatabaseView implements View {
   }
 
   afterUndo(): void {
-    this.#hasSeenUndo = true;
+    this.#hasStaleVersions = true;
   }
 
   #isUnchanged(entry: Entry): boolean {
@@ -188,9 +201,9 @@ class DatabaseView implements View {
     if (this.#adopted.size > 0 && this.#adopted.get(bucketOf(fnv1a(entry.key)))?.has(entry.key) === true)
       return false;
     // An unchanged version proves that a string or a cell is unchanged, unless a rollback has restored the
-    // version. Other values can be changed in place without a new version, so check whether an old value was
-    // saved.
-    if (this.#old === null || (!this.#hasSeenUndo && isUnshared(entry))) return true;
+    // version or a write had an older number. Other values can be changed in place without a new version, so
+    // check whether an old value was saved.
+    if (this.#old === null || (!this.#hasStaleVersions && isUnshared(entry))) return true;
     return this.#old.get(entry.key, fnv1a(entry.key)) === undefined;
   }
 }

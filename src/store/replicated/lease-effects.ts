@@ -33,13 +33,13 @@ export function visibleCountsOf(databases: Databases, lease: number): { keys: nu
 export function endLease(databases: Databases, id: number, now: number): number {
   let count = 0;
   for (const keyspace of databases.all)
-    for (const key of inOrder(databases, keyspace.keysOfLease(id))) {
+    for (const key of inOrder(databases, keyspace.keysOfLease(id), id)) {
       count++;
       if (keyspace.getForWrite(key, now) !== undefined) deleteLeased(keyspace, key);
     }
   // The keys go first, so that a watcher who sees the next holder has also seen them deleted.
   for (const keyspace of databases.all)
-    for (const key of inOrder(databases, keyspace.locks.of(id))) {
+    for (const key of inOrder(databases, keyspace.locks.of(id), id)) {
       count++;
       const entry = keyspace.peek(key) as Entry<Lock>;
       if (entry.value.size === 1) deleteLeased(keyspace, key);
@@ -56,11 +56,17 @@ export function endLease(databases: Databases, id: number, now: number): number 
 
 /**
  * Sorts the keys, because an index has a different order on a node that has loaded a snapshot. Leaves out
- * those of slots that this shard does not own: only their owner may change them.
+ * those of slots that this shard does not own: only their owner may change them. Also leaves out those of
+ * locked slots, for which the lease is ended again when they are unlocked.
  */
-function inOrder({ shard }: Databases, keys: ReadonlySet<string>): string[] {
+function inOrder({ shard }: Databases, keys: ReadonlySet<string>, id: number): string[] {
   meter.charge(2 * SLOT_BYTES * keys.size);
-  return [...keys].filter((key) => !shard.hides(key)).sort();
+  const sorted = [...keys].filter((key) => !shard.hides(key)).sort();
+  return sorted.filter((key) => {
+    const lock = shard.transactions.lockOfKey(key);
+    lock?.leases.add(id);
+    return lock === undefined;
+  });
 }
 
 function deleteLeased(keyspace: Keyspace, key: string): void {

@@ -6,6 +6,7 @@
 import type { Call, DataCommand } from '../command.ts';
 import { forOneKey, groupOf } from '../commands/one-key.ts';
 import type { Databases } from '../keyspace/databases.ts';
+import { isCallLocked } from '../transactions/slot-locks.ts';
 import type { CollectionType } from '../types/collection.ts';
 import { Stream } from '../types/stream.ts';
 import { typeOf, type Value } from '../types/value.ts';
@@ -72,8 +73,10 @@ export class WaitingCalls {
         const group = groupOf(call.args);
         if (group === null ? typeOf(value) !== awaitedBy(call.command) : !hasUnreadEntries(value, group))
           continue;
+        const args = forOneKey(call.args, queue.key);
+        if (isCallLocked(databases.shard.transactions, { command: call.command, args })) continue;
         for (const key of call.keys) this.#queues[queue.database]?.get(key)?.calls.delete(call);
-        call.run(forOneKey(call.args, queue.key));
+        call.run(args);
       }
       this.#ready.delete(queue);
     }

@@ -19,6 +19,7 @@ export const ENTRY_FULL_NOT_APPLIED: string = ENTRY_FULL.replace(
 );
 
 export class ScriptBudget {
+  readonly #stepsMax: number;
   #steps = 0;
   /**
    * Code that this budget has already been charged for, and that is therefore in the engine's cache. This set
@@ -26,8 +27,12 @@ export class ScriptBudget {
    */
   #paid: LruTable<string, true> | null = null;
 
+  constructor(stepsMax: number = ENTRY_STEPS_MAX) {
+    this.#stepsMax = stepsMax;
+  }
+
   get full(): boolean {
-    return this.#steps >= ENTRY_STEPS_MAX;
+    return this.#steps >= this.#stepsMax;
   }
 
   /** Resets the budget. */

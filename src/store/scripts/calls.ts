@@ -5,13 +5,13 @@
 import { type Permissions, sortDenialText, describeDenial } from '../acl/permissions.ts';
 import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
-import type { Context, Wait } from '../context.ts';
+import { type Context, inputOf, type Wait } from '../context.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, hasNewOptions, followsRedis8 } from '../entry-format.ts';
-import { meter, type RequestStopped, stringBytes } from '../base/meter.ts';
+import { meter, RequestStopped, stringBytes } from '../base/meter.ts';
 import { STEP_LIMIT_DEFAULT, STEP_LIMIT_SETTING } from '../replicated/settings.ts';
 import { OLD_STEP_LIMIT } from './engine.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
-import type { Meta, MetaTable } from '../replicated/meta.ts';
+import type { MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
 import { coversAllKeys } from '../slots/all-keys.ts';
 import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
@@ -21,6 +21,7 @@ import { RedisRandom } from './random.ts';
 import type { Recording } from '../recording.ts';
 import { parseDatabase, withOneDatabase } from '../commands/databases.ts';
 import { noReply, type ReplyWriter } from '../reply.ts';
+import { isCallLocked, SLOT_LOCKED } from '../transactions/slot-locks.ts';
 import { scriptOnlyCalls } from './waits.ts';
 
 /** Restrictions on one run of a script. */
@@ -37,7 +38,7 @@ export interface CommandFinder {
   find(args: readonly string[]): DataCommand | undefined;
   /** Whether the command has subcommands in entries of this format. */
   isContainer(name: string, format: number): boolean;
-  permissionsOf(meta: Meta, user: string): Permissions;
+  permissionsOf(user: string, rules: string | null): Permissions;
 }
 
 const UNKNOWN = 'Unknown Redis command called from script';
@@ -203,11 +204,13 @@ export class ScriptCalls implements ScriptHost {
     this.stepLimit =
       context.format < FORMAT_WITH_BUDGETS
         ? OLD_STEP_LIMIT
-        : Number(context.meta.get('settings', STEP_LIMIT_SETTING) ?? STEP_LIMIT_DEFAULT);
+        : inputOf(context, Number(context.meta.get('settings', STEP_LIMIT_SETTING) ?? STEP_LIMIT_DEFAULT));
     this.#context = new CallContext(context);
     this.#readOnly = readOnly;
     this.#full = full;
-    this.#permissions = context.user === null ? null : finder.permissionsOf(context.meta, context.user);
+    const { user, meta } = context;
+    this.#permissions =
+      user === null ? null : finder.permissionsOf(user, inputOf(context, meta.get('users', user) ?? null));
     this.random.seed(Math.floor(context.random() * RANGE_32));
   }
 
@@ -231,6 +234,7 @@ export class ScriptCalls implements ScriptHost {
     if (!allowed(command)) return NOT_ALLOWED;
     const denial = this.#denial(command, args) ?? this.#slotError(command, args);
     if (denial !== null) return denial;
+    this.#requireUnlocked(command, args);
     const { keyspace, databases } = this.#context;
     if (command.write && this.#readOnly) return READ_ONLY;
     if (this.#full && !this.#wrote && command.flags.includes('denyoom')) return `-${OUT_OF_MEMORY}`;
@@ -331,9 +335,24 @@ export class ScriptCalls implements ScriptHost {
       databases.listener?.scriptNeedsOneShard?.(command.name, 'undeclaredKey');
     const refused =
       slot === SEVERAL_SLOTS ? databases.shard.isStrict(meta) : slot >= 0 && !databases.shard.owns(slot);
-    if (!refused) return null;
+    // Which other slots the shard owns may change between the trial and the commit of a transaction.
+    const { transactions } = databases.shard;
+    const isOutside =
+      transactions.running !== null && slot !== NO_SLOT && transactions.lockOf(slot) !== transactions.running;
+    if (!refused && !isOutside) return null;
     this.#slots.slot = before;
-    return slot === SEVERAL_SLOTS ? OTHER_SLOT : OTHER_SHARD;
+    return slot === SEVERAL_SLOTS || isOutside ? OTHER_SLOT : OTHER_SHARD;
+  }
+
+  /** Stops the script at a locked slot. The leader can't foresee this if the script has declared no keys. */
+  #requireUnlocked(command: DataCommand, args: readonly string[]): void {
+    const { transactions } = this.#context.databases.shard;
+    if (
+      transactions.size > 0 &&
+      transactions.running === null &&
+      isCallLocked(transactions, { command, args })
+    )
+      throw new RequestStopped('locked', 0, SLOT_LOCKED);
   }
 
   #isNodeLocal(name: string): boolean {

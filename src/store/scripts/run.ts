@@ -1,5 +1,5 @@
 /** Runs a script or a function for a client. Shared by EVAL and FCALL. */
-import type { Context } from '../context.ts';
+import { type Context, inputOf } from '../context.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, followsRedis8 } from '../entry-format.ts';
 import { OUT_OF_MEMORY, rejectWith } from '../errors.ts';
 import { parseInteger } from '../base/integer.ts';
@@ -71,9 +71,15 @@ function entryFull({ canRollBack }: Context): string {
 }
 
 /** Returns the error for a script that was stopped by a limit, or throws to abort the whole request. */
-function stopped({ canRollBack, format }: Context, stop: RequestStopped, wrote: boolean): string {
+function stopped(context: Context, stop: RequestStopped, wrote: boolean): string {
+  const { canRollBack, format } = context;
   const { reason, text } = stop;
   if (reason === 'memory' || reason === 'data') throw stop;
+  if (reason === 'locked') {
+    if (canRollBack) throw stop;
+    context.rejections += 1;
+    return text;
+  }
   const isSetting = reason === 'steps' && format >= FORMAT_WITH_BUDGETS;
   const remedy = `Do less in one call${isSetting ? ', or raise script-step-limit' : ''}.`;
   if (canRollBack) throw new RequestStopped(reason, 0, `${text}; not applied. ${remedy}`);
@@ -87,7 +93,7 @@ export function runFor(
   { finder, context, reply, name, keys, args, flags, readOnly }: ScriptRun,
   run: (invocation: Invocation, reply: Recording) => number,
 ): void {
-  const full = flags?.has('allow-oom') !== true && isFull(context.databases, context.meta);
+  const full = flags?.has('allow-oom') !== true && inputOf(context, isFull(context.databases, context.meta));
   const noWrites = flags?.has('no-writes') === true;
   let rejection: string | null = null;
   if (readOnly && flags !== null && !noWrites) rejection = WRITES_FROM_RO;

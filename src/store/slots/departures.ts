@@ -13,7 +13,7 @@ import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import { addToHistory } from './arrivals.ts';
 import { Changes } from './changes.ts';
 import { backlogOf } from './chunk-reader.ts';
-import { flagsOf, joined, rangesText, without } from './ranges.ts';
+import { flagsOf, joined, rangesText, shared, without } from './ranges.ts';
 import { keySlot } from './slot.ts';
 import { merged, nextEpoch } from './slot-map.ts';
 import type { OutgoingMigration, EndedMigration, KeyCounts, Migration, ShardState } from './state.ts';
@@ -69,7 +69,8 @@ export function offer(context: Context, state: ShardState, asked: Attempt, move:
 
 /**
  * Releases the slots: this shard stops serving them and assigns them to the target. Does nothing and returns
- * false if more than `bytesMax` bytes remain to be copied after the change numbered `change`.
+ * false if more than `bytesMax` bytes remain to be copied after the change numbered `change`, or if a
+ * transaction has locked one of the slots.
  */
 export function release(
   { databases }: Context,
@@ -82,6 +83,8 @@ export function release(
   if (departure === null || departure.epoch !== 0 || departure.spoiled !== null) return false;
   if (backlogOf(databases, change, bytesMax).bytes > bytesMax) return false;
   const { to, slots } = departure.move;
+  for (const prepared of databases.shard.transactions.prepared.values())
+    if (shared(prepared.slots, slots).length > 0) return false;
   departure.epoch = nextEpoch(state.map, slots);
   state.map = merged([...state.map, { owner: to, epoch: departure.epoch, slots }]);
   return true;

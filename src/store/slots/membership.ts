@@ -92,6 +92,8 @@ export function retire({ databases: { shard } }: Context, state: ShardState): vo
     rejectWith(`ERR the shard ${state.name} still owns the slots ${rangesText(shard.slots)}`);
   if (state.arrivals.length > 0 || state.departure !== null)
     rejectWith(`TRYAGAIN a move to or from ${state.name} has not ended; see kvorum shard status`);
+  if (shard.transactions.size + shard.transactions.decisions.size > 0)
+    rejectWith(`TRYAGAIN the shard ${state.name} has unfinished transactions; see kvorum status`);
   state.isRetired = true;
 }
 
@@ -171,7 +173,10 @@ export function fence(
   if (!shard.hasOthers) state.shards = shards;
 }
 
-/** Aborts all migrations, and adopts the slot ownership that the operator has specified. */
+/**
+ * Aborts all migrations, and adopts the slot ownership that the operator has specified. Prepared transactions
+ * and decisions stay.
+ */
 export function recover({ databases, format }: Context, recovered: Recovered): void {
   const { name, shards, map, commonVersion, time, attempts } = recovered;
   const { shard } = databases;

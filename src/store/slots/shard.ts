@@ -9,6 +9,7 @@
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { Meta, MetaTable } from '../replicated/meta.ts';
+import { TransactionTable } from '../transactions/table.ts';
 import { Changes, CHANGES_BYTES_MAX, type Subject } from './changes.ts';
 import { IncomingValue } from './items.ts';
 import { ALL_SLOTS, contains, flagsOf, joined, type Ranges, without } from './ranges.ts';
@@ -47,6 +48,7 @@ export class Shard {
   changes: Changes = new Changes();
   incoming: IncomingValue = new IncomingValue();
   withheld: WithheldEvents = new WithheldEvents();
+  readonly transactions: TransactionTable = new TransactionTable();
   /**
    * Set when this node has learned that its state is an outdated copy; it then serves no keys. Not
    * replicated, so that it takes effect before the log records it, and in clusters whose log format can't

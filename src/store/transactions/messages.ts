@@ -93,7 +93,7 @@ export interface Abort {
 
 /**
  * Asks the coordinator for the decision. If there is none, it ensures that there will be none: it aborts its
- * own prepare, or, if that has not arrived, raises its epoch above `epoch` so that it will be rejected.
+ * own prepare, and raises its epoch above `epoch` so that a delayed or duplicated one will be rejected.
  */
 export interface Resolve {
   readonly type: 'resolve';

@@ -1,0 +1,40 @@
+/**
+ * Checks calls against slot locks. The leader holds back requests for locked slots before it proposes them,
+ * so in the state machine these checks only catch what the leader cannot foresee.
+ */
+import { type Call, decidesOutcome, keysOf, type Watch } from '../command.ts';
+import { versionsCommand } from '../commands/conditions.ts';
+import { coversAllKeys } from '../slots/all-keys.ts';
+import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
+import { keySlot } from '../slots/slot.ts';
+import type { TransactionTable } from './table.ts';
+
+export const SLOT_LOCKED = 'TRYAGAIN a transaction across shards has locked the slot; not applied';
+
+const finder = new SlotFinder();
+
+/** Returns the slots that a call names, or null if it may use any slot. */
+export function slotsOfCall({ command, args }: Call): readonly number[] | null {
+  if (coversAllKeys(command) || command.name === 'swapdb') return null;
+  const { slot } = finder.reset().addCall(command, args);
+  if (slot !== SEVERAL_SLOTS) return slot === NO_SLOT ? [] : [slot];
+  if (command.name === 'sort' || command.name === 'sort_ro') return null;
+  return (command === versionsCommand ? args.slice(1) : keysOf(command, args)).map(keySlot);
+}
+
+export function isCallLocked(transactions: TransactionTable, call: Call): boolean {
+  if (transactions.size === 0) return false;
+  return slotsOfCall(call)?.some((slot) => transactions.lockOf(slot) !== undefined) ?? true;
+}
+
+/** Ignores reads, because followers may not have them. */
+export function isTransactionLocked(
+  transactions: TransactionTable,
+  calls: readonly Call[],
+  watches: readonly Watch[],
+): boolean {
+  return (
+    watches.some(({ key }) => transactions.lockOfKey(key) !== undefined) ||
+    calls.some((call) => decidesOutcome(call.command) && isCallLocked(transactions, call))
+  );
+}

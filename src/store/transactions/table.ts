@@ -1,0 +1,163 @@
+/**
+ * A shard's replicated state of two-phase commit: its prepared transactions with their slot locks, and the
+ * decisions that it keeps as a coordinator. `participant.ts` changes it.
+ *
+ * ```
+ * record := counters (0)  epoch  time  |  decision (1)  JSON  |  string (2)  bytes  |  header (3)  JSON
+ * ```
+ *
+ * See `prepared.ts` for the last two. A shard that never had a transaction has no records.
+ */
+import { type ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
+import { jsonArgument } from '../base/json-argument.ts';
+import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { keySlot, SLOTS } from '../slots/slot.ts';
+import type { Decision } from './messages.ts';
+import { decodePrepared, encodePrepared, type Input, type Prepared, reservedBytes } from './prepared.ts';
+
+const RECORD = { counters: 0, decision: 1, string: 2, header: 3 } as const;
+
+type TransactionRecord = readonly [type: string, body: string];
+
+interface SuspendedKey {
+  readonly database: number;
+  readonly key: string;
+}
+
+/** The counters of a store that include reserved memory. */
+interface Memory {
+  bytes: number;
+  copiedBytes: number;
+}
+
+export class TransactionTable {
+  /** The number of prepared transactions. While it is 0, no slot is locked. */
+  size = 0;
+  /** As a coordinator, the shard rejects prepares with a lower epoch. */
+  epoch = 0;
+  /** The highest Lamport timestamp in any message so far, sent or received. */
+  time = 0;
+  readonly decisions: Map<string, Decision> = new Map();
+  /** The transaction whose calls are running, in its trial or its commit. Null between operations. */
+  running: Prepared | null = null;
+  /** The inputs of the running write, and the position of the next one. Null unless such a write runs. */
+  #inputs: Input[] | null = null;
+  #nextInput = 0;
+  readonly #prepared = new Map<string, Prepared>();
+  /** By slot. Allocated for the first transaction. */
+  #locks: (Prepared | undefined)[] = [];
+  /** By id: the locked keys whose expiry this node has suspended. Not replicated. */
+  readonly #suspended = new Map<string, SuspendedKey[]>();
+  #restoredStrings: string[] = [];
+
+  /** By id, oldest first. */
+  get prepared(): ReadonlyMap<string, Prepared> {
+    return this.#prepared;
+  }
+
+  lockOf(slot: number): Prepared | undefined {
+    return this.size === 0 ? undefined : this.#locks[slot];
+  }
+
+  lockOfKey(key: string): Prepared | undefined {
+    return this.size === 0 ? undefined : this.#locks[keySlot(key)];
+  }
+
+  /** Locks the slots and reserves the memory. Replaces a transaction with the same id. */
+  add(prepared: Prepared, memory: Memory): void {
+    const old = this.#prepared.get(prepared.id);
+    if (old !== undefined) this.#release(old, memory);
+    if (this.#locks.length === 0) this.#locks = Array.from({ length: SLOTS }, () => undefined);
+    for (const [first, last] of prepared.slots) this.#locks.fill(prepared, first, last + 1);
+    this.size = this.#prepared.set(prepared.id, prepared).size;
+    memory.bytes += reservedBytes(prepared);
+    memory.copiedBytes += prepared.growth;
+  }
+
+  delete(prepared: Prepared, memory: Memory): void {
+    this.#release(prepared, memory);
+    this.#prepared.delete(prepared.id);
+    this.size = this.#prepared.size;
+  }
+
+  #release(prepared: Prepared, memory: Memory): void {
+    for (const [first, last] of prepared.slots) this.#locks.fill(undefined, first, last + 1);
+    memory.bytes -= reservedBytes(prepared);
+    memory.copiedBytes -= prepared.growth;
+  }
+
+  addSuspended({ id }: Prepared, key: SuspendedKey): void {
+    const keys = this.#suspended.get(id) ?? [];
+    this.#suspended.set(id, keys);
+    keys.push(key);
+  }
+
+  takeSuspended({ id }: Prepared): readonly SuspendedKey[] {
+    const keys = this.#suspended.get(id) ?? [];
+    this.#suspended.delete(id);
+    return keys;
+  }
+
+  // --- Inputs ----------------------------------------------------------------------------------------------
+
+  /**
+   * A write must pass everything through this method that it reads outside of its slot, such as a lease, a
+   * setting or a cached script, because no slot lock protects those. Returns the value unchanged, except in a
+   * commit: there it returns what the trial has passed at the same point.
+   */
+  input<Value extends Input>(value: Value): Value {
+    const inputs = this.#inputs;
+    if (inputs === null) return value;
+    if (this.#nextInput === inputs.length) {
+      meter.charge(SLOT_BYTES);
+      inputs.push(value);
+    }
+    return inputs[this.#nextInput++] as Value;
+  }
+
+  /** Call with the list before a write of the running transaction, and with null after it. */
+  useInputs(inputs: Input[] | null): void {
+    this.#inputs = inputs;
+    this.#nextInput = 0;
+  }
+
+  /** Records that the running write has used a lease, which may end before the commit. */
+  usesLease(id: number): void {
+    if (this.#inputs !== null) this.running?.leases.add(id);
+  }
+
+  // --- Snapshots -------------------------------------------------------------------------------------------
+
+  /** Later changes don't affect the result. A body may be too long to be joined with its type. */
+  records(): TransactionRecord[] {
+    if (this.time === 0 && this.epoch === 0 && this.size === 0) return [];
+    const counters = new ByteWriter(2 * VARINT_BYTES_MAX);
+    counters.varint(this.epoch);
+    counters.varint(this.time);
+    const records: TransactionRecord[] = [];
+    const add = (type: number, body: string): void => void records.push([String.fromCharCode(type), body]);
+    add(RECORD.counters, counters.view().toString('latin1'));
+    for (const decision of this.decisions) add(RECORD.decision, jsonArgument(decision));
+    for (const prepared of this.#prepared.values()) {
+      const { header, strings } = encodePrepared(prepared);
+      for (const text of strings) add(RECORD.string, text);
+      add(RECORD.header, header);
+    }
+    return records;
+  }
+
+  /** Restores one of the `records`. */
+  restore(reader: ByteReader, memory: Memory): void {
+    const type = reader.byte('a record of transactions');
+    if (type === RECORD.counters) {
+      this.epoch = reader.varint('the epoch of transactions');
+      this.time = reader.varint('the timestamp of transactions');
+      return;
+    }
+    const body = reader.characters(reader.remaining, 'a record of transactions');
+    if (type === RECORD.decision) this.decisions.set(...(JSON.parse(body) as [string, Decision]));
+    else if (type === RECORD.string) this.#restoredStrings.push(body);
+    else if (type === RECORD.header) this.add(decodePrepared(body, this.#restoredStrings.splice(0)), memory);
+    else reader.fail(`corrupt snapshot: unknown record type ${type} of transactions`);
+  }
+}
