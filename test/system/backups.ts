@@ -1,8 +1,9 @@
 /** Helpers for the backup tests. Everything that they start is stopped when the test finishes. */
 import { type Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
+import { Sharded } from '../integration/sharded.ts';
 import { kvorum } from '../support/processes.ts';
 import { emptyCluster, startCluster } from '../support/resources.ts';
-import { waitFor } from '../support/wait.ts';
+import { until, waitFor } from '../support/wait.ts';
 
 /** Starts a cluster with `--proxy`, so that every node accepts every request. */
 export function started(size: number, args: readonly string[] = []): Promise<Cluster> {
@@ -30,4 +31,23 @@ export function archived(cluster: Cluster): Promise<NodeProcess> {
     const all = await Promise.all(cluster.running.map(async (node) => (await cluster.status(node))?.backup));
     return cluster.running.find(({ id }, at) => all[at]?.writer === id && (all[at].lastArchiveAt ?? 0) > now);
   });
+}
+
+/** Runs `kvorum restore --shard` for each shard, starts one node of each, and waits until all serve keys. */
+export async function restoredShards(names: readonly string[], ...args: readonly string[]): Promise<Sharded> {
+  const clusters = names.map(() => emptyCluster(['--proxy']));
+  const nodes = await Promise.all(clusters.map((cluster) => cluster.add('n1')));
+  const mainUrl = ['--main-url', urlOf(nodes[0]!)];
+  await Promise.all(
+    nodes.map(async (node, at) => {
+      await kvorum('restore', ...args, '--shard', names[at]!, ...mainUrl, ...into(node));
+      await clusters[at]!.launch(node);
+    }),
+  );
+  const sharded = new Sharded(...clusters);
+  await until('the restored shards to connect', async () => {
+    const status = await sharded.status().catch(() => null);
+    return status?.shards.every(({ state }) => state === 'ok') === true;
+  });
+  return sharded;
 }
