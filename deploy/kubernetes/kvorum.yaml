@@ -56,7 +56,7 @@ spec:
     matchLabels: { app.kubernetes.io/name: kvorum }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: kvorum }
+      labels: { app.kubernetes.io/name: kvorum, app.kubernetes.io/part-of: kvorum }
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Replaces the outdated pods of the StatefulSet "kvorum" one at a time, and waits until all pods are ready.
+# Replaces the outdated pods of the StatefulSet "kvorum", and of further shards, one at a time, and waits until
+# all pods are ready.
 # Arguments go to kubectl: rollout.sh --namespace shop. It is safe to interrupt this and to run it again.
 #
 # Pods are evicted, not deleted, so the API server checks each step against the disruption budget.
@@ -11,59 +12,66 @@ set_fields='{.metadata.namespace} {.metadata.generation} {.spec.replicas} '
 set_fields=$set_fields'_{.status.observedGeneration} _{.status.availableReplicas} {.status.updateRevision}'
 pod_fields='{range .items[*]}{.metadata.name} {.metadata.uid} {.metadata.labels.controller-revision-hash} '
 pod_fields=$pod_fields'_{.status.conditions[?(@.type=="Ready")].status}{.metadata.deletionTimestamp}{"\n"}{end}'
-deadline=$(($(date +%s) + timeout))
-reported=
 
-while :; do
-  # Each field that may be empty is prefixed with an underscore.
-  state=$(kubectl "$@" get statefulset kvorum -o "jsonpath=$set_fields")
-  pods=$(kubectl "$@" get pods -l app.kubernetes.io/name=kvorum -o "jsonpath=$pod_fields")
-  read -r namespace generation replicas observed available revision <<END
+# Rolls out the StatefulSet $set.
+roll_out() {
+  deadline=$(($(date +%s) + timeout))
+  reported=
+  while :; do
+    # Each field that may be empty is prefixed with an underscore.
+    state=$(kubectl "$@" get statefulset "$set" -o "jsonpath=$set_fields")
+    pods=$(kubectl "$@" get pods -l "app.kubernetes.io/name=$set" -o "jsonpath=$pod_fields")
+    read -r namespace generation replicas observed available revision <<END
 $state
 END
-  ready=0 down='' next='' next_down=''
-  while read -r name uid pod_revision condition; do
-    [ -n "$condition" ] || continue
-    if [ "$condition" = _True ]; then ready=$((ready + 1)); else down="$down $name"; fi
-    [ "$pod_revision" != "$revision" ] || continue
-    case $condition in
-      _True) next="$name $uid" ;;
-      _ | _False | _Unknown) next_down="$name $uid" ;;
-    esac
-  done <<END
+    ready=0 down='' next='' next_down=''
+    while read -r name uid pod_revision condition; do
+      [ -n "$condition" ] || continue
+      if [ "$condition" = _True ]; then ready=$((ready + 1)); else down="$down $name"; fi
+      [ "$pod_revision" != "$revision" ] || continue
+      case $condition in
+        _True) next="$name $uid" ;;
+        _ | _False | _Unknown) next_down="$name $uid" ;;
+      esac
+    done <<END
 $pods
 END
 
-  # An outdated pod that is down goes first: replacing it costs no vote, and may repair it.
-  if [ "$observed" != "_$generation" ]; then
-    next='' reason='the controller has not seen the change'
-  elif [ -n "$next_down" ]; then
-    next=$next_down
-  elif [ -n "$down" ]; then
-    next='' reason="not ready:$down"
-  elif [ "$ready" != "$replicas" ] || [ "$available" != "_$replicas" ]; then
-    next='' reason='not all pods have been ready for minReadySeconds'
-  elif [ -z "$next" ]; then
-    echo "all $replicas pods are up to date and ready"
-    exit 0
-  fi
-
-  if [ -n "$next" ]; then
-    name=${next% *}
-    eviction=$(printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s"},%s}' \
-      "$name" "\"deleteOptions\":{\"preconditions\":{\"uid\":\"${next#* }\"}}")
-    path=/api/v1/namespaces/$namespace/pods/$name/eviction
-    if reason=$(echo "$eviction" | kubectl "$@" create --raw "$path" -f - 2>&1); then
-      echo "replacing $name"
-      deadline=$(($(date +%s) + timeout))
-      continue
+    # An outdated pod that is down goes first: replacing it costs no vote, and may repair it.
+    if [ "$observed" != "_$generation" ]; then
+      next='' reason='the controller has not seen the change'
+    elif [ -n "$next_down" ]; then
+      next=$next_down
+    elif [ -n "$down" ]; then
+      next='' reason="not ready:$down"
+    elif [ "$ready" != "$replicas" ] || [ "$available" != "_$replicas" ]; then
+      next='' reason='not all pods have been ready for minReadySeconds'
+    elif [ -z "$next" ]; then
+      echo "all $replicas pods of $set are up to date and ready"
+      return
     fi
-  fi
-  [ "$reason" = "$reported" ] || echo "waiting: $reason"
-  reported=$reason
-  if [ "$(date +%s)" -ge "$deadline" ]; then
-    echo "stopped after $timeout s without progress: $reason; see kubectl logs, then run this again" >&2
-    exit 1
-  fi
-  sleep 1
-done
+
+    if [ -n "$next" ]; then
+      name=${next% *}
+      eviction=$(printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s"},%s}' \
+        "$name" "\"deleteOptions\":{\"preconditions\":{\"uid\":\"${next#* }\"}}")
+      path=/api/v1/namespaces/$namespace/pods/$name/eviction
+      if reason=$(echo "$eviction" | kubectl "$@" create --raw "$path" -f - 2>&1); then
+        echo "replacing $name"
+        deadline=$(($(date +%s) + timeout))
+        continue
+      fi
+    fi
+    [ "$reason" = "$reported" ] || echo "waiting: $reason"
+    reported=$reason
+    if [ "$(date +%s)" -ge "$deadline" ]; then
+      echo "stopped after $timeout s without progress: $reason; see kubectl logs, then run this again" >&2
+      exit 1
+    fi
+    sleep 1
+  done
+}
+
+# Without permission to list StatefulSets, kubectl prints an error, and only the first shard is rolled out.
+shards=$(kubectl "$@" get statefulsets -l app.kubernetes.io/part-of=kvorum -o 'jsonpath={.items[*].metadata.name}') || shards=
+for set in kvorum $shards; do roll_out "$@"; done

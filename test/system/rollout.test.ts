@@ -9,6 +9,7 @@ import { Program } from '../support/processes.ts';
 import { stopAfterTest } from '../support/resources.ts';
 import { until } from '../support/wait.ts';
 import { CONTROL_PLANE_TOOLS, ControlPlane } from './control-plane.ts';
+import { manifestOf } from './pods.ts';
 
 const MANIFEST = readFileSync('deploy/kubernetes/kvorum.yaml', 'utf8').replace(
   /minReadySeconds: \d+/,
@@ -129,5 +130,31 @@ describe.runIf(CONTROL_PLANE_TOOLS.every(hasTool))('a Kubernetes rolling update'
       0,
       ['replacing kvorum-2', 'replacing kvorum-0'],
     ]);
+  });
+
+  test('continues with further shards, each of which has its own disruption budget', async () => {
+    const applyShard = (name: string, tag: string): Promise<string> =>
+      plane.kubectl(
+        [...NAMESPACE, 'apply', '-f', '-'],
+        manifestOf(name)
+          .replace(/minReadySeconds: \d+/, 'minReadySeconds: 1')
+          .replace('kvorum:local', `kvorum:${tag}`),
+      );
+    const tags = Array.from({ length: 9 }, () => '1');
+    for (const name of ['s2', 's3']) await applyShard(name, '1');
+    await podsHave(...tags);
+    const pods = await kubectl('get', 'pods', '-l', 'app.kubernetes.io/part-of=kvorum', '-o', 'name');
+    expect(pods.match(/pod\//g)).toHaveLength(9);
+    for (const pod of pods.match(/kvorum-s\d-\d/g)!) await setReady(pod, pod !== 'kvorum-s3-1');
+    await kubectl('wait', 'pdb/kvorum-s2', '--for=jsonpath={.status.disruptionsAllowed}=1', '--timeout=90s');
+    await kubectl('wait', 'pdb/kvorum-s3', '--for=jsonpath={.status.currentHealthy}=2', '--timeout=90s');
+    await applyShard('s3', '2');
+    const running = rollout(90);
+    await podsHave(...tags.with(7, '2'));
+    await applyShard('s3', '1');
+    await podsHave(...tags);
+    await setReady('kvorum-s3-1', true);
+    const { code, output } = await running;
+    expect([code, output.match(/(?<=pods of )\S+/g)]).toEqual([0, ['kvorum', 'kvorum-s2', 'kvorum-s3']]);
   });
 });

@@ -4,7 +4,7 @@
  *
  * - `/livez`: does the process work? A node that only waits for others passes, so it is safe to restart nodes
  *   that fail this.
- * - `/readyz`: can the node serve requests now?
+ * - `/readyz`: can the node serve requests now? With `?shard=<name>`: as a member of that shard?
  * - `/health`: is the node up, does it know a leader, and what is wrong?
  */
 import type { FastifyInstance } from 'fastify';
@@ -77,6 +77,21 @@ function awaitsVote(driver: Driver): boolean {
   return learners.find(own)?.promote ?? (outgoing.length > 0 && voters.some(own) && !outgoing.some(own));
 }
 
+/**
+ * Like {@link readinessOf}, but 503 unless the node serves the shard `name`. Nodes that have not been added
+ * as a shard yet are a separate cluster, which a load balancer must keep clients away from.
+ */
+function shardReadinessOf(stage: Stage, name: unknown): ReturnType<typeof healthOf> {
+  const readiness = readinessOf(stage);
+  if (readiness.code !== 200 || stage.name !== 'running') return readiness;
+  const { shard } = stage.driver.store;
+  const restored = stage.driver.status().alarms.find((alarm) => alarm.name === 'shard-restored');
+  if (restored !== undefined) return { code: 503, body: { status: 'restored', message: restored.message } };
+  if (shard.name === name && shard.state?.isRetired !== true) return readiness;
+  const message = 'this node does not belong to the requested shard; see kvorum shard add';
+  return { code: 503, body: { status: 'other shard', message } };
+}
+
 /** Returns why `/readyz` responds with 503; `null` when the node is ready. */
 export function obstacleOf(stage: Stage): string | null {
   const { code, body } = readinessOf(stage);
@@ -100,8 +115,9 @@ export function addRoutes(
     reply.code(code).send(body);
   });
 
-  app.get('/readyz', (_request, reply) => {
-    const { code, body } = readinessOf(stage());
+  app.get('/readyz', (request, reply) => {
+    const { shard } = request.query as { readonly shard?: unknown };
+    const { code, body } = shard === undefined ? readinessOf(stage()) : shardReadinessOf(stage(), shard);
     reply.code(code).send(body);
   });
 

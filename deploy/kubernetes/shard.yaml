@@ -1,0 +1,152 @@
+# The shard s2, with three nodes, for the cluster of kvorum.yaml: see docs/operations/kubernetes.md.
+# For each further shard, replace every occurrence of this shard's name.
+
+# Gives each pod its DNS name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvorum-s2-nodes
+  labels: { app.kubernetes.io/name: kvorum-s2 }
+spec:
+  clusterIP: None
+  # Nodes have to find each other to become ready.
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: kvorum-s2 }
+  ports:
+    - { name: redis, port: 6380 }
+    - { name: http, port: 7380 }
+---
+# For clients: any ready node of any shard. The same for every shard.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvorum-shards
+  labels: { app.kubernetes.io/part-of: kvorum }
+spec:
+  selector: { app.kubernetes.io/part-of: kvorum }
+  ports:
+    - { name: redis, port: 6380 }
+    - { name: http, port: 7380 }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kvorum-s2
+  labels: { app.kubernetes.io/name: kvorum-s2 }
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: kvorum-s2 }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: kvorum-s2
+  # rollout.sh finds the shards by part-of.
+  labels: { app.kubernetes.io/name: kvorum-s2, app.kubernetes.io/part-of: kvorum }
+spec:
+  # If you change this, change KVORUM_PEERS too.
+  replicas: 3
+  serviceName: kvorum-s2-nodes
+  # Start the pods in parallel, because none becomes ready without the others.
+  podManagementPolicy: Parallel
+  # Run rollout.sh after a change. With Parallel, a RollingUpdate stops a pod even while another one is down.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  # A new pod has a new address. DNS caches get time to forget the old one before the next pod stops.
+  minReadySeconds: 30
+  selector:
+    matchLabels: { app.kubernetes.io/name: kvorum-s2 }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: kvorum-s2, app.kubernetes.io/part-of: kvorum }
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 40
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: kvorum-s2 }
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: kvorum-s2 }
+      containers:
+        - name: kvorum
+          image: kvorum:local
+          # --proxy: the Service routes to any node, and non-cluster clients do not follow redirects.
+          args: [serve, --id, auto, --proxy]
+          env:
+            - name: POD
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # Every pod must be named here.
+            - name: KVORUM_PEERS
+              value: >-
+                kvorum-s2-0=http://kvorum-s2-0.kvorum-s2-nodes:7380,
+                kvorum-s2-1=http://kvorum-s2-1.kvorum-s2-nodes:7380,
+                kvorum-s2-2=http://kvorum-s2-2.kvorum-s2-nodes:7380
+            - name: KVORUM_HTTP_URL
+              value: http://$(POD).kvorum-s2-nodes:7380
+            - name: KVORUM_ANNOUNCE
+              value: $(POD).kvorum-s2-nodes.$(NAMESPACE).svc:6380
+            # Not the root of the volume, which belongs to root and may hold lost+found.
+            - name: KVORUM_DATA_DIR
+              value: /data/kvorum
+            - name: KVORUM_CLUSTER_SECRET_FILE
+              value: /secrets/cluster-secret
+            - name: KVORUM_PASSWORD_FILE
+              value: /secrets/password
+          ports:
+            - { name: redis, containerPort: 6380 }
+            - { name: http, containerPort: 7380 }
+          # The node responds even while it loads its data or waits for the other nodes.
+          livenessProbe:
+            httpGet: { path: /livez, port: http }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Until kvorum shard add, these nodes are a separate cluster, and must not get clients.
+          readinessProbe:
+            httpGet: { path: '/readyz?shard=s2', port: http }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          lifecycle:
+            # The Service stops sending new clients meanwhile. SIGTERM follows, on which a leader transfers leadership.
+            preStop:
+              exec: { command: [sleep, '5'] }
+          # About half of the memory is for data. No CPU limit: a throttled leader misses heartbeats.
+          resources:
+            requests: { cpu: 250m, memory: 1Gi }
+            limits: { memory: 1Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: secrets, mountPath: /secrets, readOnly: true }
+      volumes:
+        - name: secrets
+          secret: { secretName: kvorum }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 10Gi }
