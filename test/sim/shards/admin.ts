@@ -14,7 +14,7 @@ import type { World } from './world.ts';
 export const ORDERS = ['move', 'back', 'cancel', 'add', 'remove', 'user'] as const;
 export type Order = (typeof ORDERS)[number];
 
-const QUARTERS = [0, 1, 2, 3].map((at): Range => [(at * SLOTS) / 4, ((at + 1) * SLOTS) / 4 - 1]);
+export const QUARTERS: readonly Range[] = [0, 1, 2, 3].map((at): Range => [(at * SLOTS) / 4, ((at + 1) * SLOTS) / 4 - 1]);
 
 export class Admin {
   readonly #world: World;
@@ -27,7 +27,7 @@ export class Admin {
   async run(): Promise<void> {
     const world = this.#world;
     const { random, plan, groups } = world;
-    while (!world.faultsStopped) {
+    while (!world.faultsStopped && plan.orders.length > 0) {
       const orders: Record<Order, () => Promise<unknown>> = {
         move: () => this.#move([random.pick(QUARTERS), random.pick(QUARTERS)], random.pick(groups)),
         back: () => this.#move([QUARTERS[0]!], groups[groups[0]!.witness.shard.owns(0) ? 1 : 0]!),

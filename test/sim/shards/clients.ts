@@ -83,7 +83,7 @@ export const ACTIONS = [
 ] as const;
 /** Actions that only a few runs use: scripts are slow, and FLUSHALL leaves little to check. */
 export const RARE_ACTIONS = ['script', 'flushAll'] as const;
-export type Action = (typeof ACTIONS | typeof RARE_ACTIONS)[number];
+export type Action = (typeof ACTIONS | typeof RARE_ACTIONS)[number] | 'churnAcross';
 
 export class Clients {
   readonly #world: World;
@@ -142,6 +142,7 @@ export class Clients {
         swap: () => this.#appendIfUnchanged(ledger, way),
         flag: () => this.#watchFlag(way),
         churn: () => Promise.all([1, 2, 3].map(() => call(world, way, this.#churning(random.pick(TAGS))))),
+        churnAcross: () => this.#churnAcross(),
         look: () => (way === 'proxy' ? this.#listKeysOfAllShards(ledger) : this.#listKeysOfShard()),
         push: () => this.#push(way),
         flush: () => call(world, way === 'proxy' ? way : 'direct', command(['flushdb'], FLUSHED)),
@@ -247,17 +248,28 @@ export class Clients {
   }
 
   #churning(tag: string): RequestFactory {
+    const args = this.#churnCommand(tag);
+    return command(args, args[0]!.startsWith('x') ? 0 : this.#world.random.below(2));
+  }
+
+  /** Changes keys of all types in several shards with one transaction. */
+  #churnAcross(): Promise<unknown> {
+    const world = this.#world;
+    const calls = [1, 2, 3].map(() => callOf(this.#churnCommand(world.random.pick(TAGS))));
+    return call(world, 'proxy', transaction(calls, [], world.random.below(2)));
+  }
+
+  #churnCommand(tag: string): string[] {
     const { random, plan, oracle } = this.#world;
     const args = random.pick(plan.churn === null ? CHURN : CHURN.filter(([name]) => name === plan.churn));
     const leaving = oracle.ownerOf(tag)?.witness.shard.state?.departure?.move.slots ?? [];
     if (/^x(?:claim|readgroup)/.test(args[0]!) && contains(leaving, keySlot(tag)))
       this.#world.count('group read in a move');
-    const filled = args.map((arg) =>
+    return args.map((arg) =>
       arg.replace(/[@#~]/, (sign) =>
         sign === '@' ? tag : String(sign === '#' ? random.below(4) : Math.ceil(random.spread(5, 1500))),
       ),
     );
-    return command(filled, args[0]?.startsWith('x') === true ? 0 : random.below(2));
   }
 
   #endOf(outcome: Outcome): number | null {
@@ -490,9 +502,14 @@ export class Clients {
   }
 
   async #push(way: Routing): Promise<void> {
+    const world = this.#world;
     const token = this.#token();
-    if ((await call(this.#world, way, command(['rpush', this.#queue, token]))).kind === 'reply')
-      this.#pushed.push(token);
+    const args = ['rpush', this.#queue, token];
+    const ask =
+      way === 'proxy' && world.plan.transactions !== null
+        ? transaction([callOf(['del', `${world.random.pick(TAGS)}s`]), callOf(args)], [])
+        : command(args);
+    if ((await call(world, way, ask)).kind === 'reply') this.#pushed.push(token);
   }
 }
 

@@ -180,10 +180,12 @@ export class LockClient {
   }
 
   async #write(attempt: string, key: string, token: number): Promise<void> {
-    const { time, leases } = this.#world;
-    const calls = [callOf(['kvorum.guard', key, String(token)]), callOf(['incr', `${key} writes`])];
+    const { time, leases, plan } = this.#world;
+    // With transactions across shards, the counter is in another quarter of the slots than its lock.
+    const tag = plan.transactions && TAGS.at(TAGS.findIndex((each) => key.startsWith(each)) - 1);
+    const calls = [callOf(['kvorum.guard', key, String(token)]), callOf(['incr', `${tag ?? ''}${key} writes`])];
     const sentAt = time.now;
-    const reply = await this.#send(this.#anyWay(), transaction(calls, []));
+    const reply = await this.#send(tag === null ? this.#anyWay() : 'proxy', transaction(calls, []));
     if (typeof reply === 'symbol') return;
     const result = Array.isArray(reply) ? reply[1] : null;
     // Memory is full.

@@ -1,22 +1,29 @@
 /**
  * `npm run test:sim:shards`: runs seeds of the shard simulator (`world.ts`) with the options of
  * `command-line.ts`. Also prints how many seeds reached the rarest situation of each scenario. With
- * `--workload locks`, every seed runs the clients of leases and locks, and no others.
+ * `--workload locks`, every seed runs the clients of leases and locks, and no others. With `--workload
+ * transactions`, it runs transactions across shards, and the totals of all seeds are printed too.
  */
 import { printCount, runCommandLine } from '../command-line.ts';
 import { SCENARIOS } from './scenarios.ts';
+import { transactionPlan } from './transactions.ts';
 import { LOCKS_ONLY, simulate } from './world.ts';
+
+const totals = new Map<string, number>();
 
 await runCommandLine({
   defaultSeeds: 200,
-  workloads: ['locks'],
+  workloads: ['locks', 'transactions'],
   async simulate(seed, traces, workload) {
-    const plan = workload === 'locks' ? LOCKS_ONLY : {};
+    const plan = workload === 'locks' ? LOCKS_ONLY : workload === 'transactions' ? transactionPlan(seed) : {};
     const { failure, counts, events } = await simulate(seed, plan, traces ? console.log : undefined);
+    for (const [situation, count] of workload === 'transactions' ? counts : [])
+      if (situation.includes('transaction')) totals.set(situation, (totals.get(situation) ?? 0) + count);
     return { failure, steps: events, situations: counts.keys() };
   },
   report(seeds, seedsWith) {
-    for (const [name, , ...situations] of seeds > 1 ? SCENARIOS : [])
+    for (const situation of [...totals.keys()].sort()) printCount(totals.get(situation)!, `times: ${situation}`);
+    for (const [name, , ...situations] of seeds > 1 && totals.size === 0 ? SCENARIOS : [])
       printCount(Math.min(...situations.map((one) => seedsWith.get(one) ?? 0)), `scenario ${name}`);
   },
 });

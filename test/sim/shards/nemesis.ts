@@ -46,7 +46,25 @@ export const STEPS = [
   'freeze',
   'recover',
 ] as const;
-export type Step = (typeof STEPS)[number];
+/** The messages of two-phase commit. A shard writes them far more often than the other steps. */
+export const TRANSACTION_STEPS = ['prepare', 'decide', 'commit', 'abort', 'resolve', 'forget'] as const;
+export type Step = (typeof STEPS | typeof TRANSACTION_STEPS)[number];
+
+/** The chance of a fault at a step, for the frequent steps. */
+const FAULT_CHANCES: Readonly<Record<string, number>> = {
+  take: 0.05,
+  prepare: 0.015,
+  decide: 0.04,
+  commit: 0.04,
+  abort: 0.02,
+  resolve: 0.1,
+  forget: 0.1,
+};
+
+function stepOf(entry: string): string | undefined {
+  if (entry.includes('"handover":{')) return 'accept';
+  return /\{"type":"(\w+)"/.exec(entry)?.[1] ?? (entry.includes('"coordinator":') ? 'prepare' : undefined);
+}
 
 export class Nemesis {
   readonly #world: World;
@@ -64,7 +82,7 @@ export class Nemesis {
     this.#isActive = true;
     world.network.trouble = plan.trouble;
     while (!world.faultsStopped) {
-      await world.time.sleep(random.spread(20, 600));
+      await world.time.sleep(random.spread(20, 0.6 * plan.faultPhaseMs));
       if (plan.faults.length > 0) this.#inject(random.pick(plan.faults), random.pick(world.groups));
     }
   }
@@ -87,15 +105,16 @@ export class Nemesis {
     const { random, plan } = world;
     const { payload } = entry;
     const text = Buffer.from(payload.buffer, payload.byteOffset, payload.length).toString('latin1', 0, 600);
-    const type = text.includes('"handover":{') ? 'accept' : /\{"type":"(\w+)"/.exec(text)?.[1];
+    const type = stepOf(text);
     if (type === undefined) return;
     world.note(`${group.name} has ${moment} ${type}`);
     if (type === 'withdraw' && moment === 'committed') world.count('move withdrawn');
     const isDropped = group.witness.shard.state?.arrivals[0]?.phase === 'dropped';
     if (type === 'accept' && moment === 'committed' && isDropped) world.count('last chunk after a drop');
-    if (type === 'release' && plan.outage !== null) world.time.after(0, () => this.#beginOutage(group));
+    const isCritical = type === 'release' || (type === 'decide' && plan.transactions !== null);
+    if (isCritical && plan.outage !== null) world.time.after(0, () => this.#beginOutage(group));
     if (world.faultsStopped || plan.faults.length === 0 || !plan.steps.some((step) => step === type)) return;
-    if (!random.chance(type === 'take' ? 0.05 : 0.3)) return;
+    if (!random.chance(FAULT_CHANCES[type] ?? 0.3)) return;
     const fault = random.pick(plan.faults);
     const { state } = group.witness.shard;
     const partner = state?.departure?.move.to ?? state?.arrivals[0]?.move.from;
@@ -110,7 +129,7 @@ export class Nemesis {
     });
   }
 
-  /** Starts an outage once per run, during a cutover, because that is when requests have to wait. */
+  /** Starts an outage once per run, during a cutover or a commit, because that is when requests have to wait. */
   #beginOutage(oldOwner: Group): void {
     const world = this.#world;
     const { random, time, network, plan } = world;
@@ -135,9 +154,10 @@ export class Nemesis {
     const world = this.#world;
     const { random, time, network } = world;
     if (world.faultsStopped) return;
-    const ms = random.spread(5, 500);
+    const ms = random.spread(5, world.plan.faultPhaseMs / 2);
     world.note(`fault: ${fault} at ${group.name} for ${Math.round(ms)} ms`);
     world.disturb(ms);
+    if (group.witness.shard.transactions.size > 0) world.count(`fault during a transaction: ${fault}`);
     const flush = (args: string[]): unknown =>
       group.leader && world.start(call(world, 'direct', command(args, 1), group.leader));
     const crashLeader = (each: Group): void => void (each.leader && each.crash(each.leader, ms));

@@ -81,6 +81,7 @@ export class Oracle {
     if (state?.sweep && state.arrivals[0]?.phase === 'queued') this.#world.count('slots wait for the sweep');
     this.#checkOwnership(group);
     if (this.#world.plan.hasLocks) this.#world.leases.committed(group);
+    this.#world.slotLocks.committed(group);
   }
 
   /**
@@ -189,6 +190,7 @@ export class Oracle {
       changed: (key, entry, database) => {
         sees(key);
         world.clients.changed(key, database, entry?.value);
+        world.slotLocks.changed(key);
         // A removal is checked when the keyspace event that follows it arrives.
         if (entry !== null) this.#alive.add(`${database} ${key}`);
         if (database === 0) this.changes.set(key, (this.changes.get(key) ?? 0) + 1);

@@ -23,6 +23,8 @@
  * | LT | no shard ends a lease before its TTL after the last renewal was sent | `lease-oracle.ts` |
  * | LK | leased keys stay until their lease ends, then go everywhere, once | `lease-oracle.ts` |
  * | LO | limits, order, tokens and guards of locks hold | `test/locks/checker.ts` |
+ * | SS, AT, RP | transactions across shards are strictly serializable | `test/transactions/workload.ts` |
+ * | SL | a locked slot neither changes nor migrates, and is soon unlocked | `transaction-oracle.ts` |
  */
 import { snapshotOf } from '../../../src/store/testing/harness.ts';
 import { Random } from '../random.ts';
@@ -38,10 +40,10 @@ import type { SimNode } from './node.ts';
 import { Oracle } from './oracle.ts';
 import { Subscribers } from './subscribers.ts';
 import { Time } from './time.ts';
+import { TransactionOracle } from './transaction-oracle.ts';
+import { TransactionClients, type TransactionPlan } from './transactions.ts';
 import { upgrade } from './upgrade.ts';
 
-/** Length of the phase with faults, in ms of virtual time. */
-const FAULT_PHASE_MS = 1000;
 const RUN_MS_MAX = 180_000;
 const CLIENTS = 3;
 const LOCK_CLIENTS = 4;
@@ -51,6 +53,8 @@ const LOCK_CLIENTS = 4;
  * many kinds is frequent among a few.
  */
 export interface Plan {
+  /** Length of the phase with faults, in ms of virtual time. */
+  readonly faultPhaseMs: number;
   readonly shards: number;
   readonly nodes: number;
   readonly chunkBytes: number;
@@ -71,6 +75,8 @@ export interface Plan {
   readonly copy: Copy;
   /** Whether clients use leases and locks. Such runs have no FLUSHALL. */
   readonly hasLocks: boolean;
+  /** The clients that send transactions across shards. */
+  readonly transactions: TransactionPlan | null;
 }
 
 /** Short runs with only the clients of leases and locks. */
@@ -109,6 +115,8 @@ function planOf(random: Random, fixed: Partial<Plan>): Plan {
     hasDisaster,
     copy: random.pick(COPIES),
     hasLocks,
+    faultPhaseMs: 1000,
+    transactions: null,
     ...fixed,
   };
 }
@@ -141,6 +149,7 @@ export class World {
   readonly counts: Map<string, number> = new Map();
   readonly network: Network = new Network(this);
   readonly oracle: Oracle = new Oracle(this);
+  readonly slotLocks: TransactionOracle = new TransactionOracle(this);
   readonly nemesis: Nemesis = new Nemesis(this);
   readonly admin: Admin = new Admin(this);
   readonly subscribers: Subscribers = new Subscribers(this);
@@ -250,7 +259,7 @@ export class World {
     // Wait for the first entries, which set the version of each cluster.
     await time.sleep(120);
     const hasClients = plan.actions.length > 0;
-    const sessions = hasClients ? await clients.prepare(CLIENTS) : [];
+    const sessions = hasClients ? await clients.prepare(plan.transactions ? 2 : CLIENTS) : [];
     if (plan.isUpgraded) {
       let isOver = false;
       const upgrades = Promise.all(groups.map((group) => upgrade(this, group))).then(() => (isOver = true));
@@ -265,28 +274,33 @@ export class World {
     while (!(await admin.forbidCrossSlot())) await time.sleep(10);
     for (const group of groups.slice(1, plan.orders.includes('add') ? 2 : 3))
       for (; !oracle.isListed(group.name); await time.sleep(1)) await admin.add(group);
-    time.after(FAULT_PHASE_MS, () => (this.faultsStopped = true));
+    const transactions = plan.transactions && new TransactionClients(this, plan.transactions);
+    await transactions?.prepare();
+    time.after(plan.faultPhaseMs, () => (this.faultsStopped = true));
     if (plan.actions.includes('push')) this.start(clients.consume());
     this.start(this.nemesis.run());
     const actors = Promise.all([
       ...sessions.map((session) => clients.run(session)),
       ...lockClients,
+      transactions?.run(),
       admin.run(),
       ...(hasClients ? [admin.run()] : []),
       ...(plan.hasDisaster ? [loseAndRecover(this, unsharded)] : []),
     ]);
     this.start(actors);
-    await time.sleep(FAULT_PHASE_MS);
+    await time.sleep(plan.faultPhaseMs);
     this.#waitsFor = 'a client or an operator has no reply';
     await this.nemesis.heal();
     await actors;
     const pendingWork = (): string | null =>
       oracle.pendingWork() ??
+      this.slotLocks.pendingWork() ??
       this.leases.pendingWork() ??
       clients.pendingWork() ??
       this.subscribers.pendingWork();
     await this.until(pendingWork);
     if (hasClients) await clients.finish();
+    await transactions?.finish();
     await this.until(pendingWork);
     oracle.finish();
     this.leases.finish();
