@@ -22,7 +22,7 @@ export type Result =
   | { readonly kind: 'refused' };
 
 /** Errors that guarantee that the request was not and will not be applied, so it is safe to retry. */
-const RETRYABLE_ERRORS: ReadonlySet<string> = new Set([
+export const RETRYABLE_ERRORS: ReadonlySet<string> = new Set([
   'BUSY',
   'CLUSTERDOWN',
   'LOADING',

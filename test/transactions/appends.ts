@@ -70,14 +70,18 @@ export class Appends {
     return this.#send(connection, requests);
   }
 
-  /** Reads a list, and appends to others unless it has changed. The read counts as part of the transaction. */
+  /**
+   * Reads a list, and appends to others unless it has changed. The read counts as part of the transaction.
+   */
   async ifUnchanged(connection: Connection, way: 'watch' | 'condition'): Promise<void> {
     const { key } = this.#environment.random.pick(this.#active.filter((list) => isString(list.key)));
     const operations = this.#operations(1 + this.#environment.random.below(2), 1);
     const [invoked, read] = [this.#environment.now(), { commands: [['get', key]] }];
     let seen: unknown = null;
     const write = (replies: readonly unknown[]): Request => (([seen] = replies), requestOf(operations));
-    let outcome = await (way === 'watch' ? connection.watching([key], read, write) : sendOne(connection, read));
+    let outcome = await (way === 'watch'
+      ? connection.watching([key], read, write)
+      : sendOne(connection, read));
     if (way === 'condition' && outcome.kind === 'committed') {
       const request = write(outcome.replies);
       const condition = typeof seen === 'string' ? { key, value: seen } : { key, version: 0 };
@@ -87,7 +91,9 @@ export class Appends {
     this.#record(++this.#connections, invoked, operations, outcome, [readOf(key, seen)]);
   }
 
-  /** Retries an idempotent transaction until it has a reply, and often once more, as if that had been lost. */
+  /**
+   * Retries an idempotent transaction until it has a reply, and often once more, as if that had been lost.
+   */
   async once(connection: Connection, identity: Identity): Promise<void> {
     const environment = this.#environment;
     const operations = [...this.#operations(2, 1), ...this.#operations(1, 0)];
@@ -117,7 +123,9 @@ export class Appends {
       const lengths = [...final.values()].map(({ length }) => length).join();
       if (this.#keys.length <= FINAL_READ_KEYS || lengths === earlier) {
         const anomaly = findAnomaly(this.#history, final);
-        return anomaly === null ? undefined : this.#environment.fail(`SS: ${anomaly.kind}: ${anomaly.evidence}`);
+        return anomaly === null
+          ? undefined
+          : this.#environment.fail(`SS: ${anomaly.kind}: ${anomaly.evidence}`);
       }
       earlier = lengths;
     }
@@ -136,13 +144,16 @@ export class Appends {
       const at = random.below(this.#active.length);
       const list = this.#active[at]!;
       const { key } = list;
-      if (!random.chance(writeShare)) return { args: readCommand(key), observed: (reply) => [readOf(key, reply)] };
+      if (!random.chance(writeShare))
+        return { args: readCommand(key), observed: (reply) => [readOf(key, reply)] };
       if (++list.appends === APPENDS_MAX) this.#active[at] = this.#newList(at);
       const element = (++this.#elements).toString(36).padStart(ELEMENT_BYTES, '.');
       return {
         args: [isString(key) ? 'append' : 'rpush', key, element],
         append: { type: 'append', key, element },
-        observed: (reply) => [{ type: 'length', key, length: Number(reply) / (isString(key) ? ELEMENT_BYTES : 1) }],
+        observed: (reply) => [
+          { type: 'length', key, length: Number(reply) / (isString(key) ? ELEMENT_BYTES : 1) },
+        ],
       };
     });
   }

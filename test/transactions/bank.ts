@@ -93,9 +93,12 @@ export class Bank {
   discrepancyIn([balances, ...collections]: readonly unknown[]): string | null {
     const total = (balances as string[]).reduce((sum, balance) => sum + Number(balance), 0);
     const expected = OPENING_BALANCE * this.#accounts.length;
-    if (total !== expected) return `the total is ${total} instead of ${expected}: ${JSON.stringify(balances)}`;
+    if (total !== expected)
+      return `the total is ${total} instead of ${expected}: ${JSON.stringify(balances)}`;
     const parts = [collections.slice(0, this.#lists.length), collections.slice(this.#lists.length)];
     const isComplete = parts.every((part) => (part.flat() as string[]).sort().join() === ITEMS.join());
-    return isComplete || collections.length === 0 ? null : `items are lost or duplicated: ${JSON.stringify(parts)}`;
+    return isComplete || collections.length === 0
+      ? null
+      : `items are lost or duplicated: ${JSON.stringify(parts)}`;
   }
 }

@@ -1,9 +1,9 @@
 /**
  * Decides whether a history of transactions on append-only lists is strictly serializable.
  *
- * Every element is unique, so the final contents of a list show the order of all appends to it, and the length
- * that a transaction saw shows its place in that order (the idea of Elle; Kingsbury & Alvaro, 2020). No search
- * is needed: the history is strictly serializable exactly if these dependencies have no cycle.
+ * Every element is unique, so the final contents of a list show the order of all appends to it, and the
+ * length that a transaction saw shows its place in that order (the idea of Elle; Kingsbury & Alvaro, 2020).
+ * No search is needed: the history is strictly serializable exactly if these dependencies have no cycle.
  *
  * | dependency | from | to |
  * |---|---|---|
@@ -171,8 +171,8 @@ class Analysis {
   }
 
   /**
-   * Adds a chain of nodes, one for the time of each reply, which keeps the number of edges linear. Returns the
-   * number of all nodes.
+   * Adds a chain of nodes, one for the time of each reply, which keeps the number of edges linear. Returns
+   * the number of all nodes.
    */
   #addRealTime(applied: readonly number[]): number {
     const history = this.#history;
@@ -200,7 +200,8 @@ class Analysis {
   #describe(index: number): string {
     const { connection, invoked, returned, outcome, steps } = this.#history[index]!;
     const texts = steps.map((step) => {
-      const value = step.type === 'append' ? step.element : step.type === 'read' ? step.elements : step.length;
+      const value =
+        step.type === 'append' ? step.element : step.type === 'read' ? step.elements : step.length;
       return `${step.type} ${step.key} ${JSON.stringify(value)}`;
     });
     const time = `${invoked.toFixed(1)} to ${returned.toFixed(1)}`;

@@ -4,7 +4,10 @@ import type { Random } from '../sim/random.ts';
 export type Args = readonly string[];
 
 /** A condition of `/v1/transaction`. */
-export type Condition = { readonly key: string } & ({ readonly value: string } | { readonly version: number });
+export type Condition = { readonly key: string } & (
+  | { readonly value: string }
+  | { readonly version: number }
+);
 
 export type Identity = { readonly session: number; readonly sequence: number } | { readonly key: string };
 
@@ -57,7 +60,10 @@ export async function sendOne(connection: Connection, request: Request): Promise
 }
 
 /** Resolves to the replies, or to null unless the commands have committed. */
-export async function repliesTo(connection: Connection, ...commands: Args[]): Promise<readonly unknown[] | null> {
+export async function repliesTo(
+  connection: Connection,
+  ...commands: Args[]
+): Promise<readonly unknown[] | null> {
   const outcome = await sendOne(connection, { commands });
   return outcome.kind === 'committed' ? outcome.replies : null;
 }

@@ -1,4 +1,6 @@
-/** Short experiments that each check one promise of transactions across shards, mostly on keys of their own. */
+/**
+ * Short experiments that each check one promise of transactions across shards, mostly on keys of their own.
+ */
 import {
   type Args,
   type Connection,
@@ -64,19 +66,30 @@ export class Probes {
     if (persisted === null || afterwards === null) return;
     const isRight = persisted[1] === afterwards[0] && (persisted[1] === 0 || meanwhile?.[0] !== 0);
     const seen = JSON.stringify([persisted[1], meanwhile, afterwards]);
-    this.#check(`PERSIST ${persisted[1] === 1 ? 'before' : 'after'} the expiry`, isRight, `RP: PERSIST, EXISTS and DEL of ${key}: ${seen}`);
+    this.#check(
+      `PERSIST ${persisted[1] === 1 ? 'before' : 'after'} the expiry`,
+      isRight,
+      `RP: PERSIST, EXISTS and DEL of ${key}: ${seen}`,
+    );
   }
 
   /** The random member and the version in a reply are those that were committed. */
   async replay(connection: Connection): Promise<void> {
     const [other, key] = this.#newKeys(2) as [string, string];
-    const commands: Args[] = [['sadd', key, ...'abcdefgh'.split('')], ['spop', key], ['del', other]];
+    const commands: Args[] = [
+      ['sadd', key, ...'abcdefgh'.split('')],
+      ['spop', key],
+      ['del', other],
+    ];
     const conditions = [other, key].map((each) => ({ key: each, version: 0 }));
     const first = await sendOne(connection, { commands, conditions });
     if (first.kind !== 'committed') return;
     const version = first.versions![1]!;
     const second = await sendOne(connection, {
-      commands: [['sismember', key, String(first.replies[1])], ['del', key]],
+      commands: [
+        ['sismember', key, String(first.replies[1])],
+        ['del', key],
+      ],
       conditions: [{ key, version }],
     });
     if (second.kind === 'unknown' || second.kind === 'rejected') return;
@@ -84,7 +97,9 @@ export class Probes {
     this.#check('replay', isRight, `RP: ${key} does not have the version ${version}, or has a popped member`);
   }
 
-  /** A read of all keys sees an acknowledged transaction, although some shards may not have committed it yet. */
+  /**
+   * A read of all keys sees an acknowledged transaction, although some shards may not have committed it yet.
+   */
   async count(connection: Connection): Promise<void> {
     const [keys, database] = [this.#newKeys(2), COUNTED_DATABASE];
     const commands = [['mset', ...keys.flatMap((key) => [key, 'x'])]];
@@ -95,7 +110,11 @@ export class Probes {
     if (outcome.kind !== 'committed') return;
     const [reply] = outcome.replies;
     const isRight = Array.isArray(reply) ? reply.length === 1 : Number(reply) >= least;
-    this.#check(`${args[0]} after a write`, isRight, `SS: ${args[0]} misses acknowledged keys: ${JSON.stringify(reply)}`);
+    this.#check(
+      `${args[0]} after a write`,
+      isRight,
+      `SS: ${args[0]} misses acknowledged keys: ${JSON.stringify(reply)}`,
+    );
   }
 
   #newKeys(count: number): string[] {

@@ -96,6 +96,8 @@ export class Workload {
   }
 
   async #openSession(connection: Connection): Promise<number> {
-    return Number((await insist(this.#environment, connection, { commands: [['kvorum.session', 'open']] }))[0]);
+    return Number(
+      (await insist(this.#environment, connection, { commands: [['kvorum.session', 'open']] }))[0],
+    );
   }
 }

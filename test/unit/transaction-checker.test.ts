@@ -1,6 +1,12 @@
 import { expect, test } from 'vitest';
 import { Random } from '../sim/random.ts';
-import { type Anomaly, findAnomaly, type Lists, type Step, type Transaction } from '../transactions/checker.ts';
+import {
+  type Anomaly,
+  findAnomaly,
+  type Lists,
+  type Step,
+  type Transaction,
+} from '../transactions/checker.ts';
 
 const OUTCOMES = { ok: 'committed', no: 'aborted', '?': 'unknown' } as const;
 

@@ -14,7 +14,9 @@ import type { World } from './world.ts';
 export const ORDERS = ['move', 'back', 'cancel', 'add', 'remove', 'user'] as const;
 export type Order = (typeof ORDERS)[number];
 
-export const QUARTERS: readonly Range[] = [0, 1, 2, 3].map((at): Range => [(at * SLOTS) / 4, ((at + 1) * SLOTS) / 4 - 1]);
+export const QUARTERS: readonly Range[] = [0, 1, 2, 3].map(
+  (at): Range => [(at * SLOTS) / 4, ((at + 1) * SLOTS) / 4 - 1],
+);
 
 export class Admin {
   readonly #world: World;

@@ -33,7 +33,11 @@ export class SimConnection implements Connection {
     return results;
   }
 
-  async watching(keys: Args, read: Request, write: (replies: readonly unknown[]) => Request): Promise<Outcome> {
+  async watching(
+    keys: Args,
+    read: Request,
+    write: (replies: readonly unknown[]) => Request,
+  ): Promise<Outcome> {
     const watched = await call(this.#world, 'proxy', (client) => ({ kind: 'watch', client, keys }));
     if (watched.kind !== 'reply') return { kind: 'rejected' };
     this.#world.check(watched.reply === 'OK', () => `WATCH got the reply ${String(watched.reply)}`);

@@ -183,7 +183,10 @@ export class LockClient {
     const { time, leases, plan } = this.#world;
     // With transactions across shards, the counter is in another quarter of the slots than its lock.
     const tag = plan.transactions && TAGS.at(TAGS.findIndex((each) => key.startsWith(each)) - 1);
-    const calls = [callOf(['kvorum.guard', key, String(token)]), callOf(['incr', `${tag ?? ''}${key} writes`])];
+    const calls = [
+      callOf(['kvorum.guard', key, String(token)]),
+      callOf(['incr', `${tag ?? ''}${key} writes`]),
+    ];
     const sentAt = time.now;
     const reply = await this.#send(tag === null ? this.#anyWay() : 'proxy', transaction(calls, []));
     if (typeof reply === 'symbol') return;

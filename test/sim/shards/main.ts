@@ -22,7 +22,8 @@ await runCommandLine({
     return { failure, steps: events, situations: counts.keys() };
   },
   report(seeds, seedsWith) {
-    for (const situation of [...totals.keys()].sort()) printCount(totals.get(situation)!, `times: ${situation}`);
+    for (const situation of [...totals.keys()].sort())
+      printCount(totals.get(situation)!, `times: ${situation}`);
     for (const [name, , ...situations] of seeds > 1 && totals.size === 0 ? SCENARIOS : [])
       printCount(Math.min(...situations.map((one) => seedsWith.get(one) ?? 0)), `scenario ${name}`);
   },

@@ -129,7 +129,9 @@ export class Nemesis {
     });
   }
 
-  /** Starts an outage once per run, during a cutover or a commit, because that is when requests have to wait. */
+  /**
+   * Starts an outage once per run, during a cutover or a commit, because that is when requests have to wait.
+   */
   #beginOutage(oldOwner: Group): void {
     const world = this.#world;
     const { random, time, network, plan } = world;

@@ -39,7 +39,8 @@ export class TransactionOracle {
       world.count(shard.isMoving ? 'transaction prepared in a move' : 'transaction prepared');
       this.#watch(group, id, timeoutMs + RESOLVE_MS_MAX);
     }
-    for (const id of decisions.keys()) if (known?.decided.has(id) !== true) world.count('transaction decided');
+    for (const id of decisions.keys())
+      if (known?.decided.has(id) !== true) world.count('transaction decided');
     this.#known.set(group, { prepared: new Set(prepared.keys()), decided: new Set(decisions.keys()) });
   }
 

@@ -1,4 +1,7 @@
-/** Runs the clients of `test/transactions/workload.ts` in the simulator, on slots that are spread over all shards. */
+/**
+ * Runs the clients of `test/transactions/workload.ts` in the simulator, on slots that are spread over all
+ * shards.
+ */
 import { Operator } from '../../../src/server/shards/operator.ts';
 import type { Environment } from '../../transactions/environment.ts';
 import { type Task, TASKS, Workload } from '../../transactions/workload.ts';
@@ -26,7 +29,8 @@ const BYSTANDERS: readonly Action[] = ['named', 'look', 'push', 'flush', 'flag']
 /** Returns the plan of a short run with many transactions. */
 export function transactionPlan(seed: number): Partial<Plan> {
   const random = Random.of(seed, 'transactions');
-  const some = <Item>(items: readonly Item[], share: number): Item[] => items.filter(() => random.chance(share));
+  const some = <Item>(items: readonly Item[], share: number): Item[] =>
+    items.filter(() => random.chance(share));
   const company = random.pick(['none', 'none', 'none', 'none', 'locks', 'bystanders']);
   const bystanders: Action[] = ['churnAcross', ...some(BYSTANDERS, 0.5), ...some<Action>(['script'], 0.1)];
   return {
@@ -42,7 +46,9 @@ export function transactionPlan(seed: number): Partial<Plan> {
     hasLongValues: false,
     trouble: random.pick([0, 0, 0.01, 0.05]),
     actions: company === 'bystanders' ? bystanders : [],
-    orders: random.chance(0.5) ? [] : ['move', 'move', ...some<Order>(['back', 'cancel', 'remove', 'user'], 0.3)],
+    orders: random.chance(0.5)
+      ? []
+      : ['move', 'move', ...some<Order>(['back', 'cancel', 'remove', 'user'], 0.3)],
     faults: some(FAULTS, random.pick([0, 0.2, 0.2, 0.4])),
     steps: some<Step>([...TRANSACTION_STEPS, 'close', 'release', 'accept'], 0.5),
     outage: random.chance(0.01) ? random.pick<Outage>(['down', 'cut']) : null,

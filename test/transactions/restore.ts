@@ -1,0 +1,41 @@
+/** Restores a backup of several shards, and reads from the result. */
+import { Cluster, urlOf } from '../integration/cluster.ts';
+import { kvorum } from '../support/processes.ts';
+import { send } from '../support/resp-client.ts';
+import { waitFor } from '../support/wait.ts';
+import type { Args } from './environment.ts';
+
+/** Resolves to the replies to the commands. If `shards` is null, everything is restored into one shard. */
+export async function readRestored(
+  backup: string,
+  shards: readonly string[] | null,
+  commands: readonly Args[],
+): Promise<readonly unknown[]> {
+  const cluster = new Cluster(['--proxy']);
+  try {
+    for (const name of shards ?? ['main']) await cluster.add(name);
+    const urls = cluster.nodes.map((node) => `${node.id}=${urlOf(node)}`).join();
+    for (const node of cluster.nodes) {
+      const layout = shards === null ? [] : ['--shard', node.id, '--shards', urls];
+      await kvorum(
+        'restore',
+        backup,
+        '--id',
+        node.id,
+        '--data-dir',
+        node.directory,
+        '--http-url',
+        urlOf(node),
+        ...layout,
+      );
+    }
+    await cluster.launchAll();
+    return await waitFor(`the data of ${backup}`, async () => {
+      const replies = await send(cluster.nodes[0]!, ['multi'], ...commands, ['exec']).catch(() => []);
+      const last = replies.at(-1);
+      return Array.isArray(last) && last;
+    });
+  } finally {
+    await cluster.destroy();
+  }
+}
