@@ -7,7 +7,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-gate',
     fault: 'a shard runs requests for slots that it does not own',
     file: 'server/engine/gate.ts',
-    find: 'if (slot !== NO_SLOT && !shard.owns(slot)) return WRONG_SHARD;',
+    find: 'if (slot >= 0 && !shard.owns(slot)) return WRONG_SHARD;',
     replace: '',
   },
   {
@@ -20,7 +20,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-gate-exact',
     fault: 'writes are proposed after a slot release that is not applied yet',
-    file: 'server/engine/write-batcher.ts',
+    file: 'server/engine/batch.ts',
     find: ': changesShard(request);',
     replace: ': false;',
   },

@@ -2,19 +2,21 @@
  * Decides which requests may run, and accounts for the memory of those that were accepted.
  *
  * Backpressure, free memory and the cluster version are checked when a request is submitted. Slot ownership
- * (`gate.ts`) and permissions (`permission.ts`) are checked when a read runs, or just before a write is
- * proposed. Those checks are exact: nothing is proposed after a change of users or slots until that change is
- * applied, and a new leader proposes nothing until it has applied all earlier entries.
+ * (`gate.ts`), slot locks (`slot-waits.ts`) and permissions (`permission.ts`) are checked when a read runs,
+ * or just before a write is proposed. Those checks are exact: nothing is proposed after a change of users or
+ * slots until that change is applied, and a new leader proposes nothing until it has applied all earlier
+ * entries.
  *
  * A request that fails a check is replaced by its error reply, which keeps its position.
  */
 import { heapBytes } from '../../memory/heap.ts';
 import { UNLIMITED } from '../../store/budget.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
+import type { Clock } from '../clock.ts';
 import { busy, versionError } from '../errors.ts';
-import type { Batch, WriteBatch } from './batch.ts';
+import { type Batch, BATCH_BYTES_MAX, isBarrier, type WriteBatch } from './batch.ts';
 import { Eviction, type HeapLimits } from './eviction.ts';
-import { WRONG_SHARD, checkOwnership, mayBeStale } from './gate.ts';
+import { WRONG_SHARD, checkOwnership, isMessage, isPrepare, mayBeStale } from './gate.ts';
 import {
   isRetry,
   isWrite,
@@ -28,12 +30,15 @@ import {
   unreadable,
 } from './request.ts';
 import { dryRunRequests } from './dry-run.ts';
+import { type LockChanges, SlotLocks } from './slot-locks.ts';
+import { SlotWaits, type Verdict } from './slot-waits.ts';
 
 /** Limit on the bytes of accepted requests without a reply. Beyond it, new requests get -BUSY. */
 export const PENDING_BYTES_MAX: number = Math.min(64 * 1024 * 1024, Math.floor(heapBytes() / 6));
 
 export interface AdmissionOptions {
   readonly store: StateMachine;
+  readonly clock: Clock;
   /** The capacity of this process for data; unlimited if missing. */
   readonly heap?: HeapLimits | undefined;
   /** Returns the nodes with the least capacity. */
@@ -46,21 +51,19 @@ export interface AdmissionOptions {
 
 export class Admission {
   readonly eviction: Eviction;
+  readonly slotWaits: SlotWaits;
   readonly #store: StateMachine;
   readonly #clusterId: string;
   readonly #versionRises: () => boolean;
   #pendingBytes = 0;
 
-  constructor({
-    store,
-    heap,
-    smallest = () => [],
-    clusterId = '',
-    versionRises = () => false,
-  }: AdmissionOptions) {
+  /** `resume`: see `SlotWaitsOptions`. */
+  constructor(options: AdmissionOptions, resume: () => void) {
+    const { store, clock, heap, smallest = () => [], clusterId = '', versionRises = () => false } = options;
     this.#versionRises = versionRises;
     this.#store = store;
     this.#clusterId = clusterId;
+    this.slotWaits = new SlotWaits({ store, clock, isShardStale: () => this.isShardStale, resume });
     this.eviction = new Eviction({
       store,
       heap: heap ?? null,
@@ -89,8 +92,10 @@ export class Admission {
   /** Returns the error reply for a new request of `bytes`, or null if it is accepted. */
   onSubmit(lane: Lane, request: Request, bytes: number): string | null {
     const pending = this.#pendingBytes;
-    if (pending > 0 && pending + bytes > PENDING_BYTES_MAX && request.kind !== 'text') return busy(pending);
-    return this.eviction.memoryError(request, bytes) ?? this.#formatError(lane, request);
+    const isFull = pending > 0 && pending + bytes > PENDING_BYTES_MAX && request.kind !== 'text';
+    const error = isFull ? busy(pending) : this.eviction.memoryError(request, bytes);
+    // The memory may be held by requests that wait for this commit.
+    return error === null || isMessage(request) ? this.#formatError(lane, request) : error;
   }
 
   #formatError(lane: Lane, request: Request): string | null {
@@ -100,30 +105,92 @@ export class Admission {
     return versionError(error, this.#versionRises());
   }
 
-  /** Checks the slots of all requests, and the permissions for the writes. */
-  onPropose(batch: WriteBatch): void {
-    this.checkSlots(batch);
+  /**
+   * Checks the slots of all requests, and the permissions for the writes. Requests for locked slots leave the
+   * batch, and those whose wait is over join it. Returns false if some of those did not fit. `pending`: see
+   * {@link SlotLocks}.
+   */
+  onPropose(batch: WriteBatch, pending: readonly LockChanges[] | null, isLeading: boolean): boolean {
+    const { shard } = this.#store;
     const { requests } = batch;
-    for (let at = 0; at < requests.length; at++) {
-      const request = requests[at] as Request;
-      if (!isWrite(request) || batch.isWrongShard(request)) continue;
-      const allowed = permitted(request);
-      if (allowed !== request) this.#replace(batch, at, allowed);
+    if (pending === null && !this.#hasLocks && (shard.state === null || !requests.some(isPrepare))) {
+      this.#checkOwnershipOfAll(batch);
+      for (let at = 0; at < requests.length; at++) this.#checkPermissions(batch, at);
+      return true;
     }
+    const locks = new SlotLocks(shard, pending ?? []);
+    batch.isBarrier = false;
+    const isComplete = this.slotWaits.admit(batch.takeAll(), {
+      lane: 'log',
+      locks,
+      mayWait: isLeading,
+      fits: (request) =>
+        requests.length === 0 || (!batch.isBarrier && batch.bytes + sizeOf(request) <= BATCH_BYTES_MAX),
+      add: (request, verdict) => {
+        const at = this.#add(batch, request, verdict);
+        this.#checkPermissions(batch, at);
+        const accepted = requests[at] as Request;
+        if (batch.isWrongShard(accepted)) return;
+        batch.isBarrier ||= isBarrier(accepted);
+        locks.record(accepted);
+      },
+    });
+    if (locks.recorded.size > 0) batch.lockChanges = locks.recorded;
+    return isComplete;
   }
 
-  /** Marks or rejects the requests that this shard must not run. */
+  /** Like {@link onPropose}, for reads that are about to run. Their permissions are checked as they run. */
   checkSlots(batch: Batch): void {
-    const store = this.#store;
-    if (!store.shard.isStrict(store.meta) && !store.shard.isFenced) return;
-    for (const [at, request] of batch.requests.entries()) {
-      const { order } = request.client;
-      const verdict = checkOwnership(store, this.#clusterId, request);
-      if (verdict === WRONG_SHARD || order?.isCut === true) {
-        (batch.wrongShard ??= new Map()).set(request, verdict === WRONG_SHARD);
-        if (order !== undefined) order.isCut = true;
-      } else if (verdict !== null) this.#replace(batch, at, rejectedWith(verdict, request));
-    }
+    if (!this.#hasLocks) return this.#checkOwnershipOfAll(batch);
+    this.slotWaits.admit(batch.takeAll(), {
+      lane: 'read',
+      locks: new SlotLocks(this.#store.shard),
+      mayWait: true,
+      fits: () => true,
+      add: (request, verdict) => void this.#add(batch, request, verdict),
+    });
+  }
+
+  get #hasLocks(): boolean {
+    return this.#store.shard.transactions.size > 0 || this.slotWaits.isActive;
+  }
+
+  /** Whether requests may belong to another shard. */
+  get #checksOwnership(): boolean {
+    const { shard, meta } = this.#store;
+    return shard.isStrict(meta) || shard.isFenced;
+  }
+
+  /** Appends a request that does not wait for a locked slot. Returns its position. */
+  #add(batch: Batch, request: Request, verdict: Verdict): number {
+    const at = batch.requests.length;
+    batch.add(request);
+    if (verdict === null) this.#checkOwnership(batch, at, this.#checksOwnership);
+    else if (verdict === WRONG_SHARD || request.client.order?.isCut === true)
+      markNotRun(batch, request, true);
+    else this.#replace(batch, at, verdict);
+    return at;
+  }
+
+  #checkOwnershipOfAll(batch: Batch): void {
+    if (!this.#checksOwnership) return;
+    for (let at = 0; at < batch.requests.length; at++) this.#checkOwnership(batch, at, true);
+  }
+
+  /** Marks or rejects a request that this shard must not run. */
+  #checkOwnership(batch: Batch, at: number, isStrict: boolean): void {
+    const request = batch.requests[at] as Request;
+    const verdict = isStrict ? checkOwnership(this.#store, this.#clusterId, request) : null;
+    if (verdict === WRONG_SHARD || request.client.order?.isCut === true)
+      markNotRun(batch, request, verdict === WRONG_SHARD);
+    else if (verdict !== null) this.#replace(batch, at, rejectedWith(verdict, request));
+  }
+
+  #checkPermissions(batch: Batch, at: number): void {
+    const request = batch.requests[at] as Request;
+    if (!isWrite(request) || batch.isWrongShard(request)) return;
+    const allowed = permitted(request);
+    if (allowed !== request) this.#replace(batch, at, allowed);
   }
 
   /** Rejects the writes that fail in a dry run. `inFlight`: the batches that are proposed and not applied. */
@@ -149,4 +216,11 @@ export class Admission {
     batch.bytes += difference;
     this.#pendingBytes += difference;
   }
+}
+
+/** See {@link Batch.wrongShard}. */
+function markNotRun(batch: Batch, request: Request, isOwnSlot: boolean): void {
+  (batch.wrongShard ??= new Map()).set(request, isOwnSlot);
+  const { order } = request.client;
+  if (order !== undefined) order.isCut = true;
 }

@@ -1,12 +1,18 @@
 /** Groups of requests that share an outcome: one log entry, or one ReadIndex round. */
 import type { Rejection } from '../../raft/types.ts';
+import type { CommandSpec } from '../../store/command.ts';
+import { changesShard } from '../../store/commands/shards.ts';
+import { userCommands } from '../../store/commands/users.ts';
 import { FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import type { EntryWaits } from './entry-waits.ts';
 import { type Request, sizeOf } from './request.ts';
+import type { LockChanges } from './slot-locks.ts';
 import type { Upkeep } from './upkeep.ts';
 
 /** A write batch is sealed before it exceeds this size. Later requests wait for the next entry. */
 export const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
+
+const USER_COMMANDS: ReadonlySet<CommandSpec> = new Set(userCommands);
 
 export class Batch {
   readonly requests: Request[] = [];
@@ -14,8 +20,8 @@ export class Batch {
   /** Monotonic time at which the batch was proposed, or its ReadIndex round was requested. */
   sentAt = 0;
   /**
-   * Requests that this shard must not run. The value is true if the request's own slot is elsewhere, and
-   * false if it only follows such a request.
+   * Requests that this shard must not run. The value is true if the request's own slot is elsewhere or
+   * locked, and false if it only follows such a request.
    */
   wrongShard: Map<Request, boolean> | null = null;
   /** Set when Raft has rejected the batch. Its clients get their errors after earlier batches complete. */
@@ -24,6 +30,12 @@ export class Batch {
   add(request: Request, bytes: number = sizeOf(request)): void {
     this.requests.push(request);
     this.bytes += bytes;
+  }
+
+  /** Empties the batch, and returns its requests. */
+  takeAll(): Request[] {
+    this.bytes = 0;
+    return this.requests.splice(0);
   }
 
   isWrongShard(request: Request): boolean {
@@ -48,6 +60,14 @@ export class WriteBatch extends Batch {
   isBarrier = false;
   /** Bytes by which the requests made the data grow in their dry run: see `dry-run.ts`. */
   growth = 0;
+  /** The slots that the entry locks and unlocks; null if there are none. */
+  lockChanges: LockChanges | null = null;
+}
+
+/** See {@link WriteBatch.isBarrier}. */
+export function isBarrier(request: Request): boolean {
+  if (request.kind !== 'command') return false;
+  return request.command.anywhere === true ? USER_COMMANDS.has(request.command) : changesShard(request);
 }
 
 export class ReadBatch extends Batch {

@@ -454,6 +454,14 @@ export class Driver implements Engine {
     this.#requests.submit(lane, request);
   }
 
+  awaitUnlocked(slot: number | null, ms?: number): Promise<string | null> {
+    return this.#requests.slotWaits.awaitUnlocked(slot, ms);
+  }
+
+  get slotWaits(): Engine['slotWaits'] {
+    return this.#requests.slotWaits;
+  }
+
   whenFresh(run: () => void): void {
     submitNoop(this, 'read', (ok) => ok && run());
   }

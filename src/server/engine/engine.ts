@@ -49,6 +49,14 @@ export interface Engine {
   submit(lane: Lane, request: Request): void;
   /** Calls back when this node has applied everything acknowledged until now; never without a leader. */
   whenFresh(run: () => void): void;
+  /**
+   * For reads that access the store directly, after their ReadIndex round. Waits for the cross-shard
+   * transactions that have locked the slot now, or any slot if it is null. Resolves to null, or to the error
+   * reply if that takes too long. `ms`: a shorter timeout than usual.
+   */
+  awaitUnlocked(slot: number | null, ms?: number): Promise<string | null>;
+  /** Requests that wait for locked slots now; that ever have; and that got an error after the timeout. */
+  readonly slotWaits: { readonly waiting: number; readonly total: number; readonly timedOut: number };
   /** Bytes of accepted requests that have no reply yet, for back-pressure. */
   readonly pendingBytes: number;
   status(): NodeStatus;

@@ -4,20 +4,26 @@
  * applied.
  */
 import { type Call, changesCommon } from '../../store/command.ts';
+import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
 import { CROSS_SLOT, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
 import type { Shard } from '../../store/slots/shard.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
+import { messageCommand, prepareCommand } from '../../store/transactions/calls.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { callsOf, type Request } from './request.ts';
+import { SlotList } from './used-slots.ts';
 
 /** The request belongs to another shard. */
 export const WRONG_SHARD: unique symbol = Symbol('elsewhere');
 
-const finder = new SlotFinder();
+const sharedFinder = new SlotFinder();
 
 /** The result is valid until the next call. */
 export function slotsOf(request: Request): SlotFinder {
-  finder.reset();
+  return addKeys(sharedFinder.reset(), request);
+}
+
+function addKeys<Finder extends SlotFinder>(finder: Finder, request: Request): Finder {
   if (request.kind === 'command') finder.addCall(request.command, request.args);
   else if (request.kind === 'watch') for (const key of request.keys) finder.add(key);
   else if (request.kind === 'transaction') {
@@ -25,6 +31,15 @@ export function slotsOf(request: Request): SlotFinder {
     for (const { key } of request.watches) finder.add(key);
   }
   return finder;
+}
+
+export function isPrepare(request: Request): boolean {
+  return request.kind === 'transaction' && request.calls[0]?.command === prepareCommand;
+}
+
+/** Whether the request is a message of two-phase commit other than a prepare. */
+export function isMessage(request: Request): boolean {
+  return request.kind === 'command' && request.command === messageCommand;
 }
 
 /** Whether the state may be a stale copy that still claims slots which have since migrated away. */
@@ -45,7 +60,7 @@ export function isFrozen({ hasOthers, state }: Shard, clusterId: string): boolea
  * WRONG_SHARD}.
  */
 export function checkOwnership(
-  { shard }: StateMachine,
+  { shard, format }: StateMachine,
   clusterId: string,
   request: Request,
 ): string | typeof WRONG_SHARD | null {
@@ -53,8 +68,12 @@ export function checkOwnership(
   const { slot } = slotsOf(request);
   if (mayBeStale(shard, clusterId) && (slot !== NO_SLOT || callsOf(request).some(needsCurrentState)))
     return errorText(ERRORS.shardRestored);
-  if (slot === SEVERAL_SLOTS) return CROSS_SLOT;
-  if (slot !== NO_SLOT && !shard.owns(slot)) return WRONG_SHARD;
+  // A prepare for slots of another shard gets the vote `conflict` from the state machine.
+  if (!isPrepare(request)) {
+    const verdict = slot === SEVERAL_SLOTS ? checkSeveralSlots(shard, format, request) : null;
+    if (verdict !== null) return verdict;
+    if (slot >= 0 && !shard.owns(slot)) return WRONG_SHARD;
+  }
   if (!shard.hasOthers || (request.kind === 'command' && (shard.isFirst || slot !== NO_SLOT))) return null;
   const common = callsOf(request).find(({ command }) => changesCommon(command));
   if (common === undefined) return null;
@@ -63,7 +82,21 @@ export function checkOwnership(
   return errorText(ERRORS.commonInTransaction, { command: common.command.name });
 }
 
+/** A request with several slots runs like any other if this shard owns them all, unless it may block. */
+function checkSeveralSlots(
+  shard: Shard,
+  format: number,
+  request: Request,
+): string | typeof WRONG_SHARD | null {
+  const mayBlock = request.kind === 'command' && request.waits !== undefined;
+  if (!shard.hasOthers || format < FORMAT_WITH_BUDGETS || mayBlock) return CROSS_SLOT;
+  const { slots } = addKeys(new SlotList(), request);
+  if (slots.includes(SEVERAL_SLOTS)) return CROSS_SLOT;
+  return slots.every((slot) => shard.owns(slot)) ? null : WRONG_SHARD;
+}
+
 /** KVORUM.ADVANCE is meant for a restored shard, before it serves clients. */
 function needsCurrentState({ command }: Call): boolean {
+  if (command === prepareCommand || command === messageCommand) return true;
   return command.runsScripts === true || (command.group === 'lock' && command.name !== 'kvorum.advance');
 }

@@ -30,7 +30,8 @@ export function viewOfLock(store: StateMachine, { key, database, leases }: LockQ
   const entry = store.databases.at(database).peek(key);
   const lock = entry?.type === 'lock' && entry.value instanceof Lock ? entry.value : undefined;
   return {
-    writeNumber: store.writeNumber,
+    // A commit writes with numbers that were reserved by its prepare.
+    writeNumber: store.shard.transactions.lockOfKey(key)?.number ?? store.writeNumber,
     createVersion: lock === undefined ? null : (entry?.createVersion ?? null),
     standings: leases.map((lease) => {
       const token = lock?.claimOf(lease)?.token;

@@ -8,7 +8,7 @@
  * as it was just before its expiry time, for as long as the log has the key.
  */
 import type { Rejection } from '../../raft/types.ts';
-import { PendingBatches, ReadBatch } from './batch.ts';
+import { Batch, PendingBatches, ReadBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import type { QueueContext } from './queue-context.ts';
 import { keysRead, mayReadAnyKey, type Request } from './request.ts';
@@ -82,12 +82,32 @@ export class ReadQueue {
         if (isDue && this.#awaitsExpiry(batch, now)) return this.#writes.advanceTime();
       }
       this.#queue.shift();
-      if (batch.rejection !== null) executor.reject(batch, batch.rejection);
+      if (batch.rejection !== null) this.#reject(batch, batch.rejection);
       else {
         admission.checkSlots(batch);
         executor.runReads(batch, (request) => (isDue ? this.#timeFor(request, now) : now));
       }
     }
+  }
+
+  /** Runs the reads whose wait for a locked slot is over. They have already waited for the log's time. */
+  resume(): void {
+    const { store, admission, executor } = this.#context;
+    if (store.isEmptied) return;
+    admission.slotWaits.endDirectReads();
+    if (!admission.slotWaits.has('read')) return;
+    const batch = new Batch();
+    admission.checkSlots(batch);
+    const now = this.#context.now();
+    if (batch.requests.length > 0) executor.runReads(batch, (request) => this.#timeFor(request, now));
+  }
+
+  /** Rejects the batch, after the earlier reads of its clients that wait for a locked slot. */
+  #reject(batch: ReadBatch, rejection: Rejection): void {
+    const { admission, executor } = this.#context;
+    const earlier = admission.slotWaits.take('read', batch.requests);
+    if (earlier.length > 0) for (const request of [...earlier, ...batch.takeAll()]) batch.add(request);
+    executor.reject(batch, rejection);
   }
 
   /**

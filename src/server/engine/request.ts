@@ -57,7 +57,10 @@ export interface Client {
    * client writes a reply that tells its peer what to do. `settled` counts the request as completed.
    */
   refused(request: Request): void;
-  /** Called instead of `refused` for a request whose slot belongs to another shard. */
+  /**
+   * Called instead of `refused` for a request whose slot belongs to another shard, or stays locked. Only a
+   * forwarded request has this method, and it never waits long for a locked slot.
+   */
   elsewhere?(): void;
   /**
    * Shared by requests that must stay in order: once one of them belongs to another shard, no later one is

@@ -10,7 +10,8 @@
  * A client matches replies to requests only by their order. So the batches of a lane complete in the order in
  * which they were sent, whatever their outcome: a rejected batch waits for those before it. Otherwise a
  * client would take the error of a later write for the outcome of an earlier one, and vice versa. The only
- * exception is a full disk: see `WriteBatcher.#rejectOutOfOrder`.
+ * exception is a full disk: see `WriteBatcher.#rejectOutOfOrder`. A request that waits for a locked slot
+ * moves to a later batch, together with the later requests of its client: see `slot-waits.ts`.
  */
 import type { Entry, Rejection } from '../../raft/types.ts';
 import { LogTime } from '../../store/keyspace/log-time.ts';
@@ -21,6 +22,7 @@ import { Executor } from './executor.ts';
 import type { QueueContext, QueueOptions } from './queue-context.ts';
 import { ReadQueue } from './read-queue.ts';
 import { isRetry, type Lane, rejectedWith, type Request, sizeOf } from './request.ts';
+import type { SlotWaits } from './slot-waits.ts';
 import { WriteBatcher } from './write-batcher.ts';
 
 export class Requests {
@@ -34,7 +36,7 @@ export class Requests {
   constructor(options: QueueOptions & AdmissionOptions) {
     this.#options = options;
     this.#scheduleFlush = coalesced(options.clock, () => this.flush());
-    const admission = (this.#admission = new Admission(options));
+    const admission = (this.#admission = new Admission(options, () => this.#resume()));
     const context: QueueContext = {
       ...options,
       admission,
@@ -54,6 +56,10 @@ export class Requests {
   /** Bytes that keys and values may use before writes are rejected or keys are evicted. */
   get memoryLimit(): number {
     return this.#admission.eviction.limit;
+  }
+
+  get slotWaits(): SlotWaits {
+    return this.#admission.slotWaits;
   }
 
   get lastProposedIndex(): number {
@@ -130,6 +136,15 @@ export class Requests {
 
   /** Called when a snapshot has replaced the contents of the store. */
   restored(): void {
+    this.#resume();
+  }
+
+  /** Continues with the requests that waited for the store to change. */
+  #resume(): void {
+    if (this.slotWaits.waiting > 0) {
+      this.#reads.resume();
+      this.#writes.resume();
+    }
     this.#reads.drain();
   }
 
@@ -140,7 +155,7 @@ export class Requests {
     if (!this.#writes.applyOwn(entry, startedAt)) store.applyBatch(entry.index, entry.payload, filter);
     activity.durations.apply.add(clock.monotonic() - startedAt);
     blocked.applied();
-    this.#reads.drain();
+    this.#resume();
   }
 
   leadershipLost(): void {

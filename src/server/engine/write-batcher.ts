@@ -11,9 +11,6 @@
  */
 import { allocating } from '../../memory/garbage.ts';
 import type { Entry, Rejection } from '../../raft/types.ts';
-import type { CommandSpec } from '../../store/command.ts';
-import { changesShard } from '../../store/commands/shards.ts';
-import { userCommands } from '../../store/commands/users.ts';
 import { BatchEncoder } from '../../store/encoding/batch.ts';
 import {
   FORMAT_MAX,
@@ -22,18 +19,17 @@ import {
   FORMAT_WITH_USERS,
 } from '../../store/entry-format.ts';
 import { coalesced } from '../clock.ts';
-import { Batch, BATCH_BYTES_MAX, PendingBatches, WriteBatch } from './batch.ts';
+import { Batch, BATCH_BYTES_MAX, isBarrier, PendingBatches, WriteBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import { EntryWaits } from './entry-waits.ts';
 import { LeaseClock } from './lease-clock.ts';
 import type { QueueContext } from './queue-context.ts';
 import { type CommandRequest, inOneDatabase, isRetry, isWrite, type Request, sizeOf } from './request.ts';
+import type { LockChanges } from './slot-locks.ts';
 import { encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
-
-const USER_COMMANDS: ReadonlySet<CommandSpec> = new Set(userCommands);
 
 export class WriteBatcher {
   readonly leaseClock: LeaseClock;
@@ -55,6 +51,8 @@ export class WriteBatcher {
   #lastProposedIndex = 0;
   #proposedAt = 0;
   #isDiskFull = false;
+  /** Whether the next batch is proposed even if it has no requests. */
+  #isEntryDue = false;
 
   constructor(context: QueueContext) {
     this.#context = context;
@@ -93,7 +91,18 @@ export class WriteBatcher {
 
   /** Ensures that an entry with the current time is proposed. Leader only. */
   advanceTime(): void {
-    if (this.#inFlight.length > 0 || this.#queued.length > 0) return;
+    if (this.#inFlight.length > 0) return;
+    this.#isEntryDue = true;
+    this.#ensureBatch();
+  }
+
+  /** Checks the requests that wait for locked slots again. They join the next batch. */
+  resume(): void {
+    if (this.#context.admission.slotWaits.has('log')) this.#ensureBatch();
+  }
+
+  #ensureBatch(): void {
+    if (this.#queued.length > 0) return;
     this.#queued.push(new WriteBatch());
     this.#context.scheduleFlush();
   }
@@ -108,14 +117,32 @@ export class WriteBatcher {
 
   /** Proposes queued batches, until one should wait for more requests. */
   flush(): void {
-    const { store, proposer, blocked } = this.#context;
+    const { store, proposer, blocked, admission } = this.#context;
     while (this.#queued.length > 0 || this.#retries.length > 0) {
       if (proposer.isLeading() && this.#shouldWait()) return;
       const batch = this.#nextBatch();
       if (batch === undefined) return;
       if (blocked.size > 0 && store.format >= FORMAT_WITH_DATABASES) this.#addBlockedClients(batch);
+      // Waiting requests that did not fit get the next batch to themselves.
+      if (!admission.onPropose(batch, this.#pendingLockChanges(), proposer.isLeading()))
+        this.#queued.unshift(new WriteBatch());
+      if (batch.requests.length === 0 && !this.#isEntryDue) continue;
+      this.#isEntryDue = false;
       proposer.propose(this.#proposing.add(batch), this.#encode(batch));
     }
+  }
+
+  /** Returns what the batches before the next one do to the slot locks; null if they do nothing. */
+  #pendingLockChanges(): LockChanges[] | null {
+    let all: LockChanges[] | null = null;
+    for (const { lockChanges, rejection } of this.#inFlight)
+      if (lockChanges !== null && rejection === null) (all ??= []).push(lockChanges);
+    if (this.#proposing.size === 0) return all;
+    // Raft may still reject these batches, so their unlocks don't count.
+    for (const { lockChanges } of this.#proposing.values())
+      if (lockChanges !== null)
+        (all ??= []).push(new Map([...lockChanges].filter(([, lock]) => lock !== null)));
+    return all;
   }
 
   /** Whether the next batch should wait for more requests: see `cohort.ts`. */
@@ -187,7 +214,6 @@ export class WriteBatcher {
     const { eviction } = admission;
     const { requests, upkeep } = batch;
     const encoder = this.#encoder;
-    admission.onPropose(batch);
     const time = (batch.time = now());
     const format = store.format < FORMAT_MAX ? Math.max(store.format, proposer.entryFormat()) : store.format;
     batch.format = encoder.format = format;
@@ -269,9 +295,7 @@ export class WriteBatcher {
   #rejectOutOfOrder(batch: WriteBatch): void {
     const waiting = new Set(this.#inFlight.flatMap(({ requests }) => requests.map(({ client }) => client)));
     const others = new Batch();
-    batch.bytes = 0;
-    for (const request of batch.requests.splice(0))
-      (waiting.has(request.client) ? batch : others).add(request);
+    for (const request of batch.takeAll()) (waiting.has(request.client) ? batch : others).add(request);
     this.#context.executor.reject(others, 'diskFull');
   }
 
@@ -302,21 +326,16 @@ export class WriteBatcher {
 
   /** Completes all batches. Requests that were not proposed yet never will be. */
   leadershipLost(): void {
-    const { executor } = this.#context;
+    const { executor, admission } = this.#context;
     this.leaseClock.leadershipLost();
     for (const batch of this.#inFlight.splice(0)) {
       if (batch.rejection === null) executor.abandon(batch);
       else executor.reject(batch, batch.rejection);
     }
-    const retries = new Batch();
-    for (const request of this.#retries.splice(0)) retries.add(request);
-    executor.reject(retries, 'notLeader');
+    const waiting = new Batch();
+    for (const request of [...admission.slotWaits.take('log'), ...this.#retries.splice(0)])
+      waiting.add(request);
+    executor.reject(waiting, 'notLeader');
     for (const batch of this.#queued.splice(0)) executor.reject(batch, 'notLeader');
   }
-}
-
-/** See {@link WriteBatch.isBarrier}. */
-export function isBarrier(request: Request): boolean {
-  if (request.kind !== 'command') return false;
-  return request.command.anywhere === true ? USER_COMMANDS.has(request.command) : changesShard(request);
 }

@@ -8,14 +8,13 @@ import { StateMachine } from '../../store/state-machine.ts';
 import { Activity } from '../activity/activity.ts';
 import type { Alarm } from '../status.ts';
 import { Admission } from '../engine/admission.ts';
-import { WriteBatch } from '../engine/batch.ts';
+import { isBarrier, WriteBatch } from '../engine/batch.ts';
 import { BlockedClients } from '../engine/blocked-clients.ts';
 import { Executor } from '../engine/executor.ts';
 import { type Clock, coalesced, systemClock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { NodeAddress, NodeStatus, SnapshotStatus } from '../status.ts';
 import { isRetry, isWrite, type Lane, replyUnknown, type Request } from '../engine/request.ts';
-import { isBarrier } from '../engine/write-batcher.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { databasesOf } from '../engine/status-view.ts';
 
@@ -32,6 +31,7 @@ export class FakeEngine implements Engine {
 
   versionRises = false;
   readonly directWrites = 0;
+  readonly slotWaits = { waiting: 0, total: 0, timedOut: 0 };
 
   get databases(): number {
     return this.store.databases.count;
@@ -66,7 +66,7 @@ export class FakeEngine implements Engine {
   /** The callbacks passed to `whenFresh`. They run only if a test calls them. */
   readonly whenFreshCalls: (() => void)[] = [];
   readonly #queues: Record<Lane, Request[]> = { log: [], read: [] };
-  readonly #admission = new Admission({ store: this.store });
+  readonly #admission = new Admission({ store: this.store, clock: systemClock }, () => undefined);
   readonly #executor: Executor;
   readonly #schedule = coalesced(systemClock, () => this.holding || this.settle());
   #waiters: { count: number; resolve: () => void }[] = [];
@@ -200,6 +200,10 @@ export class FakeEngine implements Engine {
 
   pauseLeases(): void {}
 
+  awaitUnlocked(): Promise<null> {
+    return Promise.resolve(null);
+  }
+
   replicateToAll(): void {
     this.replicatesToAll = true;
   }
@@ -258,7 +262,7 @@ export class FakeEngine implements Engine {
       const batch = new WriteBatch();
       for (const request of requests.splice(0, requests.findIndex(isBarrier) + 1 || Infinity))
         batch.add(request);
-      this.#admission.onPropose(batch);
+      this.#admission.onPropose(batch, null, true);
       [batch.index, batch.time, batch.format] = [++this.lastProposedIndex, this.now(), FORMAT_MAX];
       this.#executor.runEntry(batch);
       this.blocked.applied();
