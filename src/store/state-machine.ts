@@ -54,7 +54,7 @@ import { messageCommand, messageOf, prepareOf } from './transactions/calls.ts';
 import type { Message } from './transactions/messages.ts';
 import { Participant } from './transactions/participant.ts';
 import type { Environment } from './transactions/prepared.ts';
-import { isCallLocked, isTransactionLocked, SLOT_LOCKED } from './transactions/slot-locks.ts';
+import { isCallLocked, isTransactionLocked, SLOT_LOCKED, timeOfRead } from './transactions/slot-locks.ts';
 
 /**
  * Maximum number of expired collection parts (hash fields) that one operation removes, which takes a few ms.
@@ -648,7 +648,8 @@ export class StateMachine extends StoreState {
       this.#scriptReads.renew();
       this.#scriptReadsUntil = now + SCRIPT_READS_MS;
     }
-    this.reads.now = now;
+    const { transactions } = this.shard;
+    this.reads.now = transactions.size === 0 ? now : timeOfRead(transactions, { command, args }, now);
     this.databases.usage.now = now;
     if (this.#runsOnAllNodes) this.reads.seed(this.entry, this.#ordinal++);
     else this.reads.seed(this.lastIndex, this.#readCount++);

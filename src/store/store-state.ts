@@ -9,7 +9,7 @@ import { FORMAT_WITH_BUDGETS } from './entry-format.ts';
 import { Digest, digestOf, type DigestScope } from './encoding/digest.ts';
 import { KeyspaceView } from './keyspace/view.ts';
 import { invariant } from './base/invariant.ts';
-import { isExpired } from './keyspace/keyspace.ts';
+import { isExpired, UNSETTLED } from './keyspace/keyspace.ts';
 import type { StoreListener } from './keyspace/listener.ts';
 import { Meta } from './replicated/meta.ts';
 import { ExactlyOnceTable } from './replicated/exactly-once.ts';
@@ -164,7 +164,8 @@ export class StoreState {
    */
   isExpired(entry: Readonly<Entry>, clock: () => number): boolean {
     if (entry.expiresAt === 0 && entry.expiring === null) return false;
-    return isExpired(entry, Math.max(clock(), this.logTime));
+    const isAnyLocked = this.shard.transactions.size > 0;
+    return isExpired(entry, isAnyLocked ? this.#timeOf(entry.key, clock()) : Math.max(clock(), this.logTime));
   }
 
   /** An object whose identity changes whenever database 0 is flushed or replaced as a whole. */
@@ -177,7 +178,7 @@ export class StoreState {
    * as an access.
    */
   find(key: string, now: number, database = 0): Readonly<Entry> | undefined {
-    return this.#databases.at(database).find(key, Math.max(now, this.logTime));
+    return this.#databases.at(database).find(key, this.#timeOf(key, now));
   }
 
   /** Like `find`, but also returns expired keys. */
@@ -211,7 +212,15 @@ export class StoreState {
    * calls return the same number, nothing changed the key in between.
    */
   version(key: string, now: number = this.logTime, database = 0): number {
-    return this.#databases.at(database).version(key, Math.max(now, this.logTime));
+    const version = this.#databases.at(database).version(key, this.#timeOf(key, now));
+    const lock = this.shard.transactions.lockOfKey(key);
+    // The commit may create the key with a lower number, and removing it again would restore this version.
+    return lock !== undefined && version > 2 * lock.number + 1 ? UNSETTLED : version;
+  }
+
+  /** Time stands still in a locked slot: see `timeOfRead`. */
+  #timeOf(key: string, now: number): number {
+    return this.shard.transactions.lockOfKey(key)?.time ?? Math.max(now, this.logTime);
   }
 
   // --- Expiry and eviction ---------------------------------------------------------------------------------

@@ -59,6 +59,10 @@ export interface EvictionOptions {
 export class Eviction {
   readonly #options: EvictionOptions;
   readonly #random = new Random();
+  /**
+   * The write number at which all sampled keys were in locked slots. Eviction pauses until the next write.
+   */
+  #pausedAt = -1;
 
   constructor(options: EvictionOptions) {
     this.#options = options;
@@ -80,7 +84,7 @@ export class Eviction {
   /** Whether keys have to be evicted, and may be. */
   get due(): boolean {
     const { store } = this.#options;
-    return this.#excess() > 0 && mayEvict(store, store.meta);
+    return this.#excess() > 0 && mayEvict(store, store.meta) && store.writeNumber !== this.#pausedAt;
   }
 
   #excess(): number {
@@ -187,6 +191,7 @@ export class Eviction {
         excess -= worst.bytes;
       }
     }
+    if (chosen.size === 0 && store.shard.transactions.size > 0) this.#pausedAt = store.writeNumber;
     return [...chosen.values()];
   }
 }

@@ -81,6 +81,8 @@ export type ShardChange =
       readonly of: Attempt;
       readonly outcome: Outcome;
       readonly expiring?: readonly number[];
+      /** The target's Lamport timestamp: see `transactions/messages.ts`. Ignored before log format 8. */
+      readonly time?: number;
     };
 
 /** Matches frequent changes that do not affect the slots, the users or the list of shards. */
@@ -137,6 +139,7 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
     case 'release':
       return release(context, state, change.of, change.change, change.bytesMax);
     case 'end':
+      if (context.format >= FORMAT_WITH_BUDGETS) shard.transactions.advanceTime(change.time);
       return end(context, state, change.of, change.outcome, change.expiring);
     case 'sweep':
       return sweep(databases, state, change.keys);

@@ -209,6 +209,7 @@ function accept(
   arrival.phase = 'accepted';
   state.map = merged([...state.map, { owner: state.name, epoch: handover.epoch, slots: arrival.move.slots }]);
   state.time = Math.max(state.time, handover.time);
+  databases.shard.transactions.advanceTime(handover.timestamp);
   addCopies(databases, handover.leases ?? []);
   for (const database of handover.databases) databases.at(database).raiseRemovals();
   const events = databases.shard.withheld.take(arrival.move.slots);

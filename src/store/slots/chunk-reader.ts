@@ -245,8 +245,10 @@ export class ChunkReader {
 
 function cutoverOf({ databases, once, time, leasesReceived }: Source, epoch: number): Cutover {
   const leases = leasesAbove(databases, leasesReceived, Infinity);
+  const timestamp = databases.shard.transactions.time;
   return {
     ...(leases.length > 0 && { leases }),
+    ...(timestamp > time && { timestamp }),
     epoch,
     time,
     databases: databases.all.flatMap(({ database, removals }) => (removals.some(Boolean) ? [database] : [])),

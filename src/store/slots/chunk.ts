@@ -16,6 +16,8 @@ export interface Cutover {
   readonly epoch: number;
   /** The time of the source's log. A key that was seen as expired there must stay expired on the target. */
   readonly time: number;
+  /** The source's Lamport timestamp, if it is later than `time`: see `transactions/messages.ts`. */
+  readonly timestamp?: number;
   /** The databases from which a key was ever removed. */
   readonly databases: readonly number[];
   /** The ids of all sessions if the source has ever evicted one, otherwise null. */

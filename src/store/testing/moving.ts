@@ -4,11 +4,11 @@ import { FORMAT_MAX } from '../entry-format.ts';
 import { ChunkReader } from '../slots/chunk-reader.ts';
 import { type Attempt, NOTHING_COPIED } from '../slots/departures.ts';
 import { ALL_SLOTS } from '../slots/ranges.ts';
-import type { Migration, Position } from '../slots/state.ts';
+import type { Migration, Position, ShardRecord } from '../slots/state.ts';
 import { Harness } from './harness.ts';
 
-const MAIN = { name: 'main', clusterId: 'a', urls: [] };
-const OTHER = { name: 'other', clusterId: 'b', urls: [] };
+export const MAIN: ShardRecord = { name: 'main', clusterId: 'a', urls: [] };
+export const OTHER: ShardRecord = { name: 'other', clusterId: 'b', urls: [] };
 export const MOVE: Migration = {
   id: 'm',
   from: 'main',

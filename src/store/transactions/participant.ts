@@ -82,11 +82,6 @@ export class Participant {
     return state.clusterId === '' ? 'TRYAGAIN the shard is being recovered' : null;
   }
 
-  /** Advances the Lamport timestamp, and returns it. */
-  #timestamp(received = 0): number {
-    return (this.#table.time = Math.max(this.#table.time, this.#context.now, received));
-  }
-
   #verdictOf({ once }: Prepare): Verdict {
     return once === null ? { kind: 'run' } : this.#context.once.check(once, this.#context.format, true);
   }
@@ -114,7 +109,7 @@ export class Participant {
     }
     const { databases } = this.#context;
     const number = ++databases.writeNumber;
-    vote({ kind: 'prepared', number, time: this.#timestamp() });
+    vote({ kind: 'prepared', number, time: this.#table.advanceTime(this.#context.now) });
     const earlier = this.#table.prepared.get(prepare.id) ?? {
       ...this.#runner.environment(),
       leases: new Set<number>(),
@@ -186,7 +181,7 @@ export class Participant {
     const error = this.#stateError();
     if (error !== null) return reply.error(error);
     this.#context.databases.writeNumber++;
-    this.#timestamp('time' in message ? message.time : 0);
+    this.#table.advanceTime(Math.max(this.#context.now, 'time' in message ? message.time : 0));
     reply.bulk(jsonArgument(this.#apply(message)));
   }
 

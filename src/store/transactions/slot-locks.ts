@@ -27,6 +27,15 @@ export function isCallLocked(transactions: TransactionTable, call: Call): boolea
   return slotsOfCall(call)?.some((slot) => transactions.lockOf(slot) !== undefined) ?? true;
 }
 
+/**
+ * Returns the time at which a read sees its keys. Time stands still in a locked slot: otherwise a read could
+ * find a key expired whose TTL the commit then removes.
+ */
+export function timeOfRead(transactions: TransactionTable, call: Call, now: number): number {
+  const slots = slotsOfCall(call) ?? [];
+  return slots.reduce((time, slot) => Math.min(time, transactions.lockOf(slot)?.time ?? time), now);
+}
+
 /** Ignores reads, because followers may not have them. */
 export function isTransactionLocked(
   transactions: TransactionTable,

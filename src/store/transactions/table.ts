@@ -63,6 +63,11 @@ export class TransactionTable {
     return this.size === 0 ? undefined : this.#locks[keySlot(key)];
   }
 
+  /** Raises the Lamport timestamp to at least `time`, and returns it. */
+  advanceTime(time = 0): number {
+    return (this.time = Math.max(this.time, time));
+  }
+
   /** Locks the slots and reserves the memory. Replaces a transaction with the same id. */
   add(prepared: Prepared, memory: Memory): void {
     const old = this.#prepared.get(prepared.id);
