@@ -184,6 +184,31 @@ export const ERRORS = {
     retryable: true,
     hint: 'nothing of the transaction was run',
   },
+  crossSlotNotFinalized: {
+    code: 'CROSSSLOT',
+    message:
+      "Keys in request don't hash to the same slot; upgrade all nodes, then run kvorum cluster finalize",
+    retryable: true,
+    hint: 'transactions across shards need cluster version 8 in every shard',
+  },
+  crossShardReplyTooLong: {
+    code: 'ERR',
+    message: 'the reply to a request across shards would be longer than {bytes} bytes; nothing was applied',
+    retryable: true,
+    hint: 'request less data at a time',
+  },
+  slotsContended: {
+    code: 'TRYAGAIN',
+    message: 'the slots of the request stay locked by another transaction, or are being migrated',
+    retryable: true,
+    hint: 'retry in a moment; kvorum status shows open transactions and migrations',
+  },
+  slotLocksLost: {
+    code: 'TRYAGAIN',
+    message: 'the slots did not stay locked long enough, because a shard was slow or unavailable',
+    retryable: true,
+    hint: 'retry when kvorum status shows that all shards are healthy',
+  },
   shardsMissed: {
     code: 'UNKNOWN',
     message: 'outcome: the command has not reached {shards}; retry when they are back',

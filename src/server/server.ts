@@ -315,6 +315,7 @@ class Server {
       async () => (await this.#driver?.transferLeadership()) === true && sleep(REDIRECT_MS),
       () => this.#port?.close(),
       () => this.#port?.lockWaits.endAll(),
+      () => this.#shards?.transactions.drain(),
       () => this.#shards?.stop(),
       () => this.#sender?.close(),
       () => this.#forwarder?.stop(),

@@ -129,6 +129,11 @@ export class Forwarder {
     return this.#pendingBytes;
   }
 
+  /** Returns a forwarder to the same leader, whose requests do not queue after those of this one. */
+  fork(): Forwarder {
+    return new Forwarder(this.#options);
+  }
+
   /** Queues a request. The reply comes later, never within this call. */
   submit(request: Request): void {
     const size = sizeOf(request);

@@ -38,7 +38,11 @@ export interface CallResult {
 export type LocalEngine = Pick<Engine, 'leading' | 'successor' | 'submit'>;
 
 /** See `follower.ts`. */
-type ToLeader = { submit(request: Request): void };
+export interface ToLeader {
+  submit(request: Request): void;
+  fork?(): ToLeader;
+  stop?(): void;
+}
 
 export class Router {
   readonly #engine: LocalEngine;
@@ -93,6 +97,11 @@ export class Router {
     if (route === 'leader') this.#forwarder.submit(request);
     else if (route === 'shard') this.#shards?.proxy.submit(request, mode?.proxy === true);
     else this.#engine.submit(route, request);
+  }
+
+  /** Returns a new way to the leader, with RPCs of its own. The caller has to stop it. */
+  newForwarder(): ToLeader {
+    return this.#forwarder.fork?.() ?? this.#forwarder;
   }
 
   /** Runs a command with the permissions of the node itself. It is submitted within this call. */

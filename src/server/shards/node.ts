@@ -46,6 +46,8 @@ export interface ShardNode {
   readonly onFatal: (error: unknown) => void;
   /** Overrides the size of migration chunks, for tests. */
   readonly chunkBytes?: number;
+  /** Overrides how long a prepare is left to its manager, and the timeouts that depend on that, for tests. */
+  readonly transactionTimeoutMs?: number;
 }
 
 /**

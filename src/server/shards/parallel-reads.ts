@@ -9,7 +9,7 @@ import type { Watch } from '../../store/command.ts';
 import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import { UNSETTLED } from '../../store/keyspace/keyspace.ts';
-import { isWrite, keysRead, NODE_CLIENT, type Request } from '../engine/request.ts';
+import { isWrite, keysRead, type Request } from '../engine/request.ts';
 import type { ShardClient } from './shard-client.ts';
 
 /** Round trips that {@link readInParallel} takes. */
@@ -53,15 +53,11 @@ async function versionsOf(
   shardOf: (request: Request) => string,
 ): Promise<Map<Request, readonly Watch[]>> {
   const versions = new Map<Request, readonly Watch[]>();
-  const query = async (group: readonly Request[]): Promise<void> => {
-    const found: (readonly Watch[])[] = [];
-    const client = { ...NODE_CLIENT, watched: (watches: readonly Watch[]) => void found.push(watches) };
-    const requests = group.map(
-      (read): Request => ({ kind: 'watch', client, database: read.database ?? 0, keys: keysRead(read) }),
-    );
-    await shardClient.run(requests, () => shardOf(group[0] as Request));
-    if (found.length === group.length) group.forEach((read, at) => versions.set(read, found[at] ?? []));
+  const query = async ([shard, group]: readonly [string, readonly Request[]]): Promise<void> => {
+    const keys = group.map((read) => ({ database: read.database ?? 0, keys: keysRead(read) }));
+    const found = await shardClient.versions(shard, keys);
+    if (found !== null) group.forEach((read, at) => versions.set(read, found[at] ?? []));
   };
-  await Promise.all(Array.from(Map.groupBy(reads, shardOf).values(), query));
+  await Promise.all(Array.from(Map.groupBy(reads, shardOf), query));
   return versions;
 }

@@ -2,13 +2,17 @@
  * Sends requests to the leader of any shard, and retries them at the new owner if their slot has migrated.
  */
 import { asNodeId } from '../../raft/types.ts';
+import type { Watch } from '../../store/command.ts';
 import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { callOf } from '../../store/table.ts';
 import { isWrite, NODE_CLIENT, type Request } from '../engine/request.ts';
+import { replyTooLong } from '../errors.ts';
 import { Forwarder } from '../routing/follower.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
-import { routeInternal } from '../routing/router.ts';
+import { routeInternal, type ToLeader } from '../routing/router.ts';
+import type { Channel } from '../transactions/participants.ts';
+import { encoded } from '../transactions/parts.ts';
 import type { RemoteShard, RemoteShards } from './remote-shards.ts';
 import { ShardError, type ShardNode } from './node.ts';
 import type { Outages } from './outages.ts';
@@ -25,6 +29,9 @@ export class ShardClient {
   readonly #remoteShards: RemoteShards;
   readonly #outages: Outages;
   readonly #forwarders = new WeakMap<RemoteShard, Forwarder>();
+  /** The forwarders of the `priority` channel. This node's own shard is represented by the node. */
+  readonly #priority = new WeakMap<RemoteShard | ShardNode, ToLeader>();
+  readonly #dedicated = new Set<ToLeader>();
   #stopped = false;
 
   constructor(node: ShardNode, remoteShards: RemoteShards, outages: Outages) {
@@ -36,6 +43,8 @@ export class ShardClient {
   stop(): void {
     this.#stopped = true;
     for (const remoteShard of this.#remoteShards.all) this.#forwarders.get(remoteShard)?.stop();
+    for (const shard of [this.#node, ...this.#remoteShards.all]) this.#priority.get(shard)?.stop?.();
+    for (const forwarder of this.#dedicated) forwarder.stop?.();
   }
 
   /**
@@ -55,10 +64,10 @@ export class ShardClient {
       [ms, tried] = [Math.min(2 * ms, RETRY_MS_MAX), tried.slice(0, 1)]
     ) {
       const shard = shardOf();
-      const submit = this.#submitterFor(shard, tried);
+      const target = this.#targetOf(shard, tried.some(isWrite), 'shared');
       const client = requests[0]?.client;
-      if (submit !== null && client !== undefined) {
-        const { replied, left } = await new Relay(client, buffer).run(tried, submit);
+      if (target !== null && client !== undefined) {
+        const { replied, left } = await new Relay(client, buffer).run(tried, (each) => target.submit(each));
         if (left < tried.length) return { replied, left: left + requests.length - tried.length };
       }
       if (this.#stopped || !this.#outages.allowsRetry(shardOf(), since))
@@ -80,16 +89,65 @@ export class ShardClient {
     return kept && scalarsOf(kept);
   }
 
-  #submitterFor(name: string, requests: readonly Request[]): ((request: Request) => void) | null {
+  /** Sends a request once. Resolves to its encoded reply, or to null if it was not run. */
+  async send(shard: string, request: Request, channel: Channel): Promise<Uint8Array | null> {
+    const target = this.#targetOf(shard, isWrite(request), channel);
+    if (target === null) return null;
+    if (channel === 'dedicated') this.#dedicated.add(target);
+    const buffer = new ReplyEncoder(noReply, FORWARDED_REPLY_BYTES_MAX);
+    const { left } = await new Relay(request.client, buffer).run([request], (each) => target.submit(each));
+    this.#dedicated.delete(target);
+    if (left > 0) return null;
+    if (!buffer.overflowed) return buffer.view();
+    return encoded((reply) => reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX)));
+  }
+
+  /** Fetches the versions of each group of keys, in one attempt. Resolves to null unless it gets them all. */
+  async versions(
+    shard: string,
+    groups: readonly { readonly database: number; readonly keys: readonly string[] }[],
+  ): Promise<(readonly Watch[])[] | null> {
+    if (groups.length === 0) return [];
+    const target = this.#targetOf(shard, false, 'shared');
+    if (target === null) return null;
+    const found: (readonly Watch[])[] = [];
+    const client = { ...NODE_CLIENT, watched: (watches: readonly Watch[]) => void found.push(watches) };
+    const requests = groups.map((group): Request => ({ kind: 'watch', client, ...group }));
+    await new Relay(client, null).run(requests, (request) => target.submit(request));
+    return found.length === groups.length ? found : null;
+  }
+
+  /**
+   * Waits before a retry at a shard that has not accepted a request. Resolves to false if it is time to give
+   * up. `since`: the time of the first failure.
+   */
+  async backOff(shard: string, since: number): Promise<boolean> {
+    if (this.#stopped || !this.#outages.allowsRetry(shard, since)) return false;
+    await this.pause(since);
+    return true;
+  }
+
+  /** Waits for about as long as has passed since `since`, within bounds, or until the slot map changes. */
+  pause(since: number): Promise<void> {
+    const ms = this.#node.clock.monotonic() - since;
+    return this.#remoteShards.changed.next(Math.min(Math.max(ms, RETRY_MS_MIN), RETRY_MS_MAX));
+  }
+
+  /** Returns null if the shard is down. */
+  #targetOf(name: string, writes: boolean, channel: Channel): ToLeader | null {
     const { engine, router } = this.#node;
     const remoteShard = this.#remoteShards.get(name);
     if (this.#stopped || this.#outages.isDown(name)) return null;
     if (remoteShard === undefined) {
-      const route = routeInternal(engine, requests.some(isWrite));
-      return (request) => router.submit(route, request);
-    }
-    const forwarder = this.#forwarderOf(remoteShard);
-    return (request) => forwarder.submit(request);
+      const route = routeInternal(engine, writes);
+      if (route !== 'leader' || channel === 'shared')
+        return { submit: (request) => router.submit(route, request) };
+    } else if (channel === 'shared') return this.#forwarderOf(remoteShard);
+    const known = channel === 'priority' ? this.#priority.get(remoteShard ?? this.#node) : undefined;
+    if (known !== undefined) return known;
+    const created = remoteShard === undefined ? router.newForwarder() : this.#forwarderOf(remoteShard).fork();
+    if (channel === 'priority') this.#priority.set(remoteShard ?? this.#node, created);
+    return created;
   }
 
   /**

@@ -12,6 +12,7 @@
  * | slot migration | `mover.ts`, `chunk-source.ts`, `pause-budget.ts` |
  * | replicating users and settings to all shards | `common.ts` |
  * | proxy mode | `shard-proxy.ts`, `shard-client.ts`, `fan-out.ts`, `remote-keys.ts` |
+ * | transactions across shards | `transactions.ts`, `participants.ts`, `../transactions/` |
  * | copying scripts and sessions to all shards | `script-copier.ts`, `sessions.ts` |
  * | leases and locks | `lease-sync.ts`, `lease-commands.ts` |
  * | reads, listings and watches of the HTTP API | `key-rpc.ts`, `../api/owners.ts` |
@@ -51,6 +52,7 @@ import { ScriptCopier } from './script-copier.ts';
 import { Sessions } from './sessions.ts';
 import { SlotOwners } from './slot-owners.ts';
 import { FanOutCommands } from './fan-out.ts';
+import { Transactions } from './transactions.ts';
 
 const POLL_INTERVAL_MS = 50;
 const WRONG_GROUP_ERROR =
@@ -78,6 +80,7 @@ export class Shards {
   readonly common: CommonTables;
   readonly shardClient: ShardClient;
   readonly proxy: ShardProxy;
+  readonly transactions: Transactions;
   readonly remoteKeys: RemoteKeys;
   readonly crossSlot: CrossSlotCounts = new CrossSlotCounts();
   clients: ClientPortHooks | null = null;
@@ -112,6 +115,7 @@ export class Shards {
     const shardClient = (this.shardClient = new ShardClient(node, remoteShards, outages));
     const owners = new SlotOwners(node, remoteShards, shardClient, outages);
     const scripts = new ScriptCopier(node, shardClient, owners);
+    this.transactions = new Transactions(node, { remoteShards, outages, shardClient, scripts });
     const sessions = (this.#sessions = new Sessions(node, remoteShards, shardClient, outages, owners));
     this.#leaseSync = new LeaseSync(node, remoteShards, outages, owners);
     const leases = new LeaseCommands(shardClient, owners, this.#leaseSync);
@@ -213,6 +217,7 @@ export class Shards {
     this.#restored.stop();
     this.#leaseSync.stop();
     this.fence.stop();
+    this.transactions.stop();
     this.shardClient.stop();
     this.remoteShards.stop();
   }
@@ -225,6 +230,7 @@ export class Shards {
     this.remoteShards.update();
     this.#mover.wake();
     this.clients?.slotsChanged();
+    this.transactions.start();
     this.#stopPolling ??= node.clock.every(POLL_INTERVAL_MS, () => {
       this.#outages.check();
       this.#sessions.check();

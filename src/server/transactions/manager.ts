@@ -1,0 +1,272 @@
+/**
+ * Runs requests with keys in several shards, on the node that has received them. The manager keeps nothing on
+ * disk. It retries a request through conflicts, elections and migrations, each time as a new transaction.
+ *
+ * | topic | file |
+ * |---|---|
+ * | the protocol | `store/transactions/messages.ts` |
+ * | how a request is split | `plan.ts`, `parts.ts` |
+ * | prepare and decide | `attempt.ts` |
+ * | commit, abort and forget | `outbox.ts` |
+ * | transactions that their manager has not finished | `resolver.ts` |
+ * | reads that take no locks | `versioned-read.ts` |
+ */
+import type { Once } from '../../store/replicated/exactly-once.ts';
+import { SLOTS } from '../../store/slots/slot.ts';
+import type { Clock } from '../clock.ts';
+import { PENDING_BYTES_MAX } from '../engine/admission.ts';
+import { type Client, NODE_CLIENT } from '../engine/request.ts';
+import { busy, ERRORS, errorText } from '../errors.ts';
+import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
+import {
+  Attempt,
+  type AttemptContext,
+  type AttemptOptions,
+  type Finished,
+  REPLY_TOO_LONG,
+} from './attempt.ts';
+import { type Failure, rejected } from './participants.ts';
+import { WATCH_FAILED } from './parts.ts';
+import type { Conclusion, Plan } from './plan.ts';
+import { readWithoutLocks } from './versioned-read.ts';
+
+/** The lock timeout of a request doubles whenever a resolver has aborted it, up to this factor. */
+const TIMEOUT_FACTOR_MAX = 8;
+/** The factor for a lock on all slots, whose holder does some work in every shard. */
+const ALL_SLOTS_TIMEOUT_FACTOR = 2.5;
+/**
+ * How long a request is retried after a waiting prepare has given up. It gives up only if a lock is held for
+ * unusually long or its slot has migrated, so this limit does not apply to a queue that advances.
+ */
+const BLOCKED_MS_MAX = 5000;
+/** How long after its arrival a request may start another attempt. */
+const RETRY_MS_MAX = 30_000;
+/** Attempts of a read without locks. After them it runs as a transaction. */
+const LOCK_FREE_READS_MAX = 3;
+/** Attempts that may wait for locks at the same time, each with a connection. The others queue here. */
+const WAITING_ATTEMPTS_MAX = 128;
+
+const NOT_FINALIZED = rejected(errorText(ERRORS.crossSlotNotFinalized));
+
+/** Counts since the node started. A request that is retried counts as aborted for each failed attempt. */
+export interface TransactionStatistics {
+  /** Includes transactions that changed nothing, but not reads without locks. */
+  committed: number;
+  readonly aborted: Record<'conflict' | 'unavailable' | 'timeout' | 'rejected', number>;
+  /** Requests whose outcome this node could not learn. */
+  unknown: number;
+  /** Reads without locks that were repeated because a key had changed. */
+  readRetries: number;
+}
+
+export type Outcome =
+  /** `isWhole`: false if the request has ended with a failed watch, precondition or script limit. */
+  | { readonly reason: 'replied'; readonly reply: Uint8Array; readonly isWhole: boolean }
+  | Finished
+  | { readonly reason: 'unknown' }
+  | Extract<Failure, { reason: 'unavailable' | 'rejected' }>;
+
+export interface RunOptions {
+  readonly client: Client;
+  readonly once: Once | null;
+  /** Whether to give up immediately if a shard is unavailable. */
+  readonly failsFast: boolean;
+}
+
+type Work = (attempt: Attempt) => Promise<Outcome | Failure>;
+
+export class Manager {
+  readonly statistics: TransactionStatistics = {
+    committed: 0,
+    aborted: { conflict: 0, unavailable: 0, timeout: 0, rejected: 0 },
+    unknown: 0,
+    readRetries: 0,
+  };
+  readonly #context: AttemptContext;
+  readonly #clock: Clock;
+  readonly #timeoutMs: number;
+  readonly #queue = new Set<() => void>();
+  #waitingAttempts = 0;
+  #openRequests = 0;
+
+  /** `timeoutMs`: the lock timeout of a small request's first attempt. */
+  constructor(
+    parts: Pick<AttemptContext, 'participants' | 'outbox' | 'newId'>,
+    clock: Clock,
+    timeoutMs: number,
+  ) {
+    this.#timeoutMs = timeoutMs;
+    this.#context = { ...parts, epochs: new Map(), heldBytes: 0 };
+    this.#clock = clock;
+  }
+
+  get isIdle(): boolean {
+    return this.#openRequests === 0;
+  }
+
+  async run(plan: Plan, { client, once, failsFast }: RunOptions): Promise<Outcome> {
+    const { heldBytes } = this.#context;
+    if (heldBytes > PENDING_BYTES_MAX) {
+      this.statistics.aborted.rejected++;
+      return { reason: 'rejected', error: busy(heldBytes) };
+    }
+    const { slots, watches } = plan;
+    const needsNoLocks = plan.isVersionedRead && once === null && watches.length === 0;
+    const reply = needsNoLocks ? await this.#read(plan, client) : null;
+    if (reply !== null) return { reason: 'replied', reply, isWhole: true };
+    const options = { client, slots, watches, once, waits: false, timeoutMs: this.#timeoutMs };
+    return this.#retry(options, failsFast, (attempt) => this.#runSteps(attempt, plan, once));
+  }
+
+  /** Locks all slots, and calls `work` once. The outcome is `replied` if they stayed locked meanwhile. */
+  lockAllSlots(work: (id: string) => Promise<void>): Promise<Outcome> {
+    const slots = Array.from({ length: SLOTS }, (_, slot) => slot);
+    const timeoutMs = ALL_SLOTS_TIMEOUT_FACTOR * this.#timeoutMs;
+    const options = { client: NODE_CLIENT, slots, watches: [], once: null, waits: true, timeoutMs };
+    return this.#retry(options, false, async (attempt) => {
+      const prepared = await attempt.prepare([]);
+      if ('reason' in prepared) return prepared;
+      await work(attempt.id);
+      const outcome = await this.#decide(attempt, { reply: new Uint8Array(0), applies: false }, true);
+      return outcome.reason === 'replied' ? outcome : rejected(errorText(ERRORS.slotLocksLost));
+    });
+  }
+
+  /** Resolves to null if the read has to run as a transaction. */
+  async #read(plan: Plan, client: Client): Promise<Uint8Array | null> {
+    const { participants } = this.#context;
+    const shards = new Set(plan.slots.map((slot) => participants.ownerOf(slot)));
+    if ((await this.#obstacleIn([...shards])) !== null) return null;
+    for (let left = LOCK_FREE_READS_MAX; left > 0; left--) {
+      const reply = await readWithoutLocks(participants, plan, client);
+      if (reply !== 'changed') return (reply?.length ?? 0) > FORWARDED_REPLY_BYTES_MAX ? null : reply;
+      this.statistics.readRetries++;
+    }
+    return null;
+  }
+
+  async #runSteps(attempt: Attempt, plan: Plan, once: Once | null): Promise<Outcome | Failure> {
+    const steps = plan.steps();
+    let step = steps.next();
+    // A plan without pieces still has watches to check, or an idempotent write to record.
+    do {
+      const prepared = await attempt.prepare(step.done === true ? [] : step.value);
+      if ('reason' in prepared) return prepared;
+      if (!Array.isArray(prepared)) {
+        // One changed key fails the watch, whatever the other shards hold, so no decision is needed.
+        if (prepared.reply !== WATCH_FAILED || once !== null) return this.#decide(attempt, prepared, false);
+        return { reason: 'replied', reply: WATCH_FAILED, isWhole: false };
+      }
+      if (step.done !== true) step = steps.next(prepared);
+    } while (step.done !== true);
+    if (step.value.reply.length > FORWARDED_REPLY_BYTES_MAX) return REPLY_TOO_LONG;
+    return this.#decide(attempt, step.value, true);
+  }
+
+  async #decide(attempt: Attempt, conclusion: Conclusion, isWhole: boolean): Promise<Outcome | Failure> {
+    const result = await attempt.decide(conclusion);
+    if (result === 'decided') return { reason: 'replied', reply: conclusion.reply, isWhole };
+    return result === 'unknown' ? { reason: 'unknown' } : result;
+  }
+
+  async #retry(first: AttemptOptions, failsFast: boolean, work: Work): Promise<Outcome> {
+    const { statistics } = this;
+    let until = this.#clock.monotonic() + RETRY_MS_MAX;
+    let options = first;
+    let unavailableSince: number | undefined;
+    let blockedSince: number | undefined;
+    /** Whether an earlier attempt may have committed. Only an idempotent write is retried then. */
+    let isInDoubt = false;
+    let needsLookUp = first.once !== null;
+    const tracked: Work = async (attempt) => {
+      const result = await work(attempt);
+      needsLookUp &&= !attempt.isCoordinatorPrepared;
+      return result;
+    };
+    for (;;) {
+      const result = await this.#attempt(options, until, tracked);
+      if (result.reason === 'finished') return result;
+      if (result.reason === 'replied') {
+        statistics.committed++;
+        return result;
+      }
+      if (result.reason === 'unknown') {
+        isInDoubt = true;
+        if (options.once === null) break;
+        needsLookUp = true;
+        continue;
+      }
+      statistics.aborted[result.reason === 'stale' ? 'conflict' : result.reason]++;
+      if (result.reason === 'timeout')
+        options = {
+          ...options,
+          timeoutMs: Math.min(2 * options.timeoutMs, TIMEOUT_FACTOR_MAX * this.#timeoutMs),
+        };
+      if (result.reason === 'conflict' && options.waits) {
+        blockedSince ??= this.#clock.monotonic();
+        until = Math.min(until, blockedSince + BLOCKED_MS_MAX);
+        await this.#context.participants.pause(blockedSince);
+      } else if (result.reason === 'conflict') options = { ...options, waits: true };
+      if (result.reason !== 'unavailable' && result.reason !== 'rejected') continue;
+      if (needsLookUp) {
+        needsLookUp = false;
+        const finished = await this.#lookUp(options);
+        if (finished !== null) return finished;
+      }
+      if (result.reason === 'unavailable' && !failsFast) {
+        unavailableSince ??= this.#clock.monotonic();
+        if (await this.#context.participants.backOff(result.shard, unavailableSince)) continue;
+      }
+      if (isInDoubt) break;
+      return result;
+    }
+    statistics.unknown++;
+    return { reason: 'unknown' };
+  }
+
+  /** Asks only the coordinator whether the idempotent write has run, because another shard has failed. */
+  async #lookUp(options: AttemptOptions): Promise<Finished | null> {
+    const alone = { ...options, slots: options.slots.slice(0, 1), watches: [], waits: false };
+    const result = await this.#attempt(alone, Infinity, async (attempt) => {
+      const prepared = await attempt.prepare([]);
+      return 'reason' in prepared ? prepared : { reason: 'conflict' };
+    });
+    return result.reason === 'finished' ? result : null;
+  }
+
+  async #attempt(options: AttemptOptions, until: number, work: Work): Promise<Outcome | Failure> {
+    this.#openRequests++;
+    if (options.waits) await this.#takeTurn();
+    const attempt = new Attempt(this.#context, options);
+    try {
+      if (this.#clock.monotonic() > until) return rejected(errorText(ERRORS.slotsContended));
+      return (await this.#obstacleIn(attempt.shards)) ?? (await work(attempt));
+    } finally {
+      attempt.end();
+      this.#openRequests--;
+      if (options.waits) this.#passTurn();
+    }
+  }
+
+  /** Checked first, so that no slot is locked for a transaction that can't succeed. */
+  async #obstacleIn(shards: readonly string[]): Promise<Failure | null> {
+    const { participants } = this.#context;
+    for (const shard of shards) {
+      const isFinalized = participants.isDown(shard) ? null : await participants.isFinalized(shard);
+      if (isFinalized !== true)
+        return isFinalized === null ? { reason: 'unavailable', shard } : NOT_FINALIZED;
+    }
+    return null;
+  }
+
+  async #takeTurn(): Promise<void> {
+    if (this.#waitingAttempts < WAITING_ATTEMPTS_MAX) this.#waitingAttempts++;
+    else await new Promise<void>((resolve) => this.#queue.add(resolve));
+  }
+
+  #passTurn(): void {
+    const [next] = this.#queue;
+    if (next === undefined) this.#waitingAttempts--;
+    else if (this.#queue.delete(next)) next();
+  }
+}
