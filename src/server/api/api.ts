@@ -31,7 +31,7 @@ import { leaseRoutes } from './leases.ts';
 import { listRoutes } from './list.ts';
 import { lockRoutes } from './locks.ts';
 import { RAW_TYPE, readRoutes } from './read-key.ts';
-import type { Route, ApiServices } from './route.ts';
+import { allowsStale, type ApiServices, type Route } from './route.ts';
 import { transactionRoute } from './transaction.ts';
 import { queryOf } from './url.ts';
 import { watchRoute } from './watch.ts';
@@ -107,6 +107,7 @@ export class Api {
     const longResponses = this.#longResponses;
     this.#services = {
       ...keys,
+      awaitUnlocked: (slot, ms) => engine.awaitUnlocked(slot, ms),
       longResponses,
       memory: this.#memory,
       lockRequests: { waiting: 0, max: this.#lockRequestsMax },
@@ -135,8 +136,7 @@ export class Api {
           };
           if (route.method !== 'GET' && route.method !== 'HEAD')
             return serveInEngine(options, request, reply, serveCaller);
-          const { consistency } = request.query as { consistency?: string };
-          const caller = await callerOf(options, request, reply, consistency !== 'stale');
+          const caller = await callerOf(options, request, reply, !allowsStale({ request }));
           return caller === null ? reply : serveCaller(caller);
         },
       });

@@ -1,4 +1,5 @@
 /** Handles the RPCs that `owners.ts` sends to this shard. */
+import { keySlot, slotOfPrefix } from '../../store/slots/slot.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { HttpError } from '../http/errors.ts';
 import type { KeyRpcResponse, KeyRpcRequest, PagePart, ShardResult } from '../shards/key-rpc.ts';
@@ -12,6 +13,9 @@ import { scanKeys } from './key-scan.ts';
 import { partOfPage } from './list.ts';
 import { awaitExpiry, keyForShard } from './read-key.ts';
 import { requireReadableStore, type ApiServices } from './route.ts';
+
+/** Longest wait for a locked slot. The caller then retries, instead of taking this node for frozen. */
+const LOCKED_MS_MAX = 1000;
 
 /** Rejects with a {@link ShardError}. */
 export async function answerAboutKeys(
@@ -45,6 +49,11 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
     const position = moment && history.positionAfter(moment);
     return position === null || history.isLost(position, database, previous) ? null : position;
   };
+  /** Waits for the transactions that may have been acknowledged already. `slot`: null for all slots. */
+  const awaitUnlocked = async (slot: number | null): Promise<void> => {
+    const error = rpc.isStale ? null : await services.awaitUnlocked(slot, LOCKED_MS_MAX);
+    if (error !== null) throw new ShardError(error);
+  };
   const order = services.orderOf(database);
   /** `find` returns null while the keys that it needs are not sorted. */
   const inOrder = async <Found>(
@@ -61,12 +70,14 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
     case 'key': {
       const { engine } = shards.node;
       await awaitExpiry(store, engine.now(), rpc.key, database);
+      await awaitUnlocked(keySlot(rpc.key));
       const { slots, found } = await longResponses.turns.run(() =>
         share(() => keyForShard(store, engine.activity, rpc)),
       );
       return { result: { slots, found: found.facts }, bytes: found.bytes };
     }
     case 'scan':
+      await awaitUnlocked(slotOfPrefix(rpc.query.prefix));
       return {
         result: await scanKeys(shards.node, rpc, (slice) => longResponses.turns.run(() => share(slice))),
       };
@@ -75,6 +86,7 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
         result: await inOrder(() => (order.isBuilt ? share(() => findKeyOfCursor(rpc.cursor, order)) : null)),
       };
     case 'page': {
+      await awaitUnlocked(slotOfPrefix(rpc.prefix));
       const find = (): ShardResult<PagePart> | null => {
         const { slots, found } = share(() => partOfPage(services, rpc));
         return found && { slots, found };
@@ -82,7 +94,8 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
       return { result: await inOrder(find, { from: rpc.gte, count: rpc.limit }) };
     }
     case 'moment': {
-      const { after, exact, previous = false } = rpc;
+      const { after, exact, prefix = '', previous = false } = rpc;
+      if (after === null) await awaitUnlocked(exact ? keySlot(prefix) : slotOfPrefix(prefix));
       if (previous) history.wantPrevious();
       const find = (): string | null => {
         if (after === null) return eventIdOf(clusterId, store.appliedIndex);

@@ -50,7 +50,7 @@ export class MergedWatcher {
   /** Starts after the given event, or now for null. Resolves to false if changes since then are missing. */
   async begin(after: string | null): Promise<boolean> {
     const { prefix, exact, previous } = this.#interest;
-    const rpc = { type: 'moment', ...this.#owners.read, after, exact, previous } as const;
+    const rpc = { type: 'moment', ...this.#owners.read, after, prefix, exact, previous } as const;
     const moments = await this.#owners.queryOwners(exact ? prefix : null, rpc);
     this.#sources = moments.map(({ shard, found }) => ({
       shard,

@@ -20,6 +20,7 @@ import type {
 import { problemOf, ShardError, hasCode } from '../shards/node.ts';
 import { NO_BYTES } from '../shards/rpc.ts';
 import type { Shards } from '../shards/shards.ts';
+import { allowsStale } from './route.ts';
 
 /** A node that takes longer is considered frozen, and another one is tried. */
 const RESPONSE_MS_MAX = 3000;
@@ -61,8 +62,7 @@ export class KeyOwners {
 
   /** The fields that all RPCs have. */
   get read(): { readonly database: number; readonly isStale: boolean } {
-    const { database, request } = this.#caller;
-    return { database, isStale: (request.query as { consistency?: string }).consistency === 'stale' };
+    return { database: this.#caller.database, isStale: allowsStale(this.#caller) };
   }
 
   /** Queries one shard, and retries while it has no leader. Rejects with an {@link HttpError}. */

@@ -19,7 +19,7 @@ import { NO_BYTES } from '../shards/rpc.ts';
 import { strictObject } from '../validation.ts';
 import { KeyOwners } from './owners.ts';
 import { ETAG, etagOf, fails, preconditionFailed, preconditionOf, PRECONDITIONS } from './preconditions.ts';
-import { requireReadableStore, requirePermission, type Route, type ApiServices } from './route.ts';
+import { allowsStale, requireReadableStore, requirePermission, type Route, type ApiServices } from './route.ts';
 import { DATABASE, CONSISTENCY, having, problems, text } from './schemas.ts';
 import { keyOf } from './url.ts';
 
@@ -115,6 +115,11 @@ async function serve(caller: Caller, services: ApiServices): Promise<unknown> {
   const { store, longResponses } = services;
   const key = keyOf(request);
   if (!isElsewhere(caller, key)) await awaitExpiry(store, engine.now(), key, database);
+  if (store.shard.transactions.lockOfKey(key) !== undefined && !allowsStale(caller)) {
+    requirePermission(caller, 'get', key);
+    const error = await services.awaitUnlocked(keySlot(key));
+    if (error !== null) throw HttpError.of(error);
+  }
   const value = store.peek(key, database) ?? '';
   const isShort = isString(value) || value.bytes < SLICE_BYTES;
   return isShort

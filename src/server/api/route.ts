@@ -3,6 +3,7 @@ import type { ServerResponse } from 'node:http';
 import type { FastifySchema, onSendHookHandler } from 'fastify';
 import { callOf } from '../../store/table.ts';
 import type { ClientMemory } from '../client-memory.ts';
+import type { Engine } from '../engine/engine.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { type Caller, checkPermissions } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
@@ -11,6 +12,7 @@ import type { Streams } from '../watch/streams.ts';
 import type { Keys } from '../watch/watcher.ts';
 
 export interface ApiServices extends Keys {
+  readonly awaitUnlocked: Engine['awaitUnlocked'];
   readonly longResponses: LongResponses;
   readonly memory: ClientMemory;
   readonly streams: Streams;
@@ -61,6 +63,11 @@ export function reserveMemory(
   if (error !== null) throw new HttpError(503, 'BUSY', HttpError.of(error).message);
   memory.countState(bytes);
   response.once('close', () => memory.countState(-bytes));
+}
+
+/** Whether the request has asked to skip the ReadIndex round. It then ignores slot locks too. */
+export function allowsStale({ request }: Pick<Caller, 'request'>): boolean {
+  return (request.query as { consistency?: string }).consistency === 'stale';
 }
 
 /** Call before reading the store, after the last `await`. */

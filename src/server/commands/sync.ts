@@ -92,6 +92,9 @@ async function send(
 ): Promise<(reply: ReplyWriter) => void> {
   const mark = randomBytes(MARK_CHARS / 2).toString('hex');
   const cutOff = (): void => connection.destroy();
+  // An acknowledged transaction across shards may not have been committed in this shard yet.
+  const locked = withKeys ? await connection.port.engine.awaitUnlocked(null) : null;
+  if (locked !== null) return (reply) => reply.error(locked);
   try {
     await copies.rdb(withKeys, async ({ header, pieces, signal }) => {
       signal.addEventListener('abort', cutOff);

@@ -89,7 +89,7 @@ function checkSeveralSlots(
   request: Request,
 ): string | typeof WRONG_SHARD | null {
   const mayBlock = request.kind === 'command' && request.waits !== undefined;
-  if (!shard.hasOthers || format < FORMAT_WITH_BUDGETS || mayBlock) return CROSS_SLOT;
+  if (format < FORMAT_WITH_BUDGETS || mayBlock) return CROSS_SLOT;
   const { slots } = addKeys(new SlotList(), request);
   if (slots.includes(SEVERAL_SLOTS)) return CROSS_SLOT;
   return slots.every((slot) => shard.owns(slot)) ? null : WRONG_SHARD;

@@ -23,6 +23,11 @@ export function keySlot(key: string): number {
   return crc % SLOTS;
 }
 
+/** Returns the slot of all keys that start with `prefix`; null unless it contains their hash tag. */
+export function slotOfPrefix(prefix: string): number | null {
+  return tagEnd(prefix) === -1 ? null : keySlot(prefix);
+}
+
 /** Returns the position of the `}` that ends the key's hash tag; -1 for a key without a tag. */
 export function tagEnd(key: string): number {
   const open = key.indexOf('{');
