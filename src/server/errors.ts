@@ -166,6 +166,12 @@ export const ERRORS = {
     retryable: true,
     hint: 'retry in a moment; a new cluster raises its version once all its initial members have started',
   },
+  slotLocked: {
+    code: 'TRYAGAIN',
+    message: 'slot {slot} is locked by a transaction that waits for its coordinator, the shard {coordinator}',
+    retryable: true,
+    hint: 'retry later; kvorum status shows the open transactions, and whether that shard has a leader',
+  },
   shardRestored: {
     code: 'CLUSTERDOWN',
     message: 'this shard was restored, and its slots may have another owner by now; run kvorum shard recover',

@@ -19,7 +19,13 @@ import { NO_BYTES } from '../shards/rpc.ts';
 import { strictObject } from '../validation.ts';
 import { KeyOwners } from './owners.ts';
 import { ETAG, etagOf, fails, preconditionFailed, preconditionOf, PRECONDITIONS } from './preconditions.ts';
-import { allowsStale, requireReadableStore, requirePermission, type Route, type ApiServices } from './route.ts';
+import {
+  allowsStale,
+  requireReadableStore,
+  requirePermission,
+  type Route,
+  type ApiServices,
+} from './route.ts';
 import { DATABASE, CONSISTENCY, having, problems, text } from './schemas.ts';
 import { keyOf } from './url.ts';
 

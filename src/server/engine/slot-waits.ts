@@ -35,12 +35,6 @@ export const TIMEOUT_MS: number = LEADER_WAIT_MS - 500;
 export const RETRY_RESERVATION_MS = 150;
 const CHECK_MS = 20;
 
-const SLOT_LOCKED = {
-  code: 'TRYAGAIN',
-  message: 'slot {slot} is locked by a transaction that waits for its coordinator, the shard {coordinator}',
-  retryable: true,
-  hint: 'retry later; kvorum status shows the open transactions, and whether that shard has a leader',
-};
 const CONFLICT = JSON.stringify({ kind: 'conflict' } satisfies Vote);
 
 /** Null: the request may run. {@link WRONG_SHARD}: its sender must retry it. Otherwise its replacement. */
@@ -317,7 +311,7 @@ export class SlotWaits {
     if (waited >= TIMEOUT_MS) this.timedOut++;
     const { slots, coordinator } = wait.lock;
     const slot = (shared(slots, wait.slots)[0] ?? slots[0])?.[0] ?? 0;
-    return errorText(SLOT_LOCKED, { slot, coordinator });
+    return errorText(ERRORS.slotLocked, { slot, coordinator });
   }
 }
 

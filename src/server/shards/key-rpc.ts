@@ -101,7 +101,10 @@ export interface KeyRpcs {
    * `found` is null if the changes since then are no longer available. Nodes of releases before 0.5 omit
    * `prefix`.
    */
-  moment: [Read & { after: string | null; prefix?: string; exact: boolean; previous?: boolean }, ShardResult<string | null>];
+  moment: [
+    Read & { after: string | null; prefix?: string; exact: boolean; previous?: boolean },
+    ShardResult<string | null>,
+  ];
   /**
    * Reads events, which are returned in the payload. With `waits`, it waits up to a second for the next
    * change. The result is null if the changes are no longer available.
