@@ -16,6 +16,7 @@ import { LEASES } from './leases.ts';
 import { MUTATION_VARIABLE } from './mutate.ts';
 import { type Edit, MUTATIONS, type Mutation } from './mutations.ts';
 import { SHARD_LEASES } from './shard-leases.ts';
+import { SLOT_WAITS } from './slot-waits.ts';
 import { TESTED, type TestedMutation } from './tested.ts';
 
 /** Maximum number of seeds to try for detecting the removal of a guard, for each of the three simulators. */
@@ -116,7 +117,13 @@ async function test(mutation: TestedMutation): Promise<Outcome> {
   return { mutation, finding, false: same !== null, seconds: (performance.now() - began) / 1000 };
 }
 
-const ALL: readonly (Mutation | TestedMutation)[] = [...MUTATIONS, ...TESTED, ...LEASES, ...SHARD_LEASES];
+const ALL: readonly (Mutation | TestedMutation)[] = [
+  ...MUTATIONS,
+  ...TESTED,
+  ...LEASES,
+  ...SHARD_LEASES,
+  ...SLOT_WAITS,
+];
 
 function chosen(only: string | undefined): typeof ALL {
   if (only === undefined) return ALL;

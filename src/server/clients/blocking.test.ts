@@ -137,6 +137,21 @@ describe('a blocked connection', () => {
     await redis.expect(':1', '*2\r\n$1\r\nk\r\n$1\r\nv');
   });
 
+  test('consumes no element if it disconnects while its command is delayed', async () => {
+    apply('RPUSH', 'k', 'v');
+    engine.holding = true;
+    redis.request('BLPOP k 0');
+    await engine.whenOpen(1);
+    const [connection] = port.connections.values();
+    redis.socket.end();
+    await expect.poll(() => connection!.inputEnded).toBe(true);
+    const later = port.monotonic() + 1000;
+    port.monotonic = () => later;
+    engine.settle();
+    await redis.closed();
+    expect(engine.store.peek('k')).toBeDefined();
+  });
+
   test('leaves no entry in the wait queue if it disconnects before it blocks', async () => {
     engine.holding = true;
     redis.request('BLPOP k 0');

@@ -15,6 +15,11 @@ import type { PipelinedConnection } from './pipeline.ts';
 import { remoteWaitRoute } from './slots.ts';
 
 const WHAT = 'a blocked command';
+/**
+ * A command that has been delayed for this long, by a locked slot or an election, counts as blocked: it is
+ * dropped if its client has gone. Until then, a client that has half-closed gets the available data.
+ */
+const DELAYED_MS = 1000;
 
 export class KeyWait {
   readonly #connection: PipelinedConnection;
@@ -49,10 +54,12 @@ export class KeyWait {
     if (error !== null) return pipeline.respondWithError(error);
     this.#state = 'held';
     pipeline.whenIdle(() => {
+      const { port } = this.#connection;
+      const delayedAt = port.monotonic() + DELAYED_MS;
       const waits: Waits = {
         again: false,
         inEntry: command.write && !isLock ? [] : undefined,
-        starts: () => true,
+        starts: () => port.monotonic() < delayedAt || !this.#endIfClosing(),
         nothingYet: (wait, seen) => {
           if (wait === null || this.#endIfClosing()) return;
           if (isLock) this.#waitForLock(command, args, seen);

@@ -63,7 +63,13 @@ export class Admission {
     this.#versionRises = versionRises;
     this.#store = store;
     this.#clusterId = clusterId;
-    this.slotWaits = new SlotWaits({ store, clock, isShardStale: () => this.isShardStale, resume });
+    this.slotWaits = new SlotWaits({
+      store,
+      clock,
+      isShardStale: () => this.isShardStale,
+      release: (request) => this.release(sizeOf(request)),
+      resume,
+    });
     this.eviction = new Eviction({
       store,
       heap: heap ?? null,

@@ -146,8 +146,8 @@ export interface Waits {
    */
   readonly inEntry?: readonly string[] | undefined;
   /**
-   * Called when the request is dispatched. Returns false if it was cancelled: it is then dropped without a
-   * reply or a call of `settled`.
+   * Called when the request is dispatched, also after a wait for a locked slot. Returns false if it was
+   * cancelled: it is then dropped without a reply or a call of `settled`.
    */
   starts(): boolean;
   /**

@@ -288,6 +288,18 @@ describe('a request for a locked slot', () => {
     expect(checks).toBe(1);
   });
 
+  test('is dropped if it is a blocking command that was cancelled meanwhile', () => {
+    write('RPUSH {a}list x');
+    lock('T', 'a');
+    const client = new RecordingClient();
+    const request = client.blocking('BLPOP {a}list 0', node.blocked, null);
+    node.requests.submit('log', { ...request, waits: { ...request.waits, starts: () => false } });
+    node.run();
+    commit('T');
+    node.run();
+    expect([client.replies, node.store.size]).toEqual([[], 2]);
+  });
+
   test('waiters that exceed one entry are split', () => {
     lock('T', 'a');
     const value = 'x'.repeat(BATCH_BYTES_MAX * 0.6);

@@ -55,6 +55,8 @@ export interface SlotWaitsOptions {
   readonly clock: Clock;
   /** Whether the shard rejects requests until it is recovered. */
   readonly isShardStale: () => boolean;
+  /** Frees the memory of a request that is dropped without a reply. */
+  readonly release: (request: Request) => void;
   /** Asks both lanes to call {@link SlotWaits.admit}. */
   readonly resume: () => void;
 }
@@ -210,6 +212,14 @@ export class SlotWaits {
       earlier === null ? this.#waitOf(request, intake) : this.#update(earlier, locks) ? earlier : null;
     const verdict = wait === null ? null : intake.mayWait ? this.#giveUp(request, wait) : WRONG_SHARD;
     if (wait !== null && verdict === null) return wait;
+    if (earlier !== null && verdict === null) {
+      if (earlier.prepare === null) this.#endReservation(earlier);
+      // A client that has disconnected meanwhile must not pop an element.
+      if (request.kind === 'command' && request.waits?.starts() === false) {
+        this.#options.release(request);
+        return null;
+      }
+    }
     intake.add(request, verdict);
     return null;
   }
@@ -225,8 +235,13 @@ export class SlotWaits {
     // A read in the log lane goes before the next prepare anyway.
     const isExclusive = lane === 'log' && used.access === 'read';
     const wait = this.#newWait(isExclusive ? { ...used, access: 'exclusive' } : used, null, locks);
-    if (wait === null && this.#returned.size > 0) this.#returned.delete(rangesText(used.slots));
+    if (wait === null) this.#endReservation(used);
     return wait;
+  }
+
+  /** Called when a request runs that may be the retry of a returned one. */
+  #endReservation({ slots }: UsedSlots): void {
+    if (this.#returned.size > 0) this.#returned.delete(rangesText(slots));
   }
 
   /** Returns null if nothing is in the way. */
