@@ -3,6 +3,8 @@
  *
  *   npm run test:differential -- --server PATH [--commands N] [--seed FIRST] [--groups a,b] [--protocol 2|3]
  *
+ * With `--shards N`, kvorum is a proxy of that many shards: see `sharded.ts`.
+ *
  * `--server` is the executable of Redis 8.6, or of Valkey 9.1, which is tested only with its group in
  * `newer.ts`.
  *
@@ -12,6 +14,7 @@
  */
 import { parseArgs } from 'node:util';
 import { Cluster } from '../integration/cluster.ts';
+import { Sharded } from '../integration/sharded.ts';
 import { ConnectionLostError, elements, RespClient } from '../support/resp-client.ts';
 import { areEquivalent, CLOSED } from './compare.ts';
 import { databases } from './databases.ts';
@@ -20,6 +23,7 @@ import { comparisonOf, loadGroups } from './groups.ts';
 import { differsOnPurpose } from './intended.ts';
 import { NEWER } from './newer.ts';
 import { RedisServer, serverVersion } from './redis-server.ts';
+import { hasLeftSlot, supportedByShards } from './sharded.ts';
 
 /** Number of commands in one sequence. */
 const SEQUENCE = 250;
@@ -38,6 +42,7 @@ interface ServerPair {
   readonly groups: readonly Group[];
   readonly redis: Side;
   readonly kvorum: Side;
+  readonly isSharded: boolean;
   /** Number of replies that were compared. */
   compared: number;
 }
@@ -180,6 +185,7 @@ async function findDifference(pair: ServerPair, commands: readonly Command[]): P
     const name = (args[0] ?? '').toLowerCase();
     // Nodes reject some commands in a transaction, because they handle them without the store.
     if (other.includes('not allowed inside a transaction') || hasStaleErrno(one, other)) return null;
+    if (pair.isSharded && hasLeftSlot(other)) return null;
     pair.compared++;
     if (name === 'exec' && queued !== undefined && one.startsWith('*')) {
       const [ones, others] = [elements(one), elements(other)];
@@ -231,6 +237,7 @@ const { values } = parseArgs({
     groups: { type: 'string', default: 'all' },
     protocol: { type: 'string', default: 'both' },
     differences: { type: 'string', default: '1' },
+    shards: { type: 'string', default: '1' },
     server: { type: 'string', default: 'redis-server' },
   },
 });
@@ -260,15 +267,20 @@ const protocols =
   values.protocol === 'both' ? ([2, 3] as const) : ([values.protocol === '3' ? 3 : 2] as const);
 // Redis notices timeouts of blocked clients `hz` times a second.
 await using redis = await RedisServer.start(['--databases', '16', '--hz', '500'], null, values.server);
-const cluster = await Cluster.start(1, ['--fsync', 'never']);
+const isSharded = values.shards !== '1';
+const cluster = isSharded
+  ? await Sharded.start(Number(values.shards), 1, ['--fsync', 'never', '--proxy'])
+  : await Cluster.start(1, ['--fsync', 'never']);
 const port = cluster.nodes[0]?.port ?? 0;
 let differences = 0;
 try {
+  if (cluster instanceof Sharded) await cluster.rebalance();
   // Connects before any command runs, because commands may lock out new connections.
   const pairs = await Promise.all(
     protocols.map(async (protocol) => ({
       protocol,
       compared: 0,
+      isSharded,
       groups: [...known.values()],
       redis: await Side.to(redis.path, protocol),
       kvorum: await Side.to(port, protocol),
@@ -282,10 +294,11 @@ try {
       pair.compared < total / protocols.length && differences < Number(values.differences);
       seed++, done++
     ) {
-      const commands = sequence(groups, known.get('basics'), seed).filter(
+      const intended = sequence(groups, known.get('basics'), seed).filter(
         (command, at, all) =>
           isValkey || !differsOnPurpose(command.slice(isSecond(command) ? 1 : 0), all.slice(0, at)),
       );
+      const commands = isSharded ? supportedByShards(intended) : intended;
       const difference = await findDifference(pair, commands);
       if (difference === null) continue;
       differences++;

@@ -25,7 +25,11 @@ beforeAll(async () => {
 afterAll(() => sharded.stop());
 
 test('shard check reports exactly the requests that a multi-shard cluster does not support', async () => {
-  await send(main, ['EVAL', "return redis.call('get', KEYS[1])", '1', 'a'], ...lines('KEYS *', 'FLUSHDB'));
+  await send(
+    main,
+    ['EVAL', "return redis.call('get', KEYS[1])", '1', 'a'],
+    ...lines('KEYS *', 'MGET a b', 'FLUSHDB'),
+  );
   expect((await kvorum('shard', 'check')).code).toBe(0);
   await send(
     main,

@@ -1,6 +1,5 @@
 /**
- * What `connect()` must do on every backend. The tests share one connection. Each uses the keys of its own
- * hash tag, so that they are in one slot.
+ * What `connect()` must do on every backend. The tests share one connection, and each has its own key prefix.
  */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { Connection, Transaction, View } from '../../src/client/index.ts';
@@ -23,9 +22,10 @@ const CALLS: readonly ((kv: Either) => unknown)[] = [
   (kv) => kv.get('missing'),
   (kv) => kv.execute(['APPEND', 'zoë', '!']),
   (kv) => kv.get('zoë'),
-  (kv) => kv.execute(['RENAME', 'zoë', 'renamed']),
-  (kv) => kv.has('zoë'),
-  (kv) => kv.execute(['MGET', 'zoë', 'renamed']),
+  (kv) => kv.set('{tag}old', 'value'),
+  (kv) => kv.execute(['RENAME', '{tag}old', '{tag}new']),
+  (kv) => kv.has('{tag}old'),
+  (kv) => kv.execute(['MGET', 'zoë', '{tag}old', '{tag}new']),
   (kv) => kv.list('l').push('a', 'b', 'c'),
   (kv) => kv.list('l').unshift('z'),
   (kv) => kv.list('l').set(1, 'A'),
@@ -140,7 +140,7 @@ export function testConformance(connect: () => Promise<Connection>): void {
   afterAll(() => kv?.close());
 
   const fresh = (): { prefix: string; view: View<string, string | Uint8Array> } => {
-    const prefix = `{${count++}}/`;
+    const prefix = `${count++}/`;
     return { prefix, view: kv.view({ prefix }) };
   };
   const library = async (): Promise<ReturnType<Store['view']>> => {

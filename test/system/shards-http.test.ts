@@ -97,7 +97,7 @@ test('any node reads any key, with ranges, preconditions and databases', async (
     }
   }
   expect(await list('db=1')).toEqual([HIGH, LOW]);
-  const crossed = { if: [{ key: LOW, exists: true }], else: [['DEL', HIGH]] };
+  const crossed = { if: [{ key: LOW, exists: true }], else: [['COPY', LOW, HIGH]] };
   expect((await send(second, 'POST /v1/transaction', crossed)).json).toMatchObject({
     status: 400,
     code: 'CROSSSLOT',

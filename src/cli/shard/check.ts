@@ -34,10 +34,12 @@ const UNSUPPORTED: Readonly<Record<Unsupported, readonly [problem: string, repai
 /** The reports of all nodes, added up. */
 export interface Findings {
   /**
-   * Number of cross-slot requests. May exceed the sum over `crossSlot`, because a node keeps details only for
-   * the most recent kinds of request.
+   * Number of cross-slot requests that several shards would reject. May exceed the sum over `crossSlot`,
+   * because a node keeps details only for the most recent kinds of request.
    */
   readonly total: number;
+  /** Number of cross-slot requests that came to a proxy or over HTTP, and work across shards. */
+  readonly supported: number;
   readonly crossSlot: readonly CrossSlotKind[];
   readonly unsupported: readonly UnsupportedKind[];
   /** Clients whose host has not requested the slot map from any node. */
@@ -56,9 +58,11 @@ export async function check(target: ClusterTarget, flags: ShardFlags): Promise<v
 }
 
 /** Adds up the counts of each kind of request across nodes, and returns the most frequent kind first. */
-function merged<Kind extends RequestKind & { readonly reason?: string }>(kinds: readonly Kind[]): Kind[] {
-  const groups = Map.groupBy(kinds, ({ command, reason, user, library, host }) =>
-    JSON.stringify([command, reason, user, library, host]),
+function merged<Kind extends RequestKind & { readonly reason?: string; readonly worksAtProxy?: boolean }>(
+  kinds: readonly Kind[],
+): Kind[] {
+  const groups = Map.groupBy(kinds, ({ command, reason, worksAtProxy = false, user, library, host }) =>
+    JSON.stringify([command, reason, worksAtProxy, user, library, host]),
   );
   return Array.from(groups.values(), (same) =>
     same.reduce((one, other) => ({
@@ -70,13 +74,15 @@ function merged<Kind extends RequestKind & { readonly reason?: string }>(kinds: 
 
 export function findingsOf(nodes: readonly NodeCheck[]): Findings {
   const reports = nodes.flatMap(({ report }) => report ?? []);
+  const supported = reports.reduce((sum, report) => sum + (report.supported ?? 0), 0);
   const askers = new Set(reports.flatMap((report) => report.askers));
   const clients = Map.groupBy(
     reports.flatMap((report) => report.redirected).filter(({ host }) => !askers.has(host)),
     ({ host, library }) => `${host} ${library}`,
   );
   return {
-    total: reports.reduce((sum, { total }) => sum + total, 0),
+    total: reports.reduce((sum, { total }) => sum + total, 0) - supported,
+    supported,
     crossSlot: merged(reports.flatMap((report) => report.kinds)),
     unsupported: merged(reports.flatMap((report) => report.unsupported ?? [])),
     plainClients: Array.from(clients.values(), (same) =>
@@ -92,19 +98,27 @@ function cellsOf({ count, command, user, library, host, lastAt }: RequestKind): 
   return [`${count}`, command, user, library, host, new Date(lastAt).toISOString().replace(/\.\d+/, '')];
 }
 
-export function linesOf({ total, crossSlot, unsupported, plainClients, silent }: Findings): string[] {
+export function linesOf(findings: Findings): string[] {
+  const { total, supported, crossSlot, unsupported, plainClients, silent } = findings;
   const table = (head: readonly string[], rows: readonly string[][]): string[] =>
     rows.length === 0 ? [] : indented(columns([head, ...rows.map((row) => row.map((cell) => cell || '-'))]));
   const unlisted = total - crossSlot.reduce((sum, { count }) => sum + count, 0);
   const keyText = (key: string): string => JSON.stringify(Buffer.from(key, 'latin1').toString());
   return [
-    `Requests with keys of several slots, since each node started: ${total}`,
+    `Requests with keys of several slots that would be rejected, since each node started: ${total}`,
     ...table(
-      [...KIND_COLUMNS, 'KEYS'],
-      crossSlot.map((kind) => [...cellsOf(kind), kind.keys.map(keyText).join(' ')]),
+      [...KIND_COLUMNS, 'KEYS', 'REJECTED'],
+      crossSlot.map((kind) => [
+        ...cellsOf(kind),
+        kind.keys.map(keyText).join(' '),
+        kind.worksAtProxy === true ? 'without --proxy' : 'everywhere',
+      ]),
     ),
     ...indented(
       unlisted > 0 ? [`and ${counted(unlisted, 'older request')} of kinds that are no longer tracked`] : [],
+    ),
+    ...indented(
+      supported > 0 ? [`Not listed: ${counted(supported, 'request')} that a proxy runs across shards`] : [],
     ),
     '',
     `Other requests that several shards don't support: ${unsupported.reduce((sum, { count }) => sum + count, 0)}`,
@@ -129,13 +143,15 @@ export function linesOf({ total, crossSlot, unsupported, plainClients, silent }:
 }
 
 export function nextSteps(
-  { total, unsupported, plainClients, silent }: Findings,
+  { total, crossSlot, unsupported, plainClients, silent }: Findings,
   { shards, obstacle }: Pick<ShardsStatus, 'shards' | 'obstacle'>,
 ): string[] {
   const repairs = [
     silent.length > 0 && 'Start or upgrade the nodes that did not respond, and check again.',
     total > 0 &&
       'Give the keys of each such request one hash tag, as in {user:1}:name and {user:1}:cart, or send one request for each key. Counts are reset only by a restart, so watch the LAST column.',
+    crossSlot.some(({ worksAtProxy }) => worksAtProxy === true) &&
+      'Requests that are rejected only without --proxy need no change if you send them to a node with that flag.',
     ...new Set(unsupported.map(({ reason }) => UNSUPPORTED[reason][1])),
     plainClients.length > 0 &&
       "Clients without the slot map may not follow redirects. Use their library's cluster mode, or start the nodes with --proxy.",
@@ -146,7 +162,9 @@ export function nextSteps(
     ...(repairs.length > 0
       ? []
       : ['Make sure that the nodes have seen your whole workload, including rare jobs.']),
-    ...(obstacle === null ? [] : ['Then reject cross-slot requests: CONFIG SET cross-slot-requests no']),
+    ...(obstacle === null
+      ? []
+      : ['Then apply the rules of several shards: CONFIG SET cross-slot-requests no']),
     'Then start new nodes as a cluster of their own, and run: kvorum shard add <name> <node-url>',
   ];
 }

@@ -30,6 +30,16 @@ test('shard check sums the reports of all nodes, accepts a client that got the s
   expect(nextSteps(findings, { shards: [], obstacle: null })[0]).toContain('nodes that did not respond');
 });
 
+test('shard check does not report what a proxy has run, and says which requests a proxy could run', () => {
+  const { kinds, ...rest } = report(1, []);
+  const both = [true, false].map((worksAtProxy) => ({ ...kinds[0]!, worksAtProxy }));
+  const findings = findingsOf([
+    { shard: 'main', id: 'n1', report: { ...rest, total: 9, supported: 5, kinds: both } },
+  ]);
+  expect(findings.total).toBe(4);
+  expect(linesOf(findings).join('\n')).toMatch(/without --proxy\n.*everywhere\n +Not listed: 5 requests/);
+});
+
 test.each([
   ['ok', '0-99', 'done'],
   ['ok', '0-5', 'failed'],

@@ -94,14 +94,17 @@ async function originOfShards(link: ClusterLink, opened: Connection[]): Promise<
 }
 
 /**
- * Whether the cluster may have several shards. If the user may not run CLUSTER SHARDS, sends a cross-slot
- * request instead: a cluster that accepts it has only one shard.
+ * Whether the cluster may have several shards. If the user may not run CLUSTER SHARDS, sends cross-slot
+ * requests instead: a cluster that accepts them has only one shard. A proxy rejects only the second.
  */
 async function mayHaveShards(link: ClusterLink): Promise<boolean> {
   const count = await link.shardCount();
   if (count !== null) return count > 1;
-  const [reply] = await link.ask([['EXISTS', '{a}', '{b}']]);
-  return reply instanceof ReplyError && reply.code === 'CROSSSLOT';
+  const replies = await link.ask([
+    ['EXISTS', '{a}', '{b}'],
+    ['SINTERCARD', '2', '{a}', '{b}', 'LIMIT', '1'],
+  ]);
+  return replies.some((reply) => reply instanceof ReplyError && reply.code === 'CROSSSLOT');
 }
 
 /** Redis Cluster rejects cross-slot transactions, so its reads are only pipelined. */

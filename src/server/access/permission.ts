@@ -25,6 +25,7 @@ import { permitCommand, refusedCall, rejectedCommand } from '../../store/command
 import { slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
 import { watchCommand } from '../../store/commands/transaction.ts';
+import { messageCommand, prepareCommand } from '../../store/transactions/calls.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import type { User } from './users.ts';
@@ -36,8 +37,6 @@ export interface Requester {
   follow?(command: DataCommand): DataCommand;
 }
 
-const PREPARE = 'kvorum.prepare';
-
 /** Internal commands whose permissions were already checked; they are being sent to another node. */
 const ALREADY_CHECKED: ReadonlySet<string> = new Set([
   rejectedCommand.name,
@@ -46,7 +45,8 @@ const ALREADY_CHECKED: ReadonlySet<string> = new Set([
   FOR_USER.reading,
   slotsCommand.name,
   deletionResultCommand.name,
-  PREPARE,
+  prepareCommand.name,
+  messageCommand.name,
 ]);
 
 /**
@@ -115,7 +115,12 @@ export function hasPrecondition(call: Call): boolean {
 /** Whether the call decides if other calls of its transaction run. */
 function isCondition(call: Call): boolean {
   const { name } = call.command;
-  return conditionCalls.has(name) || name === PREPARE || name === permitCommand.name || hasPrecondition(call);
+  return (
+    conditionCalls.has(name) ||
+    name === prepareCommand.name ||
+    name === permitCommand.name ||
+    hasPrecondition(call)
+  );
 }
 
 /**

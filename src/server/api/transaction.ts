@@ -1,4 +1,4 @@
-/** `POST /v1/transaction`: conditions, and commands for either outcome, run atomically in one log entry. */
+/** `POST /v1/transaction`: conditions, and commands for either outcome, run atomically. */
 import type { Call } from '../../store/command.ts';
 import type { Comparison, Condition } from '../../store/commands/conditions.ts';
 import { hasKeys } from '../../store/key-specs.ts';

@@ -13,8 +13,8 @@ import { ERRORS, errorText, loading } from '../errors.ts';
 import type { DispatchContext } from './dispatch-context.ts';
 import { worksEarly } from './early.ts';
 import { abort, fail, queue, queueForNode, runTransactionCommand } from './multi.ts';
-import { awaitsSlot, channelRejection, countUnsupported, crossesSlots, isInOtherShard } from './slots.ts';
-import { CROSS_SLOT, hasOneKey } from '../../store/slots/keys.ts';
+import { awaitsSlot, channelRejection, commandRejection, countUnsupported, isInOtherShard } from './slots.ts';
+import { hasOneKey } from '../../store/slots/keys.ts';
 import { select } from './select.ts';
 
 /** Commands that a RESP2 client may send while it is subscribed. */
@@ -185,8 +185,8 @@ function data(connection: DispatchContext, named: DataCommand, args: readonly st
     if (command.flags.includes('no_multi')) return rejectQueued(connection, command);
     if (write) transaction.recordWrite();
   }
-  if (!hasOneKey(command) && crossesSlots(connection, command, args))
-    return reject(connection, command, CROSS_SLOT);
+  const crossing = hasOneKey(command) ? null : commandRejection(connection, command, args);
+  if (crossing !== null) return reject(connection, command, crossing);
   if (!isServed(connection, named, args))
     return reject(connection, command, port.redirection(keySlot(keysOf(command, args)[0] ?? ''), connection));
   connection.show(command, args);

@@ -1,17 +1,20 @@
 /**
- * Checks the hash slots of a request's keys. A cross-slot request is counted or rejected; other requests may
- * be redirected to another shard, or held until their slot has migrated here. This is only an optimisation:
+ * Checks the hash slots of a request's keys. A cross-slot request is counted and may be rejected; other
+ * requests may be redirected to another shard, or held until their slot has migrated here. This is only an
+ * optimisation:
  * `engine/gate.ts` makes the final decision.
  */
 import type { CommandSpec, DataCommand } from '../../store/command.ts';
-import { CROSS_SLOT, SlotFinder } from '../../store/slots/keys.ts';
+import { SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import type { Command, PortContext } from '../commands/context.ts';
 import { slotsOf } from '../engine/gate.ts';
 import type { Request } from '../engine/request.ts';
 import { moved } from '../errors.ts';
+import { crossSlotError } from '../shards/cross-slot.ts';
 import { unsupportedAtProxy } from '../shards/unsupported.ts';
 import { portFor } from '../status.ts';
+import { crossSlotRejection, splitRejection } from '../transactions/planner.ts';
 import type { ConnectionCore } from './connection-core.ts';
 
 /** How long a request waits for a migration's cutover to finish. */
@@ -35,18 +38,29 @@ export function isInOtherShard(port: PortContext, command: DataCommand, args: re
   return router.redirectsToShards(port) && router.isForeign(finder.reset().addCall(command, args).slot, port);
 }
 
-/** Whether the command is rejected because its keys are in several slots. */
-export function crossesSlots(
+/** Returns the error if the command is rejected because its keys are in several slots, otherwise `null`. */
+export function commandRejection(
   connection: ConnectionCore,
   command: DataCommand,
   args: readonly string[],
-): boolean {
-  const { shards } = connection.port;
-  // In a transaction, the check is made once at EXEC for all commands.
-  if (shards === null || (connection.transaction.open && !shards.isStrict)) return false;
-  if (command.name === 'swapdb' && !connection.transaction.open)
-    shards.crossSlot.countUnsupported(command.name, 'swap', connection, connection.port.engine.now());
-  return shards.crosses(command.name, connection, finder.reset().addCall(command, args));
+): string | null {
+  const { shards, proxy, engine } = connection.port;
+  const { open } = connection.transaction;
+  // A transaction is counted once, at EXEC, unless one of its commands is rejected.
+  if (shards === null || (open && !shards.isStrict)) return null;
+  if (command.name === 'swapdb' && !open)
+    shards.crossSlot.countUnsupported(command.name, 'swap', connection, engine.now());
+  const slots = finder.reset().addCall(command, args);
+  if (slots.slot !== SEVERAL_SLOTS) return null;
+  const rejection = splitRejection({ command, args }, open);
+  if (open && proxy && rejection === null) return null;
+  return crossSlotError(shards, {
+    command: command.name,
+    sender: connection,
+    slots,
+    isProxied: proxy,
+    rejection,
+  });
 }
 
 /** Counts a local command if it is one that `kvorum shard check` reports. */
@@ -67,7 +81,16 @@ export function slotRejection(
   const { port } = connection;
   port.shards?.crossSlot.inspect(request, connection, port.proxy, port.engine);
   const slots = slotsOf(request);
-  if (port.shards?.crosses(name, connection, slots) === true) return CROSS_SLOT;
+  if (slots.slot === SEVERAL_SLOTS && port.shards !== null) {
+    const rejection = crossSlotRejection(request);
+    return crossSlotError(port.shards, {
+      command: name,
+      sender: connection,
+      slots,
+      isProxied: port.proxy,
+      rejection,
+    });
+  }
   return port.router.isForeign(slots.slot, port) ? port.redirection(slots.slot, connection) : null;
 }
 

@@ -18,9 +18,11 @@ import type { Command } from '../commands/context.ts';
 import { GONE } from '../engine/blocked-clients.ts';
 import { type Client, isWrite, type Request, unknownToLeader, type Waits } from '../engine/request.ts';
 import { slotsOf } from '../engine/gate.ts';
-import { CROSS_SLOT } from '../../store/slots/keys.ts';
+import { SEVERAL_SLOTS } from '../../store/slots/keys.ts';
 import { clusterDown } from '../errors.ts';
 import { isRemote, PROXY_MODE, type Route } from '../routing/router.ts';
+import { crossSlotError } from '../shards/cross-slot.ts';
+import { crossSlotRejection } from '../transactions/planner.ts';
 import { addressOf, type Caller, clientOf, Unconfirmed } from './admission.ts';
 import { HttpError } from './errors.ts';
 import { type Json, JsonReply } from '../json-reply.ts';
@@ -144,20 +146,28 @@ class Submission implements Client, Requester {
     const { engine, shards, router } = this.#caller;
     if (this.#awaitsVersion) await awaitVersion(() => this.#awaitsVersion);
     shards?.crossSlot.inspect(this.#request, this, true, engine);
-    if (
-      shards?.crosses(
-        this.#request.kind === 'command' ? this.#request.command.name : 'exec',
-        this,
-        slotsOf(this.#request),
-      ) === true
-    )
-      throw HttpError.of(CROSS_SLOT);
+    const error = this.#crossSlotError();
+    if (error !== null) throw HttpError.of(error);
     const route = router.route([this.#request], isWrite(this.#request), PROXY_MODE);
     if (isRemote(route) && this.#caller.provisionalAt !== undefined) throw new Unconfirmed();
     this.#submit(route);
     await this.#replied.promise;
     if (this.#isUnconfirmed) throw new Unconfirmed();
     return resultOf(this.reply);
+  }
+
+  #crossSlotError(): string | null {
+    const [{ shards }, request] = [this.#caller, this.#request];
+    const slots = slotsOf(request);
+    if (shards === undefined || shards === null || slots.slot !== SEVERAL_SLOTS) return null;
+    const command = request.kind === 'command' ? request.command.name : 'exec';
+    return crossSlotError(shards, {
+      command,
+      sender: this,
+      slots,
+      isProxied: true,
+      rejection: crossSlotRejection(request),
+    });
   }
 
   get #awaitsVersion(): boolean {

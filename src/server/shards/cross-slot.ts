@@ -2,8 +2,10 @@
  * Counts requests that work with one shard but not with several, mostly those whose keys are in different
  * slots. This shows an operator which clients would break before a shard is added.
  */
-import type { SlotFinder } from '../../store/slots/keys.ts';
+import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { CROSS_SLOT, type SlotFinder } from '../../store/slots/keys.ts';
 import type { Request } from '../engine/request.ts';
+import { ERRORS, errorText } from '../errors.ts';
 import { startOf } from '../resp/start-of.ts';
 import { type Unsupported, unsupportedInTransaction } from './unsupported.ts';
 
@@ -32,6 +34,8 @@ export interface RequestKind {
 export interface CrossSlotKind extends RequestKind {
   /** Two keys of the latest request that are in different slots. */
   keys: readonly [string, string];
+  /** Whether only clients that follow redirects get an error. Missing in reports of release 0.4.0. */
+  readonly worksAtProxy?: boolean;
 }
 
 export interface UnsupportedKind extends RequestKind {
@@ -48,6 +52,9 @@ export interface Redirected {
 /** The counts since the node started. */
 export interface CrossSlotReport {
   readonly total: number;
+  /** How many of them came to a proxy and work across shards. Missing in reports of release 0.4.0. */
+  readonly supported?: number;
+  /** The other requests. */
   readonly kinds: readonly CrossSlotKind[];
   /** Missing in reports of release 0.4.0. */
   readonly unsupported?: readonly UnsupportedKind[];
@@ -56,8 +63,42 @@ export interface CrossSlotReport {
   readonly askers: readonly string[];
 }
 
+/** A request with keys in several slots. */
+export interface Crossing {
+  readonly command: string;
+  readonly sender: Sender;
+  readonly slots: Pick<SlotFinder, 'first' | 'other'>;
+  /** Whether the client treats the cluster as a single server. */
+  readonly isProxied: boolean;
+  /** The error that the request gets at a proxy, or null if a proxy can run it across shards. */
+  readonly rejection: string | null;
+}
+
+/** What {@link crossSlotError} needs from `shards.ts`. */
+interface CrossSlotPolicy {
+  readonly crossSlot: CrossSlotCounts;
+  readonly isStrict: boolean;
+  readonly node: { readonly engine: { now(): number }; readonly store: { readonly format: number } };
+}
+
+/** Counts a request with keys in several slots. Returns its error, or null if it may run. */
+export function crossSlotError(
+  { crossSlot, isStrict, node }: CrossSlotPolicy,
+  crossing: Crossing,
+): string | null {
+  const { command, sender, slots, isProxied, rejection } = crossing;
+  if (isProxied && rejection === null) crossSlot.countSupported();
+  else crossSlot.count(command, sender, slots, node.engine.now(), rejection === null);
+  if (!isStrict) return null;
+  if (!isProxied) return CROSS_SLOT;
+  return (
+    rejection ?? (node.store.format < FORMAT_WITH_BUDGETS ? errorText(ERRORS.crossSlotNotFinalized) : null)
+  );
+}
+
 export class CrossSlotCounts {
   total = 0;
+  #supported = 0;
   readonly #kinds = new Map<string, CrossSlotKind>();
   readonly #unsupported = new Map<string, UnsupportedKind>();
   /** Hosts from which a client has requested the slot map. */
@@ -68,11 +109,18 @@ export class CrossSlotCounts {
     sender: Sender,
     { first, other }: Pick<SlotFinder, 'first' | 'other'>,
     now: number,
+    worksAtProxy = false,
   ): void {
     const [user, library] = [sender.userName ?? '', libraryOf(sender)];
     const keys = [startOf(first, SHOWN_BYTES_MAX), startOf(other, SHOWN_BYTES_MAX)] as const;
     this.total++;
-    tally(this.#kinds, '', { command, user, library, host: hostOf(sender), count: 1, keys, lastAt: now });
+    const kind = { command, user, library, host: hostOf(sender), count: 1, keys, lastAt: now, worksAtProxy };
+    tally(this.#kinds, worksAtProxy ? 'proxy' : '', kind);
+  }
+
+  countSupported(): void {
+    this.total++;
+    this.#supported++;
   }
 
   countUnsupported(command: string, reason: Unsupported, sender: Sender, now: number): void {
@@ -114,6 +162,7 @@ export class CrossSlotCounts {
     }
     return {
       total: this.total,
+      supported: this.#supported,
       kinds: [...this.#kinds.values()],
       unsupported: [...this.#unsupported.values()],
       redirected: [...plain.values()],

@@ -22,9 +22,13 @@ function shasOf({ command: { name }, args }: Call): readonly string[] {
   return name === 'script|exists' || name === 'script|show' ? args.slice(2) : NONE;
 }
 
-/** Whether the call itself caches the script. */
-function caches({ command: { name }, args }: Call, sha: string): boolean {
-  const body = name === 'eval' ? args[1] : name === 'script|load' ? args[2] : undefined;
+/** Returns the script that the call itself caches. */
+function bodyOf({ command: { name }, args }: Call): string | undefined {
+  return name === 'eval' ? args[1] : name === 'script|load' ? args[2] : undefined;
+}
+
+function caches(call: Call, sha: string): boolean {
+  const body = bodyOf(call);
   return body !== undefined && sha1(body) === sha;
 }
 
@@ -78,6 +82,25 @@ export class ScriptCopier {
       // would be partly executed, so it is rejected.
       if (!request.calls.some((call) => caches(call, sha)))
         return errorText(ERRORS.shardDown, { shard: down });
+    }
+    return null;
+  }
+
+  /**
+   * For a transaction across shards that caches a script and later names it, perhaps in another shard: loads
+   * the script into `shard`, from where {@link provide} can copy it. Resolves to an error if that is unknown.
+   */
+  async loadOwnScripts(request: Request, shard: string): Promise<string | null> {
+    if (request.kind !== 'transaction') return null;
+    const named = new Set<string>();
+    for (const call of request.calls.toReversed()) {
+      for (const sha of shasOf(call)) named.add(sha.toLowerCase());
+      const body = named.size === 0 ? undefined : bodyOf(call);
+      if (body === undefined || !named.delete(sha1(body))) continue;
+      // A script that does not compile is not cached by the transaction either.
+      const loaded = await this.#shardClient.call(shard, ['script', 'load', body]);
+      if (loaded === null || (typeof loaded === 'string' && errorCodeOf(loaded) === 'UNKNOWN'))
+        return errorText(ERRORS.shardDown, { shard });
     }
     return null;
   }

@@ -50,11 +50,11 @@ export class ShardClient {
   /**
    * Runs one client's requests in the shard that `shardOf` returns, which is the shard of the first request.
    * Retries until at least one request gets a reply. If `left` in the result counts all of them, no shard
-   * accepted them before the timeout. For `buffer`, see {@link Relay}.
+   * accepted them before the timeout, or before `shardOf` returned null. For `buffer`, see {@link Relay}.
    */
   async run(
     requests: readonly Request[],
-    shardOf: () => string,
+    shardOf: () => string | null,
     buffer: ReplyWriter | null = null,
   ): Promise<Relayed> {
     const since = this.#node.clock.monotonic();
@@ -64,16 +64,18 @@ export class ShardClient {
       [ms, tried] = [Math.min(2 * ms, RETRY_MS_MAX), tried.slice(0, 1)]
     ) {
       const shard = shardOf();
+      if (shard === null) break;
       const target = this.#targetOf(shard, tried.some(isWrite), 'shared');
       const client = requests[0]?.client;
       if (target !== null && client !== undefined) {
         const { replied, left } = await new Relay(client, buffer).run(tried, (each) => target.submit(each));
         if (left < tried.length) return { replied, left: left + requests.length - tried.length };
       }
-      if (this.#stopped || !this.#outages.allowsRetry(shardOf(), since))
-        return { replied: 0, left: requests.length };
-      if (shardOf() === shard) await this.#remoteShards.changed.next(ms);
+      const next = shardOf();
+      if (next === null || this.#stopped || !this.#outages.allowsRetry(next, since)) break;
+      if (next === shard) await this.#remoteShards.changed.next(ms);
     }
+    return { replied: 0, left: requests.length };
   }
 
   /** Runs one request. Resolves to its buffered reply, or to null if it was not run. */

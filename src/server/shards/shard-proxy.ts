@@ -4,13 +4,15 @@
  *
  * A client's requests take effect in order. Consecutive requests for one shard are sent as a batch, and the
  * next shard's batch is sent once they have their replies. Consecutive reads may run concurrently; see
- * `parallel-reads.ts`.
+ * `parallel-reads.ts`. A request with slots in several shards runs alone: see `../transactions/`.
  */
 import { isKeylessLeaseCommand, needsAllShards } from '../../store/slots/all-keys.ts';
+import { CROSS_SLOT, SEVERAL_SLOTS } from '../../store/slots/keys.ts';
 import { mayBeStale, slotsOf } from '../engine/gate.ts';
 import type { Client, Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { LARGE_RESPONSE_BYTES } from '../routing/leader.ts';
+import { allSlotsOf, planOf } from '../transactions/planner.ts';
 import type { ShardClient } from './shard-client.ts';
 import type { RemoteShards } from './remote-shards.ts';
 import { type ShardNode, sleep } from './node.ts';
@@ -19,6 +21,8 @@ import { isVersionedRead, PARALLEL_ROUND_TRIPS, readInParallel } from './paralle
 import { writeBufferedReply } from './replies.ts';
 import type { ScriptCopier } from './script-copier.ts';
 import type { FanOutCommands } from './fan-out.ts';
+import type { Transactions } from './transactions.ts';
+import { watchAcrossShards } from './watch-across.ts';
 
 /** Maximum number of concurrent reads per client. Their replies are buffered here and delivered in order. */
 const READS_MAX = 64;
@@ -37,6 +41,7 @@ export interface ShardProxyParts {
   readonly shardClient: ShardClient;
   readonly spreads: FanOutCommands;
   readonly scripts: ScriptCopier;
+  readonly transactions: Transactions;
 }
 
 export class ShardProxy {
@@ -69,17 +74,30 @@ export class ShardProxy {
     this.#lines.delete(client);
   }
 
-  readonly #shardOf = (request: Request): string => {
+  /** Returns null if the request has slots in several shards. */
+  readonly #shardOf = (request: Request): string | null => {
     const { shard } = this.#node.store;
     const { slot } = slotsOf(request);
     const isServing = shard.hasOthers && !mayBeStale(shard, this.#node.clusterId);
     if (slot >= 0 && isServing) return this.#parts.remoteShards.ownerOf(slot);
+    // A client that blocked before the second shard was added gets its error from this shard's gate.
+    if (slot === SEVERAL_SLOTS && isServing && !(request.kind === 'command' && request.waits !== undefined)) {
+      const [owner = null, other] = this.#ownersOf(request);
+      return other === undefined ? owner : null;
+    }
     if (request.kind !== 'command') return shard.name;
     // PUBLISH goes through the first shard's log, so that all subscribers see messages in the same order.
     const isForFirst =
       request.command.name === 'publish' || (isServing && isKeylessLeaseCommand(request.command));
     return (isForFirst ? shard.state?.shards[0]?.name : undefined) ?? shard.name;
   };
+
+  /** For a request in one slot. */
+  readonly #shardOfRead = (request: Request): string => this.#shardOf(request) ?? this.#node.store.shard.name;
+
+  #ownersOf(request: Request): string[] {
+    return [...new Set(allSlotsOf(request).map((slot) => this.#parts.remoteShards.ownerOf(slot)))];
+  }
 
   /** Runs requests from the head of the client's queue and removes them. Resolves to the number completed. */
   async #next(client: Client, line: Line): Promise<number> {
@@ -95,6 +113,10 @@ export class ShardProxy {
     const reads = this.#parallelReads(line);
     if (reads.length > 0) return this.#read(client, line, reads);
     const shard = this.#shardOf(first);
+    if (shard === null) {
+      await this.#runAcrossShards(first, isWhole);
+      return requests.splice(0, 1).length;
+    }
     const needsScripts = (request: Request): boolean =>
       isWhole && scripts.unchecked(request, shard).length > 0;
     const error =
@@ -114,8 +136,29 @@ export class ShardProxy {
       requests.splice(0, together.length - left);
       return replied;
     }
+    // A migration has divided the slots of the first request among several shards.
+    if (this.#shardOf(first) === null) return 0;
     for (const request of requests.splice(0, left)) client.refused(request);
     return left;
+  }
+
+  /** Runs a request with slots in several shards, and writes its reply. */
+  async #runAcrossShards(request: Request, isWhole: boolean): Promise<void> {
+    const { outages, scripts, transactions } = this.#parts;
+    const { client } = request;
+    if (!isWhole) return client.reply.error(CROSS_SLOT);
+    if (request.kind === 'watch') {
+      if (await watchAcrossShards(this.#parts, request, this.#node.clock.monotonic())) return;
+    } else {
+      const plan = planOf(request);
+      if (typeof plan === 'string') return client.reply.error(plan);
+      const error = await scripts.loadOwnScripts(request, this.#ownersOf(request)[0] ?? '');
+      if (error !== null) return client.reply.error(error);
+      if (await transactions.run(plan, request)) return;
+    }
+    const shard = this.#ownersOf(request).find((owner) => outages.isDown(owner));
+    if (shard === undefined) client.refused(request);
+    else client.reply.error(errorText(ERRORS.shardDown, { shard }));
   }
 
   /** Returns the error for a transaction with a command that needs all shards, or null for other requests. */
@@ -141,15 +184,18 @@ export class ShardProxy {
    */
   #parallelReads(line: Line): Request[] {
     if (line.serial > 0 || line.requests.length <= PARALLEL_ROUND_TRIPS) return [];
-    const reads = this.#prefix(line, (request, at) => at < READS_MAX && isVersionedRead(request));
-    const visits = reads.map(this.#shardOf).filter((shard, at, shards) => shard !== shards[at - 1]);
+    const reads = this.#prefix(
+      line,
+      (request, at) => at < READS_MAX && isVersionedRead(request) && slotsOf(request).slot >= 0,
+    );
+    const visits = reads.map(this.#shardOfRead).filter((shard, at, shards) => shard !== shards[at - 1]);
     const isWorthwhile = visits.length > PARALLEL_ROUND_TRIPS;
     return isWorthwhile && !visits.some((shard) => this.#parts.outages.isDown(shard)) ? reads : [];
   }
 
   async #read(client: Client, line: Line, reads: readonly Request[]): Promise<number> {
     const { requests } = line;
-    const replies = await readInParallel(this.#parts.shardClient, reads, this.#shardOf);
+    const replies = await readInParallel(this.#parts.shardClient, reads, this.#shardOfRead);
     // Run any remaining reads serially: keys that keep changing would make every concurrent attempt fail.
     line.serial = reads.length;
     requests.splice(0, replies.length);

@@ -24,7 +24,6 @@ import { whyNoShardCanBeAdded } from '../../store/slots/membership.ts';
 import { contains } from '../../store/slots/ranges.ts';
 import type { Shard } from '../../store/slots/shard.ts';
 import { keySlot, SLOTS } from '../../store/slots/slot.ts';
-import { SEVERAL_SLOTS, type SlotFinder } from '../../store/slots/keys.ts';
 import { haveSameLineage } from '../../wal/cluster-id.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { mayBeStale } from '../engine/gate.ts';
@@ -134,6 +133,7 @@ export class Shards {
       shardClient,
       spreads: fanOut,
       scripts,
+      transactions: this.transactions,
     });
     node.router.attach(this);
     this.remoteKeys = new RemoteKeys(node, remoteShards);
@@ -162,7 +162,7 @@ export class Shards {
     return this.node.store.shard;
   }
 
-  /** Whether all keys of a request must hash to the same slot. */
+  /** Whether the rules of several shards apply to requests with keys in several slots. */
   get isStrict(): boolean {
     return this.own.isStrict(this.node.store.meta);
   }
@@ -201,13 +201,6 @@ export class Shards {
     return this.remoteShards.all.flatMap(
       ({ view }) => (view && differenceOfShards(own, view, needsGivenPassword(this.node.store))) ?? [],
     );
-  }
-
-  /** Counts the request if its keys are in different slots. Returns whether it must be rejected for that. */
-  crosses(command: string, sender: Sender, slots: SlotFinder): boolean {
-    if (slots.slot !== SEVERAL_SLOTS) return false;
-    this.crossSlot.count(command, sender, slots, this.node.engine.now());
-    return this.isStrict;
   }
 
   stop(): void {

@@ -73,7 +73,7 @@ export function planOf(request: Request): Plan | string {
   const calls = callsOf(request);
   const rejection = crossSlotRejection(request) ?? allShardsRejection(calls);
   if (rejection !== null) return rejection;
-  const slots = slotsOfPlan(request);
+  const slots = allSlotsOf(request);
   const [first] = slots;
   if (first === undefined || (request.kind === 'command' && mayWait(request.command, request.args)))
     return NOT_PLANNED;
@@ -102,12 +102,15 @@ function allShardsRejection(calls: readonly Call[]): string | null {
   return common === undefined ? null : errorText(ERRORS.commonInTransaction, { command: common });
 }
 
-/** In the order of the keys, with the watched keys last. */
-function slotsOfPlan(request: Request): number[] {
-  const keys = callsOf(request).flatMap(({ command, args }) => {
-    if (command === ifCommand) return args.slice(1, 2);
-    return command === versionsCommand ? args.slice(1) : keysOf(command, args);
-  });
+/** Returns each slot of the request once, in the order of its keys, with the watched keys last. */
+export function allSlotsOf(request: Request): number[] {
+  const keys =
+    request.kind === 'watch'
+      ? [...request.keys]
+      : callsOf(request).flatMap(({ command, args }) => {
+          if (command === ifCommand) return args.slice(1, 2);
+          return command === versionsCommand ? args.slice(1) : keysOf(command, args);
+        });
   if (request.kind === 'transaction') for (const { key } of request.watches) keys.push(key);
   return [...new Set(keys.map((key) => keySlot(key)))];
 }
