@@ -257,7 +257,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-proxy-gives-up',
     fault: 'a proxy holds a request for as long as its shard is unavailable',
     file: 'server/shards/shard-client.ts',
-    find: ' || !this.#outages.allowsRetry(shardOf(), since))',
+    find: ' || !this.#outages.allowsRetry(next, since))',
     replace: ')',
   },
   {
