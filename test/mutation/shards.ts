@@ -292,9 +292,9 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-read-order',
     fault: 'pipelined reads at a proxy overtake each other',
-    file: 'server/shards/parallel-reads.ts',
-    find: 'end === -1 ? replies : replies.slice(0, end)',
-    replace: 'replies',
+    file: 'server/transactions/versioned-read.ts',
+    find: 'part.request(client, versions[at] ?? [])',
+    replace: 'part.request(client, [])',
   },
   {
     name: 'shard-publish-first',

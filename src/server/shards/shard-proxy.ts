@@ -3,13 +3,15 @@
  * HTTP API. Requests of other clients come here only if they involve all shards.
  *
  * A client's requests take effect in order. Consecutive requests for one shard are sent as a batch, and the
- * next shard's batch is sent once they have their replies. Consecutive reads may run concurrently; see
- * `parallel-reads.ts`. A request with slots in several shards runs alone: see `../transactions/`.
+ * next shard's batch is sent once they have their replies. A pipeline that keeps changing shards is combined
+ * instead; see `pipelines.ts`. A request with slots in several shards runs alone: see `../transactions/`.
  */
+import { ByteReader } from '../../store/base/bytes.ts';
+import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { isKeylessLeaseCommand, needsAllShards } from '../../store/slots/all-keys.ts';
 import { CROSS_SLOT, SEVERAL_SLOTS } from '../../store/slots/keys.ts';
 import { mayBeStale, slotsOf } from '../engine/gate.ts';
-import type { Client, Request } from '../engine/request.ts';
+import { type Client, replyUnknown, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { LARGE_RESPONSE_BYTES } from '../routing/leader.ts';
 import { allSlotsOf, planOf } from '../transactions/planner.ts';
@@ -17,21 +19,17 @@ import type { ShardClient } from './shard-client.ts';
 import type { RemoteShards } from './remote-shards.ts';
 import { type ShardNode, sleep } from './node.ts';
 import type { Outages } from './outages.ts';
-import { isVersionedRead, PARALLEL_ROUND_TRIPS, readInParallel } from './parallel-reads.ts';
-import { writeBufferedReply } from './replies.ts';
+import { type Group, groupOf } from './pipelines.ts';
 import type { ScriptCopier } from './script-copier.ts';
 import type { FanOutCommands } from './fan-out.ts';
 import type { Transactions } from './transactions.ts';
 import { watchAcrossShards } from './watch-across.ts';
 
-/** Maximum number of concurrent reads per client. Their replies are buffered here and delivered in order. */
-const READS_MAX = 64;
-
 interface Line {
   readonly requests: Request[];
   /** Whether the client treats the cluster as a single server. */
   readonly isWhole: boolean;
-  /** The number of requests that must complete before reads may run concurrently again. */
+  /** The number of requests that must complete before any are combined again. */
   serial: number;
 }
 
@@ -48,6 +46,11 @@ export class ShardProxy {
   readonly #node: ShardNode;
   readonly #parts: ShardProxyParts;
   readonly #lines = new Map<Client, Line>();
+  /**
+   * Whether a group with writes is running. Concurrent groups would mostly conflict, and the batches of
+   * concurrent clients share their commits anyway.
+   */
+  #isLocking = false;
 
   constructor(node: ShardNode, parts: ShardProxyParts) {
     this.#node = node;
@@ -92,11 +95,10 @@ export class ShardProxy {
     return (isForFirst ? shard.state?.shards[0]?.name : undefined) ?? shard.name;
   };
 
-  /** For a request in one slot. */
-  readonly #shardOfRead = (request: Request): string => this.#shardOf(request) ?? this.#node.store.shard.name;
+  readonly #ownerOf = (slot: number): string => this.#parts.remoteShards.ownerOf(slot);
 
   #ownersOf(request: Request): string[] {
-    return [...new Set(allSlotsOf(request).map((slot) => this.#parts.remoteShards.ownerOf(slot)))];
+    return [...new Set(allSlotsOf(request).map(this.#ownerOf))];
   }
 
   /** Runs requests from the head of the client's queue and removes them. Resolves to the number completed. */
@@ -110,8 +112,8 @@ export class ShardProxy {
       else if ((await spread?.(first)) === false) client.refused(first);
       return requests.splice(0, 1).length;
     }
-    const reads = this.#parallelReads(line);
-    if (reads.length > 0) return this.#read(client, line, reads);
+    const group = this.#groupOf(line);
+    if (group !== null) return this.#runGroup(client, line, group);
     const shard = this.#shardOf(first);
     if (shard === null) {
       await this.#runAcrossShards(first, isWhole);
@@ -179,32 +181,33 @@ export class ShardProxy {
     return requests.slice(0, end === -1 ? undefined : end);
   }
 
-  /**
-   * Returns the reads at the head of the queue if running them concurrently saves round trips, or else none.
-   */
-  #parallelReads(line: Line): Request[] {
-    if (line.serial > 0 || line.requests.length <= PARALLEL_ROUND_TRIPS) return [];
-    const reads = this.#prefix(
-      line,
-      (request, at) => at < READS_MAX && isVersionedRead(request) && slotsOf(request).slot >= 0,
-    );
-    const visits = reads.map(this.#shardOfRead).filter((shard, at, shards) => shard !== shards[at - 1]);
-    const isWorthwhile = visits.length > PARALLEL_ROUND_TRIPS;
-    return isWorthwhile && !visits.some((shard) => this.#parts.outages.isDown(shard)) ? reads : [];
+  #groupOf({ requests, isWhole, serial }: Line): Group | null {
+    const { shard } = this.#node.store;
+    if (serial > 0 || !isWhole || !shard.hasOthers) return null;
+    return groupOf(requests, { ownerOf: this.#ownerOf, ownShard: shard.name, mayLock: !this.#isLocking });
   }
 
-  async #read(client: Client, line: Line, reads: readonly Request[]): Promise<number> {
-    const { requests } = line;
-    const replies = await readInParallel(this.#parts.shardClient, reads, this.#shardOfRead);
-    // Run any remaining reads serially: keys that keep changing would make every concurrent attempt fail.
-    line.serial = reads.length;
-    requests.splice(0, replies.length);
-    for (const reply of replies) writeBufferedReply(reply, client);
-    const bytes = replies.reduce((sum, { length }) => sum + length, 0);
-    if (bytes < LARGE_RESPONSE_BYTES || client.takeBack === undefined) return replies.length;
+  /** Runs the group at the head of the client's queue. If that fails, its requests run one after another. */
+  async #runGroup(client: Client, line: Line, { plan, requests }: Group): Promise<number> {
+    const locks = !plan.isVersionedRead;
+    if (locks) this.#isLocking = true;
+    const replies = await this.#parts.transactions.attempt(plan, client);
+    if (locks) this.#isLocking = false;
+    if (replies === null) {
+      line.serial = requests.length;
+      return 0;
+    }
+    line.requests.splice(0, requests.length);
+    if (replies === 'unknown') {
+      for (const request of requests) replyUnknown(request.client);
+      return requests.length;
+    }
+    const reader = new ByteReader(replies);
+    for (const request of requests) writeEncodedReply(reader, request.client.reply);
+    if (replies.length < LARGE_RESPONSE_BYTES || client.takeBack === undefined) return requests.length;
     // Backpressure: the client resubmits the rest once its socket has drained these replies.
-    const rest = requests.splice(0);
+    const rest = line.requests.splice(0);
     client.takeBack(rest);
-    return replies.length + rest.length;
+    return requests.length + rest.length;
   }
 }

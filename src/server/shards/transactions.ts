@@ -80,7 +80,7 @@ export class Transactions {
       return true;
     }
     const once = 'once' in request ? request.once : null;
-    const outcome = await this.#manager.run(plan, { client, once, failsFast: false });
+    const outcome = await this.#manager.run(plan, client, once);
     if (outcome.reason === 'unavailable') return false;
     if (outcome.reason === 'unknown') replyUnknown(client);
     else if (outcome.reason === 'rejected') client.reply.error(outcome.error);
@@ -90,14 +90,14 @@ export class Transactions {
   }
 
   /**
-   * Like `run`, but resolves to the encoded reply, and does not wait for an unavailable shard. Resolves to
-   * null if some shard has not run its pieces: then nothing was applied.
+   * Like `run`, but resolves to the encoded reply, and waits neither for locked slots nor for an
+   * unavailable shard. Resolves to null if nothing was applied.
    */
   async attempt(plan: Plan, client: Client): Promise<Uint8Array | 'unknown' | null> {
     if (this.#isDoubted) return null;
-    const outcome = await this.#manager.run(plan, { client, once: null, failsFast: true });
-    if (outcome.reason === 'unknown') return 'unknown';
-    return outcome.reason === 'replied' && outcome.isWhole ? outcome.reply : null;
+    const outcome = await this.#manager.tryOnce(plan, client);
+    if (outcome?.reason === 'unknown') return 'unknown';
+    return outcome?.reason === 'replied' && outcome.isWhole ? outcome.reply : null;
   }
 
   /**

@@ -66,13 +66,6 @@ export type Outcome =
   | { readonly reason: 'unknown' }
   | Extract<Failure, { reason: 'unavailable' | 'rejected' }>;
 
-export interface RunOptions {
-  readonly client: Client;
-  readonly once: Once | null;
-  /** Whether to give up immediately if a shard is unavailable. */
-  readonly failsFast: boolean;
-}
-
 type Work = (attempt: Attempt) => Promise<Outcome | Failure>;
 
 export class Manager {
@@ -104,7 +97,7 @@ export class Manager {
     return this.#openRequests === 0;
   }
 
-  async run(plan: Plan, { client, once, failsFast }: RunOptions): Promise<Outcome> {
+  async run(plan: Plan, client: Client, once: Once | null): Promise<Outcome> {
     const { heldBytes } = this.#context;
     if (heldBytes > PENDING_BYTES_MAX) {
       this.statistics.aborted.rejected++;
@@ -112,10 +105,34 @@ export class Manager {
     }
     const { slots, watches } = plan;
     const needsNoLocks = plan.isVersionedRead && once === null && watches.length === 0;
-    const reply = needsNoLocks ? await this.#read(plan, client) : null;
+    const reply = needsNoLocks ? await this.#read(plan, client, LOCK_FREE_READS_MAX) : null;
     if (reply !== null) return { reason: 'replied', reply, isWhole: true };
     const options = { client, slots, watches, once, waits: false, timeoutMs: this.#timeoutMs };
-    return this.#retry(options, failsFast, (attempt) => this.#runSteps(attempt, plan, once));
+    return this.#retry(options, (attempt) => this.#runSteps(attempt, plan, once));
+  }
+
+  /**
+   * Makes one attempt, for a caller that has another way to run the plan. A read takes no locks. Resolves to
+   * null if the attempt has failed and nothing was applied.
+   */
+  async tryOnce(plan: Plan, client: Client): Promise<Outcome | null> {
+    if (this.#context.heldBytes > PENDING_BYTES_MAX) return null;
+    if (plan.isVersionedRead) {
+      const reply = await this.#read(plan, client, 1);
+      return reply && { reason: 'replied', reply, isWhole: true };
+    }
+    const { slots, watches } = plan;
+    const options = { client, slots, watches, once: null, waits: false, timeoutMs: this.#timeoutMs };
+    const result = await this.#attempt(options, Infinity, (attempt) => this.#runSteps(attempt, plan, null));
+    // Nothing was aborted if the upgrade is not finalized.
+    if (result !== NOT_FINALIZED) this.#count(result);
+    return result.reason === 'replied' || result.reason === 'unknown' ? result : null;
+  }
+
+  #count({ reason }: Outcome | Failure): void {
+    if (reason === 'replied') this.statistics.committed++;
+    else if (reason === 'unknown') this.statistics.unknown++;
+    else if (reason !== 'finished') this.statistics.aborted[reason === 'stale' ? 'conflict' : reason]++;
   }
 
   /** Locks all slots, and calls `work` once. The outcome is `replied` if they stayed locked meanwhile. */
@@ -123,7 +140,7 @@ export class Manager {
     const slots = Array.from({ length: SLOTS }, (_, slot) => slot);
     const timeoutMs = ALL_SLOTS_TIMEOUT_FACTOR * this.#timeoutMs;
     const options = { client: NODE_CLIENT, slots, watches: [], once: null, waits: true, timeoutMs };
-    return this.#retry(options, false, async (attempt) => {
+    return this.#retry(options, async (attempt) => {
       const prepared = await attempt.prepare([]);
       if ('reason' in prepared) return prepared;
       await work(attempt.id);
@@ -133,11 +150,11 @@ export class Manager {
   }
 
   /** Resolves to null if the read has to run as a transaction. */
-  async #read(plan: Plan, client: Client): Promise<Uint8Array | null> {
+  async #read(plan: Plan, client: Client, attempts: number): Promise<Uint8Array | null> {
     const { participants } = this.#context;
     const shards = new Set(plan.slots.map((slot) => participants.ownerOf(slot)));
     if ((await this.#obstacleIn([...shards])) !== null) return null;
-    for (let left = LOCK_FREE_READS_MAX; left > 0; left--) {
+    for (let left = attempts; left > 0; left--) {
       const reply = await readWithoutLocks(participants, plan, client);
       if (reply !== 'changed') return (reply?.length ?? 0) > FORWARDED_REPLY_BYTES_MAX ? null : reply;
       this.statistics.readRetries++;
@@ -169,8 +186,7 @@ export class Manager {
     return result === 'unknown' ? { reason: 'unknown' } : result;
   }
 
-  async #retry(first: AttemptOptions, failsFast: boolean, work: Work): Promise<Outcome> {
-    const { statistics } = this;
+  async #retry(first: AttemptOptions, work: Work): Promise<Outcome> {
     let until = this.#clock.monotonic() + RETRY_MS_MAX;
     let options = first;
     let unavailableSince: number | undefined;
@@ -185,18 +201,14 @@ export class Manager {
     };
     for (;;) {
       const result = await this.#attempt(options, until, tracked);
-      if (result.reason === 'finished') return result;
-      if (result.reason === 'replied') {
-        statistics.committed++;
-        return result;
-      }
       if (result.reason === 'unknown') {
         isInDoubt = true;
         if (options.once === null) break;
         needsLookUp = true;
         continue;
       }
-      statistics.aborted[result.reason === 'stale' ? 'conflict' : result.reason]++;
+      this.#count(result);
+      if (result.reason === 'finished' || result.reason === 'replied') return result;
       if (result.reason === 'timeout')
         options = {
           ...options,
@@ -213,14 +225,14 @@ export class Manager {
         const finished = await this.#lookUp(options);
         if (finished !== null) return finished;
       }
-      if (result.reason === 'unavailable' && !failsFast) {
+      if (result.reason === 'unavailable') {
         unavailableSince ??= this.#clock.monotonic();
         if (await this.#context.participants.backOff(result.shard, unavailableSince)) continue;
       }
       if (isInDoubt) break;
       return result;
     }
-    statistics.unknown++;
+    this.statistics.unknown++;
     return { reason: 'unknown' };
   }
 
