@@ -1,7 +1,7 @@
 /**
  * Removes the safety guards one at a time, and runs the simulator to find the resulting bug:
  *
- *   npm run test:mutation [-- --only NAME,NAME --seeds N --jobs N]
+ *   npm run test:mutation [-- --group NAME --only NAME,NAME --seeds N --jobs N]
  *
  * For each guard, prints the first seed that detects its removal, and the violated invariant. If N seeds
  * detect nothing, the simulator's golden scripts are tried, each of which provokes one risky situation on
@@ -12,12 +12,10 @@ import { spawn } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { LEASES } from './leases.ts';
+import { ALL, GROUPS, type Mutations } from './groups.ts';
 import { MUTATION_VARIABLE } from './mutate.ts';
-import { type Edit, MUTATIONS, type Mutation } from './mutations.ts';
-import { SHARD_LEASES } from './shard-leases.ts';
-import { SLOT_WAITS } from './slot-waits.ts';
-import { TESTED, type TestedMutation } from './tested.ts';
+import type { Edit, Mutation } from './mutations.ts';
+import type { TestedMutation } from './tested.ts';
 
 /** Maximum number of seeds to try for detecting the removal of a guard, for each of the three simulators. */
 const DEFAULT_SEEDS = { core: 3000, node: 300, shards: 3000 } as const;
@@ -108,25 +106,38 @@ async function examine(mutation: Mutation, seeds: number): Promise<Outcome> {
   return { mutation, finding, false: same !== null, seconds: (performance.now() - began) / 1000 };
 }
 
-/** Runs the test that covers the guard. */
-async function test(mutation: TestedMutation): Promise<Outcome> {
+function argsOfTest(file: string, title: string): string[] {
+  return [VITEST, 'run', '--config', VITEST_CONFIG, '--bail', '1', file, '-t', title];
+}
+
+/** By test file: the result of its tests with all guards in place. */
+const controls = new Map<string, Promise<Finding | null>>();
+
+/** Runs the tests of a file that the mutations name, without a mutation. They run only once. */
+function control(file: string, mutations: Mutations): Promise<Finding | null> {
+  const titles = mutations.flatMap((each) => ('test' in each && each.test === file ? [each.title] : []));
+  const result = controls.get(file) ?? play(null, TEST_FINDING, argsOfTest(file, titles.join('|')));
+  controls.set(file, result);
+  return result;
+}
+
+/** Runs the test that covers the guard. `mutations`: all that were chosen. */
+async function test(mutation: TestedMutation, mutations: Mutations): Promise<Outcome> {
   const began = performance.now();
-  const args = [VITEST, 'run', '--config', VITEST_CONFIG, mutation.test, '-t', mutation.title];
-  const finding = await play(mutation, TEST_FINDING, args, TEST_MS_MAX);
-  const same = finding === null ? null : await play(null, TEST_FINDING, args, TEST_MS_MAX);
+  const same = await control(mutation.test, mutations);
+  const finding =
+    same ?? (await play(mutation, TEST_FINDING, argsOfTest(mutation.test, mutation.title), TEST_MS_MAX));
   return { mutation, finding, false: same !== null, seconds: (performance.now() - began) / 1000 };
 }
 
-const ALL: readonly (Mutation | TestedMutation)[] = [
-  ...MUTATIONS,
-  ...TESTED,
-  ...LEASES,
-  ...SHARD_LEASES,
-  ...SLOT_WAITS,
-];
+function groupNamed(name: string): Mutations {
+  const group = GROUPS[name];
+  if (group !== undefined) return group;
+  throw new Error(`--group ${name}: unknown group; choose from ${Object.keys(GROUPS).join(', ')}`);
+}
 
-function chosen(only: string | undefined): typeof ALL {
-  if (only === undefined) return ALL;
+function chosen({ group, only }: { readonly group?: string; readonly only?: string }): Mutations {
+  if (only === undefined) return group === undefined ? ALL : groupNamed(group);
   return only.split(',').map((name) => {
     const mutation = ALL.find((one) => one.name === name);
     if (mutation !== undefined) return mutation;
@@ -144,15 +155,21 @@ function printOutcome({ mutation: { name, fault }, finding, false: inVain, secon
 
 async function main(): Promise<void> {
   const { values } = parseArgs({
-    options: { only: { type: 'string' }, seeds: { type: 'string' }, jobs: { type: 'string' } },
+    options: {
+      group: { type: 'string' },
+      only: { type: 'string' },
+      seeds: { type: 'string' },
+      jobs: { type: 'string' },
+    },
   });
-  const queue = [...chosen(values.only)];
+  const mutations = chosen(values);
+  const queue = [...mutations];
   const total = queue.length;
   let detected = 0;
   const work = async (): Promise<void> => {
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
       const outcome = await ('test' in next
-        ? test(next)
+        ? test(next, mutations)
         : examine(next, Number(values.seeds ?? DEFAULT_SEEDS[next.world])));
       printOutcome(outcome);
       if (outcome.finding !== null && !outcome.false) detected += 1;

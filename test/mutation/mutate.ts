@@ -1,10 +1,7 @@
 /** Applies a mutation to its source file. */
 import { fileURLToPath } from 'node:url';
-import { type Edit, MUTATIONS } from './mutations.ts';
-import { LEASES } from './leases.ts';
-import { SHARD_LEASES } from './shard-leases.ts';
-import { SLOT_WAITS } from './slot-waits.ts';
-import { TESTED } from './tested.ts';
+import { ALL } from './groups.ts';
+import type { Edit } from './mutations.ts';
 
 /** The environment variable that names the mutation. Workers and child processes inherit it. */
 export const MUTATION_VARIABLE = 'KVORUM_TEST_MUTATION';
@@ -15,9 +12,7 @@ const target: string | null =
   chosen === null ? null : fileURLToPath(new URL(`../../src/${chosen.file}`, import.meta.url));
 
 function mutationNamed(name: string): Edit {
-  const mutation = [...MUTATIONS, ...TESTED, ...LEASES, ...SHARD_LEASES, ...SLOT_WAITS].find(
-    (one) => one.name === name,
-  );
+  const mutation = ALL.find((one) => one.name === name);
   if (mutation === undefined) throw new Error(`${MUTATION_VARIABLE}=${name}: there is no such mutation`);
   return mutation;
 }

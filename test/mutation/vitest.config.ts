@@ -5,13 +5,18 @@
 import { defineConfig, type ViteUserConfig } from 'vitest/config';
 import { isMutated, mutated } from './mutate.ts';
 
+const pathOf = (id: string): string => id.split('?')[0] ?? '';
+
 const config: ViteUserConfig = defineConfig({
   plugins: [
     {
       name: 'mutation',
       enforce: 'pre',
+      // The cache is keyed by file contents, which a mutation does not change on disk.
+      configureVitest: ({ defineCacheKeyGenerator }) =>
+        defineCacheKeyGenerator(({ id }) => (isMutated(pathOf(id)) ? false : undefined)),
       transform(source, id) {
-        const [path = ''] = id.split('?');
+        const path = pathOf(id);
         return isMutated(path) ? mutated(path, source) : null;
       },
     },
@@ -22,8 +27,8 @@ const config: ViteUserConfig = defineConfig({
     testTimeout: 20_000,
     // Run everything in one process, so that `main.ts` can stop all tests by killing it.
     pool: 'threads',
-    // The cache is keyed by file contents, which a mutation does not change on disk.
-    fsModuleCache: false,
+    fsModuleCache: true,
+    fsModuleCachePath: '.cache/mutation',
   },
 });
 

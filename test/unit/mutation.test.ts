@@ -1,13 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { MUTATIONS } from '../mutation/mutations.ts';
-import { LEASES } from '../mutation/leases.ts';
-import { SHARD_LEASES } from '../mutation/shard-leases.ts';
-import { TESTED } from '../mutation/tested.ts';
+import { ALL } from '../mutation/groups.ts';
 
-const GUARDS = [...MUTATIONS, ...TESTED, ...LEASES, ...SHARD_LEASES];
-
-test.each(GUARDS)(
+test.each(ALL)(
   'the source text that the mutation $name replaces occurs exactly once',
   ({ file, find, replace }) => {
     const source = readFileSync(new URL(`../../src/${file}`, import.meta.url), 'utf8');
@@ -17,5 +12,5 @@ test.each(GUARDS)(
 );
 
 test('every mutation has a unique name', () => {
-  expect(new Set(GUARDS.map(({ name }) => name)).size).toBe(GUARDS.length);
+  expect(new Set(ALL.map(({ name }) => name)).size).toBe(ALL.length);
 });

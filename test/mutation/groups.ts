@@ -1,0 +1,17 @@
+/** All mutations, by the name that `--group` takes. */
+import { LEASES } from './leases.ts';
+import { MUTATIONS, type Mutation } from './mutations.ts';
+import { SHARD_LEASES } from './shard-leases.ts';
+import { SLOT_WAITS } from './slot-waits.ts';
+import { TESTED, type TestedMutation } from './tested.ts';
+
+export type Mutations = readonly (Mutation | TestedMutation)[];
+
+export const GROUPS: Readonly<Record<string, Mutations>> = {
+  simulated: MUTATIONS,
+  tested: TESTED,
+  leases: [...LEASES, ...SHARD_LEASES],
+  transactions: [...SLOT_WAITS],
+};
+
+export const ALL: Mutations = Object.values(GROUPS).flat();
