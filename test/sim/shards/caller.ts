@@ -26,6 +26,8 @@ const HELD_MS_MAX = {
   proxy: 10_000 + 2000,
   /** A command that fans out to all shards waits another 5 s for the remote shards. */
   spread: 5000,
+  /** A leader holds a request for a slot that a transaction has locked. */
+  lock: 4500,
 };
 /** Errors that guarantee that the request had no effect. */
 const NOT_RUN = /^(?:OOM|BUSY|TRYAGAIN|UNBLOCKED)\b|non local key/;
@@ -144,9 +146,9 @@ async function awaitSlot(world: World, node: SimNode, ask: RequestFactory): Prom
   }
 }
 
-function heldMsMax(way: Routing, request: Request): number {
+function heldMsMax({ plan }: World, way: Routing, request: Request): number {
   if (request.kind === 'command' && request.waits !== undefined) return Infinity;
-  if (way !== 'proxy') return HELD_MS_MAX.leader;
+  if (way !== 'proxy') return HELD_MS_MAX.leader + (plan.transactions === null ? 0 : HELD_MS_MAX.lock);
   const { proxy, spread } = HELD_MS_MAX;
   return proxy + (slotsOf(request).slot < 0 ? spread : 0);
 }
@@ -167,7 +169,7 @@ export function callAt(
     // their replies.
     const settled = (count: number): void => {
       const [request, ms] = [requests[asks.length - open]!, Math.round(world.time.now - since)];
-      const msMax = heldMsMax(way, request);
+      const msMax = heldMsMax(world, way, request);
       world.check(ms <= msMax, () => `GO: ${node.url} holds a request for ${ms} ms, beyond ${msMax}`);
       if (ms >= 5000 && msMax < Infinity) world.count('request held for 5 s or more');
       since = world.time.now;

@@ -29,6 +29,7 @@ export class SimConnection implements Connection {
       ? [await call(world, 'redirects', asks[0]!, node)]
       : (await callAt(world, node, 'proxy', asks)).outcomes;
     const results = requests.map((request, at) => this.#outcomeOf(request, outcomes[at]!, watches));
+    if (requests.length > 1) world.coverage.pipelined(requests, results);
     world.note(`${text} returns ${JSON.stringify(results)}`);
     return results;
   }

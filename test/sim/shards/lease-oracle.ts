@@ -123,7 +123,10 @@ export class LeaseOracle {
     const keyspace = databases.at(0);
     for (const id of [...keyspace.leasesInUse(), ...keyspace.locks.leases()]) {
       if (databases.leases.get(id) !== undefined) continue;
-      const key = [...keyspace.keysOfLease(id), ...keyspace.locks.of(id)].find((each) => !shard.hides(each));
+      // Requests for a locked slot wait, and the transaction deletes such keys before it unlocks the slot.
+      const isServed = (key: string): boolean =>
+        !shard.hides(key) && shard.transactions.lockOfKey(key)?.leases.has(id) !== true;
+      const key = [...keyspace.keysOfLease(id), ...keyspace.locks.of(id)].find(isServed);
       world.check(key === undefined, () => `LK: ${name} serves ${key} without its lease ${id}`);
       world.count('hidden key without its lease');
     }

@@ -6,6 +6,7 @@
  */
 import { printCount, runCommandLine } from '../command-line.ts';
 import { SCENARIOS } from './scenarios.ts';
+import { COVERED } from './transaction-coverage.ts';
 import { transactionPlan } from './transactions.ts';
 import { LOCKS_ONLY, simulate } from './world.ts';
 
@@ -18,12 +19,13 @@ await runCommandLine({
     const plan = workload === 'locks' ? LOCKS_ONLY : workload === 'transactions' ? transactionPlan(seed) : {};
     const { failure, counts, events } = await simulate(seed, plan, traces ? console.log : undefined);
     for (const [situation, count] of workload === 'transactions' ? counts : [])
-      if (situation.includes('transaction')) totals.set(situation, (totals.get(situation) ?? 0) + count);
-    return { failure, steps: events, situations: counts.keys() };
+      if (situation.startsWith(COVERED)) totals.set(situation, (totals.get(situation) ?? 0) + count);
+    return { failure, steps: events, situations: [...counts.keys()].filter((each) => !totals.has(each)) };
   },
   report(seeds, seedsWith) {
+    if (totals.size > 0) console.log('In all seeds together:');
     for (const situation of [...totals.keys()].sort())
-      printCount(totals.get(situation)!, `times: ${situation}`);
+      printCount(totals.get(situation)!, situation.slice(COVERED.length));
     for (const [name, , ...situations] of seeds > 1 && totals.size === 0 ? SCENARIOS : [])
       printCount(Math.min(...situations.map((one) => seedsWith.get(one) ?? 0)), `scenario ${name}`);
   },

@@ -140,6 +140,7 @@ export class Nemesis {
     const [group, ms] = [random.chance(0.5) ? oldOwner : random.pick(world.groups), OUTAGE_MS[plan.outage]];
     world.note(`outage: ${group.name} is ${plan.outage}`);
     world.disturb(ms);
+    world.coverage.fault('outage', group);
     // Send extra requests during the outage, because the regular clients stop when the fault phase ends.
     for (const tag of TAGS)
       for (const way of ['proxy', 'redirects'] as const)
@@ -159,7 +160,7 @@ export class Nemesis {
     const ms = random.spread(5, world.plan.faultPhaseMs / 2);
     world.note(`fault: ${fault} at ${group.name} for ${Math.round(ms)} ms`);
     world.disturb(ms);
-    if (group.witness.shard.transactions.size > 0) world.count(`fault during a transaction: ${fault}`);
+    world.coverage.fault(fault, group);
     const flush = (args: string[]): unknown =>
       group.leader && world.start(call(world, 'direct', command(args, 1), group.leader));
     const crashLeader = (each: Group): void => void (each.leader && each.crash(each.leader, ms));

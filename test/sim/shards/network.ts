@@ -68,6 +68,7 @@ export class Network {
       signal.addEventListener('abort', broken);
       if (mayDouble && goesWrong()) {
         world.count('RPC duplicated');
+        world.coverage.fault('RPC duplicated', group);
         time.after(lateMs(), deliverWithoutResponse);
       }
       travel(() => {
@@ -76,6 +77,7 @@ export class Network {
         if (!responses(node) || isCut()) return fail(random.chance(0.3));
         if (goesWrong()) {
           world.count('RPC delivered after its failure');
+          world.coverage.fault('RPC delayed', group);
           time.after(lateMs(), deliverWithoutResponse);
           return broken();
         }
@@ -86,6 +88,7 @@ export class Network {
             if (parts(this.silent)) return;
             if (node.isAlive && !isCut() && !goesWrong()) return travel(() => from.isAlive && resolve(bytes));
             world.count('response lost');
+            world.coverage.fault('response lost', group);
             broken();
           },
           (error: unknown) => world.fail(error),

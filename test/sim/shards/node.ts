@@ -135,10 +135,11 @@ export class SimNode {
             () => `FR: ${url}: ${String(text)}`,
           ),
       },
-      newId: () => world.newId(),
+      newId: () => world.coverage.issued(world.newId(), this),
       send: (to, rpc, signal) => world.network.send(this, to, rpc, signal),
       onFatal: (error) => world.fail(error),
       chunkBytes: world.plan.chunkBytes,
+      ...(world.plan.transactions && { transactionTimeoutMs: world.plan.transactions.timeoutMs }),
     });
     const remote = this.shards.remoteKeys;
     this.lockWaits = new LockWaits({ engine: this, router: this.router, clock, remote });
@@ -253,6 +254,7 @@ export class SimNode {
   }
 
   kill(): void {
+    if (this.isAlive) this.#world.coverage.crashed(this);
     this.isAlive = false;
     for (const mourn of this.exitListeners) mourn();
   }

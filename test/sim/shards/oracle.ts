@@ -246,6 +246,7 @@ export class Oracle {
     if (gone.length + come.length === 0) return;
     world.note(`${group.name} owns ${rangesText(served)}`);
     world.disturb(0);
+    if (gone.length > 0) world.coverage.released(group);
     const isAccepted = before !== NO_SLOTS && shard.state?.arrivals[0]?.phase === 'accepted';
     const empty = isAccepted ? [] : without(come, held);
     for (const [other, slots] of this.#slots) {

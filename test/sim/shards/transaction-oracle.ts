@@ -36,11 +36,11 @@ export class TransactionOracle {
       const isOwned = without(slots, shard.slots).length === 0;
       world.check(isOwned, () => `SL: ${id} locks slots that ${group.name} does not own`);
       if (known?.prepared.has(id) === true) continue;
-      world.count(shard.isMoving ? 'transaction prepared in a move' : 'transaction prepared');
+      world.coverage.prepared(group, slots);
       this.#watch(group, id, timeoutMs + RESOLVE_MS_MAX);
     }
-    for (const id of decisions.keys())
-      if (known?.decided.has(id) !== true) world.count('transaction decided');
+    for (const [id, decision] of decisions)
+      if (known?.decided.has(id) !== true) world.coverage.decided(decision);
     this.#known.set(group, { prepared: new Set(prepared.keys()), decided: new Set(decisions.keys()) });
   }
 

@@ -35,7 +35,7 @@ export function transactionPlan(seed: number): Partial<Plan> {
   const bystanders: Action[] = ['churnAcross', ...some(BYSTANDERS, 0.5), ...some<Action>(['script'], 0.1)];
   return {
     transactions: {
-      tasks: ['transact', 'read', ...some(TASKS, random.pick([0.15, 0.4]))],
+      tasks: ['transact', 'read', 'pipeline', ...some(TASKS, random.pick([0.15, 0.4]))],
       clients: company === 'none' ? random.pick([3, 4, 5]) : 2,
       tags: random.chance(0.6) ? TAGS : [...TAGS, ...MORE_TAGS],
       timeoutMs: random.pick([15, 40, 100, 200]),

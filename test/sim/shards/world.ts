@@ -40,6 +40,7 @@ import type { SimNode } from './node.ts';
 import { Oracle } from './oracle.ts';
 import { Subscribers } from './subscribers.ts';
 import { Time } from './time.ts';
+import { TransactionCoverage } from './transaction-coverage.ts';
 import { TransactionOracle } from './transaction-oracle.ts';
 import { TransactionClients, type TransactionPlan } from './transactions.ts';
 import { upgrade } from './upgrade.ts';
@@ -150,6 +151,7 @@ export class World {
   readonly network: Network = new Network(this);
   readonly oracle: Oracle = new Oracle(this);
   readonly slotLocks: TransactionOracle = new TransactionOracle(this);
+  readonly coverage: TransactionCoverage = new TransactionCoverage(this);
   readonly nemesis: Nemesis = new Nemesis(this);
   readonly admin: Admin = new Admin(this);
   readonly subscribers: Subscribers = new Subscribers(this);
@@ -238,8 +240,8 @@ export class World {
     work.catch((error: unknown) => this.fail(error));
   }
 
-  count(situation: string): void {
-    this.counts.set(situation, (this.counts.get(situation) ?? 0) + 1);
+  count(situation: string, times = 1): void {
+    if (times > 0) this.counts.set(situation, (this.counts.get(situation) ?? 0) + times);
   }
 
   note(text: string): void {
@@ -304,6 +306,7 @@ export class World {
     await this.until(pendingWork);
     oracle.finish();
     this.leases.finish();
+    this.coverage.finish();
     for (const { witness } of groups)
       for (const { outcome, retries } of witness.shard.state?.history ?? [])
         this.count(retries > 0 ? 'move tried again' : `move ${outcome}`);
