@@ -45,7 +45,7 @@ export class TransactionTable {
   #nextInput = 0;
   readonly #prepared = new Map<string, Prepared>();
   /** By slot. Allocated for the first transaction. */
-  #locks: (Prepared | undefined)[] = [];
+  readonly #locks: (Prepared | undefined)[] = [];
   /** By id: the locked keys whose expiry this node has suspended. Not replicated. */
   readonly #suspended = new Map<string, SuspendedKey[]>();
   #restoredStrings: string[] = [];
@@ -72,7 +72,7 @@ export class TransactionTable {
   add(prepared: Prepared, memory: Memory): void {
     const old = this.#prepared.get(prepared.id);
     if (old !== undefined) this.#release(old, memory);
-    if (this.#locks.length === 0) this.#locks = Array.from({ length: SLOTS }, () => undefined);
+    this.#locks.length = SLOTS;
     for (const [first, last] of prepared.slots) this.#locks.fill(prepared, first, last + 1);
     this.size = this.#prepared.set(prepared.id, prepared).size;
     memory.bytes += reservedBytes(prepared);
