@@ -16,7 +16,13 @@ const SHARDS = 3;
 const ACCOUNTS = 12;
 const SLOTS = 16_384;
 const MIGRATED_SLOTS = 2048;
-const KILL_EVERY_MS = { min: 3000, max: 12_000 } as const;
+const KILL_EVERY_MS = { min: 1000, max: 6000 } as const;
+const LEADER_SHARE = 0.6;
+/** A run fails if this many attempts of one backup do. */
+const BACKUP_ATTEMPTS_MAX = 10;
+/** The load continues beyond its time until each of these has happened, and all backups are taken. */
+const REQUIRED = ['leader killed', 'migration done'];
+const BACKUP_DELAY_MS_MIN = 1000;
 const REPORT_EVERY_MS = 60_000;
 /** One in this many backups is restored into three shards, and the others into one. */
 const SHARDED_RESTORE_EVERY = 5;
@@ -33,8 +39,11 @@ export interface Options {
   readonly say: (line: string) => void;
 }
 
-/** Rejects with the first violation. The directories and logs of the nodes are then kept. */
-export async function runTransactions(options: Options): Promise<void> {
+/**
+ * Resolves to how often each situation has occurred. Rejects with the first violation; the directories and
+ * logs of the nodes are then kept.
+ */
+export async function runTransactions(options: Options): Promise<ReadonlyMap<string, number>> {
   options.say(`seed ${options.seed}`);
   const sharded = await Sharded.start(SHARDS, options.size, ['--proxy', '--snapshot-entries', '5000']);
   const run = new Run(sharded, options);
@@ -49,15 +58,16 @@ export async function runTransactions(options: Options): Promise<void> {
     run.close();
   }
   await sharded.stop();
+  return run.counts;
 }
 
 class Run {
+  readonly counts = new Map<string, number>();
   readonly #sharded: Sharded;
   readonly #options: Options;
   readonly #random: Random;
   readonly #proxies: Proxies;
   readonly #workload: Workload;
-  readonly #counts = new Map<string, number>();
   readonly #backups: string[] = [];
   #isInTime = (): boolean => true;
   #isClosed = false;
@@ -98,7 +108,7 @@ class Run {
     await workload.finish();
     this.#checkNoExit();
     const [committed, ...others] = ['committed', 'rejected', 'unknown'].map(
-      (outcome) => this.#counts.get(`transaction on lists: ${outcome}`) ?? 0,
+      (outcome) => this.counts.get(`transaction on lists: ${outcome}`) ?? 0,
     ) as [number, number, number];
     if (committed <= COMMITTED_SHARE_MIN * (committed + others[0] + others[1]))
       throw new Error('too few transactions have committed');
@@ -113,14 +123,16 @@ class Run {
   }
 
   summary(): string {
-    const situations = [...this.#counts.keys()].sort();
-    return situations.map((each) => `${String(this.#counts.get(each)).padStart(8)} ${each}`).join('\n');
+    const situations = [...this.counts.keys()].sort();
+    return situations.map((each) => `${String(this.counts.get(each)).padStart(8)} ${each}`).join('\n');
   }
 
   /** Sleeps for a random time, or until the load ends. Resolves to whether it continues. */
   async #pause(msMin: number, msMax: number = msMin): Promise<boolean> {
     const end = performance.now() + this.#random.between(msMin, msMax);
-    const continues = (): boolean => this.#isInTime() && !this.#isClosed;
+    const isComplete = (): boolean =>
+      this.#backups.length === this.#options.backups && REQUIRED.every((each) => this.counts.has(each));
+    const continues = (): boolean => (this.#isInTime() || !isComplete()) && !this.#isClosed;
     while (continues() && performance.now() < end) await sleep(Math.min(500, end - performance.now()));
     return continues();
   }
@@ -132,7 +144,7 @@ class Run {
       const clusters = this.#random.shuffled([...this.#sharded.shards.values()]);
       const kills = clusters.slice(0, this.#random.pick([1, 1, 1, 2])).map(async (cluster) => {
         const leader = await cluster.leader();
-        const node = this.#random.chance(0.5) ? leader : this.#random.pick(cluster.nodes);
+        const node = this.#random.chance(LEADER_SHARE) ? leader : this.#random.pick(cluster.nodes);
         await cluster.kill(node);
         this.#count(node === leader ? 'leader killed' : 'follower killed');
         await this.#pause(100, 3000);
@@ -144,17 +156,22 @@ class Run {
 
   async #migrateSlots(): Promise<void> {
     const sharded = this.#sharded;
-    while (await this.#pause(500, 4000)) {
+    const counted = new Set((await sharded.status()).moves.map(({ id }) => id));
+    while (await this.#pause(200, 2000)) {
       const first = this.#random.below(SLOTS - MIGRATED_SLOTS);
       const to = this.#random.pick([...sharded.shards.keys()]);
       // The request fails if it meets a kill. Its migrations must finish anyway.
-      await sharded.ask('POST', '/move', { slots: `${first}-${first + MIGRATED_SLOTS}`, to }).then(
-        () => this.#count('migration requested'),
-        () => this.#count('migration request failed'),
-      );
+      await sharded
+        .ask('POST', '/move', { slots: `${first}-${first + MIGRATED_SLOTS}`, to })
+        .catch(() => this.#count('migration request failed'));
       await until('the migrations to end', async () => {
         await sleep(sharded.pollDelayMs);
         const status = await sharded.status().catch(() => null);
+        for (const { id, endedAt, phase } of status?.moves ?? []) {
+          if (endedAt === 0 || counted.has(id)) continue;
+          counted.add(id);
+          this.#count(`migration ${phase}`);
+        }
         return this.#isClosed || status?.moves.every(({ endedAt }) => endedAt > 0) === true;
       });
     }
@@ -164,16 +181,17 @@ class Run {
   async #takeBackups(): Promise<void> {
     const { backups, minutes, say } = this.#options;
     const began = performance.now();
-    for (let attempt = 1; this.#backups.length < backups; attempt++) {
+    for (let [attempt, failures] = [1, 0]; this.#backups.length < backups; attempt++) {
       const due = began + (minutes * 60_000 * (this.#backups.length + 0.5)) / (backups + 1);
-      if (!(await this.#pause(Math.max(200, due - performance.now()))))
-        throw new Error(`only ${this.#backups.length} backups succeeded during the load`);
+      if (!(await this.#pause(Math.max(BACKUP_DELAY_MS_MIN, due - performance.now())))) return;
       const path = join(this.#sharded.shards.get('main')!.root, `backup-${attempt}`);
       const node = this.#random.pick(this.#sharded.nodes.filter(({ process }) => process !== null));
       const { code, output } = await tryKvorum('backup', path, '--url', urlOf(node));
       this.#count(code === 0 ? 'backup taken' : 'backup failed');
       if (code === 0) this.#backups.push(path);
       else say(`a backup failed: ${output.trim()}`);
+      failures = code === 0 ? 0 : failures + 1;
+      if (failures === BACKUP_ATTEMPTS_MAX) throw new Error(`${failures} backups in a row have failed`);
     }
   }
 
@@ -197,6 +215,6 @@ class Run {
   }
 
   #count(situation: string): void {
-    this.#counts.set(situation, (this.#counts.get(situation) ?? 0) + 1);
+    this.counts.set(situation, (this.counts.get(situation) ?? 0) + 1);
   }
 }

@@ -1,0 +1,8 @@
+/** A short run of the test of transactions. `npm run test:transactions` runs for as long as requested. */
+import { expect, test } from 'vitest';
+import { runTransactions } from '../transactions/run.ts';
+
+test('transactions across shards stay strictly serializable while nodes are killed and slots migrate', async () => {
+  const counts = await runTransactions({ minutes: 0.3, backups: 0, size: 3, clients: 8, seed: 1, say() {} });
+  expect(counts.get('transaction on lists: committed')).toBeGreaterThan(0);
+}, 300_000);
