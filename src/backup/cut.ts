@@ -1,7 +1,8 @@
 /**
  * A *cut* is the state of all shards of a cluster in one backup. Restoring any shard starts by reading all of
- * them, one at a time, because only the whole cut shows which shard has the keys of a migrating slot. The
- * result depends only on the backup, so restores on different machines agree without communicating.
+ * them, one at a time, because only the whole cut shows which shard has the keys of a migrating slot, and
+ * which open transactions were decided. The result depends only on the backup, so restores on different
+ * machines agree without communicating.
  */
 import { createHash } from 'node:crypto';
 import { FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
@@ -11,9 +12,11 @@ import { joined, type Ranges, rangesText, shared } from '../store/slots/ranges.t
 import { recoveredMap } from '../store/slots/recovered-map.ts';
 import { slotsOf } from '../store/slots/slot-map.ts';
 import { FIRST_MAP, FIRST_SHARD, newState, type ShardState } from '../store/slots/state.ts';
+import type { Decision } from '../store/transactions/messages.ts';
 import { timeText } from './catalogue.ts';
 import { BackupError } from './errors.ts';
 import type { Loaded } from './load.ts';
+import { settle } from './settle.ts';
 import { applyChange, sweepAll } from './shard-changes.ts';
 import type { ShardSource, ShardSources } from './shard-sources.ts';
 
@@ -28,6 +31,7 @@ interface Summary {
   readonly format: number;
   readonly writeNumber: number;
   readonly leases: LeaseMark;
+  readonly decisions: ReadonlyMap<string, Decision>;
 }
 
 export class Cut {
@@ -94,7 +98,10 @@ export class Cut {
     return slotsOf(this.#recovered.map, name);
   }
 
-  /** Loads a shard, and ends its migrations. Afterwards it holds exactly the keys of {@link slotsOf}. */
+  /**
+   * Loads a shard, and ends its transactions and migrations. Afterwards it holds exactly the keys of {@link
+   * slotsOf}.
+   */
   async load(name: string): Promise<Loaded> {
     const shard = this.#shards.find(({ state }) => state.name === name);
     if (shard === undefined)
@@ -103,6 +110,7 @@ export class Cut {
     const { store } = loaded;
     if (store.writeNumber !== shard.writeNumber)
       throw new BackupError(`${shard.source.path}: has changed while it was being read; try again`);
+    settle(store, new Map(this.#shards.flatMap(({ decisions }) => [...decisions])));
     if (store.shard.hasOthers || this.names.length > 1) {
       applyChange(store, { type: 'recover', recovered: { ...this.#recovered, name } });
       sweepAll(store);
@@ -144,6 +152,7 @@ async function summaryOf(source: ShardSource): Promise<Summary> {
     format,
     writeNumber,
     leases: markOf(store.databases),
+    decisions: new Map(shard.transactions.decisions),
   };
 }
 

@@ -1,7 +1,10 @@
 /** Changes the shard state of a loaded store, with the same log entries that a running shard would apply. */
+import type { Call } from '../store/command.ts';
 import { callOfChange, type ShardChange } from '../store/commands/shards.ts';
 import { noReply } from '../store/reply.ts';
 import type { StateMachine } from '../store/state-machine.ts';
+import { callOfMessage } from '../store/transactions/calls.ts';
+import type { Message } from '../store/transactions/messages.ts';
 
 /** `format`: the log format of the entry. `chunk`: see `callOfChange`. */
 export function applyChange(
@@ -10,9 +13,16 @@ export function applyChange(
   format: number = store.format,
   chunk = '',
 ): void {
-  const { command, args } = callOfChange(change, chunk);
+  applyCall(store, callOfChange(change, chunk), format, `the change ${change.type}`);
+}
+
+export function applyMessage(store: StateMachine, message: Message): void {
+  applyCall(store, callOfMessage(message), store.format, `the message ${message.type}`);
+}
+
+function applyCall(store: StateMachine, { command, args }: Call, format: number, what: string): void {
   const error = (text: string): never => {
-    throw new Error(`the shard ${store.shard.name} rejected the change ${change.type}: ${text}`);
+    throw new Error(`the shard ${store.shard.name} rejected ${what}: ${text}`);
   };
   store.beginEntry(store.appliedIndex + 1, store.time, format);
   store.execute(command, args, { ...noReply, error });

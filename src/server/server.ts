@@ -437,6 +437,7 @@ class Server {
       users: this.#users,
       engine: () => this.#serving,
       copies: () => this.#backups.copies,
+      transactions: () => this.#shards?.transactions ?? null,
       waiting,
     });
     addAbilitiesRoute(this.#http, { logFormat: FORMAT_MAX, heapBytes: this.#heap.bytes });

@@ -121,18 +121,21 @@ export function parseResponse({ status, body }: Pick<RawResponse, 'status' | 'bo
 }
 
 /**
- * Sends a `GET` whose response may be of any length. Resolves to the body, or to the error response. Rejects
- * only with an {@link RpcError}. `silentMs`: how long the node may send nothing.
+ * Sends a request, by default a `GET`, whose response may be of any length. Resolves to the body, or to the
+ * error response. Rejects only with an {@link RpcError}. `silentMs`: how long the node may send nothing.
  */
 export async function downloadFrom(
   url: string,
   path: string,
   headers: Readonly<Record<string, string>>,
   silentMs: number,
+  request: Partial<Pick<NodeRequest, 'method'> & { readonly signal: AbortSignal }> = {},
 ): Promise<AsyncIterable<Buffer> | NodeResponse> {
   try {
     const options = { ...targetOf(url, path), headers, headersTimeout: silentMs, bodyTimeout: silentMs };
-    const { statusCode: status, body } = await agent().request({ method: 'GET', ...options });
+    const { statusCode: status, body } = await agent().request({ method: 'GET', ...request, ...options });
+    // The caller may start to read later, and gets the error then.
+    body.on('error', () => {});
     return status === 200 ? body : parseResponse({ status, body: Buffer.from(await body.arrayBuffer()) });
   } catch (error) {
     throw rpcErrorOf(error);

@@ -1,6 +1,7 @@
 /**
  * `kvorum backup <file>`: downloads a backup from a node, and verifies it while writing it to the file. For a
- * cluster with several shards, it creates a directory with one file per shard.
+ * cluster with several shards, it creates a directory with one file per shard. All slots are locked while
+ * those downloads start, so that they have one point in time.
  */
 import { lstat, mkdtemp, rename, rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -26,12 +27,15 @@ import { RpcError } from '../../transport/rpc.ts';
 
 /** The download fails if the node sends nothing for this long. */
 const IDLE_TIMEOUT_MS = 30_000;
+/** Longer than a node tries to lock all slots. */
+const LOCK_WAIT_MS = 45_000;
 /**
- * Maximum attempts to back up all shards. An attempt is repeated if slots changed owner between two shards'
- * backups and ended up in neither.
+ * Maximum attempts to back up all shards. An attempt is repeated if the slots could not be locked or did not
+ * stay locked, or if slots changed owner between two unlocked shards' backups and ended up in neither.
  */
 const ATTEMPTS_MAX = 5;
 const PAUSE_MS = 200;
+const START_SHARD = 'start it, or back up the other shards one by one with --shard';
 
 export interface DownloadOptions extends ClusterTarget {
   readonly user: string;
@@ -44,6 +48,15 @@ export interface DownloadOptions extends ClusterTarget {
 
 /** The node holds only one shard, but the whole cluster was requested. */
 class OtherShard extends CommandError {}
+
+/** An attempt to back up all shards has failed, but the next one may succeed. */
+class TryAgain extends CommandError {}
+
+/** A backup whose point in time is fixed, and whose bytes have not been read yet. */
+interface OpenBackup {
+  readonly url: string;
+  readonly pieces: AsyncIterable<Buffer>;
+}
 
 export async function download(file: string, options: DownloadOptions): Promise<void> {
   if (file === '-' && process.stdout.isTTY)
@@ -65,11 +78,13 @@ export async function download(file: string, options: DownloadOptions): Promise<
       throw new CommandError(
         `--shard: there is no shard ${options.shard}; the shards are ${shards.map(({ name }) => name).join(', ')}`,
       );
-    const { summary } = await fetchInto(file, await sourcesOf(shard.urls, given, options), options);
+    const sources = await sourcesOf(shard.urls, given, options);
+    const { summary } = await fetchInto(file, () => firstBackup(sources, options));
     return note(`${file}: only the shard ${options.shard}, ${summary}`);
   }
   try {
-    note(`${file}: ${(await fetchInto(file, await sourcesOf(given, given, options), options)).summary}`);
+    const sources = await sourcesOf(given, given, options);
+    note(`${file}: ${(await fetchInto(file, () => firstBackup(sources, options))).summary}`);
   } catch (error) {
     if (!(error instanceof OtherShard)) throw error;
     await downloadShards(file, given, options);
@@ -88,44 +103,131 @@ async function downloadShards(
     );
   for (let attempt = 1; ; attempt++) {
     const unfinished = await mkdtemp(`${resolve(path)}.part-`);
+    const downloads = new AbortController();
     try {
       const shards = await shardsAt(given, options);
-      const fetching = shards.map(async ({ name, urls }) => {
-        const file = `${encodeURIComponent(name)}.backup`;
-        const sources = await sourcesOf(urls, given, options);
-        return { file, ...(await fetchInto(join(unfinished, file), sources, { ...options, shard: name })) };
-      });
-      const results = await Promise.allSettled(fetching);
-      const files = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
-      // Overlaps are accepted: if two shards have the same slot, `kvorum shard recover` chooses the later
-      // owner.
-      const { missing } = coverOf(files.map(({ header }) => header.shard?.slots ?? ''));
-      const failed = shards.filter((_, at) => results[at]?.status === 'rejected');
-      // A shard that is down is not needed if the others own all slots.
-      if (missing !== '' || failed.some(({ state }) => state !== 'unreachable')) await Promise.all(fetching);
-      if (missing === '') {
-        const list = files.map(({ file, header }) => ({
-          file,
-          slots: header.shard?.slots,
-          time: header.time,
-        }));
-        await new DirectoryTarget(unfinished).write(SHARDS_FILE, [Buffer.from(`${JSON.stringify(list)}\n`)]);
-        await rename(unfinished, path);
-        await nodeStorage.syncDirectory(dirname(unfinished));
-        for (const { file, summary } of files) note(`${join(path, file)}: ${summary}`);
-        for (const { name } of failed)
-          note(`${path}: skipped the shard ${name}, which is down and owns no slots`);
-        return note(`${path}: all ${files.length} shards, each at its own point in time`);
-      }
+      const { backups, isLocked } = await openAll(shards, given, options, attempt, downloads.signal);
+      const { files, skipped } = await fetchAll(unfinished, shards, backups);
+      const list = files.map(({ file, header }) => ({ file, slots: header.shard?.slots, time: header.time }));
+      await new DirectoryTarget(unfinished).write(SHARDS_FILE, [Buffer.from(`${JSON.stringify(list)}\n`)]);
+      await rename(unfinished, path);
+      await nodeStorage.syncDirectory(dirname(unfinished));
+      for (const { file, summary } of files) note(`${join(path, file)}: ${summary}`);
+      for (const { name } of skipped)
+        note(`${path}: skipped the shard ${name}, which is down and owns no slots`);
+      const when = isLocked
+        ? 'at one point in time'
+        : 'each at its own point in time, because an upgrade is not finalized or a shard awaits a recovery';
+      return note(`${path}: all ${files.length} shards, ${when}`);
+    } catch (error) {
+      if (!(error instanceof TryAgain)) throw error;
       if (attempt === ATTEMPTS_MAX)
         throw new CommandError(
-          `no shard owned the slots ${missing} in ${attempt} attempts; see kvorum shard status; no backup was written`,
+          `${error.message}; see kvorum shard status; no backup was written in ${attempt} attempts`,
         );
     } finally {
+      downloads.abort();
       await rm(unfinished, { recursive: true, force: true });
     }
     await sleep(PAUSE_MS * attempt);
   }
+}
+
+/** Locks all slots, opens the backup of each shard, and unlocks them. `signal` aborts the downloads. */
+async function openAll(
+  shards: readonly ShardStatus[],
+  given: readonly string[],
+  options: DownloadOptions,
+  attempt: number,
+  signal: AbortSignal,
+): Promise<{ backups: Promise<OpenBackup>[]; isLocked: boolean }> {
+  const sources = await Promise.all(shards.map(({ urls }) => sourcesOf(urls, given, options)));
+  const locking = new AbortController();
+  try {
+    const isRecovering = shards.some(({ state }) => state === 'restored');
+    const lock = isRecovering ? null : await lockAllSlots(shards, given, options, locking.signal);
+    const backups = shards.map(({ name }, at) => {
+      // Each attempt starts with another node, because a lagging one may have outlasted the lock.
+      const urls = [...(sources[at] ?? [])];
+      urls.push(...urls.splice(0, (attempt - 1) % urls.length));
+      return firstBackup(urls, { ...options, shard: name }, { lock, signal });
+    });
+    void Promise.allSettled(backups);
+    await Promise.all(backups.filter((_, at) => shards[at]?.slotCount !== 0));
+    return { backups, isLocked: lock !== null };
+  } finally {
+    locking.abort();
+  }
+}
+
+/** Resolves to the id of the lock, which lasts until `signal` fires; null if the cluster has no locks yet. */
+async function lockAllSlots(
+  shards: readonly ShardStatus[],
+  urls: readonly string[],
+  options: DownloadOptions,
+  signal: AbortSignal,
+): Promise<string | null> {
+  const problems: string[] = [];
+  for (const url of urls) {
+    try {
+      const request = { method: 'POST', signal } as const;
+      const response = await downloadFrom(
+        url,
+        '/v1/snapshot/lock',
+        headersOf(options),
+        LOCK_WAIT_MS,
+        request,
+      );
+      if (!('status' in response)) return await firstLineOf(response);
+      const { code, message } = errorOf(response);
+      if (code === 'notFound' || code === 'notFinalized') return null;
+      if (code === 'TRYAGAIN') throw new TryAgain(message);
+      problems.push(`${url}: ${REMEDIES.get(code) ?? message}`);
+    } catch (error) {
+      if (!(error instanceof RpcError)) throw error;
+      problems.push(`${url}: ${error.message}`);
+    }
+  }
+  const down = shards.find(({ state, slotCount }) => state === 'unreachable' && slotCount > 0);
+  throw new CommandError(
+    down === undefined
+      ? ['the slots could not be locked:', ...problems].join('\n')
+      : `no backup of the shard ${down.name}:\n${problems.join('\n')}; ${START_SHARD}`,
+  );
+}
+
+/** Leaves the response open, which a `for await` loop would not. */
+async function firstLineOf(body: AsyncIterable<Buffer>): Promise<string> {
+  const chunks = body[Symbol.asyncIterator]();
+  let text = '';
+  while (!text.includes('\n')) {
+    const chunk = await chunks.next().catch(() => null);
+    if (chunk === null || chunk.done === true)
+      throw new TryAgain('the connection that holds the lock was closed');
+    text += chunk.value.toString();
+  }
+  return text.trim();
+}
+
+/** Downloads the backups into a directory. Rejects unless they cover every slot. */
+async function fetchAll(
+  directory: string,
+  shards: readonly ShardStatus[],
+  backups: readonly Promise<OpenBackup>[],
+): Promise<{ files: { file: string; header: Header; summary: string }[]; skipped: ShardStatus[] }> {
+  const fetching = backups.map(async (backup, at) => {
+    const file = `${encodeURIComponent(shards[at]?.name ?? '')}.backup`;
+    return { file, ...(await fetchInto(join(directory, file), () => backup)) };
+  });
+  const results = await Promise.allSettled(fetching);
+  const files = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  // Overlaps are accepted: if two shards have the same slot, a restore chooses the later owner.
+  const { missing } = coverOf(files.map(({ header }) => header.shard?.slots ?? ''));
+  const skipped = shards.filter((_, at) => results[at]?.status === 'rejected');
+  // A shard that is down is not needed if the others own all slots.
+  if (missing !== '' || skipped.some(({ state }) => state !== 'unreachable')) await Promise.all(fetching);
+  if (missing !== '') throw new TryAgain(`no shard owned the slots ${missing}`);
+  return { files, skipped };
 }
 
 /**
@@ -163,12 +265,11 @@ async function sourcesOf(
 
 async function fetchInto(
   file: string,
-  urls: Iterable<string>,
-  options: DownloadOptions,
+  open: () => Promise<OpenBackup>,
 ): Promise<{ header: Header; summary: string }> {
   const sink = file === '-' ? new StandardOutput() : await FileSink.open(file, 'private');
   return orDiscard(sink, async () => {
-    const { url, pieces } = await firstBackup(urls, options);
+    const { url, pieces } = await open();
     const check = new FileCheck(`the backup from ${url}`, 'backup');
     let bytes = 0;
     for await (const piece of pieces) {
@@ -208,21 +309,33 @@ async function statusOf(url: string): Promise<Partial<NodeStatus>> {
   return (await probeNode(url, '/v1/status'))?.body ?? {};
 }
 
-async function firstBackup(
-  urls: Iterable<string>,
-  { secret, user, password, shard }: DownloadOptions,
-): Promise<{ url: string; pieces: AsyncIterable<Buffer> }> {
+function headersOf({ secret, user, password }: DownloadOptions): Record<string, string> {
   const headers = secretHeaders(secret);
   if (password !== null)
     headers['authorization'] ??= `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
-  const path = `/v1/snapshot${shard === undefined ? '' : `?shard=${encodeURIComponent(shard)}`}`;
+  return headers;
+}
+
+/** `lock`: the id of the lock that the shard must still hold. */
+async function firstBackup(
+  urls: Iterable<string>,
+  options: DownloadOptions,
+  { lock = null, ...request }: { readonly lock?: string | null; readonly signal?: AbortSignal } = {},
+): Promise<OpenBackup> {
+  const { shard } = options;
+  const query = new URLSearchParams({
+    ...(shard !== undefined && { shard }),
+    ...(lock !== null && { lock }),
+  });
+  const path = `/v1/snapshot?${query.toString()}`;
   const problems: string[] = shard === undefined ? [] : [`no backup of the shard ${shard}:`];
   for (const url of urls) {
     try {
-      const response = await downloadFrom(url, path, headers, IDLE_TIMEOUT_MS);
+      const response = await downloadFrom(url, path, headersOf(options), IDLE_TIMEOUT_MS, request);
       if (!('status' in response)) return { url, pieces: withDownloadErrors(url, response) };
       const { code, message } = errorOf(response);
       if (code === 'shards' && shard === undefined) throw new OtherShard(message);
+      if (code === 'unlocked') throw new TryAgain(`${url}: ${message}`);
       // The addresses from `--url` may belong to another shard.
       if (code !== 'shards' || problems.length === 1)
         problems.push(`${url}: ${REMEDIES.get(code) ?? message}`);
@@ -231,9 +344,7 @@ async function firstBackup(
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
       const remedy =
-        shard === undefined
-          ? 'specify the HTTP address of a running node with --url'
-          : 'start it, or back up the other shards one by one with --shard';
+        shard === undefined ? 'specify the HTTP address of a running node with --url' : START_SHARD;
       problems.push(`${url}: ${error.message}; ${remedy}`);
     }
   }

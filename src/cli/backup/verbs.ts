@@ -5,6 +5,7 @@ import { Cut } from '../../backup/cut.ts';
 import { CHOOSE_SHARDS, load, type Loaded, withTarget } from '../../backup/load.ts';
 import { merge } from '../../backup/merge.ts';
 import { assertEmpty, restoreInto } from '../../backup/restore.ts';
+import { abortPreparesWithoutWrites } from '../../backup/settle.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import { holdsSeveral, withShardSources } from '../../backup/shard-sources.ts';
 import { columns } from '../columns.ts';
@@ -80,6 +81,7 @@ async function loadForRestore(source: Source, options: RestoreOptions): Promise<
   if (source.locations.length > 1)
     throw new CommandError(`several sources hold several shards; ${CHOOSE_SHARDS}`);
   const loaded = await load(source.locations[0], source.until, process.env);
+  abortPreparesWithoutWrites(loaded.store);
   const next = [
     'The shard serves no keys yet. When the other shards are running, pass one node of each:',
     `  kvorum shard recover ${node.url} <url>…`,

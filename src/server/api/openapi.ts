@@ -50,6 +50,11 @@ const DESCRIPTIONS: Readonly<Record<string, FastifySchema>> = {
     'A backup; with several shards, of the one that `?shard=` names',
     'application/octet-stream',
   ),
+  'POST /v1/snapshot/lock': forOperators(
+    'lockSlots',
+    'Lock all slots while the backups of the shards start',
+    'text/plain',
+  ),
   'GET /v1/cluster': forOperators('getCluster', 'The members'),
   'POST /v1/cluster/members': forOperators('addMember', 'Add a member'),
   'PATCH /v1/cluster/members/:id': forOperators('moveMember', 'Change the URL of a member'),

@@ -3,62 +3,123 @@
  * secret. On a node without one it needs an unrestricted user.
  *
  * With several shards a node has only a part of the data, and sends it only for `?shard=<name of its shard>`.
+ *
+ * `POST /v1/snapshot/lock` locks all slots of all shards, sends the id of the lock as one line, and unlocks
+ * them when the client disconnects. With `?lock=<id>`, a backup starts only if its shard still holds that
+ * lock. All such backups therefore have the keys of the point in time at which the id was sent.
  */
+import { once } from 'node:events';
 import { pipeline } from 'node:stream/promises';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { nameOf } from '../../backup/catalogue.ts';
 import { messageOf } from '../../backup/errors.ts';
+import type { Shard } from '../../store/slots/shard.ts';
 import type { Guard } from '../../transport/identity.ts';
 import type { Users } from '../access/users.ts';
 import { upToDate } from '../engine/read-round.ts';
 import { fail } from '../http-failure.ts';
+import { hasCode, problemOf } from '../shards/node.ts';
+import type { Transactions } from '../shards/transactions.ts';
 import { admitted, type CommandTarget } from './admission.ts';
 import { type Copies, CopyRefused } from '../backup/copies.ts';
+
+/** How long a client may keep all slots locked. Requests wait longer than this before they fail. */
+const LOCK_MS_MAX = 3000;
 
 export interface SnapshotRouteOptions {
   /** `null` on a node without a cluster secret. */
   readonly guard: Guard | null;
   readonly users: Users;
-  /** Both are `null` while this node serves no clients. */
+  /** These three are `null` while this node serves no clients. */
   readonly engine: () => CommandTarget['engine'] | null;
   readonly copies: () => Copies | null;
+  readonly transactions: () => Transactions | null;
   /** Why this node serves no clients, as text. */
   readonly waiting: () => string;
 }
 
 export function addSnapshotRoute(app: FastifyInstance, options: SnapshotRouteOptions): void {
   app.get('/v1/snapshot', { exposeHeadRoute: false }, async (request, reply) => {
-    const { guard, users, waiting } = options;
-    if (guard?.admits(request.headers) === false) {
-      users.denialLogger.note(request.ip, 'a backup without the cluster secret');
-      return fail(
-        reply,
-        401,
-        'secret',
-        'a backup needs the cluster secret: --cluster-secret, or Authorization: Bearer <secret>',
-      );
-    }
-    const [engine, copies] = [options.engine(), options.copies()];
-    if (engine === null || copies === null) return fail(reply, 503, 'CLUSTERDOWN', waiting());
-    if (guard === null) {
-      // A lagging node has stale users.
-      if (!(await upToDate(engine)))
-        return fail(reply, 503, 'CLUSTERDOWN', 'there is no leader; see kvorum status');
-      const user = await admitted(users, request, reply);
-      if (user === null) return reply;
-      if (user.restricted)
-        return fail(reply, 403, 'NOPERM', 'a backup needs a user with all permissions: +@all ~* &*');
-    }
-    return send(copies, request, reply);
+    const serving = await admit(options, request, reply);
+    return serving === null ? reply : send(serving, request, reply);
+  });
+  app.post('/v1/snapshot/lock', async (request, reply) => {
+    const serving = await admit(options, request, reply);
+    return serving === null ? reply : lockAllSlots(serving, reply);
   });
 }
 
+interface Serving {
+  readonly engine: CommandTarget['engine'];
+  readonly copies: Copies;
+  readonly transactions: Transactions;
+}
+
+/** Resolves to null after it has sent an error. */
+async function admit(
+  options: SnapshotRouteOptions,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<Serving | null> {
+  const { guard, users, waiting } = options;
+  const reject = (status: number, code: string, text: string): null => {
+    void fail(reply, status, code, text);
+    return null;
+  };
+  if (guard?.admits(request.headers) === false) {
+    users.denialLogger.note(request.ip, 'a backup without the cluster secret');
+    return reject(
+      401,
+      'secret',
+      'a backup needs the cluster secret: --cluster-secret, or Authorization: Bearer <secret>',
+    );
+  }
+  const [engine, copies, transactions] = [options.engine(), options.copies(), options.transactions()];
+  if (engine === null || copies === null || transactions === null)
+    return reject(503, 'CLUSTERDOWN', waiting());
+  if (guard === null) {
+    // A lagging node has stale users.
+    if (!(await upToDate(engine))) return reject(503, 'CLUSTERDOWN', 'there is no leader; see kvorum status');
+    const user = await admitted(users, request, reply);
+    if (user === null) return null;
+    if (user.restricted)
+      return reject(403, 'NOPERM', 'a backup needs a user with all permissions: +@all ~* &*');
+  }
+  return { engine, copies, transactions };
+}
+
+async function lockAllSlots({ engine, transactions }: Serving, reply: FastifyReply): Promise<FastifyReply> {
+  if (!engine.store.shard.hasOthers)
+    return fail(reply, 409, 'shards', 'this cluster has one shard, whose backup needs no lock');
+  const { raw } = reply;
+  try {
+    await transactions.withAllSlotsLocked(async (id) => {
+      reply.hijack();
+      if (raw.destroyed) return;
+      raw.writeHead(200, { 'content-type': 'text/plain', 'cache-control': 'no-store' }).write(`${id}\n`);
+      await once(raw, 'close', { signal: AbortSignal.timeout(LOCK_MS_MAX) }).catch(() => raw.end());
+    });
+  } catch (error) {
+    const problem = problemOf(error);
+    if (reply.sent) return reply;
+    if (hasCode(error, 'CROSSSLOT'))
+      return fail(reply, 409, 'notFinalized', 'locks need cluster version 8; run kvorum cluster finalize');
+    return fail(reply, 503, hasCode(error, 'TRYAGAIN') ? 'TRYAGAIN' : 'CLUSTERDOWN', problem);
+  }
+  return reply;
+}
+
+/** A shard without slots takes no part in the lock. */
+function isLockedBy(id: unknown, { slots, transactions }: Shard): boolean {
+  return slots.length === 0 || (typeof id === 'string' && transactions.prepared.has(id));
+}
+
 async function send(
-  copies: Copies,
+  { engine, copies }: Serving,
   { log, ip, query }: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> {
-  const asked = (query as { readonly shard?: unknown }).shard;
+  const { shard: asked, lock } = query as { readonly shard?: unknown; readonly lock?: unknown };
   try {
     await copies.backup(async ({ header, pieces, signal }) => {
       const { shard } = header;
@@ -69,6 +130,14 @@ async function send(
             : `this node has only the shard ${shard.name} of ${shard.all.join(', ')}; kvorum backup takes all, and ?shard=${shard.name} this one`;
         return void fail(reply, 409, 'shards', text);
       }
+      // No entry has been applied since the copy was opened.
+      if (lock !== undefined && !isLockedBy(lock, engine.store.shard))
+        return void fail(
+          reply,
+          409,
+          'unlocked',
+          `the backup did not start within ${LOCK_MS_MAX} ms of the lock`,
+        );
       reply.hijack();
       reply.raw.writeHead(200, {
         'content-type': 'application/octet-stream',
