@@ -42,7 +42,6 @@ export class StoreEvents implements StoreEventHandlers {
     scriptNeedsOneShard: [],
     shardChanged: [],
     swapped: [],
-    unlocked: [],
   };
 
   /** Registers as the store's only listener. */
@@ -120,10 +119,6 @@ export class StoreEvents implements StoreEventHandlers {
 
   leaseEnded(id: number): void {
     for (const watcher of this.#watchers.leaseEnded) watcher.leaseEnded(id);
-  }
-
-  unlocked(): void {
-    for (const watcher of this.#watchers.unlocked) watcher.unlocked();
   }
 
   shardChanged(): void {

@@ -69,8 +69,6 @@ export interface StoreListener {
   leasesAdded?(): void;
   /** A lease has ended, after the changes of its keys and locks. */
   leaseEnded?(id: number): void;
-  /** A transaction across shards has committed or aborted, and has released its slot locks. */
-  unlocked?(): void;
   /** The owned slots, the migrations or the list of shards have changed. */
   shardChanged?(): void;
   /** A script has used these keys of two slots, which only a cluster of one shard allows. */

@@ -42,7 +42,6 @@ describe('a prepare', () => {
     Object.assign(shard.store.listener ?? {}, {
       message: (channel: string) => events.push(`message ${channel}`),
       called: (name: string) => events.push(`called ${name}`),
-      unlocked: () => events.push('unlocked'),
     });
     const script = call('EVAL', "return redis.call('INCR', KEYS[1])", '1', 'b');
     const { reply } = prepare(shard, [
@@ -55,7 +54,7 @@ describe('a prepare', () => {
     expect([valuesOf(shard), events]).toEqual([[undefined, undefined], []]);
     commit(shard);
     expect(valuesOf(shard)).toEqual(['1', '1']);
-    expect(events.join()).toBe('n new a,$ set a,n new b,$ incrby b,called incr,message c,unlocked');
+    expect(events.join()).toBe('n new a,$ set a,n new b,$ incrby b,called incr,message c');
   });
 
   test('votes conflict for a locked slot, a slot of another shard, and as a duplicate', () => {

@@ -261,7 +261,6 @@ export class Participant {
     this.#table.delete(prepared, databases);
     for (const id of prepared.leases)
       if (databases.leases.get(id) === undefined) endLease(databases, id, now);
-    databases.listener?.unlocked?.();
   }
 
   #replay(prepared: Prepared): void {
