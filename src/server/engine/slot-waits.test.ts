@@ -18,6 +18,7 @@ import { RecordingClient, requestOf } from '../testing/requests.ts';
 import { PENDING_BYTES_MAX } from './admission.ts';
 import { BATCH_BYTES_MAX } from './batch.ts';
 import { BlockedClients } from './blocked-clients.ts';
+import { viewOfLock } from './lock-view.ts';
 import { submitNoop } from './read-round.ts';
 import type { Client, Lane } from './request.ts';
 import { Requests } from './requests.ts';
@@ -229,6 +230,14 @@ describe('a request for a locked slot', () => {
     expect(node.log.length).toBe(entries + 1);
   });
 
+  test('does not take a decide for an unlock unless its shard is the coordinator', () => {
+    lock('T', 'a');
+    send({ type: 'decide', id: 'T', numbers: {}, applies: true, time: 0, reply: null });
+    const waiter = write('APPEND a !');
+    node.run();
+    expect(waiter.replies).toEqual([]);
+  });
+
   test('does not rely on a commit that Raft has rejected', () => {
     lock('T', 'a');
     write('SET b 1');
@@ -268,6 +277,14 @@ describe('a request for a locked slot', () => {
       expect(client.replies[0]).toMatch(/^[^-]/);
     },
   );
+
+  test('a WATCH waits', () => {
+    lock('T', 'a');
+    const client = new RecordingClient();
+    node.requests.submit('log', { kind: 'watch', client, keys: ['a'] });
+    node.run();
+    expect(client.replies).toEqual([]);
+  });
 
   test('a deletion by prefix waits for any of its keys', () => {
     lock('T', 'a');
@@ -320,6 +337,19 @@ describe('a request for a locked slot', () => {
     node.run();
     expect([other.replies, waiter.replies]).toEqual([['-BUSY'], ['nil']]);
   });
+});
+
+test('a shard that may be a stale copy rejects prepares and messages', () => {
+  node.store.shard.isFenced = true;
+  const clients = [prepare('T', []), send({ type: 'resolve', id: 'U', epoch: 0 })];
+  node.run();
+  expect(clients.map(({ replies }) => replies)).toEqual([['-CLUSTERDOWN'], ['-CLUSTERDOWN']]);
+});
+
+test('the view of a lock in a locked slot does not claim to include the writes of the commit', () => {
+  lock('T', 'a');
+  const query = { key: 'a', database: 0, leases: [] };
+  expect(viewOfLock(node.store, query).writeNumber).toBe(numberOf('T'));
 });
 
 describe('fairness', () => {

@@ -8,8 +8,8 @@ import type { Message, Prepare, Vote } from '../transactions/messages.ts';
 import { Harness, type Reply } from './harness.ts';
 import { change, MAIN, OTHER } from './moving.ts';
 
-export function newShard(): Harness {
-  const shard = new Harness(FORMAT_MAX);
+export function newShard(format: number = FORMAT_MAX): Harness {
+  const shard = new Harness(format);
   shard.run('config', 'set', 'cross-slot-requests', 'no');
   change(shard, { type: 'add', own: MAIN, added: OTHER });
   return shard;

@@ -1,10 +1,12 @@
 import { describe, expect, test } from 'vitest';
 import type { Call } from '../command.ts';
 import { rollbackCommand } from '../commands/conditions.ts';
+import { deleteListedCommand } from '../commands/prefix-deletion.ts';
 import { callOfChange } from '../commands/shards.ts';
 import { allowanceFor } from '../budget.ts';
 import { ReplyEncoder } from '../encoding/encoded-reply.ts';
-import type { Once } from '../replicated/exactly-once.ts';
+import { FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { KEPT_REPLY_BYTES_MAX, type Once } from '../replicated/exactly-once.ts';
 import { noReply } from '../reply.ts';
 import { sha1OfScript } from '../scripts/sha1.ts';
 import { NOTHING_COPIED } from '../slots/departures.ts';
@@ -104,6 +106,7 @@ describe('a prepare', () => {
     call('RENAME', 'a', 'c'),
     call('SORT', 'a', 'BY', 'w*', 'STORE', 'b'),
     call('FLUSHALL'),
+    { command: deleteListedCommand, args: [deleteListedCommand.name, 'c', '1'] },
     call('KVORUM.LEASE', 'GRANT', '1000'),
     callOfChange({ type: 'retire' }),
     callOfMessage({ type: 'abort', id: 'u' }),
@@ -111,6 +114,14 @@ describe('a prepare', () => {
     const shard = newShard();
     expect(() => prepare(shard, [outside])).toThrow(/not allowed in a transaction across shards/);
     expect(shard.store.shard.transactions.size).toBe(0);
+  });
+
+  test('is rejected if its locks do not cover a watched key', () => {
+    expect(() => prepare(newShard(), [], {}, [{ key: 'c', version: 1 }])).toThrow(/watched key is outside/);
+  });
+
+  test('is rejected before log format 8, whose entries cannot roll back a trial', () => {
+    expect(() => prepare(newShard(FORMAT_WITH_SHARDS), SET_BOTH)).toThrow(/need log format 8/);
   });
 
   test('confines a script to one of its slots', () => {
@@ -122,6 +133,14 @@ describe('a prepare', () => {
       message: expect.stringMatching(/same slot/) as unknown,
     }) as unknown;
     expect(reply).toEqual([rejected, rejected, 'OK']);
+  });
+
+  test('reserves its write numbers', () => {
+    const shard = newShard();
+    prepare(shard, SET_BOTH);
+    shard.run('SET', 'c', '3');
+    commit(shard);
+    expect(new Set(['a', 'b', 'c'].map((key) => shard.store.version(key))).size).toBe(3);
   });
 
   test('reserves the growth of the data and its own calls until it ends', () => {
@@ -138,6 +157,16 @@ describe('a prepare', () => {
 });
 
 describe('a commit', () => {
+  test('does not turn back the write number', () => {
+    const shard = newShard();
+    prepare(shard, SET_BOTH);
+    shard.run('SET', 'c', '1');
+    const version = shard.store.version('c');
+    commit(shard);
+    shard.run('SET', 'c', '2');
+    expect(shard.store.version('c')).toBeGreaterThan(version);
+  });
+
   test('with another number aborts the prepare', () => {
     const shard = newShard();
     prepare(shard, SET_BOTH);
@@ -259,6 +288,13 @@ describe('the coordinator', () => {
     const reused = prepare(shard, SET_BOTH, { id: 'v', once: { ...ONCE, fingerprint: 'g' } });
     expect(reused.vote).toEqual({ kind: 'finished', isRepeated: false });
   });
+
+  test('does not store a reply that is too long', () => {
+    const shard = newShard();
+    prepare(shard, SET_BOTH, { once: ONCE });
+    decide(shard, { reply: encoded('x'.repeat(KEPT_REPLY_BYTES_MAX)) });
+    expect(prepare(shard, [], { id: 'u', once: ONCE }).vote).toEqual({ kind: 'finished', isRepeated: false });
+  });
 });
 
 describe('a migration', () => {
@@ -287,6 +323,7 @@ describe('a migration', () => {
     expect(() => change(from, { type: 'retire' })).toThrow(/unfinished transactions/);
     send(from, { type: 'abort', id: 'u' });
     change(from, { type: 'retire' });
+    expect(prepare(from, [], { id: 'u', slots: [] }).vote).toEqual(CONFLICT);
   });
 });
 

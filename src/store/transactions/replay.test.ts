@@ -4,7 +4,9 @@ import { expect, test } from 'vitest';
 import type { Call } from '../command.ts';
 import { selectedCommand } from '../commands/databases.ts';
 import { callOfCondition, versionsCommand } from '../commands/conditions.ts';
+import { LEASE_KEYS_MAX } from '../commands/lease-argument.ts';
 import { tickCall } from '../commands/leases.ts';
+import { LEASE_LOCKS_MAX } from '../commands/locks.ts';
 import { sha1OfScript } from '../scripts/sha1.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, type Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
@@ -169,4 +171,42 @@ test('a commit has the effects that its trial has reported, whatever happens in 
     }),
     { numRuns: Number(process.env['KVORUM_FUZZ_RUNS'] ?? 100) },
   );
+});
+
+const [LEASE = ''] = LEASES;
+const script = (body: string, ...args: string[]): Call => call('EVAL', body, '1', '{a}1', ...args);
+const repeating = (count: number, words: string): Call =>
+  call('EVAL', `for i = 1, ${count} do redis.call(${words}) end`, '0');
+const RANDOM = script("redis.call('APPEND', KEYS[1], math.random(1e6))");
+const GUARDED = script(
+  `local token = redis.call('KVORUM.LOCK', '{a}2', ARGV[1])
+   redis.call('KVORUM.GUARD', '{a}2', token) redis.call('SET', KEYS[1], 1)`,
+  LEASE,
+);
+
+test.each<[string, Call[], Call]>([
+  ['time', [call('SET', '{a}1', '1', 'PX', '5000')], call('SET', 'c', '1')],
+  ['random numbers', [RANDOM, RANDOM], call('SET', 'c', '1')],
+  ['script', [call('EVALSHA', sha1OfScript(COUNTER), '1', '{a}1')], call('SCRIPT', 'FLUSH')],
+  ['function', [call('FCALL', 'f', '1', '{a}1')], call('FUNCTION', 'FLUSH')],
+  ['guard', [GUARDED], call('KVORUM.LEASE', 'REVOKE', LEASE)],
+  [
+    'number of keys of a lease',
+    [call('SET', '{a}1', '1', 'LEASE', LEASE)],
+    repeating(LEASE_KEYS_MAX, `'SET', '{c}' .. i, 1, 'LEASE', '${LEASE}'`),
+  ],
+  [
+    'number of locks of a lease',
+    [call('KVORUM.LOCK', '{a}1', LEASE)],
+    repeating(LEASE_LOCKS_MAX, `'KVORUM.LOCK', '{c}' .. i, '${LEASE}'`),
+  ],
+])('a commit uses the %s of its trial', (_, pieces, between) => {
+  const shard = started([]);
+  const reads = ['DUMP', 'PEXPIRETIME', 'KVORUM.VERSION'].map((name) => call(name, '{a}1'));
+  const tried = (prepare(shard, [...pieces, ...reads]).reply as unknown[]).slice(pieces.length);
+  expect(tried.at(-1)).not.toBeNull();
+  shard.now += 100;
+  expect(shard.write(between)).not.toBeInstanceOf(Error);
+  commit(shard);
+  expect(reads.map(({ args }) => shard.run(...args))).toEqual(tried);
 });

@@ -34,6 +34,7 @@ describe('a locked slot', () => {
     expect(shard.run('SET', '{a}other', '1')).toEqual(LOCKED);
     expect(shard.run('FLUSHALL')).toEqual(LOCKED);
     expect(shard.transaction([call('SET', 'c', '1'), call('DEL', 'c', 'b')])).toEqual(LOCKED);
+    expect(shard.transaction([call('SET', 'c', '1')], [{ key: 'a', version: 1 }])).toEqual(LOCKED);
     expect(shard.run('SET', 'c', '1')).toBe('OK');
     const { command, args } = call('INCR', 'a');
     const recorder = new Recorder();
@@ -149,6 +150,9 @@ describe('expiry in a locked slot', () => {
     };
     const events = eventsOf(store);
     expect([expireAll(), ...events.splice(0)]).toEqual([4, 'x expired c']);
+    const changes = [call('PERSIST', '{a}packed'), call('DEL', '{a}heap'), call('HDEL', '{a}hash', 'f')];
+    expect(prepare(shard, changes, { replaces: numberOf(shard) }).reply).toEqual([1, 1, 1]);
+    expireAll();
     expect(store.digest()).toBe(shard.follower().digest());
     send(shard, { type: 'abort', id: 't' });
     expireAll();

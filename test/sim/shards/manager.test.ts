@@ -1,76 +1,8 @@
 /** Tests the transaction manager and the resolver, with plans written by hand. All times are virtual. */
 import { describe, expect, test } from 'vitest';
-import type { Client, Request } from '../../../src/server/engine/request.ts';
-import { encoded } from '../../../src/server/transactions/parts.ts';
-import type { Piece, Plan } from '../../../src/server/transactions/plan.ts';
-import { keysOf, type Watch } from '../../../src/store/command.ts';
-import type { Once } from '../../../src/store/replicated/exactly-once.ts';
 import { sha1 } from '../../../src/store/scripts/sha1.ts';
-import { keySlot } from '../../../src/store/slots/slot.ts';
-import { callOf } from '../../../src/store/table.ts';
-import { Recorder } from '../../../src/store/testing/harness.ts';
-import type { SimNode } from './node.ts';
-import { HIGH, LOW, runSharded, type Story } from './scripted.ts';
-
-/** A key of `main`, which is the coordinator, and a key of `s2`. The shard `s3` has no slots. */
-const [A, B] = [`${LOW}a`, `${HIGH}b`];
-const KEYED: Once = { kind: 'key', key: 'transfer', fingerprint: 'f' };
-
-function piece(call: string | readonly string[], database = 0): Piece {
-  const { command, args } = callOf(typeof call === 'string' ? call.split(' ') : call);
-  return { command, args, database, slot: keySlot(keysOf(command, args)[0]!) };
-}
-
-/** Tries each list in turn, and replies with an array of the last list's replies. */
-function planOf(lists: readonly (readonly Piece[])[], watches: readonly Watch[] = []): Plan {
-  const pieces = lists.flat();
-  const writes = pieces.some(({ command }) => command.write);
-  return {
-    slots: [...new Set(pieces.map(({ slot }) => slot))],
-    watches,
-    isVersionedRead: !writes,
-    *steps() {
-      let replies: readonly Uint8Array[] = [];
-      for (const list of lists) replies = yield list;
-      const head = encoded((reply) => reply.array(replies.length));
-      return { reply: Buffer.concat([head, ...replies]), applies: writes };
-    },
-  };
-}
-
-const multi = (...calls: string[]): Plan => planOf([calls.map((call) => piece(call))]);
-const INCREMENT = multi(`incr ${A}`, `incr ${B}`);
-const READ = multi(`get ${A}`, `get ${B}`);
-
-/** Resolves to the reply, to `-` and the text of an error, to `-refused`, or to `-crashed`. */
-async function run(
-  node: SimNode,
-  plan: Plan,
-  once: Once | null = null,
-  repeated = () => {},
-): Promise<unknown> {
-  const recorder = new Recorder();
-  const client: Client = { reply: recorder, userName: 'default', settled() {}, refused() {}, repeated };
-  const request: Request = { kind: 'transaction', client, calls: [], watches: [], once };
-  const wasRun = await node.unlessCrashed(node.shards.transactions.run(plan, request));
-  if (wasRun !== true) return wasRun === null ? '-crashed' : '-refused';
-  expect(recorder.replies).toHaveLength(1);
-  const [reply] = recorder.replies;
-  return reply instanceof Error ? `-${reply.message}` : reply;
-}
-
-/** Waits until no shard has a prepare or a decision. */
-async function finished({ world }: Story): Promise<void> {
-  const isBusy = (): boolean =>
-    world.groups.some(
-      ({ witness: { shard } }) => shard.transactions.size + shard.transactions.decisions.size,
-    );
-  while (isBusy()) await world.time.sleep(20);
-}
-
-async function counters(story: Story): Promise<number[]> {
-  return (await story.send('s3', `get ${A}`, `get ${B}`)).map(Number);
-}
+import { A, B, counters, finished, INCREMENT, KEYED, multi, piece, planOf, READ, run } from './plans.ts';
+import { HIGH, runSharded, type Story } from './scripted.ts';
 
 describe('without faults', () => {
   test('commits in both shards, and soon leaves no state', () =>
@@ -206,6 +138,74 @@ describe('a crash at each step', () => {
           expect([before, before + 1]).toContain(a);
         }
       }),
+  );
+
+  /** Each resolves to whether the transaction has committed. Every one of its `steps` is a log entry. */
+  const courses: { course: string; steps: number; play: (story: Story) => Promise<boolean> }[] = [
+    {
+      course: 'a commit after a replacing prepare',
+      steps: 6,
+      play: async (story) => {
+        const lists = [10, 1].map((amount) => [piece(`incr ${A}`), piece(`incrby ${B} ${amount}`)]);
+        expect(await run(story.node('s3'), planOf(lists))).toBeInstanceOf(Array);
+        return true;
+      },
+    },
+    {
+      course: 'a failed guard',
+      steps: 4,
+      play: async (story) => {
+        const plan = multi(`incr ${A}`, `incr ${B}`, `kvorum.guard ${HIGH}lock 1`);
+        expect(await run(story.node('s3'), plan)).toMatch(/^-NOTHELD/);
+        return false;
+      },
+    },
+    // The manager dies when the participants are prepared, or when the coordinator has decided.
+    ...[2, 3].map((last) => ({
+      course: last === 2 ? 'an abort by the resolvers' : 'a commit by the resolvers',
+      steps: last === 2 ? 5 : 7,
+      play: async (story: Story) => {
+        const { shardClient } = story.node('s3').shards;
+        const send = shardClient.send.bind(shardClient);
+        shardClient.send = async (shard, request, channel) => {
+          const isDecide = request.kind === 'command' && request.args[1]?.includes('"decide"') === true;
+          const reply = isDecide && last === 2 ? null : await send(shard, request, channel);
+          if (!isDecide || (last === 3 && !Buffer.from(reply ?? []).includes('time'))) return reply;
+          story.stop('s3', 300);
+          return new Promise(() => {});
+        };
+        expect(await run(story.node('s3'), INCREMENT)).toBe('-crashed');
+        await story.sleep(600);
+        return last === 3;
+      },
+    })),
+  ];
+  const failovers = courses.flatMap((course) =>
+    victims
+      .slice(1)
+      .flatMap(([role, name]) =>
+        ['proposed', 'committed'].map((stage) => ({ ...course, role, name, stage })),
+      ),
+  );
+
+  test.for(failovers)(
+    'of the leader of the $role, once a step of $course is $stage, does not change the outcome',
+    ({ steps, play, name, stage }) =>
+      runSharded(
+        3,
+        async (story) => {
+          const group = story.group(name);
+          for (let step = 1; step <= steps; step++) {
+            const [before = 0] = await counters(story);
+            const crashed = afterStep(story, step, stage).then(() => group.crash(group.leader!, 1000));
+            const expected = before + Number(await play(story));
+            await crashed;
+            await Promise.all([finished(story), story.sleep(1200)]);
+            expect(await counters(story)).toEqual([expected, expected]);
+          }
+        },
+        3,
+      ),
   );
 
   test('of the coordinator never makes an idempotent write fail after it was applied', () =>

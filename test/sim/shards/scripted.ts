@@ -1,4 +1,4 @@
-/** Runs a scripted test in the simulator, in virtual time, with single-node shards and no random faults. */
+/** Runs a scripted test in the simulator, in virtual time, without random faults. */
 import { Operator } from '../../../src/server/shards/operator.ts';
 import type { Ranges } from '../../../src/store/slots/ranges.ts';
 import { Recorder } from '../../../src/store/testing/harness.ts';
@@ -95,8 +95,12 @@ export class Story {
   }
 }
 
-/** Runs `play`, starting with separate clusters named `main`, `s2`, and so on. */
-export async function runScripted(shards: number, play: (story: Story) => Promise<void>): Promise<void> {
+/** Runs `play`, starting with separate clusters named `main`, `s2`, and so on, of `nodes` each. */
+export async function runScripted(
+  shards: number,
+  play: (story: Story) => Promise<void>,
+  nodes = 1,
+): Promise<void> {
   const calm = {
     faults: [],
     steps: [],
@@ -105,7 +109,7 @@ export async function runScripted(shards: number, play: (story: Story) => Promis
     hasDisaster: false,
     hasLocks: false,
   };
-  const world = new World(1, { ...calm, shards, nodes: 1, chunkBytes: 250_000 });
+  const world = new World(1, { ...calm, shards, nodes, chunkBytes: 250_000 });
   let isOver = false;
   const played = world.time
     .sleep(120)
@@ -120,10 +124,14 @@ export async function runScripted(shards: number, play: (story: Story) => Promis
 }
 
 /** Like {@link runScripted}, but with all shards added and the upper half of the slots migrated to `s2`. */
-export function runSharded(shards: number, play: (story: Story) => Promise<void>): Promise<void> {
-  return runScripted(shards, async (story) => {
-    await story.addShards();
-    await story.move(UPPER_HALF, 's2');
-    await play(story);
-  });
+export function runSharded(shards: number, play: (story: Story) => Promise<void>, nodes = 1): Promise<void> {
+  return runScripted(
+    shards,
+    async (story) => {
+      await story.addShards();
+      await story.move(UPPER_HALF, 's2');
+      await play(story);
+    },
+    nodes,
+  );
 }
