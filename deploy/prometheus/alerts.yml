@@ -141,9 +141,19 @@ groups:
           summary: 'A slot migration to {{ $labels.cluster }} has copied nothing for 5 minutes.'
           description: Run kvorum shard status, which shows what the migration is waiting for.
 
+      - alert: KvorumTransactionOpen
+        # Uses the alarm instead of the age, because a large transaction may hold its locks for longer.
+        expr: max by (cluster) (kvorum_alarm{alarm="transaction-open"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'A transaction across shards stays open in {{ $labels.cluster }}, so requests for its slots fail.'
+          description: Run kvorum status, which names the coordinator shard; start that shard, or repair the network to it.
+
       - alert: KvorumAlarm
         # Every alarm that the rules above do not cover.
-        expr: kvorum_alarm{alarm!~"no-leader|memory-nearly-full|memory-full|member-silent|member-behind|backup-overdue"} == 1
+        expr: kvorum_alarm{alarm!~"no-leader|memory-nearly-full|memory-full|member-silent|member-behind|backup-overdue|transaction-open"} == 1
         for: 2m
         labels:
           severity: '{{ if eq $labels.level "error" }}critical{{ else }}warning{{ end }}'

@@ -73,6 +73,7 @@ import { sharedSettings } from './health/shared-settings.ts';
 import { addShardRoutes } from './http/shard-routes.ts';
 import { RpcTransport } from './shards/send.ts';
 import { Shards } from './shards/shards.ts';
+import { transactionStatusOf } from './shards/transaction-status.ts';
 import { catalogue } from './commands/table.ts';
 import { Users } from './access/users.ts';
 import { addGate } from './http/gate.ts';
@@ -248,6 +249,7 @@ class Server {
       },
       downShards: () => downShards(this.#shards?.remoteShards.all ?? []),
       awaitsShards: () => this.#shards?.fence.isChecking() === true,
+      openTransactions: () => this.#shards?.transactions.open().prepares ?? [],
       shardDifferences: () => this.#shards?.settingDifferences() ?? [],
     });
     this.#users.attach(driver);
@@ -429,7 +431,12 @@ class Server {
     addRoutes(
       this.#http,
       () => this.#stage,
-      () => this.#console.activity,
+      (driver) => ({
+        ...this.#console.activity,
+        ...(this.#shards && {
+          transactions: transactionStatusOf(this.#shards.transactions, driver.slotWaits),
+        }),
+      }),
     );
     this.#metrics.addRoute(this.#http);
     addSnapshotRoute(this.#http, {

@@ -1,10 +1,11 @@
 /** The console of a cluster with two shards. */
 import { expect, onTestFinished, test } from 'vitest';
 import { urlOf } from '../integration/cluster.ts';
+import { leaveTransactionOpen } from '../integration/open-transaction.ts';
 import { Sharded } from '../integration/sharded.ts';
 import { call } from '../support/resp-client.ts';
 import { until } from '../support/wait.ts';
-import { click, confirm, expectAccessible, go, post, send, waitForText, visit } from './browser.ts';
+import { click, confirm, expectAccessible, go, post, rowsOf, send, waitForText, visit } from './browser.ts';
 
 test('shows the shards, a migration with its progress, and the keys of both shards', async () => {
   const sharded = await Sharded.start(2, 1);
@@ -69,4 +70,27 @@ test('shows the shards, a migration with its progress, and the keys of both shar
   await waitForText(page, '8,192 slots unavailable');
   await page.getByRole('img', { name: 'Unavailable: 0-8191' }).waitFor();
   await expectAccessible(page);
+});
+
+test('shows a transaction that stays open while its coordinator is down', async () => {
+  const sharded = await Sharded.start(2, 1);
+  onTestFinished(() => sharded.stop());
+  const [main, s2] = [await sharded.leader('main'), await sharded.leader('s2')];
+  await sharded.move('8192-16383', 's2');
+  await leaveTransactionOpen(sharded, main, s2);
+
+  const page = await visit(main);
+  await go(page, 'Shards');
+  await waitForText(page.getByRole('article', { name: 'main' }), 'waiting for the coordinator shard s2');
+  expect(await rowsOf(page, 'Oldest open transactions')).toEqual([
+    expect.stringMatching(/^overdue [\d.]+ s \w{8} 3300 in main coordinator s2$/),
+  ]);
+  await waitForText(page, '8,193 slots unavailable');
+  await expectAccessible(page);
+
+  await sharded.shards.get('s2')!.launch(s2);
+  await waitForText(page, 'Healthy');
+  expect(await page.getByRole('region', { name: 'Transactions' }).innerText()).toMatch(
+    /Open\s+0.*Resolved\s+1/is,
+  );
 });

@@ -350,6 +350,12 @@ export async function isReady(node: NodeProcess): Promise<boolean> {
   return (await request(node, 'GET /readyz').catch(() => null))?.ok === true;
 }
 
+/** Returns a node's metrics by series, without the prefix `kvorum_`. */
+export async function scrape(node: NodeProcess): Promise<Record<string, number>> {
+  const lines = (await (await fetch(`${urlOf(node)}/metrics`)).text()).matchAll(/^kvorum_(.*) (\S+)$/gm);
+  return Object.fromEntries(Array.from(lines, ([, series = '', value]) => [series, Number(value)]));
+}
+
 /** Returns a node's HTTP address. */
 export function urlOf({ httpPort }: Pick<NodeProcess, 'httpPort'>): string {
   return `http://127.0.0.1:${httpPort}`;

@@ -1,13 +1,8 @@
 /** What metrics, INFO and alarms report about shards. */
 import { expect, onTestFinished, test } from 'vitest';
 import { call } from '../support/resp-client.ts';
-import { type NodeProcess, urlOf } from './cluster.ts';
+import { scrape } from './cluster.ts';
 import { Sharded } from './sharded.ts';
-
-async function scrape(node: NodeProcess): Promise<Record<string, number>> {
-  const lines = (await (await fetch(`${urlOf(node)}/metrics`)).text()).matchAll(/^kvorum_(.*) (\S+)$/gm);
-  return Object.fromEntries(Array.from(lines, ([, series = '', value]) => [series, Number(value)]));
-}
 
 test('metrics cover migrations, cross-slot requests and an unreachable shard, and exclude keys still being migrated in', async () => {
   const sharded = await Sharded.start(2, 1, ['--heartbeat', '30']);

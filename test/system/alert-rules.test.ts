@@ -28,6 +28,11 @@ describe.runIf(hasTool('promtool'))('alert rules', () => {
       { [up('a')]: PRESENT, 'kvorum_alarm{cluster="a",alarm="backup-overdue",level="warning"}': PRESENT },
       ['alertname="KvorumBackupOverdue",cluster="a"'],
     ],
+    [
+      'a transaction stays open',
+      { [up('a')]: PRESENT, 'kvorum_alarm{cluster="a",alarm="transaction-open",level="error"}': PRESENT },
+      ['alertname="KvorumTransactionOpen",cluster="a"'],
+    ],
   ])('exactly the expected critical alerts fire: %s', async ([, series, firing]) => {
     const check = {
       expr: 'count by (alertname, cluster, severity) (ALERTS{alertstate="firing"})',

@@ -2,10 +2,16 @@
 import { sizeOf } from '../../server/health/alarms.ts';
 import { type Finding, finding } from '../../server/health/finding.ts';
 import { NOT_ASKED } from '../../server/shards/operator.ts';
-import type { ClusterSummary, Rates, ShardSummary } from '../../server/shards/status-types.ts';
+import type {
+  ClusterSummary,
+  Rates,
+  ShardSummary,
+  TransactionFigures,
+  TransactionSummary,
+} from '../../server/shards/status-types.ts';
 import { slotCells } from '../../server/shards/summary.ts';
 import { columns } from '../columns.ts';
-import { briefly, counted, moveLine } from './text.ts';
+import { briefly, counted, ID_CHARACTERS, moveLine } from './text.ts';
 
 const MAP_SIGNS = { owned: '#', partly: '+', arriving: '>', unavailable: '!', none: '.' } as const;
 const MAP_KEY = '# owned  + partly owned  > arriving  ! unavailable';
@@ -18,6 +24,10 @@ export function summaryParts(summary: ClusterSummary): string[][] {
     shardTable(summary.shards),
     slotMap(summary),
     migrations.length === 0 ? [] : ['Migrating:', ...migrations],
+    transactionTable(summary),
+    summary.transactions.length === 0
+      ? []
+      : ['Oldest open transactions:', ...summary.transactions.map(openLine)],
   ];
 }
 
@@ -36,13 +46,73 @@ export function summaryFindings(summary: ClusterSummary): Finding[] {
     ...moves
       .filter(({ endedAt }) => endedAt === 0)
       .map((move) => finding('migrations', moveLine(move), isDown(move.from) || isDown(move.to), remedy)),
+    ...transactionFindings(summary),
   ];
+}
+
+function transactionFindings({ totals, shards, transactions }: ClusterSummary): Finding[] {
+  if (totals.withoutTransactions.length === shards.length) return [];
+  const { open, waiting, committed, aborted, unknown, waits, waitTimeouts } = totals.transactions;
+  const reasons = Object.entries(aborted).flatMap(([reason, count]) =>
+    count === 0 ? [] : `${reason} ${count}`,
+  );
+  const line = [
+    `${open} open, ${counted(waiting, 'request')} waiting; since the nodes started: ${committed} committed`,
+    `${counted(abortsOf(totals.transactions), 'attempt')} aborted${reasons.length === 0 ? '' : ` (${reasons.join(', ')})`}`,
+    `${unknown} with an unknown outcome`,
+    counted(waits, 'wait'),
+    `${waitTimeouts} timed out${except(totals.withoutTransactions)}`,
+  ].join(', ');
+  return [
+    finding('transactions', line, false, ''),
+    ...transactions
+      .filter(({ isOverdue }) => isOverdue)
+      .map((each) => finding('transactions', openLine(each), true, 'see the alarms below')),
+  ];
+}
+
+/** Empty if no shard has had a transaction. */
+function transactionTable({ shards }: ClusterSummary): string[] {
+  const head = [
+    'SHARD',
+    'OPEN TRANSACTIONS',
+    'WAITING',
+    'COMMITTED',
+    'ABORTED',
+    'UNKNOWN',
+    'RESOLVED',
+    'WAITS',
+    'TIMED OUT',
+  ];
+  const cellsOf = (figures: TransactionFigures): number[] => {
+    const { open, waiting, committed, unknown, resolved, waits, waitTimeouts } = figures;
+    return [open, waiting, committed, abortsOf(figures), unknown, resolved, waits, waitTimeouts];
+  };
+  if (!shards.some(({ transactions }) => transactions !== null && cellsOf(transactions).some(Boolean)))
+    return [];
+  const rows = shards.map(({ name, transactions }) => [
+    name,
+    ...(transactions === null ? head.slice(1).fill('-') : cellsOf(transactions).map(String)),
+  ]);
+  return columns([head, ...rows]);
+}
+
+function abortsOf({ aborted }: TransactionFigures): number {
+  return Object.values(aborted).reduce((sum, count) => sum + count, 0);
+}
+
+function openLine({ id, coordinator, slots, ageMs, isOverdue, shards }: TransactionSummary): string {
+  const age = ageMs < 1000 ? `${ageMs} ms` : `${Math.round(ageMs / 1000)} s`;
+  const locks = `locks ${briefly(slots)} in ${shards.join(', ')}`;
+  return `${id.slice(0, ID_CHARACTERS)}  open for ${age}${isOverdue ? ' (overdue)' : ''}; coordinator ${coordinator}; ${locks}`;
+}
+
+function except(shards: readonly string[]): string {
+  return shards.length === 0 ? '' : ` (without ${shards.join(', ')})`;
 }
 
 function totalsLine({ shards, totals }: ClusterSummary): string {
   const { nodes, nodesUp, keys, bytes, withoutKeys, rates, withoutRates } = totals;
-  const except = (names: readonly string[]): string =>
-    names.length === 0 ? '' : ` (without ${names.join(', ')})`;
   return [
     `${counted(shards.length, 'shard')}, ${nodesUp} of ${counted(nodes, 'node')} up`,
     `${counted(keys, 'key')}, ${sizeOf(bytes)}${except(withoutKeys)}`,

@@ -6,7 +6,7 @@ import { columns } from '../columns.ts';
 import { say } from '../visible.ts';
 import type { MoveStatus, ShardStatus } from '../../server/shards/status-types.ts';
 
-const ID_CHARACTERS = 8;
+export const ID_CHARACTERS = 8;
 const RANGES_SHOWN = 6;
 
 /** A planned or queued migration. */

@@ -1,4 +1,4 @@
-/** The whole cluster: totals, the slot map, each shard, and the slot migrations between them. */
+/** The whole cluster: totals, the slot map, each shard, transactions and slot migrations. */
 import type { VNode } from 'preact';
 import type { Session, ShardsView, ShardView } from '../../server/console/views.ts';
 import { view } from '../base/api.ts';
@@ -7,6 +7,7 @@ import { useLoad } from '../base/use-load.ts';
 import { Bar, Fact, Pending, Table } from '../parts/widgets.tsx';
 import type { MoveStatus } from '../../server/shards/status-types.ts';
 import { SlotMap, SLOTS } from './slot-map.tsx';
+import { Transactions } from './transactions.tsx';
 
 export function ShardsPage({ session }: { session: Session }): VNode {
   const loaded = useLoad(() => view('shards'), [], 'live');
@@ -32,6 +33,8 @@ export function ShardsPage({ session }: { session: Session }): VNode {
           <Shard key={shard.name} shard={shard} isOwn={shard.name === session.shard} />
         ))}
       </div>
+      <h2>Transactions across shards</h2>
+      <Transactions summary={loaded.data} />
       <h2>Migrations</h2>
       <div class="card">
         <Table name="Migrations" class="records" columns={['State', 'Time', 'From', 'To', 'Slots']}>
@@ -95,7 +98,7 @@ function verdictOf({ totals, shards }: ShardsView): [tone: string, text: string]
 
 function Shard({ shard, isOwn }: { shard: ShardView; isOwn: boolean }): VNode {
   const { name, state, problem, leader, leaderUrl, urls, slots, slotCount, keys, bytes } = shard;
-  const { nodesUp, rates, alarms } = shard;
+  const { nodesUp, rates, transactions, alarms } = shard;
   return (
     <article class="card stack member" aria-label={name}>
       <div class="row">
@@ -124,6 +127,12 @@ function Shard({ shard, isOwn }: { shard: ShardView; isOwn: boolean }): VNode {
             <Fact name="Writes">{rates === null ? '–' : rate(rates.writes)}</Fact>
             <Fact name="Reads">{rates === null ? '–' : rate(rates.reads)}</Fact>
             <Fact name="Rejected">{rates === null ? '–' : rate(rates.rejected)}</Fact>
+            <Fact name="Transactions">
+              {transactions === null ? '–' : `${count(transactions.open)} open`}
+            </Fact>
+            <Fact name="Waiting">
+              {transactions === null ? '–' : counted(transactions.waiting, 'request')}
+            </Fact>
             <Fact name="Slots">
               {count(slotCount)} <small>of {count(SLOTS)}</small>
               <Bar share={slotCount / SLOTS} />

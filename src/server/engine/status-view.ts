@@ -6,7 +6,7 @@ import type { Progress } from '../../raft/state.ts';
 import type { Configuration, Member, MemberAddress, NodeId } from '../../raft/types.ts';
 import { mayEvict } from '../../store/replicated/memory.ts';
 import { AlarmLog } from '../health/alarm-log.ts';
-import { alarmsOf } from '../health/alarms.ts';
+import { type AlarmFacts, alarmsOf } from '../health/alarms.ts';
 import type { MemberHealth } from '../health/member-health.ts';
 import type { LeadershipLog } from '../health/leadership-log.ts';
 import type { Members } from '../health/members.ts';
@@ -38,6 +38,7 @@ export interface ClusterView
 /** What the status needs to know of other shards. */
 export interface ShardSources {
   readonly downShards?: () => readonly DownShard[];
+  readonly openTransactions?: () => AlarmFacts['openTransactions'];
   readonly shardDifferences?: () => readonly string[];
   /** Whether this node, which has just started, still checks its slots with the other shards. */
   readonly awaitsShards?: () => boolean;
@@ -190,6 +191,7 @@ export class StatusView {
         ...shard,
         downMs: clock.monotonic() - (this.#downSince.get(shard.name) ?? clock.monotonic()),
       })),
+      openTransactions: options.openTransactions?.() ?? [],
       shardDifferences: options.shardDifferences?.() ?? [],
       memory: {
         usedBytes: store.bytes,

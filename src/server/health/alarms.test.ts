@@ -42,6 +42,7 @@ function facts(over: Partial<AlarmFacts> = {}, status: Partial<AlarmFacts['statu
     responsiveMs: () => 3_600_000,
     isRestoredShard: false,
     downShards: [],
+    openTransactions: [],
     shardDifferences: [],
     memory: { usedBytes: 1000, limitBytes: 0, isSet: false, smallest: [], evicts: false },
     ...over,
@@ -247,6 +248,26 @@ test('alarms are raised for a restored shard and for shards that are down for lo
     'shard-unreachable error: the shard s3 is unreachable for 9 s: it has no leader',
   ]);
   expect(remedies(facts({ isRestoredShard: true }))).toContain('kvorum shard recover');
+});
+
+test('the leader reports overdue transactions by coordinator, with a remedy that depends on whether it is down', () => {
+  const open = (coordinator: string, slot: number, ageMs: number, isOverdue = true) =>
+    ({ coordinator, slots: [[slot, slot + 1]], ageMs, isOverdue }) as const;
+  const openTransactions = [
+    open('s2', 0, 9000),
+    open('s3', 2, 8000),
+    open('s2', 4, 7000),
+    open('s4', 6, 7000, false),
+  ];
+  expect(said(facts({ openTransactions }))).toEqual([
+    'transaction-open error: 2 transactions have locked 4 slots for up to 9 s, waiting for the coordinator shard s2; ' +
+      'a transaction has locked 2 slots for 8 s, waiting for the coordinator shard s3',
+  ]);
+  expect(remedies(facts({ openTransactions }))).toMatch(/^check the other alarms .* of s2, s3:/);
+  const downShards = [{ name: 's3', problem: 'it has no leader', downMs: 0 }];
+  expect(remedies(facts({ openTransactions, downShards }))).toMatch(/^start a majority of the nodes of s3,/);
+  expect(said(facts({ openTransactions }, { role: 'follower' }))).toEqual([]);
+  expect(said(facts({ openTransactions, isRestoredShard: true })).join()).not.toContain('transaction-open');
 });
 
 test('every alarm has a row in the monitoring docs', () => {

@@ -4,6 +4,7 @@
  * it needs to {@link AlarmFacts}.
  */
 import type { NodeId } from '../../raft/types.ts';
+import { countOf, type Ranges } from '../../store/slots/ranges.ts';
 import type { Cause } from '../../transport/identity.ts';
 import { describeCrash } from '../../wal/crash-marker.ts';
 import type { Alarm, MemberStatus, NodeStatus, Stuck } from '../status.ts';
@@ -50,6 +51,13 @@ export interface AlarmFacts {
   readonly isRestoredShard: boolean;
   /** The other shards that are unavailable, and for how long. */
   readonly downShards: readonly (DownShard & { readonly downMs: number })[];
+  /** The transactions across shards that hold locks in this shard, oldest first. */
+  readonly openTransactions: readonly {
+    readonly coordinator: string;
+    readonly slots: Ranges;
+    readonly ageMs: number;
+    readonly isOverdue: boolean;
+  }[];
   /** How the other shards' flags differ from this shard's, and the consequences. */
   readonly shardDifferences: readonly string[];
   readonly memory: {
@@ -241,6 +249,25 @@ const RULES: readonly Rule[] = [
       'start the nodes of that shard, or repair the network; kvorum shard status names them. After a restore, run kvorum shard recover',
   },
   {
+    name: 'transaction-open',
+    level: 'error',
+    message: (facts) =>
+      Array.from(overdueByCoordinator(facts), ([coordinator, overdue]) => {
+        const count = countOf(overdue.flatMap(({ slots }) => slots));
+        const what = overdue.length === 1 ? 'a transaction has' : `${overdue.length} transactions have`;
+        const age = `${overdue.length === 1 ? '' : 'up to '}${seconds(overdue[0]?.ageMs ?? 0)}`;
+        return `${what} locked ${count} ${count === 1 ? 'slot' : 'slots'} for ${age}, waiting for the coordinator shard ${coordinator}`;
+      }).join('; ') || null,
+    remedy: (facts) => {
+      const coordinators = [...overdueByCoordinator(facts).keys()];
+      const down = coordinators.filter((shard) => facts.downShards.some(({ name }) => name === shard));
+      return down.length === 0
+        ? overdueRemedy(coordinators)
+        : `start a majority of the nodes of ${down.join(', ')}, or repair the network; the slots are then unlocked automatically. ` +
+            'If that shard is lost permanently, run kvorum shard recover (docs/operations/recovery.md)';
+    },
+  },
+  {
     name: 'memory-nearly-full',
     level: 'warning',
     message: ({ memory: { usedBytes, limitBytes, evicts } }) =>
@@ -397,6 +424,20 @@ export function alarmsOf(facts: AlarmFacts): Alarm[] {
       return [{ name, level, member: member.id, message, remedy: rule.remedyOf(member, facts) }];
     });
   });
+}
+
+/** A follower may have missed the end of a transaction, and a restored shard has an alarm of its own. */
+function overdueByCoordinator(facts: AlarmFacts): Map<string, AlarmFacts['openTransactions']> {
+  const open = facts.status.role === 'leader' && !facts.isRestoredShard ? facts.openTransactions : [];
+  return Map.groupBy(
+    open.filter(({ isOverdue }) => isOverdue),
+    ({ coordinator }) => coordinator,
+  );
+}
+
+/** Returns the remedy for overdue transactions whose coordinators are not known to be down. */
+export function overdueRemedy(coordinators: readonly string[]): string {
+  return `check the other alarms of the shard with the locks and of ${coordinators.join(', ')}: the slots are unlocked automatically when both can write and reach each other`;
 }
 
 function votersOf({ members }: AlarmFacts['status']): MemberStatus[] {

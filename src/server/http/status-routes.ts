@@ -106,7 +106,7 @@ export function obstacleOf(stage: Stage): string | null {
 export function addRoutes(
   app: FastifyInstance,
   stage: () => Stage,
-  activity: () => NodeActivity = () => ({}),
+  activity: (driver: Driver) => NodeActivity = () => ({}),
 ): void {
   const startedAt = performance.now();
 
@@ -136,7 +136,7 @@ export function addRoutes(
       state,
       version: VERSION,
       uptimeSeconds,
-      ...(status.shard !== undefined && activity()),
+      ...(status.shard !== undefined && activity(current.driver)),
     });
   });
 }

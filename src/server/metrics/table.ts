@@ -427,8 +427,72 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
   },
   {
     name: 'kvorum_cross_slot_requests_total',
-    help: 'Requests with keys of several slots, whether they ran or were rejected. A cluster of several shards rejects them.',
+    help: 'Requests with keys of several slots, whether they ran or were rejected.',
     read: ({ shards }) => shards?.crossSlot.total,
+  },
+
+  // --- Transactions across shards --------------------------------------------------------------------------
+  {
+    name: 'kvorum_transactions_open',
+    help: 'Transactions across shards that hold locks in this shard.',
+    read: ({ shards }) => shards?.own.transactions.size,
+  },
+  {
+    name: 'kvorum_transaction_oldest_seconds',
+    help: 'How long the node has known of the oldest open transaction; 0 for none.',
+    read: ({ shards }) => shards && (shards.transactions.open().prepares[0]?.ageMs ?? 0) / 1000,
+  },
+  {
+    name: 'kvorum_transaction_locked_slots',
+    help: 'Slots of this shard that open transactions have locked.',
+    read: ({ shards }) =>
+      shards && countOf(shards.transactions.open().prepares.flatMap(({ slots }) => slots)),
+  },
+  {
+    name: 'kvorum_transaction_decisions',
+    help: 'Commit decisions that this shard keeps as a coordinator, until all other shards have confirmed them.',
+    read: ({ shards }) => shards?.transactions.open().decisions,
+  },
+  {
+    name: 'kvorum_transactions_committed_total',
+    help: 'Transactions across shards that this node has received and committed. Reads without locks are not counted.',
+    read: ({ shards }) => shards?.transactions.statistics.committed,
+  },
+  {
+    name: 'kvorum_transactions_aborted_total',
+    labels: ['reason'],
+    help: 'Aborted attempts of the transactions that this node has received. Most are retried.',
+    read: ({ shards }) => shards && Object.entries(shards.transactions.statistics.aborted),
+  },
+  {
+    name: 'kvorum_transactions_unknown_total',
+    help: 'Transactions that this node has received, and whose outcome it could not learn.',
+    read: ({ shards }) => shards?.transactions.statistics.unknown,
+  },
+  {
+    name: 'kvorum_transactions_resolved_total',
+    help: 'Transactions that this node, as the leader, has committed or aborted in its shard after their lock timeout.',
+    read: ({ shards }) => shards?.transactions.resolved,
+  },
+  {
+    name: 'kvorum_transaction_read_retries_total',
+    help: 'Reads across shards that this node has repeated because a key had changed.',
+    read: ({ shards }) => shards?.transactions.statistics.readRetries,
+  },
+  {
+    name: 'kvorum_slot_waiting_requests',
+    help: 'Requests that wait for a locked slot at this node.',
+    read: ({ driver }) => driver?.slotWaits.waiting,
+  },
+  {
+    name: 'kvorum_slot_waits_total',
+    help: 'Waits for a locked slot. A forwarded request counts again each time that its proxy retries it.',
+    read: ({ driver }) => driver?.slotWaits.total,
+  },
+  {
+    name: 'kvorum_slot_wait_timeouts_total',
+    help: 'Requests that got -TRYAGAIN because their slot stayed locked.',
+    read: ({ driver }) => driver?.slotWaits.timedOut,
   },
 
   // --- Disk ------------------------------------------------------------------------------------------------

@@ -55,16 +55,62 @@ export interface Rates {
   readonly rejected: number;
 }
 
+/** The counters of transactions across shards, since the start of a node. */
+export interface TransactionCounts {
+  /** This and the next two count in the node that has received the request. */
+  readonly committed: number;
+  /** Attempts, by reason. Most are retried. */
+  readonly aborted: Readonly<Record<'conflict' | 'unavailable' | 'timeout' | 'rejected', number>>;
+  readonly unknown: number;
+  /** Prepares that were finished by a resolver instead of their manager. */
+  readonly resolved: number;
+  /** Requests that have waited for a locked slot. */
+  readonly waits: number;
+  readonly waitTimeouts: number;
+}
+
+export interface TransactionFigures extends TransactionCounts {
+  /** Transactions that hold locks in the shard now. */
+  readonly open: number;
+  /** Requests that wait for a locked slot now. */
+  readonly waiting: number;
+}
+
+/** The locks of one transaction in one shard. */
+export interface PrepareStatus {
+  readonly id: string;
+  readonly coordinator: string;
+  readonly slots: string;
+  /** How long the node has known of it. */
+  readonly ageMs: number;
+  readonly isOverdue: boolean;
+}
+
+export interface NodeTransactions extends TransactionFigures {
+  /** The oldest of the open transactions, oldest first. */
+  readonly oldest: readonly PrepareStatus[];
+  /** The slots of all overdue transactions, listed or not, by coordinator. */
+  readonly overdue: readonly { readonly coordinator: string; readonly slots: string }[];
+}
+
+/** An open transaction with its locks in all shards that list it. */
+export interface TransactionSummary extends PrepareStatus {
+  readonly shards: readonly string[];
+}
+
 /** The fields that `GET /v1/status` has only in a cluster of several shards. Missing from release 0.4.0. */
 export interface NodeActivity {
   /** Missing in the first seconds after a start. */
   readonly rates?: Rates;
+  readonly transactions?: NodeTransactions;
 }
 
 export interface ShardSummary extends ShardStatus {
   readonly nodesUp: number;
   /** The sum over the shard's nodes; null if they are unknown for its leader. */
   readonly rates: Rates | null;
+  /** `open` is the leader's, and the rest is the sum over the nodes; null if unknown for the leader. */
+  readonly transactions: TransactionFigures | null;
 }
 
 export interface UnavailableSlots {
@@ -87,9 +133,15 @@ export interface ClusterSummary {
     /** The shards whose rates are unknown, and not included. */
     readonly withoutRates: readonly string[];
     readonly unavailableSlots: number;
+    /** The sum over the shards, in which an open transaction counts once for each shard that it locks. */
+    readonly transactions: TransactionFigures;
+    /** The shards whose transactions are unknown, and not included. */
+    readonly withoutTransactions: readonly string[];
   };
   readonly shards: readonly ShardSummary[];
   readonly moves: readonly MoveStatus[];
+  /** The oldest open transactions of each shard, oldest first. */
+  readonly transactions: readonly TransactionSummary[];
   /** No slot is listed twice. */
   readonly unavailable: readonly UnavailableSlots[];
 }

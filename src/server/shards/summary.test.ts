@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { NOT_ASKED } from './operator.ts';
-import type { MoveStatus, ShardStatus } from './status-types.ts';
+import type { MoveStatus, NodeTransactions, ShardStatus } from './status-types.ts';
 import { type RespondingNode, summaryOf } from './summary.ts';
 
 function shard(name: string, slots: string, over: Partial<ShardStatus> = {}): ShardStatus {
@@ -91,5 +91,71 @@ test('totals add the rates of all nodes, and name the shards whose figures are u
     rates: { reads: 0.3, writes: 20, rejected: 1 },
     withoutRates: ['oldLeader', 'hidden', 'down'],
     unavailableSlots: 16_354,
+    transactions: expect.objectContaining({ open: 0, committed: 0 }),
+    withoutTransactions: ['a', 'oldLeader', 'hidden', 'down'],
   });
+});
+
+/** Returns a node at which the transaction `t` of the coordinator `b` has locked `slots`. */
+function locking(id: string, slots: string, ageMs: number, isOverdue: boolean): RespondingNode {
+  const prepare = { id: 't', coordinator: 'b', slots, ageMs, isOverdue };
+  const transactions: NodeTransactions = {
+    open: 1,
+    waiting: 2,
+    committed: 3,
+    aborted: { conflict: 4, unavailable: 5, timeout: 6, rejected: 7 },
+    unknown: 8,
+    resolved: 9,
+    waits: 10,
+    waitTimeouts: 11,
+    oldest: [prepare],
+    overdue: isOverdue ? [prepare] : [],
+  };
+  return { id, transactions };
+}
+
+test('open transactions come from the leaders and are merged, and counters come from all nodes', () => {
+  const nodes: Record<string, RespondingNode[]> = {
+    a: [locking('n2', '7', 60_000, true), locking('n1', '1', 10, false)],
+    b: [locking('n1', '100', 20, false)],
+  };
+  const shards = [shard('a', '0-99'), shard('b', '100-16383')];
+  const summary = summaryOf({ shards, moves: [] }, (name) => nodes[name] ?? []);
+  expect(summary.transactions).toEqual([
+    { id: 't', coordinator: 'b', slots: '1,100', ageMs: 20, isOverdue: false, shards: ['a', 'b'] },
+  ]);
+  expect(summary.totals.transactions).toEqual({
+    open: 2,
+    waiting: 6,
+    committed: 9,
+    aborted: { conflict: 12, unavailable: 15, timeout: 18, rejected: 21 },
+    unknown: 24,
+    resolved: 27,
+    waits: 30,
+    waitTimeouts: 33,
+  });
+  expect(summary.unavailable).toEqual([]);
+});
+
+test.each<[string, Partial<ShardStatus>, Partial<ShardStatus>, string[]]>([
+  ['both shards serve', {}, {}, ['1: locked by transactions that wait for the coordinator b']],
+  [
+    'the coordinator is down',
+    {},
+    DOWN,
+    [
+      '100-16383: the shard b has no reachable leader',
+      '1: locked by transactions that wait for the coordinator b, and the shard b has no reachable leader',
+    ],
+  ],
+  [
+    'the locked shard is restored',
+    { state: 'restored' },
+    {},
+    ['0-99: the shard a was restored or is out of date'],
+  ],
+])('lists the slots of an overdue transaction once when %s', (_title, a, b, expected) => {
+  const status = { shards: [shard('a', '0-99', a), shard('b', '100-16383', b)], moves: [] };
+  const { unavailable } = summaryOf(status, (name) => (name === 'a' ? [locking('n1', '1', 7000, true)] : []));
+  expect(unavailable.map(({ slots, reason }) => `${slots}: ${reason}`)).toEqual(expected);
 });

@@ -17,6 +17,8 @@ const DECISION_TIMEOUTS = 5;
 /** How long a new leader waits, so that managers can first deliver what the election has held up. */
 const NEW_LEADER_TIMEOUTS = 1 / 4;
 const RETRY_TIMEOUTS = 1 / 8;
+/** How long after its own timeout a prepare is overdue. This allows for an election at the coordinator. */
+const OVERDUE_TIMEOUTS = 2;
 
 export interface OpenTransaction {
   readonly id: string;
@@ -24,6 +26,8 @@ export interface OpenTransaction {
   readonly slots: Ranges;
   /** How long this node has known of the prepare. */
   readonly ageMs: number;
+  /** Whether a resolver should have finished it by now. */
+  readonly isOverdue: boolean;
 }
 
 export interface ResolverOptions {
@@ -58,10 +62,13 @@ export class Resolver {
 
   /** This shard's prepares, oldest first. */
   get open(): OpenTransaction[] {
-    const now = this.#options.clock.monotonic();
-    const open = Array.from(this.#options.store.shard.transactions.prepared.values(), (prepare) => {
+    const { clock, store, timeoutMs } = this.#options;
+    const now = clock.monotonic();
+    const open = Array.from(store.shard.transactions.prepared.values(), (prepare) => {
       const { id, coordinator, slots } = prepare;
-      return { id, coordinator, slots, ageMs: Math.round(now - (this.#prepares.get(id)?.at ?? now)) };
+      const ageMs = Math.round(now - (this.#prepares.get(id)?.at ?? now));
+      const isOverdue = ageMs >= prepare.timeoutMs + OVERDUE_TIMEOUTS * timeoutMs;
+      return { id, coordinator, slots, ageMs, isOverdue };
     });
     return open.sort((one, other) => other.ageMs - one.ageMs);
   }
