@@ -156,6 +156,7 @@ export class SimNode {
     });
     clock.every(EXPIRE_EVERY_MS, () => this.#requests.expire());
     this.#watchFence();
+    world.coverage.watchPipelines(this);
     this.#startAt(group.committed.length);
   }
 

@@ -23,6 +23,17 @@ export class TransactionCoverage {
     return id;
   }
 
+  /** Counts how the pipelines end that a proxy combines. */
+  watchPipelines({ shards: { transactions } }: SimNode): void {
+    const attempt = transactions.attempt.bind(transactions);
+    transactions.attempt = async (plan, client) => {
+      const result = await attempt(plan, client);
+      const end = result === null ? 'run shard by shard' : result === 'unknown' ? 'unknown' : 'replied';
+      this.#count(`pipeline of ${plan.isVersionedRead ? 'reads' : 'writes'} combined: ${end}`);
+      return result;
+    };
+  }
+
   prepared({ witness, clockOffsetMs }: Group, slots: Ranges): void {
     const migrating = witness.shard.state?.departure?.move.slots ?? [];
     this.#count('prepare');
