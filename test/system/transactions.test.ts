@@ -3,6 +3,8 @@ import { expect, test } from 'vitest';
 import { runTransactions } from '../transactions/run.ts';
 
 test('transactions across shards stay strictly serializable while nodes are killed and slots migrate', async () => {
-  const counts = await runTransactions({ minutes: 0.3, backups: 0, size: 3, clients: 8, seed: 1, say() {} });
+  const counts = await runTransactions({ minutes: 0.3, backups: 2, size: 3, clients: 8, seed: 1, say() {} });
   expect(counts.get('transaction on lists: committed')).toBeGreaterThan(0);
+  expect(counts.get('backup restored into one shard')).toBe(1);
+  expect(counts.get('backup restored into three shards')).toBe(1);
 }, 300_000);

@@ -14,9 +14,9 @@ export async function readRestored(
   const cluster = new Cluster(['--proxy']);
   try {
     for (const name of shards ?? ['main']) await cluster.add(name);
-    const urls = cluster.nodes.map((node) => `${node.id}=${urlOf(node)}`).join();
+    const mainUrl = urlOf(cluster.nodes[0]!);
     for (const node of cluster.nodes) {
-      const layout = shards === null ? [] : ['--shard', node.id, '--shards', urls];
+      const layout = shards === null ? ['--merge'] : ['--shard', node.id, '--main-url', mainUrl];
       await kvorum(
         'restore',
         backup,

@@ -10,10 +10,12 @@ import { until } from '../support/wait.ts';
 import type { Environment } from './environment.ts';
 import { Proxies } from './proxies.ts';
 import { readRestored } from './restore.ts';
-import { TASKS, Workload } from './workload.ts';
+import { type Task, TASKS, Workload } from './workload.ts';
 
 const SHARDS = 3;
 const ACCOUNTS = 12;
+const MAIN_TASKS: readonly Task[] = ['transfer', 'audit', 'transact', 'read'];
+const WEIGHTED_TASKS = [...TASKS, ...MAIN_TASKS, ...MAIN_TASKS, ...MAIN_TASKS];
 const SLOTS = 16_384;
 const MIGRATED_SLOTS = 2048;
 const KILL_EVERY_MS = { min: 1000, max: 6000 } as const;
@@ -99,7 +101,7 @@ class Run {
     await workload.open();
     this.#isInTime = forMinutes(minutes);
     await Promise.all([
-      ...Array.from({ length: clients }, () => workload.run(TASKS, () => this.#pause(1, 20))),
+      ...Array.from({ length: clients }, () => workload.run(WEIGHTED_TASKS, () => this.#pause(1, 20))),
       this.#killNodes(),
       this.#migrateSlots(),
       this.#takeBackups(),
