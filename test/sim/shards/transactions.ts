@@ -40,7 +40,7 @@ export function transactionPlan(seed: number): Partial<Plan> {
       tags: random.chance(0.6) ? TAGS : [...TAGS, ...MORE_TAGS],
       timeoutMs: random.pick([15, 40, 100, 200]),
     },
-    faultPhaseMs: 400,
+    faultPhaseMs: random.pick([150, 250, 400]),
     nodes: 2,
     chunkBytes: random.pick([600, 50_000]),
     hasLongValues: false,
