@@ -24,7 +24,7 @@ import { type SpecifiedShard, recoveryObstacle, type Recovery, recoveryOf } from
 import type { Shards } from './shards.ts';
 
 const REPORT_MS_MAX = 3000;
-const CANCEL_POLL_MS = 20;
+const REPORT_POLL_MS = 20;
 /**
  * The highest attempt number. Once a shard has recorded this migration attempt of a Raft group as ended, it
  * never offers slots to that group again.
@@ -170,14 +170,29 @@ export class Operator {
       );
     const isUnresponsive = standings.some((each) => each.name === name && each.report === null);
     const clusterId = isUnresponsive ? await this.#bar(standings, name) : reportOf(standings, name).clusterId;
-    if (!isUnresponsive) await this.#change(name, { type: 'retire' });
+    if (!isUnresponsive) await this.#retire(name);
     await this.#change(first?.name ?? '', { type: 'relist', clusterId, urls: null });
     await this.#syncCommonTables();
+  }
+
+  /** First waits briefly for the transactions that the shard has decided just before its last cutover. */
+  async #retire(name: string): Promise<void> {
+    const { node, remoteShards } = this.#shards;
+    const until = node.clock.monotonic() + REPORT_MS_MAX;
+    while (node.clock.monotonic() < until) {
+      const response = await orNull(remoteShards.ask(name, { type: 'report' }, { ms: REPORT_MS_MAX }));
+      if ((response?.result.decisions ?? 0) === 0) break;
+      await sleep(node, REPORT_POLL_MS);
+    }
+    await this.#change(name, { type: 'retire' });
   }
 
   /**
    * Verifies that an unresponsive shard owns no slots, and bars it from ever receiving any: it may still be
    * running, with migrations queued. Resolves to the id of its Raft group.
+   *
+   * Also verifies that no shard waits for its decision, because resolvers abort the transactions of a removed
+   * coordinator. Without slots, it can't decide any further ones.
    */
   async #bar(standings: readonly ReportResult[], name: string): Promise<string> {
     // If this shard is a restored copy, it may list slots as its own that have since migrated to the
@@ -196,6 +211,10 @@ export class Operator {
       if (slots.length > 0)
         fail(
           `ERR the shard ${name} does not respond, and may own or be receiving the slots ${rangesText(slots)}; start it and retry, cancel a migration to it with kvorum shard cancel, or if it is lost for good, run kvorum shard recover with the others`,
+        );
+      if (found.some(({ report }) => report?.coordinators?.includes(name) === true))
+        fail(
+          `ERR the shard ${name} does not respond, and coordinates unfinished transactions; start it and retry, or if it is lost for good, run kvorum shard recover with the others`,
         );
     };
     check(standings);
@@ -290,7 +309,7 @@ export class Operator {
         const response = await orNull(remoteShards.ask(to, { type: 'report' }, { ms: REPORT_MS_MAX }));
         const ending = response?.result.state?.arrivals[0]?.move.id;
         if (!moves.some(({ id }) => id === ending)) break;
-        await sleep(node, CANCEL_POLL_MS);
+        await sleep(node, REPORT_POLL_MS);
       }
     return cancelled.length + withdrawn;
   }

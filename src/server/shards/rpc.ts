@@ -92,6 +92,10 @@ export interface ShardReport {
   readonly isFenced?: boolean;
   /** Missing from release 0.4.0. */
   readonly leases?: LeaseMark;
+  /** The coordinators of the shard's prepared transactions. Missing from release 0.4.0. */
+  readonly coordinators?: readonly string[];
+  /** The number of decisions that the shard keeps as a coordinator. Missing from release 0.4.0. */
+  readonly decisions?: number;
 }
 
 export type ChunkResponse =

@@ -318,6 +318,7 @@ export class Shards {
     const { node } = this;
     await readIndexRound(node);
     const { store, engine, clusterId } = node;
+    const { prepared, decisions } = this.own.transactions;
     return {
       clusterId,
       clusterVersion: engine.store.format,
@@ -332,6 +333,8 @@ export class Shards {
       obstacle: whyNoShardCanBeAdded(store),
       isFenced: this.own.isFenced,
       leases: markOf(store.databases),
+      coordinators: [...new Set(Array.from(prepared.values(), ({ coordinator }) => coordinator))],
+      decisions: decisions.size,
     };
   }
 

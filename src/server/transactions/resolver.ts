@@ -115,7 +115,7 @@ export class Resolver {
   /** Resolves to null if there never will be a decision, and to undefined if the coordinator can't tell. */
   async #decisionOf({ id, coordinator, epoch }: Prepare): Promise<Decision | null | undefined> {
     const { participants, outbox } = this.#options;
-    // A shard can't be removed while it has a decision.
+    // A shard can't be removed while it has a decision that a participant still needs.
     if (participants.isDown(coordinator) && (await participants.isRemoved(coordinator))) return null;
     return (await outbox.deliver(coordinator, { type: 'resolve', id, epoch })).result;
   }

@@ -467,6 +467,15 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
     title: 'shard s2 does not list',
   },
   {
+    name: 'remove-down-coordinator',
+    fault: 'a coordinator that is down is removed with its decisions',
+    file: 'server/shards/operator.ts',
+    find: 'report?.coordinators?.includes(name) === true',
+    replace: 'false',
+    test: MESSAGES,
+    title: 'that a participant still needs',
+  },
+  {
     name: 'manager-stale-copy',
     fault: 'a stale copy of a shard manages transactions',
     file: 'server/shards/transactions.ts',

@@ -346,6 +346,32 @@ describe('a shard that was removed', () => {
       expect(await counters(story)).toEqual([0, 0]);
     }));
 
+  test('while it is down has no decision that a participant still needs', () =>
+    runSharded(3, async (story) => {
+      const resumes = [
+        intercept(story, 's3', { 'commit main': notRun }),
+        intercept(story, 's2', { 'commit main': notRun }),
+        intercept(story, 'main', { 'resolve s2': notRun }),
+      ];
+      expect(await manage(story, multi(`incr ${B}`, `incr ${A}`))).toEqual([1, 1]);
+      await story.move(UPPER_HALF, 'main');
+      const isBack = story.stop('s2', 10_000);
+      const removal = new Operator(story.node('main').shards).remove('s2');
+      await expect(removal).rejects.toThrow(/coordinates unfinished transactions/);
+      await isBack();
+      for (const resume of resumes) resume();
+      await finished(story);
+      expect(await counters(story)).toEqual([1, 1]);
+    }));
+
+  test('right after its last transaction first finishes it', () =>
+    runSharded(3, async (story) => {
+      intercept(story, 's3', { 'forget s2': after(() => story.sleep(1500)) });
+      await manage(story, multi(`incr ${B}`, `incr ${A}`));
+      await removeS2(story);
+      expect(story.group('s2').witness.shard.state?.isRetired).toBe(true);
+    }));
+
   test.for(['main', 's2'])('is not assumed because only the shard %s does not list it', (name) =>
     runSharded(3, async (story) => {
       const { node, remoteShards } = story.node('s2').shards;
