@@ -122,3 +122,15 @@ test('an export has leased keys without their lease, and no locks', async () => 
   await target.load(file);
   expect([keysOf(target), target.execute(['KVORUM.LEASE', 'OF', 'a'])]).toEqual([['a'], null]);
 });
+
+test('a holder can repeat its acquisition when the store is full', async () => {
+  const store = await opened({ maxBytes: 4000 });
+  const lease = grant(store, 60_000);
+  const token = store.execute(['KVORUM.LOCK', 'l', lease]);
+  const full = storeError('maxBytes', 'STORE_FULL');
+  store.execute(['SET', 'filler', '', 'LEASE', lease]);
+  expect(() => {
+    for (let bytes = 0; bytes < 4000; bytes++) store.execute(['APPEND', 'filler', 'x']);
+  }).toThrow(full);
+  expect(store.execute(['KVORUM.LOCK', 'l', lease])).toBe(token);
+});

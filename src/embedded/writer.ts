@@ -6,7 +6,7 @@
  * A write first checks size limits, then opens the entry, removes expired entries and evicts others if
  * necessary. Only then does it change anything.
  */
-import { type DataCommand, keysOf } from '../store/command.ts';
+import { type DataCommand, keysOf, mayGrow } from '../store/command.ts';
 import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
 import { noReply } from '../store/reply.ts';
@@ -311,7 +311,7 @@ export class Writer {
     // The command runs at the time of the log entry. It must not find keys that reads already treat as
     // expired.
     expireDue(parts);
-    if (command.flags.includes('denyoom')) {
+    if (mayGrow(command, args, parts.machine.databases.at(0))) {
       freeHeap(parts, lengthOf(args));
       if (maxBytes !== Infinity) freeBytesFor(parts, keysOf(command, args), lengthOf(args));
       if (maxEntries !== Infinity) freeEntriesFor(parts, command, args);

@@ -126,6 +126,11 @@ export interface DataCommand extends CommandSpec {
    * and so does a node that has memory in reserve.
    */
   readonly takesLittle?: true;
+  /**
+   * Whether this call of a `denyoom` command would add no data to the keyspace, so that it may run when
+   * memory is full. The arguments may be malformed.
+   */
+  readonly addsNothing?: (args: readonly string[], keyspace: Keyspace) => boolean;
   /** Whether the command needs no undo log when it runs alone: see `commands/direct.ts`. */
   readonly direct?: Directness | undefined;
   /**
@@ -165,6 +170,11 @@ export interface DataCommand extends CommandSpec {
 /** Whether all members of a cluster of this version support the command. */
 export function isKnownAt({ clusterVersion }: Pick<DataCommand, 'clusterVersion'>, version: number): boolean {
   return clusterVersion === undefined || clusterVersion <= version;
+}
+
+/** Whether the call must be rejected when memory is full. */
+export function mayGrow(command: DataCommand, args: readonly string[], keyspace: Keyspace): boolean {
+  return command.flags.includes('denyoom') && command.addsNothing?.(args, keyspace) !== true;
 }
 
 /** A queued command of a transaction. */

@@ -22,6 +22,7 @@ import {
   requestBytes,
   UNLIMITED,
 } from '../../store/budget.ts';
+import { mayGrow } from '../../store/command.ts';
 import { runsWritingScript } from '../../store/commands/on-behalf.ts';
 import { settingError } from '../../store/commands/settings.ts';
 import { evictionPolicy, excessBytes, mayEvict } from '../../store/replicated/memory.ts';
@@ -132,7 +133,11 @@ export class Eviction {
     const beyondHeap = this.#beyondHeap(bytes);
     if (beyondHeap <= 0 && excessBytes(store, meta) <= 0) return null;
     const calls = request.kind === 'command' ? [request] : request.calls;
-    const grows = calls.some(({ command }) => command.flags.includes('denyoom'));
+    // In a transaction, earlier commands may change what a later one adds.
+    const grows =
+      request.kind === 'command'
+        ? mayGrow(request.command, request.args, store.databases.at(request.database ?? 0))
+        : calls.some(({ command }) => command.flags.includes('denyoom'));
     const evicts = mayEvict(store, meta);
     // Eviction may not keep up with incoming writes. The pages that it frees count as used until V8 collects
     // them.

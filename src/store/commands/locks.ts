@@ -3,8 +3,9 @@ import { meter, SLOT_BYTES } from '../base/meter.ts';
 import type { DataCommand, Run } from '../command.ts';
 import { type Context, entryAs, inputOf, readAs } from '../context.ts';
 import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
-import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
+import { CommandRejection, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import type { Entry } from '../keyspace/entry.ts';
+import type { Keyspace } from '../keyspace/keyspace.ts';
 import { joinLock, leaveLock, lockCountOf } from '../replicated/lease-effects.ts';
 import { replyFields, replyIntegerOrNull, replyStrings } from '../reply.ts';
 import { payForElements } from '../scripts/costs.ts';
@@ -65,6 +66,19 @@ const runLock: Run = (context, args, reply) => {
   if (token === 0 && waitMs !== null && context.wait({ keys: [key], timeoutMs: waitMs, retry: args })) return;
   replyIntegerOrNull(reply, token === undefined || token === 0 ? null : token);
 };
+
+/** Holders and waiters repeat their request to learn its outcome, and must not lose their place for that. */
+function addsNoClaim(args: readonly string[], keyspace: Keyspace): boolean {
+  try {
+    const { key, lease, value, leaves } = parseLock(args);
+    const lock = keyspace.peek(key)?.value;
+    const claim = lock instanceof Lock ? lock.claimOf(lease) : undefined;
+    return leaves || (claim !== undefined && (value?.length ?? 0) <= claim.value.length);
+  } catch (error) {
+    if (error instanceof CommandRejection) return false;
+    throw error;
+  }
+}
 
 /** Acquires the lock if it is free. Otherwise joins its queue, if the request asks for that. */
 function join(context: Context, entry: Entry<Lock> | undefined, request: LockRequest, limit: number): void {
@@ -166,6 +180,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
     usage: '<key> <lease> [LIMIT <limit>] [VALUE <value>] [WAIT <milliseconds>] [QUEUE] [LEAVE]',
     summary: 'Acquires a lock for a lease and returns its fencing token, or nil; can queue and wait',
     complexity: 'O(log N) where N is the number of holders and waiters',
+    addsNothing: addsNoClaim,
     run: runLock,
   },
   {
