@@ -1,5 +1,5 @@
 /** Leases and locks over HTTP, and waiting over both protocols. Requests go to a follower by default. */
-import { beforeAll, describe, expect, test } from 'vitest';
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { type NodeProcess, urlOf } from '../integration/cluster.ts';
 import { connectTo, suiteCluster } from '../support/resources.ts';
 import { type HttpResult, encoded, send } from './send.ts';
@@ -24,6 +24,45 @@ const queued = (name: string, count: number): Promise<void> =>
   expect.poll(async () => (await ask(`GET /v1/locks/${name}`)).json['waiting']).toBe(count);
 const metric = async (name: string, of = node): Promise<number> =>
   Number(new RegExp(`^kvorum_${name} (.*)`, 'm').exec((await send(of, 'GET /metrics')).text)?.[1]);
+
+test('HEAD has the status of GET, and no body', async () => {
+  const lease = await grant();
+  await acquire('head', lease);
+  const statuses = {
+    'locks/head': 200,
+    'locks/free': 404,
+    locks: 200,
+    [`leases/${lease}`]: 200,
+    leases: 200,
+  };
+  for (const [path, status] of Object.entries(statuses))
+    expect(await ask(`HEAD /v1/${path}`), path).toMatchObject({ status, text: '' });
+  await ask(`DELETE /v1/leases/${lease}`);
+});
+
+test('the OpenAPI document does not require a body to acquire a lock', async () => {
+  expect((await ask('GET /v1/openapi.json')).json['paths']).toMatchObject({
+    '/v1/locks/{name}': { post: { requestBody: { required: false } } },
+    '/v1/kv/{key}': { put: { requestBody: { required: true } } },
+  });
+});
+
+test('full memory rejects only the acquisitions that would add to a lock', async () => {
+  const [holder, waiter, late] = [await grant(), await grant(), await grant()];
+  const lock = (lease: number, query = ''): string => `POST /v1/locks/full?lease=${lease}${query}`;
+  const { token } = (await ask(lock(holder), 'abc')).json;
+  await ask(lock(waiter, '&queue=true'));
+  const setLimit = (bytes: string) => ask('POST /v1/command', ['CONFIG', 'SET', 'maxmemory', bytes]);
+  await setLimit('1');
+  onTestFinished(async () => void (await setLimit('0')));
+
+  expect((await ask(lock(holder))).json).toEqual({ token });
+  expect((await ask(lock(holder), 'xyz')).json).toEqual({ token });
+  expect(await outcome(lock(waiter, '&queue=true&wait=0.01'))).toBe('409 locked');
+  expect(await outcome(lock(holder), 'longer')).toBe('507 OOM');
+  expect(await outcome(lock(late, '&queue=true'))).toBe('507 OOM');
+  for (const lease of [holder, waiter, late]) await ask(`DELETE /v1/leases/${lease}`);
+});
 
 describe('a lease', () => {
   test('is granted, renewed, read, listed and revoked with its keys', async () => {

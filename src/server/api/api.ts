@@ -31,7 +31,7 @@ import { leaseRoutes } from './leases.ts';
 import { listRoutes } from './list.ts';
 import { lockRoutes } from './locks.ts';
 import { RAW_TYPE, readRoutes } from './read-key.ts';
-import { allowsStale, type ApiServices, type Route } from './route.ts';
+import { allowsStale, type ApiServices, type Route, withHeadRoutes } from './route.ts';
 import { transactionRoute } from './transaction.ts';
 import { queryOf } from './url.ts';
 import { watchRoute } from './watch.ts';
@@ -87,7 +87,12 @@ export class Api {
       scope.addContentTypeParser<Buffer>(RAW_TYPE, { parseAs: 'buffer' }, (_request, body, next) =>
         next(null, body.toString('latin1')),
       );
-      this.#add(scope, [...leaseRoutes, ...lockRoutes, putRoute, deleteRoute, deletePrefixRoute]);
+      this.#add(scope, [
+        ...withHeadRoutes([...leaseRoutes, ...lockRoutes]),
+        putRoute,
+        deleteRoute,
+        deletePrefixRoute,
+      ]);
       done();
     });
   }

@@ -16,7 +16,7 @@ import type { Keys } from '../watch/watcher.ts';
 import { strictObject } from '../validation.ts';
 import { cursorBetween, cursorGone, findKeyOfCursor } from './cursor.ts';
 import { KeyOwners } from './owners.ts';
-import { mayRead, requireReadableStore, requirePermission, type Route } from './route.ts';
+import { mayRead, requireReadableStore, requirePermission, type Route, withHeadRoutes } from './route.ts';
 import { DATABASE, BYTES, CONSISTENCY, having, listOf, orNull, problems, text, VERSION } from './schemas.ts';
 
 const ITEMS_MAX = 10_000;
@@ -107,14 +107,7 @@ const listRoute: Route = {
   },
 };
 
-export const listRoutes: readonly Route[] = [
-  listRoute,
-  {
-    ...listRoute,
-    method: 'HEAD',
-    schema: { ...listRoute.schema, operationId: 'headKeys', summary: 'Read the headers of a list of keys' },
-  },
-];
+export const listRoutes: readonly Route[] = withHeadRoutes([listRoute]);
 
 function wantedBy({ request }: Caller): Wanted {
   const query = request.query as Query;

@@ -97,6 +97,13 @@ async function siteOf(routes: readonly Described[]): Promise<{ readonly app: Fas
   await app.register(import('@fastify/swagger'), {
     exposeHeadRoutes: true,
     refResolver: { buildLocalReference: ({ $id }) => $id as string },
+    transformObject: (document) => {
+      if (!('openapiObject' in document)) return document.swaggerObject;
+      // The plugin marks every body as required.
+      const body = document.openapiObject.paths?.['/v1/locks/{name}']?.post?.requestBody;
+      if (body !== undefined && 'content' in body) body.required = false;
+      return document.openapiObject;
+    },
     openapi: {
       openapi: '3.1.0',
       info: {

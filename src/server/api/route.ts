@@ -34,6 +34,17 @@ export interface Route {
   readonly serve: (caller: Caller, services: ApiServices) => Promise<unknown>;
 }
 
+/** Returns the routes, with a `HEAD` route after each `GET` route. */
+export function withHeadRoutes(routes: readonly Route[]): Route[] {
+  return routes.flatMap((route): Route[] => {
+    const { method, schema } = route;
+    if (method !== 'GET') return [route];
+    const operationId = `${schema.operationId}`.replace(/^(?:get|list)/, 'head');
+    const summary = 'Like GET, but without the body';
+    return [route, { ...route, method: 'HEAD', schema: { ...schema, operationId, summary } }];
+  });
+}
+
 /** Rejects the request unless its user may run this command. */
 export function requirePermission(caller: Caller, ...args: string[]): void {
   checkPermissions(caller, callOf(args).command, args);
