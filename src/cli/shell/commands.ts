@@ -77,12 +77,28 @@ export function watchCommand(): Command {
 }
 
 function clientCommand(name: string): Command {
-  return new Command(name)
+  const self = new Command(name);
+  return self
     .addOption(urlOption())
     .addOption(userOption())
     .addOption(passwordOption())
     .option('--db <number>', 'the database', (text) => readInteger(text, 0, 2 ** 16), 0)
-    .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : EXIT.failed));
+    .exitOverride(({ exitCode }) => {
+      // The parser may have stopped at an option of the command, even at its -h.
+      const isSeparatorMissing = lacksSeparator(self.parent?.args ?? [], self.options);
+      if (isSeparatorMissing) note(`kvorum: ${separatorAdvice(self)}`);
+      process.exit(exitCode === 0 && !isSeparatorMissing ? 0 : EXIT.failed);
+    });
+}
+
+/** Whether the subcommand, its first argument and a command all come before any `--`. */
+function lacksSeparator(args: readonly string[], options: readonly Option[]): boolean {
+  if (args.includes('--')) return false;
+  const takesValue = (flag: string | undefined): boolean =>
+    options.some(
+      ({ required, short, long }) => required && flag !== undefined && [short, long].includes(flag),
+    );
+  return args.filter((arg, at) => !arg.startsWith('-') && !takesValue(args[at - 1])).length > 2;
 }
 
 /** Scripts must be able to tell kvorum's own errors from the exit codes of the command. */
@@ -112,9 +128,11 @@ function messageOf({ code, message }: Error & { code?: unknown }): string {
 /** Without `--`, options of the command would be taken for those of kvorum. */
 function requireSeparator(self: Command, argv: readonly string[]): void {
   if (argv.length > 0 && self.parent?.args.at(-argv.length - 1) !== '--')
-    throw new CommandError(
-      `put -- before the command, and the ${self.registeredArguments[0]?.name()} before --: kvorum ${self.name()} ${self.usage()}`,
-    );
+    throw new CommandError(separatorAdvice(self));
+}
+
+function separatorAdvice(self: Command): string {
+  return `put -- before the command, and the ${self.registeredArguments[0]?.name()} before --: kvorum ${self.name()} ${self.usage()}`;
 }
 
 function readMs(text: string, min: number): number {
