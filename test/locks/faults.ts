@@ -40,11 +40,14 @@ export const NODE_FAULTS: Readonly<Record<string, Fault>> = {
     for (const { id } of nodes) links.heal(id);
   },
   'node clock jumps': async (stage, random) => {
-    const { nodes } = await victims(stage, random);
+    const { cluster, nodes } = await victims(stage, random);
     const ms = random.pick([-1, 1]) * Math.round(random.spread(2000, DAY_MS));
-    for (const node of nodes) stage.setClock(node, ms);
+    for (const node of nodes) stage.setClock(node, stage.nodeClockMs + ms);
     await aWhile(random);
-    for (const node of nodes) stage.setClock(node, 0);
+    // A majority takes its shard's log time forward for good, and slots migrate only between shards whose
+    // times agree. So all other clocks follow.
+    if (ms > 0 && 2 * nodes.length > cluster.nodes.length) stage.nodeClockMs += ms;
+    for (const node of stage.sharded.nodes) stage.setClock(node, stage.nodeClockMs);
   },
 };
 
@@ -73,10 +76,13 @@ export const CLIENT_FAULTS: Readonly<Record<string, Fault>> = {
   },
 };
 
-/** Migrates the slot of a lock. Resolves to whether it has changed its shard. */
+/** Migrates the slot of a lock to the other shard. Resolves to whether it has arrived there. */
 export async function migrate({ sharded }: Stage, random: Random): Promise<boolean> {
   const slot = `${keySlot(random.pick(LOCKS).name)}`;
-  // The request fails if the shard already has the slot, or because of a fault.
-  const moves = await sharded.move(slot, random.pick([...sharded.shards.keys()])).catch(() => []);
-  return moves.some(({ phase }) => phase === 'done');
+  for (const shard of random.shuffled([...sharded.shards.keys()])) {
+    // The request fails if the shard already has the slot, or because of a fault.
+    const moves = await sharded.move(slot, shard).catch(() => []);
+    if (moves.some(({ phase }) => phase === 'done')) return true;
+  }
+  return false;
 }

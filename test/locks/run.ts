@@ -95,7 +95,7 @@ async function disturb(
       }
   };
   const migrateLocks = async (random: Random): Promise<void> => {
-    for (; goesOn(); await sleep(random.between(100, 2000)))
+    for (; goesOn(); await sleep(random.between(100, 1000)))
       if (await migrate(stage, random)) count('migrations');
   };
   const activities = [

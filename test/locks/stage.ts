@@ -39,6 +39,8 @@ export class Stage {
   readonly clients: ClientProcess[] = [];
   /** The part of the history that this process records. */
   readonly events: LockEvent[] = [];
+  /** How far the nodes' clocks are ahead of real time between clock jumps, in ms. */
+  nodeClockMs = 0;
   readonly #historyFiles: string[] = [];
 
   /** Holds the clients' histories, and the first shard's directories and logs. */
