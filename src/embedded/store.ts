@@ -463,7 +463,10 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
     return rejectSurplus('delete', arguments) ?? this.#all.delete(key);
   }
 
-  /** Atomically deletes all keys, or those with a prefix. */
+  /**
+   * Atomically deletes all keys, or those with a prefix. Every key has the prefix `''`; `undefined` is
+   * rejected with `INVALID_ARGUMENT`.
+   */
   clear(options?: { prefix?: Bytes }): Promise<void> {
     return this.#all.clear(options);
   }

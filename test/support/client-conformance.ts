@@ -104,6 +104,12 @@ const VIEW_CALLS: readonly ((kv: ReturnType<Store['view']>) => unknown)[] = [
   (kv) => kv.execute(['GET']),
   (kv) => kv.clear({ prefix: 'n' }),
   (kv) => kv.keys({ sorted: true }),
+  (kv) => kv.clear({ prefix: undefined as never }),
+  (kv) => kv.view({ prefix: 'v' }).clear({ prefix: '' }),
+  (kv) => kv.keys({ sorted: true }),
+  (kv) => kv.clear({ prefix: '' }),
+  (kv) => kv.keys(),
+  (kv) => kv.set('k', '1'),
   (kv) => kv.clear(),
   (kv) => kv.keys(),
 ];

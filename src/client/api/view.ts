@@ -231,7 +231,10 @@ export class View<V, In = V> extends Keyed<V, In> {
     );
   }
 
-  /** Deletes all keys of the view, or those with an additional prefix. */
+  /**
+   * Deletes all keys of the view, or those with an additional prefix. Every key has the prefix `''`;
+   * `undefined` is rejected with `INVALID_ARGUMENT`.
+   */
   async clear(options: { prefix?: Bytes } = {}): Promise<void> {
     const prefix = this.#prefix(
       checked('clear', options, ['prefix']),

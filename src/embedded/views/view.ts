@@ -212,7 +212,10 @@ export class View<V, In = V> extends Keyed<V, In> {
     );
   }
 
-  /** Atomically deletes all keys of the view, or those with an additional prefix. */
+  /**
+   * Atomically deletes all keys of the view, or those with an additional prefix. Every key has the prefix
+   * `''`; `undefined` is rejected with `INVALID_ARGUMENT`.
+   */
   async clear(options: { prefix?: Bytes } = {}): Promise<void> {
     const core = this.#core;
     if ('prefix' in checked('clear', options, ['prefix']) && options.prefix === undefined)
