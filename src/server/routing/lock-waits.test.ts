@@ -1,5 +1,5 @@
 /** Clients that wait for a lock, tested through their connections. */
-import { beforeEach, expect, test, vi } from 'vitest';
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { call } from '../../store/testing/harness.ts';
 import type { ClientPort } from '../clients/client-port.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
@@ -10,6 +10,7 @@ import { connectTo, openPort } from '../testing/port.ts';
 import { RecordingClient, requestOf } from '../testing/requests.ts';
 import type { RawClient } from '../testing/socket.ts';
 import { until } from '../testing/until.ts';
+import { LockWaiter } from './lock-waiter.ts';
 import { LockWaits } from './lock-waits.ts';
 import { Router } from './router.ts';
 
@@ -65,6 +66,21 @@ test('a release wakes only the next waiter, without another write', async () => 
   run(`KVORUM.LEASE REVOKE ${b}`);
   await second.expect(token(c));
   expect(announceCommit).not.toHaveBeenCalled();
+});
+
+test('a handoff does not check the other waiters', async () => {
+  const [first] = [await waiting(b), await waiting(c)];
+  const observe = vi.spyOn(LockWaiter.prototype, 'observe');
+  onTestFinished(() => observe.mockRestore());
+  run(`KVORUM.UNLOCK l ${a}`);
+  await first.expect(token(b));
+  expect(observe).toHaveBeenCalledOnce();
+});
+
+test('a grant wakes all clients that wait with its lease', async () => {
+  const clients = [await waiting(b), await waiting(b)];
+  run(`KVORUM.UNLOCK l ${a}`);
+  for (const client of clients) await client.expect(token(b));
 });
 
 test('a grant to a client of another node is announced to the followers', () => {

@@ -42,7 +42,15 @@ export interface LockWaitsOptions {
 interface Watched {
   readonly key: string;
   readonly database: number;
-  readonly waiters: Set<LockWaiter>;
+  /** By lease. */
+  readonly waiters: Map<number, Set<LockWaiter>>;
+  /**
+   * The lock that all waiters were last checked against; null if they must be checked again. While this lock
+   * exists, a lease stops waiting only with a `dequeued` event, so a handoff need not visit the whole queue.
+   */
+  createVersion: number | null;
+  /** The leases that this lock is not known to have in its queue. */
+  readonly unchecked: Set<number>;
   /** `outdated`: the lock may have changed since the query in flight was sent to another shard. */
   query: 'none' | 'sent' | 'outdated';
 }
@@ -69,7 +77,9 @@ export class LockWaits implements WaiterOwner {
     this.#checkSoon = coalesced(options.clock, () => this.#check());
     options.remote?.addFollower(this);
     options.engine.events.watch({
-      dequeued: () => {
+      dequeued: (key, lease, database) => {
+        const watched = this.#locks[database]?.get(key);
+        if (watched?.waiters.has(lease) === true) this.#checkLease(watched, lease);
         if (!options.engine.leading) return;
         this.#unannounced++;
         this.#checkSoon();
@@ -85,22 +95,34 @@ export class LockWaits implements WaiterOwner {
   /** The client gets its reply later, never within this call. The caller limits the number of waiters. */
   add(queued: QueuedLock): LockWaiter {
     const waiter = new LockWaiter(this, queued);
-    const { key, database } = waiter;
+    const { key, database, lease } = waiter;
     const locks = (this.#locks[database] ??= new Map());
-    const watched: Watched = locks.get(key) ?? { key, database, waiters: new Set(), query: 'none' };
+    const watched: Watched = locks.get(key) ?? {
+      key,
+      database,
+      waiters: new Map(),
+      createVersion: null,
+      unchecked: new Set(),
+      query: 'none',
+    };
     locks.set(key, watched);
-    watched.waiters.add(waiter);
+    watched.waiters.set(lease, (watched.waiters.get(lease) ?? new Set<LockWaiter>()).add(waiter));
     this.#size++;
     this.#stopWatching ??= this.#watch();
-    this.look(key, database);
+    this.#checkLease(watched, lease);
     return waiter;
   }
 
   remove(waiter: LockWaiter, ran: boolean): void {
     const locks = this.#locks[waiter.database];
-    const waiters = locks?.get(waiter.key)?.waiters;
-    waiters?.delete(waiter);
-    if (waiters?.size === 0) locks?.delete(waiter.key);
+    const watched = locks?.get(waiter.key);
+    const ofLease = watched?.waiters.get(waiter.lease);
+    ofLease?.delete(waiter);
+    if (ofLease?.size === 0) {
+      watched?.waiters.delete(waiter.lease);
+      watched?.unchecked.delete(waiter.lease);
+    }
+    if (watched?.waiters.size === 0) locks?.delete(waiter.key);
     this.#size--;
     if (!ran) this.#options.engine.activity.counts(waiter.call.command);
   }
@@ -112,6 +134,16 @@ export class LockWaits implements WaiterOwner {
 
   look(key: string, database: number): void {
     const watched = this.#locks[database]?.get(key);
+    if (watched !== undefined) watched.createVersion = null;
+    this.#checkLock(watched);
+  }
+
+  #checkLease(watched: Watched, lease: number): void {
+    watched.unchecked.add(lease);
+    this.#checkLock(watched);
+  }
+
+  #checkLock(watched: Watched | undefined): void {
     if (watched === undefined) return;
     this.#changed.add(watched);
     this.#checkSoon();
@@ -119,7 +151,7 @@ export class LockWaits implements WaiterOwner {
 
   /** Ends all waits. Their leases stay queued. */
   endAll(): void {
-    for (const { waiters } of this.#all) for (const waiter of waiters) waiter.end(LEADER_LOST);
+    for (const watched of this.#all) for (const waiter of waitersOf(watched)) waiter.end(LEADER_LOST);
   }
 
   get #all(): Watched[] {
@@ -129,7 +161,7 @@ export class LockWaits implements WaiterOwner {
   #watch(): () => void {
     const lookAtAll = (): void => this.#all.forEach(({ key, database }) => this.look(key, database));
     const unwatch = this.#options.engine.events.watch({
-      changed: (key, _entry, database) => this.look(key, database),
+      changed: (key, _entry, database) => this.#checkLock(this.#locks[database]?.get(key)),
       cleared: lookAtAll,
       swapped: lookAtAll,
       restored: lookAtAll,
@@ -161,29 +193,25 @@ export class LockWaits implements WaiterOwner {
     const changed = [...this.#changed];
     this.#changed.clear();
     for (const watched of changed) {
-      const waiters = [...watched.waiters];
-      if (waiters.length === 0 || store.isEmptied) continue;
-      const query = {
-        key: watched.key,
-        database: watched.database,
-        leases: waiters.map(({ lease }) => lease),
-      };
-      if (!ownsKey(store, watched.key)) this.#queryOwner(watched, waiters, query);
-      else this.#unannounced -= show(waiters, viewOfLock(store, query));
+      if (watched.waiters.size === 0 || store.isEmptied) continue;
+      if (ownsKey(store, watched.key)) this.#unannounced -= showLocal(store, watched);
+      else this.#queryOwner(watched);
     }
     if (this.#unannounced > 0) announceCommit?.();
     this.#unannounced = 0;
   }
 
   /** One query is in flight per lock. */
-  #queryOwner(watched: Watched, waiters: readonly LockWaiter[], query: LockQuery): void {
+  #queryOwner(watched: Watched): void {
     const { remote } = this.#options;
-    const { key, database } = query;
+    const { key, database } = watched;
+    watched.createVersion = null;
     const isBusy = watched.query !== 'none';
     watched.query = isBusy ? 'outdated' : 'sent';
     if (isBusy || remote === undefined) return;
     remote.follow(key, database);
-    void remote.viewOfLock(query).then((view) => {
+    const waiters = waitersOf(watched);
+    void remote.viewOfLock(queryOf(watched, waiters)).then((view) => {
       if (view === null) this.clock.after(RETRY_MS, () => this.look(key, database));
       else {
         show(waiters, view);
@@ -192,6 +220,30 @@ export class LockWaits implements WaiterOwner {
       watched.query = 'none';
     });
   }
+}
+
+function waitersOf({ waiters }: Watched, leases: Iterable<number> = waiters.keys()): LockWaiter[] {
+  const found: LockWaiter[] = [];
+  for (const lease of leases) for (const waiter of waiters.get(lease) ?? []) found.push(waiter);
+  return found;
+}
+
+function queryOf({ key, database }: Watched, waiters: readonly LockWaiter[]): LockQuery {
+  return { key, database, leases: waiters.map(({ lease }) => lease) };
+}
+
+/** Shows this node's state to the waiters that it may concern. Returns how many leases it wakes. */
+function showLocal(store: Engine['store'], watched: Watched): number {
+  const { createVersion } = viewOfLock(store, queryOf(watched, []));
+  const isSameLock = createVersion !== null && createVersion === watched.createVersion;
+  const waiters = isSameLock ? waitersOf(watched, watched.unchecked) : waitersOf(watched);
+  const view = viewOfLock(store, queryOf(watched, waiters));
+  watched.createVersion = createVersion;
+  watched.unchecked.clear();
+  // A waiter ignores a view that is older than its own write, and then needs the next one.
+  for (const [at, { lease }] of waiters.entries())
+    if (view.standings[at] !== 'queued') watched.unchecked.add(lease);
+  return show(waiters, view);
 }
 
 /** Shows the view to the waiters. Returns how many leases it wakes. */
