@@ -59,6 +59,7 @@ export class KeyWait {
       const waits: Waits = {
         again: false,
         inEntry: command.write && !isLock ? [] : undefined,
+        mayLinger: isLock,
         starts: () => port.monotonic() < delayedAt || !this.#endIfClosing(),
         nothingYet: (wait, seen) => {
           if (wait === null || this.#endIfClosing()) return;

@@ -58,6 +58,12 @@ export class WriteBatch extends Batch {
    * more requests, and nothing else is proposed until it is applied.
    */
   isBarrier = false;
+  /**
+   * How many of the requests only join the queue of a lock behind other waiters. Their clients wait anyway,
+   * so they share the entry of the next release instead of making that release wait for an entry of their
+   * own.
+   */
+  lingering = 0;
   /** Bytes by which the requests made the data grow in their dry run: see `dry-run.ts`. */
   growth = 0;
   /** The slots that the entry locks and unlocks; null if there are none. */

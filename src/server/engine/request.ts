@@ -146,6 +146,11 @@ export interface Waits {
    */
   readonly inEntry?: readonly string[] | undefined;
   /**
+   * Set for a KVORUM.LOCK whose delay would hold up no other client, unlike that of a forwarded request: see
+   * `WriteBatch.lingering`.
+   */
+  readonly mayLinger?: boolean;
+  /**
    * Called when the request is dispatched, also after a wait for a locked slot. Returns false if it was
    * cancelled: it is then dropped without a reply or a call of `settled`.
    */

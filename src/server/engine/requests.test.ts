@@ -245,6 +245,57 @@ describe('requests that go through the log', () => {
     expect(proposals).toHaveLength(1);
   });
 
+  describe('a request that joins the queue of a lock behind a waiter', () => {
+    const waits = { again: false, mayLinger: true, starts: () => true, nothingYet: () => {} };
+    let leases: string[];
+    const join = (mayLinger = true): void => {
+      const request = command(`KVORUM.LOCK l ${leases[2]} QUEUE WAIT 0`, new RecordingClient());
+      requests.submit('log', { ...request, waits: { ...waits, mayLinger } });
+      requests.flush();
+    };
+    const write = (line: string): void => {
+      send(line);
+      requests.flush();
+      commit();
+    };
+
+    beforeEach(() => {
+      write('SET raises the-version');
+      for (let count = 0; count < 3; count++) write('KVORUM.LEASE GRANT 100000');
+      leases = client.replies.slice(1).map((reply) => reply.replace(':', ''));
+      for (const lease of leases.slice(0, 2)) write(`KVORUM.LOCK l ${lease} QUEUE`);
+      pace = 0;
+      vi.useFakeTimers();
+      return () => void vi.useRealTimers();
+    });
+
+    test('shares the entry of the next release, which does not wait for the next such request', () => {
+      join();
+      steady += 1;
+      requests.flush();
+      expect(proposals).toEqual([]);
+      send(`KVORUM.UNLOCK l ${leases[0]}`);
+      requests.flush();
+      expect(proposals).toHaveLength(1);
+      commit();
+      send(`KVORUM.UNLOCK l ${leases[1]}`);
+      requests.flush();
+      expect(proposals).toHaveLength(1);
+    });
+
+    test('gets its own entry if no other request arrives', () => {
+      join();
+      steady += 2;
+      vi.advanceTimersByTime(2);
+      expect(proposals).toHaveLength(1);
+    });
+
+    test('is not delayed if it was forwarded', () => {
+      join(false);
+      expect(proposals).toHaveLength(1);
+    });
+  });
+
   test('an entry that takes long to commit does not hold up the next', () => {
     vi.useFakeTimers();
     pace = 0;

@@ -23,6 +23,7 @@ import { Batch, BATCH_BYTES_MAX, isBarrier, PendingBatches, WriteBatch } from '.
 import { Cohort } from './cohort.ts';
 import { EntryWaits } from './entry-waits.ts';
 import { LeaseClock } from './lease-clock.ts';
+import { lingers } from './lock-view.ts';
 import type { QueueContext } from './queue-context.ts';
 import { type CommandRequest, inOneDatabase, isRetry, isWrite, type Request, sizeOf } from './request.ts';
 import type { LockChanges } from './slot-locks.ts';
@@ -30,6 +31,8 @@ import { encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
+/** A batch of only lingering requests waits this long for others: see `WriteBatch.lingering`. */
+const LINGER_MS = 2;
 
 export class WriteBatcher {
   readonly leaseClock: LeaseClock;
@@ -50,6 +53,8 @@ export class WriteBatcher {
   readonly #flushLater: () => void;
   #lastProposedIndex = 0;
   #proposedAt = 0;
+  /** When the first lingering request of the last batch arrived. */
+  #lingersSince = 0;
   #isDiskFull = false;
   /** Whether the next batch is proposed even if it has no requests. */
   #isEntryDue = false;
@@ -83,6 +88,8 @@ export class WriteBatcher {
       this.#queued.push((batch = new WriteBatch()));
     batch.add(request, bytes);
     batch.isBarrier = isBarrier(request);
+    const { store, clock } = this.#context;
+    if (lingers(store, request) && batch.lingering++ === 0) this.#lingersSince = clock.monotonic();
   }
 
   addRetry(request: CommandRequest): void {
@@ -159,6 +166,10 @@ export class WriteBatcher {
     const next = this.#queued[0]?.requests ?? [];
     if (!proposer.isDiskFull() && this.#inFlight.some(({ waits }) => waits?.areFedBy(next))) return true;
     const count = this.#queuedRequests();
+    if (count === 0 && next.length > 0 && !this.#isEntryDue && now - this.#lingersSince < LINGER_MS) {
+      this.#flushLater();
+      return true;
+    }
     // A batch without requests is there only to advance the log's time, for reads that wait for a key to
     // expire.
     if (count === 0 || !canGrow || !this.#cohort.isAwaited(count, now)) return false;
@@ -166,9 +177,10 @@ export class WriteBatcher {
     return true;
   }
 
+  /** Does not count lingering requests. */
   #queuedRequests(): number {
     let count = this.#retries.length;
-    for (const { requests } of this.#queued) count += requests.length;
+    for (const { requests, lingering } of this.#queued) count += requests.length - lingering;
     return count;
   }
 
@@ -192,6 +204,7 @@ export class WriteBatcher {
     for (const request of first.requests) batch.requests.push(request);
     batch.bytes += first.bytes;
     batch.isBarrier = first.isBarrier;
+    batch.lingering = first.lingering;
     return batch;
   }
 
@@ -318,7 +331,8 @@ export class WriteBatcher {
     activity.durations.commit.add(now - batch.sentAt);
     executor.runEntry(batch);
     this.#completeRejected();
-    this.#cohort.expect(batch.requests.length - (batch.waits?.unserved ?? 0) + this.#queuedRequests());
+    const replied = batch.requests.length - batch.lingering - (batch.waits?.unserved ?? 0);
+    this.#cohort.expect(replied + this.#queuedRequests());
     if (this.#queued.length > 0 || this.#retries.length > 0) scheduleFlush();
     else if (proposer.isLeading()) this.leaseClock.check();
     return true;

@@ -65,6 +65,7 @@ export function submitWaiting(caller: Caller, call: Call): Promise<Json> {
   return new Submission(caller, (client) => {
     const waits: Waits = {
       again: false,
+      mayLinger: true,
       starts: () => true,
       nothingYet: (_wait, [seen]) => client.waitForLock(call, seen?.version ?? 0),
     };

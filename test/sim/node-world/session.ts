@@ -104,7 +104,7 @@ export class Session implements Client {
       };
       this.#lockWaiter = lockWaits?.add(queued) ?? null;
     };
-    return { ...request, waits: { again: false, starts: () => true, nothingYet } };
+    return { ...request, waits: { again: false, mayLinger: true, starts: () => true, nothingYet } };
   }
 
   /** Closes the connection. Later replies are dropped. */
