@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { keySlot } from '../../src/store/slots/slot.ts';
 import type { NodeProcess } from '../integration/cluster.ts';
 import type { Random } from '../sim/random.ts';
-import { LOCKS, type Shard, type Stage } from './stage.ts';
+import type { Shard, Stage } from './stage.ts';
 
 export type Fault = (stage: Stage, random: Random) => Promise<void>;
 
@@ -77,8 +77,8 @@ export const CLIENT_FAULTS: Readonly<Record<string, Fault>> = {
 };
 
 /** Migrates the slot of a lock to the other shard. Resolves to whether it has arrived there. */
-export async function migrate({ sharded }: Stage, random: Random): Promise<boolean> {
-  const slot = `${keySlot(random.pick(LOCKS).name)}`;
+export async function migrate({ sharded }: Stage, lock: string, random: Random): Promise<boolean> {
+  const slot = `${keySlot(lock)}`;
   for (const shard of random.shuffled([...sharded.shards.keys()])) {
     // The request fails if the shard already has the slot, or because of a fault.
     const moves = await sharded.move(slot, shard).catch(() => []);

@@ -94,14 +94,14 @@ async function disturb(
         await fault(stage, random);
       }
   };
-  const migrateLocks = async (random: Random): Promise<void> => {
-    for (; goesOn(); await sleep(random.between(100, 1000)))
-      if (await migrate(stage, random)) count('migrations');
+  const migrateLock = async (lock: string, random: Random): Promise<void> => {
+    for (; goesOn(); await sleep(random.between(500, 4000)))
+      if (await migrate(stage, lock, random)) count('migrations');
   };
   const activities = [
     inject(NODE_FAULTS, Random.of(seed, 'nodes')),
     inject(CLIENT_FAULTS, Random.of(seed, 'clients')),
-    migrateLocks(Random.of(seed, 'migrations')),
+    ...LOCKS.map(({ name }) => migrateLock(name, Random.of(seed, `migrations of ${name}`))),
     ...LOCKS.map(({ name }) => observe(stage, name, goesOn)),
   ];
   await Promise.allSettled(activities.map((activity) => activity.catch(() => (hasFailed = true))));
