@@ -1,18 +1,19 @@
-/** One HTTP request to one node. Uses `node:http`, which Bun and Deno have too. */
-import * as http from 'node:http';
-import * as https from 'node:https';
+/**
+ * One HTTP request to one node. It is written directly to a socket, because `node:http` would double the
+ * client's CPU time for a small request.
+ */
 import { StoreError } from '../../files/errors.ts';
 import { type ClusterOptions, credentialsOf } from '../connection.ts';
 import { onAbort } from '../signals.ts';
 import { systemClock } from '../system-clock.ts';
-
-/** Idle connections are closed after this time, before a node or a proxy closes them. */
-const IDLE_MS = 30_000;
+import { ResponseParser } from './response-parser.ts';
+import { SocketPool } from './socket-pool.ts';
 
 export interface HttpRequest {
   readonly method: 'GET' | 'POST' | 'DELETE';
-  /** With the query. */
+  /** With the query, and percent-encoded. */
   readonly path: string;
+  /** Not escaped, so they must not contain input of the application. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Buffer | undefined;
   /** Whether the process may exit while the request is in flight. */
@@ -29,21 +30,16 @@ export interface HttpResponse {
 
 export class Endpoint {
   readonly host: string;
-  readonly #options: http.RequestOptions;
   readonly #basePath: string;
-  readonly #headers: Record<string, string>;
-  readonly #agent: http.Agent;
-  readonly #isTls: boolean;
+  readonly #commonHeaders: string;
+  readonly #pool: SocketPool;
 
   constructor(address: string, options: Omit<ClusterOptions, 'urls'>) {
     const url = new URL(address);
     this.host = url.host;
-    this.#isTls = url.protocol === 'https:';
     this.#basePath = url.pathname.replace(/\/$/, '');
-    const pooling = { keepAlive: true, noDelay: true, timeout: IDLE_MS };
-    this.#agent = this.#isTls ? new https.Agent({ ...options.tls, ...pooling }) : new http.Agent(pooling);
-    this.#options = { hostname: url.hostname.replace(/^\[|\]$/g, ''), port: url.port, agent: this.#agent };
-    this.#headers = credentialsOf(options);
+    this.#commonHeaders = linesOf({ host: url.host, connection: 'keep-alive', ...credentialsOf(options) });
+    this.#pool = new SocketPool(url, options.tls);
   }
 
   /**
@@ -54,15 +50,10 @@ export class Endpoint {
     if (signal?.aborted === true)
       return Promise.reject(new StoreError('UNAVAILABLE', `${this.host}: aborted`));
     return new Promise((resolve, reject) => {
-      const { method, path, headers, body } = request;
-      const outgoing = (this.#isTls ? https : http).request({
-        ...this.#options,
-        method,
-        path: this.#basePath + path,
-        headers: { ...this.#headers, ...headers },
-      });
-      let isUnsent = false;
+      const message = this.#encode(request);
+      const parser = new ResponseParser();
       let isSettled = false;
+      let hasReceived = false;
       const settle = (): void => {
         isSettled = true;
         cancelTimer();
@@ -71,51 +62,61 @@ export class Endpoint {
       const fail = (error: Error & { code?: string }): void => {
         if (isSettled) return;
         settle();
-        outgoing.destroy();
-        const message = `${this.host}: ${error.message || error.code}`;
-        reject(new StoreError(isUnsent ? 'UNAVAILABLE' : 'UNKNOWN', message, error));
+        this.#pool.destroy(pooled);
+        const text = `${this.host}: ${error.message || error.code}`;
+        reject(new StoreError(pooled.isConnected ? 'UNKNOWN' : 'UNAVAILABLE', text, error));
       };
-      let chunksAtTimer = 0;
-      const chunks: Buffer[] = [];
+      /** Null: the end of the connection completes the response. */
+      const onData = (data: Buffer | null): void => {
+        hasReceived = true;
+        try {
+          if (data !== null && !parser.push(data)) return;
+          resolve(responseOf(parser));
+        } catch (error) {
+          return fail(error as Error);
+        }
+        settle();
+        if (parser.isReusable) this.#pool.release(pooled, parser.headers.get('keep-alive'));
+        else this.#pool.destroy(pooled);
+      };
+      const onEnd = (error: Error | null): void => {
+        if (error === null && parser.endsWithConnection) onData(null);
+        else fail(error ?? new Error('the connection was closed before the response was complete'));
+      };
       // After a blocked event loop, timers run before the response that has arrived meanwhile is read.
       const expire = (): void =>
         void setImmediate(() => {
           if (isSettled) return;
-          if (chunks.length === chunksAtTimer)
-            return fail(new Error(`no response within ${Math.round(silentMs)} ms`));
-          chunksAtTimer = chunks.length;
+          if (!hasReceived) return fail(new Error(`no response within ${Math.round(silentMs)} ms`));
+          hasReceived = false;
           cancelTimer = systemClock.after(silentMs, expire);
         });
+      const pooled = this.#pool.take({ onData, onEnd }, request.isBackground === true);
       let cancelTimer = systemClock.after(silentMs, expire);
       const unlisten = onAbort(signal, () => fail(new Error('aborted')));
-      outgoing.on('error', fail);
-      outgoing.on('socket', (socket) => {
-        if (request.isBackground === true) socket.unref();
-        if (!socket.connecting) return;
-        isUnsent = true;
-        socket.once(this.#isTls ? 'secureConnect' : 'connect', () => (isUnsent = false));
-      });
-      outgoing.on('response', (response) => {
-        isUnsent = false;
-        response.on('error', fail);
-        response.on('data', (chunk: Buffer) => chunks.push(chunk));
-        response.on('end', () => {
-          try {
-            const isJson = response.headers['content-type']?.includes('json') === true;
-            const json: unknown = isJson ? JSON.parse(Buffer.concat(chunks).toString()) : undefined;
-            settle();
-            const isReplayed = response.headers['idempotency-replayed'] === 'true';
-            resolve({ status: response.statusCode ?? 0, isReplayed, json });
-          } catch (error) {
-            fail(error as Error);
-          }
-        });
-      });
-      outgoing.end(body);
+      pooled.socket.write(message);
     });
   }
 
   close(): void {
-    this.#agent.destroy();
+    this.#pool.close();
   }
+
+  #encode({ method, path, headers = {}, body = '' }: HttpRequest): string | Buffer {
+    const length = method === 'POST' || body !== '' ? `content-length: ${Buffer.byteLength(body)}\r\n` : '';
+    const head = `${method} ${this.#basePath}${path} HTTP/1.1\r\n${this.#commonHeaders}${linesOf(headers)}${length}\r\n`;
+    return typeof body === 'string' ? head + body : Buffer.concat([Buffer.from(head), body]);
+  }
+}
+
+function linesOf(headers: Readonly<Record<string, string>>): string {
+  let lines = '';
+  for (const name in headers) lines += `${name}: ${headers[name]}\r\n`;
+  return lines;
+}
+
+function responseOf({ status, headers, body }: ResponseParser): HttpResponse {
+  const isJson = headers.get('content-type')?.includes('json') === true;
+  const json: unknown = isJson ? JSON.parse(body.toString()) : undefined;
+  return { status, isReplayed: headers.get('idempotency-replayed') === 'true', json };
 }

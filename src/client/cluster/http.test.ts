@@ -1,0 +1,102 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { expect, onTestFinished, test } from 'vitest';
+import { Endpoint, type HttpRequest } from './http.ts';
+import { HEAD_BYTES_MAX, ResponseParser } from './response-parser.ts';
+
+const OK = 'HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n';
+const SIZED = `${OK}Content-Length: 5\r\n\r\n[1,2]`;
+const CHUNKED = `${OK}Transfer-Encoding: chunked\r\n\r\n`;
+
+test.for([
+  ['a length', SIZED, '[1,2]'],
+  ['the length 0', `${OK}content-length:0\r\n\r\n`, ''],
+  [
+    'chunks and a trailer',
+    `${CHUNKED}2;a=b\r\n\r\n\r\nA\r\n0123456789\r\n0\r\nx: y\r\n\r\n`,
+    '\r\n0123456789',
+  ],
+  ['an interim response', `HTTP/1.1 103 Early Hints\r\nConnection: close\r\n\r\n${SIZED}`, '[1,2]'],
+  ['the status 204', 'HTTP/1.1 204\r\n\r\n', ''],
+] as const)('a response with %s ends at its last byte, however it is split', ([, text, body]) => {
+  for (let size = 1; size <= text.length; size++) {
+    const parser = new ResponseParser();
+    for (let at = 0; at < text.length; at += size)
+      expect(parser.push(Buffer.from(text.slice(at, at + size)))).toBe(at + size >= text.length);
+    expect([parser.body.toString(), parser.isReusable]).toEqual([body, true]);
+  }
+});
+
+test.for([
+  ['-ERR unknown command\r\n', 'status line'],
+  ['HTTP/2 200\r\n\r\n', 'status line'],
+  [`${OK}no colon\r\n\r\n`, 'header'],
+  [`${OK}Content-Length: -1\r\n\r\n`, 'Content-Length'],
+  [`${OK}Content-Length: 1\r\nContent-Length: 2\r\n\r\n`, 'Content-Length'],
+  [`${OK}Transfer-Encoding: gzip, chunked\r\n\r\n`, 'Transfer-Encoding'],
+  [`${CHUNKED}1x\r\n`, 'chunk size'],
+  [`${CHUNKED}1\r\nab\r\n`, 'chunk'],
+  [OK.padEnd(HEAD_BYTES_MAX + 1, 'x'), 'bytes of headers'],
+] as const)('malformed response %# is rejected', ([text, message]) => {
+  expect(() => new ResponseParser().push(Buffer.from(text))).toThrow(message);
+});
+
+/** Starts a server that calls `respond` for each request. */
+async function serve(respond: (socket: Socket, request: string) => unknown) {
+  const sockets: Socket[] = [];
+  const server = createServer((socket) => {
+    sockets.push(socket);
+    socket.on('data', (data) => void respond(socket, data.toString())).on('error', () => {});
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const endpoint = new Endpoint(`http://127.0.0.1:${(server.address() as AddressInfo).port}/base/`, {});
+  onTestFinished(() => {
+    endpoint.close();
+    server.close();
+  });
+  const send = (request: HttpRequest = { method: 'GET', path: '/' }) => endpoint.send(request, 60_000);
+  return { endpoint, server, sockets, send };
+}
+
+test('a request has the base path, and the length of its body in bytes', async () => {
+  const requests: string[] = [];
+  const { endpoint, send } = await serve((socket, text) => (requests.push(text), socket.write(SIZED)));
+  for (const body of ['é', Buffer.from('é')])
+    await send({ method: 'POST', path: '/a?b', headers: { c: 'd' }, body });
+  const expected = `POST /base/a?b HTTP/1.1\r\nhost: ${endpoint.host}\r\nconnection: keep-alive\r\nc: d\r\ncontent-length: 2\r\n\r\né`;
+  expect(requests).toEqual([expected, expected]);
+});
+
+test.for([
+  ['a complete response', SIZED, 1],
+  ['Connection: close', SIZED.replace(OK, `${OK}Connection: Close\r\n`), 2],
+  ['HTTP/1.0', SIZED.replace('1.1', '1.0'), 2],
+  ['a short idle timeout', SIZED.replace(OK, `${OK}Keep-Alive: timeout=1\r\n`), 2],
+  ['surplus bytes', `${SIZED}HTTP`, 2],
+] as const)('a connection is reused only if that is safe: %s', async ([, text, connections]) => {
+  const { sockets, send } = await serve((socket) => socket.write(text));
+  expect([(await send()).json, (await send()).json, sockets.length]).toEqual([[1, 2], [1, 2], connections]);
+});
+
+test.for(['', SIZED])('an idle connection is dropped when the server ends it or writes %#', async (text) => {
+  const { sockets, send } = await serve((socket) => socket.write(SIZED));
+  await send();
+  if (text === '') sockets[0]!.end();
+  else sockets[0]!.write(text);
+  await once(sockets[0]!, 'close');
+  expect([(await send()).status, sockets.length]).toEqual([200, 2]);
+});
+
+test('the end of the connection completes only a response without a length', async () => {
+  const texts = [`${OK}\r\n[1]`, SIZED.slice(0, -1), `${CHUNKED}1\r\n1\r\n`, ''];
+  const { send } = await serve((socket) => socket.end(texts.shift()!));
+  expect((await send()).json).toEqual([1]);
+  while (texts.length > 0) await expect(send()).rejects.toMatchObject({ code: 'UNKNOWN' });
+});
+
+test('a request has an unknown outcome only if it had a connection', async () => {
+  const { endpoint, server, send } = await serve(() => endpoint.close());
+  await expect(send()).rejects.toMatchObject({ code: 'UNKNOWN' });
+  await once(server.close(), 'close');
+  await expect(send()).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+});
