@@ -135,7 +135,8 @@ class Run {
     const isComplete = (): boolean =>
       this.#backups.length === this.#options.backups && REQUIRED.every((each) => this.counts.has(each));
     const continues = (): boolean => (this.#isInTime() || !isComplete()) && !this.#isClosed;
-    while (continues() && performance.now() < end) await sleep(Math.min(500, end - performance.now()));
+    while (continues() && performance.now() < end)
+      await sleep(Math.min(500, Math.max(1, end - performance.now())));
     return continues();
   }
 
