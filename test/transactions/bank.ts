@@ -13,27 +13,27 @@ const OPENING_BALANCE = 100;
 const ITEMS = ['a', 'b', 'c', 'd', 'e', 'f'];
 
 export class Bank {
+  readonly accounts: readonly string[];
   /** The commands that create the accounts and the items. */
   readonly opening: readonly Args[];
   /** Reads everything. See {@link discrepancyIn}. */
   readonly inventory: readonly Args[];
   readonly #environment: Environment;
-  readonly #accounts: readonly string[];
   readonly #lists: readonly string[];
   readonly #sets: readonly string[];
 
   constructor(environment: Environment, accounts: number) {
     this.#environment = environment;
-    this.#accounts = keysNamed(environment, 'account', accounts);
+    this.accounts = keysNamed(environment, 'account', accounts);
     this.#lists = keysNamed(environment, 'queue', 3);
     this.#sets = keysNamed(environment, 'set', 3);
     this.opening = [
-      ['mset', ...this.#accounts.flatMap((key) => [key, String(OPENING_BALANCE)])],
+      ['mset', ...this.accounts.flatMap((key) => [key, String(OPENING_BALANCE)])],
       ['rpush', this.#lists[0]!, ...ITEMS],
       ['sadd', this.#sets[0]!, ...ITEMS],
     ];
     this.inventory = [
-      ['mget', ...this.#accounts],
+      ['mget', ...this.accounts],
       ...this.#lists.map((key) => ['lrange', key, '0', '-1']),
       ...this.#sets.map((key) => ['smembers', key]),
     ];
@@ -41,7 +41,7 @@ export class Bank {
 
   async transfer(connection: Connection, way: 'increment' | 'watch' | 'condition'): Promise<void> {
     const { random } = this.#environment;
-    const [from, to] = random.shuffled(this.#accounts) as [string, string];
+    const [from, to] = random.shuffled(this.accounts) as [string, string];
     const [amount, read] = [1 + random.below(20), { commands: [['mget', from, to]] }];
     const write = ([balances]: readonly unknown[]): Request => {
       const [source, target] = balances as [string, string];
@@ -92,7 +92,7 @@ export class Bank {
   /** Checks the replies to the {@link inventory}, or to its first command. */
   discrepancyIn([balances, ...collections]: readonly unknown[]): string | null {
     const total = (balances as string[]).reduce((sum, balance) => sum + Number(balance), 0);
-    const expected = OPENING_BALANCE * this.#accounts.length;
+    const expected = OPENING_BALANCE * this.accounts.length;
     if (total !== expected)
       return `the total is ${total} instead of ${expected}: ${JSON.stringify(balances)}`;
     const parts = [collections.slice(0, this.#lists.length), collections.slice(this.#lists.length)];

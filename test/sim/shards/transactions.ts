@@ -2,7 +2,9 @@
  * Runs the clients of `test/transactions/workload.ts` in the simulator, on slots that are spread over all
  * shards.
  */
+import { orNull } from '../../../src/server/shards/node.ts';
 import { Operator } from '../../../src/server/shards/operator.ts';
+import { keySlot } from '../../../src/store/slots/slot.ts';
 import type { Environment } from '../../transactions/environment.ts';
 import { type Task, TASKS, Workload } from '../../transactions/workload.ts';
 import { Random } from '../random.ts';
@@ -10,6 +12,7 @@ import { type Order, QUARTERS } from './admin.ts';
 import { type Action, TAGS } from './clients.ts';
 import { SimConnection } from './connection.ts';
 import { FAULTS, type Outage, type Step, TRANSACTION_STEPS } from './nemesis.ts';
+import { COVERED } from './transaction-coverage.ts';
 import type { Plan, World } from './world.ts';
 
 export interface TransactionPlan {
@@ -19,6 +22,7 @@ export interface TransactionPlan {
   readonly tags: readonly string[];
   /** How long a prepare waits for its decision. The shorter ones make `resolve` race with `decide`. */
   readonly timeoutMs: number;
+  readonly takesBackup: boolean;
 }
 
 /** A second hash tag in each quarter of the slots. */
@@ -33,12 +37,17 @@ export function transactionPlan(seed: number): Partial<Plan> {
     items.filter(() => random.chance(share));
   const company = random.pick(['none', 'none', 'none', 'none', 'locks', 'bystanders']);
   const bystanders: Action[] = ['churnAcross', ...some(BYSTANDERS, 0.5), ...some<Action>(['script'], 0.1)];
+  const takesBackup = random.chance(0.1);
+  const mainTasks: Task[] = takesBackup
+    ? ['transfer', 'transfer', 'audit']
+    : ['transact', 'read', 'pipeline'];
   return {
     transactions: {
-      tasks: ['transact', 'read', 'pipeline', ...some(TASKS, random.pick([0.15, 0.4]))],
+      tasks: [...mainTasks, ...some(TASKS, random.pick([0.15, 0.4]))],
       clients: company === 'none' ? random.pick([3, 4, 5]) : 2,
       tags: random.chance(0.6) ? TAGS : [...TAGS, ...MORE_TAGS],
       timeoutMs: random.pick([15, 40, 100, 200]),
+      takesBackup,
     },
     faultPhaseMs: random.pick([150, 250, 400]),
     nodes: 2,
@@ -97,11 +106,32 @@ export class TransactionClients {
       await world.time.sleep(world.random.spread(1, 30));
       return !world.faultsStopped;
     };
-    const { clients, tasks } = this.#plan;
-    return Promise.all(Array.from({ length: clients }, () => this.#workload.run(tasks, proceed)));
+    const { clients, tasks, takesBackup } = this.#plan;
+    const running = Array.from({ length: clients }, () => this.#workload.run(tasks, proceed));
+    return Promise.all([...running, takesBackup && this.#takeBackup()]);
   }
 
   finish(): Promise<void> {
     return this.#workload.finish();
+  }
+
+  /** Copies the accounts as `kvorum backup` does: from one shard after another, while it holds the lock. */
+  async #takeBackup(): Promise<void> {
+    const world = this.#world;
+    const { bank } = this.#workload;
+    const copy = async (id: string): Promise<void> => {
+      const balances = new Map<string, unknown>();
+      for (const { witness } of world.random.shuffled(world.groups)) {
+        await world.time.sleep(world.random.spread(1, 20));
+        const { shard } = witness;
+        if (shard.slots.length > 0 && !shard.transactions.prepared.has(id)) return;
+        for (const key of bank.accounts) if (shard.owns(keySlot(key))) balances.set(key, witness.peek(key));
+      }
+      bank.check([bank.accounts.map((key) => balances.get(key))]);
+      world.count(`${COVERED}backup under a lock on all slots`);
+    };
+    await world.time.sleep(world.random.between(0, world.plan.faultPhaseMs));
+    const node = world.anyNode();
+    if (node.isAlive) await node.unlessCrashed(orNull(node.shards.transactions.withAllSlotsLocked(copy)));
   }
 }
