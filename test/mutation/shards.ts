@@ -254,13 +254,6 @@ export const SHARD_GUARDS: readonly Edit[] = [
     replace: 'ms > 0',
   },
   {
-    name: 'shard-proxy-gives-up',
-    fault: 'a proxy holds a request for as long as its shard is unavailable',
-    file: 'server/shards/shard-client.ts',
-    find: ' || !this.#outages.allowsRetry(next, since))',
-    replace: ')',
-  },
-  {
     name: 'shard-silence-known',
     fault: 'a proxy keeps waiting for a shard that is known to be unresponsive',
     file: 'server/shards/shard-client.ts',

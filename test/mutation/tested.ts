@@ -650,4 +650,13 @@ export const TESTED: readonly TestedMutation[] = [
     test: 'src/server/shards/chunk-source.test.ts',
     title: 'a lagging source node never overwrites a copied change',
   },
+  {
+    name: 'shard-proxy-gives-up',
+    fault: 'a proxy holds a request for as long as its shard is unavailable',
+    file: 'server/shards/shard-client.ts',
+    find: ' || !this.#outages.allowsRetry(next, since))',
+    replace: ')',
+    test: 'test/sim/shards/proxy.test.ts',
+    title: 'delays the first pipeline once',
+  },
 ];

@@ -21,7 +21,7 @@ import { callsOf, NODE_CLIENT, type Request } from '../engine/request.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import type { Piece, Plan } from './plan.ts';
 import { planOf } from './planner.ts';
-import { elementsOf, encode, isError, isSame, ZERO } from './split-replies.ts';
+import { elementsOf, encode, FALSE, isError, isSame, OK, ZERO } from './split-replies.ts';
 
 const SEED = Number(process.env['KVORUM_SEED'] ?? 1);
 const RUNS = Number(process.env['KVORUM_FUZZ_RUNS'] ?? 600);
@@ -267,6 +267,25 @@ test('a transaction is rejected if a command has a conditional split or needs al
   expect(planOf(transaction([line('SMOVE a b x')]))).toMatch(/^CROSSSLOT .* only outside a transaction/);
   expect(planOf(transaction(['MGET a b', 'DBSIZE'].map(line)))).toMatch(/'dbsize' covers all shards/);
   expect(planOf(transaction(['MGET a b', 'FUNCTION FLUSH'].map(line)))).toMatch(/changes all shards/);
+});
+
+test('a plan locks the slots of its watched keys', () => {
+  const request = { ...transaction([line('SET a 1')]), watches: [{ key: 'b', version: 1 }] };
+  expect(planned(request).slots).toEqual([keySlot('a'), keySlot('b')]);
+});
+
+test('a plan replaces its writes after a failed condition in another slot', () => {
+  const condition = callOfCondition({ key: 'a', of: 'version', comparison: '=', operands: ['1'] });
+  const calls = [condition, line('SET b 1'), internal(elseCommand), line('SET c 1')];
+  const steps = planned(transaction(calls)).steps();
+  steps.next();
+  expect(steps.next([FALSE, OK]).value).toMatchObject([{ args: ['SET', 'c', '1'] }]);
+});
+
+test('a plan that is rolled back applies nothing', () => {
+  const steps = planned(transaction([line('SET a 1'), internal(rollbackCommand, 'preview')])).steps();
+  steps.next();
+  expect(steps.next([OK]).value).toMatchObject({ applies: false });
 });
 
 test('only reads whose replies depend on key versions alone need no locks', () => {

@@ -85,7 +85,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
     find: 'this.#context.epochs.set(name, vote.epoch);',
     replace: '',
     test: MESSAGES,
-    title: 'a resolver came first',
+    title: 'with an old epoch',
   },
   {
     name: 'manager-timestamp',
@@ -383,7 +383,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
     find: 'acts && now >= sighting.at + prepare.timeoutMs',
     replace: 'false',
     test: MESSAGES,
-    title: 'shard main is down',
+    title: 'keeps the locks and the decision',
   },
   {
     name: 'resolver-timeout',
@@ -590,7 +590,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
     find: 'of request.watches) keys.push(key);',
     replace: 'of []) keys.push(key);',
     test: PLANNER,
-    title: 'plans on three stores',
+    title: 'slots of its watched keys',
   },
   {
     name: 'plan-conditions',
@@ -599,7 +599,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
     find: 'unmet === -1 ? tried :',
     replace: 'true ? tried :',
     test: PLANNER,
-    title: 'plans on three stores',
+    title: 'after a failed condition',
   },
   {
     name: 'plan-rollback',
@@ -608,6 +608,6 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
     find: 'applies: isKept && ',
     replace: 'applies: ',
     test: PLANNER,
-    title: 'plans on three stores',
+    title: 'that is rolled back',
   },
 ];

@@ -10,7 +10,7 @@ import { encoded } from '../../../src/server/transactions/parts.ts';
 import type { Plan } from '../../../src/server/transactions/plan.ts';
 import { ByteReader } from '../../../src/store/base/bytes.ts';
 import type { Watch } from '../../../src/store/command.ts';
-import { messageOf, prepareOf } from '../../../src/store/transactions/calls.ts';
+import { callOfMessage, messageOf, prepareOf } from '../../../src/store/transactions/calls.ts';
 import type { Message } from '../../../src/store/transactions/messages.ts';
 import type { RequestFactory } from './caller.ts';
 import { A, B, counters, finished, INCREMENT, KEYED, multi, piece, planOf, READ, run } from './plans.ts';
@@ -197,6 +197,16 @@ describe('a prepare', () => {
       intercept(story, 's3', { 'prepare main': once(conflict) });
       expect(await manage(story, multi(`incr ${B}`, `incr ${A}`))).toEqual([1, 1]);
       expect(seen).toEqual([[0, 0]]);
+    }));
+
+  test('with an old epoch is retried once', () =>
+    runSharded(3, async (story) => {
+      const call = callOfMessage({ type: 'resolve', id: 'other', epoch: 0 });
+      const request = { kind: 'command', client: NODE_CLIENT, ...call, once: null } as const;
+      await story.node('s2').shards.shardClient.send('main', request, 'priority');
+      let count = 0;
+      intercept(story, 's3', { 'prepare main': (send) => (++count > 2 ? error('ERR') : send()) });
+      expect([await manage(story), count]).toEqual([[1, 1], 2]);
     }));
 
   test('that always conflicts ends with an error', () =>
