@@ -129,10 +129,10 @@ export class Catalogue {
 
   /**
    * Returns the shortest chain that can restore a point in time; `null` if none can. `until`: `null` for the
-   * latest.
+   * latest. `start`: the latest time that its backup may have.
    */
-  chainTo(until: number | null): Chain | null {
-    const backup = this.backups.findLast(({ time }) => until === null || time <= until);
+  chainTo(until: number | null, start: number | null = until): Chain | null {
+    const backup = this.backups.findLast(({ time }) => start === null || time <= start);
     if (backup === undefined) return null;
     const chain = this.chainFrom(backup);
     return (until === null ? chain.last >= this.last : chain.time >= until) ? chain : null;

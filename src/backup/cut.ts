@@ -32,6 +32,10 @@ interface Summary {
   readonly writeNumber: number;
   readonly leases: LeaseMark;
   readonly decisions: ReadonlyMap<string, Decision>;
+  /** The coordinators of the prepares that have writes. */
+  readonly coordinators: readonly string[];
+  /** The Lamport timestamp up to which no part of a transaction can be missing from the archive. */
+  readonly completeUntil: number;
 }
 
 export class Cut {
@@ -50,6 +54,9 @@ export class Cut {
   static async read(sources: ShardSources): Promise<Cut> {
     const shards: Summary[] = [];
     for (const source of sources.shards) shards.push(await summaryOf(source));
+    const complete = Math.min(...shards.map(({ completeUntil }) => completeUntil));
+    if (sources.at !== undefined && complete < (sources.until ?? 0))
+      return Cut.read(await sources.at(complete));
     return new Cut(shards, sources);
   }
 
@@ -69,6 +76,19 @@ export class Cut {
     if (lost.length > 0) throw incomplete(`no shard has the slots ${rangesText(lost)}`, remedy);
     const contested = until === null ? [] : ownedTwice(shards);
     if (contested.length > 0) throw incomplete(`two shards own the slots ${rangesText(contested)}`, remedy);
+    for (const { source, completeUntil, coordinators } of shards) {
+      if (completeUntil < this.time)
+        throw incomplete(
+          `the log in ${source.path} is complete only until ${timeText(completeUntil)}`,
+          remedy,
+        );
+      // A shard can't be removed while it has a decision, so only a listed shard is needed.
+      const missing = shards[0]?.state.shards.find(
+        ({ name }) => coordinators.includes(name) && !this.names.includes(name),
+      );
+      if (missing !== undefined)
+        throw incomplete(`only the shard ${missing.name} has the outcome of an open transaction`, remedy);
+    }
 
     const highest = (of: (shard: Summary) => number): number => Math.max(...shards.map(of));
     const leases = {
@@ -136,7 +156,7 @@ const RECOVER =
   'to accept the loss, restore each shard from its own file or folder, and run kvorum shard recover';
 
 async function summaryOf(source: ShardSource): Promise<Summary> {
-  const { store, clusterId, time } = await source.load();
+  const { store, clusterId, time, completeUntil = Infinity } = await source.load();
   const { shard, format, writeNumber } = store;
   const validIn = shard.state?.clusterId;
   if (shard.hasOthers && (validIn === '' || validIn !== (clusterId ?? validIn)))
@@ -153,6 +173,11 @@ async function summaryOf(source: ShardSource): Promise<Summary> {
     writeNumber,
     leases: markOf(store.databases),
     decisions: new Map(shard.transactions.decisions),
+    coordinators: [...shard.transactions.prepared.values()].flatMap(({ coordinator, writes }) =>
+      writes.length > 0 ? [coordinator] : [],
+    ),
+    // Older formats have no transactions across shards, and an idle shard writes no entries in them.
+    completeUntil: format >= FORMAT_WITH_BUDGETS ? completeUntil : Infinity,
   };
 }
 

@@ -7,7 +7,9 @@ import { FitCheck } from '../memory/fit-check.ts';
 import { FormatError } from '../store/base/bytes.ts';
 import { skipIn, timeOfBatch } from '../store/encoding/batch.ts';
 import { UnknownWriteError } from '../store/apply-batch.ts';
+import type { RequestFilter } from '../store/skipping.ts';
 import { StateMachine } from '../store/state-machine.ts';
+import { timestampOf } from '../store/transactions/timestamp.ts';
 import { CorruptError } from '../wal/errors.ts';
 import { HEAD_MAGIC } from '../wal/snapshot-file.ts';
 import { Archive } from './archive.ts';
@@ -18,6 +20,7 @@ import { isUrl, openTarget } from './location.ts';
 import { readEntries } from './log-file.ts';
 import { SHARDS_FILE } from './shard-part.ts';
 import type { Environment, BackupTarget } from './target.ts';
+import type { TimestampLimit } from './timestamp-limit.ts';
 import { loadSnapshot } from '../files/load-snapshot.ts';
 
 export const CHOOSE_SHARDS =
@@ -30,6 +33,8 @@ export interface Loaded {
   readonly clusterId: string | null;
   /** Unix time in ms. */
   readonly time: number;
+  /** Set if the archived log ends too early to show that no request up to `time` is missing. */
+  readonly completeUntil?: number;
 }
 
 /**
@@ -138,10 +143,36 @@ export function loadArchive(archive: Archive, until: number | null): Promise<Loa
   return withContext(archive.path, loadChain(archive, until));
 }
 
-async function loadChain(archive: Archive, until: number | null): Promise<Loaded> {
+/** Like {@link loadArchive}, but by Lamport timestamps. `limit` must have been created for `until`. */
+export async function loadArchiveUpTo(
+  archive: Archive,
+  until: number,
+  limit: TimestampLimit,
+): Promise<Loaded> {
+  // A function of its own, so that a rejected state is not kept in memory during the next replay.
+  const attempt = async (): Promise<Loaded | null> => {
+    limit.begin();
+    const loaded = await withContext(archive.path, loadChain(archive, until, limit));
+    if (!limit.accepts(loaded.store)) return null;
+    return limit.isReached ? loaded : { ...loaded, completeUntil: timestampOf(loaded.store) - 1 };
+  };
+  return (await attempt()) ?? loadArchiveUpTo(archive, until, limit);
+}
+
+/** `start`: the latest time that the backup may have from which the replay starts. */
+async function loadChain(
+  archive: Archive,
+  until: number | null,
+  limit: TimestampLimit | null = null,
+  start: number | null = until,
+): Promise<Loaded> {
   const catalogue = await archive.catalogue();
   if (catalogue.backups.length === 0) throw archive.noBackupError();
-  const chain = catalogue.chainTo(until);
+  const chain = catalogue.chainTo(until, start);
+  if (chain === null && start !== until)
+    throw new BackupError(
+      `${archive.path}: can't restore ${timeText(until ?? 0)}, because its backup from then has later writes of a shard with a faster clock; pass a later --until`,
+    );
   if (chain === null) {
     const problem =
       until === null
@@ -158,13 +189,14 @@ async function loadChain(archive: Archive, until: number | null): Promise<Loaded
     );
   };
   checkHeader(chain.backup, backup);
+  if (limit?.isExceededBy(store) === true) return loadChain(archive, until, limit, backup.time - 1);
   const fit = new FitCheck(store.bytes);
   for (const log of chain.logs) {
     const { header, batches } = await readEntries(archive.pathOf(log), await archive.read(log));
     checkHeader(log, header);
-    replay(store, log.first, batches, until ?? Infinity, catalogue.skips);
+    replay(store, log.first, batches, until ?? Infinity, catalogue.skips, limit);
     checkMemory(fit, archive.path, store);
-    if (store.appliedIndex < log.last || log.time > (until ?? Infinity)) break;
+    if (store.appliedIndex < log.last || (limit?.isReached ?? log.time > (until ?? Infinity))) break;
   }
   return { store, clusterId, time: until ?? chain.time };
 }
@@ -179,15 +211,23 @@ function replay(
   batches: readonly (Buffer | null)[],
   until: number,
   skips: readonly Skip[],
+  limit: TimestampLimit | null,
 ): void {
   for (const batch of batches.slice(store.appliedIndex + 1 - first)) {
     if (batch === null) passEntry(store);
-    else if (timeOfBatch(batch) > until) return;
-    else applyWithSkips(store, batch, skips);
+    else if (timeOfBatch(batch) <= until) applyWithSkips(store, batch, skips, limit);
+    else if (limit === null) return;
+    else limit.isReached = true;
+    if (limit?.isReached === true) return;
   }
 }
 
-function applyWithSkips(store: StateMachine, batch: Buffer, skips: readonly Skip[]): void {
+function applyWithSkips(
+  store: StateMachine,
+  batch: Buffer,
+  skips: readonly Skip[],
+  limit: TimestampLimit | null,
+): void {
   const index = store.appliedIndex + 1;
   const target = skipIn(batch);
   if (target !== null && !skips.some((skip) => skip.index === index))
@@ -195,11 +235,9 @@ function applyWithSkips(store: StateMachine, batch: Buffer, skips: readonly Skip
       `the log skips a request of entry ${target.entry}, but the file ${nameOfSkip({ ...target, index })} is missing from the archive; create it as an empty file`,
     );
   const skipped = skips.filter(({ entry }) => entry === index).map(({ position }) => position);
-  store.applyBatch(
-    index,
-    batch,
-    skipped.length === 0 ? undefined : (position) => !skipped.includes(position),
-  );
+  const filter: RequestFilter = (position) =>
+    limit?.endsAt(store, index, position) === true ? 'stop' : !skipped.includes(position);
+  store.applyBatch(index, batch, skipped.length === 0 && limit === null ? undefined : filter);
 }
 
 /** Applies an entry without writes. */

@@ -8,10 +8,20 @@ import { Archive } from './archive.ts';
 import { timeText } from './catalogue.ts';
 import { BackupError } from './errors.ts';
 import { fieldsOf, isCount } from './file.ts';
-import { describeArchives, isFile, load, loadArchive, type Loaded, loadFrom, rejectUntil } from './load.ts';
+import {
+  describeArchives,
+  isFile,
+  load,
+  loadArchive,
+  loadArchiveUpTo,
+  type Loaded,
+  loadFrom,
+  rejectUntil,
+} from './load.ts';
 import { openTarget } from './location.ts';
 import { SHARDS_FILE } from './shard-part.ts';
 import type { BackupTarget, Environment } from './target.ts';
+import { TimestampLimit } from './timestamp-limit.ts';
 
 /** The backup of one shard. Every call of `load` reads it again, and returns the same state. */
 export interface ShardSource {
@@ -25,6 +35,8 @@ export interface ShardSources {
   readonly until: number | null;
   /** For each archive that was left out, the reason. */
   readonly skipped: readonly string[];
+  /** Returns the sources of an earlier point in time. Set only if the user has not chosen one. */
+  readonly at?: (until: number) => Promise<ShardSources>;
 }
 
 /** Whether a source holds the backups of more than one shard or cluster. */
@@ -68,7 +80,12 @@ export async function withShardSources<T>(
       const loaded = await load(path, until, environment);
       return { shards: [{ path, load: () => Promise.resolve(loaded) }], until, skipped: [] };
     }
-    return archivesAt(archives, await firstShardAmong(archives), until);
+    const first = await firstShardAmong(archives);
+    const at = async (time: number | null): Promise<ShardSources> => ({
+      ...(await archivesAt(archives, first, time)),
+      ...(until === null && { at }),
+    });
+    return at(until);
   };
   try {
     return await use(await find());
@@ -131,6 +148,8 @@ async function archivesAt(
   wanted: number | null,
 ): Promise<ShardSources> {
   const { time: until, others } = await shardsListedIn(first, wanted);
+  if (others.length === 0)
+    return { shards: [{ path: first.path, load: () => loadArchive(first, until) }], until, skipped: [] };
   const shards = [sourceOf(first, until)];
   const skipped: string[] = [];
   let latest = until;
@@ -163,5 +182,6 @@ async function shardsListedIn(
 }
 
 function sourceOf(archive: Archive, until: number): ShardSource {
-  return { path: archive.path, load: () => loadArchive(archive, until) };
+  const limit = new TimestampLimit(until);
+  return { path: archive.path, load: () => loadArchiveUpTo(archive, until, limit) };
 }

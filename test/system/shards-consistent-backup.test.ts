@@ -7,7 +7,7 @@ import { Sharded } from '../integration/sharded.ts';
 import { kvorum } from '../support/processes.ts';
 import { folder } from '../support/resources.ts';
 import { call, send } from '../support/resp-client.ts';
-import { restored, restoredShards } from './backups.ts';
+import { archived, restored, restoredShards } from './backups.ts';
 
 const root = folder(afterAll);
 const ARCHIVE = join(root, 'archive');
@@ -50,8 +50,8 @@ const totalAt = async (node: NodeProcess): Promise<number> =>
   sumOf(await call<unknown[]>(node, 'MGET', ...ACCOUNTS));
 
 /** Loads all shards as a restore does. None of them may have an open transaction. */
-async function totalIn(source: string, until: number | null = null): Promise<number> {
-  const stores = await withCut(source, until, loadAll);
+async function totalIn(source: string, time: number | null = null): Promise<number> {
+  const stores = await withCut(source, time, loadAll);
   expect(stores.map(({ shard }) => shard.transactions.size)).toEqual([0, 0, 0]);
   return sumOf(stores.flatMap((store) => ACCOUNTS.map((key) => store.peek(key))));
 }
@@ -65,6 +65,23 @@ test('kvorum backup has all or none of each transfer', async () => {
   for (const path of paths) expect(await totalIn(path)).toBe(TOTAL);
   expect(await totalAt((await restoredShards(NAMES, paths[0]!)).nodes[1]!)).toBe(TOTAL);
   expect(await totalAt((await restored(paths[1]!, '--merge')).node)).toBe(TOTAL);
+});
+
+test('the archives have all or none of each transfer at any time, also during a migration', async () => {
+  const archiveAll = (): Promise<unknown> => Promise.all([...sharded.shards.values()].map(archived));
+  await archiveAll();
+  const start = Date.now();
+  await duringTransfers(async () => {
+    await sharded.move('4000-8000', 's3');
+    await archiveAll();
+  });
+  const span = Date.now() - start;
+  await archiveAll();
+  const times = Array.from({ length: 10 }, (_, at) => start + Math.round((span * at) / 10));
+  for (const time of [...times, null]) expect(await totalIn(ARCHIVE, time)).toBe(TOTAL);
+  const flags = ['--until', new Date(times[5]!).toISOString()];
+  expect(await totalAt((await restoredShards(NAMES, ARCHIVE, ...flags)).nodes[2]!)).toBe(TOTAL);
+  expect(await totalAt((await restored(ARCHIVE, ...flags, '--merge')).node)).toBe(TOTAL);
 });
 
 test('a lock that its client keeps ends by itself, and no backup can start under it afterwards', async () => {

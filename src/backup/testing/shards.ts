@@ -2,7 +2,7 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { asIndex, asTerm, EntryType } from '../../raft/types.ts';
-import { FORMAT_MAX } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
 import { ChunkReader } from '../../store/slots/chunk-reader.ts';
 import { NOTHING_COPIED } from '../../store/slots/departures.ts';
 import { readLeaseUpdate } from '../../store/slots/lease-copies.ts';
@@ -12,6 +12,8 @@ import type { ShardRecord } from '../../store/slots/state.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { Harness, type Reply, snapshotOf } from '../../store/testing/harness.ts';
 import { change } from '../../store/testing/moving.ts';
+import { send } from '../../store/testing/participating.ts';
+import { timestampOf } from '../../store/transactions/timestamp.ts';
 import { Archive } from '../archive.ts';
 import { Cut } from '../cut.ts';
 import { DirectoryTarget } from '../directory-target.ts';
@@ -101,7 +103,7 @@ export class TestShards {
     yield change(source, { type: 'release', of, change: 0, bytesMax: 1_000_000 });
     while (target.store.shard.receiving !== null) yield take();
     const outcome = { ...NOTHING_COPIED, outcome: 'done', keys: arrival.keys } as const;
-    yield change(source, { type: 'end', of, outcome });
+    yield change(source, { type: 'end', of, outcome, time: timestampOf(target.store) });
     yield change(target, { type: 'told', attempt: arrival.attempt, pauseMs: 0 });
     yield change(source, { type: 'sweep' });
   }
@@ -113,9 +115,17 @@ export class TestShards {
     return { header, blocks: snapshotOf(store) };
   }
 
-  /** Writes the shard's whole log, as `--backup-to` would have until now. */
-  async archive(root: string, name: Name): Promise<void> {
-    const { store, payloads, now: time } = this[name];
+  /**
+   * Writes the shard's whole log, as `--backup-to` would have until now. `addsEntry`: whether it adds the
+   * entry that proves the log complete.
+   */
+  async archive(root: string, name: Name, addsEntry = true): Promise<void> {
+    const shard = this[name];
+    const { store, payloads, now: time } = shard;
+    if (addsEntry && store.format >= FORMAT_WITH_BUDGETS) {
+      shard.now++;
+      send(shard, { type: 'forget', ids: [], time: 0 });
+    }
     const archive = new Archive(new DirectoryTarget(root), this.idOf(name));
     const { header, blocks } = this.#first[NAMES.indexOf(name)] as Saved;
     await archive.write(header, encodeFile(header, blocks));

@@ -5,11 +5,13 @@ import { openTarget } from '../../backup/location.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import type { BackupTarget } from '../../backup/target.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
+import { callOfMessage } from '../../store/transactions/calls.ts';
 import type { Wal } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
 import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
 import { upToDate as readRound } from '../engine/read-round.ts';
+import { routeInternal, type Router } from '../routing/router.ts';
 import type { BackupStatus } from '../status.ts';
 import { ConfigError } from '../config-values.ts';
 import { Copies } from './copies.ts';
@@ -30,8 +32,15 @@ export class Backups {
   }
 
   /** Call when the driver has started. */
-  start(parts: { config: Config; driver: Driver; store: StateMachine; wal: Wal; logger: Logger }): void {
-    const { driver, store, wal } = parts;
+  start(parts: {
+    config: Config;
+    driver: Driver;
+    router: Router;
+    store: StateMachine;
+    wal: Wal;
+    logger: Logger;
+  }): void {
+    const { driver, router, store, wal } = parts;
     const { clusterId } = wal.identity;
     const upToDate = (): Promise<boolean> => readRound(driver);
     this.#copies = new Copies({ store, clusterId, clock: systemClock, now: () => driver.now(), upToDate });
@@ -41,6 +50,8 @@ export class Backups {
       logger: parts.logger.child({ topic: 'backup' }),
       target: this.#target,
       copies: this.#copies,
+      addEntry: () =>
+        router.call(routeInternal(driver, true), callOfMessage({ type: 'forget', ids: [], time: 0 })),
       upToDate,
       shard: () => partOf(store),
     });

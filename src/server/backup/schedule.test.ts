@@ -55,6 +55,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32)) {
     logger: pino({ level: 'warn' }, { write: (line) => void warnings.push(line) }),
     driver,
     wal,
+    addEntry: () => Promise.resolve(),
     upToDate,
   });
   const write = (second: number, committed = true): void => {

@@ -6,6 +6,9 @@
  * the archive, so any node can resume where another stopped. A gap is filled from the log if this node still
  * has the entries; otherwise a backup is due immediately.
  *
+ * With several shards, a restore cuts all logs at one Lamport timestamp. Only an entry with a later timestamp
+ * proves that an archive has everything before it, so the writer of an idle shard adds one in every round.
+ *
  * Client requests never wait for the target. An error raises the alarm `backup-failing`, and a missing result
  * raises `backup-overdue`.
  */
@@ -19,9 +22,12 @@ import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
 import type { ShardPart } from '../../backup/shard-part.ts';
 import type { BackupTarget } from '../../backup/target.ts';
 import { asIndex } from '../../raft/types.ts';
+import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { timestampOf } from '../../store/transactions/timestamp.ts';
 import type { Wal } from '../../wal/wal.ts';
 import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
+import { mayBeStale } from '../engine/gate.ts';
 import type { BackupStatus } from '../status.ts';
 import { type Copies, type Copy, CopyRefused } from './copies.ts';
 import { compareHistory } from './history.ts';
@@ -56,6 +62,8 @@ export interface ScheduleOptions {
   readonly copies: Copies;
   /** Returns this node's shard, if there are several. */
   readonly shard?: () => ShardPart | undefined;
+  /** Commits an entry that changes no key. Does not report a failure. */
+  readonly addEntry: () => Promise<unknown>;
   /** Runs a ReadIndex round. Resolves to false if there is no leader. */
   readonly upToDate: () => Promise<boolean>;
   readonly logger: Logger;
@@ -183,8 +191,27 @@ export class BackupSchedule {
       this.#backupProblem = null;
     }
     if (part === 'claim') await this.#claim();
-    if (part === 'write' || (part === 'claim' && driver.onlyVoter)) await this.#write(goal);
+    if (part === 'write' || (part === 'claim' && driver.onlyVoter))
+      await this.#write(await this.#proven(goal));
     this.#roundProblem = null;
+  }
+
+  /** Whether the shard can take part in transactions across shards. */
+  get #usesTimestamps(): boolean {
+    const { driver, wal } = this.#options;
+    const { shard, format } = driver.store;
+    return shard.hasOthers && format >= FORMAT_WITH_BUDGETS && !mayBeStale(shard, wal.identity.clusterId);
+  }
+
+  /** Returns a goal whose last entry has a later timestamp than its time, if restores need that. */
+  async #proven(goal: Mark): Promise<Mark> {
+    const { driver, addEntry, upToDate } = this.#options;
+    if (!this.#usesTimestamps) return goal;
+    if (timestampOf(driver.store) <= goal.time) {
+      await addEntry();
+      await upToDate();
+    }
+    return { last: driver.store.appliedIndex, time: Math.min(goal.time, timestampOf(driver.store) - 1) };
   }
 
   async #claim(): Promise<void> {
@@ -266,7 +293,9 @@ export class BackupSchedule {
         break;
       }
       const last = first + entries.length - 1;
-      const time = Math.max(timeOfEntries(entries), last === goal.last ? goal.time : 0);
+      // The next entry may have the same timestamp.
+      const entryTime = timeOfEntries(entries) - (this.#usesTimestamps ? 1 : 0);
+      const time = Math.max(entryTime, last === goal.last ? goal.time : 0);
       const header: Header = { kind: 'log', clusterId: wal.identity.clusterId, first, last, time };
       await this.#archive.write(header, encodeFile(header, encodeEntries(entries)));
       this.#cursor = last;

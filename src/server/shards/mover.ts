@@ -18,6 +18,7 @@ import { CHUNK_BYTES } from '../../store/slots/chunk-reader.ts';
 import type { Outcome } from '../../store/slots/departures.ts';
 import { rangesText } from '../../store/slots/ranges.ts';
 import type { IncomingMigration, ShardState } from '../../store/slots/state.ts';
+import { timestampOf } from '../../store/transactions/timestamp.ts';
 import { mayBeStale } from '../engine/gate.ts';
 import { quoted } from '../resp/quoted.ts';
 import { outOfMemory } from '../errors.ts';
@@ -245,7 +246,7 @@ export class Mover {
     expiring,
     bytes,
   }: IncomingMigration): Promise<void> {
-    const { clusterId, logger } = this.#node;
+    const { clusterId, logger, store } = this.#node;
     const pauseMs = Math.round(10 * this.#pauseMs) / 10;
     const outcome: Outcome = {
       outcome: ending === null ? 'done' : ending.outcome === 'cancelled' ? 'cancelled' : 'failed',
@@ -258,7 +259,13 @@ export class Mover {
     if (this.#remoteShards.get(move.from) !== undefined)
       await this.#remoteShards.ask(move.from, {
         type: 'change',
-        change: { type: 'end', of: { to: clusterId, attempt }, outcome, ...(expiring && { expiring }) },
+        change: {
+          type: 'end',
+          of: { to: clusterId, attempt },
+          outcome,
+          time: timestampOf(store),
+          ...(expiring && { expiring }),
+        },
       });
     await change(this.#node, { type: 'told', attempt, pauseMs });
     this.waitsFor = null;

@@ -201,7 +201,7 @@ function applyItem(context: Context, state: ShardState, arrival: IncomingMigrati
 }
 
 function accept(
-  { databases, once }: Context,
+  { databases, once, format }: Context,
   state: ShardState,
   arrival: IncomingMigration,
   handover: Cutover,
@@ -209,7 +209,8 @@ function accept(
   arrival.phase = 'accepted';
   state.map = merged([...state.map, { owner: state.name, epoch: handover.epoch, slots: arrival.move.slots }]);
   state.time = Math.max(state.time, handover.time);
-  databases.shard.transactions.advanceTime(handover.timestamp);
+  if (format >= FORMAT_WITH_BUDGETS)
+    databases.shard.transactions.advanceTime(handover.timestamp ?? handover.time);
   addCopies(databases, handover.leases ?? []);
   for (const database of handover.databases) databases.at(database).raiseRemovals();
   const events = databases.shard.withheld.take(arrival.move.slots);

@@ -350,8 +350,8 @@ describe('snapshots and digests', () => {
     expect(digests.size).toBe(5);
   });
 
-  test('have no records for a cluster that never had a transaction', () => {
-    const moving = new Moving({ a: '1' }, 1000);
+  test('have no records before log format 8, even after a migration', () => {
+    const moving = new Moving({ a: '1' }, 1000, 7);
     moving.finish();
     expect(() => prepare(new Harness(8), [])).toThrow(/not a shard/);
     for (const { store } of [moving.from, moving.to]) expect(store.shard.transactions.records()).toEqual([]);

@@ -6,7 +6,7 @@
  * record := counters (0)  epoch  time  |  decision (1)  JSON  |  string (2)  bytes  |  header (3)  JSON
  * ```
  *
- * See `prepared.ts` for the last two. A shard that never had a transaction has no records.
+ * See `prepared.ts` for the last two. There are no records before log format 8.
  */
 import { type ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import { jsonArgument } from '../base/json-argument.ts';
