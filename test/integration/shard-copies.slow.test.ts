@@ -73,6 +73,24 @@ test('a migration source restarted from an old directory rejects even its first 
   expect([await call(main, 'GET', LOW), await call(s2, 'GET', HIGH)]).toEqual(['old', 'new']);
 });
 
+test.each(['restored', 'omitted'])(
+  'recovery unlocks the slots of a transaction whose lost coordinator is %s',
+  async (fate) => {
+    const { sharded, first, main, s2 } = await start();
+    await sharded.addAll();
+    await sharded.move(UPPER, 's2');
+    const rollBack = await backupOf(first, main, '--shard', 'main');
+    // The coordinator of this lock is the owner of slot 0, and its manager dies with it.
+    const lock = await fetch(`${urlOf(main)}/v1/snapshot/lock`, { method: 'POST' });
+    await first.kill(main);
+    await lock.text().catch(() => {});
+    expect(await call(s2, 'SET', HIGH, 'new')).toMatch(/^-TRYAGAIN .*main/);
+    if (fate === 'restored') await rollBack();
+    await sharded.recover(...(fate === 'restored' ? [main, s2] : [s2]));
+    await expect.poll(() => call(s2, 'SET', HIGH, 'new')).toBe('OK');
+  },
+);
+
 test('a migration target restarted from an old directory stops serving, and accepts slots again after recovery', async () => {
   const { sharded, second, main, s2 } = await start();
   await sharded.addAll();
