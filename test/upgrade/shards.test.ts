@@ -1,10 +1,12 @@
 /** A rolling upgrade from release 0.4.0, with slots migrating between nodes of both releases. */
+import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../../src/store/entry-format.ts';
-import { Cluster, urlOf } from '../integration/cluster.ts';
+import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
 import { Sharded } from '../integration/sharded.ts';
 import { MAIN } from '../support/build.ts';
 import { kvorum } from '../support/processes.ts';
+import { folder } from '../support/resources.ts';
 import { call, send } from '../support/resp-client.ts';
 import { until } from '../support/wait.ts';
 import { PreviousRelease } from './release.ts';
@@ -33,6 +35,14 @@ test('shards of release 0.4.0 migrate slots during a rolling upgrade, and keep a
   expect(await sharded.move('0-8191', 's2')).toMatchObject([{ phase: 'done' }]);
   await expect.poll(() => call(upgraded, 'DBSIZE')).toBe(KEYS);
 
+  // Until all shards are finalized, a backup takes no lock.
+  const backUp = async (node: NodeProcess): Promise<string> => {
+    const path = join(folder(), 'backup');
+    await kvorum('backup', path, '--url', urlOf(node));
+    return kvorum('backup', 'verify', path);
+  };
+  expect(await backUp(second.nodes[0]!)).toContain(`${KEYS} keys in the shards`);
+
   const finalizeAll = (): Promise<string> => kvorum('cluster', 'finalize', '--url', urlOf(upgraded));
   for (const cluster of [first, second]) {
     await expect(finalizeAll()).rejects.toThrow(/no shard is finalized.*s2: it runs an older release/s);
@@ -53,6 +63,7 @@ test('shards of release 0.4.0 migrate slots during a rolling upgrade, and keep a
   expect(await sharded.move('1024-2047', 'main')).toMatchObject([{ phase: 'done' }]);
   expect(await sharded.move('8192-9215', 's2')).toMatchObject([{ phase: 'done' }]);
   expect(await versions()).toEqual([FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS]);
+  expect(await backUp(upgraded)).toContain(`${KEYS} keys in the shards`);
   expect(await finalizeAll()).toMatch(/shard main has version 8.*shard s2 has version 8/s);
   expect(await sharded.move('2048-4095', 'main')).toMatchObject([{ phase: 'done' }]);
   expect(await versions()).toEqual([FORMAT_WITH_BUDGETS, FORMAT_WITH_BUDGETS]);
