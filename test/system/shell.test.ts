@@ -111,7 +111,11 @@ describe('kvorum lock', () => {
   });
 
   test('takes the command with it when it is killed, and the lock then expires', async () => {
-    const holder = await holding('lock killed --ttl 3s', sh('echo held; sleep 600 & wait'));
+    const script = 'trap "echo started" WINCH; echo held; sleep 600 & wait; wait';
+    const holder = await holding('lock killed --ttl 3s', sh(script));
+    // A forwarded signal shows that kvorum has finished starting the command, and has told its watchdog.
+    holder.child.kill('SIGWINCH');
+    await holder.prints('started');
     await holder.stop('SIGKILL');
     expect((await start('lock killed', ['true']).ended).code).toBe(0);
   });
