@@ -62,7 +62,7 @@ export interface CommandSpec {
    */
   readonly beforeFormat5?: Pick<CommandSpec, 'findKeys'>;
   readonly beforeFormat6?: Pick<CommandSpec, 'arity'>;
-  readonly beforeFormat8?: Partial<Pick<CommandSpec, 'arity' | 'flags'>>;
+  readonly beforeFormat8?: Partial<Pick<CommandSpec, 'arity' | 'flags' | 'findKeys'>>;
   /** ACL categories without `@`. */
   readonly categories: readonly string[];
   readonly summary: string;

@@ -7,6 +7,8 @@ const DIFFERENCES: readonly ((name: string, args: readonly string[]) => boolean)
   // Score bounds with a leading space or in hexadecimal, which Redis 7.0 accepted.
   (name, args) =>
     /^z(?:count|(?:rev)?range|remrangebyscore)/.test(name) && args.some((arg) => /^\(?(?: |0x)/.test(arg)),
+  // The keys of a PFMERGE without sources, which Redis overlooks.
+  (name, args) => name === 'command' && args.length === 4 && args[2] === 'pfmerge',
   // An index that overflows in Redis.
   (name, args) => name === 'lset' && args[2] === '9223372036854775807',
   // FUNCTION RESTORE of a payload whose checksum is 0.

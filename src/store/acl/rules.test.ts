@@ -93,6 +93,10 @@ describe('permissions', () => {
     expect(mayRun(user, 'SORT', 'k', 'GET', 'STORE', 'STORE', 'secret')).toBe('key secret');
   });
 
+  test('the destination of PFMERGE is checked even if there is no source', () => {
+    expect(mayRun(userOf('+@all', '~k'), 'PFMERGE', 'secret')).toBe('key secret');
+  });
+
   test('channels are matched against the patterns, and subscription patterns must match literally', () => {
     const user = userOf('+@all', '&news.*', '&s');
     expect(mayRun(user, 'PUBLISH', 'news.1', 'x')).toBe('yes');

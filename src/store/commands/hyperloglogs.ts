@@ -2,7 +2,7 @@
 import type { DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
 import { WRONG_TYPE, rejectWith } from '../errors.ts';
-import { keysAt } from '../key-specs.ts';
+import { type KeyReference, keyReference, keysAt } from '../key-specs.ts';
 import {
   cachedCardinality,
   cardinality,
@@ -106,6 +106,13 @@ const runPfCount: Run = (context, args, reply) => {
   reply.integer(cachedCardinality(sketch) ?? cardinalityOf(sketch) ?? rejectWith(CORRUPT));
 };
 
+/**
+ * Without a source, the arguments do not match the key specifications, but the destination is still created.
+ */
+function keysOfMerge(args: readonly string[]): KeyReference[] {
+  return args.slice(1).map((_, at) => keyReference(at + 1, at === 0 ? 'RW access insert' : 'RO access'));
+}
+
 const runPfMerge: Run = (context, args, reply) => {
   const [, key = ''] = args;
   const all = merged(context, args.slice(1));
@@ -166,6 +173,8 @@ export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperlogl
     flags: ['write', 'denyoom'],
     keys: ALL_KEYS,
     keySpecs: [keysAt(1, 'RW access insert'), keysAt(2, 'RO access', 0)],
+    findKeys: keysOfMerge,
+    beforeFormat8: { findKeys: (args) => (args.length > 2 ? keysOfMerge(args) : []) },
     scriptSteps: allRegisters,
     usage: '<destkey> [<sourcekey> ...]',
     summary: 'Merges HyperLogLogs into the one at the destination key; creates a missing one',
