@@ -11,7 +11,7 @@ import {
   rollbackCommand,
   versionsCommand,
 } from '../../store/commands/conditions.ts';
-import { databaseAfter, selectedCommand } from '../../store/commands/databases.ts';
+import { databaseAfter, NO_SWAP_IN_SHARDS, selectedCommand } from '../../store/commands/databases.ts';
 import { mayWait } from '../../store/commands/one-key.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import { needsAllShards } from '../../store/slots/all-keys.ts';
@@ -32,10 +32,11 @@ import {
   type Steps,
   whole,
 } from './split.ts';
-import { arrayOf, FALSE, isError, isSame, NULL_ARRAY, OK, TRUE } from './split-replies.ts';
+import { arrayOf, encode, FALSE, isError, isSame, NULL_ARRAY, OK, TRUE } from './split-replies.ts';
 
 const NOT_PLANNED = 'ERR only requests that have keys and do not block can run across shards';
 const USE_HASH_TAG = 'give its keys the same hash tag, as in {user1}:a and {user1}:b';
+const NO_SWAP = encode((reply) => reply.error(NO_SWAP_IN_SHARDS));
 
 const finder = new SlotFinder();
 
@@ -150,6 +151,8 @@ function partsOf(calls: readonly PlacedCall[], keylessSlot: number): Part[] {
     // A shard must not get these, because they apply to the transaction as a whole.
     if (command === elseCommand || command === rollbackCommand || command === selectedCommand)
       return { call, branch: 'both', pieces: [], combine: () => OK };
+    // As in a transaction of one shard, only this call fails.
+    if (command.name === 'swapdb') return { call, branch, pieces: [], combine: () => NO_SWAP };
     const slot = slotOf(call);
     const division =
       slot === SEVERAL_SLOTS ? split(call) : whole({ ...call, slot: slot === NO_SLOT ? keylessSlot : slot });

@@ -35,6 +35,8 @@ const runMove: Run = ({ keyspace, databases, now }, [, key = '', database], repl
   reply.integer(1);
 };
 
+export const NO_SWAP_IN_SHARDS = 'ERR SWAPDB is not allowed in a cluster of several shards';
+
 const runSwap: Run = ({ databases, format }, args, reply) => {
   const [first = 0, second = 0] = ['first', 'second'].map((which, at) => {
     const database = Number(parseInteger(args[at + 1] ?? ''));
@@ -42,7 +44,7 @@ const runSwap: Run = ({ databases, format }, args, reply) => {
     return Number.isNaN(database) || isTooLong ? rejectWith(`ERR invalid ${which} DB index`) : database;
   });
   if (Math.min(first, second) < 0 || Math.max(first, second) >= databases.count) rejectWith(NO_DATABASE);
-  if (databases.shard.hasOthers) rejectWith('ERR SWAPDB is not allowed in a cluster of several shards');
+  if (databases.shard.hasOthers) rejectWith(NO_SWAP_IN_SHARDS);
   databases.swap(first, second);
   reply.ok();
 };
