@@ -14,6 +14,8 @@ export interface Group {
   readonly commands: readonly ((source: Source) => string[])[];
   /** Each function returns several commands that belong together. These are used occasionally. */
   readonly scenes?: readonly ((source: Source) => string[][])[];
+  /** How often a scene is used instead of a single command. The default is 0.05. */
+  readonly sceneChance?: number;
   /**
    * Comparisons other than byte by byte, by the command's name in lower case (`xinfo|stream` for a
    * subcommand).

@@ -13,22 +13,28 @@
  * fewest commands that show it. The run ends with exit code 1 after `--differences` of them (default: 1).
  */
 import { parseArgs } from 'node:util';
+import { SLOTS } from '../../src/store/slots/slot.ts';
 import { Cluster } from '../integration/cluster.ts';
 import { Sharded } from '../integration/sharded.ts';
 import { ConnectionLostError, elements, RespClient } from '../support/resp-client.ts';
 import { areEquivalent, CLOSED } from './compare.ts';
+import { crossShard } from './cross-shard.ts';
 import { databases } from './databases.ts';
 import { commandOf, type Group, SECOND, Source } from './group.ts';
 import { comparisonOf, loadGroups } from './groups.ts';
 import { differsOnPurpose } from './intended.ts';
 import { NEWER } from './newer.ts';
 import { RedisServer, serverVersion } from './redis-server.ts';
-import { hasLeftSlot, supportedByShards } from './sharded.ts';
+import { isPredictable, type Prediction, ShardRules } from './sharded.ts';
 
 /** Number of commands in one sequence. */
 const SEQUENCE = 250;
 /** Maximum number of runs to reduce a sequence. */
 const SHRINK_RUNS_MAX = 600;
+/**
+ * A proxy runs a pipeline differently from single commands, so one sequence in this many is not pipelined.
+ */
+const UNPIPELINED_EVERY = 4;
 
 type Command = readonly string[];
 
@@ -42,7 +48,9 @@ interface ServerPair {
   readonly groups: readonly Group[];
   readonly redis: Side;
   readonly kvorum: Side;
-  readonly isSharded: boolean;
+  /** Null if kvorum has one shard. */
+  readonly rules: ShardRules | null;
+  isPipelined: boolean;
   /** Number of replies that were compared. */
   compared: number;
 }
@@ -66,7 +74,7 @@ class Side {
   }
 
   /** Sends all commands, pipelining consecutive ones on the same connection. Resolves to their replies. */
-  async send(commands: readonly Command[]): Promise<string[]> {
+  async send(commands: readonly Command[], isPipelined = true): Promise<string[]> {
     this.#second?.close();
     this.#second = null;
     const replies: string[] = [];
@@ -74,7 +82,7 @@ class Side {
       const from = replies.length;
       const second = isSecond(commands[from]);
       const end = commands.findIndex(
-        (command, at) => at > from && (isSecond(command) !== second || isLogin(command)),
+        (command, at) => at > from && (!isPipelined || isSecond(command) !== second || isLogin(command)),
       );
       const run = commands.slice(from, end === -1 ? undefined : end);
       const requests = run.map((command) => command.slice(second ? 1 : 0));
@@ -134,6 +142,7 @@ function sequence(groups: readonly Group[], basics: Group | undefined, seed: num
   // Commands from a few groups interact more often than commands from all groups.
   const chosen = groups.filter(() => source.chance(Math.max(0.3, 1 / groups.length)));
   if (chosen.length === 0) chosen.push(source.pick(groups));
+  if (groups.includes(crossShard)) chosen.push(crossShard);
   while (commands.length < SEQUENCE) {
     if (source.chance(0.04)) {
       const some = source.chance(0.3)
@@ -145,7 +154,7 @@ function sequence(groups: readonly Group[], basics: Group | undefined, seed: num
     if (source.chance(0.02) && group.local !== true) {
       const calls = Array.from({ length: source.below(5) }, () => commandOf(group, source));
       commands.push(['MULTI'], ...calls, ['EXEC']);
-    } else if (group.scenes !== undefined && source.chance(0.05)) {
+    } else if (group.scenes !== undefined && source.chance(group.sceneChance ?? 0.05)) {
       commands.push(...source.pick(group.scenes)(source));
     } else commands.push(commandOf(group, source));
   }
@@ -163,9 +172,21 @@ function hasStaleErrno(expected: string, actual: string): boolean {
   return expected.includes(STALE_ERRNO_ERROR) && !actual.includes(STALE_ERRNO_ERROR);
 }
 
+/** Resolves to the expected replies and those of kvorum, and to the predictions for a proxy of shards. */
+async function repliesTo(
+  { redis, kvorum, rules, isPipelined }: ServerPair,
+  commands: readonly Command[],
+): Promise<[expected: string[], actual: string[], predictions?: Prediction[]]> {
+  if (rules === null) return Promise.all([redis.send(commands), kvorum.send(commands)]);
+  const actual = await kvorum.send(commands, isPipelined);
+  const predictions = await rules.predict(commands, actual);
+  const replies = await redis.send(predictions.map(({ command }) => command));
+  return [replies.map((reply, at) => predictions[at]?.reply ?? reply), actual, predictions];
+}
+
 /** Runs the commands on both servers after emptying them. Returns the first difference between replies. */
 async function findDifference(pair: ServerPair, commands: readonly Command[]): Promise<Difference | null> {
-  const { groups, redis, kvorum } = pair;
+  const { groups, rules } = pair;
   const before = [
     ['DISCARD'],
     ['UNWATCH'],
@@ -174,7 +195,7 @@ async function findDifference(pair: ServerPair, commands: readonly Command[]): P
     ...groups.flatMap((group) => group.before ?? []),
   ];
   const all = [...before, ...commands];
-  const [expected, actual] = await Promise.all([redis.send(all), kvorum.send(all)]);
+  const [expected, actual, predictions] = await repliesTo(pair, all);
   const queues = new Map<boolean, Command[]>();
   for (let at = before.length; at < all.length; at++) {
     const second = isSecond(all[at]);
@@ -185,8 +206,8 @@ async function findDifference(pair: ServerPair, commands: readonly Command[]): P
     const name = (args[0] ?? '').toLowerCase();
     // Nodes reject some commands in a transaction, because they handle them without the store.
     if (other.includes('not allowed inside a transaction') || hasStaleErrno(one, other)) return null;
-    if (pair.isSharded && hasLeftSlot(other)) return null;
     pair.compared++;
+    rules?.count(predictions?.[at]);
     if (name === 'exec' && queued !== undefined && one.startsWith('*')) {
       const [ones, others] = [elements(one), elements(other)];
       const same =
@@ -201,7 +222,7 @@ async function findDifference(pair: ServerPair, commands: readonly Command[]): P
       queued.push(args);
     } else if (!areEquivalent(comparisonOf(groups, args), one, other, args)) return difference;
     if (name === 'multi' && one === '+OK\r\n') queues.set(second, []);
-    if (name === 'exec') queues.delete(second);
+    if (name === 'exec' || (name === 'discard' && one === '+OK\r\n')) queues.delete(second);
   }
   return null;
 }
@@ -230,6 +251,18 @@ async function shrink(
   return [least, difference];
 }
 
+/** Gives each shard an equal range of slots. Resolves to the owner of each slot. */
+async function divideSlots(sharded: Sharded): Promise<string[]> {
+  const names = [...sharded.shards.keys()];
+  const owners = Array.from(
+    { length: SLOTS },
+    (_, slot) => names[Math.floor((slot * names.length) / SLOTS)] ?? '',
+  );
+  for (const name of names.slice(1))
+    await sharded.move(`${owners.indexOf(name)}-${owners.lastIndexOf(name)}`, name);
+  return owners;
+}
+
 const { values } = parseArgs({
   options: {
     commands: { type: 'string', default: '20000' },
@@ -247,12 +280,14 @@ if (!isValkey && !version.includes(' v=8.6.'))
   throw new Error(
     `${values.server} is not Redis 8.6 or Valkey: install one and pass it with --server, see test/differential/README.md`,
   );
+const isSharded = values.shards !== '1';
 const known = new Map(
   (isValkey ? NEWER.valkey : [...(await loadGroups()).values(), ...NEWER.redis]).map((group) => [
     group.name,
     group,
   ]),
 );
+if (isSharded) known.set(crossShard.name, crossShard);
 const groups =
   values.groups === 'all'
     ? [...known.values()]
@@ -267,20 +302,20 @@ const protocols =
   values.protocol === 'both' ? ([2, 3] as const) : ([values.protocol === '3' ? 3 : 2] as const);
 // Redis notices timeouts of blocked clients `hz` times a second.
 await using redis = await RedisServer.start(['--databases', '16', '--hz', '500'], null, values.server);
-const isSharded = values.shards !== '1';
 const cluster = isSharded
   ? await Sharded.start(Number(values.shards), 1, ['--fsync', 'never', '--proxy'])
   : await Cluster.start(1, ['--fsync', 'never']);
 const port = cluster.nodes[0]?.port ?? 0;
 let differences = 0;
 try {
-  if (cluster instanceof Sharded) await cluster.rebalance();
+  const owners = cluster instanceof Sharded ? await divideSlots(cluster) : null;
   // Connects before any command runs, because commands may lock out new connections.
   const pairs = await Promise.all(
     protocols.map(async (protocol) => ({
       protocol,
       compared: 0,
-      isSharded,
+      isPipelined: true,
+      rules: owners === null ? null : new ShardRules(await open(redis.path, 2), owners),
       groups: [...known.values()],
       redis: await Side.to(redis.path, protocol),
       kvorum: await Side.to(port, protocol),
@@ -288,7 +323,7 @@ try {
   );
   for (const pair of pairs) {
     const { protocol } = pair;
-    let done = 0;
+    let [done, leftOut] = [0, 0];
     for (
       let seed = Number(values.seed);
       pair.compared < total / protocols.length && differences < Number(values.differences);
@@ -298,7 +333,9 @@ try {
         (command, at, all) =>
           isValkey || !differsOnPurpose(command.slice(isSecond(command) ? 1 : 0), all.slice(0, at)),
       );
-      const commands = isSharded ? supportedByShards(intended) : intended;
+      const commands = isSharded ? intended.filter(isPredictable) : intended;
+      leftOut += intended.length - commands.length;
+      pair.isPipelined = seed % UNPIPELINED_EVERY !== 0;
       const difference = await findDifference(pair, commands);
       if (difference === null) continue;
       differences++;
@@ -313,6 +350,9 @@ try {
     console.log(
       `RESP${protocol}: ${pair.compared} commands in ${done} sequences${differences > 0 ? '' : ', no difference'}`,
     );
+    if (pair.rules !== null)
+      console.log([...pair.rules.report(), `  left out as unpredictable: ${leftOut}`].join('\n'));
+    pair.rules?.close();
     pair.redis.close();
     pair.kvorum.close();
     if (differences > 0) break;
