@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type Exit, type Program, startKvorum } from '../support/processes.ts';
 import { startCluster } from '../support/resources.ts';
-import { call, RespClient, send } from '../support/resp-client.ts';
+import { call, lines, RespClient, send } from '../support/resp-client.ts';
 import { until } from '../support/wait.ts';
 import { Cluster, type NodeProcess, urlOf } from './cluster.ts';
 import { Sharded } from './sharded.ts';
@@ -53,6 +53,44 @@ test('shard check reports cross-slot requests, clients that do not use the slot 
   expect(code).toBe(1);
   expect(out).toMatch(/^ +2 +mget +default +plain +127\.0\.0\.1 +\S+ +"a" "b" +without --proxy$/im);
   expect(out).toMatch(/^ +1 +plain +127\.0\.0\.1$/m);
+});
+
+test('at a proxy, shard check lists exactly the requests that are later rejected', async () => {
+  const cluster = await startCluster(1, ['--proxy', '--cluster-secret', SECRET]);
+  const node = await cluster.leader();
+  const supported = [
+    ...lines(
+      'MGET a b',
+      'MSET a 1 b 2',
+      'MSETNX a 1 b 2',
+      'EXISTS a b',
+      'DEL a b',
+      'UNLINK a b',
+      'SMOVE a b x',
+    ),
+    ...lines('LMOVE a b LEFT LEFT', 'LMPOP 2 a b LEFT', 'XREAD STREAMS a b 0 0', 'SINTER {a}1 {a}2'),
+    ...lines('WATCH a b', 'MULTI', 'GET a', 'DEL b c', 'EXEC'),
+  ];
+  const rejected = [
+    ...lines('RENAME a b', 'SINTER a b', 'BLPOP a b 0.01', 'XREAD BLOCK 1 STREAMS a b 0 0', 'SORT a BY w_*'),
+    ['EVAL', 'return 1', '2', 'a', 'b'],
+    ...lines('MULTI', 'SMOVE a b x', 'EXEC'),
+  ];
+  await send(node, ...supported);
+  expect(await start('shard check', node).ended).toMatchObject({
+    code: 0,
+    out: text(/Not listed: 12 requests/),
+  });
+  await send(node, ...rejected);
+  const { code, out } = await start('shard check', node).ended;
+  const listed = Array.from(out.matchAll(/^ +1 +(\w+) .* everywhere$/gm), ([, command]) => command);
+  expect([code, ...listed]).toEqual([1, 'rename', 'sinter', 'blpop', 'xread', 'sort', 'eval', 'exec']);
+  expect(out).toContain('since each node started: 7');
+
+  await call(node, 'CONFIG', 'SET', 'cross-slot-requests', 'no');
+  const countRejections = async (requests: string[][]): Promise<number> =>
+    (await send(node, ...requests)).filter((reply) => String(reply).startsWith('-CROSSSLOT')).length;
+  expect([await countRejections(supported), await countRejections(rejected)]).toEqual([0, 7]);
 });
 
 test.each([
