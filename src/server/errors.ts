@@ -182,11 +182,11 @@ export const ERRORS = {
     code: 'ERR',
     message: "'{command}' changes all shards; send it outside of a transaction",
     retryable: true,
-    hint: 'a transaction runs in one shard',
+    hint: 'nothing of the transaction was run',
   },
   allShardsInTransaction: {
     code: 'ERR',
-    message: "'{command}' covers all shards, and a transaction runs in one; send it outside of a transaction",
+    message: "'{command}' covers all shards; send it outside of a transaction",
     retryable: true,
     hint: 'nothing of the transaction was run',
   },

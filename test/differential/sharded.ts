@@ -104,7 +104,7 @@ function execRejection(queue: readonly Queued[]): Rejection | null {
   const problem =
     covers === undefined
       ? changes && `'${changes.name}' changes all shards`
-      : `'${covers.name}' covers all shards, and a transaction runs in one`;
+      : `'${covers.name}' covers all shards`;
   if (problem === undefined) return null;
   return { error: `ERR ${problem}; send it outside of a transaction`, substitute: ['DISCARD'] };
 }

@@ -1,6 +1,6 @@
 /**
- * Commands that cover the whole keyspace. A transaction or script runs in one shard, so there they would miss
- * the keys of the other shards.
+ * Commands that cover the whole keyspace. Each call of a transaction or script runs in one shard, so there
+ * they would miss the keys of the other shards.
  */
 import type { CommandSpec } from '../command.ts';
 
