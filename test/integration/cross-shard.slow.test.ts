@@ -229,8 +229,8 @@ test('connect() runs concurrent transactions, batches and guarded writes across 
   const transfer = (): Promise<void> =>
     kv.transaction(async (tx) => {
       const [from, to] = [Number(await tx.get('a')), Number(await tx.get('b'))];
-      await tx.set('a', String(from - 1));
-      await tx.set('b', String(to + 1));
+      tx.set('a', String(from - 1));
+      tx.set('b', String(to + 1));
     });
   await Promise.all([transfer(), transfer(), transfer()]);
   expect(await kv.execute(['MGET', 'a', 'b'])).toEqual(['7', '3']);

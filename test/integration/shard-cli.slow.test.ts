@@ -89,7 +89,7 @@ test('at a proxy, shard check lists exactly the requests that are later rejected
 
   await call(node, 'CONFIG', 'SET', 'cross-slot-requests', 'no');
   const countRejections = async (requests: string[][]): Promise<number> =>
-    (await send(node, ...requests)).filter((reply) => String(reply).startsWith('-CROSSSLOT')).length;
+    JSON.stringify(await send(node, ...requests)).split('-CROSSSLOT').length - 1;
   expect([await countRejections(supported), await countRejections(rejected)]).toEqual([0, 7]);
 });
 
