@@ -203,7 +203,7 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
 }
 
 /** Returns the findings that come from comparing the nodes of different shards. */
-export function judgeAcrossShards(all: readonly Examined[]): Finding[] {
+function judgeAcrossShards(all: readonly Examined[]): Finding[] {
   const named = all.map((node) => ({
     ...node,
     report: { ...node.report, id: `${node.shard}/${node.report.id}` },

@@ -12,7 +12,7 @@ import { Forwarder } from '../routing/follower.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { routeInternal, type ToLeader } from '../routing/router.ts';
 import type { Channel } from '../transactions/participants.ts';
-import { encoded } from '../transactions/parts.ts';
+import { encode } from '../transactions/split-replies.ts';
 import type { RemoteShard, RemoteShards } from './remote-shards.ts';
 import { ShardError, type ShardNode } from './node.ts';
 import type { Outages } from './outages.ts';
@@ -101,7 +101,7 @@ export class ShardClient {
     this.#dedicated.delete(target);
     if (left > 0) return null;
     if (!buffer.overflowed) return buffer.view();
-    return encoded((reply) => reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX)));
+    return encode((reply) => reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX)));
   }
 
   /** Fetches the versions of each group of keys, in one attempt. Resolves to null unless it gets them all. */

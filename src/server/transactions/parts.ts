@@ -2,10 +2,11 @@
 import type { ByteReader } from '../../store/base/bytes.ts';
 import type { Call, Watch } from '../../store/command.ts';
 import { selectedCommand } from '../../store/commands/databases.ts';
-import { ReplyEncoder, writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
-import { noReply, type ReplyWriter } from '../../store/reply.ts';
+import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
+import { noReply } from '../../store/reply.ts';
 import type { Client, Request } from '../engine/request.ts';
 import type { Piece } from './plan.ts';
+import { encode } from './split-replies.ts';
 
 /** The pieces that run in one shard, in their order. */
 export class Part {
@@ -68,11 +69,5 @@ export function partsOf(pieces: readonly Piece[], ownerOf: (slot: number) => str
   return parts;
 }
 
-export function encoded(write: (reply: ReplyWriter) => void): Uint8Array {
-  const encoder = new ReplyEncoder(noReply, Infinity);
-  write(encoder);
-  return encoder.view();
-}
-
-/** The reply to a transaction whose watched key has changed. */
-export const WATCH_FAILED: Uint8Array = encoded((reply) => reply.nullArray());
+/** The reply to a transaction whose watched key has changed. It is compared by identity. */
+export const WATCH_FAILED: Uint8Array = encode((reply) => reply.nullArray());

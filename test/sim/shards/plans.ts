@@ -1,8 +1,8 @@
 /** Plans written by hand, for the scripted tests of two-phase commit. */
 import { expect } from 'vitest';
 import type { Client, Request } from '../../../src/server/engine/request.ts';
-import { encoded } from '../../../src/server/transactions/parts.ts';
 import type { Piece, Plan } from '../../../src/server/transactions/plan.ts';
+import { encode } from '../../../src/server/transactions/split-replies.ts';
 import { keysOf, type Watch } from '../../../src/store/command.ts';
 import type { Once } from '../../../src/store/replicated/exactly-once.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
@@ -32,7 +32,7 @@ export function planOf(lists: readonly (readonly Piece[])[], watches: readonly W
     *steps() {
       let replies: readonly Uint8Array[] = [];
       for (const list of lists) replies = yield list;
-      const head = encoded((reply) => reply.array(replies.length));
+      const head = encode((reply) => reply.array(replies.length));
       return { reply: Buffer.concat([head, ...replies]), applies: writes };
     },
   };

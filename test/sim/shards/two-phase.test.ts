@@ -6,8 +6,8 @@ import { FORWARDED_REPLY_BYTES_MAX } from '../../../src/server/routing/leader.ts
 import { Operator } from '../../../src/server/shards/operator.ts';
 import { type ParticipantParts, ShardParticipants } from '../../../src/server/shards/participants.ts';
 import { readHead } from '../../../src/server/transactions/participants.ts';
-import { encoded } from '../../../src/server/transactions/parts.ts';
 import type { Plan } from '../../../src/server/transactions/plan.ts';
+import { encode } from '../../../src/server/transactions/split-replies.ts';
 import { ByteReader } from '../../../src/store/base/bytes.ts';
 import type { Watch } from '../../../src/store/command.ts';
 import { callOfMessage, messageOf, prepareOf } from '../../../src/store/transactions/calls.ts';
@@ -37,7 +37,7 @@ function intercept(story: Story, name: string, handlers: Handlers): () => void {
   return () => void (shardClient.send = original);
 }
 
-const error = (code: string): Uint8Array => encoded((reply) => reply.error(`${code} from the test`));
+const error = (code: string): Uint8Array => encode((reply) => reply.error(`${code} from the test`));
 const notRun: Handler = () => null;
 const replyLost: Handler = (send) => send().then(() => error('UNKNOWN'));
 const after =
@@ -45,7 +45,7 @@ const after =
   (send) =>
     work().then(send);
 const conflict: Handler = () =>
-  encoded((reply) => {
+  encode((reply) => {
     reply.array(2);
     reply.bulk('{"kind":"conflict"}');
     reply.bulk(null);
