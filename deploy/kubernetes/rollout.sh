@@ -73,5 +73,9 @@ END
 }
 
 # Without permission to list StatefulSets, kubectl prints an error, and only the first shard is rolled out.
-shards=$(kubectl "$@" get statefulsets -l app.kubernetes.io/part-of=kvorum -o 'jsonpath={.items[*].metadata.name}') || shards=
+shards=$(kubectl "$@" get statefulsets -l app.kubernetes.io/part-of=kvorum -o 'jsonpath={.items[*].metadata.name}') ||
+  case $(kubectl "$@" auth can-i list statefulsets) in
+    no*) shards= ;;
+    *) exit 1 ;;
+  esac
 for set in kvorum $shards; do roll_out "$@"; done

@@ -2,11 +2,11 @@
  * Rolls out the manifest with real Kubernetes controllers. Each test continues from the state that the
  * previous one left.
  */
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { hasTool } from '../integration/tools.ts';
 import { Program } from '../support/processes.ts';
-import { stopAfterTest } from '../support/resources.ts';
+import { folder, stopAfterTest } from '../support/resources.ts';
 import { until } from '../support/wait.ts';
 import { CONTROL_PLANE_TOOLS, ControlPlane } from './control-plane.ts';
 import { manifestOf } from './pods.ts';
@@ -56,6 +56,23 @@ async function rollout(timeoutS: number): Promise<{ code: unknown; output: strin
   const { code, out, err } = await script.ended;
   return { code, output: out + err };
 }
+
+test.each([
+  ['fails if it may list them', 'yes', 1, ''],
+  ['covers the first shard if it may not', 'no', 0, 'all 0 pods of kvorum are up to date and ready\n'],
+])('a rollout that cannot list the StatefulSets %s', async (_name, isAllowed, code, out) => {
+  const directory = folder();
+  const stub = `#!/bin/sh
+case "$1 $2" in
+  'get statefulsets') exit 1 ;;
+  'get statefulset') echo 'shop 1 0 _1 _0 revision' ;;
+  'auth can-i') echo ${isAllowed}; [ ${isAllowed} = yes ] ;;
+esac
+`;
+  writeFileSync(`${directory}/kubectl`, stub, { mode: 0o755 });
+  const env = { PATH: `${directory}:/usr/bin:/bin` };
+  expect(await new Program('deploy/kubernetes/rollout.sh', [], { env }).ended).toMatchObject({ code, out });
+});
 
 describe.runIf(CONTROL_PLANE_TOOLS.every(hasTool))('a Kubernetes rolling update', () => {
   beforeAll(async () => {
