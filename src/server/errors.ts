@@ -174,7 +174,8 @@ export const ERRORS = {
   },
   shardRestored: {
     code: 'CLUSTERDOWN',
-    message: 'this shard was restored, and its slots may have another owner by now; run kvorum shard recover',
+    message:
+      'this shard was restored, and its slots may have another owner by now; start all shards, and if this persists, run kvorum shard recover',
     retryable: true,
     hint: 'see docs/operations/shards.md',
   },

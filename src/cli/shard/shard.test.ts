@@ -60,3 +60,14 @@ test('a shard is reported as not asked, rather than stopped, if the restored sha
     /not asked.*use --url http:\/\/b:1/s,
   );
 });
+
+test('the advice for a restored shard covers a restore of all shards, whose addresses are not known yet', () => {
+  const shards = [
+    { name: 'main', state: 'restored', urls: ['http://a:1'] },
+    { name: 's2', state: 'unreachable', problem: NOT_ASKED, urls: [] },
+  ];
+  expect(problemLines(shards as unknown as ShardStatus[])).toEqual([
+    expect.stringMatching(/start all shards.*connect automatically; otherwise run kvorum shard recover/),
+    expect.stringMatching(/use --url <one of its nodes>$/),
+  ]);
+});

@@ -1,6 +1,7 @@
 /** Formats shards and slot migrations as text. */
 import { sizeOf } from '../../server/health/alarms.ts';
 import { NOT_ASKED } from '../../server/shards/operator.ts';
+import { RESTORED_REMEDY } from '../../server/shards/summary.ts';
 import { countOfSlots } from '../../server/shards/status.ts';
 import { columns } from '../columns.ts';
 import { say } from '../visible.ts';
@@ -34,7 +35,10 @@ export function shardTable(shards: readonly ShardStatus[]): string[] {
 export function problemOf(shard: ShardStatus): { readonly message: string; readonly remedy: string } | null {
   const { name, state, problem, warning, urls } = shard;
   if (problem === NOT_ASKED)
-    return { message: `the shard ${name} is ${problem}`, remedy: `for its state, use --url ${urls.join()}` };
+    return {
+      message: `the shard ${name} is ${problem}`,
+      remedy: `for its state, use --url ${urls.join() || '<one of its nodes>'}`,
+    };
   if (state === 'ok')
     return warning
       ? { message: warning, remedy: 'start the nodes of all shards with the same values' }
@@ -46,7 +50,7 @@ export function problemOf(shard: ShardStatus): { readonly message: string; reado
     },
     restored: {
       message: `the shard ${name} was restored or is out of date, and serves no keys`,
-      remedy: 'run kvorum shard recover with one node of each shard',
+      remedy: RESTORED_REMEDY,
     },
     removed: {
       message: `the shard ${name} no longer accepts slots`,

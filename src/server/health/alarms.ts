@@ -232,7 +232,7 @@ const RULES: readonly Rule[] = [
         ? 'this shard was restored or recovered, or is an old copy, and may have given slots away since: it serves no key'
         : null,
     remedy:
-      'when all shards run, run kvorum shard recover with the URL of one node of each (docs/operations/shards.md)',
+      'start all shards. After kvorum restore --shard they connect automatically; otherwise run kvorum shard recover with the URL of one node of each (docs/operations/shards.md)',
   },
   {
     name: 'shard-unreachable',

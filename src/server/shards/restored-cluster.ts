@@ -60,7 +60,8 @@ export class RestoredCluster {
   }
 
   #report(problem: string): void {
-    if (problem !== this.#problem)
+    // An attempt also fails if a concurrent one has connected the shards first.
+    if (problem !== this.#problem && this.#waiting !== null)
       this.#node.logger.warn(`this restored shard serves no keys yet: ${problem}`);
     this.#problem = problem;
   }

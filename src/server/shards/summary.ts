@@ -163,6 +163,9 @@ function isServing({ state }: ShardStatus): boolean {
   return state === 'ok' || state === 'removed';
 }
 
+export const RESTORED_REMEDY =
+  'start all shards. After kvorum restore --shard they connect automatically; otherwise run kvorum shard recover with one node of each';
+
 function unavailableSlots({ shards, moves }: Pick<ShardsStatus, 'shards' | 'moves'>): UnavailableSlots[] {
   const found: UnavailableSlots[] = [];
   const down = shards.filter((shard) => !isServing(shard) && shard.problem !== NOT_ASKED);
@@ -201,7 +204,7 @@ function outageOf({ name, state }: ShardStatus): string {
 
 function remedyOf({ state, urls }: ShardStatus): string {
   return state === 'restored'
-    ? 'run kvorum shard recover with one node of each shard'
+    ? RESTORED_REMEDY
     : `start a majority of the nodes at ${urls.join(', ')}, or repair the network; if they were restored or are lost, run kvorum shard recover`;
 }
 
