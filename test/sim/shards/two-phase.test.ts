@@ -252,6 +252,7 @@ describe('a prepare', () => {
   test('is not sent if another shard is down, or if the manager may have a stale slot map', () =>
     runSharded(3, async (story) => {
       const { shard } = story.node('s3').store;
+      const { time } = tableOf(story, 'main');
       shard.isFenced = true;
       const fenced = manage(story);
       shard.isFenced = false;
@@ -259,7 +260,7 @@ describe('a prepare', () => {
       story.stop('s2', 20_000);
       await story.sleep(500);
       expect(await manage(story)).toBe('-refused');
-      expect(tableOf(story, 'main').time).toBe(0);
+      expect(tableOf(story, 'main').time).toBe(time);
     }));
 });
 
