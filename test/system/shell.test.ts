@@ -110,12 +110,26 @@ describe('kvorum lock', () => {
     expect((await holder.ended).code).toBe(76);
   });
 
+  test('takes the command with it when it is killed directly after starting it', async () => {
+    const hook = join(folder(), 'die.cjs');
+    writeFileSync(
+      hook,
+      `const { prototype } = require('node:child_process').ChildProcess;
+      const { spawn } = prototype;
+      prototype.spawn = function (options) {
+        const result = spawn.call(this, options);
+        if (options.file === 'sleep') process.kill(process.pid, 'SIGKILL');
+        return result;
+      };`,
+    );
+    // The output ends only when the command has exited too.
+    const holder = start('lock early', ['sleep', '200'], { env: { NODE_OPTIONS: `--require ${hook}` } });
+    await holder.ended;
+    expect(holder.child.signalCode).toBe('SIGKILL');
+  });
+
   test('takes the command with it when it is killed, and the lock then expires', async () => {
-    const script = 'trap "echo started" WINCH; echo held; sleep 600 & wait; wait';
-    const holder = await holding('lock killed --ttl 3s', sh(script));
-    // A forwarded signal shows that kvorum has finished starting the command, and has told its watchdog.
-    holder.child.kill('SIGWINCH');
-    await holder.prints('started');
+    const holder = await holding('lock killed --ttl 3s', sh('echo held; sleep 600 & wait'));
     await holder.stop('SIGKILL');
     expect((await start('lock killed', ['true']).ended).code).toBe(0);
   });

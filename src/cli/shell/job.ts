@@ -3,6 +3,7 @@
  * The group is killed if this process dies, even by SIGKILL.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { constants } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { note } from '../visible.ts';
@@ -12,8 +13,16 @@ import { EXIT } from './flags.ts';
 export const STOP_SIGNALS = ['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM'] as const;
 const OTHER_SIGNALS = ['SIGUSR1', 'SIGUSR2', 'SIGWINCH'] as const;
 const GROUP_CHECK_MS = 10;
-/** Reads a process group, and kills it when the input ends. */
-const WATCHDOG = 'read -r group && { read -r _; kill -s KILL -- "-$group"; }';
+/** Identifies the command in its environment. */
+const JOB_VARIABLE = '_KVORUM_JOB';
+/**
+ * Reads a process group, and kills it when the input ends. If this process has died between starting the
+ * command and writing its group, finds the command by its environment instead.
+ */
+const WATCHDOG = `
+  if read -r groups; then read -r _
+  else groups=$(grep -lF "${JOB_VARIABLE}=$0" /proc/[0-9]*/environ | cut -d / -f 3); fi
+  for group in $groups; do kill -s KILL -- "-$group"; done`;
 
 export interface JobOptions {
   /** Added to the environment. */
@@ -79,7 +88,8 @@ export class Job {
 
   async #run([program = '', ...args]: readonly string[], options: JobOptions): Promise<JobResult> {
     const { variables, input, graceMs, beforeResume } = options;
-    const watchdog = startWatchdog();
+    const id = randomUUID();
+    const watchdog = startWatchdog(id);
     const stopForwarding = onSignals([...STOP_SIGNALS, ...OTHER_SIGNALS, 'SIGTSTP'], (signal) => {
       if (signal !== 'SIGTSTP') return void this.signal(signal);
       // Ctrl-Z reaches only this process. The second call returns when it is continued.
@@ -92,7 +102,7 @@ export class Job {
       const child = spawn(program, args, {
         detached: true,
         stdio: [input === undefined ? 'inherit' : 'pipe', 'inherit', 'inherit'],
-        env: { ...process.env, ...variables },
+        env: { ...process.env, ...variables, [JOB_VARIABLE]: id },
       });
       this.#group = child.pid;
       watchdog.stdin?.write(child.pid === undefined ? '' : `${child.pid}\n`);
@@ -135,8 +145,8 @@ function resultOf(child: ChildProcess): Promise<JobResult> {
 /**
  * The input of the watchdog ends when this process does. An image without a shell runs without a watchdog.
  */
-function startWatchdog(): ChildProcess {
-  const watchdog = spawn('/bin/sh', ['-c', WATCHDOG], {
+function startWatchdog(id: string): ChildProcess {
+  const watchdog = spawn('/bin/sh', ['-c', WATCHDOG, id], {
     detached: true,
     stdio: ['pipe', 'ignore', 'ignore'],
   });
