@@ -4,6 +4,7 @@ import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { mayBeStale } from '../engine/gate.ts';
 import { type Client, replyUnknown, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
+import { KeyMemory, keyBytesOf } from '../transactions/key-memory.ts';
 import { Manager, type TransactionStatistics } from '../transactions/manager.ts';
 import { Outbox } from '../transactions/outbox.ts';
 import type { Plan } from '../transactions/plan.ts';
@@ -31,6 +32,7 @@ export class Transactions {
   readonly #outbox: Outbox;
   readonly #manager: Manager;
   readonly #resolver: Resolver;
+  readonly #keyMemory = new KeyMemory();
   readonly #timeoutMs: number;
   #stopChecks: (() => void) | null = null;
 
@@ -79,8 +81,15 @@ export class Transactions {
       client.reply.error(errorText(ERRORS.shardRestored));
       return true;
     }
+    const keyBytes = keyBytesOf(request);
+    const error = this.#keyMemory.reserve(keyBytes);
+    if (error !== null) {
+      client.reply.error(error);
+      return true;
+    }
     const once = 'once' in request ? request.once : null;
     const outcome = await this.#manager.run(plan, client, once);
+    this.#keyMemory.release(keyBytes);
     if (outcome.reason === 'unavailable') return false;
     if (outcome.reason === 'unknown') replyUnknown(client);
     else if (outcome.reason === 'rejected') client.reply.error(outcome.error);

@@ -1,6 +1,7 @@
 /** Tests that a proxy behaves like a single server. All times are virtual. */
 import { describe, expect, test } from 'vitest';
 import { NODE_CLIENT } from '../../../src/server/engine/request.ts';
+import { KEY_BYTES, KEY_MEMORY_BYTES_MAX } from '../../../src/server/transactions/key-memory.ts';
 import { noReply } from '../../../src/store/reply.ts';
 import { SESSIONS_MAX } from '../../../src/store/replicated/exactly-once.ts';
 import { sha1 } from '../../../src/store/scripts/sha1.ts';
@@ -176,6 +177,13 @@ test('commands over all keys are rejected in transactions and scripts', () =>
       ...requests.map(() => error('covers all shards')),
       '1',
     ]);
+  }));
+
+test('a request across shards is rejected if its keys would exhaust the heap', () =>
+  runSharded(2, async (story) => {
+    const keys = Array<string>(Math.floor(KEY_MEMORY_BYTES_MAX / KEY_BYTES)).fill(LOW);
+    const replies = await story.send('main', ['exists', HIGH].concat(keys), `exists ${LOW} ${HIGH}`);
+    expect(replies).toEqual([error('OOM .* split it'), 0]);
   }));
 
 describe('an idempotent flush', () => {
