@@ -660,15 +660,6 @@ export const TESTED: readonly TestedMutation[] = [
     title: 'delays the first pipeline once',
   },
   {
-    name: 'pipeline-blocked-client',
-    fault: 'a combined pipeline takes the element of a blocked client',
-    file: 'server/shards/pipelines.ts',
-    find: 'if (command.feeds !== undefined)',
-    replace: 'if (false)',
-    test: 'test/sim/shards/pipelines.test.ts',
-    title: 'starts a new group',
-  },
-  {
     name: 'pipeline-unknown',
     fault: 'a combined pipeline whose outcome is unknown runs again',
     file: 'server/shards/shard-proxy.ts',

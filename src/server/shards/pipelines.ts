@@ -3,7 +3,6 @@
  * would take a commit or a round trip at every change of shard. Combined, they take effect at one point in
  * time, so no other client can see them out of order.
  */
-import { keysOf } from '../../store/command.ts';
 import { mayWait } from '../../store/commands/one-key.ts';
 import { hasPrecondition } from '../access/permission.ts';
 import { slotsOf } from '../engine/gate.ts';
@@ -59,8 +58,6 @@ export function groupOf(queue: readonly Request[], options: GroupOptions): Group
 /** Returns the longest prefix of the queue that can run as one transaction. */
 function piecesOf(queue: readonly Request[], mayLock: boolean): Piece[] {
   const pieces: Piece[] = [];
-  /** The keys that may have got elements for blocked clients, and the command that has added them. */
-  const fed = new Map<string, string>();
   let [reads, bytes] = [0, 0];
   for (const request of queue) {
     if (request.kind !== 'command' || !(mayLock ? isCombinable(request) : isLockFree(request))) break;
@@ -68,10 +65,6 @@ function piecesOf(queue: readonly Request[], mayLock: boolean): Piece[] {
     const { slot } = slotsOf(request);
     if (slot < 0 || pieces.length === COMMANDS_MAX || (bytes += sizeOf(request)) > BYTES_MAX) break;
     if (!command.write && ++reads > READS_MAX) break;
-    // Blocked clients are served after the transaction. A later command must not take their elements first.
-    const keys = keysOf(command, args);
-    if (keys.some((key) => fed.has(key) && (keys.length > 1 || fed.get(key) !== command.name))) break;
-    if (command.feeds !== undefined) for (const key of keys) fed.set(key, command.name);
     pieces.push({ command, args, slot, database });
   }
   return pieces;

@@ -71,14 +71,6 @@ test('the pipelines of one proxy do not conflict with each other', () =>
     expect(statisticsOf(story).aborted.conflict).toBe(0);
   }));
 
-test('a command that could take an element from a blocked client starts a new group', () =>
-  runSharded(2, async (story) => {
-    const pushes = range(3).flatMap(() => [`rpush ${HIGH}jobs x`, `rpush ${LOW}jobs x`]);
-    const others = alternating(6, (key) => `set ${key} 1`);
-    await story.send('main', ...pushes, `del ${HIGH}jobs`, ...others);
-    expect(statisticsOf(story).committed).toBe(2);
-  }));
-
 test('if the coordinator stops responding after the prepare, every command gets UNKNOWN', () =>
   runSharded(3, async (story) => {
     const replies = story.send('s3', ...alternating(6, (key) => `incr ${key}`), `get ${LOW}other`);
