@@ -23,7 +23,7 @@ const CONTENDERS = 3;
 const PULSE_MS = 10;
 /** A process that gets no CPU time for this long counts as paused, like one that got SIGSTOP. */
 const PAUSE_MS = 50;
-/** After a pause, overdue timers must have run within this time. */
+/** A pause lasts this much longer, and in any case until the overdue timers have run. */
 const RESUME_MS = 20;
 
 const plan = JSON.parse(process.argv[2] ?? '') as ClientPlan;
@@ -36,7 +36,11 @@ function write(event: LockEvent): void {
 
 function pulse(): void {
   const now = machineTime();
-  if (now - ranAt > PAUSE_MS) write({ type: 'paused', at: ranAt, until: now + RESUME_MS, client: plan.name });
+  if (now - ranAt > PAUSE_MS) {
+    write({ type: 'paused', at: ranAt, until: now + RESUME_MS, client: plan.name });
+    // Timers run in the order in which they are due.
+    setTimeout(() => write({ type: 'paused', at: now, until: machineTime(), client: plan.name }), 1);
+  }
   ranAt = now;
 }
 
