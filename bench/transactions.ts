@@ -49,6 +49,13 @@ const allKeys = Array.from({ length: KEYS }, (_, number) => `key:${number}`);
 const keysOf = (await slotsOfShards(main)).map((slots) =>
   allKeys.filter((key) => contains(slots, keySlot(key))),
 );
+// The load generator treats a missing key as an error.
+const filler = await RespSocket.open(HOST, main.leader.port);
+for (const keys of keysOf)
+  await new Promise<void>((resolve, reject) => {
+    const mset = encode(['MSET', ...keys.flatMap((key) => [key, '1'])]);
+    filler.exchange(Buffer.from(mset), 1, (error) => (error ? reject(error) : resolve()));
+  });
 
 console.log(
   '| request | clients | mean latency, ms: one shard | two | ratio | CPU, µs: one shard | two | ratio |',
