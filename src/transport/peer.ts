@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import type { GroupId, Member, Message, NodeId } from '../raft/types.ts';
-import { RpcConnection, type RpcOptions } from './rpc.ts';
+import { RpcPool, type RpcOptions } from './rpc.ts';
 import { FrameError, encodeFrame, encodeLinkHeartbeat } from './codec.ts';
 import {
   type Cause,
@@ -75,8 +75,7 @@ export class Peer {
   readonly #options: PeerOptions;
   readonly #incoming: Record<Lane, IncomingStream>;
   readonly #outgoing: Record<Lane, OutgoingStream | null> = { control: null, bulk: null };
-  readonly #rpc: RpcConnection;
-  readonly #secondaryRpc: RpcConnection;
+  readonly #rpc: RpcPool;
   /** URL advertised by the node that opened the last outgoing stream. */
   #openedFrom = '';
   /** The URL that this node advertised when it opened each stream. */
@@ -102,8 +101,7 @@ export class Peer {
       headers: () => this.requestHeaders(),
       check: (status, headers) => this.checkResponse(status, headers),
     };
-    this.#rpc = new RpcConnection(asking);
-    this.#secondaryRpc = new RpcConnection(asking);
+    this.#rpc = new RpcPool(asking);
     for (const lane of LANES) this.#incoming[lane].start();
   }
 
@@ -141,9 +139,9 @@ export class Peer {
     return stream !== null && stream.write(encodeFrame(this.#options.self.id, this.id, message));
   }
 
-  /** See {@link RpcConnection.ask}. */
-  ask(path: string, body: Uint8Array, signal: AbortSignal, way?: 'aside'): Promise<Buffer> {
-    return (way === 'aside' ? this.#secondaryRpc : this.#rpc).ask(path, body, signal);
+  /** See {@link RpcPool.ask}. */
+  ask(path: string, body: Uint8Array, signal: AbortSignal): Promise<Buffer> {
+    return this.#rpc.ask(path, body, signal);
   }
 
   /** Writes the frames of this event loop turn to the sockets. */
@@ -247,11 +245,7 @@ export class Peer {
       this.#outgoing[lane]?.close();
       this.#outgoing[lane] = null;
     }
-    await Promise.all([
-      this.#rpc.close(),
-      this.#secondaryRpc.close(),
-      ...LANES.map((lane) => this.#incoming[lane].close()),
-    ]);
+    await Promise.all([this.#rpc.close(), ...LANES.map((lane) => this.#incoming[lane].close())]);
   }
 
   #newIncoming(lane: Lane): IncomingStream {

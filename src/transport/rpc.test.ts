@@ -3,7 +3,7 @@ import { createServer as createHttpServer } from 'node:http';
 import { createServer, type AddressInfo } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 import { asNodeId, type Member } from '../raft/types.ts';
-import { RpcConnection, RpcError } from './rpc.ts';
+import { RpcPool, RpcError } from './rpc.ts';
 import type { LinkProblem } from './incoming.ts';
 import { type NodeOptions, type TestNode, Watch, startNode } from './testing/node.ts';
 
@@ -52,6 +52,19 @@ test('returns the response to each RPC, sent sequentially or concurrently', asyn
   expect((await ask(n1, n2, 'two')).toString()).toBe('two!');
   const many = await Promise.all(Array.from({ length: 20 }, (_, at) => ask(n1, n2, `${at}`)));
   expect(many.map(String)).toEqual(Array.from({ length: 20 }, (_, at) => `${at}!`));
+});
+
+test('an RPC that waits at the peer does not hold up the one that it waits for', async () => {
+  const released = Promise.withResolvers<void>();
+  const [n1, n2] = await pair({
+    async respond(rpc) {
+      if (rpc.toString() === 'release') released.resolve();
+      await released.promise;
+      return rpc;
+    },
+  });
+  const responses = await Promise.all([ask(n1, n2, 'wait'), ask(n1, n2, 'release')]);
+  expect(responses.map(String)).toEqual(['wait', 'release']);
 });
 
 test('reports sent: false for an RPC that was rejected or could not connect', async () => {
@@ -114,7 +127,7 @@ test('reports sent: true for any status that comes from a proxy between the node
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
     const { port } = server.address() as AddressInfo;
-    const connection = new RpcConnection({
+    const connection = new RpcPool({
       url: () => `http://127.0.0.1:${port}`,
       headers: () => ({}),
       check: () => ({ text: `status ${status}` }) as LinkProblem,

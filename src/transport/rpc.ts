@@ -4,10 +4,12 @@
  * retried.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import type { Client, Dispatcher } from 'undici';
+import type { Dispatcher, Pool } from 'undici';
+import { connector } from './dial.ts';
 import { HandshakeError } from './handshake.ts';
 import { REJECTION_HEADER } from './identity.ts';
-import { connectionTo, type LinkProblem } from './incoming.ts';
+import { CONNECT_MS_MAX, type LinkProblem } from './incoming.ts';
+import { undici } from './undici.ts';
 
 /** An RPC got no valid response. */
 export class RpcError extends Error {
@@ -91,10 +93,13 @@ export interface RpcOptions {
   readonly check: (status: number, headers: IncomingHttpHeaders) => LinkProblem | null;
 }
 
-/** The dedicated connection for RPCs to one peer, opened on first use. */
-export class RpcConnection {
+/**
+ * The connections for RPCs to one peer, opened on first use. Each concurrent RPC gets its own, because one
+ * may wait for a slot lock that another is about to release.
+ */
+export class RpcPool {
   readonly #options: RpcOptions;
-  #client: Client | null = null;
+  #pool: Pool | null = null;
   #url = '';
   #closed = false;
 
@@ -112,17 +117,22 @@ export class RpcConnection {
     return response.body;
   }
 
-  #connect(): Client {
+  #connect(): Pool {
     const url = this.#options.url();
     if (url !== this.#url) {
       // Requests in flight to the old address still get their responses.
-      void this.#client?.close();
-      this.#client = null;
+      void this.#pool?.close();
+      this.#pool = null;
       this.#url = url;
     }
     try {
       // No timeout on the connection: the caller's `signal` limits the wait.
-      return (this.#client ??= connectionTo(url, 0));
+      this.#pool ??= new (undici().Pool)(url, {
+        connect: connector(CONNECT_MS_MAX),
+        headersTimeout: 0,
+        bodyTimeout: 0,
+      });
+      return this.#pool;
     } catch (error) {
       throw rpcErrorOf(error);
     }
@@ -130,6 +140,6 @@ export class RpcConnection {
 
   async close(): Promise<void> {
     this.#closed = true;
-    await this.#client?.destroy();
+    await this.#pool?.destroy();
   }
 }

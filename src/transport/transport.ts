@@ -222,14 +222,11 @@ export class Transport {
     });
   }
 
-  /**
-   * Sends an RPC to a member, on the route `name`. Rejects with an {@link RpcError}. `aside`: use a second
-   * connection, so that no client request has to wait for this RPC.
-   */
-  async ask(to: NodeId, name: string, body: Uint8Array, signal: AbortSignal, way?: 'aside'): Promise<Buffer> {
+  /** Sends an RPC to a member, on the route `name`. Rejects with an {@link RpcError}. */
+  async ask(to: NodeId, name: string, body: Uint8Array, signal: AbortSignal): Promise<Buffer> {
     const peer = this.#peers.get(to);
     if (peer === undefined) throw new RpcError(`${to} is not a member`, false);
-    return peer.ask(`/raft/v1/${this.#options.self.group}/${name}`, body, signal, way);
+    return peer.ask(`/raft/v1/${this.#options.self.group}/${name}`, body, signal);
   }
 
   /**

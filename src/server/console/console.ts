@@ -47,7 +47,7 @@ export class WebConsole {
     );
     const members = new MemberReports(async (id, topic, signal): Promise<unknown> => {
       if (id === this.#running?.driver.id) return this.#report(topic, disk);
-      return JSON.parse(String(await transport.ask(id, CONSOLE_RPC, Buffer.from(topic), signal, 'aside')));
+      return JSON.parse(String(await transport.ask(id, CONSOLE_RPC, Buffer.from(topic), signal)));
     });
     addFiles(app);
     addViewRoutes(app, { ...options, members, running: () => this.#running });
