@@ -26,6 +26,7 @@ const { values: options } = parseArgs({
   },
 });
 const WARM_UP_ROUNDS = 2;
+const KEYS_PER_FILL = 1000;
 
 /** Builds the commands of one operation. `key` returns a new random key each time. */
 type Operation = (key: () => string) => Command[];
@@ -51,9 +52,9 @@ const keysOf = (await slotsOfShards(main)).map((slots) =>
 );
 // The load generator treats a missing key as an error.
 const filler = await RespSocket.open(HOST, main.leader.port);
-for (const keys of keysOf)
+for (let at = 0; at < KEYS; at += KEYS_PER_FILL)
   await new Promise<void>((resolve, reject) => {
-    const mset = encode(['MSET', ...keys.flatMap((key) => [key, '1'])]);
+    const mset = encode(['MSET', ...allKeys.slice(at, at + KEYS_PER_FILL).flatMap((key) => [key, '1'])]);
     filler.exchange(Buffer.from(mset), 1, (error) => (error ? reject(error) : resolve()));
   });
 
