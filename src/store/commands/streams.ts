@@ -5,6 +5,7 @@ import { NO_SUCH_KEY, rejectWith, SYNTAX_ERROR, wrongArity } from '../errors.ts'
 import type { Integer } from '../base/integer.ts';
 import { keysAt } from '../key-specs.ts';
 import { Stream, type Trim } from '../types/stream.ts';
+import { charactersOf } from '../types/stream-entries.ts';
 import {
   hasLastSequence,
   idOf,
@@ -57,10 +58,18 @@ function trim(context: Context, key: string, stream: Stream, by: Trim): number {
   return removed;
 }
 
+/** Returns `count` arguments, skipping one after each. */
+function everyOther(args: readonly string[], from: number, count: number): string[] {
+  // oxlint-disable-next-line unicorn/no-new-array -- an array that grows allocates 17 elements
+  const strings = new Array<string>(count);
+  for (let at = 0; at < count; at++) strings[at] = args[from + 2 * at] ?? '';
+  return strings;
+}
+
 const runXadd: Run = (context, args, reply) => {
   const options = parseAdd(args, 'xadd', context);
   const { fieldsAt, given, idempotence } = options;
-  const [, key = ''] = args;
+  const key = args[1] ?? '';
   const strings = args.length - fieldsAt;
   if (strings < 2 || strings % 2 === 1) rejectWith(wrongArity('xadd'));
   if (given !== null && !given.anySequence && given.id === ZERO_ID)
@@ -75,16 +84,10 @@ const runXadd: Run = (context, args, reply) => {
   const lastId = entry?.value.lastId ?? ZERO_ID;
   const id = idFor(options, lastId, context.now);
   if (lastId === MAX_ID || id === undefined) rejectWith(lastId === MAX_ID ? EXHAUSTED : NOT_ABOVE_TOP);
-  const fields: string[] = [];
-  const values: string[] = [];
-  let characters = 0;
-  for (let at = fieldsAt; at < args.length; at += 2) {
-    const [field = '', value = ''] = [args[at], args[at + 1]];
-    fields.push(field);
-    values.push(value);
-    characters += field.length + value.length;
-  }
-  if (characters > ENTRY_CHARACTERS_MAX) rejectWith('ERR Elements are too large to be stored');
+  const fields = everyOther(args, fieldsAt, strings / 2);
+  const values = everyOther(args, fieldsAt + 1, strings / 2);
+  if (charactersOf(fields) + charactersOf(values) > ENTRY_CHARACTERS_MAX)
+    rejectWith('ERR Elements are too large to be stored');
   const stream = changeAs(context, key, Stream);
   const { bytes } = stream;
   stream.add(id, fields, values);

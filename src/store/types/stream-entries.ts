@@ -259,17 +259,19 @@ export class StreamEntries {
 
 /** Returns an upper bound of the memory of the strings that unpacking the entry has created. */
 export function unpackedBytesOf({ fields, values }: StreamEntry): number {
-  let characters = 0;
-  for (let at = 0; at < fields.length; at++)
-    characters += (fields[at]?.length ?? 0) + (values[at]?.length ?? 0);
+  const characters = charactersOf(fields) + charactersOf(values);
   return Math.min(characters, PACKED_BYTES_MAX) + 2 * fields.length * STRING_OVERHEAD_BYTES;
 }
 
 /** Approximate memory of strings on the heap. */
 function heapBytesOf(strings: readonly string[]): number {
-  let bytes = strings.length * STRING_OVERHEAD_BYTES;
-  for (const text of strings) bytes += text.length;
-  return bytes;
+  return strings.length * STRING_OVERHEAD_BYTES + charactersOf(strings);
+}
+
+export function charactersOf(strings: readonly string[]): number {
+  let characters = 0;
+  for (let at = 0; at < strings.length; at++) characters += strings[at]?.length ?? 0;
+  return characters;
 }
 
 // --- Varints and strings -----------------------------------------------------------------------------------
@@ -315,7 +317,8 @@ function readStrings(buffer: Buffer, count: number, text: string, start: number)
 }
 
 function writeStrings(buffer: Buffer, strings: readonly string[]): void {
-  for (const text of strings) {
+  for (let at = 0; at < strings.length; at++) {
+    const text = strings[at] ?? '';
     writeVarint(buffer, text.length);
     writeLatin1(buffer, position, text);
     position += text.length;
@@ -324,6 +327,9 @@ function writeStrings(buffer: Buffer, strings: readonly string[]): void {
 
 function packedBytesOf(strings: readonly string[]): number {
   let bytes = 0;
-  for (const { length } of strings) bytes += varintBytes(length) + length;
+  for (let at = 0; at < strings.length; at++) {
+    const length = strings[at]?.length ?? 0;
+    bytes += varintBytes(length) + length;
+  }
   return bytes;
 }

@@ -79,7 +79,10 @@ const CODES: readonly number[][] = Array.from({ length: 2 * (SAFE_DIGITS + 1) + 
 
 /** `<milliseconds>-<sequence>` */
 export function formatId(id: StreamId): string {
-  const [msHigh, msLow, seqHigh, seqLow] = [word(id, 0), word(id, 4), word(id, 8), word(id, 12)];
+  const msHigh = word(id, 0);
+  const msLow = word(id, 4);
+  const seqHigh = word(id, 8);
+  const seqLow = word(id, 12);
   if (msHigh >= UNSAFE_HIGH_WORD || seqHigh >= UNSAFE_HIGH_WORD)
     return `${(BigInt(msHigh) << 32n) | BigInt(msLow)}-${(BigInt(seqHigh) << 32n) | BigInt(seqLow)}`;
   // Made in one call, because V8 leaves its fast paths to format a large number and to flatten a string.
@@ -112,7 +115,10 @@ function writeDigits(codes: number[], from: number, to: number, value: number): 
 
 /** The next possible id. Undefined after the last one. */
 export function nextId(id: StreamId): StreamId | undefined {
-  const [msHigh, msLow, seqHigh, seqLow] = [word(id, 0), word(id, 4), word(id, 8), word(id, 12)];
+  const msHigh = word(id, 0);
+  const msLow = word(id, 4);
+  const seqHigh = word(id, 8);
+  const seqLow = word(id, 12);
   if (seqLow < WORD - 1) return bytesOfWords(msHigh, msLow, seqHigh, seqLow + 1);
   if (seqHigh < WORD - 1) return bytesOfWords(msHigh, msLow, seqHigh + 1, 0);
   if (msLow < WORD - 1) return bytesOfWords(msHigh, msLow + 1, 0, 0);

@@ -17,7 +17,7 @@ import { type Collection, COLLECTION_OVERHEAD_BYTES } from './collection.ts';
 import { addWrapping, type Integer } from '../base/integer.ts';
 import { Tree } from '../base/tree.ts';
 import { StreamDecoder, encodeStream } from './stream-codec.ts';
-import type { StreamEntries, StreamEntry } from './stream-entries.ts';
+import { charactersOf, type StreamEntries, type StreamEntry } from './stream-entries.ts';
 import { StreamGroup } from './stream-group.ts';
 import { type StreamId, ZERO_ID } from './stream-id.ts';
 import { type NodeState, type Owner, StreamNode } from './stream-node.ts';
@@ -138,11 +138,8 @@ export class Stream implements Collection {
 
   /** Adds an entry. Its id must be higher than `lastId`. */
   add(id: StreamId, fields: readonly string[], values: readonly string[]): void {
-    let characters = 0;
-    for (const field of fields) characters += field.length;
-    for (const value of values) characters += value.length;
     meter.charge(ENTRY_BYTES + FIELD_BYTES * fields.length);
-    const node = this.#nodeToFill(id, fields, characters);
+    const node = this.#nodeToFill(id, fields, charactersOf(fields) + charactersOf(values));
     this.#count(node, -1);
     node.push(id, fields, values);
     this.#count(node, 1);
