@@ -335,8 +335,8 @@ export class Pipeline {
 /** Returns how many requests are submitted together: up to a write after many reads, or `readsMax` reads. */
 function splitPoint(requests: readonly Request[], readsMax: number): number {
   let reads = 0;
-  for (const [at, request] of requests.entries()) {
-    if (!isWrite(request)) reads += 1;
+  for (let at = 0; at < requests.length; at++) {
+    if (!isWrite(requests[at] as Request)) reads += 1;
     else if (reads >= READS_BEFORE_SPLIT) return at;
     else reads = 0;
     if (reads === at + 1 && reads >= readsMax) return reads;
