@@ -16,8 +16,7 @@ import {
   transaction,
   type Routing,
 } from './caller.ts';
-import { Ledger, TOKEN_BYTES } from './ledger.ts';
-import { Order } from './order.ts';
+import { Ledger, TOKEN_BYTES, tokenOf } from './ledger.ts';
 import type { World } from './world.ts';
 
 /** Hash tags: one in each quarter of the slots. */
@@ -83,14 +82,13 @@ export const ACTIONS = [
 ] as const;
 /** Actions that only a few runs use: scripts are slow, and FLUSHALL leaves little to check. */
 export const RARE_ACTIONS = ['script', 'flushAll'] as const;
-export type Action = (typeof ACTIONS | typeof RARE_ACTIONS)[number] | 'churnAcross';
+export type Action = (typeof ACTIONS | typeof RARE_ACTIONS)[number] | 'churnAcross' | 'longPipeline';
 
 export class Clients {
   readonly #world: World;
   /** One ledger per hash tag. A ledger whose key was flushed or lost is replaced by a new one. */
   readonly #ledgers: Ledger[];
   readonly #void: Ledger[] = [];
-  readonly #order: Order;
   readonly #queue: string;
   readonly #pushed: string[] = [];
   readonly #popped = new Set<string>();
@@ -101,7 +99,6 @@ export class Clients {
   constructor(world: World) {
     this.#world = world;
     this.#ledgers = TAGS.map((tag, at) => new Ledger(world, `${tag}log`, at % 2 === 0 ? 0 : 2));
-    this.#order = new Order(world);
     this.#queue = `${world.random.pick(TAGS)}queue`;
     for (const tag of TAGS) for (const name of NAMES) world.oracle.keys.add(tag + name);
   }
@@ -138,6 +135,7 @@ export class Clients {
         named: () => this.#appendOnce(ledger, way, name),
         read: () => this.#read(ledger, way),
         pipeline: () => this.#pipeline(5, 0.6),
+        longPipeline: () => this.#pipeline(16, 0.6),
         reads: () => this.#pipeline(16, 0),
         swap: () => this.#appendIfUnchanged(ledger, way),
         flag: () => this.#watchFlag(way),
@@ -159,11 +157,6 @@ export class Clients {
   async runUntil(isOver: () => boolean): Promise<void> {
     const name = (key: string): Once => ({ kind: 'key', key, fingerprint: 'f' });
     while (!isOver()) await this.#appendOnce(this.#world.random.pick(this.#ledgers), 'redirects', name);
-  }
-
-  /** Called when a shard commits a change to a key. */
-  changed(key: string, database: number, value: unknown): void {
-    if (key.includes('log') && typeof value === 'string') this.#order.committed(key, database, value.length);
   }
 
   /** Records that the keys of these slots may have been deleted, in one database or (with `null`) in all. */
@@ -217,7 +210,7 @@ export class Clients {
       );
       ledger.finish(textOf(outcome));
     }
-    this.#order.finish();
+    world.order.finish();
     const nodes = world.knownGroups().flatMap((group) => group.nodes);
     await Promise.all(
       nodes.map(async (node) => {
@@ -244,7 +237,7 @@ export class Clients {
   }
 
   #token(): string {
-    return `<${String(++this.#tokens).padStart(TOKEN_BYTES - 2, '0')}>`;
+    return tokenOf(++this.#tokens);
   }
 
   #churning(tag: string): RequestFactory {
@@ -387,7 +380,7 @@ export class Clients {
     // order of the reads.
     const writers = writeShare > 0 || apart.length === 0 ? [] : two.map((ledger) => this.#appendSome(ledger));
     const [{ outcomes }] = await Promise.all([sent, ...writers]);
-    this.#order.record(
+    this.#world.order.record(
       steps.flatMap(({ ledger, token }, at) => {
         const outcome = outcomes[at]!;
         if (outcome.kind !== 'reply') return [];

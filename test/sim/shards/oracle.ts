@@ -82,6 +82,7 @@ export class Oracle {
     this.#checkOwnership(group);
     if (this.#world.plan.hasLocks) this.#world.leases.committed(group);
     this.#world.slotLocks.committed(group);
+    this.#world.order.noteDecisions(witness.shard.transactions);
   }
 
   /**
@@ -189,7 +190,8 @@ export class Oracle {
     witness.listener = {
       changed: (key, entry, database) => {
         sees(key);
-        world.clients.changed(key, database, entry?.value);
+        if (key.includes('log') && typeof entry?.value === 'string')
+          world.order.committed(key, database, entry.value, witness.shard.transactions);
         world.slotLocks.changed(key);
         // A removal is checked when the keyspace event that follows it arrives.
         if (entry !== null) this.#alive.add(`${database} ${key}`);

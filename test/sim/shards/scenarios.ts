@@ -141,6 +141,18 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
     'reads in order across shards',
   ],
   [
+    'combined-pipelines-in-the-cutover',
+    {
+      actions: ['append', 'read', 'reads', 'longPipeline'],
+      faults: ['stall', 'cut', 'depose'],
+      steps: ['commit', 'release'],
+    },
+    ...around('commit'),
+    'transactions: pipeline of writes combined: replied',
+    'transactions: prepare of a slot that is being migrated',
+    'transactions: cutover while the source has a decision',
+  ],
+  [
     'leases-end-in-a-move',
     { hasLocks: true, actions: [], faults: ['cut', 'stall'], steps: ['close', 'release'] },
     'copy of a lease ended in a move',

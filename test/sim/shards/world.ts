@@ -38,6 +38,7 @@ import { type Fault, FAULTS, Nemesis, type Outage, type Step, STEPS } from './ne
 import { Network } from './network.ts';
 import type { SimNode } from './node.ts';
 import { Oracle } from './oracle.ts';
+import { PipelineOrder } from './order.ts';
 import { Subscribers } from './subscribers.ts';
 import { Time } from './time.ts';
 import { TransactionCoverage } from './transaction-coverage.ts';
@@ -150,6 +151,7 @@ export class World {
   readonly counts: Map<string, number> = new Map();
   readonly network: Network = new Network(this);
   readonly oracle: Oracle = new Oracle(this);
+  readonly order: PipelineOrder = new PipelineOrder(this);
   readonly slotLocks: TransactionOracle = new TransactionOracle(this);
   readonly coverage: TransactionCoverage = new TransactionCoverage(this);
   readonly nemesis: Nemesis = new Nemesis(this);
