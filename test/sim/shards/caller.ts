@@ -26,7 +26,7 @@ const HELD_MS_MAX = {
   proxy: 10_000 + 2000,
   /** A command that fans out to all shards waits another 5 s for the remote shards. */
   spread: 5000,
-  /** A leader holds a request for a slot that a transaction has locked. */
+  /** A leader holds a request for a slot that a transaction or a combined pipeline has locked. */
   lock: 4500,
 };
 /** Errors that guarantee that the request had no effect. */
@@ -146,9 +146,10 @@ async function awaitSlot(world: World, node: SimNode, ask: RequestFactory): Prom
   }
 }
 
-function heldMsMax({ plan }: World, way: Routing, request: Request): number {
+/** `wasLocked`: whether the node's shard had locked slots while it held the request. */
+function heldMsMax(way: Routing, request: Request, wasLocked: boolean): number {
   if (request.kind === 'command' && request.waits !== undefined) return Infinity;
-  if (way !== 'proxy') return HELD_MS_MAX.leader + (plan.transactions === null ? 0 : HELD_MS_MAX.lock);
+  if (way !== 'proxy') return HELD_MS_MAX.leader + (wasLocked ? HELD_MS_MAX.lock : 0);
   const { proxy, spread } = HELD_MS_MAX;
   return proxy + (slotsOf(request).slot < 0 ? spread : 0);
 }
@@ -169,8 +170,10 @@ export function callAt(
     // their replies.
     const settled = (count: number): void => {
       const [request, ms] = [requests[asks.length - open]!, Math.round(world.time.now - since)];
-      const msMax = heldMsMax(world, way, request);
+      const msMax = heldMsMax(way, request, world.slotLocks.wasLockedSince(node.group, since));
       world.check(ms <= msMax, () => `GO: ${node.url} holds a request for ${ms} ms, beyond ${msMax}`);
+      if (way !== 'proxy' && ms > HELD_MS_MAX.leader && msMax < Infinity)
+        world.count('request held for 2 s or more by a locked slot');
       if (ms >= 5000 && msMax < Infinity) world.count('request held for 5 s or more');
       since = world.time.now;
       if ((open -= count) === 0) end();

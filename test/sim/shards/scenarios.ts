@@ -153,6 +153,12 @@ export const SCENARIOS: readonly (readonly [name: string, plan: Partial<Plan>, .
     'transactions: cutover while the source has a decision',
   ],
   [
+    'proxy-dies-in-a-combined-pipeline',
+    { actions: ['append', 'longPipeline'], faults: ['crashAny'], steps: ['prepare'] },
+    'transactions: prepare finished by a resolver',
+    'request held for 2 s or more by a locked slot',
+  ],
+  [
     'leases-end-in-a-move',
     { hasLocks: true, actions: [], faults: ['cut', 'stall'], steps: ['close', 'release'] },
     'copy of a lease ended in a move',

@@ -11,6 +11,8 @@ export class TransactionOracle {
   readonly #world: World;
   /** By shard: the ids of its prepares and decisions after the last entry. */
   readonly #known = new Map<Group, { prepared: ReadonlySet<string>; decided: ReadonlySet<string> }>();
+  /** By shard: the last time at which it unlocked slots. */
+  readonly #unlockedAt = new Map<Group, number>();
   /** The keys that the current entry has changed. */
   readonly #changed: string[] = [];
 
@@ -39,9 +41,16 @@ export class TransactionOracle {
       world.coverage.prepared(group, slots);
       this.#watch(group, id, timeoutMs + RESOLVE_MS_MAX);
     }
+    for (const id of known?.prepared ?? [])
+      if (!prepared.has(id)) this.#unlockedAt.set(group, world.time.now);
     for (const [id, decision] of decisions)
       if (known?.decided.has(id) !== true) world.coverage.decided(decision);
     this.#known.set(group, { prepared: new Set(prepared.keys()), decided: new Set(decisions.keys()) });
+  }
+
+  /** Whether any slot of the shard has been locked at some point from `time` on. */
+  wasLockedSince(group: Group, time: number): boolean {
+    return group.witness.shard.transactions.size > 0 || (this.#unlockedAt.get(group) ?? -Infinity) >= time;
   }
 
   pendingWork(): string | null {
