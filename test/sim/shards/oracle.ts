@@ -99,6 +99,7 @@ export class Oracle {
     for (const left of this.#left)
       for (const key of left.keys()) if (contains(unsafe, keySlot(key))) left.delete(key);
     this.#world.clients.wiped(unsafe, null);
+    this.#world.slotLocks.restored(restored);
     this.#checkOwnership(restored);
   }
 

@@ -44,6 +44,13 @@ test('during a recovery, a subscriber either receives every message or is discon
     expect((await simulate(seed, plan)).failure, `seed ${seed}`).toBeNull();
 });
 
+test('a recovery may take away slots that a prepare in the old copy has locked', async () => {
+  const [, plan] = SCENARIOS.find(([name]) => name === 'combined-pipelines-in-the-cutover')!;
+  const { failure, counts } = await simulate(207, plan);
+  expect(failure).toBeNull();
+  expect([...counts.keys()]).toContain('restored prepare without its slots');
+});
+
 test('the same seed produces exactly the same run', async () => {
   const run = async (): Promise<unknown> => {
     const trace: string[] = [];

@@ -1,6 +1,7 @@
 /** The invariants of slot locks, checked against the committed state of all shards. */
 import { keySlot } from '../../../src/store/slots/slot.ts';
 import { without } from '../../../src/store/slots/ranges.ts';
+import type { Prepared } from '../../../src/store/transactions/prepared.ts';
 import type { Group } from './group.ts';
 import type { World } from './world.ts';
 
@@ -13,6 +14,8 @@ export class TransactionOracle {
   readonly #known = new Map<Group, { prepared: ReadonlySet<string>; decided: ReadonlySet<string> }>();
   /** By shard: the last time at which it unlocked slots. */
   readonly #unlockedAt = new Map<Group, number>();
+  /** The prepares in the old copy of a lost shard. A recovery may give their slots to another shard. */
+  readonly #restored = new Set<Prepared>();
   /** The keys that the current entry has changed. */
   readonly #changed: string[] = [];
 
@@ -22,6 +25,10 @@ export class TransactionOracle {
 
   changed(key: string): void {
     this.#changed.push(key);
+  }
+
+  restored({ witness }: Group): void {
+    for (const prepare of witness.shard.transactions.prepared.values()) this.#restored.add(prepare);
   }
 
   /** Call after each entry. */
@@ -34,9 +41,14 @@ export class TransactionOracle {
       const id = shard.transactions.lockOf(keySlot(key))?.id ?? '';
       world.check(known?.prepared.has(id) !== true, () => `SL: ${key} changes while ${id} locks its slot`);
     }
-    for (const [id, { slots, timeoutMs }] of prepared) {
+    for (const [id, prepare] of prepared) {
+      const { slots, timeoutMs } = prepare;
       const isOwned = without(slots, shard.slots).length === 0;
-      world.check(isOwned, () => `SL: ${id} locks slots that ${group.name} does not own`);
+      world.check(
+        isOwned || this.#restored.has(prepare),
+        () => `SL: ${id} locks slots that ${group.name} does not own`,
+      );
+      if (!isOwned) world.count('restored prepare without its slots');
       if (known?.prepared.has(id) === true) continue;
       world.coverage.prepared(group, slots);
       this.#watch(group, id, timeoutMs + RESOLVE_MS_MAX);
