@@ -36,6 +36,7 @@ import { elseCommand, ifCommand, isMet, rollbackCommand, versionsCommand } from 
 import { rejectedCommand } from './commands/pure.ts';
 import type { StoreContext, Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
+import { mayBeSlow } from './estimate.ts';
 import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from './entry-format.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
 import { invariant } from './base/invariant.ts';
@@ -615,6 +616,7 @@ export class StateMachine extends StoreState {
     this.writes.seed(this.entry, this.#ordinal++);
     const { rejections } = this.writes;
     runCommand(command, this.writes, args, reply);
+    if (mayBeSlow(command)) meter.onProgress();
     if (this.writes.rejections === rejections) this.#written++;
     this.writes.keyspace.settle();
   }

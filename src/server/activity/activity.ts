@@ -11,7 +11,7 @@
  * ```
  */
 import { copyOf } from '../../store/base/latin1.ts';
-import type { CommandSpec } from '../../store/command.ts';
+import type { Call, CommandSpec } from '../../store/command.ts';
 import type { Clock } from '../clock.ts';
 import { errorCodeOf } from '../errors.ts';
 import { type Distribution, Durations } from './durations.ts';
@@ -35,6 +35,8 @@ const ERROR_NAME_BYTES_MAX = 128;
 const QUICK: ReadonlySet<string> = new Set(['set', 'setex', 'psetex', 'getset']);
 
 const NO_FLAGS = { flags: [] };
+/** The command under which the statistics count a transaction. */
+const EXEC: Pick<CommandSpec, 'name' | 'flags'> = { name: 'exec', flags: [] };
 
 /** A client, for SLOWLOG. */
 export interface Caller {
@@ -182,6 +184,16 @@ export class Activity {
       this.slowLog.add(Math.round(microseconds), args, caller, this.#seconds());
     if (this.latency.threshold > 0)
       this.latency.add(ran.fast ? 'fast-command' : 'command', microseconds / 1000, this.#seconds());
+  }
+
+  /** Call before each transaction. Its commands are reported with `starts` and `ran`. */
+  transactionStarts(): void {
+    this.counts(EXEC);
+  }
+
+  /** Call after each transaction. */
+  transactionRan(_calls: readonly Call[], _caller: Caller): void {
+    this.#running = null;
   }
 
   /** Called when the running command continues as another command. Only that other command is counted. */

@@ -2,7 +2,6 @@
 import { meter } from '../../store/base/meter.ts';
 import type { Rejection } from '../../raft/types.ts';
 import { applyOperations, applyWrite, type CallObserver, likelyKey } from '../../store/apply-batch.ts';
-import type { CommandSpec } from '../../store/command.ts';
 import { prefetch, PREFETCHED_MAX } from '../../store/keyspace/prefetch.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
@@ -20,9 +19,6 @@ import {
   replyUnknown,
   type Request,
 } from './request.ts';
-
-/** The command under which the statistics count a transaction. */
-const EXEC: Pick<CommandSpec, 'name' | 'flags'> = { name: 'exec', flags: [] };
 
 export class Executor {
   readonly #store: StateMachine;
@@ -131,7 +127,12 @@ export class Executor {
       if (at % PREFETCHED_MAX === 0)
         prefetch(store.databases.at(request.database ?? 0), requests, at, likelyKey);
       if (wrongShard?.has(request) === true) return redirect(request, wrongShard.get(request) === true);
-      if (request.kind === 'transaction') activity.counts(EXEC);
+      if (request.kind === 'transaction') {
+        activity.transactionStarts();
+        run(request);
+        activity.transactionRan(request.calls, request.client);
+        return true;
+      }
       if (request.kind !== 'command') return run(request);
       if (waits !== null && request.waits?.inEntry !== undefined)
         return waits.run(request, request.waits.inEntry);

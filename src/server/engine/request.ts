@@ -5,6 +5,8 @@
 import { type Call, type DataCommand, decidesOutcome, keysOf, type Watch } from '../../store/command.ts';
 import type { Wait } from '../../store/context.ts';
 import { tooNew, unloggable, optionTooNew } from '../../store/encoding/logged.ts';
+import { estimatedSteps, mayBeSlow } from '../../store/estimate.ts';
+import type { Databases } from '../../store/keyspace/databases.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
@@ -259,6 +261,15 @@ function usesDatabases(request: Request): boolean {
 /** The commands of a request. */
 export function callsOf(request: Request): readonly Call[] {
   return request.kind === 'command' ? [request] : request.kind === 'transaction' ? request.calls : [];
+}
+
+/** Estimates the time of the request on the current data: see `store/estimate.ts`. */
+export function estimatedStepsOf(request: Request, databases: Databases): number {
+  if (request.kind === 'command' && !mayBeSlow(request.command)) return 0;
+  const keyspace = databases.at(request.database ?? 0);
+  let steps = 0;
+  for (const { command, args } of callsOf(request)) steps += estimatedSteps(command, args, keyspace);
+  return steps;
 }
 
 /** The keys that the request names. */

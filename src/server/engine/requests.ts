@@ -117,8 +117,9 @@ export class Requests {
     this.#writes.advanceTime();
   }
 
-  proposed(id: number, index: number, term: number): void {
-    this.#writes.proposed(id, index, term);
+  /** Returns the estimated steps of the entry. */
+  proposed(id: number, index: number, term: number): number {
+    return this.#writes.proposed(id, index, term);
   }
 
   rejected(id: number, reason: Rejection): void {

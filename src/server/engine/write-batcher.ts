@@ -25,7 +25,15 @@ import { EntryWaits } from './entry-waits.ts';
 import { LeaseClock } from './lease-clock.ts';
 import { lingers } from './lock-view.ts';
 import type { QueueContext } from './queue-context.ts';
-import { type CommandRequest, inOneDatabase, isRetry, isWrite, type Request, sizeOf } from './request.ts';
+import {
+  type CommandRequest,
+  estimatedStepsOf,
+  inOneDatabase,
+  isRetry,
+  isWrite,
+  type Request,
+  sizeOf,
+} from './request.ts';
 import type { LockChanges } from './slot-locks.ts';
 import { encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
 
@@ -283,13 +291,17 @@ export class WriteBatcher {
 
   // --- Outcomes --------------------------------------------------------------------------------------------
 
-  proposed(id: number, index: number, term: number): void {
+  /** Returns the estimated steps of the entry. */
+  proposed(id: number, index: number, term: number): number {
     const batch = this.#proposing.take(id);
     this.#isDiskFull = false;
     batch.index = this.#lastProposedIndex = index;
     batch.term = term;
     batch.sentAt = this.#proposedAt = this.#context.clock.monotonic();
     this.#inFlight.push(batch);
+    let steps = 0;
+    for (const request of batch.requests) steps += estimatedStepsOf(request, this.#context.store.databases);
+    return steps;
   }
 
   rejected(id: number, reason: Rejection): void {

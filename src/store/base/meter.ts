@@ -73,6 +73,11 @@ class Meter {
    * includes every long string that was built.
    */
   largeBytes = 0;
+  /**
+   * A hook that lets the process that hosts the store send heartbeats during a slow request. It must not use
+   * the store.
+   */
+  onProgress: () => void = () => undefined;
   #unreported = 0;
 
   charge(bytes: number): void {
@@ -89,6 +94,7 @@ class Meter {
     if (bytes >= LARGE_BYTES) this.largeBytes += bytes;
     else if (total < UNREPORTED_BYTES_MAX) return;
     this.#unreported = 0;
+    this.onProgress();
     this.beforeLarge(total);
   }
 
