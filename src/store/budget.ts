@@ -260,3 +260,8 @@ function needsMore(bytes: number): string {
 export function isOverBudget(error: string): boolean {
   return error.startsWith('OOM ') && error.endsWith(LARGER_MEMORY);
 }
+
+/** Whether this is the error reply to a request or a script that was stopped at its step limit. */
+export function isOverStepLimit(error: string): boolean {
+  return error.startsWith('ERR ') && error.endsWith('-step-limit.');
+}

@@ -89,6 +89,9 @@ export interface CommandSpec {
 /** The handler of a {@link DataCommand}. */
 export type Run = (context: Context, args: readonly string[], reply: ReplyWriter) => void;
 
+/** Returns the steps that a call may take on the current data: see `estimate.ts`. */
+export type Estimate = (command: DataCommand, args: readonly string[], keyspace: Keyspace) => number;
+
 /**
  * A command that operates on the keyspace. Handlers are deterministic: their only inputs are `args` and
  * `context` (the entry's time and seed). `args[0]` is the name as the client wrote it. The arity is checked
@@ -119,8 +122,10 @@ export interface DataCommand extends CommandSpec {
   readonly precondition?: (context: Context, args: readonly string[]) => void;
   /** Runs code written by a client. */
   readonly runsScripts?: true;
+  /** Missing if the command's time depends only on the size of its arguments. */
+  readonly estimate?: Estimate | undefined;
   /** Additional steps that a script is charged for calling the command: see `scripts/costs.ts`. */
-  readonly scriptSteps?: (command: DataCommand, args: readonly string[], keyspace: Keyspace) => number;
+  readonly scriptSteps?: Estimate;
   /**
    * Allocates memory but does not have the `denyoom` flag. Redis runs such commands even when memory is full,
    * and so does a node that has memory in reserve.

@@ -1,18 +1,139 @@
 /**
  * Estimates the time of a command before it runs, in steps of about one nanosecond. Nodes use estimates only
- * to schedule requests, so they are not part of a log format.
+ * to schedule requests, so they are not part of a log format and may differ between nodes.
+ *
+ * A command gets {@link wholeValues} unless its row shows that its time depends only on the size of its
+ * arguments, or names a closer estimate: see `commands/rows.ts`. Arguments may be malformed.
  */
-import type { DataCommand } from './command.ts';
+import { LruTable } from './base/lru-table.ts';
+import type { DataCommand, Estimate } from './command.ts';
+import { forEachKey } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
-import { allUnderKeys } from './scripts/costs.ts';
+import { isString } from './types/value.ts';
+import { copyOf } from './base/latin1.ts';
 
-/** Whether the command's time can grow with the stored data, rather than only with its arguments. */
+/** Steps to visit one element and to write it to the reply. */
+const ELEMENT_STEPS = 200;
+/** Steps per byte of a collection's counted size. A string takes one. */
+const COLLECTION_BYTE_STEPS = 2;
+/** How many times longer it takes to sort, index or encode elements than to visit them. */
+const REBUILD_FACTOR = 6;
+/** Steps of a script that has not run on this node yet, and the least steps of any script. */
+const UNKNOWN_SCRIPT_STEPS = 10_000_000;
+const SCRIPT_STEPS_MIN = 10_000;
+const REMEMBERED_SCRIPTS_MAX = 1000;
+const REMEMBERED_SCRIPT_BYTES_MAX: number = 1024 * 1024;
+
+/** Whether the command's time can grow with the stored data, or with a number in its arguments. */
 export function mayBeSlow(command: DataCommand): boolean {
-  return command.scriptSteps !== undefined || command.runsScripts === true;
+  return command.estimate !== undefined;
 }
 
 /** Returns the steps that the command may take on the current data; 0 unless it {@link mayBeSlow}. */
 export function estimatedSteps(command: DataCommand, args: readonly string[], keyspace: Keyspace): number {
-  const estimate = command.runsScripts === true ? allUnderKeys : command.scriptSteps;
-  return estimate?.(command, args, keyspace) ?? 0;
+  return command.estimate?.(command, args, keyspace) ?? 0;
+}
+
+// --- Estimates for the rows of the command table -----------------------------------------------------------
+
+const total = { keyspace: null as Keyspace | null, steps: 0 };
+
+function addValue(sum: typeof total, args: readonly string[], position: number): void {
+  const value = sum.keyspace?.peek(args[position] ?? '')?.value;
+  if (value !== undefined) sum.steps += isString(value) ? value.length : COLLECTION_BYTE_STEPS * value.bytes;
+}
+
+/** The command visits the whole values of its keys. */
+export const wholeValues: Estimate = (command, args, keyspace) => {
+  total.keyspace = keyspace;
+  total.steps = 0;
+  forEachKey(command, args, addValue, total);
+  total.keyspace = null;
+  return total.steps;
+};
+
+/** The command sorts, indexes or encodes the whole values of its keys. */
+export const rebuiltValues: Estimate = (command, args, keyspace) =>
+  REBUILD_FACTOR * wholeValues(command, args, keyspace);
+
+/** The command visits every key, or another table that grows with their number. */
+export const wholeKeyspace: Estimate = (_command, _args, { size }) => REBUILD_FACTOR * ELEMENT_STEPS * size;
+
+/** The command parses its arguments into a value, and may visit the old one. */
+export const parsedArguments: Estimate = (command, args, keyspace) => {
+  let steps = wholeValues(command, args, keyspace);
+  for (const { length } of args) steps += (ELEMENT_STEPS / 4) * length;
+  return steps;
+};
+
+function numberAt(args: readonly string[], position: number): number {
+  const number = Number(args[position]);
+  return Number.isFinite(number) ? number : 0;
+}
+
+/** Returns the steps for `count` elements of the first key. */
+function elementSteps(args: readonly string[], keyspace: Keyspace, count: number, repeats = false): number {
+  const value = keyspace.peek(args[1] ?? '')?.value;
+  if (value === undefined) return 0;
+  if (isString(value)) return Math.min(count, value.length);
+  return Math.min(ELEMENT_STEPS * count, repeats ? Infinity : COLLECTION_BYTE_STEPS * value.bytes);
+}
+
+/** The argument after the key is the number of elements. If it is negative, elements may repeat. */
+export const countedElements: Estimate = (_command, args, keyspace) => {
+  if (args.length < 3) return 0;
+  const count = numberAt(args, 2);
+  return REBUILD_FACTOR * elementSteps(args, keyspace, Math.abs(count), count < 0);
+};
+
+/** The arguments after the key are the first and the last index. Negative ones count from the end. */
+export const indexRange: Estimate = (_command, args, keyspace) => {
+  const first = numberAt(args, 2);
+  const last = numberAt(args, 3);
+  return elementSteps(args, keyspace, first < 0 === last < 0 ? Math.max(0, last - first + 1) : Infinity);
+};
+
+/**
+ * The number of elements is `distance` arguments after the word `option`. Without the option, or with a
+ * negative number, `otherwise` applies.
+ */
+export function limitedBy(option: string, distance = 1, otherwise: Estimate = wholeValues): Estimate {
+  return (command, args, keyspace) => {
+    let at = args.length - 1 - distance;
+    while (at > 0 && (args[at]?.length !== option.length || args[at]?.toLowerCase() !== option)) at--;
+    const count = at > 0 ? numberAt(args, at + distance) : 0;
+    if (count <= 0) return otherwise(command, args, keyspace);
+    return Math.min(REBUILD_FACTOR * ELEMENT_STEPS * count, rebuiltValues(command, args, keyspace));
+  };
+}
+
+/** The command creates or extends a value to the argument at `position`, times `steps`. */
+export function growsTo(position: number, steps: number): Estimate {
+  return (_command, args) => steps * Math.max(0, numberAt(args, position));
+}
+
+// --- Scripts -----------------------------------------------------------------------------------------------
+
+/** The steps of each script's recent runs, by its text, its hash or its function's name. */
+const scriptHistory = new LruTable<string, { steps: number }>(
+  REMEMBERED_SCRIPTS_MAX,
+  REMEMBERED_SCRIPT_BYTES_MAX,
+);
+
+/** `script`: the argument that names the script. A slow run is forgotten gradually. */
+export function recordScriptSteps(script: string, steps: number): void {
+  const known = scriptHistory.use(script);
+  if (known !== undefined) known.steps = Math.max(steps, Math.floor(known.steps / 2));
+  else if (script.length < REMEMBERED_SCRIPT_BYTES_MAX)
+    scriptHistory.add(copyOf(script), { steps }, script.length);
+}
+
+/** A script can loop without any key, so only its earlier runs tell how long it takes. */
+export function earlierRuns(position: number): Estimate {
+  return (command, args, keyspace) =>
+    Math.max(
+      SCRIPT_STEPS_MIN,
+      scriptHistory.use(args[position] ?? '')?.steps ?? UNKNOWN_SCRIPT_STEPS,
+      Math.min(UNKNOWN_SCRIPT_STEPS, wholeValues(command, args, keyspace)),
+    );
 }

@@ -278,6 +278,7 @@ function onlyGets(args: readonly string[]): boolean {
 export const bitFieldCommands: readonly DataCommand[] = commandsOf('bitmap', [
   {
     name: 'bitfield',
+    estimate: null,
     arity: -2,
     flags: ['write', 'denyoom'],
     keySpecs: [

@@ -12,6 +12,7 @@ import { Bytes, CHUNK_BYTES } from '../types/bytes.ts';
 import { byteAt, isString, MAX_STRING_BYTES, plainOf, type PlainString } from '../types/value.ts';
 import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { meter } from '../base/meter.ts';
+import { growsTo } from '../estimate.ts';
 
 export const BAD_BIT_OFFSET = 'ERR bit offset is not an integer or out of range';
 const BAD_BIT = 'ERR bit is not an integer or out of range';
@@ -359,6 +360,7 @@ const runBitOp: Run = (context, args, reply) => {
 export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
   {
     name: 'setbit',
+    estimate: growsTo(2, 1 / 512),
     arity: 4,
     flags: ['write', 'denyoom'],
     usage: '<key> <offset> <value>',

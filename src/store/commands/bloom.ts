@@ -10,6 +10,7 @@ import { followsRedis8 } from '../entry-format.ts';
 import { wrongArity, rejectWith } from '../errors.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
+import { growsTo } from '../estimate.ts';
 
 const NOT_FOUND = 'ERR not found';
 const NOT_CREATED = 'ERR could not create filter';
@@ -306,6 +307,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...writing,
     name: 'bf.reserve',
+    estimate: growsTo(3, 1 / 8),
     arity: -4,
     keyUse: 'RW insert',
     usage: '<key> <error-rate> <capacity> [EXPANSION <expansion>] [NONSCALING]',
@@ -327,6 +329,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...writing,
     name: 'bf.madd',
+    estimate: null,
     arity: -3,
     keyUse: 'RW insert',
     usage: '<key> <item> [<item> ...]',
@@ -337,6 +340,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...writing,
     name: 'bf.insert',
+    estimate: null,
     arity: -4,
     keyUse: 'RW insert',
     usage:
@@ -349,6 +353,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...writing,
     name: 'bf.loadchunk',
+    estimate: null,
     arity: 4,
     keyUse: 'RW update',
     usage: '<key> <iterator> <data>',
@@ -400,6 +405,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...reading,
     name: 'bf.scandump',
+    estimate: () => DUMP_BYTES_MAX,
     arity: 3,
     usage: '<key> <iterator>',
     summary: 'Returns a part of a Bloom filter for BF.LOADCHUNK',

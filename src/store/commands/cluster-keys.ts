@@ -14,10 +14,13 @@ import { parseScanOptions } from './scan-options.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { replyFields, replyStrings, type ReplyWriter } from '../reply.ts';
 import { hasArity } from '../arity.ts';
+import { wholeKeyspace } from '../estimate.ts';
+import { someKeys } from '../scripts/costs.ts';
 
 const shared = {
   keys: NO_KEYS,
   flags: ['stale'],
+  estimate: wholeKeyspace,
   // A leader that runs an older release cannot handle these commands when a follower forwards them.
   clusterVersion: FORMAT_WITH_DATABASES,
   since: '3.0.0',
@@ -67,6 +70,7 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
 export const clusterScanCommands: readonly DataCommand[] = commandsOf('cluster', [
   {
     name: 'clusterscan',
+    estimate: someKeys,
     arity: -2,
     flags: ['readonly'],
     keyUse: 'not_key',

@@ -11,6 +11,7 @@ import { keyReference } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { isString, type StringValue, textOf, type Value } from '../types/value.ts';
 import { commandsOf } from './rows.ts';
+import { rebuiltValues } from '../estimate.ts';
 
 export const COMPARISONS = ['ifeq', 'ifne', 'ifdeq', 'ifdne'] as const;
 export type Comparison = (typeof COMPARISONS)[number];
@@ -90,6 +91,7 @@ export const comparisonCommands: readonly DataCommand[] = commandsOf('string', [
   {
     ...shared,
     name: 'digest',
+    estimate: rebuiltValues,
     arity: 2,
     flags: ['readonly', 'fast'],
     usage: '<key>',
@@ -99,6 +101,7 @@ export const comparisonCommands: readonly DataCommand[] = commandsOf('string', [
   {
     ...shared,
     name: 'delex',
+    estimate: rebuiltValues,
     arity: -2,
     flags: ['write', 'fast'],
     keyUse: 'RW delete variable_flags',

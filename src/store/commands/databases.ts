@@ -80,7 +80,7 @@ const rows: readonly DataCommand[] = [
 export const databaseCommands: readonly DataCommand[] = rows.map((command) => ({
   ...command,
   clusterVersion: FORMAT_WITH_DATABASES,
-  ...(command.run === runSwap && { scriptSteps: newKeyspace }),
+  ...(command.run === runSwap && { scriptSteps: newKeyspace, estimate: newKeyspace }),
 }));
 
 /**

@@ -13,6 +13,7 @@ import { rejectLock } from './locks.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { meter } from '../base/meter.ts';
+import { parsedArguments, rebuiltValues } from '../estimate.ts';
 
 const FREQUENCY_MAX = 255;
 /**
@@ -107,6 +108,7 @@ function newerDump([, , , dump = '']: readonly string[]): string | null {
 export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
   {
     name: 'dump',
+    estimate: rebuiltValues,
     arity: 2,
     flags: ['readonly'],
     usage: '<key>',
@@ -117,6 +119,7 @@ export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'restore',
+    estimate: parsedArguments,
     feeds: 'any',
     arity: -4,
     flags: ['write', 'denyoom'],

@@ -25,6 +25,7 @@ import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { NameFilter } from './scan-options.ts';
 import { NOT_BUSY, READING, WRITING } from './scripts.ts';
+import { parsedArguments } from '../estimate.ts';
 
 export const LIBRARY_NOT_FOUND = 'ERR Library not found';
 
@@ -47,8 +48,9 @@ function runFcall(finder: CommandFinder, readOnly: boolean): Run {
     const loaded = codeFor(context, code, load);
     if (typeof loaded === 'string') rejectWith(loaded);
     if (loaded.kind === 'failed') rejectWith(`ERR ${loaded.error}`);
-    runFor({ finder, context, reply, name, keys, args: rest, flags, readOnly }, (invocation, recording) =>
-      engine.runFunction(loaded.image, invocation, recording),
+    runFor(
+      { finder, context, reply, name, given: args[1] ?? '', keys, args: rest, flags, readOnly },
+      (invocation, recording) => engine.runFunction(loaded.image, invocation, recording),
     );
   };
 }
@@ -220,6 +222,7 @@ export const functionSubcommands: readonly DataCommand[] = commandsOf('scripting
   {
     ...changing,
     name: 'function|load',
+    estimate: parsedArguments,
     usage: '[REPLACE] <function-code>',
     arity: -3,
     flags: ['write', 'denyoom', 'noscript'],
@@ -248,6 +251,7 @@ export const functionSubcommands: readonly DataCommand[] = commandsOf('scripting
   {
     ...changing,
     name: 'function|restore',
+    estimate: parsedArguments,
     usage: '<serialized-value> [FLUSH|APPEND|REPLACE]',
     arity: -3,
     flags: ['write', 'denyoom', 'noscript'],

@@ -17,6 +17,7 @@ import { hasNewOptions } from '../entry-format.ts';
 import { type Polygon, polygonOf } from '../types/geo-polygon.ts';
 import { optionAmong, OptionReader } from './option-reader.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
+import { rebuiltValues } from '../estimate.ts';
 
 /** Syntax of a command. */
 interface Form {
@@ -297,6 +298,7 @@ const georadius: DataRow = {
   flags: ['write', 'denyoom', 'movablekeys'],
   ...storingKeys(6),
   scriptSteps: allUnderKeys,
+  estimate: rebuiltValues,
   usage:
     '<key> <longitude> <latitude> <radius> M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count> [ANY]] [ASC|DESC] [STORE <key>] [STOREDIST <key>]',
   summary: 'Finds the members within a radius of a position; replaced by GEOSEARCH',
@@ -310,6 +312,7 @@ const georadiusRo: DataRow = {
   arity: -6,
   flags: ['readonly'],
   scriptSteps: allUnderKeys,
+  estimate: rebuiltValues,
   usage:
     '<key> <longitude> <latitude> <radius> M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count> [ANY]] [ASC|DESC]',
   summary: 'Finds the members within a radius of a position, never stores them; replaced by GEOSEARCH',
@@ -325,6 +328,7 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
     newOption: optionAmong(['bypolygon'], 2, new Map([['frommember', 1]])),
     flags: ['readonly'],
     scriptSteps: allUnderKeys,
+    estimate: rebuiltValues,
     usage:
       '<key> ((FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI))|BYPOLYGON <num-vertices> <longitude> <latitude> <longitude> <latitude> <longitude> <latitude> [<longitude> <latitude> ...]) [ASC|DESC] [COUNT <count> [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
     summary: 'Finds the members in a circle or a box around a position or a member, or in a polygon',
@@ -341,6 +345,7 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
     keys: TWO_KEYS,
     keySpecs: [keysAt(1, 'OW update'), keysAt(2, 'RO access')],
     scriptSteps: allUnderKeys,
+    estimate: rebuiltValues,
     usage:
       '<destination> <source> ((FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI))|BYPOLYGON <num-vertices> <longitude> <latitude> <longitude> <latitude> <longitude> <latitude> [<longitude> <latitude> ...]) [ASC|DESC] [COUNT <count> [ANY]] [STOREDIST]',
     summary: 'Finds the members in a circle, a box or a polygon and stores them as another sorted set',

@@ -126,6 +126,7 @@ export const geoCommands: readonly DataCommand[] = commandsOf('geo', [
   },
   {
     name: 'geopos',
+    estimate: null,
     arity: -2,
     flags: ['readonly'],
     usage: '<key> [<member> ...]',
@@ -136,6 +137,7 @@ export const geoCommands: readonly DataCommand[] = commandsOf('geo', [
   },
   {
     name: 'geohash',
+    estimate: null,
     arity: -2,
     flags: ['readonly'],
     usage: '<key> [<member> ...]',
@@ -146,6 +148,7 @@ export const geoCommands: readonly DataCommand[] = commandsOf('geo', [
   },
   {
     name: 'geodist',
+    estimate: null,
     arity: -4,
     flags: ['readonly'],
     usage: '<key> <member1> <member2> [M|KM|FT|MI]',

@@ -11,6 +11,7 @@ import { randomOf, scanOf } from './elements.ts';
 import { integerArgument } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { scanOption } from './scan-options.ts';
+import { countedElements } from '../estimate.ts';
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
@@ -269,6 +270,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hrandfield',
+    estimate: countedElements,
     arity: -2,
     flags: ['readonly'],
     usage: '<key> [<count> [WITHVALUES]]',

@@ -12,6 +12,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { JsonDocument } from '../types/json.ts';
 import { clampedArgument } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
+import { parsedArguments } from '../estimate.ts';
 
 export const NO_DOCUMENT = "ERR could not perform this operation on a key that doesn't exist";
 
@@ -156,6 +157,7 @@ export function jsonCommandsOf(rows: readonly JsonRow[]): readonly DataCommand[]
       since: '1.0.0',
       complexity: 'O(N) where N is the number of values that are visited, given or returned',
       clusterVersion: FORMAT_WITH_DATABASES,
+      estimate: parsedArguments,
       ...row,
       run(context, args, reply) {
         if (args.length > arityMax) rejectWith(wrongArity(row.name));

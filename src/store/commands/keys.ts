@@ -29,6 +29,7 @@ import {
 import { parseDatabase } from './databases.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { wholeKeyspace } from '../estimate.ts';
 
 /** SCAN and RANDOMKEY read a bucket with at most this many keys as a whole. */
 const SMALL_BUCKET_KEYS = 4;
@@ -330,6 +331,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'keys',
+    estimate: wholeKeyspace,
     arity: 2,
     flags: ['readonly'],
     keys: NO_KEYS,
@@ -406,6 +408,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'rename',
+    estimate: null,
     feeds: 'any',
     arity: 3,
     flags: ['write'],

@@ -13,6 +13,7 @@ import { withoutUser } from './on-behalf.ts';
 import { clampedArgument, OptionReader } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, internalCommand } from './rows.ts';
+import { wholeKeyspace } from '../estimate.ts';
 
 export const LEASE_TTL_MS_MIN = 100;
 export const LEASE_TTL_MS_MAX: number = 365 * 24 * 3600 * 1000;
@@ -216,6 +217,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|mrenew',
+    estimate: null,
     arity: -3,
     flags: ['write', 'noscript'],
     anywhere: true,
@@ -249,6 +251,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|attach',
+    estimate: null,
     arity: -4,
     flags: ['write', 'denyoom'],
     keys: { first: 3, last: -1, step: 1 },
@@ -288,6 +291,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|keys',
+    estimate: wholeKeyspace,
     arity: -3,
     flags: ['readonly', 'noscript'],
     usage: '<lease> [COUNT <count>]',
@@ -298,6 +302,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.lease|list',
+    estimate: wholeKeyspace,
     arity: -2,
     flags: ['readonly', 'admin', 'noscript'],
     categories: ADMIN,

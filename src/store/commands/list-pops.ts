@@ -7,6 +7,7 @@ import { replyStrings, type ReplyWriter } from '../reply.ts';
 import { blockingPop, multiPop, parsePopCount, type KeyedEntry } from './pops.ts';
 import { commandsOf, type DataRow, blockingFlags } from './rows.ts';
 import { type End, List } from '../types/list.ts';
+import { countedElements } from '../estimate.ts';
 
 const EVENTS: Readonly<Record<End, string>> = { head: 'lpop', tail: 'rpop' };
 
@@ -84,6 +85,7 @@ function popFirst(
 
 const pop: DataRow = {
   name: 'lpop',
+  estimate: countedElements,
   arity: -2,
   flags: ['write', 'fast'],
   keyUse: 'RW access delete',

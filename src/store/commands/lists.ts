@@ -10,6 +10,7 @@ import { followsRedis8 } from '../entry-format.ts';
 import { requireNegatable } from './elements.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
+import { indexRange } from '../estimate.ts';
 
 /** LPUSH and RPUSH. `onlyIfExists`: LPUSHX and RPUSHX. */
 function runPush(end: End, onlyIfExists: boolean): Run {
@@ -223,6 +224,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   },
   {
     name: 'lrange',
+    estimate: indexRange,
     arity: 4,
     flags: ['readonly'],
     usage: '<key> <start> <stop>',
@@ -244,6 +246,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   },
   {
     name: 'lindex',
+    estimate: null,
     arity: 3,
     flags: ['readonly'],
     usage: '<key> <index>',

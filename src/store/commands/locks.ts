@@ -16,6 +16,7 @@ import { clampedArgument, OptionReader } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { NameFilter } from './scan-options.ts';
+import { wholeKeyspace } from '../estimate.ts';
 
 export const LOCK_WAITERS_MAX = 100_000;
 /** Locks that one lease may hold or wait for. It leaves all of them in one entry. */
@@ -174,6 +175,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.lock',
+    estimate: null,
     arity: -3,
     flags: ['write', 'denyoom', 'blocking'],
     userAt: () => 2,
@@ -208,6 +210,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.locks',
+    estimate: wholeKeyspace,
     arity: -1,
     flags: ['readonly'],
     keys: NO_KEYS,
@@ -233,6 +236,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.advance',
+    estimate: null,
     arity: 2,
     flags: ['write', 'admin', 'noscript'],
     categories: ['admin', 'slow', 'dangerous'],

@@ -92,6 +92,7 @@ const runMemoryUsage: Run = (context, args, reply) => {
 // --- The table ---------------------------------------------------------------------------------------------
 
 const shared = {
+  estimate: null,
   arity: 3,
   flags: ['readonly'],
   keyUse: 'RO',

@@ -13,6 +13,7 @@ import { wrongArity, rejectWith } from '../errors.ts';
 import { hasArity } from '../arity.ts';
 import { keysCountedAt } from '../key-specs.ts';
 import { internalCommand } from './rows.ts';
+import { earlierRuns } from '../estimate.ts';
 
 /**
  * Whether the user name must be sent with the command. `restricted`: the user does not have all permissions.
@@ -80,7 +81,13 @@ export function onBehalfCommands(
       context.user = null;
     }
   };
-  const shared = { group: 'scripting', arity: -4, categories: ['slow', 'scripting'], run };
+  const shared = {
+    group: 'scripting',
+    arity: -4,
+    categories: ['slow', 'scripting'],
+    estimate: earlierRuns(3),
+    run,
+  };
   return {
     writing: internalCommand({
       ...shared,

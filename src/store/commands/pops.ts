@@ -9,6 +9,7 @@ import { clampedArgument, OptionReader } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import type { DataRow } from './rows.ts';
 import { parseTimeout } from './timeout.ts';
+import { limitedBy } from '../estimate.ts';
 
 /** A key with the collection that it holds. */
 export interface KeyedEntry<C extends Collection> {
@@ -99,6 +100,7 @@ export function multiPop<C extends Collection, End>(
     arity: -3 - at,
     flags: blocks ? ['write', 'blocking', 'movablekeys'] : ['write', 'movablekeys'],
     keys: NO_KEYS,
+    estimate: limitedBy('count', 1, () => 0),
     keySpecs: [keysCountedAt(at, 'RW access delete')],
     since: '7.0.0',
     run(context, args, reply) {

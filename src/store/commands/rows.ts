@@ -1,9 +1,10 @@
 /** Rows of the command tables. A row can omit fields that are derived from its other fields. */
 import { CATEGORIES } from '../acl/catalogue.ts';
-import type { CommandFlag, CommandSpec, DataCommand } from '../command.ts';
+import { type CommandFlag, type CommandSpec, type DataCommand, type Estimate } from '../command.ts';
 import { type KeySpec, keysFrom, type KeyUse } from '../key-specs.ts';
 import { NO_KEYS, ONE_KEY } from './positions.ts';
 import { directCommands } from './direct.ts';
+import { wholeValues } from '../estimate.ts';
 
 /** Differences from Redis that several commands share: {@link CommandSpec.differs}. */
 export const ONE_NODE = 'Applies only to the node that receives the command.';
@@ -22,7 +23,11 @@ export type Row<Command extends CommandSpec> = Omit<Command, 'kind' | 'group' | 
   };
 
 /** The row of a data command. Unless `keys` is set, the first argument is the only key. */
-export type DataRow = Omit<Row<DataCommand>, 'write'> & Partial<Pick<DataCommand, 'write'>>;
+export type DataRow = Omit<Row<DataCommand>, 'write' | 'estimate'> &
+  Partial<Pick<DataCommand, 'write'>> & {
+    /** Null: the command's time depends only on the size of its arguments. The default is {@link estimateOf}. */
+    readonly estimate?: Estimate | null;
+  };
 
 /** The ACL category of each command group. */
 const CATEGORY_OF_GROUP: Readonly<Record<string, string>> = {
@@ -85,8 +90,16 @@ export function commandsOf(group: string, rows: readonly DataRow[]): readonly Da
       keys: ONE_KEY,
       direct: directCommands.get(row.name),
       ...row,
+      estimate: estimateOf(row),
     }),
   );
+}
+
+/** A command may be slow unless its row shows otherwise, so that a new one cannot be overlooked. */
+function estimateOf({ name, flags, estimate, scriptSteps }: DataRow): Estimate | undefined {
+  if (estimate !== undefined) return estimate ?? undefined;
+  if (scriptSteps !== undefined) return scriptSteps;
+  return flags.includes('fast') || directCommands.has(name) ? undefined : wholeValues;
 }
 
 type InternalRow = Pick<DataCommand, 'name' | 'arity' | 'write' | 'run'> & Partial<DataCommand>;

@@ -18,6 +18,7 @@ import { readScript } from '../scripts/shebang.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { earlierRuns, parsedArguments } from '../estimate.ts';
 
 const SHA1_CHARACTERS = 40;
 const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
@@ -54,7 +55,7 @@ function runEval(finder: CommandFinder, bySha: boolean, readOnly: boolean): Run 
     const { image, flags } = compiledScript(context, body);
     if (!readOnly) rememberScript(context, sha, body);
     runFor(
-      { finder, context, reply, name: sha, keys, args: rest, flags, readOnly },
+      { finder, context, reply, name: sha, given: script, keys, args: rest, flags, readOnly },
       (invocation, recording) => engine.runScript(image, invocation, recording),
     );
   };
@@ -100,7 +101,13 @@ function runDebug(_context: Context, args: readonly string[], reply: ReplyWriter
 type Shared = Omit<DataRow, 'name' | 'usage' | 'summary' | 'since' | 'run'>;
 
 const RUN_FLAGS = ['noscript', 'stale', 'skip_monitor', 'no_mandatory_keys', 'movablekeys'] as const;
-const evaluation = { arity: -3, keys: NO_KEYS, runsScripts: true, complexity: 'that of the script' } as const;
+const evaluation = {
+  arity: -3,
+  keys: NO_KEYS,
+  runsScripts: true,
+  estimate: earlierRuns(1),
+  complexity: 'that of the script',
+} as const;
 const WRITTEN = keysCountedAt(2, 'RW access update');
 const READ = keysCountedAt(2, 'RO access');
 const worst = (spec: KeySpec, flags: string): KeySpec => ({
@@ -125,6 +132,7 @@ export const scriptSubcommands: readonly DataCommand[] = commandsOf('scripting',
   {
     ...management,
     name: 'script|load',
+    estimate: parsedArguments,
     write: true,
     anywhere: true,
     usage: '<script>',

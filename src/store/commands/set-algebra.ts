@@ -15,6 +15,7 @@ import { OptionReader } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { LargeMap } from '../base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter, SLOT_BYTES } from '../base/meter.ts';
+import { rebuiltValues } from '../estimate.ts';
 
 type Sets = readonly (MemberSet | undefined)[];
 
@@ -131,6 +132,7 @@ const combined: Omit<DataRow, 'name' | 'summary' | 'complexity' | 'run'> = {
   flags: ['readonly'],
   keys: ALL_KEYS,
   scriptSteps: allUnderKeys,
+  estimate: rebuiltValues,
   since: '1.0.0',
 };
 

@@ -10,6 +10,7 @@ import { parsePopCount } from './pops.ts';
 import { TWO_KEYS } from './positions.ts';
 import { randomOf, scanOf } from './elements.ts';
 import { commandsOf } from './rows.ts';
+import { countedElements } from '../estimate.ts';
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
@@ -180,6 +181,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'srandmember',
+    estimate: countedElements,
     arity: -2,
     flags: ['readonly'],
     usage: '<key> [<count>]',
@@ -225,6 +227,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'spop',
+    estimate: countedElements,
     arity: -2,
     flags: ['write', 'fast'],
     keyUse: 'RW access delete',

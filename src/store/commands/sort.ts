@@ -9,7 +9,7 @@
  */
 import { cString } from '../base/c-string.ts';
 import { compare } from '../base/compare.ts';
-import type { DataCommand, Run } from '../command.ts';
+import { type DataCommand, type Estimate, type Run } from '../command.ts';
 import { type Context, removeKey } from '../context.ts';
 import { parseDouble } from '../base/double.ts';
 import { SYNTAX_ERROR, WRONG_TYPE, rejectWith } from '../errors.ts';
@@ -26,6 +26,7 @@ import { commandsOf } from './rows.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { ELEMENT_OVERHEAD_BYTES } from '../types/collection.ts';
 import { followsRedis8 } from '../entry-format.ts';
+import { rebuiltValues } from '../estimate.ts';
 
 // --- Options -----------------------------------------------------------------------------------------------
 
@@ -317,6 +318,10 @@ function keysOfSort(options: Readonly<Record<string, number>>): NonNullable<Data
   };
 }
 
+/** Each BY or GET takes two arguments, and may look up a key for every element. */
+const sortSteps: Estimate = (command, args, keyspace) =>
+  (args.length / 2) * rebuiltValues(command, args, keyspace);
+
 const SORTED = [
   keysAt(1, 'RO access'),
   unknownKeys(
@@ -349,6 +354,7 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
     // As in Redis 7.0, a destination that is named like an option hides a later STORE.
     beforeFormat5: { findKeys: keysOfSort({ limit: 2, get: 1, by: 1 }) },
     scriptSteps: allUnderKeys,
+    estimate: sortSteps,
     categories: ['write', 'set', 'sortedset', 'list', 'slow', 'dangerous'],
     usage:
       '<key> [BY <pattern>] [LIMIT <offset> <count>] [GET <pattern> ...] [ASC|DESC] [ALPHA] [STORE <destination>]',
@@ -363,6 +369,7 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
     keySpecs: SORTED,
     findKeys: () => [keyReference(1, 'RO access')],
     scriptSteps: allUnderKeys,
+    estimate: sortSteps,
     categories: ['read', 'set', 'sortedset', 'list', 'slow', 'dangerous'],
     usage: '<key> [BY <pattern>] [LIMIT <offset> <count>] [GET <pattern> ...] [ASC|DESC] [ALPHA]',
     summary: 'Sorts the elements of a list, set or sorted set; never stores the result',

@@ -24,6 +24,7 @@ import { storeMembers } from './sorted-set-ranges.ts';
 import { parseLimit } from './set-algebra.ts';
 import { LargeMap } from '../base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
+import { rebuiltValues } from '../estimate.ts';
 
 type Operation = 'union' | 'inter' | 'diff';
 
@@ -238,6 +239,7 @@ function reading(name: string, operation: Operation): Omit<DataRow, 'summary' | 
     keys: NO_KEYS,
     keySpecs: [keysCountedAt(1, 'RO access')],
     scriptSteps: allUnderKeys,
+    estimate: rebuiltValues,
     since: '6.2.0',
     run: runAlgebra({ name, operation, result: 'members' }),
   };
@@ -250,6 +252,7 @@ function storing(name: string, operation: Operation, since: string): Omit<DataRo
     flags: ['write', 'denyoom', 'movablekeys'],
     keySpecs: [keysAt(1, 'OW update'), keysCountedAt(2, 'RO access')],
     scriptSteps: allUnderKeys,
+    estimate: rebuiltValues,
     feeds: 'any',
     since,
     run: runAlgebra({ name, operation, result: 'stored' }),

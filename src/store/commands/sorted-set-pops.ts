@@ -7,6 +7,7 @@ import { type Scored, SortedSet } from '../types/sorted-set.ts';
 import { blockingPop, multiPop, parsePopCount, type KeyedEntry } from './pops.ts';
 import { commandsOf, type DataRow, blockingFlags } from './rows.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { countedElements } from '../estimate.ts';
 
 /** End from which members are popped: the lowest or the highest scores. */
 type End = 'min' | 'max';
@@ -93,6 +94,7 @@ function popFirst(
 
 const zpopmin: DataRow = {
   name: 'zpopmin',
+  estimate: countedElements,
   arity: -2,
   flags: ['write', 'fast'],
   keyUse: 'RW access delete',

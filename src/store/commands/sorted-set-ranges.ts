@@ -5,7 +5,7 @@
  * Every range is first converted to a range of ranks, in O(log n). After that, all kinds of range use the
  * same code.
  */
-import type { DataCommand, Run } from '../command.ts';
+import { type DataCommand, type Estimate, type Run } from '../command.ts';
 import { type Context, entryAs, readAs, removeKey } from '../context.ts';
 import { parseBoundDouble } from '../base/double.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
@@ -25,6 +25,7 @@ import { clampedArgument, OptionReader } from './option-reader.ts';
 import { TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { indexRange, limitedBy, rebuiltValues, wholeValues } from '../estimate.ts';
 
 /** A range as parsed from the arguments, before it is resolved against a set. */
 export type Range =
@@ -248,8 +249,12 @@ function runRemoveRange(by: Range['by']): Run {
 
 // --- The table ---------------------------------------------------------------------------------------------
 
+const byRankOrWhole: Estimate = (command, args, keyspace) =>
+  (args.some((arg, at) => at > 3 && /^by/i.test(arg)) ? wholeValues : indexRange)(command, args, keyspace);
+
 const range: DataRow = {
   name: 'zrange',
+  estimate: limitedBy('limit', 2, byRankOrWhole),
   arity: -4,
   flags: ['readonly'],
   usage: '<key> <start> <stop> [BYSCORE|BYLEX] [REV] [LIMIT <offset> <count>] [WITHSCORES]',
@@ -272,6 +277,7 @@ const count: DataRow = {
 
 const removeRange: DataRow = {
   name: 'zremrangebyrank',
+  estimate: wholeValues,
   arity: 4,
   flags: ['write'],
   keyUse: 'RW delete',
@@ -287,6 +293,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   {
     ...range,
     name: 'zrevrange',
+    estimate: indexRange,
     usage: '<key> <start> <stop> [WITHSCORES]',
     summary: 'Returns the members in a range of ranks, counted from the highest score',
     run: runRange('rank', true),
@@ -294,6 +301,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   {
     ...range,
     name: 'zrangebyscore',
+    estimate: limitedBy('limit', 2),
     usage: '<key> <min> <max> [WITHSCORES] [LIMIT <offset> <count>]',
     summary: 'Returns the members in a range of scores',
     since: '1.0.5',
@@ -302,6 +310,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   {
     ...range,
     name: 'zrevrangebyscore',
+    estimate: limitedBy('limit', 2),
     usage: '<key> <max> <min> [WITHSCORES] [LIMIT <offset> <count>]',
     summary: 'Returns the members in a range of scores, the highest score first',
     since: '2.2.0',
@@ -310,6 +319,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   {
     ...range,
     name: 'zrangebylex',
+    estimate: limitedBy('limit', 2),
     usage: '<key> <min> <max> [LIMIT <offset> <count>]',
     summary: 'Returns the members in a lexicographical range; all scores must be equal',
     since: '2.8.9',
@@ -318,6 +328,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   {
     ...range,
     name: 'zrevrangebylex',
+    estimate: limitedBy('limit', 2),
     usage: '<key> <max> <min> [LIMIT <offset> <count>]',
     summary: 'Returns the members in a lexicographical range in reverse order; all scores must be equal',
     since: '2.8.9',
@@ -325,6 +336,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   },
   {
     name: 'zrangestore',
+    estimate: rebuiltValues,
     feeds: 'any',
     arity: -5,
     flags: ['write', 'denyoom'],

@@ -11,6 +11,7 @@ import { commandsOf } from './rows.ts';
 import { scanOption } from './scan-options.ts';
 import { hasNewOptions } from '../entry-format.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
+import { countedElements } from '../estimate.ts';
 
 // --- Adding ------------------------------------------------------------------------------------------------
 
@@ -335,6 +336,7 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
   },
   {
     name: 'zrandmember',
+    estimate: countedElements,
     arity: -2,
     flags: ['readonly'],
     usage: '<key> [<count> [WITHSCORES]]',

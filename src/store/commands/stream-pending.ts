@@ -18,6 +18,7 @@ import { recordConsumerSeen } from './stream-groups.ts';
 import type { StreamEntry } from '../types/stream-entries.ts';
 import { replyEntry, replyId } from './stream-replies.ts';
 import { followsRedis8 } from '../entry-format.ts';
+import { limitedBy } from '../estimate.ts';
 
 // --- XPENDING ----------------------------------------------------------------------------------------------
 
@@ -329,6 +330,7 @@ export const streamPendingCommands: readonly DataCommand[] = commandsOf('stream'
   {
     ...shared,
     name: 'xautoclaim',
+    estimate: limitedBy('count', 1, () => 0),
     arity: -6,
     flags: ['write', 'fast'],
     keyUse: 'RW delete',

@@ -29,6 +29,7 @@ import { replyEntries, replyEntry, replyId } from './stream-replies.ts';
 import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { payForElements } from '../scripts/costs.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
+import { limitedBy } from '../estimate.ts';
 
 /** Before log format 8: maximum number of entries for a client that blocked without specifying COUNT. */
 const WAITING_COUNT_DEFAULT = 1000;
@@ -412,6 +413,7 @@ export const streamReadCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     ...shared,
     name: 'xread',
+    estimate: limitedBy('count'),
     arity: -4,
     flags: ['readonly', 'blocking', 'movablekeys'],
     keySpecs: [keysAfter('STREAMS', 1, 'RO access', true)],
@@ -425,6 +427,7 @@ export const streamReadCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     ...shared,
     name: 'xreadgroup',
+    estimate: limitedBy('count'),
     arity: -7,
     flags: ['write', 'blocking', 'movablekeys'],
     keySpecs: [keysAfter('STREAMS', 4, 'RO access', true)],

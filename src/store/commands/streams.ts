@@ -31,6 +31,7 @@ import { replyEntries, replyId } from './stream-replies.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { trimWithGroups } from './stream-deletions.ts';
 import { duplicateOf, nameOfContent, remember } from './stream-producers.ts';
+import { limitedBy, wholeValues } from '../estimate.ts';
 
 /** Maximum number of characters in an entry: Redis's limit for one node of a stream. */
 const ENTRY_CHARACTERS_MAX = 2 ** 30;
@@ -243,6 +244,7 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   },
   {
     name: 'xrange',
+    estimate: limitedBy('count'),
     arity: -4,
     flags: ['readonly'],
     usage: '<key> <start> <end> [COUNT <count>]',
@@ -253,6 +255,7 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   },
   {
     name: 'xrevrange',
+    estimate: limitedBy('count'),
     arity: -4,
     flags: ['readonly'],
     usage: '<key> <end> <start> [COUNT <count>]',
@@ -274,6 +277,7 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   },
   {
     name: 'xtrim',
+    estimate: wholeValues,
     arity: -4,
     flags: ['write'],
     keyUse: 'RW delete',

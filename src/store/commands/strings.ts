@@ -27,6 +27,7 @@ import { FORMAT_WITH_DATABASES, followsRedis8, hasNewOptions } from '../entry-fo
 import { compares, type Comparison, COMPARISON_USAGE, COMPARISONS, isComparison } from './comparisons.ts';
 import { leaseArgument, requireRoomForKeys } from './lease-argument.ts';
 import { integerArgument, optionAmong } from './option-reader.ts';
+import { growsTo, indexRange } from '../estimate.ts';
 
 /** Replies with the value or the null bulk; for another type replies WRONGTYPE and returns false. */
 function replyValue(entry: Entry | undefined, reply: ReplyWriter): boolean {
@@ -431,6 +432,7 @@ const EXPIRY_USAGE =
 
 const getrange: DataRow = {
   name: 'getrange',
+  estimate: indexRange,
   arity: 4,
   flags: ['readonly'],
   usage: '<key> <start> <end>',
@@ -576,6 +578,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'msetex',
+    estimate: null,
     arity: -4,
     flags: ['write', 'denyoom', 'movablekeys'],
     keys: NO_KEYS,
@@ -618,6 +621,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'setrange',
+    estimate: growsTo(2, 1 / 64),
     arity: 4,
     flags: ['write', 'denyoom'],
     keyUse: 'RW update',

@@ -11,6 +11,7 @@ import type { Invocation, Prepared } from './engine.ts';
 import type { ScriptFlag } from './host.ts';
 import { Recording } from '../recording.ts';
 import { meter, RequestStopped } from '../base/meter.ts';
+import { recordScriptSteps } from '../estimate.ts';
 
 export const WRITES_FROM_RO = 'ERR Can not execute a script with write flag using *_ro command.';
 
@@ -33,6 +34,8 @@ export interface ScriptRun {
   readonly context: Context;
   readonly reply: ReplyWriter;
   readonly name: string;
+  /** The argument that names the script: its text, its hash or the function's name. */
+  readonly given: string;
   readonly keys: readonly string[];
   readonly args: readonly string[];
   /** Null if the script has no shebang line. */
@@ -90,7 +93,7 @@ const recording = new Recording();
 
 /** Runs the code and writes its reply, or rejects the run with an error. */
 export function runFor(
-  { finder, context, reply, name, keys, args, flags, readOnly }: ScriptRun,
+  { finder, context, reply, name, given, keys, args, flags, readOnly }: ScriptRun,
   run: (invocation: Invocation, reply: Recording) => number,
 ): void {
   const full = flags?.has('allow-oom') !== true && inputOf(context, isFull(context.databases, context.meta));
@@ -106,6 +109,7 @@ export function runFor(
   }
   const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, keys });
   const steps = run({ name, keys, args, host }, recording);
+  recordScriptSteps(given, steps);
   context.scripts.spend(steps, steps > host.stepLimit);
   if (host.stop !== null) return reply.error(stopped(context, host.stop, host.wrote));
   // The script's first command that needs memory was rejected. A retry may succeed once memory has been
