@@ -104,6 +104,11 @@ export interface DataCommand extends CommandSpec {
   readonly write: boolean;
   readonly run: Run;
   /**
+   * For a write whose keys after the first are optional destinations: the handler that runs a call without
+   * them as a read, with the same reply. Log entries may still contain such calls, and run them with `run`.
+   */
+  readonly runWithoutStore?: Run;
+  /**
    * Marks a write without keys. Any node accepts it and forwards it to the leader, because a redirect would
    * need a key.
    */
@@ -186,6 +191,17 @@ export function mayGrow(command: DataCommand, args: readonly string[], keyspace:
 export interface Call {
   readonly command: DataCommand;
   readonly args: readonly string[];
+}
+
+/** Whether the call may change the state: see {@link DataCommand.runWithoutStore}. */
+export function mayWrite({ command, args }: Call): boolean {
+  return command.write && (command.runWithoutStore === undefined || keysOf(command, args).length > 1);
+}
+
+/** Returns the command that runs a call outside the log. The call must not be one that {@link mayWrite}. */
+export function readFormOf(command: DataCommand): DataCommand {
+  const run = command.write ? command.runWithoutStore : undefined;
+  return run === undefined ? command : { ...command, write: false, run };
 }
 
 /** Whether every node needs the call to apply its transaction, although it may not write. */

@@ -9,6 +9,7 @@ import type { Meta } from '../../store/replicated/meta.ts';
 import { declaresNoWrites } from '../../store/scripts/no-writes.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { resolve, writeNamed } from '../commands/table.ts';
+import { isWrite, type Request } from '../engine/request.ts';
 import { ERRORS, errorText, loading } from '../errors.ts';
 import type { DispatchContext } from './dispatch-context.ts';
 import { worksEarly } from './early.ts';
@@ -195,10 +196,9 @@ function data(connection: DispatchContext, named: DataCommand, args: readonly st
   else {
     const numbered = writeNumbers.inSession && consumesSequence(command);
     const once = numbered ? writeNumbers.next(connection.identity.user.name) : null;
-    pipeline.add(
-      { kind: 'command', client: connection, database: connection.database, command, args, once },
-      write,
-    );
+    const { database } = connection;
+    const request: Request = { kind: 'command', client: connection, database, command, args, once };
+    pipeline.add(request, write && isWrite(request));
   }
 }
 

@@ -7,7 +7,7 @@ import type { TransactionCommand } from '../../store/commands/transaction.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { LocalCommand } from '../commands/context.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { keysRead, type Request } from '../engine/request.ts';
+import { isWrite, keysRead, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import type { DispatchContext } from './dispatch-context.ts';
 import { slotRejection } from './slots.ts';
@@ -126,7 +126,7 @@ function exec(connection: DispatchContext): void {
   else if (nodeCalls.length > 0 || nextDatabase !== database)
     execMixed(connection, request, nodeCalls, writes, nextDatabase);
   else if (calls.length === 0 && watches.length === 0) pipeline.respond(NO_CALLS);
-  else pipeline.add(request, writes);
+  else pipeline.add(request, writes && isWrite(request));
 }
 
 /** `selected`: the database of the connection if the transaction runs. */

@@ -11,7 +11,7 @@ import { FOR_USER, runsWritingScript } from '../../store/commands/on-behalf.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import { noReply } from '../../store/reply.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
-import { callsOf, type Request } from './request.ts';
+import { callsOf, isWrite, type Request } from './request.ts';
 
 export interface DryRunResult {
   /** The errors of the requests that must not be proposed. */
@@ -30,7 +30,9 @@ export function dryRunRequests(
   const errors = new Map<Request, string>();
   let growth = 0;
   const room = allowanceAfter(0).dataBytes - store.bytes;
-  const tried = requests.filter((request) => callsOf(request).some((call) => isRisky(call, room)));
+  const tried = requests.filter(
+    (request) => isWrite(request) && callsOf(request).some((call) => isRisky(call, room)),
+  );
   if (tried.length === 0) return { errors, growth };
   store.dryRun(time, (grown) => {
     for (const request of tried) {

@@ -2,6 +2,7 @@
 import { meter } from '../../store/base/meter.ts';
 import type { Rejection } from '../../raft/types.ts';
 import { applyOperations, applyWrite, type CallObserver, likelyKey } from '../../store/apply-batch.ts';
+import { type Call, readFormOf } from '../../store/command.ts';
 import { prefetch, PREFETCHED_MAX } from '../../store/keyspace/prefetch.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
@@ -85,11 +86,11 @@ export class Executor {
     switch (request.kind) {
       case 'command':
         if (request.waits !== undefined) return runOrWait(store, request, request.waits, now);
-        store.read(request.command, request.args, client.reply, now, database);
+        store.read(readFormOf(request.command), request.args, client.reply, now, database);
         break;
       case 'transaction': {
-        const { calls, watches } = request;
-        store.readTransaction(calls, watches, client.reply, now, this.#observer(client), database);
+        const calls = readFormsOf(request.calls);
+        store.readTransaction(calls, request.watches, client.reply, now, this.#observer(client), database);
         break;
       }
       case 'watch':
@@ -167,6 +168,11 @@ export class Executor {
     }
     for (const [client, count] of counts) client.settled(count);
   }
+}
+
+function readFormsOf(calls: readonly Call[]): readonly Call[] {
+  if (!calls.some(({ command }) => command.write)) return calls;
+  return calls.map(({ command, args }) => ({ command: readFormOf(command), args }));
 }
 
 function redirect(request: Request, isOwnSlot: boolean): true {

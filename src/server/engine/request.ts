@@ -2,7 +2,14 @@
  * Client requests to the engine: how replies are delivered, which keys a request uses, and how much memory it
  * takes.
  */
-import { type Call, type DataCommand, decidesOutcome, keysOf, type Watch } from '../../store/command.ts';
+import {
+  type Call,
+  type DataCommand,
+  decidesOutcome,
+  keysOf,
+  mayWrite,
+  type Watch,
+} from '../../store/command.ts';
 import type { Wait } from '../../store/context.ts';
 import { tooNew, unloggable, optionTooNew } from '../../store/encoding/logged.ts';
 import { estimatedSteps, mayBeSlow } from '../../store/estimate.ts';
@@ -190,9 +197,9 @@ export function rejectedWith(error: string, { client }: Request): Request {
 
 /** Whether the request is written into the log entry. */
 export function isWrite(request: Request): boolean {
-  if (request.kind === 'command') return request.command.write || request.once !== null;
+  if (request.kind === 'command') return mayWrite(request) || request.once !== null;
   if (request.kind !== 'transaction') return false;
-  return request.once !== null || request.calls.some(({ command }) => command.write);
+  return request.once !== null || request.calls.some(mayWrite);
 }
 
 /**

@@ -305,6 +305,7 @@ const georadius: DataRow = {
   since: '3.2.0',
   complexity: SEARCH,
   run: runSearch({ by: 'place', stores: 'maybe' }),
+  runWithoutStore: runSearch({ by: 'place', stores: 'never' }),
 };
 
 const georadiusRo: DataRow = {
@@ -364,6 +365,7 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
       '<key> <member> <radius> M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count> [ANY]] [ASC|DESC] [STORE <key>] [STOREDIST <key>]',
     summary: 'Finds the members within a radius of a member; replaced by GEOSEARCH',
     run: runSearch({ by: 'member', stores: 'maybe' }),
+    runWithoutStore: runSearch({ by: 'member', stores: 'never' }),
   },
   {
     ...georadiusRo,

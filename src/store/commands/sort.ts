@@ -361,6 +361,7 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
     summary: 'Sorts the elements of a list, set or sorted set; returns or stores the result',
     since: '1.0.0',
     run: runSort(true),
+    runWithoutStore: runSort(false),
   },
   {
     ...shared,
