@@ -4,6 +4,7 @@
  * check-quorum, a partially partitioned leader keeps its followers forever; without stickiness, both can be
  * defeated.
  */
+import { isInGracePeriod, mayBeDelayed, quorumContact } from './busy.ts';
 import { isVoter, quorumValue, tally } from './configuration.ts';
 import { isUpToDate } from './log.ts';
 import { becomeLeader, isUnhealthy, stepDown } from './leadership.ts';
@@ -204,11 +205,11 @@ function countVote(node: Node, from: NodeId, granted: boolean): void {
 }
 
 /**
- * Whether this node received a message from a leader within the last election timeout. Always true on the
- * leader itself, until check-quorum makes it step down.
+ * Whether this node received a message from a leader within the last election timeout, or the leader may still
+ * be running a slow entry. Always true on the leader itself, until check-quorum makes it step down.
  */
 function hasRecentLeaderContact(node: Node): boolean {
-  if (node.role.name === 'leader') return true;
+  if (node.role.name === 'leader' || isInGracePeriod(node)) return true;
   return node.leader !== null && node.now - node.leaderContact < node.options.electionMs;
 }
 
@@ -219,9 +220,7 @@ function hasRecentLeaderContact(node: Node): boolean {
 export function checkQuorum(node: Node): void {
   const { role, options, now } = node;
   if (role.name !== 'leader') return;
-  const contact = quorumValue(node.log.configuration, (id) =>
-    id === node.id ? now : (role.progress.get(id)?.lastContact ?? Number.NEGATIVE_INFINITY),
-  );
+  const contact = isInGracePeriod(node) ? now : quorumContact(node, role);
   // A leader with a stuck disk must not block the cluster while another node can lead. A single voter has no
   // successor.
   const alone = node.log.configuration.voters.length === 1 && node.log.configuration.outgoing.length === 0;
@@ -244,6 +243,7 @@ function isStalled(node: Node, role: Leader): boolean {
   const since = quorumValue(log.configuration, (id) =>
     unhealthy.has(id) ? now : (role.progress.get(id)?.waitsSince ?? now),
   );
+  if (mayBeDelayed(node, since)) return false;
   return now - since >= STALLED_ELECTIONS * options.electionMs + role.uncommittedBytes / BYTES_PER_MS_MIN;
 }
 
@@ -251,8 +251,10 @@ function isStalled(node: Node, role: Leader): boolean {
  * Whether the disk write in flight takes too long. A large entry gets more time: it would take as long on the
  * next leader's disk, and stepping down would only make its outcome unknown.
  */
-export function isDiskStuck({ persist: { inFlight }, options, now }: Node): boolean {
-  if (inFlight === null) return false;
+export function isDiskStuck(node: Node): boolean {
+  const { options, now } = node;
+  const { inFlight } = node.persist;
+  if (inFlight === null || mayBeDelayed(node, inFlight.since)) return false;
   return now - inFlight.since >= options.electionMs + inFlight.bytes / BYTES_PER_MS_MIN;
 }
 

@@ -78,6 +78,7 @@ export function becomeLeader(node: Node): void {
     nextTransferAt: node.now + node.options.electionMs,
     membershipRequest: null,
     lastIndexSamples: { at: node.now, earlier: noopIndex, latest: noopIndex },
+    slowEntries: [],
   };
   node.role = role;
   node.leader = node.id;

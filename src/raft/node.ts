@@ -11,6 +11,8 @@
  *                          step(node, event)          election.ts     votes, pre-votes, check-quorum
  *                                  │                  leadership.ts   becoming leader, stepping down, transfer
  *                                  │                  replication.ts  appends, commitment
+ *                                  │                  applying.ts     one entry in each step
+ *                                  │                  busy.ts         slow entries
  *                                  │                  reads.ts        ReadIndex rounds
  *                                  │                  deferral.ts     sending to a quorum first
  *                                  │                  snapshots.ts    install and compaction
@@ -31,6 +33,8 @@
  * Every event carries the current time. A message from a later term makes the node a follower, which happens
  * only in `onMessage`.
  */
+import { applyCommitted, onLogReadForApply, onSlowEntry } from './applying.ts';
+import { BUSY_MS, isInGracePeriod, onEntryExecuted } from './busy.ts';
 import {
   campaign,
   checkQuorum,
@@ -102,7 +106,6 @@ import {
   EntryType,
   type Event,
   type Heartbeat,
-  type Index,
   invariant,
   type Member,
   type Message,
@@ -191,6 +194,10 @@ export function openNode(options: NodeOptions, recovered: Recovered, now: number
     restoreInFlight: null,
     fetching: null,
     applyReading: null,
+    readEntries: [],
+    isApplyPaused: false,
+    busyMessagesAt: now + BUSY_MS,
+    grace: { until: Number.NEGATIVE_INFINITY, freshAt: Number.NEGATIVE_INFINITY },
     nextReadLogId: 1,
     confirmedReads: [],
     forwardedReads: new Map(),
@@ -220,6 +227,7 @@ export function configurationOf(node: Node): Configuration {
 export function step(node: Node, event: Event): Effect[] {
   node.effects = [];
   node.now = event.now;
+  node.busyMessagesAt = event.now + BUSY_MS;
   const leaderBefore = node.leader;
   dispatch(node, event);
   if (node.leader !== leaderBefore) failForwardedReads(node);
@@ -239,6 +247,16 @@ function dispatch(node: Node, event: Event): void {
     case 'applyLimit':
       node.applyLimit = event.index;
       break;
+    case 'applyPaused':
+      node.isApplyPaused = true;
+      onEntryExecuted(node, event.entryMs);
+      break;
+    case 'applyMore':
+      node.isApplyPaused = false;
+      break;
+    case 'slowEntry':
+      onSlowEntry(node, event.index);
+      break;
     case 'heal':
       onHeal(node, event.from, event.snapshot);
       break;
@@ -255,7 +273,8 @@ function dispatch(node: Node, event: Event): void {
       onRead(node, event.id);
       break;
     case 'logRead':
-      onLogRead(node, event.id, event.entries);
+      if (event.id === node.applyReading) onLogReadForApply(node, event.entries);
+      else if (node.role.name === 'leader') onLogReadForPeer(node, node.role, event.id, event.entries);
       break;
     case 'snapshotSaved':
       onSnapshotSaved(node, event.snapshot, event.compactTo);
@@ -316,10 +335,11 @@ function settle(node: Node): void {
  * Evicts entries that all followers have from the cache early, while they are still cheap to garbage-collect.
  */
 function evict({ log, role, limits, appliedIndex, applyLimit, commitIndex, durableIndex }: Node): void {
-  // If the driver has stopped applying at `applyLimit`, the committed entries after it would pile up. So they
-  // are evicted too, and read from disk later.
-  let unneeded = Math.min(applyLimit < commitIndex ? commitIndex : appliedIndex, durableIndex);
+  // A backlog of committed entries is evicted too, and read from disk later.
+  const hasBacklog = commitIndex > Math.min(applyLimit, appliedIndex + 1);
+  let unneeded = Math.min(hasBacklog ? commitIndex : appliedIndex, durableIndex);
   log.evict(asIndex(unneeded), limits.cacheBytes);
+  unneeded = Math.min(unneeded, applyLimit < commitIndex ? commitIndex : appliedIndex);
   if (role.name === 'leader')
     for (const { match } of role.progress.values()) unneeded = Math.min(unneeded, match);
   log.evict(asIndex(unneeded), limits.cacheBytes * UNNEEDED_SHARE);
@@ -327,6 +347,7 @@ function evict({ log, role, limits, appliedIndex, applyLimit, commitIndex, durab
 
 function onTick(node: Node): void {
   const { role } = node;
+  if (role.name !== 'leader' && isInGracePeriod(node)) return;
   if (node.forwardedReads.size > 0 || node.confirmedReads.length > 0) expireForwardedReads(node);
   if (role.name !== 'leader') {
     if (node.now >= node.electionDeadline) startPreVote(node);
@@ -568,51 +589,7 @@ function onPersisted(node: Node, sequence: number): void {
   if (node.role.name === 'leader') advanceCommit(node, node.role);
 }
 
-// --- Applying ----------------------------------------------------------------------------------------------
-
-/**
- * Hands committed, locally durable entries to the state machine. After a restart the entries are read from
- * disk first.
- */
-function applyCommitted(node: Node): void {
-  if (node.restoring !== null || node.applyReading !== null) return;
-  const to = asIndex(Math.min(node.commitIndex, node.durableIndex, node.applyLimit));
-  if (to <= node.appliedIndex) return;
-  const from = asIndex(node.appliedIndex + 1);
-  if (from < node.log.cacheFirst) {
-    node.applyReading = node.nextReadLogId++;
-    const last = asIndex(Math.min(to, node.log.cacheFirst - 1));
-    node.effects.push({
-      type: 'readLog',
-      id: node.applyReading,
-      from,
-      to: last,
-      maxBytes: node.limits.applyBytes,
-    });
-    return;
-  }
-  apply(node, node.log.slice(from, to, Number.POSITIVE_INFINITY));
-}
-
-function apply(node: Node, entries: readonly Entry[]): void {
-  node.effects.push({ type: 'apply', entries });
-  node.appliedIndex = entries.at(-1)?.index ?? node.appliedIndex;
-}
-
-function onLogRead(node: Node, id: number, entries: readonly Entry[]): void {
-  if (id === node.applyReading) {
-    node.applyReading = null;
-    const first: Index | undefined = entries[0]?.index;
-    invariant(
-      first === node.appliedIndex + 1,
-      () => `unexpected entry ${String(first)} read from disk: the applied index is ${node.appliedIndex}`,
-    );
-    // The driver may have lowered `applyLimit` while the entries were being read.
-    if (first <= node.applyLimit) apply(node, entries.slice(0, node.applyLimit - node.appliedIndex));
-  } else if (node.role.name === 'leader') {
-    onLogReadForPeer(node, node.role, id, entries);
-  }
-}
+// --- Reporting ---------------------------------------------------------------------------------------------
 
 function report(node: Node): void {
   const { reported, role, leader, term, log } = node;

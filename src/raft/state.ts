@@ -7,6 +7,7 @@ import type { Random } from './random.ts';
 import {
   type Configuration,
   type Effect,
+  type Entry,
   type HardState,
   type Index,
   type Member,
@@ -29,8 +30,8 @@ export interface Limits {
    */
   readonly uncommittedBytes: number;
   /**
-   * Maximum size of the applied, durable entries that are kept in memory for followers that are slightly
-   * behind.
+   * Maximum size of the committed, durable entries that are kept in memory, to be applied or for followers that
+   * are slightly behind.
    */
   readonly cacheBytes: number;
   /** Size of the entries that are read from disk and applied at a time while a restarted node catches up. */
@@ -237,6 +238,8 @@ export interface Leader {
   /** Id of the pending membership request. A change may be in progress without a request. */
   membershipRequest: number | null;
   lastIndexSamples: LastIndexSamples;
+  /** Unapplied entries whose commit is to be announced, oldest first; see `busy.ts`. */
+  readonly slowEntries: Index[];
 }
 
 export type Role =
@@ -331,6 +334,17 @@ export interface Node {
   fetching: { readonly from: NodeId; readonly snapshot: SnapshotMeta } | null;
   /** Id of the disk read in flight for entries to apply. */
   applyReading: number | null;
+  /** Committed entries that were read from disk and are not applied yet, newest first. */
+  readEntries: Entry[];
+  /** Nothing is applied until the next `applyMore` event. */
+  isApplyPaused: boolean;
+  /** When this node sends its next messages, if it is still busy then; see `busy.ts`. */
+  busyMessagesAt: number;
+  /**
+   * The grace period of `busy.ts`. A message that arrives after `freshAt` has not just waited in a socket, so
+   * it ends the period early.
+   */
+  readonly grace: { until: number; freshAt: number };
   nextReadLogId: number;
   /** Reads that wait for their index to be applied, oldest first. */
   confirmedReads: ConfirmedRead[];

@@ -312,6 +312,9 @@ interface EventBase {
  * - `fitness`: the unhealthy members, which have a disk, memory or clock problem and should not lead while
  *   another member can. May include this node. Valid until the next `fitness` event.
  * - `applyLimit`: no entry after this index is applied, and reads that need one fail. Infinity: no limit.
+ * - `applyPaused`: no entry is applied until `applyMore`. The last one took `entryMs`.
+ * - `applyMore`: apply the next entry, if there is one.
+ * - `slowEntry`: the entry that was just proposed may take long to apply.
  * - `heal`: fetch this member's snapshot, to get past the apply limit. The log must have its last entry.
  * - `message`: a message arrived from a peer.
  * - `persisted`: the disk work of the `persist` effect with this sequence number is durable.
@@ -336,6 +339,9 @@ export type Event = EventBase &
     | { readonly type: 'tick'; readonly diskLow: boolean }
     | { readonly type: 'fitness'; readonly unhealthy: ReadonlySet<NodeId> }
     | { readonly type: 'applyLimit'; readonly index: number }
+    | { readonly type: 'applyPaused'; readonly entryMs: number }
+    | { readonly type: 'applyMore' }
+    | { readonly type: 'slowEntry'; readonly index: Index }
     | { readonly type: 'heal'; readonly from: NodeId; readonly snapshot: SnapshotMeta }
     | { readonly type: 'message'; readonly from: NodeId; readonly message: Message }
     | { readonly type: 'persisted'; readonly sequence: number }
@@ -399,7 +405,8 @@ export interface Persist {
  * Everything that the core can request from its driver. The effects of one step are executed in order.
  *
  * - `send`: queue the message for the peer now; may be lost.
- * - `apply`: run these committed entries on the state machine, in order; contiguous with the ones before.
+ * - `apply`: run the next committed entry on the state machine. If it `hasMore`, report `applyMore`.
+ * - `commitAnnounced`: the next entry is slow. Report `applyMore` once the messages before have been sent.
  * - `restoreSnapshot`: replace the state machine by this snapshot, then report `snapshotRestored`. No `apply`
  *   and no `readReady` comes in between.
  * - `fetchSnapshot`: get the snapshot's file from that peer and make it durable, then `snapshotFetched` or
@@ -413,7 +420,8 @@ export interface Persist {
 export type Effect =
   | Persist
   | { readonly type: 'send'; readonly to: NodeId; readonly message: Message }
-  | { readonly type: 'apply'; readonly entries: readonly Entry[] }
+  | { readonly type: 'apply'; readonly entry: Entry; readonly hasMore: boolean }
+  | { readonly type: 'commitAnnounced' }
   | { readonly type: 'restoreSnapshot'; readonly snapshot: SnapshotMeta }
   | { readonly type: 'fetchSnapshot'; readonly from: NodeId; readonly snapshot: SnapshotMeta }
   | {

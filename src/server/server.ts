@@ -252,6 +252,7 @@ class Server {
       openTransactions: () => this.#shards?.transactions.open().prepares ?? [],
       shardDifferences: () => this.#shards?.settingDifferences() ?? [],
     });
+    meter.onProgress = driver.whileBusy;
     this.#users.attach(driver);
     api.attach(driver, store, wal.identity.clusterId);
     const forwarder = new Forwarder({

@@ -185,7 +185,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'apply-durable',
     fault: 'committed entries are applied before they are on this node’s own disk',
-    file: 'raft/node.ts',
+    file: 'raft/applying.ts',
     find: 'const to = asIndex(Math.min(node.commitIndex, node.durableIndex, node.applyLimit));',
     replace: 'const to = asIndex(Math.min(node.commitIndex, node.applyLimit));',
     world: 'core',

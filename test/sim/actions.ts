@@ -4,14 +4,14 @@
  * a subset of the list. Shrinking a failing run relies on this.
  */
 import { asNodeId, type MembershipChange, type Message, type NodeId } from '../../src/raft/types.ts';
-import type { Cluster } from './cluster.ts';
+import type { Cluster, SlowEntry } from './cluster.ts';
 import { loseTail, putBack, wipe } from './corruption.ts';
 import { beginQuiet } from './quiet.ts';
 import type { NetworkConditions } from './network.ts';
 import { describeChange } from './words.ts';
 
 export type Action =
-  | { readonly type: 'write'; readonly node: NodeId; readonly bytes: number }
+  | { readonly type: 'write'; readonly node: NodeId; readonly bytes: number; readonly slow?: SlowEntry }
   | { readonly type: 'read'; readonly node: NodeId }
   | { readonly type: 'transfer'; readonly node: NodeId; readonly to: NodeId | null }
   | { readonly type: 'crash'; readonly node: NodeId }
@@ -74,7 +74,7 @@ export function perform(cluster: Cluster, action: Action): void {
   switch (action.type) {
     case 'write': {
       const host = cluster.host(action.node);
-      if (isAwake(cluster, action.node)) cluster.propose(host, action.bytes);
+      if (isAwake(cluster, action.node)) cluster.propose(host, action.bytes, action.slow);
       break;
     }
     case 'read':
@@ -199,7 +199,7 @@ function isAwake(cluster: Cluster, node: NodeId): boolean {
 export function describe(action: Action): string {
   switch (action.type) {
     case 'write':
-      return `write ${action.node} ${action.bytes} bytes`;
+      return `write ${action.node} ${action.bytes} bytes${action.slow ? `, ${action.slow.ms.toFixed(0)} ms` : ''}`;
     case 'read':
       return `read ${action.node}`;
     case 'transfer':

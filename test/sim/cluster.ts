@@ -11,6 +11,7 @@
  *   checks.ts: invariants after every step      schedule.ts: virtual time
  * ```
  */
+import { whileBusy } from '../../src/raft/busy.ts';
 import { isVoter, membersOf, EMPTY_CONFIGURATION, standingOf } from '../../src/raft/configuration.ts';
 import { configurationOf, type Limits, type Node, openNode, step } from '../../src/raft/node.ts';
 import {
@@ -104,6 +105,20 @@ const COLD_READ_SLOWNESS = 20;
 /** Maximum duration of a log read, in ms: a disk that is slow to sync still reads quickly. */
 const READ_MS_MAX = 50;
 
+/** A node takes up to this many times as long for a slow entry as the fastest one. */
+export const SLOWNESS_MAX = 1.8;
+/** Time between two progress reports of a slow entry, in ms. */
+const PROGRESS_MS = 10;
+/** Keeps the pause of a busy process from ending before its entry does, in ms. */
+const AFTER_ENTRY_MS = 0.001;
+
+/** A write that takes virtual time to apply. */
+export interface SlowEntry {
+  readonly ms: number;
+  /** Whether the leader knows in advance that it is slow. */
+  readonly isExpected: boolean;
+}
+
 export class Host implements Process {
   readonly id: NodeId;
   disk: Disk;
@@ -125,6 +140,10 @@ export class Host implements Process {
   applied: Index = asIndex(0);
   state = 0;
   restoring: SnapshotMeta | null = null;
+  /** The slow entry that the process is applying, with its start by the node's own clock. */
+  running: { readonly startedAt: number; readonly until: number } | null = null;
+  /** Whether the node sends messages while it is busy. Over TLS it does not. */
+  sendsWhileBusy = true;
   savingSnapshot = false;
   /** Ids of the pending writes of clients connected to this node. */
   readonly proposals: Set<number> = new Set();
@@ -211,6 +230,8 @@ export class Cluster {
   onStepped: ((host: Host, event: Event, effects: readonly Effect[]) => void) | null = null;
   private readonly byId = new Map<NodeId, Host>();
   private nextChange = 1;
+  /** By the number of the write. */
+  readonly slowEntries: Map<number, SlowEntry> = new Map();
   /** Unhealthy nodes, which should not be leader. Each node is notified on its next tick. */
   unhealthy: ReadonlySet<NodeId> = new Set();
   /**
@@ -339,6 +360,7 @@ export class Cluster {
     host.pausedUntil = 0;
     host.unhealthy = null;
     host.restoring = null;
+    host.running = null;
     host.savingSnapshot = false;
     host.transfers = 0;
     host.changes.clear();
@@ -407,8 +429,9 @@ export class Cluster {
   }
 
   /** Sends a client's write to this node. Returns the number of the write. */
-  propose(host: Host, bytes = 0): number {
+  propose(host: Host, bytes = 0, slow?: SlowEntry): number {
     const id = this.checks.propose();
+    if (slow !== undefined) this.slowEntries.set(id, slow);
     host.proposals.add(id);
     this.coverage.count('writes proposed');
     this.step(host, { type: 'propose', now: this.clock(host), id, payload: payloadOf(id, bytes) });
@@ -473,6 +496,8 @@ export class Cluster {
   private step(host: Host, event: Event): void {
     const { node } = host;
     if (node === null) return;
+    // The checks of liveness also send requests to a busy node.
+    if (host.running !== null) this.finishEntry(host);
     const effects = this.guarded(host, () => step(node, event));
     const { log, term, commitIndex } = node;
     const view = { role: node.role.name, term, lastIndex: log.lastIndex, commit: commitIndex };
@@ -495,6 +520,54 @@ export class Cluster {
     );
     if (this.trace.steps % INSPECTION_STEPS === 0) this.checks.inspect(host, node);
     this.onStepped?.(host, event, effects);
+    for (const effect of effects) this.followUp(host, effect);
+  }
+
+  /** Reports the events that follow an effect immediately. */
+  private followUp(host: Host, effect: Effect): void {
+    if (effect.type === 'proposed' && this.slowEntries.get(effect.id)?.isExpected === true)
+      this.step(host, { type: 'slowEntry', now: this.clock(host), index: effect.index });
+    if (effect.type !== 'apply' || !host.isUp) return;
+    const { entry, hasMore } = effect;
+    const slow = entry.type === EntryType.batch ? this.slowEntries.get(proposalOf(entry)) : undefined;
+    if (slow !== undefined) this.runSlowly(host, slow.ms * host.random.between(1, SLOWNESS_MAX));
+    else if (hasMore) this.step(host, { type: 'applyMore', now: this.clock(host) });
+  }
+
+  /** Blocks the process for `ms`. Meanwhile it only sends the messages of a busy node. */
+  runSlowly(host: Host, ms: number): void {
+    this.coverage.count('slow entries applied');
+    this.trace.note(this.now, host.id, `is busy for ${ms.toFixed(0)} ms`);
+    const running = { startedAt: this.clock(host), until: this.now + ms + AFTER_ENTRY_MS };
+    host.running = running;
+    host.pausedUntil = Math.max(host.pausedUntil, running.until);
+    const progress = (leftMs: number): void => {
+      const { node } = host;
+      if (host.running !== running || node === null) return;
+      // A process that was frozen in the meantime has no chance to do anything.
+      if (host.pausedUntil > running.until) return this.schedule.after(0, host, () => this.finishEntry(host));
+      if (leftMs <= 0) return this.finishEntry(host);
+      for (const effect of whileBusy(node, this.clock(host))) {
+        if (effect.type === 'send' && !host.sendsWhileBusy) continue;
+        this.coverage.count('messages sent while busy');
+        this.perform(host, node, effect);
+      }
+      this.schedule.after(Math.min(leftMs, PROGRESS_MS), null, () => progress(leftMs - PROGRESS_MS));
+    };
+    progress(ms);
+  }
+
+  private finishEntry(host: Host): void {
+    const { running } = host;
+    if (running === null) return;
+    host.running = null;
+    const now = this.clock(host);
+    this.step(host, { type: 'applyPaused', now, entryMs: now - running.startedAt });
+    this.resumeApplying(host);
+  }
+
+  private resumeApplying(host: Host): void {
+    this.schedule.after(1, host, () => this.step(host, { type: 'applyMore', now: this.clock(host) }));
   }
 
   private recoveringChanged(host: Host, recovering: boolean): void {
@@ -531,8 +604,12 @@ export class Cluster {
           'DC',
           () => `${host.id} applies entries while a snapshot is being restored`,
         );
-        for (const entry of effect.entries) this.apply(host, entry);
-        this.considerSnapshot(host, node);
+        this.apply(host, effect.entry);
+        if (!effect.hasMore) this.considerSnapshot(host, node);
+        break;
+      case 'commitAnnounced':
+        this.coverage.count('slow entries announced');
+        this.resumeApplying(host);
         break;
       case 'restoreSnapshot':
         this.restore(host, effect.snapshot);

@@ -127,6 +127,9 @@ function eventWords(event: Event): string | null {
       return `could not fetch snapshot ${event.snapshot.index}`;
     case 'tick':
     case 'applyLimit':
+    case 'applyPaused':
+    case 'applyMore':
+    case 'slowEntry':
     case 'heal':
     case 'message':
     case 'persisted':
@@ -224,6 +227,7 @@ function effectWords(effect: Effect): string | null {
     case 'persist':
     case 'send':
     case 'apply':
+    case 'commitAnnounced':
     case 'readLog':
     case 'compact':
     case 'deferralTimer':

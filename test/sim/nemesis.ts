@@ -69,6 +69,8 @@ export interface Profile {
   readonly changeMs: number;
   /** Maximum padding of a write, in bytes. */
   readonly writeBytes: number;
+  /** Mean time between two writes that take long to apply. Infinity: there are none. */
+  readonly slowWriteMs: number;
   /** Longest time that a crashed node stays down. */
   readonly downMs: number;
 }
@@ -117,6 +119,7 @@ export function plan(seed: number, mutation: Mutation | null): { options: Cluste
     changeMs: electionMs * random.spread(1, 20),
     writeBytes: random.pick([0, 50, 300]),
     downMs: electionMs * random.spread(1, 20),
+    slowWriteMs: electionMs * Random.of(seed, 'slow entries').pick([2, 10, Infinity]),
   };
   return { options, profile };
 }
@@ -164,6 +167,7 @@ export class Nemesis {
     this.repeat(profile.writeMs, () => this.write());
     this.repeat(profile.readMs, () => this.readSomewhere());
     this.repeat(profile.faultMs, () => this.strike(this.random.pick(profile.faults)));
+    if (profile.slowWriteMs < Infinity) this.repeat(profile.slowWriteMs, () => this.writeSlowly());
     const { faults } = profile;
     if (faults.includes('membership')) this.repeat(profile.changeMs, () => this.changeMembership());
     cluster.onStepped = (host, _event, effects) => {
@@ -218,6 +222,14 @@ export class Nemesis {
   private write(): void {
     const host = this.random.chance(0.95) ? this.someLeader() : this.someHost();
     if (host !== null) this.writeTo(host, this.random.chance(0.05) ? 10 : 1);
+  }
+
+  private writeSlowly(): void {
+    const { cluster, random } = this;
+    const host = this.someLeader();
+    if (host === null || !this.isAwake(host) || this.quietUntil > cluster.now) return;
+    const slow = { ms: random.spread(10, 4 * cluster.options.electionMs), isExpected: random.chance(0.7) };
+    this.act({ type: 'write', node: host.id, bytes: 0, slow });
   }
 
   private writeTo(host: Host, writes: number): void {

@@ -3,7 +3,7 @@
  * down.
  */
 import type { NodeId } from '../../src/raft/types.ts';
-import type { Cluster } from './cluster.ts';
+import { type Cluster, SLOWNESS_MAX } from './cluster.ts';
 import { isWithinBound } from './corruption.ts';
 import { check } from './failure.ts';
 
@@ -23,7 +23,7 @@ export function clearFaults(cluster: Cluster): void {
     host.diskSpeed = cluster.options.hardware.disk;
     host.stallMs = 0;
     host.fullUntil = 0;
-    host.pausedUntil = Math.min(host.pausedUntil, cluster.now);
+    host.pausedUntil = Math.min(host.pausedUntil, host.running?.until ?? cluster.now);
     cluster.setClockRate(host, 1);
   }
 }
@@ -34,10 +34,12 @@ function servingMs(cluster: Cluster): number {
 }
 
 /** Returns the time in ms that a node may need to fetch and replay the longest log, entry by entry. */
-export function catchUpMs({ options, hosts }: Cluster): number {
+export function catchUpMs({ options, hosts, slowEntries }: Cluster): number {
   const { disk, link } = options.hardware;
   const entries = Math.max(...hosts.map((host) => host.disk.lastIndex));
-  return entries * (REPLAY_DISK_WRITES * disk.maxMs + 2 * link.maxMs);
+  let applyMs = 0;
+  for (const { ms } of slowEntries.values()) applyMs += ms * SLOWNESS_MAX;
+  return entries * (REPLAY_DISK_WRITES * disk.maxMs + 2 * link.maxMs) + applyMs;
 }
 
 /** Returns the length of a fault-free period in ms. */

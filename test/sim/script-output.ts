@@ -107,13 +107,13 @@ export class ScriptOutput {
         this.group(`${id} turns away (${effect.reason})`, this.nameOf(effect.id), null);
         this.open.delete(this.nameOf(effect.id));
         break;
-      case 'apply':
-        for (const entry of effect.entries) {
-          const name = this.names.get(proposalOf(entry));
-          if (name !== undefined && entry.payload.length > 0 && this.isOf(name, entry))
-            this.applied[entry.index] = name;
-        }
+      case 'apply': {
+        const { entry } = effect;
+        const name = this.names.get(proposalOf(entry));
+        if (name !== undefined && entry.payload.length > 0 && this.isOf(name, entry))
+          this.applied[entry.index] = name;
         break;
+      }
       case 'readReady':
         for (const _ of effect.ids) this.lines.push(`${id} serves a read: ${this.visibleOn(id)}`);
         break;

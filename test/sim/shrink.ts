@@ -215,6 +215,7 @@ function renamed(action: Action, from: NodeId, to: NodeId): Action {
 function simplerThan(action: Action): Action | null {
   switch (action.type) {
     case 'write':
+      if (action.slow !== undefined) return { type: 'write', node: action.node, bytes: action.bytes };
       return action.bytes === 0 ? null : { ...action, bytes: 0 };
     case 'weather': {
       const { minDelayMs, maxDelayMs } = action.weather;

@@ -128,7 +128,7 @@ function formatEffect(effect: Effect): string {
     case 'send':
       return `→ ${effect.to} ${formatMessage(effect.message)}`;
     case 'apply':
-      return `apply ${formatEntries(effect.entries)}`;
+      return `apply ${formatEntries([effect.entry])}`;
     case 'persist': {
       const { sequence, hardState, snapshot, entries, commit, replies } = effect;
       const parts = [`persist #${sequence}`];

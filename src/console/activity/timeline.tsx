@@ -15,6 +15,7 @@ const KINDS: Readonly<Record<TimelineEvent['kind'], string>> = {
   snapshot: 'Snapshots',
   alarm: 'Alarms',
   refusal: 'Rejections',
+  stall: 'Stalls',
   other: 'Other',
 };
 

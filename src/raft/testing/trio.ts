@@ -245,7 +245,8 @@ export class Trio {
       if (this.slowDisks.has(node.id)) this.#held.set(node.id, [...(this.#held.get(node.id) ?? []), effect]);
       else this.#persisted(node.id, effect);
     } else if (effect.type === 'apply') {
-      this.applied.get(node.id)!.push(...effect.entries);
+      this.applied.get(node.id)!.push(effect.entry);
+      if (effect.hasMore) this.#inbox.unshift({ to: node.id, event: { type: 'applyMore' } });
     } else if (effect.type === 'deferralTimer') {
       this.#timers.set(node.id, this.now + effect.ms);
     } else if (effect.type === 'readLog') {

@@ -10,6 +10,7 @@
  *   begin ─ GET GET INCR ─┬─ SUNION ─┬─ GET SET ─ end       each ┬ and the ends: one clock reading
  * ```
  */
+import type { Logger } from 'pino';
 import { copyOf } from '../../store/base/latin1.ts';
 import type { Call, CommandSpec } from '../../store/command.ts';
 import type { Clock } from '../clock.ts';
@@ -20,6 +21,7 @@ import { LatencyMonitor } from './latency.ts';
 import { Monitors } from './monitors.ts';
 import { RejectionCounts } from './rejection-counts.ts';
 import { SlowLog } from './slow-log.ts';
+import { type Caller, STALL_MS, Stalls } from './stalls.ts';
 import { dataCommandOf } from '../../store/table.ts';
 
 /** Maximum number of quick commands that are timed with one clock reading. */
@@ -31,6 +33,9 @@ const ERROR_NAMES_MAX = 128;
 /** Scripts can return errors with any code. A longer one is counted by its start. */
 const ERROR_NAME_BYTES_MAX = 128;
 
+/** Number of distinct commands that are named for a slow transaction. */
+const SUMMARY_COMMANDS_MAX = 5;
+
 /** Writes that replace a value are short whatever the old value is, like commands with the flag `fast`. */
 const QUICK: ReadonlySet<string> = new Set(['set', 'setex', 'psetex', 'getset']);
 
@@ -38,24 +43,20 @@ const NO_FLAGS = { flags: [] };
 /** The command under which the statistics count a transaction. */
 const EXEC: Pick<CommandSpec, 'name' | 'flags'> = { name: 'exec', flags: [] };
 
-/** A client, for SLOWLOG. */
-export interface Caller {
-  readonly remoteAddress?: string;
-  readonly name?: string;
-}
-
 export class CommandStatistics {
   calls = 0;
   /** Calls that were rejected before they ran. `failed`: calls that ran and replied with an error. */
   rejected = 0;
   failed = 0;
   microseconds = 0;
+  readonly name: string;
   readonly quick: boolean;
   readonly fast: boolean;
   readonly logged: boolean;
   histogram: Histogram | null = null;
 
   constructor({ name, flags }: Pick<CommandSpec, 'name' | 'flags'>) {
+    this.name = name;
     this.fast = flags.includes('fast');
     this.quick = this.fast || QUICK.has(name);
     this.logged = !flags.includes('skip_slowlog');
@@ -79,6 +80,7 @@ export class Activity {
   readonly slowLog: SlowLog = new SlowLog();
   readonly latency: LatencyMonitor = new LatencyMonitor();
   readonly monitors: Monitors = new Monitors();
+  readonly stalls: Stalls;
   /** Only `/metrics` shows `rejections` and `durations`, and neither is ever reset. */
   readonly rejections: RejectionCounts = new RejectionCounts();
   readonly durations: Readonly<Record<'fsync' | 'commit' | 'apply' | 'readRound', Durations>> = {
@@ -107,8 +109,14 @@ export class Activity {
   #last: object | null = null;
   #ofLast: CommandStatistics | null = null;
 
-  constructor(clock: Pick<Clock, 'monotonic' | 'wall'>) {
+  /** When the running transaction began; null outside of one. */
+  #transactionAt: number | null = null;
+  /** The error reply of the running request, if it was stopped at a step limit. */
+  #stopError: string | null = null;
+
+  constructor(clock: Pick<Clock, 'monotonic' | 'wall'>, logger: Pick<Logger, 'warn'> | null = null) {
     this.#clock = clock;
+    this.stalls = new Stalls(clock, logger);
   }
 
   /** Applies the settings. */
@@ -171,7 +179,7 @@ export class Activity {
       this.#errorsSeen = this.#errorCount;
       ran.failed += 1;
     }
-    if (ran.quick && !this.#exact) {
+    if (ran.quick && !this.#exact && this.#stopError === null) {
       this.#run.push(ran);
       if (this.#run.length === RUN_MAX) this.#endRun();
       return;
@@ -180,7 +188,9 @@ export class Activity {
     const microseconds = (now - this.#clockReadAt) * 1000;
     this.#clockReadAt = now;
     ran.took(microseconds, Histogram.bucketOf(microseconds));
-    if (this.#slowerThan >= 0 && microseconds >= this.#slowerThan && ran.logged)
+    const isReported = this.#transactionAt === null && this.#mustReport(microseconds / 1000);
+    if (isReported) this.#report(ran.name.toUpperCase(), caller, microseconds / 1000);
+    if (this.#slowerThan >= 0 && (isReported || microseconds >= this.#slowerThan) && ran.logged)
       this.slowLog.add(Math.round(microseconds), args, caller, this.#seconds());
     if (this.latency.threshold > 0)
       this.latency.add(ran.fast ? 'fast-command' : 'command', microseconds / 1000, this.#seconds());
@@ -189,11 +199,36 @@ export class Activity {
   /** Call before each transaction. Its commands are reported with `starts` and `ran`. */
   transactionStarts(): void {
     this.counts(EXEC);
+    // The clock was last read before at most a few quick commands.
+    this.#transactionAt = this.#clockReadAt;
   }
 
-  /** Call after each transaction. */
-  transactionRan(_calls: readonly Call[], _caller: Caller): void {
-    this.#running = null;
+  /** Call after each transaction. Its commands may all be too fast for SLOWLOG, so a stall gets an entry. */
+  transactionRan(calls: readonly Call[], caller: Caller): void {
+    const startedAt = this.#transactionAt ?? this.#clockReadAt;
+    this.#transactionAt = null;
+    // The command that was stopped has not been timed.
+    if (this.#stopError !== null) this.#clockReadAt = this.#clock.monotonic();
+    const ms = this.#clockReadAt - startedAt;
+    if (!this.#mustReport(ms)) return;
+    const summary = summaryOf(calls);
+    this.#report(`EXEC ${summary}`, caller, ms);
+    if (this.#slowerThan >= 0)
+      this.slowLog.add(Math.round(ms * 1000), ['EXEC', summary], caller, this.#seconds());
+  }
+
+  /** Called when the store stops a request at a step limit. */
+  readonly stopped = (error: string): void => {
+    if (this.#isRunning) this.#stopError = error;
+  };
+
+  #mustReport(ms: number): boolean {
+    return ms >= STALL_MS || this.#stopError !== null;
+  }
+
+  #report(command: string, caller: Caller, ms: number): void {
+    this.stalls.addRequest(command, caller, ms, this.#stopError);
+    this.#stopError = null;
   }
 
   /** Called when the running command continues as another command. Only that other command is counted. */
@@ -204,6 +239,7 @@ export class Activity {
   /** Call after the last command. */
   end(): void {
     this.#isRunning = false;
+    this.#stopError = null;
     if (this.#run.length > 0) this.#endRun();
   }
 
@@ -263,4 +299,14 @@ export class Activity {
   #seconds(): number {
     return Math.floor(this.#clock.wall() / 1000);
   }
+}
+
+/** Returns the most frequent commands of a transaction, such as `(400 LREM, 2 SET)`. */
+function summaryOf(calls: readonly Call[]): string {
+  const counts = new Map<string, number>();
+  for (const { command } of calls) counts.set(command.name, (counts.get(command.name) ?? 0) + 1);
+  const parts = [...counts]
+    .sort((a, b) => b[1] - a[1])
+    .map(([name, count]) => `${count} ${name.toUpperCase()}`);
+  return `(${parts.slice(0, SUMMARY_COMMANDS_MAX).join(', ')}${parts.length > SUMMARY_COMMANDS_MAX ? ', ...' : ''})`;
 }

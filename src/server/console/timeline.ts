@@ -42,6 +42,7 @@ export class Timeline {
 function kindOf(fields: LogRecord): TimelineEvent['kind'] {
   if ('alarm' in fields) return 'alarm';
   if ('refused' in fields) return 'refusal';
+  if (fields['topic'] === 'stall') return 'stall';
   if ('leader' in fields || fields['topic'] === 'leadership') return 'election';
   if ('voters' in fields || 'peer' in fields) return 'member';
   return fields['topic'] === 'snapshot' || fields['topic'] === 'backup' ? 'snapshot' : 'other';

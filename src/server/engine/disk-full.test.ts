@@ -77,6 +77,7 @@ async function start(): Promise<World> {
       setPeers: () => undefined,
       send: () => undefined,
       connected: () => false,
+      flush: () => undefined,
       problem: () => null,
       cause: () => null,
       urlOf: () => null,

@@ -1,6 +1,6 @@
 /** The settings and dependencies of the driver. */
 import type { Node } from '../../raft/node.ts';
-import type { Effect, Event, GroupId, Recovered } from '../../raft/types.ts';
+import type { Effect, Entry, Event, GroupId, Recovered } from '../../raft/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { MembersOptions } from '../health/members.ts';
 import type { ClusterVersionOptions } from '../health/upgrade.ts';
@@ -12,7 +12,7 @@ import type { SnapshotterOptions } from './snapshotter.ts';
 /** The part of the transport that the driver needs. */
 export type Peers = Pick<
   Transport,
-  'send' | 'setPeers' | 'connected' | 'problem' | 'cause' | 'urlOf' | 'fetchSnapshot'
+  'send' | 'flush' | 'setPeers' | 'connected' | 'problem' | 'cause' | 'urlOf' | 'fetchSnapshot'
 >;
 
 export interface DriverOptions
@@ -41,6 +41,8 @@ export interface DriverOptions
   readonly settings: string;
   /** Called at most once, when the process must exit. The driver does nothing after that. */
   readonly onFatal: (error: unknown) => void;
+  /** Returns how long an entry has taken, for a simulation in which the clock stands still meanwhile. */
+  readonly simulatedApplyMs?: (entry: Entry) => number;
   /** Sees every step of the core, before its effects are carried out. */
   readonly onStepped?: (node: Node, event: Event, effects: readonly Effect[]) => void;
 }

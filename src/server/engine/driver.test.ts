@@ -1,5 +1,7 @@
+import { setImmediate } from 'node:timers/promises';
 import { pino } from 'pino';
 import { beforeEach, expect, test } from 'vitest';
+import { BUSY_MS } from '../../raft/busy.ts';
 import { encodeConfiguration } from '../../raft/configuration.ts';
 import {
   asGroupId,
@@ -16,8 +18,10 @@ import { BatchEncoder } from '../../store/encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import type { Wal } from '../../wal/wal.ts';
+import { STALL_MS } from '../activity/stalls.ts';
 import { systemClock } from '../clock.ts';
 import { RecordingClient, requestOf } from '../testing/requests.ts';
+import { APPLY_SLICE_MS } from './apply-pacer.ts';
 import type { DriverOptions, Peers } from './driver-options.ts';
 import { Driver } from './driver.ts';
 import { newConfiguration, memberOf, numberedMembers } from '../../raft/testing/configurations.ts';
@@ -95,6 +99,7 @@ const peers = {
   setPeers: (members, removed) => told.push(`${members.map((one) => one.id).join()} not ${removed.join()}`),
   send: () => undefined,
   connected: () => false,
+  flush: () => undefined,
   problem: () => null,
   cause: () => null,
   urlOf: () => null,
@@ -115,11 +120,11 @@ function open(
     hardState: { term, vote: null, recovering: false },
     snapshot: null,
     firstIndex: asIndex(1),
-    lastIndex: asIndex(2),
+    lastIndex: asIndex(log.lastIndex),
     compacted: { index: asIndex(0), term: asTerm(0) },
     termRuns: [{ term, first: asIndex(1) }],
     configurations: [{ index: asIndex(1), configuration: { ...configuration, voters } }],
-    commit: asIndex(2),
+    commit: asIndex(log.lastIndex),
   };
   return new Driver(
     {
@@ -188,6 +193,61 @@ test('rereads and applies entries whose read was interrupted by a change later i
   expect(store.size).toBe(1);
   expect(fatal).toEqual([]);
   log.writes[0]!.resolve();
+  await driver.stop();
+});
+
+test('the event loop runs while a backlog of slow entries is applied, and a stall is logged', async () => {
+  for (let index = 3; index <= 20; index++) log.entries.push({ ...log.entries[1]!, index: asIndex(index) });
+  const lines: string[] = [];
+  const driver = open(undefined, (line) => lines.push(line));
+  const endEntry = store.endEntry.bind(store);
+  store.endEntry = () => {
+    passedMs += store.appliedIndex === 10 ? STALL_MS : APPLY_SLICE_MS;
+    endEntry();
+  };
+  driver.start();
+  const seen = new Set<number>();
+  for (; store.appliedIndex < 20; await setImmediate()) seen.add(store.appliedIndex);
+  expect([...seen].filter((index) => index > 0)).toEqual(Array.from({ length: 19 }, (_, at) => at + 1));
+  expect(lines.filter((line) => /entry \d+ blocked this node for \d+ ms/.test(line))).toHaveLength(1);
+  log.writes[0]!.resolve();
+  await written(driver, () => driver.caughtUp);
+  await driver.stop();
+});
+
+test('a leader sends the commit of a slow entry a turn before it applies it, and heartbeats while it is busy', async () => {
+  const follower = asNodeId('n2');
+  const sent: string[] = [];
+  const send = (_to: NodeId, message: Message): void => {
+    const { term } = message;
+    sent.push(message.type === 'append' ? `commit ${message.commit}` : message.type);
+    if (message.type === 'voteRequest')
+      driver.onMessage(follower, { type: 'voteReply', term, granted: true });
+    if (message.type !== 'append') return;
+    const match = asIndex(message.prevIndex + message.entries.length);
+    driver.onMessage(follower, { type: 'appendReply', term, result: { ok: true, match } });
+  };
+  const flush = (): void => void sent.push('flush');
+  const driver = open(undefined, undefined, { ...peers, connected: () => true, send, flush }, [follower]);
+  driver.start();
+  driver.onMessage(follower, { type: 'timeoutNow', term });
+  await written(driver, () => store.appliedIndex === 3);
+  const client = new RecordingClient();
+  driver.submit('log', requestOf('SETRANGE text 10000 x', client));
+  await written(driver, () => store.appliedIndex === 4);
+  const writes = log.writes.length;
+
+  driver.submit('log', requestOf('LCS text text LEN', client));
+  while (log.writes.length === writes) await setImmediate();
+  log.writes.at(-1)!.resolve();
+  while (!sent.includes('commit 5') && store.appliedIndex < 5) await Promise.resolve();
+  expect(store.appliedIndex).toBe(4);
+  await written(driver, () => store.appliedIndex === 5);
+
+  sent.length = 0;
+  passedMs += BUSY_MS;
+  driver.whileBusy();
+  expect(sent.slice(-2)).toEqual(['heartbeat', 'flush']);
   await driver.stop();
 });
 

@@ -15,6 +15,7 @@
  * what the core believed, and nothing more was promised.
  */
 import { FitCheck } from '../../memory/fit-check.ts';
+import { whileBusy } from '../../raft/busy.ts';
 import { isDiskStuck } from '../../raft/election.ts';
 import { configurationOf, type Node, openNode, step } from '../../raft/node.ts';
 import {
@@ -42,6 +43,7 @@ import { Rescue } from '../rescue/rescue.ts';
 import { SKIP_PROPOSAL, SkipCommand } from '../rescue/skip-command.ts';
 import type { SkipRecord } from '../rescue/skip-records.ts';
 import type { NodeAddress, NodeStatus, SnapshotStatus, Stuck } from '../status.ts';
+import { ApplyPacer, SLOW_ENTRY_STEPS } from './apply-pacer.ts';
 import { BlockedClients } from './blocked-clients.ts';
 import { DiskSpace } from './disk-space.ts';
 import type { DriverOptions, Peers } from './driver-options.ts';
@@ -97,6 +99,7 @@ export class Driver implements Engine {
   readonly #changes = new PendingChanges();
   readonly #fitCheck: FitCheck;
   readonly #ticker: Ticker;
+  readonly #pacer: ApplyPacer;
   readonly #events: Plain<Event>[] = [];
   #stepping = false;
   #stopped = false;
@@ -123,6 +126,7 @@ export class Driver implements Engine {
     const electionMs = heartbeatMs * ELECTION_HEARTBEATS;
     this.#node = openNode({ id, heartbeatMs, electionMs, seed }, options.recovered, clock.monotonic());
     this.#ticker = new Ticker(this.#node, clock, () => this.#tick());
+    this.#pacer = new ApplyPacer(clock, () => this.#step({ type: 'applyMore' }));
     this.#recovering = this.#node.recovering;
     this.#rescue = new Rescue(this.#node, logger, options.crashes);
     this.isStuck = this.#rescue.stuck !== null;
@@ -153,7 +157,7 @@ export class Driver implements Engine {
       isStuck: () => this.isStuck,
     });
     this.blocked = new BlockedClients({ store, clock, events: this.events });
-    this.activity = new Activity(clock);
+    this.activity = new Activity(clock, logger);
     this.events.watchSettings(() => this.activity.configure((name) => Number(store.setting(name))));
     this.#requests = new Requests({
       store,
@@ -588,12 +592,15 @@ export class Driver implements Engine {
         this.#peers.send(effect.to, effect.message);
         break;
       case 'apply':
-        this.#applyAll(effect.entries);
-        if (!this.#stopped) this.snapshotter.takeIfDue();
+        this.#applyNext(effect.entry, effect.hasMore);
+        break;
+      case 'commitAnnounced':
+        this.#pacer.commitAnnounced();
         break;
       case 'proposed':
         if (effect.id === SKIP_PROPOSAL) this.#skipCommand.onProposal(effect);
-        else this.#requests.proposed(effect.id, effect.index, effect.term);
+        else if (this.#requests.proposed(effect.id, effect.index, effect.term) > SLOW_ENTRY_STEPS)
+          this.#step({ type: 'slowEntry', index: effect.index });
         break;
       case 'rejected':
         if (effect.id === SKIP_PROPOSAL) this.#skipCommand.onProposal(effect);
@@ -675,13 +682,35 @@ export class Driver implements Engine {
 
   // --- State machine ---------------------------------------------------------------------------------------
 
-  #applyAll(entries: readonly Entry[]): void {
+  #applyNext(entry: Entry, hasMore: boolean): void {
+    const { clock } = this.#options;
+    const startedAt = clock.monotonic();
     try {
-      for (const entry of entries) this.#apply(entry);
+      this.#apply(entry);
     } finally {
       this.#rescue.idle(this.store.appliedIndex);
     }
+    if (this.#stopped) return;
+    const ms = this.#options.simulatedApplyMs?.(entry) ?? clock.monotonic() - startedAt;
+    this.activity.stalls.addEntry(entry.index, ms);
+    this.snapshotter.applied(entry.payload.length, ms);
+    this.snapshotter.takeIfDue();
+    const next = this.#pacer.applied(ms, hasMore);
+    // Any other event would let the core apply another entry, or hold the time of this one against its peers.
+    if (next !== null) this.#events.unshift(next);
   }
+
+  /** Call often while a request runs, so that the node keeps sending heartbeats: see `raft/busy.ts`. */
+  readonly whileBusy = (): void => {
+    if (this.#stopped) return;
+    const effects = whileBusy(this.#node, this.#options.clock.monotonic());
+    if (effects.length === 0) return;
+    for (const effect of effects) {
+      if (effect.type === 'send') this.#peers.send(effect.to, effect.message);
+      else if (effect.type === 'readLog') this.#background(this.#readLog(effect));
+    }
+    this.#peers.flush();
+  };
 
   #apply(entry: Entry): void {
     allocating(ENTRY_COPIES * entry.payload.length);
@@ -698,7 +727,6 @@ export class Driver implements Engine {
       // This may be the first entry of a new leader, which its writes wait for.
       this.#options.clock.soon(() => this.#requests.flush());
     }
-    this.snapshotter.applied(entry.payload.length);
     this.replicaCheck.applied();
     // During log replay, the data must fit in memory. After that, the leader enforces the limit.
     if (!this.caughtUp && this.#options.heap !== undefined)

@@ -6,7 +6,7 @@ import { StateMachine } from '../../store/state-machine.ts';
 import { dataCommands } from '../../store/table.ts';
 import { type Wal, WalError, type WalErrorCode } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
-import { Snapshotter, type SnapshotterOptions } from './snapshotter.ts';
+import { SNAPSHOT_APPLY_MS, Snapshotter, type SnapshotterOptions } from './snapshotter.ts';
 import { applyEntry } from '../testing/requests.ts';
 
 const state = {
@@ -57,7 +57,7 @@ function onFailingDisk(code: WalErrorCode): {
     store,
     wal,
   });
-  snapshotter.applied(10);
+  snapshotter.applied(10, 0);
   return { snapshotter, store, aborted: () => aborted };
 }
 
@@ -67,7 +67,7 @@ test('without disk space for a snapshot, the log keeps growing and the snapshot 
   expect(await snapshotter.take(state, null)).toBe(false);
   expect(aborted()).toBe(true);
   expect(snapshotter.isDue(null)).toBe(false);
-  snapshotter.applied(10);
+  snapshotter.applied(10, 0);
   expect(snapshotter.isDue(null)).toBe(true);
   // The store is free for the next snapshot.
   store.startSnapshot().cancel();
@@ -78,7 +78,7 @@ test('on a nearly full disk, a snapshot is due if it fits and frees a segment, a
   await snapshotter.take(state, null);
   const room = store.bytes + 100;
   expect(snapshotter.isDue(1e9)).toBe(false);
-  for (let at = 0; at < 9; at += 1) snapshotter.applied(10);
+  for (let at = 0; at < 9; at += 1) snapshotter.applied(10, 0);
   await snapshotter.take(state, room);
   expect(snapshotter.isDue(room + 99)).toBe(false);
   expect(snapshotter.isDue(room + 100)).toBe(true);
@@ -108,7 +108,7 @@ test('a requested snapshot joins the one in progress, and is skipped if nothing 
     node: { log, appliedIndex: state.index, restoring: null } as unknown as SnapshotterOptions['node'],
     onTaken: (taken) => (log.snapshot = taken),
   });
-  snapshotter.applied(10);
+  snapshotter.applied(10, 0);
   snapshotter.takeIfDue();
   const asked = snapshotter.takeNow();
   expect(snapshotter.status).toMatchObject({ inProgress: true, taken: 0 });
@@ -127,6 +127,18 @@ test('any disk error other than a full disk is fatal', async () => {
   expect(aborted()).toBe(true);
 });
 
+test('a snapshot is due when the entries since the last one have taken long to apply', async () => {
+  const { store } = onFailingDisk('WAL_FULL');
+  const wal = { createSnapshot: () => Promise.reject(new WalError('WAL_FULL', 'no')) } as unknown as Wal;
+  const snapshotter = snapshotterWith({ store, wal, snapshotEntries: 1000 });
+  snapshotter.applied(10, SNAPSHOT_APPLY_MS - 1);
+  expect(snapshotter.isDue(null)).toBe(false);
+  snapshotter.applied(10, 1);
+  expect(snapshotter.isDue(null)).toBe(true);
+  await snapshotter.take(state, null);
+  expect(snapshotter.isDue(null)).toBe(false);
+});
+
 test('when the data exceeds the snapshot threshold, the next snapshot is due once the log is as large as the data', () => {
   const due = (bytes: number | null, entries: number, each: number) => {
     const snapshotter = snapshotterWith({
@@ -134,7 +146,7 @@ test('when the data exceeds the snapshot threshold, the next snapshot is due onc
       snapshotBytes: 1000,
       snapshot: bytes === null ? null : { index: asIndex(0), bytes },
     });
-    for (let at = 0; at < entries; at++) snapshotter.applied(each);
+    for (let at = 0; at < entries; at++) snapshotter.applied(each, 0);
     return snapshotter.isDue(null);
   };
   expect(due(null, 10, 1)).toBe(true);
@@ -284,7 +296,7 @@ test('a snapshot starts again with the current state when most of the data are d
     store.beginEntry(++node.appliedIndex, 1);
     store.execute(dataCommands.get(args[0]!)!, args, noReply);
     store.endEntry();
-    snapshotter.applied(10);
+    snapshotter.applied(10, 0);
   };
   apply('set', 'large', 'x'.repeat(1e6));
   const taken = snapshotter.takeNow();

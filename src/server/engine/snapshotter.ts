@@ -25,6 +25,10 @@ const SLICE_BYTES_MAX = 512 * 1024;
  * keys have changed.
  */
 const WRITE_SPEED_FACTOR = 3;
+/** Slow entries leave few turns of the event loop, so a slice also grows by this for each ms that they took. */
+const SLICE_BYTES_PER_APPLY_MS = 10 * 1024;
+/** A snapshot is due when replaying the entries since the last one would take this long. */
+export const SNAPSHOT_APPLY_MS: number = 10_000;
 /** While clients write, a slice is followed by a pause. */
 const PAUSE_MS = 1;
 /**
@@ -82,6 +86,7 @@ export class Snapshotter {
   readonly #options: SnapshotterOptions;
   #entriesSince = 0;
   #bytesSince = 0;
+  #applyMsSince = 0;
   /** Bytes of entries since the last snapshot that is on the disk. */
   #bytesUncovered = 0;
   /**
@@ -119,8 +124,9 @@ export class Snapshotter {
     return { ...this.#history, inProgress: this.#taking !== null };
   }
 
-  /** Counts an applied entry. */
-  applied(bytes: number): void {
+  /** Counts an applied entry, which took `ms`. */
+  applied(bytes: number, ms: number): void {
+    this.#applyMsSince += ms;
     this.#entriesSince += 1;
     this.#bytesSince += bytes;
     this.#bytesUncovered += bytes;
@@ -182,9 +188,10 @@ export class Snapshotter {
       return true;
     if (freeBytes !== null && this.#wouldFreeSpace(freeBytes)) return true;
     const { snapshotEntries, snapshotBytes } = this.#options;
-    // When the last snapshot is larger than `snapshotBytes`, both thresholds grow in proportion. So snapshots
+    // When the last snapshot is larger than `snapshotBytes`, all thresholds grow in proportion. So snapshots
     // never cause more disk writes than the log does, however large the data is.
     const growth = Math.max(1, this.#last.bytes / snapshotBytes);
+    if (this.#applyMsSince >= SNAPSHOT_APPLY_MS * growth) return true;
     return this.#entriesSince >= snapshotEntries * growth || this.#bytesSince >= snapshotBytes * growth;
   }
 
@@ -228,6 +235,7 @@ export class Snapshotter {
     this.#dropsLog = false;
     this.#entriesSince = 0;
     this.#bytesSince = 0;
+    this.#applyMsSince = 0;
     const startedAt = clock.monotonic();
     let snapshot: SnapshotMeta | null = null;
     try {
@@ -267,18 +275,20 @@ export class Snapshotter {
     return true;
   }
 
+  /** How much of the snapshot in progress should be written by now. */
+  get #paceBytes(): number {
+    return WRITE_SPEED_FACTOR * this.#bytesSince + SLICE_BYTES_PER_APPLY_MS * this.#applyMsSince;
+  }
+
   /** Returns null when the snapshot was aborted. Removes an unfinished file. */
   async #write(state: AppliedState, taking: SnapshotInProgress): Promise<SnapshotMeta | null> {
     const { store, wal, clock } = this.#options;
     const writer = await wal.createSnapshot(state);
     try {
-      for (let logged = this.#bytesSince; !taking.aborted; ) {
+      for (let paced = this.#paceBytes; !taking.aborted; ) {
         const { heldBytes } = taking.encoder;
-        const due =
-          heldBytes > store.bytes * HELD_SHARE_MAX
-            ? Infinity
-            : WRITE_SPEED_FACTOR * (this.#bytesSince - logged);
-        logged = this.#bytesSince;
+        const due = heldBytes > store.bytes * HELD_SHARE_MAX ? Infinity : this.#paceBytes - paced;
+        paced = this.#paceBytes;
         const block = taking.encoder.next(Math.min(Math.max(due, SLICE_BYTES_MIN), SLICE_BYTES_MAX));
         if (block === null) return await writer.finish();
         await writer.write(block);
@@ -302,6 +312,7 @@ export class Snapshotter {
     await restoreStore(store, wal, snapshot, clock);
     this.#entriesSince = 0;
     this.#bytesSince = 0;
+    this.#applyMsSince = 0;
     this.#bytesUncovered = 0;
     this.#last = snapshot;
     this.dataBytes = store.bytes;

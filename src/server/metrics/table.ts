@@ -218,6 +218,21 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
     read: ({ driver }) => driver?.activity.rejections.byReason,
   },
   {
+    name: 'kvorum_stopped_requests_total',
+    help: 'Requests that were stopped at `request-step-limit` or `script-step-limit`, counted on the node that ran them for their client.',
+    read: ({ driver }) => driver?.activity.stalls.stoppedRequests,
+  },
+  {
+    name: 'kvorum_stalls_total',
+    help: 'Requests and entries that blocked this node for half a second or more. The log names each.',
+    read: ({ driver }) => driver?.activity.stalls.count,
+  },
+  {
+    name: 'kvorum_stall_seconds_total',
+    help: 'Total duration of the stalls.',
+    read: ({ driver }) => driver?.activity.stalls.seconds,
+  },
+  {
     name: 'kvorum_error_replies_total',
     resets: true,
     help: 'Error replies of all kinds, rejections included.',

@@ -18,6 +18,7 @@ export const NODE_SCENARIOS = [
   'crashes in a disk operation',
   'crashes during a start',
   'pauses',
+  'slow entries',
   'partitions',
   'disk stalls',
   'clocks stepped',

@@ -197,6 +197,7 @@ export class Machine implements Subject, Process {
         urls: new Map(),
         settings: '',
         onFatal: (error) => this.ended(error),
+        simulatedApplyMs: (entry) => world.runEntry(this, entry),
         onStepped: (node, event, effects) => this.#stepped(node, event, effects),
       },
       peers,

@@ -126,6 +126,7 @@ export class NodeNemesis {
       for (const machine of this.#skewedClocks) this.#changeClock(machine);
     // Corrupt network data from the start, because few snapshots are sent and most of them early in the run.
     if (profile.faults.includes('wire')) this.#inject('wire');
+    world.slowEntryRate = Random.of(world.options.seed, 'slow entries').pick([0, 0, 0.005, 0.03]);
     this.#scheduleNextFault();
     if (profile.faults.includes('aimedCrash')) {
       world.onStepped = (machine, effects) => this.#crashAfterEffects(machine, effects);
@@ -152,6 +153,7 @@ export class NodeNemesis {
     };
     world.network.heal();
     world.network.weather = HEALTHY_NETWORK;
+    world.slowEntryRate = 0;
     world.frameCorruptionRate = 0;
     world.chunkTroubleRate = 0;
     world.chunkCorruptionRate = 0;

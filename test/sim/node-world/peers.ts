@@ -35,6 +35,8 @@ export class PeersOf implements Peers {
     return this.#world.machine(peer)?.isUp === true && !this.#world.network.isCut(peer, this.#machine.id);
   }
 
+  flush(): void {}
+
   problem(): null {
     return null;
   }

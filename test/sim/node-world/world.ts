@@ -121,6 +121,8 @@ export class NodeWorld {
   readonly machines: readonly Machine[];
   readonly checks: Checks;
   readonly oracle: Oracle = new Oracle();
+  /** The share of entries that take virtual time to apply. */
+  slowEntryRate = 0;
   readonly queues: Queues = new Queues();
   readonly clients: readonly SimulatedClient[];
   readonly waiters: readonly WaitingClient[];
@@ -382,6 +384,18 @@ export class NodeWorld {
     const until = Math.max(machine.pausedUntil, this.now + ms);
     machine.storage.paused(until - Math.max(machine.pausedUntil, this.now));
     machine.pausedUntil = until;
+  }
+
+  /** Returns how long the entry takes, and blocks the process for that time. */
+  runEntry(machine: Machine, { index, term }: Entry): number {
+    if (this.slowEntryRate === 0) return 0;
+    const random = Random.of(this.options.seed, `entry ${index} ${term}`);
+    if (!random.chance(this.slowEntryRate)) return 0;
+    const electionMs = this.options.heartbeatMs * ELECTION_HEARTBEATS;
+    const ms = random.spread(10, 3 * electionMs) * this.random.between(1, 1.5);
+    this.coverage.count('slow entries');
+    this.pause(machine, ms);
+    return ms;
   }
 
   /** Handles a process that exited with a fatal error. */
@@ -649,7 +663,7 @@ export class NodeWorld {
           'DC',
           () => `${machine.id} applies entries while a snapshot is being restored`,
         );
-        for (const entry of effect.entries) this.#apply(machine, entry);
+        this.#apply(machine, effect.entry);
         this.#changed = machine;
         break;
       case 'readReady':

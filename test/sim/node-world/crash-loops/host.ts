@@ -204,6 +204,7 @@ export class Host implements Process {
     return {
       setPeers: () => {},
       connected: (peer) => world.areConnected(world.host(peer), this),
+      flush: () => undefined,
       problem: () => null,
       cause: () => null,
       urlOf: () => null,

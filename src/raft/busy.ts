@@ -1,0 +1,100 @@
+/**
+ * Keeps the leader while members are busy with a slow request. Replacing it would not help, because the next
+ * leader has to run the same entry.
+ *
+ * ```
+ *   leader     announce ─┬─ entry, T ────────────┬─ grace period, T ─┤
+ *                        └ heartbeats ┘          │
+ *   follower             ├─ entry, T ──────────┬─┴ grace period, T ┤
+ * ```
+ *
+ * - The leader announces the commit of a slow entry before it applies it, so that all members run it at the
+ *   same time.
+ * - A busy member keeps sending heartbeats or replies, but only for a limited time. So a leader that is busy
+ *   alone, for example in an endless loop, is still replaced.
+ * - After an entry that took T, a member tolerates the silence of the others for another T, because they may
+ *   be slower.
+ *
+ * Only timeouts move, so safety is not affected.
+ */
+import { quorumValue } from './configuration.ts';
+import { endDeferral } from './deferral.ts';
+import { broadcastCommit, broadcastHeartbeats } from './replication.ts';
+import { type Leader, type Node, send } from './state.ts';
+import type { Effect } from './types.ts';
+
+/** A node sends its first messages when it has been busy for this long. */
+export const BUSY_MS: number = 10;
+/** Number of election timeouts for which a busy node keeps sending messages. */
+export const BUSY_ELECTIONS_MAX: number = 1;
+/** The longest grace period, in election timeouts. */
+export const GRACE_ELECTIONS_MAX: number = 30;
+
+const NO_EFFECTS: readonly Effect[] = [];
+
+/** Leader only. Sends all members what they need to apply the committed entries. */
+export function announceCommit(node: Node, role: Leader): void {
+  endDeferral(node, role);
+  broadcastCommit(node, role);
+}
+
+/**
+ * Call often while a request runs, also from within an effect. Returns the effects that are due, which are
+ * only `send` and `readLog`. The node counts as busy since its last step.
+ */
+export function whileBusy(node: Node, now: number): readonly Effect[] {
+  const { role, leader, term, recovering, options } = node;
+  const busyMs = now - node.now;
+  // The replies of the followers are waiting unread.
+  if (role.name === 'leader' && busyMs >= options.electionMs / 2)
+    extendGrace(node, now, options.electionMs / 2);
+  if (now < node.busyMessagesAt || busyMs >= BUSY_ELECTIONS_MAX * options.electionMs) return NO_EFFECTS;
+  node.busyMessagesAt = now + options.heartbeatMs;
+  node.effects = [];
+  if (role.name === 'leader') {
+    announceCommit(node, role);
+    broadcastHeartbeats(node, role);
+  } else if (leader !== null) send(node, leader, { type: 'heartbeatReply', term, round: 0, recovering });
+  return node.effects;
+}
+
+/** Starts a grace period after an entry that took `ms`. */
+export function onEntryExecuted(node: Node, ms: number): void {
+  const { heartbeatMs, electionMs } = node.options;
+  // If the leader was already silent before the entry, a backlog of entries must not delay its replacement.
+  const hadContact = node.role.name === 'leader' || node.now - ms - node.leaderContact < electionMs;
+  if (ms >= heartbeatMs && hadContact)
+    extendGrace(node, node.now, Math.min(ms, GRACE_ELECTIONS_MAX * electionMs));
+}
+
+function extendGrace(node: Node, now: number, ms: number): void {
+  const { grace } = node;
+  grace.until = Math.max(hasFreshContact(node) ? now : grace.until, now + ms);
+  grace.freshAt = now + node.options.electionMs / 2;
+}
+
+/** Whether the silence of the leader, or on the leader that of a quorum, is tolerated now. */
+export function isInGracePeriod(node: Node): boolean {
+  return node.now < node.grace.until && node.leader !== null && !hasFreshContact(node);
+}
+
+/** Whether the others are known to have finished too. */
+function hasFreshContact(node: Node): boolean {
+  const { role } = node;
+  return (role.name === 'leader' ? quorumContact(node, role) : node.leaderContact) > node.grace.freshAt;
+}
+
+/** Returns the time since which a quorum has replied to the leader. */
+export function quorumContact(node: Node, role: Leader): number {
+  return quorumValue(node.log.configuration, (id) =>
+    id === node.id ? node.now : (role.progress.get(id)?.lastContact ?? Number.NEGATIVE_INFINITY),
+  );
+}
+
+/**
+ * Whether a disk write or an append that began at `since` may be overdue only because a member was too busy
+ * to notice its completion. A series of slow requests can't hide a real failure for ever.
+ */
+export function mayBeDelayed({ now, grace, options }: Node, since: number): boolean {
+  return now < grace.until && now - since < 2 * GRACE_ELECTIONS_MAX * options.electionMs;
+}

@@ -1,0 +1,68 @@
+/** Logs and counts the requests that block this node for a long time, or are stopped at a step limit. */
+import type { Logger } from 'pino';
+import type { Clock } from '../clock.ts';
+import { startOf } from '../resp/start-of.ts';
+
+/** A request or entry that runs for this long is a stall. */
+export const STALL_MS: number = 500;
+/** With a low limit, requests can be stopped thousands of times a second. */
+const STOPPED_LOG_MS = 1000;
+const NAME_BYTES_MAX = 128;
+
+/** A client, for SLOWLOG and the log. */
+export interface Caller {
+  readonly remoteAddress?: string;
+  readonly name?: string;
+  readonly userName?: string | undefined;
+}
+
+export class Stalls {
+  /** Number and total duration of the stalls. */
+  count = 0;
+  seconds = 0;
+  stoppedRequests = 0;
+  readonly #clock: Pick<Clock, 'monotonic'>;
+  readonly #logger: Pick<Logger, 'warn'> | null;
+  #stoppedLoggedAt = Number.NEGATIVE_INFINITY;
+  #lastStallAt = Number.NEGATIVE_INFINITY;
+
+  constructor(clock: Pick<Clock, 'monotonic'>, logger: Pick<Logger, 'warn'> | null) {
+    this.#clock = clock;
+    this.#logger = logger;
+  }
+
+  /**
+   * Records a request that stalled this node or was stopped. `command` has no arguments, because they are
+   * users' data. `error`: the reply if the request was stopped.
+   */
+  addRequest(command: string, caller: Caller, ms: number, error: string | null): void {
+    const now = this.#clock.monotonic();
+    if (error !== null) this.stoppedRequests += 1;
+    if (ms >= STALL_MS) this.#count(ms);
+    else if (now - this.#stoppedLoggedAt < STOPPED_LOG_MS) return;
+    else this.#stoppedLoggedAt = now;
+    const { remoteAddress: address = '', name = '', userName: user = '' } = caller;
+    this.#logger?.warn(
+      { topic: 'stall', command, address, name: startOf(name, NAME_BYTES_MAX), user, ms: Math.round(ms) },
+      error === null
+        ? `${command} blocked this node for ${Math.round(ms)} ms; SLOWLOG GET shows the arguments`
+        : `${command} was stopped after ${Math.round(ms)} ms: ${error}`,
+    );
+  }
+
+  /** Records a slow entry, unless one of its requests was recorded. Only the leader knows their clients. */
+  addEntry(index: number, ms: number): void {
+    if (ms < STALL_MS || this.#clock.monotonic() - this.#lastStallAt < ms) return;
+    this.#count(ms);
+    this.#logger?.warn(
+      { topic: 'stall', entry: index, ms: Math.round(ms) },
+      `entry ${index} blocked this node for ${Math.round(ms)} ms; the SLOWLOG of the leader that wrote it shows the requests`,
+    );
+  }
+
+  #count(ms: number): void {
+    this.count += 1;
+    this.seconds += ms / 1000;
+    this.#lastStallAt = this.#clock.monotonic();
+  }
+}
