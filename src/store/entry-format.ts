@@ -19,8 +19,10 @@ export const FORMAT_WITH_SHARDS = 7;
  * behaviour of Redis 8.6.
  */
 export const FORMAT_WITH_BUDGETS = 8;
+/** This log format limits the steps of a request, and charges scripts for what their commands visit. */
+export const FORMAT_WITH_STEP_LIMIT = 9;
 /** Newest format that this release reads. */
-export const FORMAT_MAX: number = FORMAT_WITH_BUDGETS;
+export const FORMAT_MAX: number = FORMAT_WITH_STEP_LIMIT;
 
 /** Whether commands accept the options that were added after Redis 7.0: see `DataCommand.newOption`. */
 export function hasNewOptions({ format }: { readonly format: number }): boolean {

@@ -88,7 +88,7 @@ test('two shards of release 0.4.0 are upgraded and finalized under load, and los
   expect(load.transfers.rejected).toBeGreaterThan(0);
   await until('both shards to be finalized', async () => {
     const output = await kvorum('cluster', 'finalize', '--url', urlOf(nodes[0]!)).catch(String);
-    return /shard main has version 8.*shard s2 has version 8/s.test(output);
+    return /shard main has version 9.*shard s2 has version 9/s.test(output);
   });
   await until('transfers across shards', () => load.transfers.committed >= 50);
   await load.progress(nodes);

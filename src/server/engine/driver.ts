@@ -29,7 +29,7 @@ import {
   type Persist,
   type SnapshotMeta,
 } from '../../raft/types.ts';
-import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { PeerFacts } from '../../transport/identity.ts';
 import { Activity } from '../activity/activity.ts';
@@ -400,7 +400,9 @@ export class Driver implements Engine {
   }
 
   get versionRises(): boolean {
-    return this.#version.rises || (this.store.format < FORMAT_MAX && !(this.caughtUp && this.#knowsUsers));
+    return (
+      this.#version.rises || (this.store.format < FORMAT_WITH_BUDGETS && !(this.caughtUp && this.#knowsUsers))
+    );
   }
 
   get databases(): number {

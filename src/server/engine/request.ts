@@ -19,7 +19,7 @@ import type { Once } from '../../store/replicated/exactly-once.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { noDatabasesAt, outcomeUnknown } from '../errors.ts';
 import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 
 /** Memory that a request takes besides the bytes of its arguments. */
 const REQUEST_OVERHEAD_BYTES = 96;
@@ -213,7 +213,7 @@ export function unreadable(request: Request, version: number): string | null {
 
 /** Returns the error for an option that needs a newer version of the cluster, in a read as in a write. */
 export function unknownOption(request: Request, version: number): string | null {
-  return version >= FORMAT_WITH_BUDGETS ? null : firstError(request, version, optionTooNew);
+  return version >= FORMAT_MAX ? null : firstError(request, version, optionTooNew);
 }
 
 /** Returns the error of the first command of the request that fails the check. */

@@ -35,6 +35,7 @@
  * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  * | 7 | the calls of `commands/shards.ts`; the setting `cross-slot-requests` |
  * | 8 | kinds 9, 10; metering and rollback; `script-step-limit`; leases, locks; `transactions/calls.ts` |
+ * | 9 | `request-step-limit`; scripts pay for what their commands visit, and have a higher default limit |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.

@@ -59,7 +59,7 @@ import { nameOf } from '../types/registry.ts';
 import type { Databases } from '../keyspace/databases.ts';
 
 export const MAGIC = 'KVSS';
-export const FORMAT_VERSION = 8;
+export const FORMAT_VERSION = 9;
 /**
  * Snapshot versions that older releases can read: one with the creation and modification times of keys, and
  * one without.
