@@ -140,8 +140,8 @@ export class Host implements Process {
   applied: Index = asIndex(0);
   state = 0;
   restoring: SnapshotMeta | null = null;
-  /** The slow entry that the process is applying, with its start by the node's own clock. */
-  running: { readonly startedAt: number; readonly until: number } | null = null;
+  /** The slow entry or read that the process is running, with its start by the node's own clock. */
+  running: { readonly startedAt: number; readonly until: number; readonly isEntry: boolean } | null = null;
   /** Whether the node sends messages while it is busy. Over TLS it does not. */
   sendsWhileBusy = true;
   savingSnapshot = false;
@@ -535,10 +535,10 @@ export class Cluster {
   }
 
   /** Blocks the process for `ms`. Meanwhile it only sends the messages of a busy node. */
-  runSlowly(host: Host, ms: number): void {
+  runSlowly(host: Host, ms: number, isEntry = true): void {
     this.coverage.count('slow entries applied');
     this.trace.note(this.now, host.id, `is busy for ${ms.toFixed(0)} ms`);
-    const running = { startedAt: this.clock(host), until: this.now + ms + AFTER_ENTRY_MS };
+    const running = { startedAt: this.clock(host), until: this.now + ms + AFTER_ENTRY_MS, isEntry };
     host.running = running;
     host.pausedUntil = Math.max(host.pausedUntil, running.until);
     const progress = (leftMs: number): void => {
@@ -561,6 +561,7 @@ export class Cluster {
     const { running } = host;
     if (running === null) return;
     host.running = null;
+    if (!running.isEntry) return;
     const now = this.clock(host);
     this.step(host, { type: 'applyPaused', now, entryMs: now - running.startedAt });
     this.resumeApplying(host);

@@ -76,10 +76,10 @@ test('writes that are in flight during a slow entry are acknowledged', () => {
   }
 });
 
-test('a leader that is busy alone keeps its followers for a while', () => {
+test('a leader that is busy alone with a read keeps its followers for a while', () => {
   for (const seed of SEEDS) {
     const { cluster, leader, term } = started(seed);
-    cluster.runSlowly(leader, (BUSY_ELECTIONS_MAX + 0.7) * electionMs);
+    cluster.runSlowly(leader, (BUSY_ELECTIONS_MAX + 0.7) * electionMs, false);
     cluster.run(10 * electionMs);
     expect([terms(cluster), leader.leads]).toEqual([[term], true]);
   }
