@@ -14,8 +14,8 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-gate-reads',
     fault: 'a shard serves reads for slots that it does not own',
     file: 'server/engine/read-queue.ts',
-    find: '        admission.checkSlots(batch);\n        executor.runReads(',
-    replace: '        executor.runReads(',
+    find: '    admission.checkSlots(batch, limit);\n',
+    replace: '',
   },
   {
     name: 'shard-gate-exact',

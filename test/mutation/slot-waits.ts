@@ -43,7 +43,7 @@ export const SLOT_WAITS: readonly TestedMutation[] = [
   {
     name: 'slot-wait-order',
     fault: 'a request overtakes an earlier one of its client',
-    file: 'server/engine/slot-waits.ts',
+    file: 'server/engine/request.ts',
     find: 'client === NODE_CLIENT ? request : (client.order ?? client)',
     replace: 'request',
     test,
@@ -97,7 +97,7 @@ export const SLOT_WAITS: readonly TestedMutation[] = [
   {
     name: 'slot-wait-cancelled',
     fault: 'a cancelled blocking command runs after its wait',
-    file: 'server/engine/slot-waits.ts',
+    file: 'server/engine/request.ts',
     find: 'request.waits?.starts() === false',
     replace: 'request.waits === null',
     test,

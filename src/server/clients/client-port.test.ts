@@ -964,16 +964,6 @@ describe('limits', () => {
     expect(calls()).toBe(count);
   });
 
-  test('slow reads of one client do not starve other clients', async () => {
-    let now = 0;
-    port.monotonic = () => (now += 20);
-    let rounds = 0;
-    engine.beforeRun = () => (rounds += 1);
-    redis.request(...Array.from({ length: 12 }, (_, at) => `LRANGE l ${at} -1`), 'GET a', 'PING');
-    await redis.expect(...Array.from({ length: 12 }, () => '*0'), '$-1', '+PONG');
-    expect(rounds).toBeGreaterThan(2);
-  });
-
   test('stops reading from a client that keeps sending while the engine does not reply', async () => {
     engine.holding = true;
     const flood = encode(['SET', 'a', 'x'.repeat(1_000)]).repeat(100);

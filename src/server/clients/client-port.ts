@@ -349,7 +349,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   }
 
   arePipelinesOpen(): boolean {
-    return [...this.connections.values()].some(isInPipeline);
+    return this.engine.heldRequests > 0 || [...this.connections.values()].some(isInPipeline);
   }
 
   deliver(messages: readonly Message[] | null): void {

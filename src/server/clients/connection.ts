@@ -197,6 +197,10 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
     return permittedTo(this.identity.known ? this.identity.user : undefined, request, this);
   }
 
+  postpones(request: Request): boolean {
+    return this.pipeline.postpones(request);
+  }
+
   noteDenial(denial: Denial, command: CommandSpec, args: readonly string[], inTransaction: boolean): void {
     this.identity.noteDenial(denial, command, args, inTransaction);
   }

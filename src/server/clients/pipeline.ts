@@ -8,8 +8,7 @@
  * - All pending requests have the same route (`routing/router.ts`). Reads in a chunk that also has writes go
  *   through the log with them. A chunk with writes waits for earlier chunks of reads.
  *
- * A read is deferred if, when its turn comes, its client has many unsent replies or has kept the node busy
- * for a while.
+ * A read is deferred if, when its turn comes, its client has many unsent replies.
  */
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { keySlot } from '../../store/slots/slot.ts';
@@ -24,8 +23,6 @@ import type { ConnectionCore } from './connection-core.ts';
  * with a later write can't be deferred.
  */
 const READS_BEFORE_SPLIT = 64;
-/** Slow reads of one connection run for this long, then other connections get a turn. */
-const READING_MS_MAX = 50;
 
 export interface PipelinedConnection extends ConnectionCore {
   readonly pipeline: Pipeline;
@@ -58,8 +55,8 @@ export class Pipeline {
   /** The first request after the last pending write. Reads from there on may be deferred. */
   #firstAfterWrites: Request | null = null;
   #isPastWrites = false;
-  /** When the first slow read among the pending requests started; 0 if none has. */
-  #readingSince = 0;
+  /** Requests that were settled since none was pending. */
+  #settled = 0;
 
   constructor(connection: PipelinedConnection) {
     this.#connection = connection;
@@ -239,7 +236,10 @@ export class Pipeline {
   /** See `Client.settled`. */
   settled(count: number): void {
     this.#pending -= count;
+    this.#settled += count;
     if (this.#pending !== 0) return;
+    const settled = this.#settled;
+    this.#settled = 0;
     const { port, keyWait, tracker } = this.#connection;
     this.#isPastWrites = false;
     if (this.#returned.length > 0) {
@@ -247,9 +247,8 @@ export class Pipeline {
       return this.#send(this.#returned.splice(0));
     }
     this.#firstAfterWrites = null;
-    this.#readingSince = 0;
     if (this.#deferred.length > 0) {
-      this.#readsMax = Math.max(1, 2 * (count - this.#deferred.length));
+      this.#readsMax = Math.max(1, 2 * (settled - this.#deferred.length));
       this.#buffered = this.#deferred.splice(0).concat(this.#buffered);
     } else this.#readsMax = this.#buffered.length === 0 ? Infinity : 2 * this.#readsMax;
     keyWait.onReplied();
@@ -267,7 +266,12 @@ export class Pipeline {
     return true;
   }
 
-  /** Whether this client or all clients have too many unsent replies, or this one has had enough CPU time. */
+  /** See `Client.postpones`. */
+  postpones(request: Request): boolean {
+    return this.#deferred.length > 0 && this.#isPastWrites && request.client === this.#connection;
+  }
+
+  /** Whether this client or all clients have too many unsent replies. */
   #mustDefer(request: Request): boolean {
     const { port, backPressure, writer } = this.#connection;
     if (this.#deferred.length > 0 || writer.length > UNSENT_BYTES_SOFT) return true;
@@ -275,11 +279,8 @@ export class Pipeline {
       return false;
     const hasMemory = port.memory.admits(this.#connection, this.#hasWaited);
     backPressure.awaitMemory(!hasMemory);
-    if (!hasMemory) return true;
-    this.#hasWaited = false;
-    const now = port.monotonic();
-    this.#readingSince ||= now;
-    return now - this.#readingSince > READING_MS_MAX;
+    if (hasMemory) this.#hasWaited = false;
+    return !hasMemory;
   }
 
   /** See `MemoryHolder.retryRead`. */

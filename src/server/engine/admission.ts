@@ -31,10 +31,18 @@ import {
 } from './request.ts';
 import { dryRunRequests } from './dry-run.ts';
 import { type LockChanges, SlotLocks } from './slot-locks.ts';
-import { SlotWaits, type Verdict } from './slot-waits.ts';
+import { type SliceLimit, SlotWaits, type Verdict } from './slot-waits.ts';
 
 /** Limit on the bytes of accepted requests without a reply. Beyond it, new requests get -BUSY. */
 export const PENDING_BYTES_MAX: number = Math.min(64 * 1024 * 1024, Math.floor(heapBytes() / 6));
+
+/** Held requests can stay for minutes, and must not make all other clients get -BUSY meanwhile. */
+const OVERTAKING_BYTES_MAX: number = PENDING_BYTES_MAX / 8;
+
+/** Whether a new request of `bytes` gets -BUSY. `overtakes`: whether it goes before held requests. */
+export function exceedsPendingBytes(pending: number, bytes: number, overtakes: boolean): boolean {
+  return pending > 0 && pending + bytes > PENDING_BYTES_MAX + (overtakes ? OVERTAKING_BYTES_MAX : 0);
+}
 
 export interface AdmissionOptions {
   readonly store: StateMachine;
@@ -95,10 +103,13 @@ export class Admission {
     this.#pendingBytes -= bytes;
   }
 
-  /** Returns the error reply for a new request of `bytes`, or null if it is accepted. */
-  onSubmit(lane: Lane, request: Request, bytes: number): string | null {
+  /**
+   * Returns the error reply for a new request of `bytes`, or null if it is accepted. `overtakes`: whether it
+   * goes before held requests.
+   */
+  onSubmit(lane: Lane, request: Request, bytes: number, overtakes = false): string | null {
     const pending = this.#pendingBytes;
-    const isFull = pending > 0 && pending + bytes > PENDING_BYTES_MAX && request.kind !== 'text';
+    const isFull = exceedsPendingBytes(pending, bytes, overtakes) && request.kind !== 'text';
     const error = isFull ? busy(pending) : this.eviction.memoryError(request, bytes);
     // The memory may be held by requests that wait for this commit.
     return error === null || isMessage(request) ? this.#formatError(lane, request) : error;
@@ -116,7 +127,12 @@ export class Admission {
    * batch, and those whose wait is over join it. Returns false if some of those did not fit. `pending`: see
    * {@link SlotLocks}.
    */
-  onPropose(batch: WriteBatch, pending: readonly LockChanges[] | null, isLeading: boolean): boolean {
+  onPropose(
+    batch: WriteBatch,
+    pending: readonly LockChanges[] | null,
+    isLeading: boolean,
+    limit: SliceLimit | null = null,
+  ): boolean {
     const { shard } = this.#store;
     const { requests } = batch;
     if (pending === null && !this.#hasLocks && (shard.state === null || !requests.some(isPrepare))) {
@@ -130,6 +146,7 @@ export class Admission {
       lane: 'log',
       locks,
       mayWait: isLeading,
+      limit,
       fits: (request) =>
         requests.length === 0 || (!batch.isBarrier && batch.bytes + sizeOf(request) <= BATCH_BYTES_MAX),
       add: (request, verdict) => {
@@ -146,12 +163,13 @@ export class Admission {
   }
 
   /** Like {@link onPropose}, for reads that are about to run. Their permissions are checked as they run. */
-  checkSlots(batch: Batch): void {
+  checkSlots(batch: Batch, limit: SliceLimit | null = null): void {
     if (!this.#hasLocks) return this.#checkOwnershipOfAll(batch);
     this.slotWaits.admit(batch.takeAll(), {
       lane: 'read',
       locks: new SlotLocks(this.#store.shard),
       mayWait: true,
+      limit,
       fits: () => true,
       add: (request, verdict) => void this.#add(batch, request, verdict),
     });

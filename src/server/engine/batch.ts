@@ -43,6 +43,24 @@ export class Batch {
   }
 }
 
+/** The requests of a batch that may be slow: see `write-slices.ts`. */
+export interface Slice {
+  readonly shares: Record<'light' | 'heavy' | 'unlocked', number>;
+  /** By the kind of request: see `write-costs.ts`. */
+  readonly usage: Map<string, SliceUsage>;
+}
+
+export interface SliceUsage {
+  /** Whether these are the first calls of their kind. */
+  readonly isNew: boolean;
+  /** The calls that were admitted, and their estimated steps. */
+  calls: number;
+  steps: number;
+  /** The calls that have run, and their time. */
+  callsRun: number;
+  ms: number;
+}
+
 export class WriteBatch extends Batch {
   /** The index and term of the entry, once it is proposed. */
   index = 0;
@@ -68,6 +86,8 @@ export class WriteBatch extends Batch {
   growth = 0;
   /** The slots that the entry locks and unlocks; null if there are none. */
   lockChanges: LockChanges | null = null;
+  /** Null if no request may be slow. */
+  slice: Slice | null = null;
 }
 
 /** See {@link WriteBatch.isBarrier}. */

@@ -447,6 +447,10 @@ export class Driver implements Engine {
     return this.#requests.pendingBytes;
   }
 
+  get heldRequests(): number {
+    return this.#requests.heldRequests;
+  }
+
   get lastProposedIndex(): number {
     return this.#requests.lastProposedIndex;
   }

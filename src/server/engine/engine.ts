@@ -43,7 +43,7 @@ export interface Engine {
   leaderAddress(): NodeAddress | null;
   /**
    * Accepts a request and replies later, never within this call. All requests of one event-loop turn share an
-   * entry or a ReadIndex round. Only the leader accepts writes. A request that exceeds a limit gets an error
+   * entry or a ReadIndex round, unless they are slow. Only the leader accepts writes. A request that exceeds a limit gets an error
    * reply.
    */
   submit(lane: Lane, request: Request): void;
@@ -57,6 +57,8 @@ export interface Engine {
   awaitUnlocked(slot: number | null, ms?: number): Promise<string | null>;
   /** Requests that wait for locked slots now; that ever have; and that got an error after the timeout. */
   readonly slotWaits: { readonly waiting: number; readonly total: number; readonly timedOut: number };
+  /** Requests that wait for a slice, or follow one that does: see `backlog.ts`. */
+  readonly heldRequests: number;
   /** Bytes of accepted requests that have no reply yet, for back-pressure. */
   readonly pendingBytes: number;
   status(): NodeStatus;

@@ -6,9 +6,10 @@ import { type Call, readFormOf } from '../../store/command.ts';
 import { prefetch, PREFETCHED_MAX } from '../../store/keyspace/prefetch.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
+import type { Clock } from '../clock.ts';
 import { busy, diskFull } from '../errors.ts';
 import type { Admission } from './admission.ts';
-import type { Batch, WriteBatch } from './batch.ts';
+import type { Batch, Slice, WriteBatch } from './batch.ts';
 import { runOrWait } from './blocked-clients.ts';
 import type { EntryWaits } from './entry-waits.ts';
 import {
@@ -19,14 +20,28 @@ import {
   replyNotRun,
   replyUnknown,
   type Request,
+  slowCallsOf,
 } from './request.ts';
+import { recordRun } from './write-costs.ts';
+
+/** Handles the request at a position of its batch. */
+type RunAt = (request: Request, at: number) => boolean;
 
 export class Executor {
   readonly #store: StateMachine;
   readonly #activity: Activity;
   readonly #admission: Admission;
+  readonly #clock: Pick<Clock, 'monotonic'>;
+  /** The last read that was denied or postponed instead of being run. */
+  #skipped: Request | null = null;
 
-  constructor(store: StateMachine, activity: Activity, admission: Admission) {
+  constructor(
+    store: StateMachine,
+    activity: Activity,
+    admission: Admission,
+    clock: Pick<Clock, 'monotonic'>,
+  ) {
+    this.#clock = clock;
     this.#store = store;
     this.#activity = activity;
     this.#admission = admission;
@@ -39,7 +54,7 @@ export class Executor {
     const store = this.#store;
     store.beginEntry(batch.index, batch.time, batch.format);
     applyOperations(store, batch.upkeep, batch.format);
-    this.#run(batch, batch.waits, (request) => {
+    this.#run(batch, batch.waits, batch.slice, (request) => {
       if (request.kind === 'text' || request.kind === 'watch' || !isWrite(request))
         return this.#read(request, store.time);
       if (request.kind === 'command' && request.waits !== undefined)
@@ -55,7 +70,7 @@ export class Executor {
 
   /** `timeOf`: returns the time at which a request sees the keys. */
   runReads(batch: Batch, timeOf: (request: Request) => number): void {
-    this.#run(batch, null, (request) => this.#read(request, timeOf(request)));
+    this.#run(batch, null, null, (request) => this.#read(request, timeOf(request)));
   }
 
   /** Rejects a batch that was not appended to the log. Each client learns what it can do instead. */
@@ -97,6 +112,7 @@ export class Executor {
         this.#watch(request);
         break;
       case 'text':
+        this.#skipped = submitted;
         request.write(client.reply);
         break;
     }
@@ -118,7 +134,12 @@ export class Executor {
   }
 
   /** Runs the requests of the batch, and records them in the statistics. */
-  #run(batch: Batch, waits: EntryWaits | null, run: (request: Request) => boolean): void {
+  #run(
+    batch: Batch,
+    waits: EntryWaits | null,
+    slice: Slice | null,
+    run: (request: Request) => boolean,
+  ): void {
     const store = this.#store;
     const activity = this.#activity;
     const { requests, wrongShard } = batch;
@@ -142,15 +163,27 @@ export class Executor {
       if (replied) activity.ran(request.args, request.client);
       return replied;
     };
-    this.#complete(batch, runOne, waits !== null);
+    this.#complete(batch, slice === null ? runOne : this.#timed(batch, slice, runOne), waits !== null);
+    this.#skipped = null;
     activity.end();
+  }
+
+  /** Returns a function like `run` that records the time of slow requests in the slice. */
+  #timed(batch: Batch, slice: Slice, run: RunAt): RunAt {
+    return (request, at) => {
+      if (slowCallsOf(request) === 0 || batch.isWrongShard(request)) return run(request, at);
+      const startedAt = this.#clock.monotonic();
+      const replied = run(request, at);
+      if (this.#skipped !== request) recordRun(slice, request, this.#clock.monotonic() - startedAt);
+      return replied;
+    };
   }
 
   /**
    * `reply`: returns false if the client blocks instead of getting a reply. `servesBlocked`: whether clients
    * that block inside the entry are served after each request.
    */
-  #complete(batch: Batch, reply: (request: Request, at: number) => boolean, servesBlocked = false): void {
+  #complete(batch: Batch, reply: RunAt, servesBlocked = false): void {
     this.#admission.release(batch.bytes);
     const counts = new Map<Client, number>();
     const { requests } = batch;

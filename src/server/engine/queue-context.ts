@@ -3,8 +3,10 @@ import type { StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
 import type { Clock } from '../clock.ts';
 import type { Admission } from './admission.ts';
+import type { Weight } from './backlog.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import type { Executor } from './executor.ts';
+import type { TimeBudget } from './time-budget.ts';
 
 /** The interface to the driver, which owns the Raft core. */
 export interface Proposer {
@@ -38,6 +40,8 @@ export interface QueueOptions {
 export interface QueueContext extends QueueOptions {
   readonly admission: Admission;
   readonly executor: Executor;
+  /** The time for slow requests in this turn of the event loop, which both lanes share. */
+  readonly budgets: Readonly<Record<Weight, TimeBudget>>;
   /** See `Requests.now`. */
   readonly now: () => number;
   /** Flushes both queues: immediately, or at the end of this event-loop turn. */

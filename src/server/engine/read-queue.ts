@@ -8,9 +8,11 @@
  * as it was just before its expiry time, for as long as the log has the key.
  */
 import type { Rejection } from '../../raft/types.ts';
+import type { Backlog } from './backlog.ts';
 import { Batch, PendingBatches, ReadBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import type { QueueContext } from './queue-context.ts';
+import { ReadSlices } from './read-slices.ts';
 import { keysRead, mayReadAnyKey, type Request } from './request.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 
@@ -18,6 +20,7 @@ export class ReadQueue {
   readonly #context: QueueContext;
   readonly #writes: WriteBatcher;
   readonly #cohort: Cohort;
+  readonly #slices: ReadSlices;
   /** The batch that accepts new reads. */
   #open: ReadBatch | null = null;
   readonly #unconfirmed = new PendingBatches<ReadBatch>();
@@ -28,6 +31,11 @@ export class ReadQueue {
     this.#context = context;
     this.#writes = writes;
     this.#cohort = new Cohort(context.clock);
+    this.#slices = new ReadSlices(context, (batch) => this.#run(batch, context.now()));
+  }
+
+  get backlog(): Backlog {
+    return this.#slices.backlog;
   }
 
   add(request: Request, bytes: number): void {
@@ -70,42 +78,58 @@ export class ReadQueue {
     if (this.#open !== null) scheduleFlush();
   }
 
-  /** Completes batches in order, up to the first that is unconfirmed or waits for the log's time. */
+  /** Runs the reads that are ready, as far as the time of this turn allows. */
   drain(): void {
-    const { store, admission, executor } = this.#context;
-    if (store.isEmptied) return;
+    if (this.#context.store.isEmptied) return;
+    this.#completeBatches();
+    if (this.backlog.size > 0) this.#slices.runHeld();
+  }
+
+  /** Completes batches in order, up to the first that is unconfirmed or waits for the log's time. */
+  #completeBatches(): void {
+    const { store } = this.#context;
     for (let batch = this.#queue[0]; batch !== undefined; batch = this.#queue[0]) {
       const now = this.#context.now();
-      const isDue = store.hasDue(now);
       if (batch.rejection === null) {
         if (!batch.confirmed) return;
-        if (isDue && this.#awaitsExpiry(batch, now)) return this.#writes.advanceTime();
+        if (store.hasDue(now) && this.#awaitsExpiry(batch, now)) return this.#writes.advanceTime();
       }
       this.#queue.shift();
       if (batch.rejection !== null) this.#reject(batch, batch.rejection);
       else {
-        admission.checkSlots(batch);
-        executor.runReads(batch, (request) => (isDue ? this.#timeFor(request, now) : now));
+        this.#slices.holdSlowReads(batch);
+        this.#run(batch, now);
       }
     }
   }
 
-  /** Runs the reads whose wait for a locked slot is over. They have already waited for the log's time. */
-  resume(): void {
-    const { store, admission, executor } = this.#context;
-    if (store.isEmptied) return;
-    admission.slotWaits.endDirectReads();
-    if (!admission.slotWaits.has('read')) return;
-    const batch = new Batch();
-    admission.checkSlots(batch);
-    const now = this.#context.now();
-    if (batch.requests.length > 0) executor.runReads(batch, (request) => this.#timeFor(request, now));
+  /** Runs the reads, and those whose wait for a locked slot is over. */
+  #run(batch: Batch, now: number): void {
+    const { store, admission, executor, clock, budgets } = this.#context;
+    const limit = admission.slotWaits.has('read') ? this.#slices.newLimit() : null;
+    admission.checkSlots(batch, limit);
+    if (batch.requests.length === 0) return;
+    const startedAt = limit === null ? 0 : clock.monotonic();
+    const isDue = store.hasDue(now);
+    executor.runReads(batch, (request) => (isDue ? this.#timeFor(request, now) : now));
+    if (limit !== null) budgets.heavy.spend(clock.monotonic() - startedAt);
   }
 
-  /** Rejects the batch, after the earlier reads of its clients that wait for a locked slot. */
+  /** Runs the reads whose wait for a locked slot is over. They have already waited for the log's time. */
+  resume(): void {
+    const { store, admission } = this.#context;
+    if (store.isEmptied) return;
+    admission.slotWaits.endDirectReads();
+    if (admission.slotWaits.has('read')) this.#run(new Batch(), this.#context.now());
+  }
+
+  /** Rejects the batch, after the earlier reads of its clients that wait for a locked slot or a slice. */
   #reject(batch: ReadBatch, rejection: Rejection): void {
     const { admission, executor } = this.#context;
-    const earlier = admission.slotWaits.take('read', batch.requests);
+    const earlier = [
+      ...admission.slotWaits.take('read', batch.requests),
+      ...this.backlog.take(batch.requests),
+    ];
     if (earlier.length > 0) for (const request of [...earlier, ...batch.takeAll()]) batch.add(request);
     executor.reject(batch, rejection);
   }

@@ -48,6 +48,8 @@ export interface Client {
    * runs unchanged.
    */
   permitted?(request: Request): Request;
+  /** Whether `permitted` is certain to postpone this read, which then takes no time. */
+  postpones?(request: Request): boolean;
   /** `count` requests have completed. Called after their replies, at most once per client and batch. */
   settled(count: number): void;
   /** Called with the result of a `watch` request, just before its `+OK` is written. */
@@ -160,7 +162,7 @@ export interface Waits {
    */
   readonly mayLinger?: boolean;
   /**
-   * Called when the request is dispatched, also after a wait for a locked slot. Returns false if it was
+   * Called when the request is dispatched, also after a wait for a slice or a slot. Returns false if it was
    * cancelled: it is then dropped without a reply or a call of `settled`.
    */
   starts(): boolean;
@@ -182,6 +184,20 @@ export type Lane = 'log' | 'read';
 /** Whether the request is a retry for a client that is already blocked. */
 export function isRetry(request: Request): request is CommandRequest {
   return request.kind === 'command' && request.waits?.again === true;
+}
+
+/** Requests with the same result must stay in order. */
+export function senderOf(request: Request): object {
+  const { client } = request;
+  return client === NODE_CLIENT ? request : (client.order ?? client);
+}
+
+/**
+ * Call when a request has been delayed. Returns true if it is a blocking command whose client has left
+ * meanwhile, and so must not pop an element: see {@link Waits.starts}.
+ */
+export function isCancelled(request: Request): boolean {
+  return request.kind === 'command' && request.waits?.starts() === false;
 }
 
 /** Completes a request that was not run and never will be. */
@@ -270,9 +286,21 @@ export function callsOf(request: Request): readonly Call[] {
   return request.kind === 'command' ? [request] : request.kind === 'transaction' ? request.calls : [];
 }
 
+/** The number of commands of the request that {@link mayBeSlow}. */
+export function slowCallsOf(request: Request): number {
+  if (request.kind === 'command') return mayBeSlow(request.command) ? 1 : 0;
+  if (request.kind !== 'transaction') return 0;
+  let count = 0;
+  for (const { command } of request.calls) if (mayBeSlow(command)) count++;
+  return count;
+}
+
 /** Estimates the time of the request on the current data: see `store/estimate.ts`. */
 export function estimatedStepsOf(request: Request, databases: Databases): number {
-  if (request.kind === 'command' && !mayBeSlow(request.command)) return 0;
+  if (request.kind === 'command') {
+    const { command, args, database = 0 } = request;
+    return mayBeSlow(command) ? estimatedSteps(command, args, databases.at(database)) : 0;
+  }
   const keyspace = databases.at(request.database ?? 0);
   let steps = 0;
   for (const { command, args } of callsOf(request)) steps += estimatedSteps(command, args, keyspace);

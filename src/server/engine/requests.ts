@@ -12,24 +12,34 @@
  * client would take the error of a later write for the outcome of an earlier one, and vice versa. The only
  * exception is a full disk: see `WriteBatcher.#rejectOutOfOrder`. A request that waits for a locked slot
  * moves to a later batch, together with the later requests of its client: see `slot-waits.ts`.
+ *
+ * Many slow requests never share one turn of the event loop, by whichever route they came. They wait in the
+ * `backlog.ts` of their lane, again with the later requests of their client, and run in slices: see
+ * `write-slices.ts` and `read-slices.ts`.
  */
 import type { Entry, Rejection } from '../../raft/types.ts';
 import { LogTime } from '../../store/keyspace/log-time.ts';
 import type { RequestFilter } from '../../store/skipping.ts';
 import { coalesced } from '../clock.ts';
 import { Admission, type AdmissionOptions } from './admission.ts';
+import { needsSlice } from './backlog.ts';
 import { Executor } from './executor.ts';
 import type { QueueContext, QueueOptions } from './queue-context.ts';
 import { ReadQueue } from './read-queue.ts';
 import { isRetry, type Lane, rejectedWith, type Request, sizeOf } from './request.ts';
 import type { SlotWaits } from './slot-waits.ts';
+import { SLICE_MS, TimeBudget } from './time-budget.ts';
 import { WriteBatcher } from './write-batcher.ts';
+
+/** An entry that takes this long counts as the slice of its turn, on any node. */
+const LONG_ENTRY_MS: number = SLICE_MS / 4;
 
 export class Requests {
   readonly #options: QueueOptions;
   readonly #admission: Admission;
   readonly #writes: WriteBatcher;
   readonly #reads: ReadQueue;
+  readonly #budgets: QueueContext['budgets'];
   readonly #time = new LogTime();
   readonly #scheduleFlush: () => void;
 
@@ -37,10 +47,19 @@ export class Requests {
     this.#options = options;
     this.#scheduleFlush = coalesced(options.clock, () => this.flush());
     const admission = (this.#admission = new Admission(options, () => this.#resume()));
+    const resume = (): void => {
+      this.#resume();
+      this.flush();
+    };
+    this.#budgets = {
+      light: new TimeBudget(options.clock, resume),
+      heavy: new TimeBudget(options.clock, resume),
+    };
     const context: QueueContext = {
       ...options,
       admission,
-      executor: new Executor(options.store, options.activity, admission),
+      executor: new Executor(options.store, options.activity, admission, options.clock),
+      budgets: this.#budgets,
       now: () => this.now(),
       flush: () => this.flush(),
       scheduleFlush: this.#scheduleFlush,
@@ -56,6 +75,11 @@ export class Requests {
   /** Bytes that keys and values may use before writes are rejected or keys are evicted. */
   get memoryLimit(): number {
     return this.#admission.eviction.limit;
+  }
+
+  /** See `Engine.heldRequests`. */
+  get heldRequests(): number {
+    return this.#writes.backlog.size + this.#reads.backlog.size;
   }
 
   get slotWaits(): SlotWaits {
@@ -83,7 +107,7 @@ export class Requests {
     let bytes = sizeOf(request);
     if (isRetry(request)) this.#writes.addRetry(request);
     else {
-      const error = this.#admission.onSubmit(lane, request, bytes);
+      const error = this.#admission.onSubmit(lane, request, bytes, this.#overtakes(request));
       const accepted = error === null ? request : rejectedWith(error, request);
       if (error !== null) bytes = sizeOf(accepted);
       if (lane === 'log') this.#writes.add(accepted, bytes);
@@ -91,6 +115,12 @@ export class Requests {
     }
     this.#admission.reserve(bytes);
     this.#scheduleFlush();
+  }
+
+  /** Whether the request goes before held requests. */
+  #overtakes(request: Request): boolean {
+    if (this.heldRequests === 0 || needsSlice(request)) return false;
+    return !this.#writes.backlog.precedes(request) && !this.#reads.backlog.precedes(request);
   }
 
   /** Sends the batches that are ready. The driver calls this when the disk becomes idle. */
@@ -154,7 +184,9 @@ export class Requests {
     const { store, clock, activity, blocked } = this.#options;
     const startedAt = clock.monotonic();
     if (!this.#writes.applyOwn(entry, startedAt)) store.applyBatch(entry.index, entry.payload, filter);
-    activity.durations.apply.add(clock.monotonic() - startedAt);
+    const ms = clock.monotonic() - startedAt;
+    activity.durations.apply.add(ms);
+    if (ms >= LONG_ENTRY_MS) this.#budgets.heavy.endSlice(ms);
     blocked.applied();
     this.#resume();
   }

@@ -23,7 +23,7 @@ import { type Clock, coalesced } from '../clock.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { LEADER_WAIT_MS } from './engine.ts';
 import { WRONG_SHARD } from './gate.ts';
-import { isRetry, type Lane, NODE_CLIENT, rejectedWith, type Request } from './request.ts';
+import { isCancelled, isRetry, type Lane, rejectedWith, type Request, senderOf } from './request.ts';
 import { onlySlotOf, overlap, prepareIn, type SlotLock, SlotLocks } from './slot-locks.ts';
 import { isRelease, slotsUsedBy, type UsedSlots } from './used-slots.ts';
 
@@ -40,12 +40,21 @@ const CONFLICT = JSON.stringify({ kind: 'conflict' } satisfies Vote);
 /** Null: the request may run. {@link WRONG_SHARD}: its sender must retry it. Otherwise its replacement. */
 export type Verdict = Request | typeof WRONG_SHARD | null;
 
+/** Keeps the slow requests that have gathered behind a lock from running all at once. */
+export interface SliceLimit {
+  hasRoom(request: Request): boolean;
+  /** Called after `hasRoom`, if the request has left its queue. */
+  added(request: Request): void;
+}
+
 /** The batch that is being assembled. */
 export interface Intake {
   readonly lane: Lane;
   readonly locks: SlotLocks;
   /** False if the batch is going to be rejected. */
   readonly mayWait: boolean;
+  /** Null if no request has been waiting. */
+  readonly limit: SliceLimit | null;
   fits(request: Request): boolean;
   add(request: Request, verdict: Verdict): void;
 }
@@ -196,8 +205,9 @@ export class SlotWaits {
   #drain(queue: ClientQueue, intake: Intake): boolean {
     let [count, fits] = [0, true];
     for (const request of queue.requests) {
-      if (!(fits = intake.fits(request))) break;
+      if (!(fits = intake.fits(request)) || intake.limit?.hasRoom(request) === false) break;
       if ((queue.wait = this.#offer(request, queue.wait, intake)) !== null) break;
+      intake.limit?.added(request);
       count++;
     }
     queue.requests.splice(0, count);
@@ -214,8 +224,7 @@ export class SlotWaits {
     if (wait !== null && verdict === null) return wait;
     if (earlier !== null && verdict === null) {
       if (earlier.prepare === null) this.#endReservation(earlier);
-      // A client that has disconnected meanwhile must not pop an element.
-      if (request.kind === 'command' && request.waits?.starts() === false) {
+      if (isCancelled(request)) {
         this.#options.release(request);
         return null;
       }
@@ -328,12 +337,6 @@ export class SlotWaits {
     const slot = (shared(slots, wait.slots)[0] ?? slots[0])?.[0] ?? 0;
     return errorText(ERRORS.slotLocked, { slot, coordinator });
   }
-}
-
-/** Requests with the same result must stay in order. */
-function senderOf(request: Request): object {
-  const { client } = request;
-  return client === NODE_CLIENT ? request : (client.order ?? client);
 }
 
 /**

@@ -1,7 +1,7 @@
 /**
  * Batches the requests of the `log` lane into entries, proposes them, and tracks them until they are applied.
  *
- * All requests of one event-loop turn share an entry. While the disk writes one batch, the next one stays
+ * All requests of one event-loop turn share an entry, unless they are too slow: see `write-slices.ts`. While the disk writes one batch, the next one stays
  * open, so all waiting clients share the cost of one sync. Reads in this lane are not part of the entry. They
  * run on this node between the writes of their batch, in the order of submission. That is linearizable: the
  * entry was proposed after the reads arrived, and its commit proves that this node was still the leader.
@@ -19,6 +19,7 @@ import {
   FORMAT_WITH_USERS,
 } from '../../store/entry-format.ts';
 import { coalesced } from '../clock.ts';
+import { type Backlog, needsSlice } from './backlog.ts';
 import { Batch, BATCH_BYTES_MAX, isBarrier, PendingBatches, WriteBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import { EntryWaits } from './entry-waits.ts';
@@ -36,6 +37,7 @@ import {
 } from './request.ts';
 import type { LockChanges } from './slot-locks.ts';
 import { encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
+import { WriteSlices } from './write-slices.ts';
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
@@ -46,6 +48,7 @@ export class WriteBatcher {
   readonly leaseClock: LeaseClock;
   readonly #context: QueueContext;
   readonly #cohort: Cohort;
+  readonly #slices: WriteSlices;
   readonly #encoder = new BatchEncoder();
   /** Batches that are not proposed yet. The last one accepts new requests. */
   readonly #queued: WriteBatch[] = [];
@@ -70,6 +73,7 @@ export class WriteBatcher {
   constructor(context: QueueContext) {
     this.#context = context;
     this.#cohort = new Cohort(context.clock);
+    this.#slices = new WriteSlices(context, (request, bytes) => this.#enqueue(request, bytes));
     this.leaseClock = new LeaseClock(
       context.store,
       context.clock,
@@ -77,6 +81,10 @@ export class WriteBatcher {
       () => context.admission.isShardStale,
     );
     this.#flushLater = coalesced(context.clock, context.flush, IN_FLIGHT_MS);
+  }
+
+  get backlog(): Backlog {
+    return this.#slices.backlog;
   }
 
   get lastProposedIndex(): number {
@@ -91,6 +99,13 @@ export class WriteBatcher {
   // --- Batching --------------------------------------------------------------------------------------------
 
   add(request: Request, bytes: number): void {
+    const { backlog } = this.#slices;
+    if (backlog.size > 0 && backlog.append(request)) return;
+    if (needsSlice(request)) this.#slices.submit(request, bytes);
+    else this.#enqueue(request, bytes);
+  }
+
+  #enqueue(request: Request, bytes: number): WriteBatch {
     let batch = this.#queued.at(-1);
     if (batch === undefined || batch.isBarrier || batch.bytes + bytes > BATCH_BYTES_MAX)
       this.#queued.push((batch = new WriteBatch()));
@@ -98,6 +113,7 @@ export class WriteBatcher {
     batch.isBarrier = isBarrier(request);
     const { store, clock } = this.#context;
     if (lingers(store, request) && batch.lingering++ === 0) this.#lingersSince = clock.monotonic();
+    return batch;
   }
 
   addRetry(request: CommandRequest): void {
@@ -133,15 +149,20 @@ export class WriteBatcher {
   /** Proposes queued batches, until one should wait for more requests. */
   flush(): void {
     const { store, proposer, blocked, admission } = this.#context;
+    this.#slices.refill();
     while (this.#queued.length > 0 || this.#retries.length > 0) {
       if (proposer.isLeading() && this.#shouldWait()) return;
       const batch = this.#nextBatch();
       if (batch === undefined) return;
       if (blocked.size > 0 && store.format >= FORMAT_WITH_DATABASES) this.#addBlockedClients(batch);
+      const limit = admission.slotWaits.has('log') ? this.#slices.limitFor(batch) : null;
       // Waiting requests that did not fit get the next batch to themselves.
-      if (!admission.onPropose(batch, this.#pendingLockChanges(), proposer.isLeading()))
+      if (!admission.onPropose(batch, this.#pendingLockChanges(), proposer.isLeading(), limit))
         this.#queued.unshift(new WriteBatch());
-      if (batch.requests.length === 0 && !this.#isEntryDue) continue;
+      if (batch.requests.length === 0 && !this.#isEntryDue) {
+        this.#endSlice(batch);
+        continue;
+      }
       this.#isEntryDue = false;
       proposer.propose(this.#proposing.add(batch), this.#encode(batch));
     }
@@ -213,6 +234,7 @@ export class WriteBatcher {
     batch.bytes += first.bytes;
     batch.isBarrier = first.isBarrier;
     batch.lingering = first.lingering;
+    batch.slice = first.slice;
     return batch;
   }
 
@@ -329,7 +351,12 @@ export class WriteBatcher {
       if (first.rejection === null) return;
       this.#inFlight.shift();
       this.#context.executor.reject(first, first.rejection);
+      this.#endSlice(first);
     }
+  }
+
+  #endSlice({ slice }: WriteBatch): void {
+    if (slice !== null) this.#slices.completed(slice);
   }
 
   /**
@@ -342,6 +369,7 @@ export class WriteBatcher {
     this.#inFlight.shift();
     activity.durations.commit.add(now - batch.sentAt);
     executor.runEntry(batch);
+    this.#endSlice(batch);
     this.#completeRejected();
     const replied = batch.requests.length - batch.lingering - (batch.waits?.unserved ?? 0);
     this.#cohort.expect(replied + this.#queuedRequests());
@@ -357,11 +385,18 @@ export class WriteBatcher {
     for (const batch of this.#inFlight.splice(0)) {
       if (batch.rejection === null) executor.abandon(batch);
       else executor.reject(batch, batch.rejection);
+      this.#endSlice(batch);
     }
     const waiting = new Batch();
     for (const request of [...admission.slotWaits.take('log'), ...this.#retries.splice(0)])
       waiting.add(request);
     executor.reject(waiting, 'notLeader');
-    for (const batch of this.#queued.splice(0)) executor.reject(batch, 'notLeader');
+    for (const batch of this.#queued.splice(0)) {
+      executor.reject(batch, 'notLeader');
+      this.#endSlice(batch);
+    }
+    const held = new Batch();
+    for (const request of this.backlog.take()) held.add(request);
+    executor.reject(held, 'notLeader');
   }
 }

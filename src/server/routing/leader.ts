@@ -135,12 +135,16 @@ class ForwardedClient implements Client, Requester {
     this.#user = sender === null ? undefined : users.get(sender.user);
   }
 
-  permitted(request: Request): Request {
-    const { bytes, last, activity } = this.#rpc;
+  postpones(request: Request): boolean {
+    const { bytes, last } = this.#rpc;
     const mayWait = this.afterWrites && !(request.kind === 'command' && request.waits !== undefined);
-    if (mayWait && bytes + (last?.length ?? 0) > LARGE_RESPONSE_BYTES) {
+    return mayWait && bytes + (last?.length ?? 0) > LARGE_RESPONSE_BYTES;
+  }
+
+  permitted(request: Request): Request {
+    if (this.postpones(request)) {
       this.refused();
-      activity.passedOn();
+      this.#rpc.activity.passedOn();
       return { kind: 'text', client: this, write: () => {} };
     }
     const sender = this.#sender;

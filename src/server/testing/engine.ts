@@ -31,6 +31,7 @@ export class FakeEngine implements Engine {
 
   versionRises = false;
   readonly directWrites = 0;
+  heldRequests = 0;
   readonly slotWaits = { waiting: 0, total: 0, timedOut: 0 };
 
   get databases(): number {
@@ -75,7 +76,7 @@ export class FakeEngine implements Engine {
   constructor(clock: Clock = systemClock) {
     this.blocked = new BlockedClients({ store: this.store, clock, events: this.events });
     this.activity = new Activity(clock);
-    this.#executor = new Executor(this.store, this.activity, this.#admission);
+    this.#executor = new Executor(this.store, this.activity, this.#admission, clock);
     this.events.watchSettings(() => this.activity.configure((name) => Number(this.store.setting(name))));
   }
 
