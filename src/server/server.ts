@@ -46,7 +46,7 @@ import { OwnUrl } from './cluster/own-url.ts';
 import { bootstrapOf, checkMembers, joinOrBootstrap } from './cluster/startup.ts';
 import { addRoutes, obstacleOf, type Stage, waitingFor } from './http/status-routes.ts';
 import { limitConnections } from './http/connections.ts';
-import { queuePipelinedRequests } from './http/pipelining.ts';
+import { paceRequests } from './http/pipelining.ts';
 import { LongResponses } from './http/long-responses.ts';
 import { countRequests } from './http/memory.ts';
 import { addHttpRules } from './http/rules.ts';
@@ -77,7 +77,8 @@ import { transactionStatusOf } from './shards/transaction-status.ts';
 import { catalogue } from './commands/table.ts';
 import { Users } from './access/users.ts';
 import { addGate } from './http/gate.ts';
-import { listenWithTls } from './tls/https.ts';
+import { deferDuringBursts, listen } from './http/listen.ts';
+import { AcceptBursts } from './sockets/accept-bursts.ts';
 import { NodeTls } from './tls/node-tls.ts';
 import { allocating, limitGarbage } from '../memory/garbage.ts';
 import { meter } from '../store/base/meter.ts';
@@ -154,6 +155,7 @@ class Server {
   readonly #metrics: Metrics;
   readonly #console = new WebConsole();
   readonly #filesMax = openFilesMax();
+  readonly #bursts = new AcceptBursts();
   readonly #backups = new Backups();
   readonly #heap = new HeapCapacity();
   #idleCollector: NodeJS.Timeout | undefined;
@@ -407,8 +409,9 @@ class Server {
     const waiting = (): string => waitingFor(this.#stage);
     const clients = clientsMax(this.#config.maxClients, this.#filesMax);
     const connectionsMax = httpConnectionsMax(clients, this.#filesMax);
-    queuePipelinedRequests(this.#http, this.#clientMemory);
+    paceRequests(this.#http, this.#clientMemory);
     limitConnections(this.#http, connectionsMax, this.#clientMemory);
+    deferDuringBursts(this.#http, this.#bursts);
     const longResponses = new LongResponses(
       countRequests(this.#http, this.#clientMemory),
       this.#clientMemory.max,
@@ -475,8 +478,7 @@ class Server {
       hasSecret: clusterSecret !== null,
       disk: this.#metrics.disk,
     });
-    if (tls === null) await this.#http.listen({ host, port: httpPort });
-    else await listenWithTls(this.#http, tls, { host, port: httpPort, connectionsMax });
+    await listen(this.#http, tls, this.#bursts, { host, port: httpPort, connectionsMax });
     const bound = this.#http.server.address();
     if (typeof bound === 'object' && bound !== null) this.#httpAddress = { host, port: bound.port };
     return api;
@@ -569,6 +571,7 @@ class Server {
           `${maxClients}; let the process open more files (ulimit -n, LimitNOFILE of systemd) or specify a lower number`,
       );
     this.#port = new ClientPort({
+      bursts: this.#bursts,
       engine,
       host,
       port,

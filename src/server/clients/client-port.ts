@@ -17,6 +17,7 @@ import type { UnknownOutcome } from '../config.ts';
 import { usedMemory } from '../commands/memory.ts';
 import type { LockWaits } from '../routing/lock-waits.ts';
 import type { Router } from '../routing/router.ts';
+import { AcceptBursts, LISTEN_BACKLOG } from '../sockets/accept-bursts.ts';
 import { keepAlive } from '../sockets/keep-alive.ts';
 import { ByUser } from './by-user.ts';
 import type { ConnectionOwner } from './connection-core.ts';
@@ -40,8 +41,6 @@ import { Acceptor } from '../tls/acceptor.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 
-/** Listen backlog: connections that may wait to be accepted. */
-const BACKLOG = 511;
 /** How often WAIT checks the replication progress of the other nodes. */
 const POLL_MS = 5;
 /** How often rates and memory usage are sampled. */
@@ -62,6 +61,8 @@ export interface ClientPortOptions {
   readonly tls?: NodeTls | null;
   /** A TLS-only port. `port` is then bound only if plaintext clients are allowed. */
   readonly tlsPort?: number | null;
+  /** Shared with the HTTP port. */
+  readonly bursts?: AcceptBursts;
   readonly users: Users;
   readonly maxClients: number;
   /** See {@link PortContext.memory}; without it there is no limit. */
@@ -108,6 +109,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   /** One server for each address. */
   readonly #servers: Server[] = [];
   readonly #acceptor: Acceptor | null;
+  readonly #bursts: AcceptBursts;
   /** The bound TLS-only port. */
   #tlsPort: number | null = null;
   readonly #isolation = new Isolation();
@@ -128,11 +130,13 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
 
   constructor(options: ClientPortOptions) {
     const { engine, host, port, users, maxClients, maxRequestBytes, followerReads } = options;
-    const { unknownOutcome = 'error', tls = null } = options;
+    const { unknownOutcome = 'error', tls = null, bursts = new AcceptBursts() } = options;
+    this.#bursts = bursts;
     this.#acceptor =
       tls &&
       new Acceptor({
         tls,
+        bursts,
         plainTextError: TLS_REQUIRED_ERROR,
         room: () => this.settings.maxClients - this.connections.size,
         onConnection: (socket) => this.#accept(socket),
@@ -217,12 +221,15 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
         allowHalfOpen: true,
         noDelay: true,
       },
-      (socket) =>
-        this.#acceptor === null ? this.#accept(socket) : this.#acceptor.accept(socket, allowPlain),
+      (socket) => {
+        if (this.#acceptor !== null) return this.#acceptor.accept(socket, allowPlain);
+        this.#bursts.accepted();
+        this.#accept(socket);
+      },
     );
     return new Promise((resolve, reject) => {
       server.once('error', reject);
-      server.listen({ host, port, backlog: BACKLOG }, () => {
+      server.listen({ host, port, backlog: LISTEN_BACKLOG }, () => {
         server.off('error', reject);
         server.on('error', (error) => this.#options.logger.error({ error }, 'client port'));
         this.#servers.push(server);
@@ -427,6 +434,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   }
 
   readonly #turn = (): void => {
+    if (this.#bursts.isActive) return this.#bursts.defer(this.#turn);
     const connections = this.#touched;
     this.#touched = [];
     for (const connection of connections) {

@@ -28,9 +28,6 @@ export function limitConnections(app: FastifyInstance, max: number, memory: Clie
   app.server.on('connection', (socket: Socket) => connections.add(socket));
   app.addHook('onRequest', (request, reply, next) => {
     const { socket } = request.raw;
-    // fastify starts one server per address of `localhost`, and the `connection` listener above is only on
-    // the first. Sockets of the other servers are first seen here.
-    connections.add(socket);
     if (connections.begin(socket, request.url.startsWith(NODE_PATH))) {
       const longLived = LONG_LIVED.test(request.url) ? 1 : 0;
       connections.longLived += longLived;
@@ -69,7 +66,7 @@ class HttpConnections {
   }
 
   add(socket: Socket): void {
-    if (this.#uses.has(socket) || socket.destroyed) return;
+    if (socket.destroyed) return;
     this.#uses.set(socket, { requests: 0, byNode: false });
     this.#memory.countState(CONNECTION_BYTES);
     socket.once('close', () => {

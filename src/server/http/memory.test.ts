@@ -81,6 +81,14 @@ test('uploads of unknown length that together exceed the memory budget get 503 o
   expect(memory.evicted).toBe(0);
 });
 
+test('a short body of tiny chunks counts with the memory of their buffers', async () => {
+  const socket = connect((app.server.address() as AddressInfo).port, '127.0.0.1');
+  sockets = [socket];
+  const headers = 'Host: localhost\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked';
+  socket.write(`POST /length HTTP/1.1\r\n${headers}\r\n\r\n${'1\r\n \r\n'.repeat(MAX / 100)}0\r\n\r\n`);
+  expect(String(await once(socket, 'data')).slice(9, 12)).toBe('413');
+});
+
 test('JSON that is too large to parse gets 413', async () => {
   const body = JSON.stringify(['x'.repeat(MAX)]);
   const headers = { 'content-type': 'application/json' };

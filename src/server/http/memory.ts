@@ -21,6 +21,8 @@ const LONG_BYTES: number = 16 * 1024;
 const SMALL_UPLOAD_SHARE = 1 / 64;
 /** Waiting bodies are read when no upload has ended for this long, so that slow ones cannot lock them out. */
 const TURN_WAIT_MS = 5000;
+/** Memory of the buffer that holds a chunk of a body, however short the chunk is. */
+const CHUNK_BYTES_MIN = 256;
 /** Heap for a byte of JSON while it is parsed. Text that is not ASCII takes twice as much. */
 const HEAP_PER_JSON_BYTE = 1.5;
 
@@ -147,7 +149,7 @@ export class HttpClient implements MemoryHolder {
       allocating(chunk.length);
       if (this.#receiving === null) return;
       if (heapPerByte === HEAP_PER_JSON_BYTE && !isAscii(chunk)) heapPerByte *= 2;
-      const bytes = this.heldBytes + chunk.length;
+      const bytes = this.heldBytes + Math.max(chunk.length, CHUNK_BYTES_MIN);
       const error = this.#memory.rejection(bytes, Math.ceil(bytes * heapPerByte));
       if (error === null) this.hold(bytes);
       else this.reject(error);

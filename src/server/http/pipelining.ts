@@ -1,96 +1,157 @@
 /**
- * Back-pressure for HTTP pipelining. Node starts every request that it has parsed, and stops reading a socket
- * only when responses have piled up, which is too late if handlers are asynchronous. So a request runs only
- * when the response before it has been sent, and counts as a buffer of its client until then. While clients
- * hold more than their limit, a request that has to wait is the last of its connection.
+ * Back-pressure for HTTP pipelining. Left alone, Node parses up to 2 MiB of a connection in one turn of the
+ * event loop, and starts every request in it. That takes a second for short requests, and some of them are
+ * answered before any hook runs.
+ *
+ * So the input is handed to Node's parser in pieces, none of which extends beyond the end of a request. The
+ * next request is parsed only when the response before it has been sent, and in a later turn.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
+import { readFrom } from '../../transport/raw-socket.ts';
 import type { ClientMemory } from '../client-memory.ts';
 import { HttpClient, warningsAbout } from './memory.ts';
 
-/** Heap of a waiting request with its response objects, and of a header name or value besides its bytes. */
-const REQUEST_BYTES = 2048;
-const HEADER_BYTES = 32;
+/** A socket is read until this much of its input waits, so that a disconnect is usually noticed. */
+const HELD_BYTES_MAX: number = 16 * 1024;
 /**
- * The return value of `onIncoming` that makes Node's HTTP parser stop in the middle of its chunk, as it does
- * for a protocol upgrade.
+ * Bytes of headers or of a chunked body that one connection may have parsed in one turn. A chunk can be as
+ * short as six bytes.
  */
-const STOP_PARSING = 2;
+export const PARSED_BYTES_PER_TURN: number = 16 * 1024;
+/** A piece counts as at least this long, for the cost of calling the parser. */
+const PIECE_BYTES_MIN = 256;
+/** Ends the head of a request, and a chunked body. */
+const BLANK_LINE = Buffer.from('\r\n\r\n');
+const [CR, LF] = BLANK_LINE;
 
-/** Node has no public way to stop its parser. The tests of this file fail if these internals change. */
-interface QueuedResponse extends ServerResponse {
-  /** Counts queued output. Node does not read the socket while that exceeds the high-water mark. */
-  _onPendingData(bytes: number): void;
+/** Node has no public form of these fields. The tests of this file fail if they change. */
+interface HttpSocket extends Socket {
+  /** The response that is being sent. Node creates some that no listener of the server sees. */
+  readonly _httpMessage?: ServerResponse | null;
+  /** Node accepts no input while output is queued, and resumes the socket afterwards. */
+  readonly _paused?: boolean;
 }
 
-interface ParsedSocket extends Socket {
-  readonly parser?: { onIncoming: () => number } | null;
-  /** Keeps Node from resuming the socket while output is queued. */
-  _paused?: boolean;
-}
-
-/** Call before other hooks are added: the turn of a request may never come. */
-export function queuePipelinedRequests(app: FastifyInstance, memory: ClientMemory): void {
-  const clients = new WeakMap<Socket, HttpClient>();
-  const clientOf = (socket: Socket): HttpClient => {
-    const known = clients.get(socket);
-    if (known !== undefined) return known;
-    const client = new HttpClient(memory, socket, warningsAbout(app, socket));
-    clients.set(socket, client);
-    socket.once('close', () => client.release());
-    return client;
-  };
-  const counted = new WeakSet<ServerResponse>();
-  const count = (request: IncomingMessage, response: ServerResponse): void => {
-    // A response gets the socket when the one before it is finished.
-    if (response.socket !== null || counted.has(response)) return;
-    counted.add(response);
-    if (request.socket.destroyed || memory.crowded) makeLast(request.socket, response);
-    if (!request.socket.destroyed) holdUntilTurn(clientOf(request.socket), response, bytesOf(request));
-  };
-  // Requests with a malformed URL reach no hook.
-  app.server.prependListener('request', count);
-  app.addHook('onRequest', ({ raw }, { raw: response }, next) => {
-    if (response.socket !== null) return next();
-    // fastify starts one server per address of `localhost`, and the `request` listener above is only on the
-    // first, so count here too.
-    count(raw, response);
-    // Other connections get a turn in between.
-    response.once('socket', () => setImmediate(() => raw.socket.destroyed || next()));
+/** Call before the server listens. */
+export function paceRequests(app: FastifyInstance, memory: ClientMemory): void {
+  app.server.on('connection', (socket: Socket) => {
+    const [parse] = socket.listeners('data') as ((bytes: Buffer) => void)[];
+    // Without that listener, Node reads the socket in another way, and keeps doing so.
+    if (parse === undefined) return;
+    socket.off('data', parse);
+    const input = new PacedInput(socket, parse, new HttpClient(memory, socket, warningsAbout(app, socket)));
+    // Adding a listener for `data` makes Node's parser stop reading the socket itself.
+    readFrom(socket, (length, bytes) => input.receive(bytes.subarray(0, length)));
   });
 }
 
-function holdUntilTurn(client: HttpClient, response: ServerResponse, bytes: number): void {
-  const queued = response as QueuedResponse;
-  queued._onPendingData(bytes);
-  client.hold(client.heldBytes + bytes);
-  response.once('socket', () => {
-    queued._onPendingData(-bytes);
-    client.hold(Math.max(0, client.heldBytes - bytes));
-  });
-}
+class PacedInput {
+  readonly #socket: HttpSocket;
+  readonly #parse: (bytes: Buffer) => void;
+  readonly #client: HttpClient;
+  /** Input that waits for a response to be sent, or for the next turn. */
+  #held: Buffer | null = null;
+  #hasPaused = false;
+  /** The rest of a body with a Content-Length. */
+  #bodyBytes = 0;
+  /** Counts towards {@link PARSED_BYTES_PER_TURN}. */
+  #parsedBytes = 0;
 
-/**
- * Discards all further requests, and closes the connection after `response`. Destroying the socket would not
- * do: Node parses the rest of the chunk all the same, and keeps its requests until the end of the turn.
- */
-function makeLast(socket: ParsedSocket, response: ServerResponse): void {
-  response.setHeader('connection', 'close');
-  if (!socket.parser) return;
-  // Called for the next request, so the body of this one is still read.
-  socket.parser.onIncoming = () => {
-    (response as QueuedResponse)._onPendingData(Infinity);
-    socket._paused = true;
-    socket.pause();
-    return STOP_PARSING;
+  constructor(socket: Socket, parse: (bytes: Buffer) => void, client: HttpClient) {
+    this.#socket = socket;
+    this.#parse = parse;
+    this.#client = client;
+    // Node resumes the socket for each request, which would add to the held input every time.
+    socket.on('resume', () => this.#pauseIfFull());
+    socket.once('close', () => this.#hold(null));
+  }
+
+  /** `bytes` are valid only during the call. */
+  receive(bytes: Buffer): void {
+    if (this.#held !== null) return this.#hold(Buffer.concat([this.#held, bytes]));
+    const parsed = this.#parseSome(bytes);
+    if (parsed < bytes.length) this.#hold(Buffer.copyBytesFrom(bytes, parsed));
+  }
+
+  readonly #continue = (): void => {
+    const held = this.#held;
+    if (held === null) return;
+    this.#parsedBytes = 0;
+    const parsed = this.#parseSome(held);
+    this.#hold(parsed < held.length ? held.subarray(parsed) : null);
   };
+
+  readonly #continueSoon = (): void => void setImmediate(this.#continue);
+
+  /** Returns how many bytes it has consumed. If some are left, {@link #continue} is called later. */
+  #parseSome(bytes: Buffer): number {
+    const socket = this.#socket;
+    let at = 0;
+    while (at < bytes.length) {
+      // No response could be sent.
+      if (!socket.writable) return bytes.length;
+      if (this.#waits(bytes[at])) return at;
+      const before = socket._httpMessage;
+      const end = this.#takePiece(bytes, at);
+      this.#parse(bytes.subarray(at, end));
+      at = end;
+      const response = socket._httpMessage;
+      if (response === before || !response) continue;
+      this.#bodyBytes = Number(response.req.headers['content-length'] ?? 0);
+      this.#parsedBytes = 0;
+    }
+    return at;
+  }
+
+  /** Whether the next byte has to wait. If so, arranges for {@link #continue} to be called. */
+  #waits(byte: number | undefined): boolean {
+    const { _httpMessage: response, _paused: isCongested } = this.#socket;
+    // Some clients send a line break after a body, which does not start a request.
+    if (response?.req.complete === true && !isLineBreak(byte)) response.once('finish', this.#continueSoon);
+    else if (isCongested === true) this.#socket.once('resume', this.#continueSoon);
+    else if (this.#parsedBytes >= PARSED_BYTES_PER_TURN) this.#continueSoon();
+    else return false;
+    return true;
+  }
+
+  /** Returns the end of the piece that starts at `from`, and counts it. */
+  #takePiece(bytes: Buffer, from: number): number {
+    if (this.#bodyBytes > 0) {
+      const length = Math.min(this.#bodyBytes, bytes.length - from);
+      this.#bodyBytes -= length;
+      return from + length;
+    }
+    const rest = bytes.subarray(from, from + PARSED_BYTES_PER_TURN);
+    // A line break may complete a blank line that began in the previous piece.
+    const length = isLineBreak(rest[0]) ? 1 : lengthToBlankLine(rest);
+    this.#parsedBytes += Math.max(length, PIECE_BYTES_MIN);
+    return from + length;
+  }
+
+  #hold(bytes: Buffer | null): void {
+    this.#held = bytes;
+    this.#client.hold(bytes?.buffer.byteLength ?? 0);
+    if (this.#pauseIfFull() || !this.#hasPaused) return;
+    this.#hasPaused = false;
+    this.#socket.resume();
+  }
+
+  #pauseIfFull(): boolean {
+    if ((this.#held?.length ?? 0) < HELD_BYTES_MAX) return false;
+    this.#hasPaused = true;
+    this.#socket.pause();
+    return true;
+  }
 }
 
-/** Returns the memory of a waiting request, with the part of its body that Node reads ahead. */
-function bytesOf({ url = '', headers, rawHeaders, readableHighWaterMark }: IncomingMessage): number {
-  const body = headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : Infinity;
-  const head = rawHeaders.reduce((sum, { length }) => sum + HEADER_BYTES + length, url.length);
-  return REQUEST_BYTES + head + Math.min(body, readableHighWaterMark);
+function isLineBreak(byte: number | undefined): boolean {
+  return byte === CR || byte === LF;
+}
+
+/** Includes the blank line. Without one, returns the whole length. */
+function lengthToBlankLine(bytes: Buffer): number {
+  const at = bytes.indexOf(BLANK_LINE);
+  return at === -1 ? bytes.length : at + BLANK_LINE.length;
 }

@@ -1,4 +1,5 @@
 /** A client port for tests. */
+import { connect, type Socket } from 'node:net';
 import { pino } from 'pino';
 import { onTestFinished } from 'vitest';
 import { ClientPort, type ClientPortOptions } from '../clients/client-port.ts';
@@ -45,4 +46,13 @@ export async function connectTo(port: ClientPort): Promise<RawClient> {
   const client = await RawClient.connect(port.settings.port);
   onTestFinished(() => void client.socket.destroy());
   return client;
+}
+
+/**
+ * Opens connections in one turn, so that all wait in the listen backlog. They are closed when the test ends.
+ */
+export function connectAll(port: number, count: number): Socket[] {
+  const sockets = Array.from({ length: count }, () => connect(port, '127.0.0.1').on('error', () => {}));
+  onTestFinished(() => sockets.forEach((socket) => socket.destroy()));
+  return sockets;
 }

@@ -1,13 +1,16 @@
 /**
  * Handles new connections on a TLS port until their handshake completes. The first byte distinguishes TLS
  * from plaintext: neither a RESP command nor an HTTP request starts with the TLS handshake record type.
+ *
+ * A handshake takes about a millisecond of CPU time, so only a few start in each turn of the event loop.
  */
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { type AcceptBursts, BURST_TURNS_MAX } from '../sockets/accept-bursts.ts';
 import type { Credentials } from './credentials.ts';
 import type { NodeTls } from './node-tls.ts';
 
-/** Timeout from accepting the TCP connection to the end of the handshake. Incoming bytes do not extend it. */
+/** Timeout for a connection's first byte, and then for its handshake. Incoming bytes do not extend it. */
 export const HANDSHAKE_MS_MAX = 10_000;
 /**
  * Maximum concurrent handshakes per port. Beyond it, the oldest one of the address with the most is dropped.
@@ -15,10 +18,17 @@ export const HANDSHAKE_MS_MAX = 10_000;
 const HANDSHAKES_MAX = 1024;
 /** A port at its connection limit still allows this many handshakes, so that it can send clients an error. */
 export const HANDSHAKES_MIN = 16;
+export const HANDSHAKES_PER_TURN = 8;
+/**
+ * A connection that has sent more than an ordinary ClientHello is not queued, which bounds the queue's
+ * memory.
+ */
+const QUEUED_BYTES_MAX = 4096;
 const HANDSHAKE_RECORD = 0x16;
 
 export interface AcceptorOptions {
   readonly tls: NodeTls;
+  readonly bursts: AcceptBursts;
   /** The error sent to a plaintext client if plaintext is not allowed, in the port's protocol. */
   readonly plainTextError: string;
   /** Returns how many more file descriptors the port may use. */
@@ -29,6 +39,7 @@ export interface AcceptorOptions {
 interface PendingConnection {
   readonly socket: Socket;
   readonly address: string;
+  readonly ends: string;
   readonly timer: NodeJS.Timeout;
   /**
    * Accepts the socket as a plaintext connection. `null` if that is not allowed or the client has started
@@ -46,6 +57,11 @@ export class Acceptor {
    * socket shares with the TLS socket that wraps it.
    */
   readonly #pending = new Map<string, PendingConnection>();
+  /** The pending connections that wait for their handshake to start, with the functions that start it. */
+  readonly #queued = new Map<PendingConnection, () => void>();
+  /** The pending connections whose handshake has started. */
+  readonly #started = new Set<PendingConnection>();
+  #isScheduled = false;
   #credentials: Credentials;
   #closed = false;
 
@@ -66,7 +82,10 @@ export class Acceptor {
   accept(socket: Socket, allowPlain: boolean): void {
     const { remoteAddress: address } = socket;
     if (this.#closed || address === undefined) return void socket.destroy();
-    this.#enforceHandshakeLimit();
+    // Connections that would only join the queue are better left in the listen backlog.
+    if (this.#queued.size < BURST_TURNS_MAX) this.#options.bursts.accepted();
+    const max = Math.max(HANDSHAKES_MIN, this.#options.room());
+    if (this.#pending.size >= max) this.#dropOneOf(this.#pending.values(), max);
     const ends = endpointsOf(socket);
     const onEnd = (): void => void socket.destroy();
     const asPlain = (): void => {
@@ -77,15 +96,17 @@ export class Acceptor {
       socket.resume();
     };
     const onData = (chunk: Buffer): void => {
-      const secure = chunk[0] === HANDSHAKE_RECORD;
-      if (!secure && !allowPlain) return this.#rejectPlaintext(arrival);
+      if (chunk[0] === HANDSHAKE_RECORD) return this.#enqueue(arrival, chunk);
+      if (!allowPlain) return this.#rejectPlaintext(arrival);
       socket.pause().unshift(chunk);
-      if (secure) this.#startHandshake(arrival);
-      else asPlain();
+      asPlain();
     };
     const late = `a connection without a TLS handshake in ${HANDSHAKE_MS_MAX} ms`;
-    const timer = setTimeout(() => this.#drop(ends, late), HANDSHAKE_MS_MAX).unref();
-    const arrival: PendingConnection = { socket, address, timer, asPlain: allowPlain ? asPlain : null };
+    const timer = setTimeout(
+      () => this.#queued.has(arrival) || this.#drop(ends, late),
+      HANDSHAKE_MS_MAX,
+    ).unref();
+    const arrival: PendingConnection = { socket, address, ends, timer, asPlain: allowPlain ? asPlain : null };
     this.#pending.set(ends, arrival);
     socket.once('data', onData).once('end', onEnd).on('error', onEnd);
     socket.once('close', () => {
@@ -100,8 +121,45 @@ export class Acceptor {
     for (const { socket } of this.#pending.values()) socket.destroy();
   }
 
-  #startHandshake(arrival: PendingConnection): void {
+  #enqueue(arrival: PendingConnection, first: Buffer): void {
+    const { socket } = arrival;
     arrival.asPlain = null;
+    let received: Buffer = Buffer.alloc(0);
+    const start = (): void => {
+      this.#queued.delete(arrival);
+      if (socket.destroyed) return;
+      socket.off('data', onData).pause().unshift(received);
+      this.#startHandshake(arrival);
+    };
+    // The socket is still read, so that no handshake is computed for a client that has given up.
+    const onData = (chunk: Buffer): void => {
+      received = received.length === 0 ? chunk : Buffer.concat([received, chunk]);
+      if (received.length > QUEUED_BYTES_MAX) start();
+    };
+    this.#queued.set(arrival, start);
+    socket.on('data', onData);
+    onData(first);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#queued.size === 0) return;
+    this.#isScheduled = true;
+    setImmediate(this.#startQueued);
+  }
+
+  readonly #startQueued = (): void => {
+    const { bursts } = this.#options;
+    if (bursts.isActive) return bursts.defer(this.#startQueued);
+    this.#isScheduled = false;
+    for (let count = 0; count < HANDSHAKES_PER_TURN; count += 1) this.#queued.values().next().value?.();
+    this.#schedule();
+  };
+
+  #startHandshake(arrival: PendingConnection): void {
+    if (this.#started.size >= HANDSHAKES_MAX) this.#dropOneOf(this.#started, HANDSHAKES_MAX);
+    this.#started.add(arrival);
+    arrival.timer.refresh();
     const { credentials } = this.#options.tls;
     if (credentials !== this.#credentials) this.#server.setSecureContext(credentials.options);
     this.#credentials = credentials;
@@ -131,14 +189,13 @@ export class Acceptor {
     socket.end(this.#options.plainTextError);
   }
 
-  #enforceHandshakeLimit(): void {
-    const max = Math.min(HANDSHAKES_MAX, Math.max(HANDSHAKES_MIN, this.#options.room()));
-    if (this.#pending.size < max) return;
-    const byAddress = Map.groupBy(this.#pending, ([, { address }]) => address);
+  /** Drops the oldest connection of the address that has the most. */
+  #dropOneOf(connections: Iterable<PendingConnection>, max: number): void {
+    const byAddress = Map.groupBy(connections, ({ address }) => address);
     const [oldest] = [...byAddress.values()].reduce((most, each) =>
       each.length > most.length ? each : most,
     );
-    if (oldest !== undefined) this.#drop(oldest[0], `one of more than ${max} TLS handshakes at a time`);
+    if (oldest !== undefined) this.#drop(oldest.ends, `one of more than ${max} TLS handshakes at a time`);
   }
 
   /**
@@ -155,7 +212,11 @@ export class Acceptor {
   }
 
   #forget(ends: string): void {
-    clearTimeout(this.#pending.get(ends)?.timer);
+    const arrival = this.#pending.get(ends);
+    if (arrival === undefined) return;
+    clearTimeout(arrival.timer);
+    this.#queued.delete(arrival);
+    this.#started.delete(arrival);
     this.#pending.delete(ends);
   }
 }

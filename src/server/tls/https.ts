@@ -2,6 +2,7 @@
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { REJECTION_HEADER } from '../../transport/identity.ts';
+import type { AcceptBursts } from '../sockets/accept-bursts.ts';
 import { Acceptor } from './acceptor.ts';
 import type { NodeTls } from './node-tls.ts';
 
@@ -18,23 +19,21 @@ const PLAIN_TEXT_ERROR = [
 ].join('\r\n');
 
 /**
- * A replacement for `app.listen`. The HTTP server and its listeners receive each connection after its
- * handshake. `connectionsMax` is the port's connection limit; pending handshakes may use another half as many
- * file descriptors.
+ * Call last before the server listens. It and its listeners then receive each connection after its handshake.
+ * `connectionsMax` is the port's connection limit; pending handshakes may use another half as many file
+ * descriptors.
  */
-export async function listenWithTls(
+export function addTls(
   app: FastifyInstance,
   tls: NodeTls,
-  {
-    host,
-    port,
-    connectionsMax,
-  }: { readonly host: string; readonly port: number; readonly connectionsMax: number },
-): Promise<void> {
+  bursts: AcceptBursts,
+  connectionsMax: number,
+): void {
   const { server } = app;
   const listeners = server.listeners('connection');
   const acceptor = new Acceptor({
     tls,
+    bursts,
     plainTextError: PLAIN_TEXT_ERROR,
     room: () => Math.floor(connectionsMax / 2),
     onConnection: (socket) => listeners.forEach((listener) => listener.call(server, socket)),
@@ -42,10 +41,4 @@ export async function listenWithTls(
   server.removeAllListeners('connection');
   server.on('connection', (socket: Socket) => acceptor.accept(socket, tls.allowPlain));
   app.addHook('preClose', async () => acceptor.close());
-  // Bind `localhost` to one address. For its second address, fastify would start another server without TLS.
-  await app.listen({
-    host: host === 'localhost' ? '127.0.0.1' : host,
-    port,
-    listenTextResolver: (url) => `Server listening at ${url.replace('http:', 'https:')}`,
-  });
 }

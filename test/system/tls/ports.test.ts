@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { createServer } from 'node:tls';
+import { connect as connectTls, createSecureContext, createServer, Server as TlsServer } from 'node:tls';
 import fastify from 'fastify';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { UNDELAYED_FAILURES } from '../../../src/server/access/denial-logger.ts';
@@ -11,7 +11,9 @@ import { PAUSE_MS, QUEUED_MAX } from '../../../src/server/access/login-queue.ts'
 import { systemClock } from '../../../src/server/clock.ts';
 import { readConfig } from '../../../src/server/read-config.ts';
 import { startServer } from '../../../src/server/server.ts';
-import { HANDSHAKE_MS_MAX, HANDSHAKES_MIN } from '../../../src/server/tls/acceptor.ts';
+import { connectAll } from '../../../src/server/testing/port.ts';
+import { mostPerTurn } from '../../../src/server/testing/until.ts';
+import { HANDSHAKE_MS_MAX, HANDSHAKES_MIN, HANDSHAKES_PER_TURN } from '../../../src/server/tls/acceptor.ts';
 import { requestNode } from '../../../src/transport/node-request.ts';
 import { hasTool } from '../../integration/tools.ts';
 import { freePort } from '../../support/ports.ts';
@@ -211,6 +213,37 @@ describe.runIf(hasTool('openssl'))('a node with TLS', () => {
     vi.advanceTimersByTime(HANDSHAKE_MS_MAX);
     await Promise.all(closed);
   });
+
+  test.each([
+    ['client', () => port, 'PING\r\n', NOAUTH],
+    ['HTTP', () => httpPort, 'GET /livez HTTP/1.1\r\nHost: a\r\n\r\n', '200 OK'],
+  ])(
+    'simultaneous handshakes on the %s port are spread over turns, and all complete',
+    async (_, portOf, request, reply) => {
+      await start();
+      const sockets = connectAll(portOf(), 10 * HANDSHAKES_PER_TURN);
+      await Promise.all(sockets.map((socket) => once(socket, 'connect')));
+      // The backlog is a queue, so the silent connections have been accepted when a later one is.
+      await once(
+        connectTls({ host: '127.0.0.1', port: portOf(), ...anonymous })
+          .end()
+          .resume(),
+        'close',
+      );
+      const emit = vi.spyOn(TlsServer.prototype, 'emit');
+      onTestFinished(() => emit.mockRestore());
+      const secureContext = createSecureContext(anonymous);
+      const replies = sockets.map((socket) => {
+        const secure = connectTls({ socket, host: '127.0.0.1', secureContext }).on('error', () => {});
+        secure.write(request);
+        return once(secure, 'data');
+      });
+      const started = (): number =>
+        emit.mock.calls.filter(([event]) => String(event) === 'connection').length;
+      expect(await mostPerTurn(started, sockets.length)).toBe(HANDSHAKES_PER_TURN);
+      for (const received of await Promise.all(replies)) expect(String(received)).toContain(reply);
+    },
+  );
 
   test('after failed logins, AUTH, HELLO and HTTP share one throttling queue across all connections', async () => {
     await start();
