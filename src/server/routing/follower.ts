@@ -10,6 +10,7 @@
  * One RPC is in flight at a time, and requests that arrive meanwhile are batched for the next one: the higher
  * the load, the more requests share a round trip. RPCs are sent in the order of their requests, and each
  * completes before the next one is sent, so the requests of each client run in order.
+ * Clients with requests that may be slow get separate RPCs: see `slow-requests.ts`.
  *
  * When the leader changes, requests that were not sent yet wait for the next leader. Requests that were sent
  * but got no response may have run, so writes are reported as having an unknown outcome. Reads, and requests
@@ -30,7 +31,7 @@ import { ByteReader } from '../../store/base/bytes.ts';
 import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { noReply } from '../../store/reply.ts';
 import { type Clock, coalesced } from '../clock.ts';
-import { PENDING_BYTES_MAX } from '../engine/admission.ts';
+import { exceedsPendingBytes } from '../engine/admission.ts';
 import { BATCH_BYTES_MAX } from '../engine/batch.ts';
 import { type Engine, LEADER_WAIT_MS } from '../engine/engine.ts';
 import {
@@ -41,6 +42,7 @@ import {
   rejectedWith,
   type Request,
   sizeOf,
+  slowCallsOf,
   replyUnknown,
   unknownToLeader,
 } from '../engine/request.ts';
@@ -55,6 +57,7 @@ import {
 } from './codec.ts';
 import { FORWARDED_REPLY_BYTES_MAX, LARGE_RESPONSE_BYTES } from './leader.ts';
 import { type LocalEngine, routeInternal } from './router.ts';
+import { type QueuedRequest, RPC_REQUESTS_MAX, SlowRequests, type SlowRpc } from './slow-requests.ts';
 
 /** Delay before looking for a leader again, or checking that the target of the RPC is still the leader. */
 const CHECK_MS = 50;
@@ -65,23 +68,13 @@ const CHECK_MS = 50;
 const REPLACED_MS = 1_000;
 /** RPC timeout. Without a quorum the leader itself gives up within two election timeouts. */
 const RPC_TIMEOUT_MS = 30_000;
-/** Maximum number of requests in one RPC. */
-const RPC_REQUESTS_MAX = 4_096;
 /**
  * Maximum number of one client's reads that precede a write of the same client in an RPC. The leader can't
  * postpone these reads.
  */
 const READS_BEFORE_WRITE_MAX = 8;
 
-/** A request that is queued for forwarding. */
-interface QueuedRequest {
-  readonly request: Request;
-  readonly bytes: number;
-  /** In ms of the monotonic clock. The request is rejected if there is still no leader then. */
-  readonly until: number;
-}
-
-/** The RPC in flight. Times are in ms of the monotonic clock. */
+/** An RPC in flight. Times are in ms of the monotonic clock. */
 interface InFlightRpc {
   readonly leader: NodeId;
   readonly at: number;
@@ -109,7 +102,11 @@ export class Forwarder {
   readonly #options: ForwarderOptions;
   /** In order of arrival. */
   #waiting: QueuedRequest[] = [];
-  #inFlight: InFlightRpc | null = null;
+  readonly #slow = new SlowRequests();
+  readonly #inFlight = new Set<InFlightRpc>();
+  /** The requests of the ordinary RPC, while one is in flight. */
+  #sent: readonly QueuedRequest[] | null = null;
+  #lastLeader: NodeId | null = null;
   #pendingBytes = 0;
   readonly #flushSoon: () => void;
   /**
@@ -138,31 +135,36 @@ export class Forwarder {
   submit(request: Request): void {
     const size = sizeOf(request);
     const held = this.#pendingBytes;
-    const full = held > 0 && held + size > PENDING_BYTES_MAX && request.kind !== 'text' && !isRetry(request);
+    const isSlow = slowCallsOf(request) > 0;
+    const overtakes = !isSlow && !this.#slow.isEmpty && !this.#slow.has(request.client);
+    const full = exceedsPendingBytes(held, size, overtakes) && request.kind !== 'text' && !isRetry(request);
     const { store, versionRises = false } = this.#options.engine;
     const rejection = full ? busy(held) : versionError(unknownToLeader(request, store.format), versionRises);
     const taken = rejection === null ? request : rejectedWith(rejection, request);
     const bytes = rejection === null ? size : sizeOf(taken);
     this.#pendingBytes += bytes;
     this.#waiting.push({ request: taken, bytes, until: this.#options.clock.monotonic() + LEADER_WAIT_MS });
-    if (this.#inFlight === null) this.#flushSoon();
+    if (this.#sent === null || isSlow) this.#flushSoon();
   }
 
   /** Completes all requests now. Queued requests are rejected; the outcome of writes in flight is unknown. */
   stop(): void {
     this.#stopped = true;
-    this.#inFlight?.controller.abort();
-    this.#reject(this.#waiting.splice(0));
+    for (const { controller } of this.#inFlight) controller.abort();
+    this.#reject([...this.#slow.takeAll(), ...this.#waiting.splice(0)]);
   }
 
   /** Sends the waiting requests to the leader, which may be this node. */
   #flush(): void {
-    if (this.#inFlight !== null || this.#waiting.length === 0) return;
+    if (this.#waiting.length === 0 && this.#slow.isEmpty) return;
     const { engine, self, clock } = this.#options;
     const leader = engine.leaderAddress()?.id ?? null;
+    const isLocal = routeInternal(engine, true) === 'log';
+    if (!this.#stopped && !isLocal && leader !== null && leader !== self) return this.#send(leader);
+    if (this.#inFlight.size > 0) return;
+    this.#waiting = this.#slow.takeAll().concat(this.#waiting);
     if (this.#stopped) this.#reject(this.#waiting.splice(0));
-    else if (routeInternal(engine, true) === 'log') this.#submitLocally();
-    else if (leader !== null && leader !== self) void this.#forward(leader, this.#nextBatch());
+    else if (isLocal) this.#submitLocally();
     else {
       const now = clock.monotonic();
       const expired = this.#waiting.findIndex(({ until }) => until > now);
@@ -182,6 +184,21 @@ export class Forwarder {
     }
   }
 
+  /** Starts the RPCs that may be sent now. */
+  #send(leader: NodeId): void {
+    const slow = this.#slow;
+    if (leader !== this.#lastLeader) slow.leaderChanged();
+    this.#lastLeader = leader;
+    this.#waiting = slow.claim(this.#waiting, this.#sent ?? []);
+    if (this.#sent === null && this.#waiting.length > 0)
+      void this.#forward(leader, (this.#sent = this.#nextBatch()), null);
+    const rpc = slow.nextRpc(this.#options.clock.monotonic());
+    if (rpc === null) return;
+    const { now, later } = splitBatch(rpc.requests);
+    slow.putBack(later);
+    void this.#forward(leader, this.#started(now), rpc);
+  }
+
   /** Dequeues as many requests as fit in one RPC, and at least one. */
   #nextBatch(): readonly QueuedRequest[] {
     let bytes = 0;
@@ -191,7 +208,12 @@ export class Forwarder {
     const first = this.#waiting.splice(0, Math.min(end === -1 ? Infinity : end, RPC_REQUESTS_MAX));
     const { now, later } = splitBatch(first);
     if (later.length > 0) this.#waiting = later.concat(this.#waiting);
-    const started = readsLast(now.filter((waiting) => this.#starts(waiting)));
+    return this.#started(now);
+  }
+
+  /** Returns the requests as they are sent. */
+  #started(batch: readonly QueuedRequest[]): readonly QueuedRequest[] {
+    const started = readsLast(batch.filter((waiting) => this.#starts(waiting)));
     if (leaderChecksPermissions(this.#options.engine.store.format)) return started;
     return started.map((waiting) => ({ ...waiting, request: permitted(waiting.request) }));
   }
@@ -203,11 +225,13 @@ export class Forwarder {
     return false;
   }
 
-  async #forward(leader: NodeId, batch: readonly QueuedRequest[]): Promise<void> {
+  /** `slowRpc`: null for the ordinary RPC. */
+  async #forward(leader: NodeId, batch: readonly QueuedRequest[], slowRpc: SlowRpc | null): Promise<void> {
     const { clock, ask, engine } = this.#options;
     const forwarded = batch.flatMap(({ request }) => (request.kind === 'text' ? [] : [request]));
     const controller = new AbortController();
-    this.#inFlight = { leader, at: clock.monotonic(), controller, replacedAt: null };
+    const rpc: InFlightRpc = { leader, at: clock.monotonic(), controller, replacedAt: null };
+    this.#inFlight.add(rpc);
     this.#checkLater();
     const { format, appliedIndex } = engine.store;
     const outcomes =
@@ -216,7 +240,12 @@ export class Forwarder {
         : await ask(leader, encodeRequests(forwarded, format, appliedIndex), controller.signal)
             .then((response) => outcomesOf(forwarded, response))
             .catch((error: unknown) => outcomesWithoutResponse(forwarded, error));
-    this.#inFlight = null;
+    this.#inFlight.delete(rpc);
+    const now = clock.monotonic();
+    if (outcomes.some(hasRun)) this.#slow.responded(now - rpc.at);
+    if (slowRpc === null) this.#sent = null;
+    else
+      this.#waiting = this.#slow.ended(slowRpc, slowCallsRun(forwarded, outcomes), now).concat(this.#waiting);
     const isLong = bytesOf(outcomes) > LARGE_RESPONSE_BYTES;
     const moved = new Set(
       forwarded.filter((_, at) => outcomes[at]?.kind === 'elsewhere').map(({ client }) => client),
@@ -312,15 +341,16 @@ export class Forwarder {
   }
 
   #check(): void {
-    const rpc = this.#inFlight;
-    if (rpc === null) return this.#flush();
     const { engine, clock } = this.#options;
     const now = clock.monotonic();
-    if (engine.leaderAddress()?.id === rpc.leader) rpc.replacedAt = null;
-    else rpc.replacedAt ??= now;
-    const replaced = rpc.replacedAt !== null && now - rpc.replacedAt > REPLACED_MS;
-    if (replaced || now - rpc.at > RPC_TIMEOUT_MS) rpc.controller.abort();
-    this.#checkLater();
+    for (const rpc of this.#inFlight) {
+      if (engine.leaderAddress()?.id === rpc.leader) rpc.replacedAt = null;
+      else rpc.replacedAt ??= now;
+      const replaced = rpc.replacedAt !== null && now - rpc.replacedAt > REPLACED_MS;
+      if (replaced || now - rpc.at > RPC_TIMEOUT_MS) rpc.controller.abort();
+      this.#checkLater();
+    }
+    this.#flush();
   }
 }
 
@@ -361,6 +391,17 @@ function readsLast(batch: readonly QueuedRequest[]): readonly QueuedRequest[] {
     ...batch.filter((waiting, at) => !isBehind(waiting, at)),
     ...batch.filter((waiting, at) => isBehind(waiting, at)),
   ];
+}
+
+function hasRun({ kind }: Outcome): boolean {
+  return kind !== 'refused' && kind !== 'elsewhere' && kind !== 'unknown';
+}
+
+function slowCallsRun(requests: readonly Request[], outcomes: readonly Outcome[]): number {
+  return outcomes.reduce(
+    (sum, outcome, at) => sum + (hasRun(outcome) ? slowCallsOf(requests[at] as Request) : 0),
+    0,
+  );
 }
 
 function bytesOf(outcomes: readonly Outcome[]): number {
