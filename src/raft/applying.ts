@@ -49,7 +49,9 @@ export function onLogReadForApply(node: Node, entries: readonly Entry[]): void {
   node.readEntries = entries.toReversed();
 }
 
-/** Marks an entry that this leader has just proposed, so that its commit is announced before it is applied. */
+/**
+ * Marks an entry that this leader has just proposed, so that its commit is announced before it is applied.
+ */
 export function onSlowEntry({ role, appliedIndex }: Node, index: Index): void {
   if (role.name === 'leader' && role.progress.size > 0 && index > appliedIndex && index > role.noopIndex)
     role.slowEntries.push(index);

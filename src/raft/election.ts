@@ -205,8 +205,8 @@ function countVote(node: Node, from: NodeId, granted: boolean): void {
 }
 
 /**
- * Whether this node received a message from a leader within the last election timeout, or the leader may still
- * be running a slow entry. Always true on the leader itself, until check-quorum makes it step down.
+ * Whether this node received a message from a leader within the last election timeout, or the leader may
+ * still be running a slow entry. Always true on the leader itself, until check-quorum makes it step down.
  */
 function hasRecentLeaderContact(node: Node): boolean {
   if (node.role.name === 'leader' || isInGracePeriod(node)) return true;

@@ -30,8 +30,8 @@ export interface Limits {
    */
   readonly uncommittedBytes: number;
   /**
-   * Maximum size of the committed, durable entries that are kept in memory, to be applied or for followers that
-   * are slightly behind.
+   * Maximum size of the committed, durable entries that are kept in memory, to be applied or for followers
+   * that are slightly behind.
    */
   readonly cacheBytes: number;
   /** Size of the entries that are read from disk and applied at a time while a restarted node catches up. */

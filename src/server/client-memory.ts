@@ -8,6 +8,8 @@
  * | state | connections, subscriptions, watchers, WATCH, blocking, tracking, names | rejected |
  * | accepted requests | complete requests until their replies | large requests are rejected |
  *
+ * Replies that are being fetched from other nodes reserve their part of the buffers: see `reply-limit.ts`.
+ *
  * State and requests may also borrow capacity that the data do not use. Writes cannot overcommit it, because
  * `HeapCapacity` measures everything that is alive.
  *
@@ -86,7 +88,12 @@ export class ClientMemory {
   evicted = 0;
   /** Returns the bytes of heap that are meant for data and that the data do not use. */
   unusedByData: () => number = () => 0;
+  /** The number of shards from which replies can arrive at the same time. */
+  sources = 1;
   readonly #monotonic: () => number;
+  /** Reservations that wait for memory, oldest first. */
+  readonly #reservations = new Set<{ readonly bytes: number; readonly grant: () => void }>();
+  #reservedBytes = 0;
   readonly #holders = new Map<MemoryHolder, Movement>();
   readonly #waiting = new Set<MemoryHolder>();
   /** The three accounts: buffers, state, and accepted requests. */
@@ -169,6 +176,39 @@ export class ClientMemory {
     return errorText(ERRORS.clientMemoryBusy, { bytes: this.max });
   }
 
+  // --- Reservations for replies ----------------------------------------------------------------------------
+
+  /** The bytes of long replies that may be fetched from one shard without a reservation. */
+  get fetchBytesMax(): number {
+    if (this.#reservations.size > 0) return 0;
+    return Math.floor(Math.max(0, this.max - this.#bytes - this.#reservedBytes) / this.sources);
+  }
+
+  /** Resolves when `bytes` are reserved. Release them with {@link countReserved}. */
+  reserve(bytes: number): Promise<void> {
+    return new Promise((grant) => {
+      this.#reservations.add({ bytes, grant });
+      this.#grantReservations(false);
+    });
+  }
+
+  /** Call when replies have arrived without a reservation, or with a negative number to release bytes. */
+  countReserved(bytes: number): void {
+    this.#reservedBytes += bytes;
+    if (bytes < 0) this.#grantReservations(false);
+  }
+
+  /** A reservation that does not fit is granted alone, whenever a long read would be admitted. */
+  #grantReservations(waited: boolean): void {
+    for (const reservation of this.#reservations) {
+      const fits = this.#bytes + this.#reservedBytes + reservation.bytes <= this.max;
+      if (!fits && (this.#reservedBytes > 0 || !this.#canAdmitRead(waited))) return;
+      this.#reservations.delete(reservation);
+      this.#reservedBytes += reservation.bytes;
+      reservation.grant();
+    }
+  }
+
   // --- Buffers ---------------------------------------------------------------------------------------------
 
   /** Whether clients hold more than the limit. */
@@ -208,12 +248,14 @@ export class ClientMemory {
     this.#recheckAt = Math.min(this.#recheckAt, this.#nextRecheck);
     if (this.#bytes > this.#recheckAt) this.#enforceLimit();
     if (this.#waiting.size > 0 && this.#canAdmitRead(false)) this.#retryReads(false);
+    if (this.#reservations.size > 0) this.#grantReservations(false);
   }
 
   /** Call every second: only time shows whether a client is stalled. */
   recheck(): void {
     this.#enforceLimit();
     this.#retryReads(true);
+    this.#grantReservations(true);
   }
 
   /** Rejects requests and closes clients when all together hold too much. */

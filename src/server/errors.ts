@@ -200,9 +200,10 @@ export const ERRORS = {
   },
   crossShardReplyTooLong: {
     code: 'ERR',
-    message: 'the reply to a request across shards would be longer than {bytes} bytes; nothing was applied',
+    message:
+      'the reply to a request across shards would have at least {size} bytes, and the limit is {bytes}; nothing was applied; request less data at a time',
     retryable: true,
-    hint: 'request less data at a time',
+    hint: 'use fewer keys in one request, or send a pipeline of single commands',
   },
   slotsContended: {
     code: 'TRYAGAIN',

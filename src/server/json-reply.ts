@@ -9,6 +9,7 @@
 import { isUtf8 } from 'node:buffer';
 import { doubleText } from '../store/base/double.ts';
 import { heapBytes } from '../memory/heap.ts';
+import { type ReplyLimit, SHORT_REPLY_BYTES } from './reply-limit.ts';
 import { TreeReply } from '../store/tree-reply.ts';
 
 /** A reply is on the heap twice, as values and as text. Encoded as base64 it must still fit into a string. */
@@ -29,11 +30,12 @@ export interface ReplyError {
  * a batch are built before the first is sent.
  */
 let bytesOfTurn = 0;
-const SHORT_BYTES = 64 * 1024;
 
 /** Builds one reply as a JSON value. */
 export class JsonReply extends TreeReply<Json> {
   isTyped = false;
+  /** Set for a read that can run again. It lowers the limit that the long replies of this turn share. */
+  limit: Pick<ReplyLimit, 'bytesMax'> | null = null;
   #result: Json | undefined;
   #error: ReplyError | null = null;
   readonly #bytesMax: number;
@@ -55,13 +57,18 @@ export class JsonReply extends TreeReply<Json> {
 
   /** The reply when it is an error as a whole. */
   get failure(): ReplyError | null {
-    if (!this.unread) return this.#error;
+    if (!this.#tooLong) return this.#error;
     const message = `the request was run, but its reply takes more than ${this.#bytesMax} bytes as JSON, alone or with others at the same time; request less data`;
     return { code: 'TOOLONG', message };
   }
 
+  /** The size of the reply if it was dropped only because of other replies or its `limit`; otherwise 0. */
+  get withheldBytes(): number {
+    return this.#tooLong && this.#bytes <= this.#bytesMax ? this.#bytes : 0;
+  }
+
   get unread(): boolean {
-    return this.#tooLong;
+    return this.#bytes > this.#bytesMax;
   }
 
   error(text: string): void {
@@ -112,12 +119,12 @@ export class JsonReply extends TreeReply<Json> {
   }
 
   protected override begin(length: number, isMap: boolean): void {
-    if (!this.unread) super.begin(length, isMap);
+    if (!this.#tooLong) super.begin(length, isMap);
   }
 
   protected override add(value: Json): void {
-    if (!this.unread) this.#count(ELEMENT_BYTES);
-    if (!this.unread) super.add(value);
+    this.#count(ELEMENT_BYTES);
+    if (!this.#tooLong) super.add(value);
   }
 
   #tagged(type: string, value: Json): Json {
@@ -126,8 +133,11 @@ export class JsonReply extends TreeReply<Json> {
 
   #count(bytes: number): void {
     this.#bytes += bytes;
-    const isLong = this.#bytes > SHORT_BYTES;
-    this.#tooLong = this.#bytes > this.#bytesMax || (isLong && bytesOfTurn + bytes > JSON_BYTES_MAX);
+    if (this.#tooLong) return;
+    const isLong = this.#bytes > SHORT_REPLY_BYTES;
+    this.#tooLong =
+      this.#bytes > this.#bytesMax ||
+      (isLong && bytesOfTurn + bytes > Math.min(JSON_BYTES_MAX, this.limit?.bytesMax ?? Infinity));
     if (this.#tooLong || !isLong) return;
     if (bytesOfTurn === 0) setImmediate(() => (bytesOfTurn = 0));
     bytesOfTurn += bytes;
@@ -135,7 +145,7 @@ export class JsonReply extends TreeReply<Json> {
 
   #reserve(text: string): boolean {
     if (!this.unread) this.#count(jsonLength(text));
-    return !this.unread;
+    return !this.#tooLong;
   }
 }
 

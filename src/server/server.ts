@@ -271,6 +271,7 @@ class Server {
       store,
       router,
       users: this.#users,
+      memory: this.#clientMemory,
       clusterId: wal.identity.clusterId,
       settings: () => driver.view.memberSettings(),
       clock: systemClock,
@@ -492,7 +493,9 @@ class Server {
 
   #commandTarget(): CommandTarget | null {
     const [engine, router, lockWaits] = [this.#serving, this.#router, this.#port?.lockWaits];
-    return engine === null || router === null ? null : { engine, router, shards: this.#shards, lockWaits };
+    return engine === null || router === null
+      ? null
+      : { engine, router, shards: this.#shards, lockWaits, memory: this.#clientMemory };
   }
 
   #bootstrapStage(): ReturnType<BootstrapNode['stage']> {

@@ -10,7 +10,7 @@ import type { Wanted } from '../watch/key-order.ts';
 import { Watcher } from '../watch/watcher.ts';
 import { findKeyOfCursor } from './cursor.ts';
 import { scanKeys } from './key-scan.ts';
-import { partOfPage } from './list.ts';
+import { bytesOfItem, partOfPage } from './list.ts';
 import { awaitExpiry, keyForShard } from './read-key.ts';
 import { requireReadableStore, type ApiServices } from './route.ts';
 
@@ -74,7 +74,10 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
       const { slots, found } = await longResponses.turns.run(() =>
         share(() => keyForShard(store, engine.activity, rpc)),
       );
-      return { result: { slots, found: found.facts }, bytes: found.bytes };
+      return {
+        result: { slots, found: found.facts, withheldBytes: found.withheldBytes ?? 0 },
+        bytes: found.bytes,
+      };
     }
     case 'scan':
       await awaitUnlocked(slotOfPrefix(rpc.query.prefix));
@@ -89,7 +92,10 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
       await awaitUnlocked(slotOfPrefix(rpc.prefix));
       const find = (): ShardResult<PagePart> | null => {
         const { slots, found } = share(() => partOfPage(services, rpc));
-        return found && { slots, found };
+        if (found === null) return null;
+        const bytes = found.items.reduce((sum, item) => sum + bytesOfItem(item), 0);
+        if (bytes <= (rpc.bytesMax ?? Infinity)) return { slots, found };
+        return { slots, found: { ...found, items: [] }, withheldBytes: bytes };
       };
       return { result: await inOrder(find, { from: rpc.gte, count: rpc.limit }) };
     }

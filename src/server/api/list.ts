@@ -8,6 +8,8 @@ import type { Keyspace } from '../../store/keyspace/keyspace.ts';
 import { isString, KEY_OVERHEAD_BYTES, typeOf } from '../../store/types/value.ts';
 import type { Caller } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
+import type { LongResponses } from '../http/long-responses.ts';
+import { ReplyReservation } from '../reply-limit.ts';
 import type { KeyRpcRequest, ListItem, PageBounds, PagePart } from '../shards/key-rpc.ts';
 import { eventIdOf, joinedEventId } from '../watch/event-id.ts';
 import type { Wanted } from '../watch/key-order.ts';
@@ -89,12 +91,7 @@ const listRoute: Route = {
     requirePermission(caller, 'scan', '0');
     while (!caller.reply.sent) {
       const owners = KeyOwners.of(caller);
-      if (owners !== null) {
-        const parts = await partsOf(caller, owners);
-        return longResponses.whenMemoryAvailable(() =>
-          longResponses.sendJson(caller.reply, mergedPage(caller, parts).buffers),
-        );
-      }
+      if (owners !== null) return sendMergedPage(caller, owners, longResponses);
       await longResponses.whenMemoryAvailable(() => {
         if (caller.shards?.isSharded === true) return null;
         const page = pageOf(caller, services);
@@ -174,7 +171,28 @@ function isBeyond(key: string, { prefix, lt, lte }: PageBounds): boolean {
   return !key.startsWith(prefix) || (lt !== undefined && key >= lt) || (lte !== undefined && key > lte);
 }
 
-async function partsOf({ request, user }: Caller, owners: KeyOwners): Promise<PagePart[]> {
+async function sendMergedPage(
+  caller: Caller,
+  owners: KeyOwners,
+  longResponses: LongResponses,
+): Promise<unknown> {
+  const reservation = new ReplyReservation(caller.memory);
+  try {
+    const parts = await partsOf(caller, owners, reservation);
+    return await longResponses.whenMemoryAvailable(() => {
+      reservation.release();
+      return longResponses.sendJson(caller.reply, mergedPage(caller, parts.splice(0)).buffers);
+    });
+  } finally {
+    reservation.release();
+  }
+}
+
+async function partsOf(
+  { request, user }: Caller,
+  owners: KeyOwners,
+  reservation: ReplyReservation,
+): Promise<PagePart[]> {
   const query = request.query as Query;
   const { cursor = '', limit, values } = query;
   let from = cursor && findKeyOfCursor(cursor, null);
@@ -182,15 +200,15 @@ async function partsOf({ request, user }: Caller, owners: KeyOwners): Promise<Pa
     const keys = await owners.queryOwners(null, { type: 'cursor', ...owners.read, cursor });
     from = keys.find(({ found }) => found !== null)?.found ?? cursorGone();
   }
-  const parts = await owners.queryOwners(null, {
+  const rpc = {
     type: 'page',
     ...owners.read,
     ...boundsOf(query, from),
     limit: user.restricted ? Math.max(limit, RESTRICTED_ITEMS_MIN) : limit,
     bytes: PAGE_BYTES / owners.count,
     values,
-  });
-  return parts.map(({ found }) => found);
+  } as const;
+  return (await owners.fetch(null, rpc, reservation)).map(({ found }) => found);
 }
 
 /** Returns this shard's part of a page; `null` if its keys are not sorted yet. */
@@ -213,9 +231,13 @@ export function partOfPage({ store, clusterId, orderOf }: Keys, rpc: KeyRpcReque
     if (entry === undefined) return;
     const item = itemOf(keyspace, entry, values);
     items.push(item);
-    bytes += key.length + (item.value?.length ?? 0);
+    bytes += bytesOfItem(item);
   });
   return end === 'sorting' ? null : { items, end, eventId: eventIdOf(clusterId, store.appliedIndex) };
+}
+
+export function bytesOfItem({ key, value }: ListItem): number {
+  return key.length + (value?.length ?? 0);
 }
 
 function mergedPage(caller: Caller, parts: readonly PagePart[]): ResponseChunk {

@@ -39,7 +39,7 @@ test.for([
   const options = {
     users,
     maxRequestBytes: 1000,
-    target: () => ({ engine, router, lockWaits }),
+    target: () => ({ engine, router, lockWaits, memory }),
     waiting: () => '',
   };
   new Api(app, options, longResponses, memory, connections).attach(engine, engine.store, 'cluster');

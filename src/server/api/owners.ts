@@ -19,6 +19,7 @@ import type {
 } from '../shards/key-rpc.ts';
 import { problemOf, ShardError, hasCode } from '../shards/node.ts';
 import { NO_BYTES } from '../shards/rpc.ts';
+import { type ReplyReservation, SHORT_REPLY_BYTES } from '../reply-limit.ts';
 import type { Shards } from '../shards/shards.ts';
 import { allowsStale } from './route.ts';
 
@@ -27,6 +28,9 @@ const RESPONSE_MS_MAX = 3000;
 /** Delay before a retry. It doubles from the minimum to the maximum. */
 const RETRY_MS_MIN = 2;
 const RETRY_MS_MAX = 100;
+/** The share of the free memory for clients that a query reserves before it knows its size, and its limit. */
+const UNKNOWN_SIZE_SHARE = 1 / 4;
+const UNKNOWN_SIZE_BYTES_MAX: number = 8 * 2 ** 20;
 const CUTOVER_ERROR =
   'TRYAGAIN slots are being migrated between two shards; retry in a moment, or see kvorum shard status';
 
@@ -37,6 +41,7 @@ export interface Owned<Type extends Shared> {
   readonly shard: string;
   readonly found: Found<Type>;
   readonly bytes: Uint8Array;
+  readonly withheldBytes: number;
 }
 
 export class KeyOwners {
@@ -90,14 +95,36 @@ export class KeyOwners {
         const slots = shares.flatMap((share) => share.slots);
         const isCovered = key === null ? coversOnce(slots) : contains(slots, keySlot(key));
         if (!isCovered) throw new ShardError(CUTOVER_ERROR);
-        return shares.map(({ found }, at) => ({
+        return shares.map(({ found, withheldBytes = 0 }, at) => ({
           shard: names[at] ?? '',
           found,
           bytes: responses[at]?.bytes ?? NO_BYTES,
+          withheldBytes,
         }));
       });
       if (owned !== null) return owned;
     }
+  }
+
+  /**
+   * Like {@link queryOwners}, within the memory for clients: see `../reply-limit.ts`. The caller releases
+   * the reservation once the response counts as its client's buffer.
+   */
+  async fetch<Type extends 'key' | 'page'>(
+    key: string | null,
+    rpc: KeyRpcRequest<Type> & { readonly type: Type },
+    reservation: ReplyReservation,
+  ): Promise<Owned<Type>[]> {
+    // These RPCs are concurrent, so each has to hold the memory that it may use.
+    const share = Math.min(UNKNOWN_SIZE_BYTES_MAX, Math.floor(UNKNOWN_SIZE_SHARE * reservation.bytesMax));
+    const shards = this.#namesFor(key).length;
+    reservation.charge(share * shards);
+    const bytesMax = Math.max(SHORT_REPLY_BYTES, share);
+    const owned = await this.queryOwners<Type>(key, { ...rpc, bytesMax });
+    if (owned.every(({ withheldBytes }) => withheldBytes === 0)) return owned;
+    const bytes = owned.splice(0).reduce((sum, { withheldBytes }) => sum + (withheldBytes || bytesMax), 0);
+    await reservation.reserve(bytes);
+    return this.queryOwners<Type>(key, rpc);
   }
 
   #namesFor(key: string | null): string[] {

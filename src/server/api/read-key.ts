@@ -13,6 +13,7 @@ import { HttpError } from '../http/errors.ts';
 import { JsonReply } from '../json-reply.ts';
 import { SLICE_BYTES, takeOver } from '../http/long-responses.ts';
 import { resultOf, show } from '../http/submission.ts';
+import { ReplyReservation } from '../reply-limit.ts';
 import { quoted } from '../resp/quoted.ts';
 import type { KeyMetadata, KeyRpcRequest } from '../shards/key-rpc.ts';
 import { NO_BYTES } from '../shards/rpc.ts';
@@ -58,6 +59,8 @@ type Activity = Caller['engine']['activity'];
 /** A key of this shard or of another one. */
 interface Found {
   readonly facts: KeyMetadata;
+  /** The bytes that were fetched from another shard, and that only this response holds. */
+  readonly copiedBytes?: number;
   /** Returns a byte range of a string. */
   readonly slice: (start: number, end: number) => Buffer;
   /** Returns a collection as JSON. */
@@ -170,7 +173,8 @@ async function respondFromOwner(
   key: string,
 ): Promise<unknown> {
   const { method, headers: given } = caller.request;
-  const [owned] = await owners.queryOwners(key, {
+  const { longResponses } = services;
+  const rpc = {
     type: 'key',
     ...owners.read,
     key,
@@ -180,32 +184,46 @@ async function respondFromOwner(
       'if-range': given['if-range']?.toString(),
       'if-none-match': given['if-none-match'],
     },
-  });
-  if (owned === undefined || owned.found === null) return send(caller, services, key, null);
-  const { found: facts, bytes } = owned;
-  const content = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  const [first] = partOf(given, facts) ?? [0];
-  const found = {
-    facts,
-    json: () => content,
-    slice: (start: number, end: number) => content.subarray(start - first, end - first),
-  };
-  return services.longResponses.whenMemoryAvailable(() => send(caller, services, key, found));
+  } as const;
+  const reservation = new ReplyReservation(caller.memory);
+  try {
+    const [owned] = await owners.fetch(key, rpc, reservation);
+    if (owned === undefined || owned.found === null) return send(caller, services, key, null);
+    const { found: facts, bytes } = owned;
+    const content = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+    const [first] = partOf(given, facts) ?? [0];
+    const found = {
+      facts,
+      copiedBytes: content.length,
+      json: () => content,
+      slice: (start: number, end: number) => content.subarray(start - first, end - first),
+    };
+    return await longResponses.whenMemoryAvailable(() => {
+      const sent = send(caller, services, key, found);
+      reservation.release();
+      return sent;
+    });
+  } finally {
+    reservation.release();
+  }
 }
 
 /** Serves an RPC for a key of this shard: returns its metadata and the bytes that the request needs. */
 export function keyForShard(
   store: StateMachine,
   activity: Activity,
-  { key, database, isHead, headers: given }: KeyRpcRequest<'key'>,
-): { readonly facts: KeyMetadata | null; readonly bytes: Uint8Array } {
+  { key, database, isHead, headers: given, bytesMax = Infinity }: KeyRpcRequest<'key'>,
+): { readonly facts: KeyMetadata | null; readonly bytes: Uint8Array; readonly withheldBytes?: number } {
   const found = store.shard.owns(keySlot(key)) ? find(store, activity, key, database, '') : null;
   if (found === null) return { facts: null, bytes: NO_BYTES };
   const { facts } = found;
   if (isHead || given['if-none-match'] === etagOf(facts.version)) return { facts, bytes: NO_BYTES };
-  if (!facts.isString) return { facts, bytes: facts.size > COLLECTION_BYTES_MAX ? NO_BYTES : found.json() };
+  const within = (size: number, read: () => Buffer): ReturnType<typeof keyForShard> =>
+    size > bytesMax ? { facts, bytes: NO_BYTES, withheldBytes: size } : { facts, bytes: read() };
+  if (!facts.isString)
+    return facts.size > COLLECTION_BYTES_MAX ? { facts, bytes: NO_BYTES } : within(facts.size, found.json);
   const [start, end] = partOf(given, facts) ?? [0, facts.size];
-  if (end - start <= FORWARDED_REPLY_BYTES_MAX) return { facts, bytes: found.slice(start, end) };
+  if (end - start <= FORWARDED_REPLY_BYTES_MAX) return within(end - start, () => found.slice(start, end));
   throw new HttpError(
     502,
     'TOOLONG',
@@ -284,7 +302,7 @@ function send(caller: Caller, services: ApiServices, key: string, found: Found |
 async function sendString(
   { request, reply }: Caller,
   { longResponses }: ApiServices,
-  { facts, slice }: Found,
+  { facts, slice, copiedBytes = 0 }: Found,
 ): Promise<unknown> {
   const { size: length } = facts;
   const part = request.method === 'GET' ? partOf(request.headers, facts) : null;
@@ -302,8 +320,14 @@ async function sendString(
   reply.type(type).headers({ 'accept-ranges': 'bytes', 'content-length': end - start });
   if (request.method === 'HEAD') return reply.send();
   const response = takeOver(reply);
+  const release = longResponses.hold(response, copiedBytes);
   for (let at = start; at < end && !request.socket.destroyed; at += SLICE_BYTES)
-    await longResponses.write(response, [slice(at, Math.min(end, at + SLICE_BYTES))], length);
+    await longResponses.write(
+      response,
+      [slice(at, Math.min(end, at + SLICE_BYTES))],
+      copiedBytes === 0 ? length : SLICE_BYTES,
+    );
+  release();
   response.end();
   return reply;
 }

@@ -35,6 +35,7 @@ export class BackPressure {
   #postponed: readonly string[] | null = null;
   #draining = false;
   #awaitsMemory = false;
+  #awaitsReservation = false;
 
   constructor(writer: RespWriter) {
     this.#writer = writer;
@@ -42,7 +43,12 @@ export class BackPressure {
 
   /** Whether replies must be sent before more requests run. */
   get congested(): boolean {
-    return this.#draining || this.#awaitsMemory || this.#writer.length > UNSENT_BYTES_SOFT;
+    return (
+      this.#draining ||
+      this.#awaitsMemory ||
+      this.#awaitsReservation ||
+      this.#writer.length > UNSENT_BYTES_SOFT
+    );
   }
 
   /** Whether a request that has started must complete before the next one is parsed. */
@@ -103,5 +109,10 @@ export class BackPressure {
   /** A slow read waits until there is memory for its reply. */
   awaitMemory(waits: boolean): void {
     this.#awaitsMemory = waits;
+  }
+
+  /** A leader has withheld a reply, until this node has reserved memory for it. */
+  awaitReservation(waits: boolean): void {
+    this.#awaitsReservation = waits;
   }
 }

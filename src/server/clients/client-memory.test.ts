@@ -1,6 +1,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { ClientMemory, type MemoryHolder } from '../client-memory.ts';
-import type { Request } from '../engine/request.ts';
+import { type Request, writeCopiedReply } from '../engine/request.ts';
+import { encode as encodeReply } from '../transactions/split-replies.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 import { encode, type RawClient } from '../testing/socket.ts';
@@ -171,7 +172,10 @@ test('large forwarded values count immediately, as they are not shared with the 
   engine.leading = false;
   let replied = 0;
   const submit = ({ client }: Request): void => {
-    client.reply.bulk('p'.repeat(20 * MAX));
+    writeCopiedReply(
+      client,
+      encodeReply((reply) => reply.bulk('p'.repeat(20 * MAX))),
+    );
     client.settled(1);
     replied += 1;
   };

@@ -18,6 +18,7 @@
  * | SELECT | `select.ts` |
  * | BLPOP and other blocking commands | `key-wait.ts` |
  * | WAIT | `replica-wait.ts` |
+ * | when does a proxy fetch a long reply? | `fetched-replies.ts` |
  * | how do bytes get into the socket? | `../sockets/output.ts` |
  * | which sequence number does a write get in its session? | `write-numbers.ts` |
  */
@@ -36,7 +37,6 @@ import type { Tracker } from '../pubsub/tracking.ts';
 import { RequestParser } from '../resp/parser.ts';
 import type { Push } from '../resp/push.ts';
 import { OUTPUT_BYTES_MAX, RespWriter } from '../resp/writer.ts';
-import { isRemote } from '../routing/router.ts';
 import { Output } from '../sockets/output.ts';
 import { readFrom } from '../../transport/raw-socket.ts';
 import {
@@ -49,6 +49,7 @@ import {
 import { CONNECTION_BYTES, type MemoryHolder } from '../client-memory.ts';
 import type { ConnectionOwner } from './connection-core.ts';
 import { dispatch, rejectUnresolved, staysPostponed } from './dispatch.ts';
+import { FetchedReplies } from './fetched-replies.ts';
 import { Identity } from './identity.ts';
 import { KeyWait } from './key-wait.ts';
 import { Pipeline } from './pipeline.ts';
@@ -123,6 +124,8 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
   readonly #socket: Socket;
   readonly #output: Output;
   readonly #parser: RequestParser;
+  /** Null until a request is sent to another node. */
+  #fetched: FetchedReplies | null = null;
   /** Messages to be sent when the replies of this turn are written. */
   #pushes: Push[] | null = null;
   /** Length of these messages, and this connection's share of their memory. */
@@ -211,6 +214,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
 
   settled(count: number): void {
     this.pipeline.settled(count);
+    this.#fetched?.settled();
     this.port.touch(this);
   }
 
@@ -225,6 +229,14 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
 
   takeBack(requests: readonly Request[]): void {
     this.pipeline.takeBack(requests);
+  }
+
+  isCongested(read?: Request): boolean {
+    return read === undefined ? this.backPressure.congested : this.pipeline.mustDefer(read);
+  }
+
+  get replyLimit(): FetchedReplies {
+    return (this.#fetched ??= new FetchedReplies(this));
   }
 
   unknown(): void {
@@ -428,6 +440,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
     this.#writePushes();
     this.#flush();
     this.countMemory();
+    this.#fetched?.flushed();
     if (this.closing || (this.inputEnded && !this.backPressure.stalled)) this.#finishIfIdle();
   }
 
@@ -513,8 +526,6 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
   }
 
   get sharedBytes(): number {
-    // Replies that the leader has sent are held for this client alone.
-    if (isRemote(this.pipeline.route)) return 0;
     const { sharedBytes } = this.writer;
     // Unlike stored values, pub/sub messages exist only for their receivers, so each receiver is charged an
     // equal part.

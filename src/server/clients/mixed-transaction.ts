@@ -17,10 +17,19 @@ import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { type Client, type Request, replyUnknown } from '../engine/request.ts';
 import { replyTooLong } from '../errors.ts';
 import { OUTPUT_BYTES_MAX } from '../resp/writer.ts';
-import { ClientDelegate } from '../engine/client-delegate.ts';
+import { ClientDelegate, type ClientWrapper } from '../engine/client-delegate.ts';
 import type { NodeCall } from './transaction.ts';
 
-export class MixedTransaction extends ClientDelegate implements Client {
+export class MixedTransaction extends ClientDelegate implements ClientWrapper {
+  // A transaction neither watches nor blocks, and runs alone, so no backpressure applies to it.
+  readonly watched = undefined;
+  readonly lost = undefined;
+  readonly elsewhere = undefined;
+  readonly order = undefined;
+  readonly takeBack = undefined;
+  readonly isCongested = undefined;
+  readonly postpones = undefined;
+  readonly replyLimit = undefined;
   readonly #calls: readonly NodeCall[];
   readonly #run: (call: NodeCall) => void;
   readonly #ran: () => void;
@@ -53,6 +62,7 @@ export class MixedTransaction extends ClientDelegate implements Client {
     const { reply } = this.client;
     if (this.#replies?.overflowed === true) reply.error(replyTooLong(OUTPUT_BYTES_MAX));
     else if (this.#replies !== null) this.#merge(new ByteReader(this.#replies.view()), reply);
+    this.client.allocated?.(this.#replies?.length ?? 0);
     this.client.settled(1);
   }
 
@@ -83,6 +93,10 @@ export class MixedTransaction extends ClientDelegate implements Client {
 
   refused(request: Request): void {
     this.client.refused(request);
+  }
+
+  repeated(): void {
+    this.client.repeated?.();
   }
 
   unknown(): void {

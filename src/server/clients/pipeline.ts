@@ -260,7 +260,7 @@ export class Pipeline {
   defers(request: Request): boolean {
     if (request === this.#firstAfterWrites) this.#isPastWrites = true;
     // Reads before a write of the same connection cannot wait.
-    if (!this.#isPastWrites || request.client !== this.#connection || !this.#mustDefer(request)) return false;
+    if (!this.#isPastWrites || request.client !== this.#connection || !this.mustDefer(request)) return false;
     this.#deferred.push(request);
     this.#connection.port.engine.activity.passedOn();
     return true;
@@ -272,7 +272,7 @@ export class Pipeline {
   }
 
   /** Whether this client or all clients have too many unsent replies. */
-  #mustDefer(request: Request): boolean {
+  mustDefer(request: Request): boolean {
     const { port, backPressure, writer } = this.#connection;
     if (this.#deferred.length > 0 || writer.length > UNSENT_BYTES_SOFT) return true;
     if (request.kind === 'text' || (request.kind === 'command' && request.command.flags.includes('fast')))

@@ -1,5 +1,11 @@
 import type { Client, Request } from './request.ts';
 
+/**
+ * A client that stands in for another. It must declare every member of `Client`, if only as `undefined`, so
+ * it can't drop a callback by accident.
+ */
+export type ClientWrapper = { readonly [Name in keyof Required<Client>]: Client[Name] };
+
 /** Base class for making requests on behalf of a client, with that client's identity and permissions. */
 export abstract class ClientDelegate {
   protected readonly client: Client;
@@ -26,5 +32,9 @@ export abstract class ClientDelegate {
 
   permitted(request: Request): Request {
     return this.client.permitted?.(request) ?? request;
+  }
+
+  allocated(bytes: number): void {
+    this.client.allocated?.(bytes);
   }
 }

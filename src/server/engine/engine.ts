@@ -43,8 +43,8 @@ export interface Engine {
   leaderAddress(): NodeAddress | null;
   /**
    * Accepts a request and replies later, never within this call. All requests of one event-loop turn share an
-   * entry or a ReadIndex round, unless they are slow. Only the leader accepts writes. A request that exceeds a limit gets an error
-   * reply.
+   * entry or a ReadIndex round, unless they are slow. Only the leader accepts writes. A request that exceeds
+   * a limit gets an error reply.
    */
   submit(lane: Lane, request: Request): void;
   /** Calls back when this node has applied everything acknowledged until now; never without a leader. */

@@ -2,6 +2,8 @@
  * Client requests to the engine: how replies are delivered, which keys a request uses, and how much memory it
  * takes.
  */
+import { ByteReader } from '../../store/base/bytes.ts';
+import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import {
   type Call,
   type DataCommand,
@@ -18,6 +20,7 @@ import { hasKeys } from '../../store/key-specs.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { noDatabasesAt, outcomeUnknown } from '../errors.ts';
+import { type ReplyLimit, SHORT_REPLY_BYTES } from '../reply-limit.ts';
 import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
 import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 
@@ -49,11 +52,11 @@ export interface Client {
    */
   permitted?(request: Request): Request;
   /** Whether `permitted` is certain to postpone this read, which then takes no time. */
-  postpones?(request: Request): boolean;
+  postpones?: ((request: Request) => boolean) | undefined;
   /** `count` requests have completed. Called after their replies, at most once per client and batch. */
   settled(count: number): void;
   /** Called with the result of a `watch` request, just before its `+OK` is written. */
-  watched?(watches: readonly Watch[]): void;
+  watched?: ((watches: readonly Watch[]) => void) | undefined;
   /**
    * Called after a reply whose long strings, up to `bytes`, may have been built for it and are not stored.
    */
@@ -62,7 +65,7 @@ export interface Client {
    * Called when the reply just written is the cached reply of an earlier attempt of the same request. In
    * RESP, the two look the same.
    */
-  repeated?(): void;
+  repeated?: (() => void) | undefined;
   /**
    * Called instead of a reply: this node is not the leader, has not run the request and never will. The
    * client writes a reply that tells its peer what to do. `settled` counts the request as completed.
@@ -72,28 +75,35 @@ export interface Client {
    * Called instead of `refused` for a request whose slot belongs to another shard, or stays locked. Only a
    * forwarded request has this method, and it never waits long for a locked slot.
    */
-  elsewhere?(): void;
+  elsewhere?: (() => void) | undefined;
   /**
    * Shared by requests that must stay in order: once one of them belongs to another shard, no later one is
    * run.
    */
-  readonly order?: { isCut: boolean };
+  readonly order?: { isCut: boolean } | undefined;
   /**
    * Called instead of replies: the leader has run none of these requests, because the preceding replies were
    * large. They are retried once the peer has read its replies. `settled` counts them as completed. Without
    * this method they are retried immediately.
    */
-  takeBack?(requests: readonly Request[]): void;
+  takeBack?: ((requests: readonly Request[]) => void) | undefined;
+  /**
+   * Whether further requests should be taken back, because the peer has yet to read its replies. `read`: the
+   * read that would run next on this node, which may also have to wait for memory or for its turn.
+   */
+  isCongested?: ((read?: Request) => boolean) | undefined;
+  /** Limits the replies that other nodes send. Only for a client that has `takeBack`. */
+  readonly replyLimit?: ReplyLimit | undefined;
   /**
    * Called instead of a reply: the write may or may not have been applied. The default is the reply
    * `-UNKNOWN`.
    */
-  unknown?(): void;
+  unknown?: (() => void) | undefined;
   /**
    * Called instead of a reply when a blocked request can no longer wait on this node. Without this method the
    * reply is `-UNBLOCKED`.
    */
-  lost?(): void;
+  lost?: (() => void) | undefined;
 }
 
 /** The client of this node's own requests. It has all permissions. */
@@ -108,6 +118,12 @@ export function permitted(request: Request): Request {
 export function replyUnknown(client: Pick<Client, 'reply' | 'unknown'>): void {
   if (client.unknown === undefined) client.reply.error(outcomeUnknown());
   else client.unknown();
+}
+
+/** Writes an encoded reply, whose strings are copies that only this client holds. */
+export function writeCopiedReply(client: Pick<Client, 'reply' | 'allocated'>, reply: Uint8Array): void {
+  writeEncodedReply(new ByteReader(reply), client.reply);
+  if (reply.length >= SHORT_REPLY_BYTES) client.allocated?.(reply.length);
 }
 
 /** One request of a client. */

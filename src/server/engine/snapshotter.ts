@@ -25,7 +25,9 @@ const SLICE_BYTES_MAX = 512 * 1024;
  * keys have changed.
  */
 const WRITE_SPEED_FACTOR = 3;
-/** Slow entries leave few turns of the event loop, so a slice also grows by this for each ms that they took. */
+/**
+ * Slow entries leave few turns of the event loop, so a slice also grows by this for each ms that they took.
+ */
 const SLICE_BYTES_PER_APPLY_MS = 10 * 1024;
 /** A snapshot is due when replaying the entries since the last one would take this long. */
 export const SNAPSHOT_APPLY_MS: number = 10_000;

@@ -37,7 +37,9 @@ export class TimeBudget {
     else this.#resetSoon();
   }
 
-  /** Starts the pause after a slice of `ms`. A pause is never extended, so that slow requests can't starve. */
+  /**
+   * Starts the pause after a slice of `ms`. A pause is never extended, so that slow requests can't starve.
+   */
   endSlice(ms: number): void {
     this.#spentMs = 0;
     if (this.#isPaused) return;

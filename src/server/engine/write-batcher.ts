@@ -1,10 +1,11 @@
 /**
  * Batches the requests of the `log` lane into entries, proposes them, and tracks them until they are applied.
  *
- * All requests of one event-loop turn share an entry, unless they are too slow: see `write-slices.ts`. While the disk writes one batch, the next one stays
- * open, so all waiting clients share the cost of one sync. Reads in this lane are not part of the entry. They
- * run on this node between the writes of their batch, in the order of submission. That is linearizable: the
- * entry was proposed after the reads arrived, and its commit proves that this node was still the leader.
+ * All requests of one event-loop turn share an entry, unless they are too slow: see `write-slices.ts`. While
+ * the disk writes one batch, the next one stays open, so all waiting clients share the cost of one sync.
+ * Reads in this lane are not part of the entry. They run on this node between the writes of their batch, in
+ * the order of submission. That is linearizable: the entry was proposed after the reads arrived, and its
+ * commit proves that this node was still the leader.
  *
  * Retries of blocked clients (`blocked-clients.ts`) go before new requests, because the data that they wait
  * for was there before those requests arrived.

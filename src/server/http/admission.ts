@@ -16,6 +16,7 @@ import { quoted } from '../resp/quoted.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import { fail } from '../http-failure.ts';
 import { fromNamedPage } from './browser-guard.ts';
+import type { ClientMemory } from '../client-memory.ts';
 import { HttpError, invalidRequest } from './errors.ts';
 import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
 
@@ -39,6 +40,7 @@ export interface CommandTarget {
   >;
   readonly shards?: Shards | null;
   readonly router: Router;
+  readonly memory: ClientMemory;
   /** Without it, no request waits for a lock. */
   readonly lockWaits?: LockWaits | undefined;
 }

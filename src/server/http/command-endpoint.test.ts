@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import fastify, { type FastifyInstance } from 'fastify';
 import { beforeEach, describe, expect, test } from 'vitest';
+import { ClientMemory } from '../client-memory.ts';
 import { Router } from '../routing/router.ts';
 import type { CommandTarget } from './admission.ts';
 import { addErrorHandlers } from './errors.ts';
@@ -37,7 +38,11 @@ function start(password: string | null = null): void {
 beforeEach(() => {
   engine = new FakeEngine();
   forwarded = [];
-  target = { engine, router: new Router(engine, { submit: (request) => forwarded.push(request) }) };
+  target = {
+    engine,
+    router: new Router(engine, { submit: (request) => forwarded.push(request) }),
+    memory: new ClientMemory(),
+  };
   start();
 });
 

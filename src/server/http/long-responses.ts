@@ -45,6 +45,14 @@ export class LongResponses {
     return reply;
   }
 
+  /** Counts `bytes` as the client's buffers until the returned function is called. */
+  hold(response: ServerResponse, bytes: number): () => void {
+    if (bytes <= SLICE_BYTES) return () => {};
+    const client = this.#clientOf(response, response.req.socket).sibling();
+    client.hold(bytes);
+    return () => client.release();
+  }
+
   /**
    * Resolves when the client has received the buffers or has disconnected. `heldBytes`: the memory that the
    * response keeps alive.

@@ -163,6 +163,11 @@ export class HttpClient implements MemoryHolder {
     });
   }
 
+  /** Returns a separate account for the same connection. */
+  sibling(): HttpClient {
+    return new HttpClient(this.#memory, this.#socket, this.#warn);
+  }
+
   hold(bytes: number): void {
     this.heldBytes = bytes;
     this.#memory.count(this);

@@ -26,6 +26,7 @@ import { crossSlotRejection } from '../transactions/planner.ts';
 import { addressOf, type Caller, clientOf, Unconfirmed } from './admission.ts';
 import { HttpError } from './errors.ts';
 import { type Json, JsonReply } from '../json-reply.ts';
+import { ReplyReservation } from '../reply-limit.ts';
 import { awaitVersion } from '../health/upgrade.ts';
 
 /** Bytes kept of a command's SHA-256: half of it is plenty against accidental collisions. */
@@ -115,7 +116,8 @@ function onceFor({ request, user, database }: Caller, calls: readonly Call[]): O
 
 /** A request on its way to the leader, which may be this node. */
 class Submission implements Client, Requester {
-  readonly reply: JsonReply;
+  reply: JsonReply;
+  readonly replyLimit: ReplyReservation;
   readonly remoteAddress: string;
   readonly #caller: Caller;
   readonly #request: Request;
@@ -130,10 +132,13 @@ class Submission implements Client, Requester {
   #isUnconfirmed = false;
   /** Whether the request has run, so that its caller is no longer provisional. */
   #hasRun = false;
-  readonly #replied = Promise.withResolvers<void>();
+  /** Whether the request was not run because of backpressure. */
+  #isTakenBack = false;
+  #replied = Promise.withResolvers<void>();
 
   constructor(caller: Caller, requestOf: (client: Submission) => Request) {
     this.reply = replyFor(caller);
+    this.replyLimit = new ReplyReservation(caller.memory);
     this.remoteAddress = addressOf(caller.request);
     this.#caller = caller;
     this.#request = { ...requestOf(this), database: caller.database };
@@ -144,17 +149,51 @@ class Submission implements Client, Requester {
   }
 
   async run(): Promise<Json> {
-    const { engine, shards, router } = this.#caller;
+    const { engine, shards } = this.#caller;
     if (this.#awaitsVersion) await awaitVersion(() => this.#awaitsVersion);
     shards?.crossSlot.inspect(this.#request, this, true, engine);
     const error = this.#crossSlotError();
     if (error !== null) throw HttpError.of(error);
-    const route = router.route([this.#request], isWrite(this.#request), PROXY_MODE);
-    if (isRemote(route) && this.#caller.provisionalAt !== undefined) throw new Unconfirmed();
-    this.#submit(route);
-    await this.#replied.promise;
+    try {
+      await this.#attempt();
+      while (this.#mustRepeat) {
+        await this.#awaitMemory();
+        await this.#attempt();
+      }
+    } finally {
+      this.replyLimit.release();
+    }
     if (this.#isUnconfirmed) throw new Unconfirmed();
     return resultOf(this.reply);
+  }
+
+  #attempt(): Promise<void> {
+    const writes = isWrite(this.#request);
+    const route = this.#caller.router.route([this.#request], writes, PROXY_MODE);
+    if (isRemote(route) && this.#caller.provisionalAt !== undefined) throw new Unconfirmed();
+    if (!writes) this.reply.limit = this.replyLimit;
+    this.#submit(route);
+    return this.#replied.promise;
+  }
+
+  /** Whether the request was not run, or is a read whose reply did not fit into the memory for clients. */
+  get #mustRepeat(): boolean {
+    return this.#isTakenBack || (this.reply.limit !== null && this.reply.withheldBytes > 0);
+  }
+
+  /** Prepares the next attempt. */
+  async #awaitMemory(): Promise<void> {
+    const bytes = this.replyLimit.withheldBytes + this.reply.withheldBytes;
+    this.#isTakenBack = false;
+    this.reply = replyFor(this.#caller);
+    this.#replied = Promise.withResolvers();
+    if (bytes > 0) await this.replyLimit.reserve(bytes);
+    if (this.#caller.request.socket.destroyed)
+      throw new HttpError(503, 'failed', 'the client has disconnected');
+  }
+
+  takeBack(): void {
+    this.#isTakenBack = true;
   }
 
   #crossSlotError(): string | null {

@@ -4,8 +4,10 @@
  * ```
  * requests := format:u8  count  request*      2: requests and idempotency identifiers have users
  *                                             3: requests and their watches have databases
- * request  := head:u8  name  asker  body      head and name as in the store's `batch.ts`; format 1: no asker
+ *                                             4: requests have limits for their replies
+ * request  := head:u8  name  asker  limits  body      head and name as in the store's `batch.ts`; format 1: no asker
  *   asker                 := user  index  doubtful:u8  database    see `writeUser` and {@link Sender}
+ *   limits                := previous  replyBytesMax               see `reply-limits.ts`
  *   command     (kind 1) := arguments
  *   transaction (kind 2) := watches  count  arguments*
  *   watch       (kind 3) := arguments                     the keys
@@ -15,6 +17,7 @@
  *           | 4 watches, +OK | 5 still blocked
  *           | 6 blocked: its keys as watches, timeout in ms:f64, arguments of the retry | 7 unknown
  *           | 8 not run, as its slot belongs to another shard
+ *           | 9 postponed: size of the withheld reply, or 0 | 10 as 3, with the size      only in format 4
  * ```
  */
 import { ByteReader, ByteWriter, FormatError } from '../../store/base/bytes.ts';
@@ -36,14 +39,15 @@ import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../../s
 import type { Wait } from '../../store/context.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import type { Request } from '../engine/request.ts';
+import { type ClientLimits, FORMAT_WITH_REPLY_LIMITS, LimitWriter, readLimits } from './reply-limits.ts';
 
 const FORMAT_VERSION = 1;
-const FORMAT_VERSION_WITH_DATABASES = 3;
+const FORMAT_VERSION_WITH_LIMITS = 4;
 /**
  * For each forwarding format, the log entry format whose encoding of idempotency identifiers and watches it
  * uses.
  */
-const ENTRY_FORMATS = [FORMAT_OF_ALL, FORMAT_WITH_USERS, FORMAT_WITH_DATABASES];
+const ENTRY_FORMATS = [FORMAT_OF_ALL, FORMAT_WITH_USERS, FORMAT_WITH_DATABASES, FORMAT_WITH_REPLY_LIMITS];
 const KIND = { command: 1, transaction: 2, watch: 3, waiting: 4 } as const;
 const OUTCOME = {
   reply: 0,
@@ -55,6 +59,8 @@ const OUTCOME = {
   waits: 6,
   unknown: 7,
   elsewhere: 8,
+  postponed: 9,
+  measured: 10,
 } as const;
 const BUFFER_BYTES = 16 * 1024;
 
@@ -76,7 +82,11 @@ export interface Sender {
  * A decoded request whose commands are not looked up yet. `sender`: `null` if the permissions were already
  * checked.
  */
-export type DecodedRequest = { readonly sender: Sender | null; readonly database: number } & (
+export type DecodedRequest = {
+  readonly sender: Sender | null;
+  readonly database: number;
+  readonly limits: ClientLimits | null;
+} & (
   | {
       readonly kind: 'command';
       readonly once: Once | null;
@@ -97,12 +107,15 @@ export type DecodedRequest = { readonly sender: Sender | null; readonly database
 export type Outcome =
   /** `reply`: encoded, see the store's `encoded-reply.ts`. */
   | { readonly kind: 'reply'; readonly reply: Uint8Array; readonly repeated: boolean }
-  /** Certainly not run: the target node is not the leader. */
-  | { readonly kind: 'refused' }
+  /**
+   * Certainly not run: the target node is not the leader. `withheldBytes`: set if a client's limit has
+   * postponed the read; the size of its reply, or 0.
+   */
+  | { readonly kind: 'refused'; readonly withheldBytes?: number }
   /** Certainly not run: the slot belongs to another shard. */
   | { readonly kind: 'elsewhere' }
   /** Run, but the reply is too long to be forwarded. */
-  | { readonly kind: 'tooLong' }
+  | { readonly kind: 'tooLong'; readonly bytes?: number }
   /** May have run: the response is missing, or the target node does not know the outcome either. */
   | { readonly kind: 'unknown' }
   | { readonly kind: 'watches'; readonly watches: readonly Watch[] }
@@ -127,12 +140,15 @@ export function encodeRequests(
   const owned = leaderChecksPermissions(format);
   writer.byte(FORMAT_VERSION + ENTRY_FORMATS.findLastIndex((each) => each <= format));
   writer.varint(requests.length);
-  const writeSender = ({ client, database = 0 }: ForwardableRequest): void => {
+  const limits = format >= FORMAT_WITH_REPLY_LIMITS ? new LimitWriter() : null;
+  const writeSender = (request: ForwardableRequest): void => {
+    const { client, database = 0 } = request;
     if (!owned) return;
     writeUser(writer, client.userName);
     writer.varint(appliedIndex);
     writer.byte(client.doubtful === true ? 1 : 0);
     if (format >= FORMAT_WITH_DATABASES) writer.varint(database);
+    limits?.write(writer, request);
   };
   for (const request of requests) {
     switch (request.kind) {
@@ -160,28 +176,29 @@ export function encodeRequests(
 
 /** Throws a {@link FormatError} if the bytes are not valid requests. */
 export function decodeRequests(bytes: Uint8Array): DecodedRequest[] {
-  return decode(bytes, FORMAT_VERSION_WITH_DATABASES, 2, (reader, version) => {
+  return decode(bytes, FORMAT_VERSION_WITH_LIMITS, 2, (reader, version) => {
     const head = reader.byte('a request');
     const format = ENTRY_FORMATS[version - FORMAT_VERSION] ?? FORMAT_OF_ALL;
     const once = readOnce(reader, head, format);
     const sender = version === FORMAT_VERSION ? null : readSender(reader);
     const database = format >= FORMAT_WITH_DATABASES ? readDatabase(reader) : 0;
+    const limits = version >= FORMAT_VERSION_WITH_LIMITS ? readLimits(reader) : null;
     switch (head & ~ONCE_BITS) {
       case KIND.command:
-        return { kind: 'command', sender, database, once, args: readArguments(reader), waits: 'no' };
+        return { kind: 'command', sender, database, limits, once, args: readArguments(reader), waits: 'no' };
       case KIND.waiting: {
         const waits = reader.byte('whether a client waits') === 0 ? 'may' : 'again';
-        return { kind: 'command', sender, database, once, args: readArguments(reader), waits };
+        return { kind: 'command', sender, database, limits, once, args: readArguments(reader), waits };
       }
       case KIND.transaction: {
         const watches = readWatches(reader, format);
         const calls: string[][] = [];
         for (let left = reader.count('the number of calls', 2); left > 0; left--)
           calls.push(readArguments(reader));
-        return { kind: 'transaction', sender, database, once, watches, calls };
+        return { kind: 'transaction', sender, database, limits, once, watches, calls };
       }
       case KIND.watch:
-        return { kind: 'watch', sender, database, keys: readArguments(reader) };
+        return { kind: 'watch', sender, database, limits, keys: readArguments(reader) };
       default:
         return reader.fail(`corrupt forwarded request: unknown type ${head}`);
     }
@@ -207,8 +224,14 @@ export function encodeOutcomes(outcomes: readonly Outcome[]): Uint8Array {
         writer.bytes(outcome.reply);
         break;
       case 'refused':
-      case 'elsewhere':
+        writer.byte(outcome.withheldBytes === undefined ? OUTCOME.refused : OUTCOME.postponed);
+        if (outcome.withheldBytes !== undefined) writer.varint(outcome.withheldBytes);
+        break;
       case 'tooLong':
+        writer.byte(outcome.bytes === undefined ? OUTCOME.tooLong : OUTCOME.measured);
+        if (outcome.bytes !== undefined) writer.varint(outcome.bytes);
+        break;
+      case 'elsewhere':
       case 'unknown':
         writer.byte(OUTCOME[outcome.kind]);
         break;
@@ -237,6 +260,10 @@ export function decodeOutcomes(bytes: Uint8Array): Outcome[] {
         return { kind: 'reply', reply: reader.bytes('a reply'), repeated: tag === OUTCOME.repeated };
       case OUTCOME.refused:
         return { kind: 'refused' };
+      case OUTCOME.postponed:
+        return { kind: 'refused', withheldBytes: reader.varint('a size') };
+      case OUTCOME.measured:
+        return { kind: 'tooLong', bytes: reader.varint('a size') };
       case OUTCOME.elsewhere:
         return { kind: 'elsewhere' };
       case OUTCOME.tooLong:

@@ -45,6 +45,7 @@ import {
   slowCallsOf,
   replyUnknown,
   unknownToLeader,
+  writeCopiedReply,
 } from '../engine/request.ts';
 import { busy, replyTooLong, versionError } from '../errors.ts';
 import { RpcError } from '../../transport/rpc.ts';
@@ -246,7 +247,7 @@ export class Forwarder {
     if (slowRpc === null) this.#sent = null;
     else
       this.#waiting = this.#slow.ended(slowRpc, slowCallsRun(forwarded, outcomes), now).concat(this.#waiting);
-    const isLong = bytesOf(outcomes) > LARGE_RESPONSE_BYTES;
+    const isLong = reportSizes(forwarded, outcomes) || bytesOf(outcomes) > LARGE_RESPONSE_BYTES;
     const moved = new Set(
       forwarded.filter((_, at) => outcomes[at]?.kind === 'elsewhere').map(({ client }) => client),
     );
@@ -287,7 +288,7 @@ export class Forwarder {
       const { client } = request;
       const outcome = results[at] ?? null;
       const behindAll = outcome?.kind === 'refused' && at > (lastRun.get(client) ?? -1);
-      if (behindAll && waiting.until > now && !moved.has(client)) held.add(client);
+      if (behindAll && (isLong || waiting.until > now) && !moved.has(client)) held.add(client);
       if (held.has(client)) {
         again.push(waiting);
         return;
@@ -295,7 +296,10 @@ export class Forwarder {
       this.#pendingBytes -= waiting.bytes;
       if (deliver(request, outcome)) replied.set(client, (replied.get(client) ?? 0) + 1);
     });
-    if (isLong) again = this.#giveBack(again, held, replied);
+    if (!isLong) held.clear();
+    if (this.#waiting.length > 0)
+      for (const client of replied.keys()) if (client.isCongested?.() === true) held.add(client);
+    if (held.size > 0) again = this.#giveBack(again, held, replied);
     for (const [client, count] of replied) client.settled(count);
     return again;
   }
@@ -404,6 +408,19 @@ function slowCallsRun(requests: readonly Request[], outcomes: readonly Outcome[]
   );
 }
 
+/** Tells clients the sizes of replies that exceeded their limits. Returns whether a read was postponed. */
+function reportSizes(requests: readonly Request[], outcomes: readonly Outcome[]): boolean {
+  let isPostponed = false;
+  outcomes.forEach((outcome, at) => {
+    if (outcome.kind === 'tooLong' && outcome.bytes !== undefined)
+      requests[at]?.client.replyLimit?.tooLong(outcome.bytes);
+    if (outcome.kind !== 'refused' || outcome.withheldBytes === undefined) return;
+    isPostponed = true;
+    if (outcome.withheldBytes > 0) requests[at]?.client.replyLimit?.withheld(outcome.withheldBytes);
+  });
+  return isPostponed;
+}
+
 function bytesOf(outcomes: readonly Outcome[]): number {
   return outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'reply' ? outcome.reply.length : 0), 0);
 }
@@ -461,7 +478,7 @@ function deliver(request: Request, outcome: Outcome | null): boolean {
   }
   switch (outcome?.kind) {
     case 'reply':
-      writeEncodedReply(new ByteReader(outcome.reply), client.reply);
+      writeCopiedReply(client, outcome.reply);
       if (outcome.repeated) client.repeated?.();
       break;
     case 'watches':

@@ -1,8 +1,8 @@
 /** Runs forwarded requests on the leader as if their clients were here, and returns the outcomes. */
 import type { Denial } from '../../store/acl/permissions.ts';
 import type { Call, CommandSpec, Watch } from '../../store/command.ts';
-import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
-import { noReply, type ReplyWriter } from '../../store/reply.ts';
+import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
+import type { ReplyWriter } from '../../store/reply.ts';
 import { loggedCommand } from '../../store/encoding/logged.ts';
 import type { Activity } from '../activity/activity.ts';
 import { BATCH_BYTES_MAX } from '../engine/batch.ts';
@@ -16,6 +16,8 @@ import {
   type Waits,
 } from '../engine/request.ts';
 import { type DecodedRequest, decodeRequests, encodeOutcomes, type Outcome, type Sender } from './codec.ts';
+import { MeasuringEncoder, SHORT_REPLY_BYTES } from '../reply-limit.ts';
+import { CLIENT_REPLY_BYTES } from './reply-limits.ts';
 import { PROXY_MODE, routeInShard } from './router.ts';
 import { deniedRequestOf } from '../access/acl-log.ts';
 import { type Requester, permittedTo } from '../access/permission.ts';
@@ -68,6 +70,14 @@ export async function runForwarded(
   const lastWrite = requests.findLastIndex(isWrite);
   const route = routeInShard(engine, lastWrite !== -1, PROXY_MODE);
   for (const client of clients.slice(lastWrite + 1)) client.afterWrites = true;
+  arrived.forEach(({ limits }, at) => {
+    const client = clients[at] as ForwardedClient;
+    if (limits === null) return;
+    if (limits.previous > 0) client.previous = clients[at - limits.previous];
+    // A read before a write can't be repeated later.
+    if (limits.replyBytesMax > 0 && (client.afterWrites || isWrite(requests[at] as Request)))
+      client.replyBytesMax = limits.replyBytesMax;
+  });
   // The forwarding node may still know a deleted user. It retries once it has applied the deletion.
   const isBehind = arrived.some(({ sender }) => sender !== null && sender.appliedIndex < deletedAt());
   // A leader that is still replaying its log may not have reached the cluster version that the forwarding
@@ -122,6 +132,11 @@ class ForwardedClient implements Client, Requester {
   #user: User | undefined;
   /** Whether this request comes after all writes of the RPC. */
   afterWrites = false;
+  /** The previous request of the same client in the RPC, and the bytes of the replies up to that one. */
+  previous: ForwardedClient | undefined;
+  #bytesBefore = 0;
+  /** See `ClientLimits`. */
+  replyBytesMax = 0;
   #encoder: ReplyEncoder | null = null;
   #repeated = false;
   /** The outcome if it is not a reply. */
@@ -138,12 +153,16 @@ class ForwardedClient implements Client, Requester {
   postpones(request: Request): boolean {
     const { bytes, last } = this.#rpc;
     const mayWait = this.afterWrites && !(request.kind === 'command' && request.waits !== undefined);
-    return mayWait && bytes + (last?.length ?? 0) > LARGE_RESPONSE_BYTES;
+    if (!mayWait) return false;
+    if (this.previous !== undefined) this.#bytesBefore = this.previous.#clientBytes;
+    return this.#bytesBefore > CLIENT_REPLY_BYTES || bytes + (last?.length ?? 0) > LARGE_RESPONSE_BYTES;
   }
 
   permitted(request: Request): Request {
     if (this.postpones(request)) {
-      this.refused();
+      // Only a node that has sent limits knows the first of these outcomes.
+      this.#outcome =
+        this.#bytesBefore > CLIENT_REPLY_BYTES ? { kind: 'refused', withheldBytes: 0 } : { kind: 'refused' };
       this.#rpc.activity.passedOn();
       return { kind: 'text', client: this, write: () => {} };
     }
@@ -154,6 +173,11 @@ class ForwardedClient implements Client, Requester {
       this.#user = this.#users.get(sender.user);
     const isKnown = !sender.doubtful || this.#users.open;
     return permittedTo(isKnown ? this.#users.current(this.#user) : undefined, request, this);
+  }
+
+  /** The bytes of the client's replies so far. Nothing may follow a reply that is withheld. */
+  get #clientBytes(): number {
+    return this.#encoder?.overflowed === true ? Infinity : this.#bytesBefore + (this.#encoder?.length ?? 0);
   }
 
   noteDenial(denial: Denial, command: CommandSpec, args: readonly string[], inTransaction: boolean): void {
@@ -167,7 +191,9 @@ class ForwardedClient implements Client, Requester {
       // Replies are written sequentially, so the previous one is complete.
       rpc.bytes += rpc.last?.length ?? 0;
       const before = this.afterWrites ? 0 : rpc.bytes;
-      this.#encoder = new ReplyEncoder(noReply, FORWARDED_REPLY_BYTES_MAX - before);
+      const asked =
+        this.replyBytesMax === 0 ? Infinity : Math.max(SHORT_REPLY_BYTES, this.replyBytesMax - rpc.bytes);
+      this.#encoder = new MeasuringEncoder(Math.min(FORWARDED_REPLY_BYTES_MAX - before, asked));
       rpc.last = this.#encoder;
     }
     return this.#encoder;
@@ -176,8 +202,11 @@ class ForwardedClient implements Client, Requester {
   get outcome(): Outcome {
     const encoder = this.#encoder;
     if (this.#outcome !== null || encoder === null) return this.#outcome ?? { kind: 'refused' };
-    if (encoder.overflowed) return { kind: 'tooLong' };
-    return { kind: 'reply', reply: encoder.view(), repeated: this.#repeated };
+    if (!encoder.overflowed) return { kind: 'reply', reply: encoder.view(), repeated: this.#repeated };
+    if (this.replyBytesMax === 0) return { kind: 'tooLong' };
+    const bytes = encoder.size;
+    const mayFitLater = this.afterWrites && bytes <= FORWARDED_REPLY_BYTES_MAX;
+    return mayFitLater ? { kind: 'refused', withheldBytes: bytes } : { kind: 'tooLong', bytes };
   }
 
   settled(): void {

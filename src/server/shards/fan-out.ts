@@ -10,12 +10,14 @@ import { mayBeStale } from '../engine/gate.ts';
 import type { CommandRequest } from '../engine/request.ts';
 import { ERRORS, errorText, errorCodeOf } from '../errors.ts';
 import { existingLibraryOf, LIBRARY_NOT_FOUND } from '../../store/commands/functions.ts';
+import { GatheredReplies } from '../transactions/gathered-replies.ts';
+import { elementsOf, scalarOf, ZERO } from '../transactions/split-replies.ts';
 import type { CommonTables } from './common.ts';
 import type { LeaseCommands } from './lease-commands.ts';
 import type { ShardClient } from './shard-client.ts';
 import { orNull, readIndexRound, type ShardNode } from './node.ts';
 import type { Outages } from './outages.ts';
-import { writeBufferedReply, type Scalars, scalarsOf } from './replies.ts';
+import { forEachScalar, writeBufferedReply, scalarsOf } from './replies.ts';
 import type { ScriptCopier } from './script-copier.ts';
 import type { Sessions } from './sessions.ts';
 import type { OwnerReplies, SlotOwners } from './slot-owners.ts';
@@ -28,33 +30,50 @@ const FLUSH_INCOMPLETE =
   'ERR this flush has run, but may have missed some slots; send it with a new idempotency key or sequence number';
 
 /** Merges the replies of all shards into one. */
-type Combine = (replies: readonly Scalars[], reply: ReplyWriter) => void;
+type Combine = (result: OwnerReplies, reply: ReplyWriter) => void;
 
-function replyKeys(keys: Scalars, reply: ReplyWriter): void {
-  reply.array(keys.length);
-  for (const key of keys) reply.bulk(String(key));
+/**
+ * Writes the keys of the shards' arrays that `includes` accepts. They are decoded one at a time, because the
+ * names of all shards may not fit into one node's heap.
+ */
+function replyKeys(
+  arrays: readonly Uint8Array[],
+  reply: ReplyWriter,
+  includes: (key: string) => boolean,
+): void {
+  const forEachKey = (visit: (key: string) => void): void => {
+    for (const array of arrays) forEachScalar(array, (key) => includes(String(key)) && visit(String(key)));
+  };
+  let count = 0;
+  forEachKey(() => count++);
+  reply.array(count);
+  forEachKey((key) => reply.bulk(key));
 }
 
 /**
  * A key has the same scan position in every shard. All shards can therefore share one cursor, and a key that
  * migrates during the scan is not missed.
  */
-const combineScans: Combine = (replies, reply) => {
-  const next = Math.min(...replies.map(([cursor]) => positionAt(Number(cursor)) || END_POSITION));
+const combineScans: Combine = ({ encoded }, reply) => {
+  const parts = encoded.map(elementsOf);
+  const next = Math.min(
+    ...parts.map(([cursor = ZERO]) => positionAt(Number(scalarOf(cursor))) || END_POSITION),
+  );
   reply.array(2);
   reply.bulk(String(cursorAt(next)));
   replyKeys(
-    replies.flatMap((scalars) => scalars.slice(1)).filter((key) => positionOf(fnv1a(String(key))) < next),
+    parts.flatMap((elements) => elements.slice(1)),
     reply,
+    (key) => positionOf(fnv1a(key)) < next,
   );
 };
 
 const COMBINE_READS: Readonly<Record<string, Combine>> = {
-  dbsize: (replies, reply) => reply.integer(replies.reduce((sum, [size]) => sum + Number(size), 0)),
-  keys: (replies, reply) => replyKeys(replies.flat(), reply),
+  dbsize: ({ replies }, reply) => reply.integer(replies.reduce((sum, [size]) => sum + Number(size), 0)),
+  keys: ({ encoded }, reply) => replyKeys(encoded, reply, () => true),
   scan: combineScans,
   clusterscan: combineScans,
-  randomkey: (replies, reply) => {
+  randomkey: ({ replies }, reply) => {
     const keys = replies.flat().filter((key) => typeof key === 'string');
     reply.bulk(keys[Math.floor(Math.random() * keys.length)] ?? null);
   },
@@ -170,11 +189,15 @@ export class FanOutCommands {
 
   readonly #readAllKeys: FanOutHandler = async (request) => {
     const { client, command, args } = request;
-    const result = await this.#parts.owners.read([{ command, args }], request);
-    if (result === null) return false;
-    if (result.errors[0] !== undefined) client.reply.error(result.errors[0]);
-    else COMBINE_READS[command.name]?.(result.replies, client.reply);
-    return true;
+    const limit = new GatheredReplies(this.#node.memory);
+    const result = await this.#parts.owners.read([{ command, args }], request, limit);
+    if (result?.errors[0] !== undefined) client.reply.error(result.errors[0]);
+    else if (result !== null) {
+      COMBINE_READS[command.name]?.(result, client.reply);
+      client.allocated?.(limit.totalBytes);
+    }
+    limit.release();
+    return result !== null;
   };
 
   /**

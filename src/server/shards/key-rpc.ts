@@ -67,12 +67,16 @@ export interface WatchedKeys {
 export interface ShardResult<Found> {
   readonly slots: Ranges;
   readonly found: Found;
+  /** Set if the result is incomplete, because it has this size and `bytesMax` is less. */
+  readonly withheldBytes?: number;
 }
 
 interface Read {
   readonly database: number;
   /** Skips the ReadIndex round, so the result may be stale. */
   readonly isStale: boolean;
+  /** Limits the size of a key or a page. Nodes of releases before 0.6 omit and ignore it. */
+  readonly bytesMax?: number;
 }
 
 /**

@@ -24,7 +24,7 @@ interface RetainedMessage {
   readonly message: Message;
 }
 
-export function viewOf({ engine, settings, store: { shard } }: ShardNode): ShardView {
+export function viewOf({ engine, settings, store: { shard, format } }: ShardNode): ShardView {
   const { term, leader, members } = engine.status();
   return {
     name: shard.name,
@@ -39,6 +39,7 @@ export function viewOf({ engine, settings, store: { shard } }: ShardNode): Shard
     settings: settings?.() ?? [],
     map: shard.state?.map ?? FIRST_MAP,
     commonVersion: shard.state?.commonVersion ?? 0,
+    clusterVersion: format,
   };
 }
 

@@ -12,6 +12,7 @@ import type { KnownUsers } from '../routing/leader.ts';
 import type { NodeSettings } from '../health/shared-settings.ts';
 import { routeInternal, type Router } from '../routing/router.ts';
 import type { NodeStatus } from '../status.ts';
+import type { ClientMemory } from '../client-memory.ts';
 import { RpcError } from '../../transport/rpc.ts';
 
 export interface ShardNode {
@@ -32,6 +33,7 @@ export interface ShardNode {
   readonly store: StateMachine;
   readonly router: Router;
   readonly users: KnownUsers;
+  readonly memory: ClientMemory;
   /** The id of this shard's Raft group. */
   readonly clusterId: string;
   /** Returns the flags of this shard's members. */

@@ -2,6 +2,7 @@
 import type { Watch } from '../../store/command.ts';
 import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
 import type { Request } from '../engine/request.ts';
+import type { GatheredReplies } from '../transactions/gathered-replies.ts';
 import type { Channel, Participants } from '../transactions/participants.ts';
 import { orNull, type ShardNode } from './node.ts';
 import type { Outages } from './outages.ts';
@@ -71,8 +72,13 @@ export class ShardParticipants implements Participants {
     return report;
   }
 
-  send(shard: string, request: Request, channel: Channel): Promise<Uint8Array | null> {
-    return this.#parts.shardClient.send(shard, request, channel);
+  send(
+    shard: string,
+    request: Request,
+    channel: Channel,
+    limit?: GatheredReplies,
+  ): Promise<Uint8Array | null> {
+    return this.#parts.shardClient.send(shard, request, channel, limit);
   }
 
   async versions(shard: string, keys: readonly Omit<Watch, 'version'>[]): Promise<readonly Watch[] | null> {

@@ -4,6 +4,7 @@
  * time, so no other client can see them out of order.
  */
 import { mayWait } from '../../store/commands/one-key.ts';
+import { mayBeSlow } from '../../store/estimate.ts';
 import { hasPrecondition } from '../access/permission.ts';
 import { slotsOf } from '../engine/gate.ts';
 import { type CommandRequest, type Request, sizeOf } from '../engine/request.ts';
@@ -12,7 +13,9 @@ import { isVersionedCall } from '../transactions/planner.ts';
 
 /** Limits the number of slots that a group locks. */
 const COMMANDS_MAX = 256;
-/** Limits the replies that are buffered. */
+/** If a shard's replies are longer, they are not fetched, and the commands run shard by shard. */
+export const GROUP_REPLY_BYTES_MAX: number = 1024 * 1024;
+/** Limits the reads that are repeated in that case. */
 const READS_MAX = 64;
 const BYTES_MAX = 1024 * 1024;
 /** A group is worthwhile only if it replaces more batches than these, which take about as long. */
@@ -70,12 +73,15 @@ function piecesOf(queue: readonly Request[], mayLock: boolean): Piece[] {
   return pieces;
 }
 
-/** Whether the command has the same effect in a transaction as on its own, and none on the other commands. */
+/**
+ * Whether the command has the same effect in a transaction as on its own, and none on the other commands. A
+ * group runs without a break, so it must hold no slow command.
+ */
 function isCombinable(request: CommandRequest): boolean {
   const { command, args, once, waits } = request;
   if (once !== null || waits !== undefined || mayWait(command, args) || hasPrecondition(request))
     return false;
-  return command.runsScripts !== true && command.ofUser !== true && command.group !== 'pubsub';
+  return !mayBeSlow(command) && command.ofUser !== true && command.group !== 'pubsub';
 }
 
 function isLockFree(request: CommandRequest): boolean {

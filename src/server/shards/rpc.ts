@@ -39,6 +39,8 @@ export interface ShardView {
   readonly settings: readonly NodeSettings[];
   readonly map: SlotMap;
   readonly commonVersion: number;
+  /** Missing in releases before 0.6. */
+  readonly clusterVersion?: number;
 }
 
 /** Slot ownership according to a shard's log. See `fence.ts`. */

@@ -3,16 +3,18 @@
  */
 import { asNodeId } from '../../raft/types.ts';
 import type { Watch } from '../../store/command.ts';
-import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
-import { noReply, type ReplyWriter } from '../../store/reply.ts';
+import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
+import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
 import { callOf } from '../../store/table.ts';
-import { isWrite, NODE_CLIENT, type Request } from '../engine/request.ts';
+import { type Client, isWrite, NODE_CLIENT, type Request } from '../engine/request.ts';
 import { replyTooLong } from '../errors.ts';
 import { Forwarder } from '../routing/follower.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { routeInternal, type ToLeader } from '../routing/router.ts';
+import type { GatheredReplies } from '../transactions/gathered-replies.ts';
 import type { Channel } from '../transactions/participants.ts';
 import { encode } from '../transactions/split-replies.ts';
+import { BufferedReply, type ReplyBuffers } from './buffered-reply.ts';
 import type { RemoteShard, RemoteShards } from './remote-shards.ts';
 import { ShardError, type ShardNode } from './node.ts';
 import type { Outages } from './outages.ts';
@@ -32,6 +34,7 @@ export class ShardClient {
   /** The forwarders of the `priority` channel. This node's own shard is represented by the node. */
   readonly #priority = new WeakMap<RemoteShard | ShardNode, ToLeader>();
   readonly #dedicated = new Set<ToLeader>();
+  readonly #buffers: ReplyBuffers = { latest: null };
   #stopped = false;
 
   constructor(node: ShardNode, remoteShards: RemoteShards, outages: Outages) {
@@ -49,13 +52,13 @@ export class ShardClient {
 
   /**
    * Runs one client's requests in the shard that `shardOf` returns, which is the shard of the first request.
-   * Retries until at least one request gets a reply. If `left` in the result counts all of them, no shard
+   * Retries until at least one request gets a reply or is taken back. Otherwise no shard
    * accepted them before the timeout, or before `shardOf` returned null. For `buffer`, see {@link Relay}.
    */
   async run(
     requests: readonly Request[],
     shardOf: () => string | null,
-    buffer: ReplyWriter | null = null,
+    buffer: BufferedReply | null = null,
   ): Promise<Relayed> {
     const since = this.#node.clock.monotonic();
     for (
@@ -68,20 +71,35 @@ export class ShardClient {
       const target = this.#targetOf(shard, tried.some(isWrite), 'shared');
       const client = requests[0]?.client;
       if (target !== null && client !== undefined) {
-        const { replied, left } = await new Relay(client, buffer).run(tried, (each) => target.submit(each));
-        if (left < tried.length) return { replied, left: left + requests.length - tried.length };
+        const { replied, left, isTakenBack } = await this.#relay(client, buffer, target).run(tried);
+        if (left < tried.length || isTakenBack)
+          return { replied, left: left + requests.length - tried.length, isTakenBack };
       }
       const next = shardOf();
       if (next === null || this.#stopped || !this.#outages.allowsRetry(next, since)) break;
       if (next === shard) await this.#remoteShards.changed.next(ms);
     }
-    return { replied: 0, left: requests.length };
+    return { replied: 0, left: requests.length, isTakenBack: false };
   }
 
-  /** Runs one request. Resolves to its buffered reply, or to null if it was not run. */
-  async fetch(request: Request, shardOf: () => string): Promise<ReplyEncoder | null> {
-    const buffer = new ReplyEncoder(noReply, FORWARDED_REPLY_BYTES_MAX);
-    return (await this.run([request], shardOf, buffer)).left === 0 ? buffer : null;
+  #relay(client: Client, buffer: BufferedReply | null, target: ToLeader): Relay {
+    return new Relay(client, buffer, target, this.#node.engine.activity);
+  }
+
+  /**
+   * Runs one request. Resolves to its buffered reply, or to null if it was not run. With a `limit`, check
+   * afterwards whether it was exceeded.
+   */
+  async fetch(
+    request: Request,
+    shardOf: () => string,
+    limit?: GatheredReplies,
+  ): Promise<ReplyEncoder | null> {
+    const buffer = new BufferedReply(this.#buffers, limit);
+    const { left } = await this.run([request], shardOf, buffer);
+    const encoder = left === 0 ? buffer.encoder : null;
+    buffer.close();
+    return encoder;
   }
 
   /** Runs an internal command. Resolves to its reply or its error message, or to null if it was not run. */
@@ -91,16 +109,26 @@ export class ShardClient {
     return kept && scalarsOf(kept);
   }
 
-  /** Sends a request once. Resolves to its encoded reply, or to null if it was not run. */
-  async send(shard: string, request: Request, channel: Channel): Promise<Uint8Array | null> {
+  /**
+   * Sends a request once. Resolves to its encoded reply, or to null if it was not run. For `limit`, see
+   * {@link fetch}.
+   */
+  async send(
+    shard: string,
+    request: Request,
+    channel: Channel,
+    limit?: GatheredReplies,
+  ): Promise<Uint8Array | null> {
     const target = this.#targetOf(shard, isWrite(request), channel);
     if (target === null) return null;
     if (channel === 'dedicated') this.#dedicated.add(target);
-    const buffer = new ReplyEncoder(noReply, FORWARDED_REPLY_BYTES_MAX);
-    const { left } = await new Relay(request.client, buffer).run([request], (each) => target.submit(each));
+    const buffer = new BufferedReply(this.#buffers, limit);
+    const { left } = await this.#relay(request.client, buffer, target).run([request]);
     this.#dedicated.delete(target);
     if (left > 0) return null;
-    if (!buffer.overflowed) return buffer.view();
+    const { encoder } = buffer;
+    buffer.close();
+    if (!encoder.overflowed) return encoder.view();
     return encode((reply) => reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX)));
   }
 
@@ -115,7 +143,7 @@ export class ShardClient {
     const found: (readonly Watch[])[] = [];
     const client = { ...NODE_CLIENT, watched: (watches: readonly Watch[]) => void found.push(watches) };
     const requests = groups.map((group): Request => ({ kind: 'watch', client, ...group }));
-    await new Relay(client, null).run(requests, (request) => target.submit(request));
+    await this.#relay(client, null, target).run(requests);
     return found.length === groups.length ? found : null;
   }
 
@@ -175,7 +203,9 @@ export class ShardClient {
         },
         store: {
           get format() {
-            return node.store.format;
+            // The shards are finalized one by one. Every release that has shards decodes format 8.
+            const known = Math.max(FORMAT_WITH_BUDGETS, remoteShard.view?.clusterVersion ?? 0);
+            return Math.min(node.store.format, known);
           },
           get appliedIndex() {
             return node.store.shard.state?.commonVersion ?? 0;

@@ -5,6 +5,8 @@
  * A client's requests take effect in order. Consecutive requests for one shard are sent as a batch, and the
  * next shard's batch is sent once they have their replies. A pipeline that keeps changing shards is combined
  * instead; see `pipelines.ts`. A request with slots in several shards runs alone: see `../transactions/`.
+ *
+ * A client that does not read its replies takes the rest of its queue back, and resubmits it later.
  */
 import { ByteReader } from '../../store/base/bytes.ts';
 import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
@@ -13,13 +15,13 @@ import { CROSS_SLOT, SEVERAL_SLOTS } from '../../store/slots/keys.ts';
 import { mayBeStale, slotsOf } from '../engine/gate.ts';
 import { type Client, replyUnknown, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
-import { LARGE_RESPONSE_BYTES } from '../routing/leader.ts';
+import { SHORT_REPLY_BYTES } from '../reply-limit.ts';
 import { allSlotsOf, planOf } from '../transactions/planner.ts';
 import type { ShardClient } from './shard-client.ts';
 import type { RemoteShards } from './remote-shards.ts';
 import { type ShardNode, sleep } from './node.ts';
 import type { Outages } from './outages.ts';
-import { type Group, groupOf } from './pipelines.ts';
+import { type Group, GROUP_REPLY_BYTES_MAX, groupOf } from './pipelines.ts';
 import type { ScriptCopier } from './script-copier.ts';
 import type { FanOutCommands } from './fan-out.ts';
 import type { Transactions } from './transactions.ts';
@@ -31,6 +33,8 @@ interface Line {
   readonly isWhole: boolean;
   /** The number of requests that must complete before any are combined again. */
   serial: number;
+  /** Whether a shard has applied backpressure to the last batch. */
+  isTakenBack: boolean;
 }
 
 export interface ShardProxyParts {
@@ -62,7 +66,7 @@ export class ShardProxy {
     const { client } = request;
     const known = this.#lines.get(client);
     if (known !== undefined) return void known.requests.push(request);
-    const line = { requests: [request], isWhole, serial: 0 };
+    const line = { requests: [request], isWhole, serial: 0, isTakenBack: false };
     this.#lines.set(client, line);
     this.#serve(client, line).catch(this.#node.onFatal);
   }
@@ -72,9 +76,24 @@ export class ShardProxy {
     while (line.requests.length > 0) {
       const replied = await this.#next(client, line);
       line.serial -= replied;
-      if (replied > 0) client.settled(replied);
+      const settled = replied + this.#applyBackpressure(client, line, replied);
+      if (settled > 0) client.settled(settled);
     }
     this.#lines.delete(client);
+  }
+
+  /**
+   * Returns the queued requests to a client that can't take their replies now. The result is their number.
+   */
+  #applyBackpressure(client: Client, line: Line, replied: number): number {
+    if (line.requests.length === 0 || client.takeBack === undefined) return 0;
+    // A blocking command is submitted only when nothing is pending, so it is never taken back.
+    const isCongested = line.isTakenBack || (replied > 0 && client.isCongested?.() === true);
+    line.isTakenBack = false;
+    if (!isCongested) return 0;
+    const rest = line.requests.splice(0);
+    client.takeBack(rest);
+    return rest.length;
   }
 
   /** Returns null if the request has slots in several shards. */
@@ -133,8 +152,9 @@ export class ShardProxy {
         at === 0 ||
         (this.#shardOf(request) === shard && !needsScripts(request) && !this.#rejection(request, isWhole)),
     );
-    const { replied, left } = await shardClient.run(together, () => this.#shardOf(first));
-    if (left < together.length) {
+    const { replied, left, isTakenBack } = await shardClient.run(together, () => this.#shardOf(first));
+    line.isTakenBack = isTakenBack;
+    if (left < together.length || isTakenBack) {
       requests.splice(0, together.length - left);
       return replied;
     }
@@ -191,7 +211,7 @@ export class ShardProxy {
   async #runGroup(client: Client, line: Line, { plan, requests }: Group): Promise<number> {
     const locks = !plan.isVersionedRead;
     if (locks) this.#isLocking = true;
-    const replies = await this.#parts.transactions.attempt(plan, client);
+    const replies = await this.#parts.transactions.attempt(plan, client, GROUP_REPLY_BYTES_MAX);
     if (locks) this.#isLocking = false;
     if (replies === null) {
       line.serial = requests.length;
@@ -204,10 +224,7 @@ export class ShardProxy {
     }
     const reader = new ByteReader(replies);
     for (const request of requests) writeEncodedReply(reader, request.client.reply);
-    if (replies.length < LARGE_RESPONSE_BYTES || client.takeBack === undefined) return requests.length;
-    // Backpressure: the client resubmits the rest once its socket has drained these replies.
-    const rest = line.requests.splice(0);
-    client.takeBack(rest);
-    return requests.length + rest.length;
+    if (replies.length >= SHORT_REPLY_BYTES) client.allocated?.(replies.length);
+    return requests.length;
   }
 }

@@ -220,6 +220,7 @@ export class Shards {
     const { own, node } = this;
     this.isSharded = own.hasOthers;
     if (own.state === null || this.#stopped) return;
+    node.memory.sources = Math.max(1, own.state.shards.length);
     this.remoteShards.update();
     this.#mover.wake();
     this.clients?.slotsChanged();

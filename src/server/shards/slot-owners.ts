@@ -3,20 +3,28 @@
  * in its log, so the caller can tell whether a migration has made the replies incomplete. A shard without
  * slots holds no visible key, and may be down.
  */
+import { ByteReader } from '../../store/base/bytes.ts';
 import type { Call } from '../../store/command.ts';
 import { slotsCommand } from '../../store/commands/shards.ts';
 import { coversOnce, type Ranges } from '../../store/slots/ranges.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { type CommandRequest, NODE_CLIENT, type Request } from '../engine/request.ts';
+import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
+import type { GatheredReplies } from '../transactions/gathered-replies.ts';
+import { replyTooLong } from '../errors.ts';
+import { readHead } from '../transactions/participants.ts';
 import type { ShardClient } from './shard-client.ts';
 import type { RemoteShards } from './remote-shards.ts';
 import type { ShardNode } from './node.ts';
 import type { Outages } from './outages.ts';
-import { type Scalars, scalarsOf } from './replies.ts';
+import { forEachScalar, type Scalars, scalarsOf } from './replies.ts';
 
 const CUTOVER_CHECK_MS = 10;
 
 export interface OwnerReplies {
+  /** Each shard's encoded replies to the calls. */
+  readonly encoded: readonly Uint8Array[];
+  /** The same replies, decoded at every access. They take several times as much memory. */
   readonly replies: readonly Scalars[];
   /** The slots of the shards in `replies`. */
   readonly slots: Ranges;
@@ -58,19 +66,59 @@ export class SlotOwners {
     return [...new Set([...listed.filter((name) => !this.#outages.isDown(name)), ...this.names])];
   }
 
-  /** Runs the calls once in each owner, as a transaction. */
-  async run(calls: readonly Call[], origin: Origin = THIS_NODE): Promise<OwnerReplies> {
+  /** Runs the calls once in each owner, as a transaction. `limit`: only for reads, which may run twice. */
+  async run(
+    calls: readonly Call[],
+    origin: Origin = THIS_NODE,
+    limit?: GatheredReplies,
+  ): Promise<OwnerReplies> {
     const { client, database = 0, once } = origin;
     const args = [slotsCommand.name, ...(calls[0]?.command.name === 'dbsize' ? ['counted'] : [])];
     const all = [{ command: slotsCommand, args }, ...calls];
     const request: Request = { kind: 'transaction', client, database, calls: all, watches: [], once };
-    const kept = await Promise.all(this.names.map((name) => this.#shardClient.fetch(request, () => name)));
-    const results = kept.filter((each) => each !== null).map(scalarsOf);
-    const replies = results.filter((each) => typeof each !== 'string');
+    limit?.beginRound();
+    const kept = await Promise.all(
+      this.names.map((name) => this.#shardClient.fetch(request, () => name, limit)),
+    );
+    if (limit?.isExceeded === true) {
+      if (limit.isGranted || limit.largestBytes > FORWARDED_REPLY_BYTES_MAX)
+        return {
+          encoded: [],
+          replies: [],
+          slots: [],
+          errors: [replyTooLong(FORWARDED_REPLY_BYTES_MAX)],
+          isIncomplete: false,
+        };
+      // The replies that have arrived are dropped, so that a waiting request holds no memory.
+      kept.length = 0;
+      await limit.reserve();
+      return this.run(calls, origin, limit);
+    }
+    const results = kept.filter((each) => each !== null);
+    const encoded: Uint8Array[] = [];
+    const slots: Ranges[] = [];
+    const errors: string[] = [];
+    for (const result of results) {
+      if (result.failed || result.overflowed) {
+        errors.push(String(scalarsOf(result)));
+        continue;
+      }
+      const reader = new ByteReader(result.view());
+      readHead(reader);
+      slots.push(JSON.parse(readHead(reader).text) as Ranges);
+      encoded.push(result.view().subarray(reader.offset));
+    }
     return {
-      replies: replies.map((scalars) => scalars.slice(1)),
-      slots: replies.flatMap(([text]) => JSON.parse(String(text)) as Ranges),
-      errors: results.filter((each) => typeof each === 'string'),
+      encoded,
+      get replies() {
+        return encoded.map((replies) => {
+          const scalars: Scalars[number][] = [];
+          forEachScalar(replies, (scalar) => scalars.push(scalar));
+          return scalars;
+        });
+      },
+      slots: slots.flat(),
+      errors,
       isIncomplete: results.length < kept.length,
     };
   }
@@ -79,9 +127,13 @@ export class SlotOwners {
    * Retries a read until it fails or its replies cover each slot exactly once. Resolves to null if some slots
    * are unavailable.
    */
-  read(calls: readonly Call[], origin: Origin = THIS_NODE): Promise<OwnerReplies | null> {
+  read(
+    calls: readonly Call[],
+    origin: Origin = THIS_NODE,
+    limit?: GatheredReplies,
+  ): Promise<OwnerReplies | null> {
     return this.repeat(
-      () => this.run(calls, origin),
+      () => this.run(calls, origin, limit),
       ({ errors, slots }) => errors.length > 0 || coversOnce(slots),
     );
   }

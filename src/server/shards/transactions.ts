@@ -1,9 +1,8 @@
 /** A node's part in transactions across shards: it assembles the manager and the resolver. */
-import { ByteReader } from '../../store/base/bytes.ts';
-import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { mayBeStale } from '../engine/gate.ts';
-import { type Client, replyUnknown, type Request } from '../engine/request.ts';
+import { type Client, replyUnknown, type Request, writeCopiedReply } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
+import { GatheredReplies } from '../transactions/gathered-replies.ts';
 import { KeyMemory, keyBytesOf } from '../transactions/key-memory.ts';
 import { Manager, type TransactionStatistics } from '../transactions/manager.ts';
 import { Outbox } from '../transactions/outbox.ts';
@@ -88,23 +87,26 @@ export class Transactions {
       return true;
     }
     const once = 'once' in request ? request.once : null;
-    const outcome = await this.#manager.run(plan, client, once);
+    const replies = new GatheredReplies(this.#node.memory);
+    const outcome = await this.#manager.run(plan, client, once, replies);
     this.#keyMemory.release(keyBytes);
-    if (outcome.reason === 'unavailable') return false;
     if (outcome.reason === 'unknown') replyUnknown(client);
     else if (outcome.reason === 'rejected') client.reply.error(outcome.error);
-    else writeEncodedReply(new ByteReader(outcome.reply), client.reply);
+    else if (outcome.reason !== 'unavailable') writeCopiedReply(client, outcome.reply);
+    replies.release();
     if (outcome.reason === 'finished' && outcome.isRepeated) client.repeated?.();
-    return true;
+    return outcome.reason !== 'unavailable';
   }
 
   /**
-   * Like `run`, but resolves to the encoded reply, and waits neither for locked slots nor for an
-   * unavailable shard. Resolves to null if nothing was applied.
+   * Like `run`, but resolves to the encoded reply, and waits neither for locked slots, memory nor an
+   * unavailable shard. Resolves to null if nothing was applied. `shardBytesMax`: limits each shard's reply.
    */
-  async attempt(plan: Plan, client: Client): Promise<Uint8Array | 'unknown' | null> {
+  async attempt(plan: Plan, client: Client, shardBytesMax?: number): Promise<Uint8Array | 'unknown' | null> {
     if (this.#isDoubted) return null;
-    const outcome = await this.#manager.tryOnce(plan, client);
+    const replies = new GatheredReplies(this.#node.memory, shardBytesMax);
+    const outcome = await this.#manager.tryOnce(plan, client, replies);
+    replies.release();
     if (outcome?.reason === 'unknown') return 'unknown';
     return outcome?.reason === 'replied' && outcome.isWhole ? outcome.reply : null;
   }

@@ -7,14 +7,24 @@ import type { Watch } from '../../store/command.ts';
 import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { ClientDelegate } from '../engine/client-delegate.ts';
-import type { Client, Request } from '../engine/request.ts';
+import { ClientDelegate, type ClientWrapper } from '../engine/client-delegate.ts';
+import type { Request } from '../engine/request.ts';
 import { isError } from '../transactions/split-replies.ts';
 import type { RemoteShards } from './remote-shards.ts';
 import type { ShardClient } from './shard-client.ts';
 
 /** Keeps the versions from the client until all shards have sent theirs. */
-class VersionCollector extends ClientDelegate implements Client {
+class VersionCollector extends ClientDelegate implements ClientWrapper {
+  // Its requests have buffered replies, so their relays handle all other outcomes.
+  readonly repeated = undefined;
+  readonly elsewhere = undefined;
+  readonly order = undefined;
+  readonly takeBack = undefined;
+  readonly isCongested = undefined;
+  readonly postpones = undefined;
+  readonly replyLimit = undefined;
+  readonly unknown = undefined;
+  readonly lost = undefined;
   readonly reply: ReplyWriter = noReply;
   readonly found: (readonly Watch[])[] = [];
 

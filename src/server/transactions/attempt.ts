@@ -1,14 +1,16 @@
 /** One attempt of two-phase commit, as its manager runs it. See `store/transactions/messages.ts`. */
 import { ByteReader } from '../../store/base/bytes.ts';
 import type { Watch } from '../../store/command.ts';
+import { mayBeSlow } from '../../store/estimate.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once } from '../../store/replicated/exactly-once.ts';
 import { joined, type Ranges } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { callOfPrepare } from '../../store/transactions/calls.ts';
 import type { Vote } from '../../store/transactions/messages.ts';
 import { type Client, sizeOf } from '../engine/request.ts';
-import { errorCodeOf, ERRORS, errorText } from '../errors.ts';
+import { errorCodeOf } from '../errors.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
+import { crossShardReplyTooLong, type GatheredReplies } from './gathered-replies.ts';
 import type { Outbox } from './outbox.ts';
 import { type Failure, type Participants, readHead, rejected } from './participants.ts';
 import { Part, partsOf, WATCH_FAILED } from './parts.ts';
@@ -17,10 +19,6 @@ import type { Conclusion, Piece } from './plan.ts';
 /** The locks of a large request last 1 ms longer for each this many bytes. */
 const BYTES_PER_TIMEOUT_MS = 4096;
 const NO_PIECES = new Part();
-
-export const REPLY_TOO_LONG: Failure = rejected(
-  errorText(ERRORS.crossShardReplyTooLong, { bytes: FORWARDED_REPLY_BYTES_MAX }),
-);
 
 /** What the attempts of one manager share. */
 export interface AttemptContext {
@@ -42,6 +40,8 @@ export interface AttemptOptions {
   /** Whether to wait for locked slots. The shards are then prepared in name order, which avoids deadlock. */
   readonly waits: boolean;
   readonly timeoutMs: number;
+  /** Missing if the prepares have no pieces. */
+  readonly replies?: GatheredReplies;
 }
 
 /** The coordinator already has an outcome for the idempotent write. */
@@ -66,10 +66,20 @@ interface Participant {
 }
 
 /** If several shards fail, the first of these reasons applies. */
-const PRECEDENCE = ['finished', 'rejected', 'unavailable', 'timeout', 'conflict', 'stale'] as const;
+const PRECEDENCE = [
+  'finished',
+  'rejected',
+  'unavailable',
+  'timeout',
+  'conflict',
+  'stale',
+  'withheld',
+] as const;
 
 export class Attempt {
   readonly id: string;
+  /** Whether a prepare has had a command whose time can grow with the data. */
+  mayBeSlow = false;
   readonly #context: AttemptContext;
   readonly #options: AttemptOptions;
   readonly #epoch: number;
@@ -126,15 +136,23 @@ export class Attempt {
    */
   async prepare(pieces: readonly Piece[]): Promise<Uint8Array[] | Conclusion | Failure | Finished> {
     const parts = partsOf(pieces, this.#ownerOf);
+    this.mayBeSlow ||= pieces.some(({ command }) => mayBeSlow(command));
     const changed = this.#participants.filter((participant) => {
       const [before, part] = [participant.part, parts.get(participant.name) ?? NO_PIECES];
       participant.part = part;
       return participant.number === 0 || !part.equals(before);
     });
+    const gathered = this.#options.replies;
+    gathered?.beginRound();
     const failure = (await this.#provideScripts(changed)) ?? (await this.#prepareAll(changed));
     if (failure !== null) return failure;
+    if (gathered?.isExceeded === true) {
+      const error = gathered.rejection(pieces.length);
+      if (error !== null) return rejected(error);
+      return gathered.isGranted ? this.#notForwarded : { reason: 'withheld' };
+    }
     const replyBytes = this.#participants.reduce((sum, each) => sum + each.replyBytes, 0);
-    if (replyBytes > FORWARDED_REPLY_BYTES_MAX) return REPLY_TOO_LONG;
+    if (replyBytes > FORWARDED_REPLY_BYTES_MAX) return rejected(crossShardReplyTooLong(replyBytes));
     if (this.#participants.some(({ result }) => result === 'watch'))
       return { reply: WATCH_FAILED, applies: false };
     const replies = Array.from<Uint8Array>({ length: pieces.length });
@@ -173,7 +191,7 @@ export class Attempt {
   }
 
   async #prepareAt(participant: Participant): Promise<Failure | Finished | null> {
-    const { client, once, waits, timeoutMs } = this.#options;
+    const { client, once, waits, timeoutMs, replies } = this.#options;
     const { name, slots, part, number: replaces } = participant;
     const bytes = sizeOf(part.request(client, participant.watches));
     const prepare = callOfPrepare({
@@ -188,7 +206,12 @@ export class Attempt {
     });
     this.#hold(bytes);
     const request = part.request(client, participant.watches, prepare);
-    const reply = await this.#context.participants.send(name, request, waits ? 'dedicated' : 'priority');
+    const reply = await this.#context.participants.send(
+      name,
+      request,
+      waits ? 'dedicated' : 'priority',
+      replies,
+    );
     if (reply === null) return { reason: 'unavailable', shard: name };
     this.#hold(reply.length);
     const reader = new ByteReader(reply);
@@ -212,14 +235,19 @@ export class Attempt {
     }
   }
 
-  /** Interprets an error that has come instead of a vote. */
-  #failureOf(participant: Participant, error: string): Failure {
+  /** Interprets an error that has come instead of a vote. Returns null if the reply was only measured. */
+  #failureOf(participant: Participant, error: string): Failure | null {
     const code = errorCodeOf(error);
     if (code !== 'UNKNOWN' && code !== 'TOOLONG') return rejected(error);
     participant.mayBePrepared = true;
     if (code === 'UNKNOWN') return { reason: 'unavailable', shard: participant.name };
-    // The replies of an RPC share the limit. The attempt after a conflict has RPCs of its own.
-    return this.#options.waits ? REPLY_TOO_LONG : { reason: 'conflict' };
+    return this.#options.replies?.isExceeded === true ? null : this.#notForwarded;
+  }
+
+  /** The replies of an RPC share its size limit. The attempt after a conflict has RPCs of its own. */
+  get #notForwarded(): Failure {
+    if (!this.#options.waits) return { reason: 'conflict' };
+    return rejected(crossShardReplyTooLong(FORWARDED_REPLY_BYTES_MAX));
   }
 
   #hold(bytes: number): void {

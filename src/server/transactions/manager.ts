@@ -9,6 +9,7 @@
  * | prepare and decide | `attempt.ts` |
  * | commit, abort and forget | `outbox.ts` |
  * | transactions that their manager has not finished | `resolver.ts` |
+ * | the memory for replies | `gathered-replies.ts` |
  * | reads that take no locks | `versioned-read.ts` |
  */
 import type { Once } from '../../store/replicated/exactly-once.ts';
@@ -18,13 +19,8 @@ import { PENDING_BYTES_MAX } from '../engine/admission.ts';
 import { type Client, NODE_CLIENT } from '../engine/request.ts';
 import { busy, ERRORS, errorText } from '../errors.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
-import {
-  Attempt,
-  type AttemptContext,
-  type AttemptOptions,
-  type Finished,
-  REPLY_TOO_LONG,
-} from './attempt.ts';
+import { Attempt, type AttemptContext, type AttemptOptions, type Finished } from './attempt.ts';
+import { crossShardReplyTooLong, type GatheredReplies } from './gathered-replies.ts';
 import { type Failure, rejected } from './participants.ts';
 import { WATCH_FAILED } from './parts.ts';
 import type { Conclusion, Plan } from './plan.ts';
@@ -32,6 +28,8 @@ import { readWithoutLocks } from './versioned-read.ts';
 
 /** The lock timeout of a request doubles whenever a resolver has aborted it, up to this factor. */
 const TIMEOUT_FACTOR_MAX = 8;
+/** After the timeout of a request with slow commands, its locks last this many times as long as it took. */
+const SLOW_TIMEOUT_FACTOR = 2;
 /** The factor for a lock on all slots, whose holder does some work in every shard. */
 const ALL_SLOTS_TIMEOUT_FACTOR = 2.5;
 /**
@@ -97,7 +95,7 @@ export class Manager {
     return this.#openRequests === 0;
   }
 
-  async run(plan: Plan, client: Client, once: Once | null): Promise<Outcome> {
+  async run(plan: Plan, client: Client, once: Once | null, replies: GatheredReplies): Promise<Outcome> {
     const { heldBytes } = this.#context;
     if (heldBytes > PENDING_BYTES_MAX) {
       this.statistics.aborted.rejected++;
@@ -105,9 +103,13 @@ export class Manager {
     }
     const { slots, watches } = plan;
     const needsNoLocks = plan.isVersionedRead && once === null && watches.length === 0;
-    const reply = needsNoLocks ? await this.#read(plan, client, LOCK_FREE_READS_MAX) : null;
-    if (reply !== null) return { reason: 'replied', reply, isWhole: true };
-    const options = { client, slots, watches, once, waits: false, timeoutMs: this.#timeoutMs };
+    let read = needsNoLocks ? await this.#read(plan, client, replies, LOCK_FREE_READS_MAX) : null;
+    if (read === 'withheld') {
+      await replies.reserve();
+      read = await this.#read(plan, client, replies, LOCK_FREE_READS_MAX);
+    }
+    if (read !== null && read !== 'withheld') return read;
+    const options = { client, slots, watches, once, waits: false, timeoutMs: this.#timeoutMs, replies };
     return this.#retry(options, (attempt) => this.#runSteps(attempt, plan, once));
   }
 
@@ -115,14 +117,14 @@ export class Manager {
    * Makes one attempt, for a caller that has another way to run the plan. A read takes no locks. Resolves to
    * null if the attempt has failed and nothing was applied.
    */
-  async tryOnce(plan: Plan, client: Client): Promise<Outcome | null> {
+  async tryOnce(plan: Plan, client: Client, replies: GatheredReplies): Promise<Outcome | null> {
     if (this.#context.heldBytes > PENDING_BYTES_MAX) return null;
     if (plan.isVersionedRead) {
-      const reply = await this.#read(plan, client, 1);
-      return reply && { reason: 'replied', reply, isWhole: true };
+      const read = await this.#read(plan, client, replies, 1);
+      return read !== 'withheld' && read?.reason === 'replied' ? read : null;
     }
     const { slots, watches } = plan;
-    const options = { client, slots, watches, once: null, waits: false, timeoutMs: this.#timeoutMs };
+    const options = { client, slots, watches, once: null, waits: false, timeoutMs: this.#timeoutMs, replies };
     const result = await this.#attempt(options, Infinity, (attempt) => this.#runSteps(attempt, plan, null));
     // Nothing was aborted if the upgrade is not finalized.
     if (result !== NOT_FINALIZED) this.#count(result);
@@ -132,6 +134,7 @@ export class Manager {
   #count({ reason }: Outcome | Failure): void {
     if (reason === 'replied') this.statistics.committed++;
     else if (reason === 'unknown') this.statistics.unknown++;
+    else if (reason === 'withheld') this.statistics.aborted.rejected++;
     else if (reason !== 'finished') this.statistics.aborted[reason === 'stale' ? 'conflict' : reason]++;
   }
 
@@ -150,13 +153,20 @@ export class Manager {
   }
 
   /** Resolves to null if the read has to run as a transaction. */
-  async #read(plan: Plan, client: Client, attempts: number): Promise<Uint8Array | null> {
+  async #read(
+    plan: Plan,
+    client: Client,
+    replies: GatheredReplies,
+    attempts: number,
+  ): Promise<Outcome | 'withheld' | null> {
     const { participants } = this.#context;
     const shards = new Set(plan.slots.map((slot) => participants.ownerOf(slot)));
     if ((await this.#obstacleIn([...shards])) !== null) return null;
     for (let left = attempts; left > 0; left--) {
-      const reply = await readWithoutLocks(participants, plan, client);
-      if (reply !== 'changed') return (reply?.length ?? 0) > FORWARDED_REPLY_BYTES_MAX ? null : reply;
+      const reply = await readWithoutLocks(participants, plan, client, replies);
+      if (reply === null || reply === 'withheld') return reply;
+      if (reply instanceof Uint8Array) return { reason: 'replied', reply, isWhole: true };
+      if (reply !== 'changed') return { reason: 'rejected', error: reply.error };
       this.statistics.readRetries++;
     }
     return null;
@@ -176,7 +186,8 @@ export class Manager {
       }
       if (step.done !== true) step = steps.next(prepared);
     } while (step.done !== true);
-    if (step.value.reply.length > FORWARDED_REPLY_BYTES_MAX) return REPLY_TOO_LONG;
+    const { length } = step.value.reply;
+    if (length > FORWARDED_REPLY_BYTES_MAX) return rejected(crossShardReplyTooLong(length));
     return this.#decide(attempt, step.value, true);
   }
 
@@ -194,8 +205,12 @@ export class Manager {
     /** Whether an earlier attempt may have committed. Only an idempotent write is retried then. */
     let isInDoubt = false;
     let needsLookUp = first.once !== null;
+    /** How long the last attempt took, if its commands may be the cause. */
+    let slowMs = 0;
     const tracked: Work = async (attempt) => {
+      const since = this.#clock.monotonic();
       const result = await work(attempt);
+      slowMs = attempt.mayBeSlow ? this.#clock.monotonic() - since : 0;
       needsLookUp &&= !attempt.isCoordinatorPrepared;
       return result;
     };
@@ -209,11 +224,18 @@ export class Manager {
       }
       this.#count(result);
       if (result.reason === 'finished' || result.reason === 'replied') return result;
-      if (result.reason === 'timeout')
-        options = {
-          ...options,
-          timeoutMs: Math.min(2 * options.timeoutMs, TIMEOUT_FACTOR_MAX * this.#timeoutMs),
-        };
+      if (result.reason === 'withheld') {
+        // No slot is locked during this wait, and it does not count against the time for retries.
+        const since = this.#clock.monotonic();
+        await options.replies?.reserve();
+        until += this.#clock.monotonic() - since;
+      }
+      if (result.reason === 'timeout') {
+        const doubled = Math.min(2 * options.timeoutMs, TIMEOUT_FACTOR_MAX * this.#timeoutMs);
+        // Doubling alone would run a slow request again and again, until the timeout has caught up with it.
+        const needed = Math.min(Math.ceil(SLOW_TIMEOUT_FACTOR * slowMs), RETRY_MS_MAX);
+        options = { ...options, timeoutMs: Math.max(doubled, needed) };
+      }
       if (result.reason === 'conflict' && options.waits) {
         blockedSince ??= this.#clock.monotonic();
         until = Math.min(until, blockedSince + BLOCKED_MS_MAX);

@@ -7,6 +7,7 @@ import { callOfMessage } from '../../store/transactions/calls.ts';
 import type { Message, Results } from '../../store/transactions/messages.ts';
 import { NODE_CLIENT, type Request } from '../engine/request.ts';
 import { errorCodeOf } from '../errors.ts';
+import type { GatheredReplies } from './gathered-replies.ts';
 
 /**
  * How a request travels to another node. Only one RPC of a channel is in flight at a time, and it ends when
@@ -25,8 +26,16 @@ export interface Participants {
   isRemoved(shard: string): Promise<boolean>;
   /** Whether the shard's cluster version supports transactions; null if the shard is unavailable. */
   isFinalized(shard: string): Promise<boolean | null>;
-  /** Sends a request once. Resolves to its encoded reply, or to null if it was certainly not run. */
-  send(shard: string, request: Request, channel: Channel): Promise<Uint8Array | null>;
+  /**
+   * Sends a request once. Resolves to its encoded reply, or to null if it was certainly not run. With a
+   * `limit`, check afterwards whether it was exceeded.
+   */
+  send(
+    shard: string,
+    request: Request,
+    channel: Channel,
+    limit?: GatheredReplies,
+  ): Promise<Uint8Array | null>;
   /** Fetches the current versions of keys. Resolves to null if the shard did not return them. */
   versions(shard: string, keys: readonly Omit<Watch, 'version'>[]): Promise<readonly Watch[] | null>;
   /** Copies the scripts that the request names to the shard. Resolves to an error if that has failed. */
@@ -46,6 +55,8 @@ export type Failure =
   | { readonly reason: 'conflict' | 'stale' }
   /** A resolver has aborted the transaction. */
   | { readonly reason: 'timeout' }
+  /** A shard has withheld its reply, so the request has to reserve memory. */
+  | { readonly reason: 'withheld' }
   /** The shard has not accepted a request, or has not replied. */
   | { readonly reason: 'unavailable'; readonly shard: string }
   | { readonly reason: 'rejected'; readonly error: string };

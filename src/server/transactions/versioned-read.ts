@@ -6,19 +6,23 @@
 import { ByteReader } from '../../store/base/bytes.ts';
 import { keysOf } from '../../store/command.ts';
 import type { Client } from '../engine/request.ts';
+import { errorCodeOf } from '../errors.ts';
+import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
+import { crossShardReplyTooLong, type GatheredReplies } from './gathered-replies.ts';
 import { type Participants, readHead } from './participants.ts';
 import { partsOf } from './parts.ts';
 import type { Plan } from './plan.ts';
 
 /**
- * Resolves to the reply, or to `changed` if a key has changed meanwhile. Resolves to null after any other
- * failure, which a transaction then handles.
+ * Resolves to the reply, or to `changed` if a key has changed meanwhile, or to `withheld` if the replies need
+ * a reservation. Resolves to null after any other failure, which a transaction then handles.
  */
 export async function readWithoutLocks(
   participants: Participants,
   plan: Plan,
   client: Client,
-): Promise<Uint8Array | 'changed' | null> {
+  gathered: GatheredReplies,
+): Promise<Uint8Array | 'changed' | 'withheld' | { readonly error: string } | null> {
   const steps = plan.steps();
   const first = steps.next();
   if (first.done === true) return null;
@@ -33,19 +37,32 @@ export async function readWithoutLocks(
   );
   if (!versions.every((each) => each !== null)) return null;
   const replies = Array.from<Uint8Array>({ length: first.value.length });
+  gathered.beginRound();
   const results = await Promise.all(
     Array.from(parts, async ([shard, part], at) => {
-      const reply = await participants.send(shard, part.request(client, versions[at] ?? []), 'shared');
+      const reply = await participants.send(
+        shard,
+        part.request(client, versions[at] ?? []),
+        'shared',
+        gathered,
+      );
       if (reply === null) return 'failed';
       const reader = new ByteReader(reply);
-      const { type } = readHead(reader);
+      const { type, text } = readHead(reader);
+      if (type === 'error' && errorCodeOf(text) === 'TOOLONG') return 'tooLong';
       if (type !== 'array') return type === 'error' ? 'failed' : 'changed';
       part.place(part.readReplies(reader, reply), replies);
       return 'read';
     }),
   );
+  const error = gathered.rejection(replies.length);
+  if (error !== null) return { error };
+  if (gathered.isExceeded && !gathered.isGranted) return 'withheld';
+  if (results.includes('tooLong')) return { error: crossShardReplyTooLong(FORWARDED_REPLY_BYTES_MAX) };
   if (results.includes('failed')) return null;
   if (results.includes('changed')) return 'changed';
   const last = steps.next(replies);
-  return last.done === true ? last.value.reply : null;
+  if (last.done !== true) return null;
+  const { reply } = last.value;
+  return reply.length > FORWARDED_REPLY_BYTES_MAX ? { error: crossShardReplyTooLong(reply.length) } : reply;
 }

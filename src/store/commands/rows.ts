@@ -25,7 +25,9 @@ export type Row<Command extends CommandSpec> = Omit<Command, 'kind' | 'group' | 
 /** The row of a data command. Unless `keys` is set, the first argument is the only key. */
 export type DataRow = Omit<Row<DataCommand>, 'write' | 'estimate'> &
   Partial<Pick<DataCommand, 'write'>> & {
-    /** Null: the command's time depends only on the size of its arguments. The default is {@link estimateOf}. */
+    /**
+     * Null: the command's time depends only on the size of its arguments. The default is {@link estimateOf}.
+     */
     readonly estimate?: Estimate | null;
   };
 

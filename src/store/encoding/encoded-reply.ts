@@ -46,6 +46,7 @@ export class ReplyEncoder implements ReplyWriter {
   readonly #limit: number;
   readonly #writer = new ByteWriter(BUFFER_BYTES);
   #overflowed = false;
+  #omittedBytes = 0;
   #failed = false;
 
   /** `target` receives every reply in full. Encoding stops at `limit` bytes. */
@@ -70,6 +71,11 @@ export class ReplyEncoder implements ReplyWriter {
 
   get length(): number {
     return this.#writer.length;
+  }
+
+  /** A close lower bound of the length that the replies would have without a limit. */
+  get size(): number {
+    return this.#writer.length + this.#omittedBytes;
   }
 
   /** The encoded bytes. The next reply may change this view. */
@@ -198,6 +204,9 @@ export class ReplyEncoder implements ReplyWriter {
   #tag(tag: number, bytes: number): boolean {
     if (this.#overflowed || this.#writer.length + 1 + bytes > this.#limit) {
       this.#overflowed = true;
+      // `bytes` allows for up to two varints of the greatest length.
+      this.#omittedBytes +=
+        1 + Math.max(0, bytes - (tag === TAG.verbatim || tag === TAG.both ? 2 : 1) * (VARINT_BYTES_MAX - 1));
       return false;
     }
     this.#writer.byte(tag);

@@ -5,6 +5,7 @@
 import { asIndex, asNodeId, asTerm, type Entry, EntryType, type NodeId } from '../../../src/raft/types.ts';
 import { Users } from '../../../src/server/access/users.ts';
 import { Activity } from '../../../src/server/activity/activity.ts';
+import { ClientMemory } from '../../../src/server/client-memory.ts';
 import type { Clock } from '../../../src/server/clock.ts';
 import { catalogue } from '../../../src/server/commands/table.ts';
 import { BlockedClients } from '../../../src/server/engine/blocked-clients.ts';
@@ -58,6 +59,7 @@ export class SimNode {
   readonly activity: Activity;
   readonly accounts: Users = new Users(null, catalogue);
   readonly router: Router;
+  readonly memory: ClientMemory = new ClientMemory();
   readonly shards: Shards;
   readonly lockWaits: LockWaits;
   readonly isStuck = false;
@@ -125,6 +127,7 @@ export class SimNode {
       store,
       router: this.router,
       users: this.accounts,
+      memory: this.memory,
       clusterId: group.clusterId,
       clock,
       logger: {

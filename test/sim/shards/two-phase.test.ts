@@ -27,10 +27,10 @@ type Handlers = Partial<Record<Step, Handler>>;
 function intercept(story: Story, name: string, handlers: Handlers): () => void {
   const { shardClient } = story.node(name).shards;
   const original = shardClient.send.bind(shardClient);
-  shardClient.send = async (shard, request, channel) => {
+  shardClient.send = async (shard, request, channel, limit) => {
     const message = request.kind === 'command' ? messageOf(request) : null;
     const other = request.kind === 'watch' ? 'watch' : prepareOf(callsOf(request)) ? 'prepare' : 'read';
-    const send = (): Promise<Reply> => original(shard, request, channel);
+    const send = (): Promise<Reply> => original(shard, request, channel, limit);
     const handler = handlers[`${message?.type ?? other} ${shard}`];
     return handler === undefined ? send() : handler(send, message);
   };

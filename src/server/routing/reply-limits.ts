@@ -1,0 +1,49 @@
+/**
+ * Limits the replies to one forwarding RPC for each of its clients, so that a client that does not read costs
+ * the forwarding node as little as it would cost the leader. See `../reply-limit.ts`.
+ */
+import type { ByteReader, ByteWriter } from '../../store/base/bytes.ts';
+import { type Client, isWrite, type Request } from '../engine/request.ts';
+
+/** From this cluster version on, every leader decodes {@link ClientLimits}. */
+export const FORMAT_WITH_REPLY_LIMITS = 9;
+/** Once a client's replies exceed this size, its reads after the last write of the RPC are postponed. */
+export const CLIENT_REPLY_BYTES: number = 1024 * 1024;
+
+/** What the leader knows of the client of a request. */
+export interface ClientLimits {
+  /** How many requests earlier in the RPC the same client's previous request is; 0 if there is none. */
+  readonly previous: number;
+  /** See `ReplyLimit.bytesMax`; 0 if there is no limit. */
+  readonly replyBytesMax: number;
+}
+
+export function readLimits(reader: ByteReader): ClientLimits {
+  return { previous: reader.varint('a position'), replyBytesMax: reader.varint('a limit') };
+}
+
+/** Writes the {@link ClientLimits} of an RPC's requests, in their order. */
+export class LimitWriter {
+  readonly #lastPositions = new Map<Client, number>();
+  #client: Client | null = null;
+  #position = 0;
+
+  write(writer: ByteWriter, request: Request): void {
+    const { client } = request;
+    const position = this.#position++;
+    if (client === this.#client) writer.varint(1);
+    else {
+      if (this.#client !== null) this.#lastPositions.set(this.#client, position - 1);
+      this.#client = client;
+      writer.varint(position - (this.#lastPositions.get(client) ?? position));
+    }
+    const bytes = replyBytesMaxOf(request);
+    writer.varint(bytes === Infinity ? 0 : Math.max(1, bytes));
+  }
+}
+
+function replyBytesMaxOf(request: Request): number {
+  const limit = request.client.replyLimit;
+  if (limit === undefined || (request.kind === 'command' && request.waits !== undefined)) return Infinity;
+  return limit.coversWrites || !isWrite(request) ? limit.bytesMax : Infinity;
+}
