@@ -31,6 +31,7 @@ type Operation = 'union' | 'inter' | 'diff';
 // --- Inputs ------------------------------------------------------------------------------------------------
 
 interface Input {
+  readonly set: MemberSet | SortedSet | undefined;
   readonly size: number;
   weight: number;
   scoreOf(name: string): number | undefined;
@@ -39,23 +40,29 @@ interface Input {
 
 /** Returns a key's value as an input, empty for a missing key. Rejects a value of another type. */
 function inputOf(value: Value | undefined): Input {
-  if (value === undefined) return { size: 0, weight: 1, scoreOf: () => undefined, visit() {} };
+  if (value === undefined) return { set: value, size: 0, weight: 1, scoreOf: () => undefined, visit() {} };
   meter.charge(readCopyBytes(value));
+  return value instanceof MemberSet || value instanceof SortedSet
+    ? inputOfSet(value)
+    : rejectWith(WRONG_TYPE);
+}
+
+function inputOfSet(value: MemberSet | SortedSet): Input {
   if (value instanceof MemberSet)
     return {
+      set: value,
       size: value.size,
       weight: 1,
       scoreOf: (name) => (value.has(name) ? 1 : undefined),
       visit: (visit) => value.visit((name) => visit(name, 1)),
     };
-  if (value instanceof SortedSet)
-    return {
-      size: value.size,
-      weight: 1,
-      scoreOf: (name) => value.get(name)?.score,
-      visit: (visit) => value.visit({ from: 0, to: value.size }, ({ name, score }) => visit(name, score)),
-    };
-  return rejectWith(WRONG_TYPE);
+  return {
+    set: value,
+    size: value.size,
+    weight: 1,
+    scoreOf: (name) => value.get(name)?.score,
+    visit: (visit) => value.visit({ from: 0, to: value.size }, ({ name, score }) => visit(name, score)),
+  };
 }
 
 interface Query {
@@ -175,8 +182,19 @@ function intersect(
   });
 }
 
+/** Removing a member from a copy takes about this many times as long as looking it up. */
+const REMOVAL_COST = 3;
+
+/** Looks up each member of the first set in the others, or removes their members from a copy if that is faster. */
 function difference({ inputs }: Query): Member[] {
-  const [first, ...others] = inputs;
+  let [first] = inputs;
+  let others = inputs.filter(({ size }, at) => at > 0 && size > 0);
+  const removals = others.reduce((sum, { size }) => sum + size, 0);
+  if (first?.set !== undefined && first.size * (others.length - 1) > REMOVAL_COST * removals) {
+    const rest = first.set.fork();
+    for (const other of others) other.visit((name) => void rest.delete(name));
+    [first, others] = [inputOfSet(rest), []];
+  }
   const members: Member[] = [];
   first?.visit((name, score) => {
     if (others.every((other) => other.scoreOf(name) === undefined)) addMember(members, name, score);
@@ -259,11 +277,9 @@ function storing(name: string, operation: Operation, since: string): Omit<DataRo
   };
 }
 
-const UNION = 'O(N log N) where N is the number of members of all sets';
+const ALL_MEMBERS = 'O(N log N) where N is the number of members of all sets';
 const INTERSECTION =
   'O(N K log M) where N is the size of the smallest set, K the number of sets and M the size of the largest';
-const DIFFERENCE =
-  'O(N K log M) where N is the size of the first set, K the number of sets and M the size of the largest';
 
 export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sorted-set', [
   {
@@ -272,7 +288,7 @@ export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sort
     usage:
       '<numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]',
     summary: 'Returns the members of all given sorted sets, with combined scores',
-    complexity: UNION,
+    complexity: ALL_MEMBERS,
   },
   {
     ...reading('zinter', 'inter'),
@@ -286,7 +302,7 @@ export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sort
     ...reading('zdiff', 'diff'),
     usage: '<numkeys> <key> [<key> ...] [WITHSCORES]',
     summary: 'Returns the members of the first sorted set that are in none of the others',
-    complexity: DIFFERENCE,
+    complexity: ALL_MEMBERS,
   },
   {
     ...reading('zintercard', 'inter'),
@@ -302,7 +318,7 @@ export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sort
     usage:
       '<destination> <numkeys> <key> [<key> ...] [WEIGHTS <weight> [<weight> ...]] [AGGREGATE (SUM|MIN|MAX|COUNT)]',
     summary: 'Stores the members of all given sorted sets, with combined scores',
-    complexity: UNION,
+    complexity: ALL_MEMBERS,
   },
   {
     ...storing('zinterstore', 'inter', '2.0.0'),
@@ -316,6 +332,6 @@ export const sortedSetAlgebraCommands: readonly DataCommand[] = commandsOf('sort
     ...storing('zdiffstore', 'diff', '6.2.0'),
     usage: '<destination> <numkeys> <key> [<key> ...]',
     summary: 'Stores the members of the first sorted set that are in none of the others',
-    complexity: DIFFERENCE,
+    complexity: ALL_MEMBERS,
   },
 ]);
