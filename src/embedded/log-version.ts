@@ -1,5 +1,5 @@
 /**
- * A store writes the oldest log format version until a write needs version 6 or 8, so that older releases can
+ * A store writes the oldest log format version until a write needs version 6, 8 or 9, so that older releases can
  * open its directory. The version of an entry is fixed before the entry runs. The version that a script needs
  * is therefore estimated from its quoted words and its arguments. If that misses a command, the script gets
  * the error of the older version, both now and in every replay.
@@ -8,10 +8,12 @@ import { type DataCommand, isKnownAt, NAME_MAX } from '../store/command.ts';
 import { withOneDatabase } from '../store/commands/databases.ts';
 import { tooNew } from '../store/encoding/logged.ts';
 import {
+  FORMAT_MAX,
   FORMAT_OF_ALL,
-  FORMAT_WITH_DATABASES,
   FORMAT_WITH_BUDGETS,
+  FORMAT_WITH_DATABASES,
   FORMAT_WITH_SHARDS,
+  FORMAT_WITH_STEP_LIMIT,
 } from '../store/entry-format.ts';
 import { functionIndex } from '../store/scripts/function-index.ts';
 import type { StateMachine } from '../store/state-machine.ts';
@@ -57,14 +59,15 @@ export const NEW_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map(
 /** Returns the log format version in which the call has to run: the store's current one, or a newer one. */
 export function versionFor(machine: StateMachine, command: DataCommand, args: readonly string[]): number {
   const { format } = machine;
-  if (format >= FORMAT_WITH_BUDGETS) return format;
+  if (format >= FORMAT_MAX) return format;
   if (command.runsScripts === true)
-    return Math.max(format, versionOfScript(sourceOf(machine, command, args[1] ?? '') ?? '', args));
+    return format >= FORMAT_WITH_BUDGETS
+      ? format
+      : Math.max(format, versionOfScript(sourceOf(machine, command, args[1] ?? '') ?? '', args));
   const call = { command, args };
   if (tooNew(call, format) === null) return format;
-  return tooNew(call, FORMAT_WITH_SHARDS) === null
-    ? Math.max(format, FORMAT_WITH_DATABASES)
-    : FORMAT_WITH_BUDGETS;
+  if (tooNew(call, FORMAT_WITH_SHARDS) === null) return Math.max(format, FORMAT_WITH_DATABASES);
+  return tooNew(call, FORMAT_WITH_BUDGETS) === null ? FORMAT_WITH_BUDGETS : FORMAT_WITH_STEP_LIMIT;
 }
 
 function versionOfScript(source: string, args: readonly string[]): number {

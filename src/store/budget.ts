@@ -1,5 +1,5 @@
 /**
- * Runs a request within a memory budget, so that it takes effect completely or not at all.
+ * Runs a request within a memory budget and a step limit, so that it takes effect completely or not at all.
  *
  * ```
  *   begin ──▶ commands: charged to the meter, changes in the undo log, reply in a buffer ──▶ commit
@@ -8,13 +8,17 @@
  *
  * The budget of a write follows from the allowance in its log entry and from the replicated size of the data,
  * so all nodes stop the same requests. Reads change nothing, and get their budget from the node that runs
- * them.
+ * them. The step limit is a replicated setting. The writes and the reads of a transaction each have the whole
+ * limit, because followers may not run the reads.
  */
 import { meter, RequestStopped } from './base/meter.ts';
 import type { DataCommand } from './command.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { ReplyBuffer } from './recording.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
+import type { Context } from './context.ts';
+import { FORMAT_WITH_STEP_LIMIT } from './entry-format.ts';
+import { REQUEST_LIMIT_DEFAULT, REQUEST_LIMIT_SETTING } from './replicated/settings.ts';
 
 /** The memory budget that a request gets even when the node's memory is full. */
 export const REQUEST_BYTES_MIN: number = 4 * 2 ** 20;
@@ -37,6 +41,7 @@ const CONVERSION_BYTES: number = 64 * 1024;
 
 /** The last words of every error reply to a request that needs more memory than its budget. */
 const LARGER_MEMORY = 'a larger --memory.';
+const RAISE_LIMIT = `or raise ${REQUEST_LIMIT_SETTING}.`;
 const REMEDY = `Do less in one request, delete keys, or give the nodes ${LARGER_MEMORY}`;
 
 /**
@@ -116,7 +121,22 @@ export function isBounded(command: DataCommand, args: readonly string[], room: n
   return bytes <= room || !command.flags.includes('denyoom');
 }
 
-/** The memory budget of the current write request. */
+/** Whether a call needs the step limit in an entry of this format, although its command is `direct`. */
+export function needsStepLimit(
+  { isUnbounded }: DataCommand,
+  args: readonly string[],
+  format: number,
+): boolean {
+  return isUnbounded !== undefined && format >= FORMAT_WITH_STEP_LIMIT && isUnbounded(args);
+}
+
+/** Returns the steps that the writes or the reads of a request may take in an entry of this format. */
+export function stepLimitOf({ format, meta }: Pick<Context, 'format' | 'meta'>): number {
+  if (format < FORMAT_WITH_STEP_LIMIT) return Infinity;
+  return Number(meta.get('settings', REQUEST_LIMIT_SETTING) ?? REQUEST_LIMIT_DEFAULT) || Infinity;
+}
+
+/** The memory budget and the step limit of the current write request. */
 export class WriteBudget {
   /** Collects the reply while the undo log is open. */
   readonly buffer: ReplyBuffer = new ReplyBuffer();
@@ -124,6 +144,8 @@ export class WriteBudget {
   bytes = 0;
   #left = 0;
   #dataMax = 0;
+  #steps = 0;
+  #stepsMax = Infinity;
   readonly #allowance = { ...UNLIMITED };
   #isTracked = false;
 
@@ -160,7 +182,9 @@ export class WriteBudget {
    * Starts a request. The caller opens the undo log, unless the command can run without one (see
    * `commands/direct.ts`).
    */
-  begin(allowance: Allowance, { bytes }: Databases): void {
+  begin(allowance: Allowance, { bytes }: Databases, stepsMax: number): void {
+    this.#steps = 0;
+    this.#stepsMax = stepsMax;
     this.bytes = this.#left = requestBytes(allowance, bytes);
     this.#dataMax = dataMax(allowance, bytes);
   }
@@ -169,12 +193,15 @@ export class WriteBudget {
   resume(): void {
     meter.left = this.#left;
     meter.dataMax = this.#dataMax;
+    meter.steps = this.#steps;
+    meter.stepsMax = this.#stepsMax;
   }
 
   /** Call after each command that writes. */
   pause({ bytes }: Databases): void {
     meter.requireData(bytes);
     this.#left = meter.left;
+    this.#steps = meter.steps;
     meter.turnOff();
   }
 
@@ -203,6 +230,8 @@ export class WriteBudget {
   /** Returns the error reply for an aborted request. */
   errorOf({ reason, missingBytes, text }: RequestStopped): string {
     if (reason === 'memory') return `${needsMore(this.bytes)}; not applied. ${REMEDY}`;
+    if (reason === 'work')
+      return `${stoppedAfter(this.#stepsMax)}; not applied. Do less in one request, ${RAISE_LIMIT}`;
     if (reason !== 'data') return text;
     const size = Math.ceil(this.#dataMax + missingBytes);
     return `OOM the request makes the data grow to ${size} bytes, and there is room for ${this.#dataMax}; not applied. ${REMEDY}`;
@@ -216,25 +245,32 @@ export class ReadBudget {
   readonly #buffer = new ReplyBuffer();
   #bytes = 0;
   #left = 0;
+  #steps = 0;
+  #stepsMax = Infinity;
   #into: ReplyBuffer | null = null;
   #start = 0;
 
-  begin(bytes: number): void {
+  begin(bytes: number, stepsMax: number): void {
+    this.#steps = 0;
+    this.#stepsMax = stepsMax;
     this.#bytes = this.#left = bytes;
   }
 
   /** Call before each read. Returns the writer for its reply. */
   resume({ direct }: DataCommand, reply: ReplyWriter): ReplyWriter {
     meter.left = this.#left;
+    meter.steps = this.#steps;
+    meter.stepsMax = this.#stepsMax;
+    const isUnlimited = this.#left === Infinity && this.#stepsMax === Infinity;
     if (reply instanceof ReplyBuffer) this.#into = reply;
-    else this.#into = direct !== undefined || this.#left === Infinity ? null : this.#buffer;
+    else this.#into = direct !== undefined || isUnlimited ? null : this.#buffer;
     this.#start = this.#into?.length ?? 0;
     return this.#into ?? reply;
   }
 
   finish(reply: ReplyWriter): void {
     this.#left = meter.left;
-    meter.left = Infinity;
+    this.#pause();
     if (this.#into !== this.#buffer) return;
     this.#buffer.replay(reply);
     this.#buffer.clear();
@@ -245,11 +281,23 @@ export class ReadBudget {
    * anything else.
    */
   fail(error: unknown, reply: ReplyWriter): void {
-    meter.left = Infinity;
+    this.#pause();
     this.#into?.truncate(this.#start);
     if (!(error instanceof RequestStopped)) throw error;
-    reply.error(`${needsMore(this.#bytes)}. Read less in one request, or give the node ${LARGER_MEMORY}`);
+    if (error.reason === 'work')
+      reply.error(`${stoppedAfter(this.#stepsMax)}. Read less in one request, ${RAISE_LIMIT}`);
+    else
+      reply.error(`${needsMore(this.#bytes)}. Read less in one request, or give the node ${LARGER_MEMORY}`);
   }
+
+  #pause(): void {
+    this.#steps = meter.steps;
+    meter.left = meter.stepsMax = Infinity;
+  }
+}
+
+function stoppedAfter(steps: number): string {
+  return `ERR the request was stopped after ${steps} steps, the most that one request may take`;
 }
 
 function needsMore(bytes: number): string {

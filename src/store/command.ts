@@ -129,7 +129,7 @@ export interface DataCommand extends CommandSpec {
   readonly runsScripts?: true;
   /** Missing if the command's time depends only on the size of its arguments. */
   readonly estimate?: Estimate | undefined;
-  /** Additional steps that a script is charged for calling the command: see `scripts/costs.ts`. */
+  /** A script's price for a call in log formats up to 8, besides a constant: see `scripts/costs.ts`. */
   readonly scriptSteps?: Estimate;
   /**
    * Allocates memory but does not have the `denyoom` flag. Redis runs such commands even when memory is full,
@@ -143,6 +143,11 @@ export interface DataCommand extends CommandSpec {
   readonly addsNothing?: (args: readonly string[], keyspace: Keyspace) => boolean;
   /** Whether the command needs no undo log when it runs alone: see `commands/direct.ts`. */
   readonly direct?: Directness | undefined;
+  /**
+   * Whether this call of a `direct` command can take far longer than one pass over its value and arguments.
+   * It then runs with the undo log, so that the step limit can stop it. The arguments may be malformed.
+   */
+  readonly isUnbounded?: (args: readonly string[]) => boolean;
   /**
    * Exempt from the memory budget and never aborted, because it changes state that the undo log does not
    * cover, or must succeed when memory is full. In a transaction it is metered like any other command.

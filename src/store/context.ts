@@ -58,8 +58,8 @@ export interface Context {
   /** Whether a script has called the command. */
   readonly isInScript?: true;
   /**
-   * Steps to charge the calling script in addition to `scripts/costs.ts`, for costs that are known only while
-   * the command runs.
+   * Steps to charge the calling script before log format 9, for costs that are known only while the command
+   * runs: see `scripts/costs.ts`.
    */
   extraSteps: number;
   /**

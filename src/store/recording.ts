@@ -6,6 +6,7 @@
 import { LargeMap } from './base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter } from './base/meter.ts';
 import { byProtocol, type ProtocolReply, type ReplyWriter } from './reply.ts';
+import { COPIED_PER_STEP } from './base/steps.ts';
 
 export const TOKEN = {
   simple: 0,
@@ -32,6 +33,9 @@ type TokenValue = string | number | bigint | boolean | null | ProtocolReply;
 
 /** Memory of a recorded token plus its RESP header. */
 const TOKEN_BYTES = 32;
+/** Steps to find a token's value, record it and write it to the client, and to format a double. */
+const TOKEN_STEPS = 200;
+const DOUBLE_STEPS = 100;
 /**
  * When a reply is sent to a client, strings shorter than this are copied, and longer ones share their memory
  * with the store.
@@ -100,6 +104,7 @@ export class Recording implements ReplyWriter {
     else this.#text(TOKEN.bulk, value);
   }
   double(value: number, text?: string): void {
+    meter.work(DOUBLE_STEPS);
     this.token(TOKEN.double, value);
     if (text === undefined) return;
     meter.charge(MAP_ENTRY_BYTES + text.length);
@@ -155,6 +160,7 @@ export class Recording implements ReplyWriter {
   /** Writes the recorded replies. */
   replay(reply: ReplyWriter): void {
     for (let at = 0; at < this.length; at++) {
+      meter.progress(TOKEN_STEPS);
       const token = this.tokens[at] as Token;
       if (token === TOKEN.double) reply.double(Number(this.valueAt(at)), this.digits.get(at));
       else replayToken(token, this.valueAt(at), reply);
@@ -163,6 +169,7 @@ export class Recording implements ReplyWriter {
 
   protected token(token: Token, value: TokenValue): void {
     meter.charge(TOKEN_BYTES);
+    meter.work(TOKEN_STEPS);
     if (this.length === this.tokens.length) {
       const tokens = new Uint8Array(2 * this.length);
       tokens.set(this.tokens);
@@ -178,6 +185,7 @@ export class Recording implements ReplyWriter {
 
   #text(token: Token, text: string): void {
     meter.charge(text.length < SHARED_FROM_BYTES ? text.length : SHARED_TEXT_BYTES);
+    meter.work(text.length / COPIED_PER_STEP);
     this.bytes += text.length;
     this.token(token, text);
   }

@@ -13,7 +13,7 @@
  * entry's index and the write's position in the entry. Reads may run anywhere between writes: they change
  * nothing, do not even remove an expired key, and have a random generator of their own.
  *
- * Requests run within a memory budget, and one that exceeds it is rolled back: see `budget.ts`.
+ * Requests run within a memory budget and a step limit, and are rolled back at either: see `budget.ts`.
  *
  * Expiry times are absolute and compared with the entry's time. A key is missing as soon as its expiry time
  * has passed. The log decides when its memory is freed (by a write that accesses the key, or by an expiry
@@ -24,9 +24,11 @@ import { meter, RequestStopped } from './base/meter.ts';
 import {
   type Allowance,
   isBounded,
+  needsStepLimit,
   ReadBudget,
   REQUEST_BYTES_MAX,
   requestBytes,
+  stepLimitOf,
   UNLIMITED,
   WriteBudget,
 } from './budget.ts';
@@ -36,8 +38,12 @@ import { elseCommand, ifCommand, isMet, rollbackCommand, versionsCommand } from 
 import { rejectedCommand } from './commands/pure.ts';
 import type { StoreContext, Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
-import { mayBeSlow } from './estimate.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from './entry-format.ts';
+import {
+  FORMAT_OF_ALL,
+  FORMAT_WITH_BUDGETS,
+  FORMAT_WITH_STEP_LIMIT,
+  FORMAT_WITH_USERS,
+} from './entry-format.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
 import { invariant } from './base/invariant.ts';
 import { UNSETTLED } from './keyspace/keyspace.ts';
@@ -56,6 +62,7 @@ import type { Message } from './transactions/messages.ts';
 import { Participant } from './transactions/participant.ts';
 import type { Environment } from './transactions/prepared.ts';
 import { isCallLocked, isTransactionLocked, SLOT_LOCKED, timeOfRead } from './transactions/slot-locks.ts';
+import { commandSteps } from './base/steps.ts';
 
 /**
  * Maximum number of expired collection parts (hash fields) that one operation removes, which takes a few ms.
@@ -193,8 +200,9 @@ export class StateMachine extends StoreState {
     database = 0,
   ): RequestStopped | null {
     if (this.entry === 0) invariant(false, `cannot run ${command.name} outside an entry`);
+    if (command.direct === undefined) this.#beginScripts();
     if (!command.write) {
-      this.#beginReads();
+      this.#beginReads(command.direct === undefined);
       this.#runRead(command, args, reply, this.logTime, database);
       return null;
     }
@@ -213,8 +221,11 @@ export class StateMachine extends StoreState {
     const { writeNumber } = databases;
     const ordinal = this.#ordinal;
     const written = this.#written;
-    const isDirect = !this.#isDryRun && isBounded(command, args, allowance.dataBytes - databases.bytes);
-    budget.begin(allowance, databases);
+    const isDirect =
+      !this.#isDryRun &&
+      isBounded(command, args, allowance.dataBytes - databases.bytes) &&
+      !needsStepLimit(command, args, this.writes.format);
+    budget.begin(allowance, databases, isDirect ? Infinity : stepLimitOf(this.writes));
     try {
       budget.resume();
       if (isDirect) {
@@ -223,6 +234,7 @@ export class StateMachine extends StoreState {
         return null;
       }
       databases.undo.open();
+      meter.work(commandSteps(args));
       this.#runWrite(command, args, budget.buffer, database);
       budget.pause(databases);
     } catch (error) {
@@ -256,7 +268,7 @@ export class StateMachine extends StoreState {
     this.#ordinal = ordinal;
     // Decide whether the abort counts as the write's outcome. For a client with a session, an -ERR reply is
     // final and consumes the sequence number, whereas -OOM and -BUSY do not.
-    const isOutcome = error.reason === 'steps' || error.reason === 'script';
+    const isOutcome = error.reason === 'work' || error.reason === 'steps' || error.reason === 'script';
     this.#written = isOutcome ? written + 1 : written;
     if (!isOutcome) this.writes.rejections += 1;
     reply.error(this.#writeBudget.errorOf(error));
@@ -342,7 +354,8 @@ export class StateMachine extends StoreState {
       reply.error(unmet);
       return null;
     }
-    this.#beginReads();
+    this.#beginScripts();
+    this.#beginReads(true);
     const budget = this.#writeBudget;
     const allowance = budget.allowanceAt(this.databases.bytes);
     if (allowance === null) {
@@ -351,7 +364,7 @@ export class StateMachine extends StoreState {
     }
     const ordinal = this.#ordinal;
     const written = this.#written;
-    budget.begin(allowance, this.databases);
+    budget.begin(allowance, this.databases, stepLimitOf(this.writes));
     this.databases.undo.open();
     let isKept: boolean;
     try {
@@ -396,6 +409,7 @@ export class StateMachine extends StoreState {
         else if (reply !== buffer) this.#runWrite(command, args, reply, database);
         else {
           budget.resume();
+          meter.work(commandSteps(args));
           this.#runWrite(command, args, reply, database);
           budget.pause(this.databases);
         }
@@ -535,7 +549,8 @@ export class StateMachine extends StoreState {
   /** Runs a read at `now` (ms since 1970; never before the last entry's time). */
   read(command: DataCommand, args: readonly string[], reply: ReplyWriter, now: number, database = 0): void {
     if (command.write) invariant(false, `${command.name} is a write and must run inside an entry`);
-    this.#beginReads();
+    if (command.direct === undefined) this.#beginScripts();
+    this.#beginReads(command.direct === undefined);
     this.#runRead(command, args, reply, Math.max(now, this.logTime), database);
   }
 
@@ -587,7 +602,8 @@ export class StateMachine extends StoreState {
     const unmet = unmetPrecondition(this.reads, calls, first);
     if (unmet !== null) return reply.error(unmet);
     reply.array(calls.length);
-    this.#beginReads();
+    this.#beginScripts();
+    this.#beginReads(true);
     let database = first;
     for (const call of calls) {
       const { command, args } = call;
@@ -616,7 +632,6 @@ export class StateMachine extends StoreState {
     this.writes.seed(this.entry, this.#ordinal++);
     const { rejections } = this.writes;
     runCommand(command, this.writes, args, reply);
-    if (mayBeSlow(command)) meter.onProgress();
     if (this.writes.rejections === rejections) this.#written++;
     this.writes.keyspace.settle();
   }
@@ -627,12 +642,19 @@ export class StateMachine extends StoreState {
 
   /**
    * Starts the memory budget for a request's reads. Reads that every node runs must get the same budget on
-   * all of them.
+   * all of them. `isLimited`: false for a single direct read, which is too short to need the step limit.
    */
-  #beginReads(): void {
-    if (!this.#runsOnAllNodes) return this.#readBudget.begin(this.readBytes);
+  #beginReads(isLimited: boolean): void {
+    const steps = isLimited ? stepLimitOf(this.reads) : Infinity;
+    if (!this.#runsOnAllNodes) return this.#readBudget.begin(this.readBytes, steps);
     const allowance = this.#writeBudget.allowanceAt(this.bytes);
-    this.#readBudget.begin(allowance === null ? Infinity : requestBytes(allowance, this.bytes));
+    this.#readBudget.begin(allowance === null ? Infinity : requestBytes(allowance, this.bytes), steps);
+  }
+
+  /** Call before a request that may run scripts: see `ScriptBudget.beginRequest`. */
+  #beginScripts(): void {
+    this.writes.scripts.beginRequest(this.writes.format >= FORMAT_WITH_STEP_LIMIT);
+    this.#scriptReads.beginRequest(this.reads.format >= FORMAT_WITH_STEP_LIMIT);
   }
 
   #runRead(
@@ -657,7 +679,9 @@ export class StateMachine extends StoreState {
     else this.reads.seed(this.lastIndex, this.#readCount++);
     const { rejections } = this.reads;
     try {
-      runCommand(command, this.reads, args, this.#readBudget.resume(command, reply));
+      const writer = this.#readBudget.resume(command, reply);
+      if (meter.stepsMax !== Infinity) meter.work(commandSteps(args));
+      runCommand(command, this.reads, args, writer);
       this.#readBudget.finish(reply);
     } catch (error) {
       this.#readBudget.fail(error, reply);

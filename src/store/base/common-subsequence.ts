@@ -10,6 +10,7 @@ import { meter } from './meter.ts';
 /** Redis's limit for the table in bytes (`proto-max-bulk-len`), at 4 bytes per cell. */
 const TABLE_BYTES_MAX: number = 512 * 1024 * 1024;
 const REDIS_CELL_BYTES = 4;
+const CELL_STEPS = 3;
 
 /** A range that is the same in both strings, by the positions of its first and its last byte. */
 export interface CommonRange {
@@ -98,6 +99,7 @@ function tableOf(first: Buffer, second: Buffer): Uint16Array {
   const width = second.length + 1;
   const table = new Uint16Array((first.length + 1) * width);
   for (let row = 1; row <= first.length; row++) {
+    meter.work(CELL_STEPS * width);
     const byte = first[row - 1];
     const start = row * width + 1;
     // Only the cell above must be read; the left and diagonal cells are in local variables.

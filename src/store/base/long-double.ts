@@ -3,6 +3,7 @@
  * prints 17 decimals, so that 0.1 + 0.2 is `0.3`. With JavaScript's doubles the sum would be
  * 0.30000000000000004. BigInts give Redis's results, on every machine alike.
  */
+import { meter } from './meter.ts';
 
 /** `mantissa` × 2^`exponent`, with |mantissa| below 2^65; or an infinity. */
 export type LongDouble = { readonly mantissa: bigint; readonly exponent: number } | 'infinite';
@@ -17,6 +18,10 @@ const DECIMALS = 17;
 const DECIMAL_SCALE = 10n ** BigInt(DECIMALS);
 
 // A given digit can be matched in only one way, so that backtracking can't take quadratic time.
+/** Steps to parse or add a number, and for each of its digits. */
+const NUMBER_STEPS = 1000;
+const DIGIT_STEPS = 20;
+
 const DECIMAL = /^([+-]?)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?$/i;
 const HEXADECIMAL = /^([+-]?)0x([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const INFINITY = /^[+-]?inf(?:inity)?$/i;
@@ -36,6 +41,7 @@ export function parseLongDouble(text: string): LongDouble | undefined {
   // computing huge powers.
   if (Math.abs(exponent) > EXPONENT_MAX + 4 * CHARACTERS_MAX) return undefined;
   const scale = hexadecimal === null ? exponent - fraction.length : exponent - 4 * fraction.length;
+  meter.work(NUMBER_STEPS + DIGIT_STEPS * (digits.length + Math.abs(scale)));
   const base = hexadecimal === null ? 10n : 2n;
   const rounded =
     scale >= 0
@@ -58,6 +64,7 @@ export function toDouble(value: LongDouble): number {
 /** The sum as Redis prints it, or undefined when it is not finite. */
 export function addLongDoubles(left: LongDouble, right: LongDouble): string | undefined {
   if (left === 'infinite' || right === 'infinite') return undefined;
+  meter.work(NUMBER_STEPS + (DIGIT_STEPS * (Math.abs(left.exponent) + Math.abs(right.exponent))) / 4);
   const exponent = Math.min(left.exponent, right.exponent);
   const sum =
     (left.mantissa << BigInt(left.exponent - exponent)) +

@@ -1,5 +1,6 @@
 /**
- * Counts the memory that the running request allocates, and aborts the request when its budget is used up.
+ * Counts the memory that the running request allocates and the steps that it takes, and aborts the request
+ * when it exceeds a limit.
  *
  * Code calls {@link Meter.charge} before it allocates in proportion to the data or to a number in the
  * request. A charge is an upper bound of the real memory. It must follow from the replicated state and the
@@ -7,16 +8,20 @@
  * the same point on every node. Charges decide what a log entry does, so change them only with a new entry
  * format.
  *
+ * Code calls {@link Meter.work} for every loop whose length depends on the data or on a number in the
+ * request, with the prices of `steps.ts`. The same rules apply. Scripts can observe steps, so they must not
+ * depend on whether the undo log is open either.
+ *
  * There is one meter, because one request runs at a time. `budget.ts` turns it on; otherwise it has no limit.
  */
 import { V8_LIMITS } from './v8-limits.ts';
 
 /**
- * The limit that was exceeded: the request's `memory`, the size of all `data`, the `steps` of one script or
- * of all scripts of the `entry`, or another limit of a `script`. `locked`: a script has reached a locked
- * slot.
+ * The limit that was exceeded: the request's `memory` or `work`, the size of all `data`, the `steps` of one
+ * script or of all scripts of the `entry`, or another limit of a `script`. `locked`: a script has reached a
+ * locked slot.
  */
-export type StopReason = 'memory' | 'data' | 'steps' | 'entry' | 'script' | 'locked';
+export type StopReason = 'memory' | 'work' | 'data' | 'steps' | 'entry' | 'script' | 'locked';
 
 /**
  * Thrown to abort a request that has exceeded a limit. Commands and scripts can't catch it. Has no stack
@@ -26,7 +31,7 @@ export class RequestStopped {
   readonly reason: StopReason;
   /** For `memory` and `data`: the request needs at least this many bytes more than it may take. */
   readonly missingBytes: number;
-  /** For the other reasons: the error reply. */
+  /** For the reasons that concern scripts: the error reply. */
   readonly text: string;
 
   constructor(reason: StopReason, missingBytes: number, text = '') {
@@ -47,6 +52,8 @@ export const MAP_ENTRY_BYTES = 136;
 const UNAFFORDABLE_BYTES: number = 2 ** 40;
 const LARGE_BYTES = 64 * 1024;
 const UNREPORTED_BYTES_MAX = 1024 * 1024;
+/** Steps between two calls of `onProgress`. */
+export const PROGRESS_STEPS = 2_000_000;
 
 /** Strings of these lengths leave up to a third of V8's pages unused. */
 const WASTEFUL_BYTES = { from: 16 * 1024, to: 132 * 1024, factor: 1.5 } as const;
@@ -62,6 +69,9 @@ class Meter {
   left: number = Infinity;
   /** Size up to which the request may make the data grow, as `Databases.bytes` counts it. */
   dataMax: number = Infinity;
+  /** Steps that the request has taken, and may take. */
+  steps = 0;
+  stepsMax: number = Infinity;
   /**
    * A hook that lets the process that hosts the store collect garbage. Called for a large charge, and
    * whenever small charges add up to a threshold. It must not use the store. `require` does not call it,
@@ -74,11 +84,25 @@ class Meter {
    */
   largeBytes = 0;
   /**
-   * A hook that lets the process that hosts the store send heartbeats during a slow request. It must not use
-   * the store.
+   * A hook that lets the process that hosts the store send heartbeats during a slow request. Called every
+   * {@link PROGRESS_STEPS}, also while a snapshot is read or written. It must not use the store.
    */
   onProgress: () => void = () => undefined;
   #unreported = 0;
+  #unreportedSteps = 0;
+
+  work(steps: number): void {
+    // Whole numbers keep the difference between two readings exact.
+    if ((this.steps += Math.ceil(steps)) > this.stepsMax) throw new RequestStopped('work', 0);
+    this.progress(steps);
+  }
+
+  /** Counts steps only towards `onProgress`: those that were charged in advance, or differ between nodes. */
+  progress(steps: number): void {
+    if ((this.#unreportedSteps += steps) < PROGRESS_STEPS) return;
+    this.#unreportedSteps = 0;
+    this.onProgress();
+  }
 
   charge(bytes: number): void {
     if ((this.left -= bytes) < 0) throw new RequestStopped('memory', -this.left);
@@ -94,7 +118,6 @@ class Meter {
     if (bytes >= LARGE_BYTES) this.largeBytes += bytes;
     else if (total < UNREPORTED_BYTES_MAX) return;
     this.#unreported = 0;
-    this.onProgress();
     this.beforeLarge(total);
   }
 
@@ -122,6 +145,7 @@ class Meter {
   turnOff(): void {
     this.left = Infinity;
     this.dataMax = Infinity;
+    this.stepsMax = Infinity;
   }
 }
 

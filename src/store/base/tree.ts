@@ -16,6 +16,8 @@
  * fork holds must not change at all: replace it instead, or the forks see the change too.
  */
 import { invariant } from './invariant.ts';
+import { meter } from './meter.ts';
+import { APPEND_STEPS, VISIT_STEPS } from './steps.ts';
 
 /** Maximum number of elements in a leaf, or of children in a branch. */
 export const FANOUT = 64;
@@ -306,6 +308,7 @@ export class Tree<E> {
   }
 
   #insertAtPath(element: E): void {
+    meter.progress(APPEND_STEPS);
     this.#root = this.#own(this.#root);
     const split = this.#insert(this.#root, 0, element);
     if (split !== null) this.#grow(split);
@@ -532,6 +535,7 @@ function firstOf<E>(node: Node<E>): E {
 /** Returns false if `visit` returned false. */
 function walk<E>(node: Node<E>, from: number, to: number, visit: (element: E) => boolean | void): boolean {
   if (node.leaf) {
+    meter.progress(VISIT_STEPS * (to - from));
     for (let at = from; at < to; at++) if (visit(node.items[at] as E) === false) return false;
     return true;
   }
@@ -554,6 +558,7 @@ function walkBackwards<E>(
   visit: (element: E) => boolean | void,
 ): boolean {
   if (node.leaf) {
+    meter.progress(VISIT_STEPS * (to - from));
     for (let at = to - 1; at >= from; at--) if (visit(node.items[at] as E) === false) return false;
     return true;
   }

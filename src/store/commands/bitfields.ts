@@ -26,6 +26,8 @@ const NUMBER_BITS_MAX = 40;
  * Largest magnitude to which a number of {@link NUMBER_BITS_MAX} bits can be added without losing precision.
  */
 const NUMBER_MAX = 2 ** 52;
+/** Steps to parse an argument, and its share of the operation. */
+const ARGUMENT_STEPS = 150;
 
 type Overflow = 'wrap' | 'sat' | 'fail';
 
@@ -61,6 +63,7 @@ function parseField(type: string, position: string): Field {
 /** Parses the operations that follow the key. */
 function parseOperations(args: readonly string[]): Operation[] {
   meter.require(OBJECT_BYTES * args.length);
+  meter.work(ARGUMENT_STEPS * args.length);
   const operations: Operation[] = [];
   let overflow: Overflow = 'wrap';
   const reader = new OptionReader(args, 2);

@@ -13,8 +13,13 @@ import { byteAt, isString, MAX_STRING_BYTES, plainOf, type PlainString } from '.
 import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { meter } from '../base/meter.ts';
 import { growsTo } from '../estimate.ts';
+import { VISIT_STEPS } from '../base/steps.ts';
 
 export const BAD_BIT_OFFSET = 'ERR bit offset is not an integer or out of range';
+/** Steps to fetch a chunk, and to count, search or combine one of its bytes. */
+const CHUNK_STEPS = 200;
+const BYTE_STEPS = 1;
+
 const BAD_BIT = 'ERR bit is not an integer or out of range';
 /**
  * Redis's maximum string length in bits; offsets must be lower. The highest offsets lie beyond kvorum's own
@@ -118,6 +123,7 @@ const COPY: Buffer = Buffer.alloc(CHUNK_BYTES);
  * until the next call.
  */
 function chunkOf(value: PlainString, at: number): Buffer | null {
+  meter.progress(CHUNK_BYTES);
   if (typeof value !== 'string') return value.chunk(at);
   const piece = value.slice(at * CHUNK_BYTES, (at + 1) * CHUNK_BYTES);
   if (piece.length === 0) return null;
@@ -138,6 +144,8 @@ function visitChunks(
   for (let at = Math.floor(from / CHUNK_BYTES); at * CHUNK_BYTES < to; at++) {
     const start = at * CHUNK_BYTES;
     const [first, last] = [Math.max(0, from - start), Math.min(CHUNK_BYTES, to - start)];
+    // Zeros cost the same, because only some nodes may have allocated them.
+    meter.work(CHUNK_STEPS + BYTE_STEPS * (last - first));
     if (visit(chunkOf(value, at), first, last, start) === false) return;
   }
 }
@@ -183,7 +191,9 @@ function findBit(value: PlainString, bit: number, { from, to }: BitRange): numbe
   let found = -1;
   visitChunks(value, Math.floor(from / 8), Math.ceil(to / 8), (chunk, start, end, before) => {
     if (chunk === null && bit === 1) return true;
+    const words = chunk === null ? null : wordsOf(chunk);
     for (let at = start; at < end; at++) {
+      if (words !== null && at % 4 === 0) while (at + 4 < end && words[at >> 2] === bit - 1) at += 4;
       const byte = chunk === null ? 0 : chunk[at];
       if (byte === skipped) continue;
       let candidates = (byte ?? 0) ^ skipped;
@@ -345,6 +355,10 @@ const runBitOp: Run = (context, args, reply) => {
     if (!isString(value)) rejectWith(WRONG_TYPE);
     sources.push(plainOf(value));
   }
+  const longest = sources.reduce((most, { length }) => Math.max(most, length), 0);
+  const chunks = Math.ceil(longest / CHUNK_BYTES);
+  for (const { length } of sources) meter.work(VISIT_STEPS * chunks + BYTE_STEPS * (length + CHUNK_BYTES));
+  meter.work(BYTE_STEPS * longest);
   const result =
     selection === undefined ? combine(operation as BitOperation, sources) : select(selection, sources);
   const existed = keyspace.getForWrite(to, now) !== undefined;

@@ -8,7 +8,7 @@ import { commandsOf } from './rows.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import { isExpired } from '../keyspace/keyspace.ts';
 import { keySlot, SLOTS } from '../slots/slot.ts';
-import { scanKeys } from './keys.ts';
+import { scanKeys, SCANNED_KEY_STEPS } from './keys.ts';
 import { clampedArgument, OptionReader } from './option-reader.ts';
 import { parseScanOptions } from './scan-options.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
@@ -16,6 +16,8 @@ import { replyFields, replyStrings, type ReplyWriter } from '../reply.ts';
 import { hasArity } from '../arity.ts';
 import { wholeKeyspace } from '../estimate.ts';
 import { someKeys } from '../scripts/costs.ts';
+import { meter } from '../base/meter.ts';
+import type { Entry } from '../keyspace/entry.ts';
 
 const shared = {
   keys: NO_KEYS,
@@ -154,7 +156,7 @@ function slotStatistics(
   const { order, from, to } = parseStatistics(args);
   const slots = Array.from({ length: SLOTS }, (_, slot) => ({ slot, keys: 0 }));
   for (let shard = 0; shard < BUCKET_COUNT; shard++)
-    for (const entry of keyspace.table.entriesOf(shard)) {
+    for (const entry of entriesOf(keyspace, shard)) {
       const slot = slots[keySlot(entry.key)];
       if (slot !== undefined && !isExpired(entry, now)) slot.keys++;
     }
@@ -176,7 +178,12 @@ function keysIn({ keyspace, databases, now }: Context, slot: number, max: number
   if (!databases.shard.owns(slot)) return [];
   const keys: string[] = [];
   for (let shard = 0; shard < BUCKET_COUNT; shard++)
-    for (const entry of keyspace.table.entriesOf(shard))
+    for (const entry of entriesOf(keyspace, shard))
       if (!isExpired(entry, now) && keySlot(entry.key) === slot) keys.push(entry.key);
   return keys.sort().slice(0, max);
+}
+
+function entriesOf({ table }: Context['keyspace'], bucket: number): Iterable<Entry> {
+  meter.work(SCANNED_KEY_STEPS * (1 + table.sizeOf(bucket)));
+  return table.entriesOf(bucket);
 }

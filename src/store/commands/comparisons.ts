@@ -12,6 +12,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { isString, type StringValue, textOf, type Value } from '../types/value.ts';
 import { commandsOf } from './rows.ts';
 import { rebuiltValues } from '../estimate.ts';
+import { payForSteps } from '../scripts/costs.ts';
 
 export const COMPARISONS = ['ifeq', 'ifne', 'ifdeq', 'ifdne'] as const;
 export type Comparison = (typeof COMPARISONS)[number];
@@ -27,7 +28,7 @@ export function isComparison(word: string): word is Comparison {
 }
 
 function digestOf(context: Context, value: StringValue): string {
-  context.extraSteps += DIGEST_STEPS + 2 * value.length;
+  payForSteps(context, DIGEST_STEPS + 2 * value.length);
   return xxh3(textOf(value));
 }
 

@@ -7,7 +7,7 @@ import { rejectLock } from './locks.ts';
 import { integerArgument } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, internalCommand } from './rows.ts';
-import { newKeyspace } from '../scripts/costs.ts';
+import { newKeyspace, payForKeyspaces } from '../scripts/costs.ts';
 
 const INT_MIN = -0x8000_0000;
 const INT_MAX = 0x7fff_ffff;
@@ -37,7 +37,8 @@ const runMove: Run = ({ keyspace, databases, now }, [, key = '', database], repl
 
 export const NO_SWAP_IN_SHARDS = 'ERR SWAPDB is not allowed in a cluster of several shards';
 
-const runSwap: Run = ({ databases, format }, args, reply) => {
+const runSwap: Run = (context, args, reply) => {
+  const { databases, format } = context;
   const [first = 0, second = 0] = ['first', 'second'].map((which, at) => {
     const database = Number(parseInteger(args[at + 1] ?? ''));
     const isTooLong = format >= FORMAT_WITH_DATABASES && (database < INT_MIN || database > INT_MAX);
@@ -45,6 +46,7 @@ const runSwap: Run = ({ databases, format }, args, reply) => {
   });
   if (Math.min(first, second) < 0 || Math.max(first, second) >= databases.count) rejectWith(NO_DATABASE);
   if (databases.shard.hasOthers) rejectWith(NO_SWAP_IN_SHARDS);
+  payForKeyspaces(context, 1);
   databases.swap(first, second);
   reply.ok();
 };

@@ -3,6 +3,9 @@
  * fork of the value and most of the cost of memory metering. It is only an optimisation: leaving a command
  * out of the list is always safe. A command that is accepted on a full node belongs here only if it never
  * makes the data grow. SMOVE does, when it moves a member from a packed set to a large one.
+ *
+ * Such a write has no step limit when it runs alone, because it could not be rolled back. So it must take at
+ * most one pass over its value and its arguments, or its row needs `isUnbounded`.
  */
 
 /**

@@ -14,6 +14,7 @@ import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { meter } from '../base/meter.ts';
 import { parsedArguments, rebuiltValues } from '../estimate.ts';
+import { payForSteps } from '../scripts/costs.ts';
 
 const FREQUENCY_MAX = 255;
 /**
@@ -22,15 +23,15 @@ const FREQUENCY_MAX = 255;
  */
 const STEPS_PER_BYTE = 8;
 
-function charge(context: Context, value: Value): void {
-  context.extraSteps += STEPS_PER_BYTE * (isString(value) ? value.length : value.bytes);
+function stepsOf(value: Value): number {
+  return STEPS_PER_BYTE * (isString(value) ? value.length : value.bytes);
 }
 
 const runDump: Run = (context, args, reply) => {
   const entry = context.keyspace.get(args[1] ?? '', context.now);
   if (entry === undefined) return reply.bulk(null);
   rejectLock(entry, 'DUMP');
-  charge(context, entry.value);
+  payForSteps(context, stepsOf(entry.value));
   const dump = dumpOf(entry.value, context.now);
   if (dump === null)
     reply.error(`ERR the dump could have more than ${MAX_STRING_BYTES} bytes, read the value in parts`);
@@ -73,12 +74,13 @@ const runRestore: Run = (context, args, reply) => {
   if (existed && !options.replace) rejectWith('BUSYKEY Target key name already exists.');
   const ttl = integerArgument(text);
   if (ttl < 0) rejectWith('ERR Invalid TTL value, must be >= 0');
-  context.extraSteps += STEPS_PER_BYTE * bytes.length;
+  payForSteps(context, STEPS_PER_BYTE * bytes.length);
   meter.charge(2 * bytes.length);
   const dump = Buffer.from(bytes, 'latin1');
   if (!isIntact(dump, context.format)) rejectWith('ERR DUMP payload version or checksum are wrong');
   const value = valueOf(dump, context.format) ?? rejectWith('ERR Bad data format');
-  charge(context, value);
+  // The meter was charged for each element as it was added.
+  context.extraSteps += stepsOf(value);
   // Uses 64-bit arithmetic, as Redis does, so an expiry time that overflows lies in the past.
   const expiresAt = options.absolute ? ttl : addWrapping(ttl, now);
   if (existed) keyspace.delete(key);

@@ -10,6 +10,7 @@ import { integerArgument } from './option-reader.ts';
 import { INVALID_CURSOR, NameFilter, parseCursor, parseScanOptions } from './scan-options.ts';
 import { hasNewOptions } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { VISIT_STEPS } from '../base/steps.ts';
 
 const LONG_MAX = 2n ** 63n - 1n;
 
@@ -48,6 +49,7 @@ export function scanOf<C extends Collection, E>(
       bare = options.namesOnly;
       const names = new NameFilter(context, pattern);
       next = scan(collection, cursor, count, context.now, (element) => {
+        meter.work(VISIT_STEPS);
         if (!names.matches(nameOf(element))) return;
         meter.charge(SLOT_BYTES);
         meter.requireLength(found.push(element));

@@ -26,6 +26,8 @@ import { commandsOf } from './rows.ts';
 import { NameFilter } from './scan-options.ts';
 import { NOT_BUSY, READING, WRITING } from './scripts.ts';
 import { parsedArguments } from '../estimate.ts';
+import { meter } from '../base/meter.ts';
+import { VISIT_STEPS } from '../base/steps.ts';
 
 export const LIBRARY_NOT_FOUND = 'ERR Library not found';
 
@@ -148,6 +150,7 @@ const runList: Run = (context, args, reply) => {
 
 const runStats: Run = (context, _args, reply) => {
   const { libraries } = functionIndex(context.meta);
+  meter.work(VISIT_STEPS * libraries.size);
   let functions = 0;
   for (const library of libraries.values()) functions += library.functions.length;
   reply.map(2);

@@ -9,7 +9,7 @@ import { keyReference, type KeyReference, keysAt, keysAfter } from '../key-specs
 import type { ReplyWriter } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { SortedSet } from '../types/sorted-set.ts';
-import { parsePlace, parseUnit, writeDistance, writePlace } from './geo.ts';
+import { NUMBER_STEPS, parsePlace, parseUnit, writeDistance, writePlace } from './geo.ts';
 import { TWO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 import { storeMembers } from './sorted-set-ranges.ts';
@@ -18,6 +18,7 @@ import { type Polygon, polygonOf } from '../types/geo-polygon.ts';
 import { optionAmong, OptionReader } from './option-reader.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
 import { rebuiltValues } from '../estimate.ts';
+import { sortSteps, sortWithProgress } from '../base/steps.ts';
 
 /** Syntax of a command. */
 interface Form {
@@ -212,13 +213,16 @@ function runSearch(form: Form): Run {
     const set =
       form.stores === 'never' ? readAs(context, key, SortedSet) : entryAs(context, key, SortedSet)?.value;
     const query = parseQuery(hasNewOptions(context) ? newest : form, args, set);
-    if (query.size?.kind === 'polygon')
+    if (query.size?.kind === 'polygon') {
       context.extraSteps += query.size.vertices.length * (VERTEX_STEPS + (set?.size ?? 0));
+      meter.work(query.size.vertices.length * VERTEX_STEPS);
+    }
     const found = set === undefined ? [] : find(set, query);
     const { target, storesDistances } = query;
     if (target === null) writeFound(context, found, query, reply);
     else {
       const unit = query.size?.unit ?? 1;
+      if (storesDistances) meter.work(NUMBER_STEPS * found.length);
       const members = found.map(({ member: { name, score }, distance }) => ({
         name,
         score: storesDistances ? distance.metres / unit : score,
@@ -235,8 +239,9 @@ function find(set: SortedSet, { middle, size, order, any, count }: Query): Found
   const found = search(set, shape, any ? count : 0);
   // COUNT without ASC, DESC or ANY returns the nearest members.
   const sorted = order ?? (count > 0 && !any ? 'ascending' : null);
-  if (sorted === 'ascending') found.sort((a, b) => a.distance.compare(b.distance));
-  else if (sorted === 'descending') found.sort((a, b) => b.distance.compare(a.distance));
+  if (sorted !== null) meter.work(sortSteps(found.length));
+  if (sorted === 'ascending') sortWithProgress(found, (a, b) => a.distance.compare(b.distance));
+  else if (sorted === 'descending') sortWithProgress(found, (a, b) => b.distance.compare(a.distance));
   return count > 0 ? found.slice(0, count) : found;
 }
 

@@ -14,6 +14,9 @@ import { type Addition, addMembers, PLAIN } from './sorted-sets.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
 import { followsRedis8 } from '../entry-format.ts';
 
+/** Steps to compute and format a distance or a geohash. */
+export const NUMBER_STEPS = 2000;
+
 // --- Arguments and replies ---------------------------------------------------------------------------------
 
 /** Parses a position from a longitude and a latitude. */
@@ -37,6 +40,7 @@ export function parseUnit(text: string): number {
 
 /** Distances have 4 decimal places in both RESP2 and RESP3. */
 export function writeDistance(distance: number, reply: ReplyWriter): void {
+  meter.work(NUMBER_STEPS);
   reply.bulk(fixedText(distance, 4));
 }
 
@@ -51,6 +55,7 @@ export function writePlace(context: Context, { longitude, latitude }: Place, rep
  * be meaningless. From format 8 on it has the shortest exact representation.
  */
 function writeCoordinate(context: Context, value: number, reply: ReplyWriter): void {
+  meter.work(NUMBER_STEPS / 2);
   if (followsRedis8(context)) return reply.double(value, shortestText(value));
   const text = fixedText(value, 17).replace(/\.?0+$/, '');
   reply.double(value, text === '-0' ? '0' : text);
@@ -87,6 +92,7 @@ function runEach(write: (place: Place | undefined, reply: ReplyWriter, context: 
     const set = readAs(context, key, SortedSet);
     reply.array(names.length);
     for (const name of names) {
+      meter.work(NUMBER_STEPS);
       const score = set?.get(name)?.score;
       write(score === undefined ? undefined : placeOf(score), reply, context);
     }

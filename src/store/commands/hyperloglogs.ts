@@ -16,6 +16,7 @@ import {
   mergeInto,
   raiseDense,
   REGISTERS,
+  REGISTERS_STEPS,
   SparseSketch,
 } from '../types/hyperloglog.ts';
 import { editString, putString } from './in-place.ts';
@@ -25,8 +26,10 @@ import type { Bytes } from '../types/bytes.ts';
 import { isString, plainOf, type PlainString, type StringValue, textOf, type Value } from '../types/value.ts';
 import { ALL_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
+import { meter } from '../base/meter.ts';
 
 const NO_SKETCH = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
+const DIRECT_ARGUMENTS_MAX = 10_000;
 const CORRUPT = 'INVALIDOBJ Corrupted HLL object detected';
 
 /** Returns the sketch in a key's value; an empty one for a missing key. Rejects any other value. */
@@ -118,6 +121,7 @@ const runPfMerge: Run = (context, args, reply) => {
   const all = merged(context, args.slice(1));
   const entry = context.keyspace.getForWrite(key, context.now);
   const value = plainOf((entry?.value ?? EMPTY_SKETCH) as StringValue);
+  meter.work(3 * REGISTERS_STEPS);
   const existing = new Uint8Array(REGISTERS);
   mergeInto(existing, value);
   const marks: Mark[] = [];
@@ -139,6 +143,8 @@ const runPfMerge: Run = (context, args, reply) => {
 export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperloglog', [
   {
     name: 'pfadd',
+    // Each element may take a pass over a sparse sketch.
+    isUnbounded: ({ length }) => length > DIRECT_ARGUMENTS_MAX,
     arity: -2,
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'RW insert',

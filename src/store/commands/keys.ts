@@ -30,6 +30,7 @@ import { parseDatabase } from './databases.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { wholeKeyspace } from '../estimate.ts';
+import { sortSteps, VISIT_STEPS } from '../base/steps.ts';
 
 /** SCAN and RANDOMKEY read a bucket with at most this many keys as a whole. */
 const SMALL_BUCKET_KEYS = 4;
@@ -39,6 +40,8 @@ const SMALL_BUCKET_KEYS = 4;
  */
 const RANDOM_PLACES = 6;
 const RANDOM_TRIES = 64;
+/** Steps to read a key and its expiry time during a scan. */
+export const SCANNED_KEY_STEPS = 400;
 
 const runDel: Run = (context, args, reply) => {
   let removed = 0;
@@ -86,9 +89,14 @@ function collectKeys(
 ): number {
   const { table } = context.keyspace;
   const size = table.sizeOf(bucket);
+  meter.work(VISIT_STEPS);
   if (size === 0) return 0;
-  if (to - from === RANK_COUNT && context.databases.shard.hidesBucket(table, bucket, size)) return size;
+  const isWhole = to - from === RANK_COUNT;
+  // Charged first, because only some nodes may know that the bucket is hidden.
+  if (isWhole) meter.work(SCANNED_KEY_STEPS * size);
+  if (isWhole && context.databases.shard.hidesBucket(table, bucket, size)) return size;
   const entries = table.entriesByRank(bucket, from, to);
+  if (!isWhole) meter.work(SCANNED_KEY_STEPS * entries.length);
   const matches: string[] = [];
   for (const entry of entries) {
     const { key } = entry;
@@ -99,6 +107,7 @@ function collectKeys(
     meter.charge(2 * SLOT_BYTES + key.length);
     matches.push(key);
   }
+  meter.work(sortSteps(matches.length) / 2);
   if (matches.length > 1) matches.sort();
   for (const key of matches) found.push(key);
   return entries.length;
@@ -150,7 +159,7 @@ export function scanKeys(
   if (names.error !== null) rejectWith(names.error);
   // Skip any empty buckets that follow, which could otherwise cost the client a useless round trip.
   let bucket = Math.floor(position / RANK_COUNT);
-  while (bucket < BUCKET_COUNT && table.sizeOf(bucket) === 0) bucket++;
+  for (; bucket < BUCKET_COUNT && table.sizeOf(bucket) === 0; bucket++) meter.work(VISIT_STEPS / 2);
   return { next: cursorAt(Math.max(position, bucket * RANK_COUNT)), found };
 }
 
@@ -166,6 +175,7 @@ const runRandomKey: Run = (context, _args, reply) => {
   // Choose the bucket by a random index among all keys, so that every key is equally likely.
   let place = Math.floor(context.random() * context.keyspace.size);
   const { table } = context.keyspace;
+  meter.work((VISIT_STEPS * BUCKET_COUNT) / 2);
   let start = 0;
   for (; start < BUCKET_COUNT - 1; start++) {
     const size = table.sizeOf(start);
@@ -206,8 +216,7 @@ function runFlush(what: 'keyspace' | 'databases'): Run {
   return (context, args, reply) => {
     const mode = args[1]?.toLowerCase() ?? 'sync';
     if (args.length > 2 || (mode !== 'sync' && mode !== 'async')) rejectWith(SYNTAX_ERROR);
-    // A calling script has already been charged for flushing one database, so charge it for the others.
-    if (what === 'databases') payForKeyspaces(context, context.databases.needed - 1);
+    payForKeyspaces(context, what === 'databases' ? context.databases.needed : 1);
     context[what].clear();
     reply.ok();
   };

@@ -14,6 +14,7 @@ import { clampedArgument, OptionReader } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, internalCommand } from './rows.ts';
 import { wholeKeyspace } from '../estimate.ts';
+import { sortSteps } from '../base/steps.ts';
 
 export const LEASE_TTL_MS_MIN = 100;
 export const LEASE_TTL_MS_MAX: number = 365 * 24 * 3600 * 1000;
@@ -164,6 +165,7 @@ const runKeys: Run = (context, args, reply) => {
   const id = leaseArgument(context, args[2]);
   const [keys, locks] = [keyspace.keysOfLease(id), keyspace.locks.of(id)];
   meter.charge(3 * SLOT_BYTES * (keys.size + locks.size));
+  meter.work(2 * sortSteps(keys.size + locks.size));
   const isVisible = (key: string): boolean =>
     !databases.shard.hides(key) && keyspace.find(key, now) !== undefined;
   replyStrings(reply, [...keys, ...locks].filter(isVisible).sort().slice(0, most));

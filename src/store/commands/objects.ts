@@ -12,6 +12,8 @@ import { followsRedis8 } from '../entry-format.ts';
 import { List } from '../types/list.ts';
 import { MemberSet } from '../types/set.ts';
 import { LISTPACK_BYTES, stringBytes } from '../types/listpack.ts';
+import { meter } from '../base/meter.ts';
+import { VISIT_STEPS } from '../base/steps.ts';
 
 /** Up to this length, Redis stores a string and its header in one allocation (`embstr`). */
 const EMBEDDED_BYTES_MAX = 44;
@@ -29,6 +31,7 @@ const MEMBER_BYTES_MAX = 64;
 function fitsListpack(value: Value): boolean {
   let fits = false;
   if (value instanceof List) {
+    meter.work(VISIT_STEPS * Math.min(value.size, LIST_BYTES_MAX / 8));
     let bytes = LISTPACK_BYTES;
     value.visit(0, value.size, (element) => (fits = (bytes += stringBytes(element)) <= LIST_BYTES_MAX));
   } else if (value instanceof MemberSet && value.encoding !== 'intset' && value.size <= SET_MEMBERS_MAX)

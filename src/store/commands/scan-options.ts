@@ -6,10 +6,13 @@ import { COMPARISONS_PER_BYTE, compareGlob } from '../base/glob.ts';
 import { clampInteger } from '../base/integer.ts';
 import { OLD_STEP_LIMIT } from '../scripts/engine.ts';
 import { OptionReader, optionAmong } from './option-reader.ts';
+import { meter } from '../base/meter.ts';
+import { VISIT_STEPS } from '../base/steps.ts';
 
 export const INVALID_CURSOR = 'ERR invalid cursor';
 
 const COUNT_DEFAULT = 10;
+const COMPARISON_STEPS = 4;
 /**
  * Maximum number of comparisons that matching a pattern may take in one command, in addition to {@link
  * COMPARISONS_PER_BYTE} for each byte. This takes about 0.2 s. It must not be lower than the step limit of
@@ -86,6 +89,7 @@ export class NameFilter {
     const result = compareGlob(this.#pattern, name, free + this.#left);
     const comparisons = Math.abs(result);
     this.#context.extraSteps += comparisons;
+    meter.work(VISIT_STEPS + COMPARISON_STEPS * comparisons);
     if (comparisons > free) this.#left -= comparisons - free;
     return result > 0;
   }

@@ -16,6 +16,7 @@ import { commandsOf, type DataRow } from './rows.ts';
 import { LargeMap } from '../base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter, SLOT_BYTES } from '../base/meter.ts';
 import { rebuiltValues } from '../estimate.ts';
+import { searchSteps } from '../base/steps.ts';
 
 type Sets = readonly (MemberSet | undefined)[];
 
@@ -78,6 +79,7 @@ const runSunion = runCombine((sets, visit) => {
   const names = new LargeMap<string, true>();
   const add = (name: string): void => {
     const { size } = names;
+    meter.work(searchSteps(size, name));
     names.set(name, true);
     if (names.size > size) meter.charge(MAP_ENTRY_BYTES);
   };

@@ -3,20 +3,23 @@ import type { DataCommand, Run } from '../command.ts';
 import { rejectionOf, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import {
   fixedSettings,
-  settings,
-  STEP_LIMIT_SETTING,
+  FORMAT_8_STEP_LIMIT_MAX,
   namesOverwrites,
   NOTIFY_SETTING,
+  REQUEST_LIMIT_SETTING,
+  settings,
+  STEP_LIMIT_SETTING,
   TIMEOUT_SETTING,
 } from '../replicated/settings.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import {
+  followsRedis8,
   FORMAT_MAX,
   FORMAT_WITH_BUDGETS,
   FORMAT_WITH_SHARDS,
+  FORMAT_WITH_STEP_LIMIT,
   hasNewOptions,
-  followsRedis8,
 } from '../entry-format.ts';
 import { CROSS_SLOT_SETTING } from '../slots/shard.ts';
 import { aliases, constantSettings, inertSettings, whyFixed } from '../replicated/tuning.ts';
@@ -44,12 +47,14 @@ export function settingsProblem(args: readonly string[]): string | null {
 const NEWER_SETTINGS: ReadonlyMap<string, number> = new Map([
   [CROSS_SLOT_SETTING, FORMAT_WITH_SHARDS],
   [STEP_LIMIT_SETTING, FORMAT_WITH_BUDGETS],
+  [REQUEST_LIMIT_SETTING, FORMAT_WITH_STEP_LIMIT],
   ['busy-reply-threshold', FORMAT_WITH_BUDGETS],
   ['lua-time-limit', FORMAT_WITH_BUDGETS],
 ]);
 
 /** Returns the format that a parameter requires for this value; 0 if it requires log format 6 or older. */
 function formatOfSetting(name: string, text: string): number {
+  if (name === STEP_LIMIT_SETTING && Number(text) > FORMAT_8_STEP_LIMIT_MAX) return FORMAT_WITH_STEP_LIMIT;
   const isNewValue =
     name === NOTIFY_SETTING ? namesOverwrites(text) : name === TIMEOUT_SETTING && text !== '0';
   return isNewValue ? FORMAT_WITH_BUDGETS : (NEWER_SETTINGS.get(name) ?? 0);

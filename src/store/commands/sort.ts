@@ -27,6 +27,7 @@ import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { ELEMENT_OVERHEAD_BYTES } from '../types/collection.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { rebuiltValues } from '../estimate.ts';
+import { APPEND_STEPS, sortSteps, sortWithProgress, VISIT_STEPS } from '../base/steps.ts';
 
 // --- Options -----------------------------------------------------------------------------------------------
 
@@ -111,6 +112,7 @@ function parseOptions(args: readonly string[], mayStore: boolean): Options {
  * Returns the value that a pattern refers to for an element; undefined if it is missing or of another type.
  */
 function lookUp({ keyspace, now }: Context, pattern: Pattern, element: string): string | undefined {
+  meter.work(APPEND_STEPS);
   switch (pattern.kind) {
     case 'element':
       return element;
@@ -134,6 +136,7 @@ function lookUp({ keyspace, now }: Context, pattern: Pattern, element: string): 
 
 /** Parses the whole text as C's `strtod` does. Leading whitespace and an empty string are valid. */
 function parseWeight(text: string): number | undefined {
+  meter.work(text.length);
   const exact = parseDouble(text);
   if (exact !== undefined) return exact;
   const whole = cString(text);
@@ -143,6 +146,15 @@ function parseWeight(text: string): number | undefined {
 interface Weighed<W> {
   readonly element: string;
   readonly weight: W;
+}
+
+const WEIGHT_STEPS = 150;
+
+function sortItems<W>(items: Weighed<W>[], order: (a: Weighed<W>, b: Weighed<W>) => number): Weighed<W>[] {
+  let bytes = 0;
+  for (const { element, weight } of items) bytes += (typeof weight === 'string' ? weight : element).length;
+  meter.work(sortSteps(items.length, bytes));
+  return sortWithProgress(items, order);
 }
 
 /**
@@ -160,14 +172,14 @@ function firstOf<W>(
   let last: Weighed<W> | undefined;
   for (const element of elements) {
     const item = { element, weight: weigh(element) };
+    meter.work(WEIGHT_STEPS + element.length);
     if (last !== undefined && order(item, last) >= 0) continue;
     first.push(item);
     if (first.length < 2 * count) continue;
-    first = first.sort(order).slice(0, count);
+    first = sortItems(first, order).slice(0, count);
     last = first.at(-1);
   }
-  return first
-    .sort(order)
+  return sortItems(first, order)
     .slice(0, count)
     .map(({ element }) => element);
 }
@@ -228,6 +240,7 @@ function inStoredOrder(source: Source, backwards: boolean, start: number, end: n
   // The members of an integer set must be converted to strings, which takes additional memory.
   meter.charge((source instanceof MemberSet ? 2 : 1) * SLOT_BYTES * (end - start));
   meter.requireLength(end - start);
+  meter.work(VISIT_STEPS * (end - start));
   const elements: string[] = [];
   // A set has no order to reverse.
   const [from, to] =
@@ -319,7 +332,7 @@ function keysOfSort(options: Readonly<Record<string, number>>): NonNullable<Data
 }
 
 /** Each BY or GET takes two arguments, and may look up a key for every element. */
-const sortSteps: Estimate = (command, args, keyspace) =>
+const sortEstimate: Estimate = (command, args, keyspace) =>
   (args.length / 2) * rebuiltValues(command, args, keyspace);
 
 const SORTED = [
@@ -354,7 +367,7 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
     // As in Redis 7.0, a destination that is named like an option hides a later STORE.
     beforeFormat5: { findKeys: keysOfSort({ limit: 2, get: 1, by: 1 }) },
     scriptSteps: allUnderKeys,
-    estimate: sortSteps,
+    estimate: sortEstimate,
     categories: ['write', 'set', 'sortedset', 'list', 'slow', 'dangerous'],
     usage:
       '<key> [BY <pattern>] [LIMIT <offset> <count>] [GET <pattern> ...] [ASC|DESC] [ALPHA] [STORE <destination>]',
@@ -370,7 +383,7 @@ export const sortCommands: readonly DataCommand[] = commandsOf('generic', [
     keySpecs: SORTED,
     findKeys: () => [keyReference(1, 'RO access')],
     scriptSteps: allUnderKeys,
-    estimate: sortSteps,
+    estimate: sortEstimate,
     categories: ['read', 'set', 'sortedset', 'list', 'slow', 'dangerous'],
     usage: '<key> [BY <pattern>] [LIMIT <offset> <count>] [GET <pattern> ...] [ASC|DESC] [ALPHA]',
     summary: 'Sorts the elements of a list, set or sorted set; never stores the result',

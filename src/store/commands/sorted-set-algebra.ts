@@ -15,7 +15,7 @@ import { keysAt, keysCountedAt } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { allUnderKeys } from '../scripts/costs.ts';
 import { MemberSet } from '../types/set.ts';
-import { inOrder, type Member, SortedSet } from '../types/sorted-set.ts';
+import { inOrder, type Member, SortedSet, sortMembersSteps } from '../types/sorted-set.ts';
 import { readCopyBytes, type Value } from '../types/value.ts';
 import { integerArgument, optionAmong, OptionReader } from './option-reader.ts';
 import { countedKeys, NO_KEYS } from './positions.ts';
@@ -25,6 +25,7 @@ import { parseLimit } from './set-algebra.ts';
 import { LargeMap } from '../base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { rebuiltValues } from '../estimate.ts';
+import { APPEND_STEPS, searchSteps, sortWithProgress, VISIT_STEPS } from '../base/steps.ts';
 
 type Operation = 'union' | 'inter' | 'diff';
 
@@ -148,6 +149,7 @@ function weighted(input: Input, score: number): number {
 
 function addMember(members: Member[], name: string, score: number): void {
   meter.charge(OBJECT_BYTES + SLOT_BYTES);
+  meter.work(APPEND_STEPS);
   members.push({ name, score });
 }
 
@@ -155,6 +157,7 @@ function union({ inputs, aggregate, counts }: Query): Member[] {
   const scores = new LargeMap<string, number>();
   for (const input of bySize(inputs)) {
     input.visit((name, score) => {
+      meter.work(searchSteps(scores.size, name));
       const [existing, more] = [scores.get(name), weighted(input, counts ? 1 : score)];
       if (existing === undefined) meter.charge(MAP_ENTRY_BYTES);
       scores.set(name, existing === undefined ? more : aggregate(existing, more));
@@ -172,6 +175,7 @@ function intersect(
 ): void {
   const [smallest, ...others] = bySize(inputs);
   smallest?.visit((name, score) => {
+    meter.work(VISIT_STEPS);
     let result = weighted(smallest, counts ? 1 : score);
     for (const other of others) {
       const theirs = other.scoreOf(name);
@@ -233,7 +237,8 @@ function runAlgebra(form: Form): Run {
 }
 
 function writeMembers(members: Member[], withScores: boolean, reply: ReplyWriter): void {
-  members.sort(inOrder);
+  meter.work(sortMembersSteps(members));
+  sortWithProgress(members, inOrder);
   if (!withScores) {
     reply.array(members.length);
     for (const { name } of members) reply.bulk(name);

@@ -192,3 +192,14 @@ export function parseAdd(
     fieldsAt: args.length - reader.left,
   };
 }
+
+const VISITS_GROUPS = /^(?:delref|acked)$/i;
+
+/** Whether trimming may visit every group for each entry. A field with such a name does no harm. */
+export function trimsWithGroups(args: readonly string[]): boolean {
+  for (let at = 2; at < args.length; at++) {
+    const word = args[at] as string;
+    if ((word.length === 5 || word.length === 6) && VISITS_GROUPS.test(word)) return true;
+  }
+  return false;
+}

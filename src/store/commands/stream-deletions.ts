@@ -15,6 +15,8 @@ import { Stream, type Trim } from '../types/stream.ts';
 import { OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { isReferences, parseIds, type References } from './stream-arguments.ts';
+import { meter } from '../base/meter.ts';
+import { APPEND_STEPS } from '../base/steps.ts';
 
 /** Codes that XDELEX and XACKDEL return for an id. */
 const NO_ENTRY = -1;
@@ -64,6 +66,7 @@ function idsToTrim(context: Context, stream: Stream, trim: Trim, onlyAcknowledge
     trim.by === 'length' ? stream.size - ids.length - count >= trim.lengthMax : id < trim.idMin;
   stream.nodes.visit(0, stream.nodes.size, (node) => {
     if (trim.limit !== 0 && ids.length + node.entries.size > trim.limit) return false;
+    meter.work(APPEND_STEPS * node.entries.size);
     const whole = mayRemove(node.entries.size, node.last);
     for (const { id } of node.entries.slice()) {
       if (id > last || !mayRemove(1, id)) return false;

@@ -364,6 +364,8 @@ const runXreadgroup: Run = (context, args, reply) => {
   // A key may be listed twice. The second read continues after the entries of the first.
   const reached = new Map<string, StreamId>();
   for (let at = 0; at < keys.length; at++) {
+    // Changing a key takes a pass over the keys that the command has changed so far.
+    meter.work(at);
     const wanted = resolveGroupRead(context, keys[at] ?? '', ids[at] ?? '', name, again);
     const { key, entry, group, after } = wanted;
     if (after !== null) {

@@ -4,8 +4,10 @@ import { formatId, type StreamId } from '../types/stream-id.ts';
 import { type StreamEntry, unpackedBytesOf } from '../types/stream-entries.ts';
 import type { StreamRange } from '../types/stream-range.ts';
 import { meter } from '../base/meter.ts';
+import { APPEND_STEPS } from '../base/steps.ts';
 
 export function replyId(reply: ReplyWriter, id: StreamId): void {
+  meter.work(APPEND_STEPS);
   reply.bulk(formatId(id));
 }
 

@@ -20,12 +20,13 @@ import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import {
   type AddArguments,
+  idempotenceOption,
   INVALID_ID,
   parseAdd,
   parseIds,
   parseRange,
   referencesOption,
-  idempotenceOption,
+  trimsWithGroups,
 } from './stream-arguments.ts';
 import { replyEntries, replyId } from './stream-replies.ts';
 import { followsRedis8 } from '../entry-format.ts';
@@ -213,6 +214,7 @@ const runXsetid: Run = (context, args, reply) => {
 export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     name: 'xadd',
+    isUnbounded: trimsWithGroups,
     feeds: 'first',
     arity: -5,
     flags: ['write', 'denyoom', 'fast'],
@@ -277,6 +279,7 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   },
   {
     name: 'xtrim',
+    isUnbounded: trimsWithGroups,
     estimate: wholeValues,
     arity: -4,
     flags: ['write'],

@@ -59,7 +59,7 @@ export class Work {
 
   steps(count: number): void {
     if ((this.#steps -= count) < 0) rejectWith(TOO_MUCH_WORK);
-    this.#script.extraSteps += SCRIPT_STEPS.step * count;
+    this.#pay(SCRIPT_STEPS.step * count);
   }
 
   /** Counts the steps for comparing or copying bytes. */
@@ -82,18 +82,23 @@ export class Work {
    * length.
    */
   scans(bytes: number): void {
-    this.#script.extraSteps += SCRIPT_STEPS.byte * bytes;
+    this.#pay(SCRIPT_STEPS.byte * bytes);
   }
 
   input(bytes: number): void {
     if ((this.#input -= bytes) < 0) rejectWith(TOO_LARGE);
     meter.charge(bytes);
-    this.#script.extraSteps += SCRIPT_STEPS.byte * bytes;
+    this.#pay(SCRIPT_STEPS.byte * bytes);
   }
 
   output(bytes: number): void {
     if ((this.#output -= bytes) < 0) rejectWith(TOO_LONG);
     meter.charge(bytes);
-    this.#script.extraSteps += SCRIPT_STEPS.byte * bytes;
+    this.#pay(SCRIPT_STEPS.byte * bytes);
+  }
+
+  #pay(steps: number): void {
+    this.#script.extraSteps += steps;
+    meter.work(steps);
   }
 }

@@ -20,6 +20,7 @@ import { PLAIN, type UsageClock } from './usage.ts';
 import { afterFlush } from '../slots/flush.ts';
 import type { Collection } from '../types/collection.ts';
 import { bytesOf, isString, KEY_OVERHEAD_BYTES, savedBytesOf, type Value, typeOf } from '../types/value.ts';
+import { keySteps } from '../base/steps.ts';
 
 /**
  * The version of a key whose value has a part (a hash field) that has expired but is not yet removed. It
@@ -206,6 +207,7 @@ export class Keyspace {
 
   /** Like `find`, but counts as an access. For commands that read the value. */
   get(key: string, now: number): Entry | undefined {
+    meter.work(keySteps(key));
     const entry = this.find(key, now);
     if (entry === undefined) this.usage.misses++;
     else {
@@ -236,6 +238,7 @@ export class Keyspace {
 
   /** As `get`, and removes the key if it has expired. For writes. */
   getForWrite(key: string, now: number): Entry | undefined {
+    meter.work(keySteps(key));
     const entry = this.peek(key);
     if (entry === undefined) return undefined;
     if (!isExpired(entry, now)) {
@@ -274,6 +277,7 @@ export class Keyspace {
    * key's entry. `known`: the entry, if the caller has it already.
    */
   set(key: string, value: Value, expiresAt: number, known?: Entry, lease = 0): Entry {
+    meter.work(3 * keySteps(key));
     const hash = known === undefined || this.#views.length > 0 ? fnv1a(key) : 0;
     let entry = known ?? this.#table.get(key, hash);
     if (!this.#common.undo.isOpen) meter.turnOff();
@@ -378,6 +382,7 @@ export class Keyspace {
 
   /** Removes the key, expired or not. Returns false if there was none. */
   delete(key: string, reason: RemovalReason = 'deleted'): boolean {
+    meter.progress(keySteps(key));
     const hash = fnv1a(key);
     const entry = this.#table.get(key, hash);
     if (entry === undefined) return false;

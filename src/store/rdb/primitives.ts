@@ -13,6 +13,7 @@ import { type Integer, parseInteger } from '../base/integer.ts';
 import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { compress, decompress } from './lzf.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
+import { APPEND_STEPS, VISIT_STEPS } from '../base/steps.ts';
 
 const ENCODED = 0xc0;
 export const COMPRESSED = 0xc3;
@@ -72,6 +73,7 @@ export class DumpReader extends ByteReader {
     this.#elementsLeft -= count;
     if (this.#elementsLeft < 0) this.fail(`the dump has more than ${ELEMENTS_MAX} elements`);
     meter.charge((OBJECT_BYTES + SLOT_BYTES) * count);
+    meter.work(4 * APPEND_STEPS * count);
   }
 
   /** Call before decompressing a string to `count` bytes. Fails above the limit. */
@@ -80,6 +82,7 @@ export class DumpReader extends ByteReader {
     if (this.#expandedLeft < 0) this.fail(`the dump decompresses to more than ${EXPANDED_BYTES_MAX} bytes`);
     // The bytes are held twice: as a buffer and as strings.
     meter.charge(2 * Number(count));
+    meter.work(2 * Number(count));
   }
 }
 
@@ -169,6 +172,7 @@ export function writeInteger(writer: ByteWriter, number: Integer): void {
 }
 
 export function writeText(writer: ByteWriter, text: string): void {
+  meter.progress(APPEND_STEPS);
   const number = text.length <= INTEGER_CHARACTERS_MAX ? parseInteger(text) : undefined;
   if (typeof number === 'number' && number >= -0x8000_0000 && number <= 0x7fff_ffff) {
     writeNumber(writer, number);
@@ -191,6 +195,7 @@ function writeNumber(writer: ByteWriter, number: number): void {
 
 /** Writes a string that is not the decimal form of an integer. */
 export function writeBlob(writer: ByteWriter, bytes: Buffer): void {
+  meter.progress(VISIT_STEPS * bytes.length);
   const compressed = isCompressible(bytes) ? compress(bytes, bytes.length - SAVED_BYTES_MIN) : null;
   if (compressed !== null) {
     writer.byte(COMPRESSED);

@@ -4,6 +4,7 @@
  * specified when the node starts.
  */
 import { parseInteger } from '../base/integer.ts';
+import { FORMAT_WITH_STEP_LIMIT } from '../entry-format.ts';
 
 export interface Setting {
   readonly name: string;
@@ -95,10 +96,34 @@ export const INT64_MAX = 9_223_372_036_854_775_807n;
 
 export const STEP_LIMIT_SETTING = 'script-step-limit';
 /**
- * The default of `script-step-limit`: enough for a script to find and delete 100,000 keys. See
- * docs/guides/scripting.md for how long that takes.
+ * The default of `script-step-limit`. See docs/guides/scripting.md for how long that takes. Log format 9
+ * charges some commands up to four times as much as format 8, so its default is four times as high.
  */
-export const STEP_LIMIT_DEFAULT = 500_000_000;
+export const STEP_LIMIT_DEFAULT = 2_000_000_000;
+export const FORMAT_8_STEP_LIMIT_DEFAULT = 500_000_000;
+/** The highest `script-step-limit` in log format 8. */
+export const FORMAT_8_STEP_LIMIT_MAX = 2_000_000_000;
+
+export const REQUEST_LIMIT_SETTING = 'request-step-limit';
+/** The default of `request-step-limit`: 10 to 20 s, well below the minute after which probes kill a node. */
+export const REQUEST_LIMIT_DEFAULT = 10_000_000_000;
+
+/** The range of both step limits. */
+const SETTABLE_STEPS = { min: 1_000_000, max: 1_000_000_000_000 } as const;
+
+function stepsOrZero(text: string): ReturnType<Setting['parse']> {
+  const { min, max } = SETTABLE_STEPS;
+  const parsed = whole(text === '0' ? 0 : min, max)(text);
+  return 'value' in parsed
+    ? parsed
+    : { problem: `argument must be 0, or between ${min} and ${max} inclusive` };
+}
+
+/** The value of a setting that has not been changed, in a cluster of this version. */
+export function initialValue({ name, initial }: Pick<Setting, 'name' | 'initial'>, format: number): string {
+  const isOlder = name === STEP_LIMIT_SETTING && format < FORMAT_WITH_STEP_LIMIT;
+  return isOlder ? String(FORMAT_8_STEP_LIMIT_DEFAULT) : initial;
+}
 
 const SETTINGS: readonly Setting[] = [
   {
@@ -152,11 +177,17 @@ const SETTINGS: readonly Setting[] = [
     parse: events,
   },
   {
+    name: REQUEST_LIMIT_SETTING,
+    initial: String(REQUEST_LIMIT_DEFAULT),
+    summary: 'Steps after which a command or transaction is stopped and rolled back; 0: no limit',
+    parse: stepsOrZero,
+  },
+  {
     name: STEP_LIMIT_SETTING,
     initial: String(STEP_LIMIT_DEFAULT),
     summary:
       'Steps after which a script or function is stopped and rolled back; a step takes about a nanosecond',
-    parse: whole(1_000_000, 2_000_000_000),
+    parse: whole(SETTABLE_STEPS.min, SETTABLE_STEPS.max),
   },
   {
     name: 'slowlog-log-slower-than',

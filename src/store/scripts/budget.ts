@@ -7,6 +7,7 @@
  */
 import { LruTable } from '../base/lru-table.ts';
 import { IMAGE_BYTES_MAX, IMAGES_MAX, type Prepared } from './engine.ts';
+import { meter } from '../base/meter.ts';
 
 const ENTRY_STEPS_MAX = 2_000_000_000;
 export const ENTRY_FULL =
@@ -21,6 +22,8 @@ export const ENTRY_FULL_NOT_APPLIED: string = ENTRY_FULL.replace(
 export class ScriptBudget {
   readonly #stepsMax: number;
   #steps = 0;
+  /** Whether the current request may run all of its scripts. */
+  #isAdmitted = false;
   /**
    * Code that this budget has already been charged for, and that is therefore in the engine's cache. This set
    * is the same on every node, regardless of what was cached earlier.
@@ -32,7 +35,15 @@ export class ScriptBudget {
   }
 
   get full(): boolean {
-    return this.#steps >= this.#stepsMax;
+    return !this.#isAdmitted && this.#steps >= this.#stepsMax;
+  }
+
+  /**
+   * `isLimited`: whether the request has a step limit of its own. The budget is then checked only now, because
+   * a transaction that exhausts it alone would fail on every retry.
+   */
+  beginRequest(isLimited: boolean): void {
+    this.#isAdmitted = isLimited && this.#steps < this.#stepsMax;
   }
 
   /** Resets the budget. */
@@ -44,6 +55,7 @@ export class ScriptBudget {
   /** `stopped`: whether the script exceeded the step limit of a single run, which exhausts the budget. */
   spend(steps: number, stopped: boolean): void {
     this.#steps += stopped ? ENTRY_STEPS_MAX : steps;
+    if (stopped) this.#isAdmitted = false;
   }
 
   /** Charges for compiling or loading code, unless this budget has already been charged for it. */
@@ -52,5 +64,6 @@ export class ScriptBudget {
     if (this.#paid.use(text) !== undefined) return;
     this.#paid.add(text, true, bytes);
     this.spend(steps, stopped);
+    meter.work(steps);
   }
 }

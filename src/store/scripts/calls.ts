@@ -6,16 +6,26 @@ import { type Permissions, sortDenialText, describeDenial } from '../acl/permiss
 import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
 import { type Context, inputOf, type Wait } from '../context.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, hasNewOptions, followsRedis8 } from '../entry-format.ts';
+import {
+  followsRedis8,
+  FORMAT_WITH_BUDGETS,
+  FORMAT_WITH_STEP_LIMIT,
+  FORMAT_WITH_USERS,
+  hasNewOptions,
+} from '../entry-format.ts';
 import { meter, RequestStopped, stringBytes } from '../base/meter.ts';
-import { STEP_LIMIT_DEFAULT, STEP_LIMIT_SETTING } from '../replicated/settings.ts';
+import {
+  FORMAT_8_STEP_LIMIT_DEFAULT,
+  STEP_LIMIT_DEFAULT,
+  STEP_LIMIT_SETTING,
+} from '../replicated/settings.ts';
 import { OLD_STEP_LIMIT } from './engine.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
 import { coversAllKeys } from '../slots/all-keys.ts';
 import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
-import { stepsOf } from './costs.ts';
+import { replySteps, stepsOf, workSteps } from './costs.ts';
 import type { ScriptHost } from './host.ts';
 import { RedisRandom } from './random.ts';
 import type { Recording } from '../recording.ts';
@@ -190,6 +200,8 @@ export class ScriptCalls implements ScriptHost {
   /** Permissions of the user who runs the script; null if unrestricted. */
   readonly #permissions: Permissions | null;
   readonly #slots = new SlotFinder();
+  /** Whether calls cost what they charge to the meter, rather than the prices of older log formats. */
+  readonly #paysForWork: boolean;
   #wrote = false;
   #callSteps = 0;
   /** Bytes that the script has added to JSON documents. */
@@ -201,10 +213,12 @@ export class ScriptCalls implements ScriptHost {
     this.countsAll = context.format >= FORMAT_WITH_USERS;
     this.hasServer = hasNewOptions(context);
     this.followsRedis8 = followsRedis8(context);
+    this.#paysForWork = context.format >= FORMAT_WITH_STEP_LIMIT;
+    const initial = this.#paysForWork ? STEP_LIMIT_DEFAULT : FORMAT_8_STEP_LIMIT_DEFAULT;
     this.stepLimit =
       context.format < FORMAT_WITH_BUDGETS
         ? OLD_STEP_LIMIT
-        : inputOf(context, Number(context.meta.get('settings', STEP_LIMIT_SETTING) ?? STEP_LIMIT_DEFAULT));
+        : inputOf(context, Number(context.meta.get('settings', STEP_LIMIT_SETTING) ?? initial));
     this.#context = new CallContext(context);
     this.#readOnly = readOnly;
     this.#full = full;
@@ -238,7 +252,10 @@ export class ScriptCalls implements ScriptHost {
     const { keyspace, databases } = this.#context;
     if (command.write && this.#readOnly) return READ_ONLY;
     if (this.#full && !this.#wrote && command.flags.includes('denyoom')) return `-${OUT_OF_MEMORY}`;
-    this.#callSteps = stepsOf(command, args, keyspace);
+    this.#callSteps = stepsOf(command);
+    // Computed before the command changes its keys.
+    const declared = command.scriptSteps?.(command, args, keyspace) ?? 0;
+    if (!this.#paysForWork) this.#callSteps += declared;
     const limitsJson = hasNewOptions(this.#context) && this.#context.format < FORMAT_WITH_BUDGETS;
     const parsed = limitsJson ? (command.jsonBytes?.(args) ?? 0) : 0;
     this.#callSteps += Math.min(parsed, PARSED_STEPS_MAX);
@@ -246,12 +263,18 @@ export class ScriptCalls implements ScriptHost {
     const before = databases.bytes;
     if (command.write) this.#wrote = true;
     this.#context.extraSteps = 0;
-    const { left } = meter;
+    const { left, steps } = meter;
     // The store may retain the arguments, which are copies made from the interpreter's memory.
     for (let at = 1; at < args.length; at++) meter.charge(stringBytes((args[at] ?? '').length));
     runCommand(command.name === 'select' ? SELECT : command, this.#context, args, reply);
     databases.listener?.called?.(command.name, args, keyspace.database, reply.isError());
-    if (this.countsAll) this.#callSteps += this.#context.extraSteps;
+    if (this.#paysForWork) {
+      const common = this.#callSteps + (reply.isError() ? 0 : replySteps(reply));
+      const paid = workSteps(meter.steps - steps, common, declared + this.#context.extraSteps);
+      this.#callSteps += paid;
+      // The interpreter passes all of its steps on to the meter, which must not count these twice.
+      meter.steps -= paid;
+    } else if (this.countsAll) this.#callSteps += this.#context.extraSteps;
     if (command.write) {
       keyspace.settle();
       meter.requireData(databases.bytes);

@@ -1,21 +1,26 @@
 /**
  * The cost of the commands that a script calls, in steps of about one nanosecond each (two at worst). Steps
- * limit how long a script can block all nodes, so they must be proportional to the actual work. They depend
- * only on the state and the arguments, so every node counts the same number.
+ * limit how long a script can block all nodes. They depend only on the state and the arguments, so every node
+ * counts the same number.
  *
- * Most commands visit only the elements that they return and a few tree nodes. Their cost is a constant, plus
- * the size of their arguments, their reply and the data that they add to the keyspace. Other commands may
- * scan a lot of data without returning any. They either declare that cost in their table row (`scriptSteps`),
- * or report the elements that they visited with {@link payForElements}.
+ * A call costs a constant, plus the size of its arguments, its reply and the data that it adds. Up to log
+ * format 8, it also costs the `scriptSteps` of its row and `Context.extraSteps`. Those prices must never
+ * change. From format 9 on, it costs what it charges to `Meter.work` instead: see {@link workSteps}.
  */
 import { type DataCommand, keysOf } from '../command.ts';
 import type { Context } from '../context.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
 import { bytesOf, isString } from '../types/value.ts';
+import { meter } from '../base/meter.ts';
+import type { Recording } from '../recording.ts';
 
 const READ_STEPS = 1000;
 const WRITE_STEPS = 3000;
+/** Cost of passing one argument or one element of a reply between Lua and the store. */
+export const WORD_STEPS = 64;
+/** The ratio between the defaults of `script-step-limit` in log formats 9 and 8. */
+const RISE_MAX = 4;
 /** Cost of visiting one key in a keyspace scan, or one element of a collection. */
 const ELEMENT_STEPS = 100;
 /** Cost of creating an empty keyspace. */
@@ -27,12 +32,28 @@ const REGISTERS_STEPS = 150_000;
 
 type ScriptSteps = NonNullable<DataCommand['scriptSteps']>;
 
-/** The cost of a command. Call this before the command runs, because its keys may change. */
-export function stepsOf(command: DataCommand, args: readonly string[], keyspace: Keyspace): number {
-  return (command.write ? WRITE_STEPS : READ_STEPS) + (command.scriptSteps?.(command, args, keyspace) ?? 0);
+/** The constant cost of a call. */
+export function stepsOf({ write }: DataCommand): number {
+  return write ? WRITE_STEPS : READ_STEPS;
 }
 
-// --- `scriptSteps` functions for commands that do additional work ------------------------------------------
+/** The cost of passing a reply to the script. */
+export function replySteps({ length, bytes }: Recording): number {
+  return length * WORD_STEPS + (bytes >> 2);
+}
+
+/**
+ * Returns the part of a command's `work` that its script pays for. A call costs at most {@link RISE_MAX} times
+ * as much as in log format 8, so every script that stayed within that format's default limit stays within
+ * today's. The request's limit covers the rest.
+ *
+ * `common`: the steps that all formats charge. `older`: those that only the older formats charge.
+ */
+export function workSteps(work: number, common: number, older: number): number {
+  return Math.min(work, Math.floor(RISE_MAX * (common + older) - common));
+}
+
+// --- `scriptSteps` functions, for log formats up to 8 ------------------------------------------------------
 
 export const allKeys: ScriptSteps = (_command, _args, { size }) => BUCKETS_STEPS + ELEMENT_STEPS * size;
 
@@ -69,16 +90,24 @@ export const allRegisters: ScriptSteps = (_command, args) => REGISTERS_STEPS * (
 export const newKeyspace: ScriptSteps = () => CLEAR_STEPS;
 
 /**
- * Charges a script for elements that a command read, stored or removed individually, whether or not they
+ * Charges, in every log format, for elements that a command read, stored or removed individually, whether or not they
  * appear in the reply. Deleting a whole range is free, because its elements were charged for when they were
  * added.
  */
 export function payForElements(context: Context, count: number): void {
-  context.extraSteps += ELEMENT_STEPS * count;
+  payForSteps(context, ELEMENT_STEPS * count);
 }
 
+/** Charges the same steps in every log format. */
+export function payForSteps(context: Pick<Context, 'extraSteps'>, steps: number): void {
+  context.extraSteps += steps;
+  meter.work(steps);
+}
+
+/** Charges for replacing `count` keyspaces. Before log format 9, `newKeyspace` covers the first. */
 export function payForKeyspaces(context: Context, count: number): void {
-  context.extraSteps += CLEAR_STEPS * count;
+  context.extraSteps += CLEAR_STEPS * (count - 1);
+  meter.work(CLEAR_STEPS * count);
 }
 
 function bytesAt(key: string, keyspace: Keyspace): number {

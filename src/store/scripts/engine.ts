@@ -30,11 +30,14 @@ import { errorLine, recordResult } from './lua-to-reply.ts';
 import type { Recording } from '../recording.ts';
 import { wasm } from './webassembly.ts';
 import { meter, RequestStopped } from '../base/meter.ts';
+import { COPIED_PER_STEP } from '../base/steps.ts';
 
 /** Step limit of one script in entries before log format 8. Later entries use `script-step-limit`. */
 export const OLD_STEP_LIMIT = 100_000_000;
 /** Step limit for compiling code and for loading a library. */
 const LOAD_STEPS_MAX = 25_000_000;
+/** Steps that a request is charged for starting a script, besides copying its image. */
+const RUN_STEPS = 3000;
 /** Limits of the image cache: the number of images, and their total size. */
 export const IMAGES_MAX = 256;
 export const IMAGE_BYTES_MAX: number = 32 * 1024 * 1024;
@@ -160,6 +163,7 @@ class ScriptEngine {
     lua.host = host;
     lua.countsAll = host.countsAll;
     try {
+      meter.work(RUN_STEPS + image.heap.length / COPIED_PER_STEP);
       const ended = call(lua, state);
       // Moves the result to the stack position that it has in Redis, so that the Lua stack overflows at the
       // same depth.
@@ -167,6 +171,7 @@ class ScriptEngine {
       api.lua_settop(state, PLACE.handler + 1);
       if (ended) recordResult(lua, state, reply, host.protocol);
       else reply.error(errorLine(errorOf(lua, state, name)));
+      lua.chargeMeter();
     } catch (error) {
       const reason = stopReason(lua, error);
       if (error instanceof RequestStopped) host.stop = error;

@@ -31,6 +31,7 @@ import {
   type WasmTable,
 } from './webassembly.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
+import { REFUEL_IMPORT } from './metering.ts';
 
 /** A `lua_State` pointer: the address of a coroutine. */
 export type State = number;
@@ -185,6 +186,8 @@ const BYTE_STEPS = 2;
 const SHORT_TEXT = 12;
 /** The maximum value of the 32-bit step counter. */
 const FUEL_MAX = 0x7fff_ffff;
+/** Steps between two charges to the meter. They decide which limit a script reaches first. */
+const SLICE_STEPS = 1_000_000;
 
 interface BuiltinFunction {
   readonly slot: number;
@@ -202,7 +205,11 @@ export class Lua {
   /** The main coroutine. */
   readonly state: State;
   readonly #internals: Internals;
+  /** The module's step counter. It holds a slice of the remaining steps, and `#reserve` holds the others. */
   readonly #fuel: Accessors;
+  #reserve = 0;
+  /** The remaining steps when the meter was last charged. */
+  #charged = 0;
   /** A cache of the function table, whose `get` is slow. */
   readonly #functions = new Map<number, WasmFunction>();
   readonly #hostSlots: ReadonlyMap<HostFunction, number>;
@@ -259,14 +266,36 @@ export class Lua {
 
   /** Remaining steps. */
   get fuel(): number {
-    return this.#fuel.get();
+    return this.#fuel.get() + this.#reserve;
   }
 
   /** Charges for work outside the interpreter. */
   charge(steps: number): void {
-    const left = this.#fuel.get() - Math.min(Math.ceil(steps), FUEL_MAX);
-    this.#fuel.set(Math.max(left, -1));
+    const left = this.#fuel.get() - Math.ceil(steps);
+    if (left >= 0) this.#fuel.set(left);
+    else this.#refuel(Math.max(left + this.#reserve, -1));
+  }
+
+  /** Continues with `left` remaining steps after a slice is used up, or stops the script. */
+  #refuel(left: number): void {
+    this.#setFuel(left);
     if (left < 0) throw new ScriptStopped('steps');
+    this.chargeMeter();
+  }
+
+  #setFuel(steps: number): void {
+    const slice = Math.min(steps, SLICE_STEPS);
+    this.#fuel.set(slice);
+    this.#reserve = steps - slice;
+  }
+
+  /** Passes the steps since the last call on to the request. */
+  chargeMeter(): void {
+    const steps = this.#charged - this.fuel;
+    this.#charged -= steps;
+    // Whether code has to be compiled depends on this node's cache.
+    if (this.host === null) meter.progress(steps);
+    else meter.work(steps);
   }
 
   /** Charges for work that is free in entries before log format 5. */
@@ -319,7 +348,7 @@ export class Lua {
     this.#bytes.set(data, CONSTANTS_END);
     this.#bytes.set(heap, this.#heapStart);
     this.#internals.stackRestore(this.#heapStart);
-    this.#fuel.set(steps);
+    this.#setFuel((this.#charged = steps));
   }
 
   // --- Values ----------------------------------------------------------------------------------------------
@@ -553,6 +582,10 @@ export class Lua {
     const environment = { environ_sizes_get: () => 0, environ_get: () => 0 };
     Object.assign((imports['wasi_snapshot_preview1'] ??= {}), environment);
     Object.assign((imports['env'] ??= {}), {
+      [REFUEL_IMPORT]: () => {
+        this.#refuel(this.fuel);
+        return 0;
+      },
       emscripten_resize_heap: (bytes: number) => this.#resize(bytes >>> 0),
       emscripten_memcpy_js: (to: number, from: number, length: number) => {
         // One step per 16 bytes, which matches the cost of the module's own loops for short copies.

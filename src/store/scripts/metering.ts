@@ -3,10 +3,10 @@
  * machines.
  *
  * **Steps.** A global, exported as `fuel`, is decremented on every loop iteration and every function call.
- * Once it is negative, the next loop iteration traps. So the module stops after the same number of steps on
- * every node, whether it is in the interpreter's main loop or comparing two long strings within a single Lua
- * instruction. No timer is needed, and nothing inside the module can catch a trap. The measured overhead is
- * about 10 %.
+ * Once it is negative, the next loop iteration calls the host, which adds fuel or throws. So the module stops
+ * after the same number of steps on every node, whether it is in the interpreter's main loop or comparing two
+ * long strings within a single Lua instruction. No timer is needed, and nothing inside the module can catch
+ * the exception. The measured overhead is about 10 %.
  *
  * The cost of an iteration grows with the length of the loop body, from 1 to {@link ITERATION_COST_MAX}. So a
  * step takes about a nanosecond in every loop, whether it iterates over bytes or over Lua instructions.
@@ -25,6 +25,12 @@
  */
 import { ByteWriter } from '../base/bytes.ts';
 
+/**
+ * The import that is called when the fuel is used up, of type () → i32. It belongs to a clock that scripts
+ * cannot reach. A new import would shift the indexes of all functions.
+ */
+export const REFUEL_IMPORT = '_emscripten_get_now_is_monotonic';
+
 const ITERATION_COST_MAX = 8;
 /** Number of instructions in a loop's body that cost one step. */
 const INSTRUCTIONS_PER_COST = 8;
@@ -32,11 +38,12 @@ const CALL_COST = 1;
 
 const SECTION = { custom: 0, type: 1, import: 2, function: 3, global: 6, export: 7, code: 10 } as const;
 const OP = {
-  unreachable: 0x00,
   block: 0x02,
   loop: 0x03,
   if: 0x04,
   end: 0x0b,
+  call: 0x10,
+  drop: 0x1a,
   select: 0x1b,
   localGet: 0x20,
   localSet: 0x21,
@@ -112,12 +119,14 @@ interface Facts {
   /** Type of each function that the module defines. */
   readonly functions: number[];
   globals: number;
+  /** The names of the imported functions. */
+  readonly imports: string[];
   readonly constantsEnd: number;
 }
 
 /** Returns the module with step counting, canonical NaNs, and read-only memory below `constantsEnd`. */
 export function metered(module: Uint8Array, constantsEnd: number): Uint8Array<ArrayBuffer> {
-  const facts: Facts = { parameters: [], functions: [], globals: 0, constantsEnd };
+  const facts: Facts = { parameters: [], functions: [], globals: 0, imports: [], constantsEnd };
   const writer = new ByteWriter(module.length * 2);
   writer.bytes(module.subarray(0, 8));
   const reader = new Reader(module, 8);
@@ -146,7 +155,7 @@ function writeSection(id: number, reader: Reader, end: number, facts: Facts, sec
       for (let left = count; left > 0; left--) facts.parameters.push(readType(reader));
       break;
     case SECTION.import:
-      for (let left = count; left > 0; left--) readImport(reader);
+      for (let left = count; left > 0; left--) facts.imports.push(readImport(reader));
       break;
     case SECTION.function:
       for (let left = count; left > 0; left--) facts.functions.push(reader.unsigned());
@@ -183,14 +192,17 @@ function readType(reader: Reader): number {
   return parameters;
 }
 
-function readImport(reader: Reader): void {
+/** Reads an import and returns its name. */
+function readImport(reader: Reader): string {
   reader.skipString();
-  reader.skipString();
+  const length = reader.unsigned();
+  const name = String.fromCharCode(...reader.bytes.subarray(reader.at, (reader.at += length)));
   const kind = reader.byte();
   // An imported global would shift the indexes of the module's own globals.
   if (kind !== IMPORT_FUNCTION)
     throw new Error(`unsupported WebAssembly import of kind ${kind}: expected a function`);
   reader.skipNumber();
+  return name;
 }
 
 interface LoopStart {
@@ -232,7 +244,7 @@ function writeFunction(reader: Reader, parameters: number, facts: Facts, section
   for (const insertion of insertions) {
     body.bytes(reader.bytes.subarray(reader.at, insertion.at));
     reader.at = insertion.at;
-    if (insertion.kind === 'loop') writeIterationCheck(body, fuel, insertion.cost);
+    if (insertion.kind === 'loop') writeIterationCheck(body, facts, insertion.cost);
     else if (insertion.kind === 'nan') writeNan(body, locals + types.indexOf(insertion.type));
     else writeStore(reader, body, locals + types.indexOf(insertion.type), constantsEnd);
   }
@@ -291,7 +303,7 @@ function skipImmediates(reader: Reader, opcode: number): void {
     case 0x05: // else
     case OP.end:
     case 0x0f: // return
-    case 0x1a: // drop
+    case OP.drop:
     case OP.select:
       return;
     case OP.block:
@@ -299,7 +311,7 @@ function skipImmediates(reader: Reader, opcode: number): void {
     case OP.if:
     case 0x0c: // br
     case 0x0d: // br_if
-    case 0x10: // call
+    case OP.call:
     case OP.localGet:
     case OP.localSet:
     case 0x22: // local.tee
@@ -341,13 +353,17 @@ function writeCharge(writer: ByteWriter, fuel: number, cost: number): void {
   writer.varint(fuel);
 }
 
-/** fuel -= cost; if (fuel < 0) trap */
-function writeIterationCheck(writer: ByteWriter, fuel: number, cost: number): void {
+/** fuel -= cost; if (fuel < 0) refuel() */
+function writeIterationCheck(writer: ByteWriter, { globals: fuel, imports }: Facts, cost: number): void {
+  const refuel = imports.indexOf(REFUEL_IMPORT);
+  if (refuel === -1) throw new Error(`unsupported WebAssembly module: it does not import ${REFUEL_IMPORT}`);
   writeCharge(writer, fuel, cost);
   writer.byte(OP.globalGet);
   writer.varint(fuel);
-  for (const byte of [OP.i32Const, 0, OP.i32LtS, OP.if, TYPE.empty, OP.unreachable, OP.end])
-    writer.byte(byte);
+  for (const byte of [OP.i32Const, 0, OP.i32LtS, OP.if, TYPE.empty, OP.call]) writer.byte(byte);
+  writer.varint(refuel);
+  writer.byte(OP.drop);
+  writer.byte(OP.end);
 }
 
 /** Copies the store instruction at the reader, changed so that it traps below `constantsEnd`. */

@@ -77,7 +77,7 @@ function entryFull({ canRollBack }: Context): string {
 function stopped(context: Context, stop: RequestStopped, wrote: boolean): string {
   const { canRollBack, format } = context;
   const { reason, text } = stop;
-  if (reason === 'memory' || reason === 'data') throw stop;
+  if (reason === 'memory' || reason === 'data' || reason === 'work') throw stop;
   if (reason === 'locked') {
     if (canRollBack) throw stop;
     context.rejections += 1;
@@ -110,7 +110,7 @@ export function runFor(
   const host = new ScriptCalls(finder, context, { readOnly: readOnly || noWrites, full, keys });
   const steps = run({ name, keys, args, host }, recording);
   recordScriptSteps(given, steps);
-  context.scripts.spend(steps, steps > host.stepLimit);
+  context.scripts.spend(steps, steps > host.stepLimit || host.stop?.reason === 'work');
   if (host.stop !== null) return reply.error(stopped(context, host.stop, host.wrote));
   // The script's first command that needs memory was rejected. A retry may succeed once memory has been
   // freed.

@@ -38,6 +38,8 @@ const SEED_LOW = 0x5bd1_e995;
 const BITS_MAX = 2 ** 36;
 /** Adding items never creates more sub-filters than this, because the error rate would underflow to 0. */
 const FILTERS_MAX = 1100;
+/** Steps to test one bit, or to hash eight bytes. */
+const PROBE_STEPS = 60;
 export const EXPANSION_MAX = 32_768;
 export const EXPANSION_DEFAULT = 2;
 
@@ -100,6 +102,7 @@ const second = new Murmur64();
 
 /** Computes the two hashes from which all bit positions of an item are derived. */
 function hash(item: string): void {
+  meter.work(PROBE_STEPS * (4 + item.length / 8));
   first.hash(item, SEED_HIGH, SEED_LOW);
   second.hash(item, first.high, first.low);
 }
@@ -109,6 +112,7 @@ function test({ bits, hashes, array }: Filter, set: boolean): boolean {
   let { high, low } = first;
   let found = true;
   for (let left = hashes; left > 0; left--) {
+    meter.work(PROBE_STEPS);
     // The 64-bit hash modulo the size, computed 16 bits at a time.
     const upper = modulo(modulo(high, bits) * 0x1_0000 + (low >>> 16), bits);
     const place = modulo(upper * 0x1_0000 + (low & 0xffff), bits);

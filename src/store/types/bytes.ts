@@ -18,6 +18,7 @@
 import { type ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { type Collection, COLLECTION_OVERHEAD_BYTES } from './collection.ts';
 import { meter } from '../base/meter.ts';
+import { COPIED_PER_STEP, VISIT_STEPS } from '../base/steps.ts';
 
 /** The unit of copy-on-write after a fork, and the minimum memory that setting a single bit takes. */
 export const CHUNK_BYTES = 4096;
@@ -103,8 +104,10 @@ export class Bytes implements Collection {
       return (this.chunk(first) ?? ZEROS).toString('latin1', from - start, end - start);
     }
     meter.charge(2 * (end - from));
+    meter.work(end - from);
     const all = Buffer.allocUnsafeSlow(end - from);
     for (let at = first; at <= last; at++) {
+      meter.progress(CHUNK_BYTES);
       const start = at * CHUNK_BYTES;
       const bytes = this.chunk(at) ?? ZEROS;
       bytes.copy(
@@ -136,6 +139,7 @@ export class Bytes implements Collection {
   /** Extends the value with zeros to at least `length` bytes. */
   grow(length: number): void {
     if (length <= this.#length) return;
+    meter.work((VISIT_STEPS * (length - this.#length)) / CHUNK_BYTES);
     this.#length = length;
     this.#own();
     for (let left = Math.ceil(length / CHUNK_BYTES) - this.#chunks.length; left > 0; left--)
@@ -153,6 +157,7 @@ export class Bytes implements Collection {
   write(offset: number, text: string): void {
     this.grow(offset + text.length);
     for (let done = 0; done < text.length; ) {
+      meter.progress(CHUNK_BYTES / COPIED_PER_STEP);
       const place = (offset + done) % CHUNK_BYTES;
       const piece = text.slice(done, done + CHUNK_BYTES - place);
       this.writable(Math.floor((offset + done) / CHUNK_BYTES)).write(piece, place, 'latin1');

@@ -26,6 +26,11 @@ import { Distance, lengthOf } from './geo-distances.ts';
 import { encloses, type Polygon } from './geo-polygon.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 
+/** Steps to find the cells around a shape, to test a member, and to test it against an edge of a polygon. */
+const CELLS_STEPS = 3000;
+const MEMBER_STEPS = 600;
+const EDGE_STEPS = 3;
+
 /** The area to search. `unit`: metres per unit. */
 export type Shape =
   | Polygon
@@ -53,6 +58,8 @@ export function search(set: SortedSet, shape: Shape, limit: number): Found[] {
   const found: Found[] = [];
   const full = (): boolean => limit > 0 && found.length >= limit;
   const isInside = insideOf(shape);
+  const memberSteps = MEMBER_STEPS + (shape.kind === 'polygon' ? EDGE_STEPS * shape.vertices.length : 0);
+  meter.work(CELLS_STEPS);
   let last: Cell | null = null;
   for (const [at, cell] of cellsOf(shape).entries()) {
     if (cell === null) continue;
@@ -63,6 +70,7 @@ export function search(set: SortedSet, shape: Shape, limit: number): Found[] {
     const [min, max] = scoresOf(cell);
     const ranks = set.ranksByScore({ min, minExcluded: false, max, maxExcluded: true });
     set.visit(ranks, (member) => {
+      meter.work(memberSteps);
       const place = placeOf(member.score);
       const distance = new Distance(shape.middle, place);
       if (isInside(place, distance)) {

@@ -21,6 +21,7 @@ import { type ElementCodec, isPackable, PackedSequence, savedByPacking } from '.
 import { type Choices, choicesOf } from './random-choice.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { searchSteps } from '../base/steps.ts';
 
 /** Limits above which Redis converts a hash from a listpack, and kvorum from a small table to a large one. */
 const LISTPACK_FIELDS_MAX = 512;
@@ -128,12 +129,14 @@ export class Hash implements Collection, Expiring {
   }
 
   field(name: string, now: number): Field | undefined {
+    meter.work(searchSteps(this.#table.size, name));
     const field = this.#table.get(name);
     return field !== undefined && isAlive(field, now) ? field : undefined;
   }
 
   /** Sets the value and the expiry time of a field. Returns the previous field, which may have expired. */
   put(name: string, value: string, expiresAt: number | null = null): Field | undefined {
+    meter.work((expiresAt === null ? 2 : 4) * searchSteps(this.#table.size, name));
     const field: Field = { name, hash: hashOf(name), value, expiresAt };
     if (expiresAt !== null || isTooLong(name, value)) this.#table.unpack();
     const before = this.#table.put(field);
@@ -149,6 +152,7 @@ export class Hash implements Collection, Expiring {
 
   /** Deletes the field and returns it, even if it has expired. */
   delete(name: string): Field | undefined {
+    meter.work(searchSteps(this.#table.size, name));
     const field = this.#table.delete(name);
     if (field === undefined) return undefined;
     this.#characters -= name.length + field.value.length;

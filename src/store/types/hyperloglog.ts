@@ -23,9 +23,14 @@
 import { Murmur64 } from '../base/murmur.ts';
 import { Bytes } from './bytes.ts';
 import { byteAt, type PlainString, textOf } from './value.ts';
+import { meter } from '../base/meter.ts';
 
 export const REGISTERS = 16_384;
 const HEAD_BYTES = 16;
+/** Steps for an element, for a byte of an element or of a sparse sketch, and for a pass over all registers. */
+const ELEMENT_STEPS = 100;
+const BYTE_STEPS = 4;
+export const REGISTERS_STEPS: number = 8 * REGISTERS;
 const DENSE_BYTES: number = HEAD_BYTES + (REGISTERS * 6) / 8;
 /** Redis's `hll-sparse-max-bytes`. */
 const SPARSE_BYTES_MAX = 3000;
@@ -65,6 +70,7 @@ const murmur = new Murmur64();
 
 /** The register of an element and the length of the run of zeros in its hash, plus one. */
 export function markOf(element: string): Mark {
+  meter.work(ELEMENT_STEPS + BYTE_STEPS * element.length);
   murmur.hash(element, 0, SEED);
   const { high, low } = murmur;
   // Checks the remaining 18 bits of the lower half, then the 32 bits of the upper half.
@@ -87,6 +93,7 @@ export function denseRegister(sketch: PlainString, register: number): number {
 
 /** Raises registers of a dense sketch and marks its cardinality as out of date. */
 export function raiseDense(sketch: Bytes, marks: readonly Mark[]): void {
+  meter.work(ELEMENT_STEPS * marks.length);
   for (const mark of marks) {
     const [register, value] = [mark >> 6, mark & 63];
     if (denseRegister(sketch, register) >= value) continue;
@@ -120,6 +127,7 @@ function runAt(bytes: Uint8Array, at: number): number {
 
 /** Calls `visit` for every opcode with its registers' value. False if the number of registers is wrong. */
 function visitRuns(bytes: Uint8Array, visit: (first: number, run: number, value: number) => void): boolean {
+  meter.work(2 * BYTE_STEPS * bytes.length);
   let first = 0;
   for (let at = HEAD_BYTES; at < bytes.length; ) {
     const opcode = bytes[at] ?? 0;
@@ -147,6 +155,7 @@ export class SparseSketch {
   constructor(text: string) {
     // Leave spare bytes: adding an element grows the sketch by at most three bytes, and never beyond
     // `SPARSE_BYTES_MAX`.
+    meter.work(text.length);
     this.#bytes = text.length + 8 <= SCRATCH.length ? SCRATCH : Buffer.alloc(text.length + 8);
     this.#length = this.#bytes.write(text, 'latin1');
   }
@@ -186,6 +195,7 @@ export class SparseSketch {
       before = at;
       at += isLong(bytes[at] ?? 0) ? 2 : 1;
     }
+    meter.work(BYTE_STEPS * at);
     if (run === 0 || at >= this.#length) return 'corrupt';
     const opcode = bytes[at] ?? 0;
     const there = isValue(opcode) ? valueOf(opcode) : 0;
@@ -240,6 +250,7 @@ export class SparseSketch {
 export function mergeInto(registers: Uint8Array, sketch: PlainString): boolean {
   const bytes = Buffer.from(textOf(sketch), 'latin1');
   if (isDense(sketch)) {
+    meter.work(REGISTERS_STEPS);
     for (let register = 0, at = HEAD_BYTES; register < REGISTERS; register += 4, at += 3) {
       // Four registers take three bytes.
       const word = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8) | ((bytes[at + 2] ?? 0) << 16);
@@ -278,6 +289,7 @@ export function cardinalityOf(sketch: PlainString): number | bigint | null {
 }
 
 export function cardinality(registers: Uint8Array): number | bigint {
+  meter.work(REGISTERS_STEPS);
   const counts = new Uint32Array(64);
   for (const value of registers) counts[value] = (counts[value] ?? 0) + 1;
   return estimate(counts);

@@ -20,6 +20,7 @@ import {
 } from './packed-sequence.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { APPEND_STEPS, COPIED_PER_STEP } from '../base/steps.ts';
 
 export type End = 'head' | 'tail';
 
@@ -28,6 +29,8 @@ export type End = 'head' | 'tail';
  * rest.
  */
 const REBUILT_FROM = 1 / 16;
+/** Steps to look at an element's length. */
+const COMPARISON_STEPS = 20;
 
 const CODEC: ElementCodec<string> = {
   kind: PACKED_KIND.list,
@@ -85,6 +88,7 @@ export class List implements Collection {
 
   push(end: End, element: string): void {
     meter.charge(SLOT_BYTES);
+    meter.work(APPEND_STEPS);
     this.#elements = withSpaceFor(this.#elements, element);
     if (end === 'head') this.#elements.insertAt(0, element);
     else this.#elements.push(element);
@@ -111,6 +115,7 @@ export class List implements Collection {
 
   insertAt(index: number, element: string): void {
     meter.charge(SLOT_BYTES);
+    meter.work(APPEND_STEPS);
     this.#elements = withSpaceFor(this.#elements, element);
     this.#elements.insertAt(index, element);
     this.#characters += element.length;
@@ -133,12 +138,14 @@ export class List implements Collection {
    * Deletes the elements from `from` to before `to`. O(number of elements), only to subtract their lengths.
    */
   deleteRange(from: number, to: number): void {
+    meter.work(COMPARISON_STEPS * (to - from));
     this.#elements.visit(from, to, ({ length }) => void (this.#characters -= length));
     this.#elements.deleteRange(from, to);
   }
 
   /** Deletes the elements at `positions`, which must ascend. */
   deleteAll(positions: readonly number[]): void {
+    meter.work(APPEND_STEPS * Math.min(this.size, 4 * positions.length));
     if (this.#elements instanceof PackedSequence || positions.length <= this.#elements.size * REBUILT_FROM) {
       // Begins with the last one, so that the other positions stay valid.
       for (const position of positions.toReversed()) this.deleteAt(position);
@@ -181,6 +188,9 @@ export class List implements Collection {
     };
     if (from === 'head') this.#elements.visit(0, Math.min(size, depth), look);
     else this.#elements.visitBackwards(Math.max(0, size - depth), size, look);
+    meter.work(
+      COMPARISON_STEPS * passed + Math.min(passed * element.length, this.#characters) / COPIED_PER_STEP,
+    );
     return found;
   }
 

@@ -14,6 +14,7 @@ import { invariant } from '../base/invariant.ts';
 import { Tree } from '../base/tree.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { type ElementCodec, PackedSequence } from './packed-sequence.ts';
+import { APPEND_STEPS, sortWithProgress } from '../base/steps.ts';
 
 /** An element. Immutable: to change an element, replace it by another one with the same name. */
 export interface Named {
@@ -112,7 +113,7 @@ export class MemberTable<E extends Named> {
     this.unpack();
     if (this.#items === null) return;
     const tree = new Tree<E>(inOrder, keyOf);
-    for (const item of this.#items.toSorted(inOrder)) tree.push(item);
+    for (const item of sortWithProgress(this.#items.slice(), inOrder)) tree.push(item);
     this.#tree = tree;
     this.#items = null;
   }
@@ -220,6 +221,7 @@ export class MemberTable<E extends Named> {
         next = element.hash;
         return false;
       }
+      meter.work(APPEND_STEPS);
       visit(element);
       visited++;
       last = element.hash;

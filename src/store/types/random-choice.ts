@@ -2,6 +2,7 @@
 import type { ReplyWriter } from '../reply.ts';
 import { LargeMap } from '../base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter, SLOT_BYTES } from '../base/meter.ts';
+import { searchSteps, VISIT_STEPS } from '../base/steps.ts';
 
 /** Elements in some order, with fast access by position. */
 export interface Choices<E> {
@@ -39,7 +40,10 @@ function chooseDistinct<E>(choices: Choices<E>, count: number, random: () => num
   const chosen: E[] = [];
   if (count < size * WALK_SHARE) {
     const places = new LargeMap<number, true>();
-    while (places.size < count) places.set(Math.floor(random() * size), true);
+    while (places.size < count) {
+      meter.work(2 * searchSteps(size));
+      places.set(Math.floor(random() * size), true);
+    }
     places.forEach((_true, place) => {
       const element = choices.at(place);
       if (element !== undefined) chosen.push(element);
@@ -49,6 +53,7 @@ function chooseDistinct<E>(choices: Choices<E>, count: number, random: () => num
   // Selects from the remaining elements so that every selection has the same probability.
   let left = size;
   choices.visit((element) => {
+    meter.work(VISIT_STEPS);
     if (random() * left < count - chosen.length) chosen.push(element);
     left--;
     return chosen.length < count;
@@ -84,6 +89,7 @@ export function writeChosen<E>(
   // Clients may request millions of elements. Each command has its own random sequence, so stopping early for
   // a discarded reply affects no other command.
   for (let left = -count; left > 0 && reply.unread !== true; left--) {
+    meter.work(searchSteps(choices.size));
     const element = choices.at(Math.floor(context.random() * choices.size));
     if (element !== undefined) write(element);
   }

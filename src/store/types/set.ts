@@ -23,6 +23,7 @@ import {
   withSpaceFor,
 } from './packed-sequence.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { APPEND_STEPS, COPIED_PER_STEP, searchSteps, VISIT_STEPS } from '../base/steps.ts';
 
 /** Larger sets of integers are hash tables in Redis, and tables here. */
 export const INTSET_MEMBERS_MAX = 512;
@@ -125,6 +126,7 @@ export class MemberSet implements Collection {
   // --- Members ---------------------------------------------------------------------------------------------
 
   has(name: string): boolean {
+    meter.work(searchSteps(this.size, name));
     if (this.#integers === null) return this.#table.has(name);
     const integer = parseInteger(name);
     return integer !== undefined && this.#integers.get(integer) !== undefined;
@@ -132,6 +134,7 @@ export class MemberSet implements Collection {
 
   /** Returns false if the member was there already. */
   add(name: string): boolean {
+    meter.work(APPEND_STEPS + searchSteps(this.size, name));
     if (this.#integers !== null) {
       const integer = parseInteger(name);
       if (integer !== undefined) {
@@ -149,6 +152,7 @@ export class MemberSet implements Collection {
 
   /** Returns false if the member was not there. */
   delete(name: string): boolean {
+    meter.work(APPEND_STEPS + searchSteps(this.size, name));
     if (this.#integers !== null) {
       const integer = parseInteger(name);
       if (integer === undefined || this.#integers.delete(integer) === undefined) return false;
@@ -177,6 +181,7 @@ export class MemberSet implements Collection {
       }
       return taken;
     }
+    meter.work(APPEND_STEPS * count);
     const kept = new MemberSet();
     let left = this.size;
     if (this.#integers === null) kept.#convertToTable();
@@ -210,9 +215,8 @@ export class MemberSet implements Collection {
   /** Calls `visit` for each member that all `others` have too, until it returns false. */
   visitCommon(others: readonly MemberSet[], visit: (member: Named) => boolean | void): void {
     const visitIfCommon = (member: Named): boolean | void => {
-      for (const other of others)
-        if (!(other.#integers === null ? other.#table.hasNameOf(member) : other.has(member.name)))
-          return true;
+      meter.work(VISIT_STEPS);
+      for (const other of others) if (!other.#hasNameOf(member)) return true;
       return visit(member);
     };
     if (this.#integers === null) this.#table.visit(visitIfCommon);
@@ -221,7 +225,16 @@ export class MemberSet implements Collection {
 
   /** As `add`, for a member of another set. Both sets then share its object. */
   addShared(member: Named): boolean {
-    return this.#integers === null ? this.#put(member) : this.add(member.name);
+    if (this.#integers !== null) return this.add(member.name);
+    meter.work(2 * APPEND_STEPS);
+    return this.#put(member);
+  }
+
+  /** Cheaper than `has` in a large set: the hash is known, and members arrive in the order of the tree. */
+  #hasNameOf(member: Named): boolean {
+    if (this.#integers !== null) return this.has(member.name);
+    meter.work(searchSteps(Math.min(this.size, SMALL_MEMBERS_MAX)) + member.name.length / COPIED_PER_STEP);
+    return this.#table.hasNameOf(member);
   }
 
   #put(member: Named): boolean {

@@ -32,6 +32,7 @@ import {
 import { FANOUT, Tree } from '../base/tree.ts';
 import { hashOf, MemberTable, type Named } from './member-table.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
+import { APPEND_STEPS, searchSteps, sortSteps, sortWithProgress } from '../base/steps.ts';
 
 /** Limits of a small set: number of members, and length of each. */
 export const SMALL_MEMBERS_MAX = 128;
@@ -94,6 +95,14 @@ export function inOrder(a: Member, b: Member): number {
   return compareNames(a, b);
 }
 
+/** The steps to sort members by {@link inOrder}. */
+export function sortMembersSteps(members: readonly Member[]): number {
+  return sortSteps(
+    members.length,
+    members.reduce((sum, { name }) => sum + name.length, 0),
+  );
+}
+
 function scoreOf({ score }: Member): number {
   return score;
 }
@@ -146,14 +155,16 @@ export class SortedSet implements Collection {
   /** Makes a set of these members, in any order. Each must appear only once. */
   static of(members: readonly Member[]): SortedSet {
     meter.charge((OBJECT_BYTES + 3 * SLOT_BYTES) * members.length);
+    meter.work(sortMembersSteps(members) + sortSteps(members.length) + 3 * APPEND_STEPS * members.length);
     const set = new SortedSet();
     const large =
       members.length > SMALL_MEMBERS_MAX || members.some(({ name }) => name.length > SMALL_MEMBER_BYTES_MAX);
     const elements = members.map(({ name, score }) => {
+      meter.work(2 * name.length);
       return { name, hash: hashOf(name), score: large ? score : withoutSign(score), generation: 0 };
     });
     if (large) set.#unpack();
-    for (const element of elements.sort(inOrder)) set.#append(element);
+    for (const element of sortWithProgress(elements, inOrder)) set.#append(element);
     // Done last, because sorting all members is faster than finding the position of each.
     if (large) set.#grow();
     return set;
@@ -208,6 +219,7 @@ export class SortedSet implements Collection {
 
   /** The member with this name. Undefined if there is none. */
   get(name: string): Scored | undefined {
+    meter.work(searchSteps(this.size, name));
     if (this.#dictionary !== null) return this.#dictionary.get(name);
     if (this.#order instanceof PackedSequence) return this.#order.at(this.#order.indexOf(name));
     let found: Scored | undefined;
@@ -232,6 +244,7 @@ export class SortedSet implements Collection {
 
   /** Adds a member. The set must not have it yet. */
   add(name: string, score: number): void {
+    meter.work(3 * searchSteps(this.size, name));
     if (this.#dictionary === null && (this.size >= SMALL_MEMBERS_MAX || name.length > SMALL_MEMBER_BYTES_MAX))
       this.#grow();
     const element = this.#element(name, hashOf(name), score);
@@ -241,6 +254,7 @@ export class SortedSet implements Collection {
 
   /** Changes the score of a member, which must come from this set. */
   move(member: Scored, score: number): void {
+    meter.work(3 * searchSteps(this.size, member.name));
     this.#order.delete(member);
     if (this.#dictionary !== null && member.generation === this.#generation) {
       // Whether an element is shared depends on this node's snapshots, so both paths must charge the same.
@@ -256,6 +270,7 @@ export class SortedSet implements Collection {
   delete(name: string): boolean {
     const element = this.get(name);
     if (element === undefined) return false;
+    meter.work(2 * searchSteps(this.size, name));
     this.#order.delete(element);
     this.#dictionary?.delete(name);
     this.#characters -= name.length;
@@ -268,6 +283,7 @@ export class SortedSet implements Collection {
     if (first === undefined || last === undefined || from >= to) return;
     const dictionary = this.#dictionary;
     const rebuilt = dictionary !== null && to - from > this.size * REBUILT_PART;
+    meter.work(rebuilt ? APPEND_STEPS * this.size : 2 * (to - from) * searchSteps(this.size));
     this.#order.visit(from, to, ({ name }) => {
       this.#characters -= name.length;
       if (dictionary !== null && !rebuilt) dictionary.delete(name);

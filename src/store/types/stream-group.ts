@@ -9,6 +9,7 @@ import { Tree } from '../base/tree.ts';
 import type { Owner } from './stream-node.ts';
 import type { StreamId } from './stream-id.ts';
 import { meter } from '../base/meter.ts';
+import { searchSteps } from '../base/steps.ts';
 
 /** Approximate memory besides the bytes of names. A pending entry is in two trees. */
 const GROUP_OVERHEAD_BYTES = 800;
@@ -166,6 +167,7 @@ export class StreamGroup {
     if (removed === undefined) return undefined;
     const { size } = removed.pending;
     removed.pending.visit(0, size, (pending) => {
+      meter.work(searchSteps(this.#pending.size));
       this.#pending.delete(pending);
       this.#byDelivery?.delete(pending);
     });
@@ -192,6 +194,7 @@ export class StreamGroup {
   }
 
   pendingOf(id: StreamId): Pending | undefined {
+    meter.work(searchSteps(this.#pending.size));
     return this.#pending.get(pendingProbe(id));
   }
 
@@ -200,6 +203,7 @@ export class StreamGroup {
    */
   assign(pending: Pending): void {
     meter.charge(2 * PENDING_BYTES);
+    meter.work(this.#changeSteps);
     const before = this.#pending.put(pending);
     if (before === undefined) this.owner.groupBytes += PENDING_BYTES;
     else if (before.consumer !== pending.consumer) this.#ownByName(before.consumer).pending.delete(before);
@@ -210,12 +214,18 @@ export class StreamGroup {
 
   /** Ends the pending state of an entry. Returns false if the entry was not pending. */
   acknowledge(id: StreamId): boolean {
+    meter.work(this.#changeSteps);
     const removed = this.#pending.delete(pendingProbe(id));
     if (removed === undefined) return false;
     this.#ownByName(removed.consumer).pending.delete(removed);
     this.#byDelivery?.delete(removed);
     this.owner.groupBytes -= PENDING_BYTES;
     return true;
+  }
+
+  /** The steps to change a pending entry in all trees that may hold it. */
+  get #changeSteps(): number {
+    return 3 * searchSteps(this.#pending.size);
   }
 
   #ownByName(name: string): OwnedConsumer {

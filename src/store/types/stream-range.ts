@@ -5,6 +5,7 @@
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import type { StreamEntries, StreamEntry } from './stream-entries.ts';
 import type { StreamId } from './stream-id.ts';
+import { APPEND_STEPS } from '../base/steps.ts';
 
 /** The entries of one node from index `from` to before `to`. Never empty. */
 interface Run {
@@ -43,6 +44,7 @@ export class StreamRange {
     this.#runs.push(
       this.#backwards ? { entries, from: to - count, to } : { entries, from, to: from + count },
     );
+    meter.work(APPEND_STEPS * count);
     this.#size += count;
     return this.#size < this.#sizeMax;
   }

@@ -24,6 +24,7 @@ import { type NodeState, type Owner, StreamNode } from './stream-node.ts';
 import type { StreamProducers } from './stream-producers.ts';
 import { StreamRange } from './stream-range.ts';
 import { meter } from '../base/meter.ts';
+import { APPEND_STEPS } from '../base/steps.ts';
 
 /** The entries to remove from the beginning of a stream. */
 export type Trim = {
@@ -40,6 +41,8 @@ export type Trim = {
 /** Memory of a new entry with its share of a node, and of the references to a field and its value. */
 const ENTRY_BYTES = 256;
 const FIELD_BYTES = 16;
+/** Steps to find an entry, which includes a linear search in its node. */
+const SEARCH_STEPS = 600;
 
 export class Stream implements Collection {
   readonly type = 'stream';
@@ -125,10 +128,12 @@ export class Stream implements Collection {
   }
 
   has(id: StreamId): boolean {
+    meter.work(SEARCH_STEPS);
     return (this.#nodes.at(this.#nodeOf(id))?.indexOf(id) ?? -1) !== -1;
   }
 
   get(id: StreamId): StreamEntry | undefined {
+    meter.work(2 * SEARCH_STEPS);
     const entries = this.#nodes.at(this.#nodeOf(id))?.entries;
     const index = entries?.countBefore(id) ?? 0;
     if (entries === undefined || index === entries.size) return undefined;
@@ -139,6 +144,7 @@ export class Stream implements Collection {
   /** Adds an entry. Its id must be higher than `lastId`. */
   add(id: StreamId, fields: readonly string[], values: readonly string[]): void {
     meter.charge(ENTRY_BYTES + FIELD_BYTES * fields.length);
+    meter.work(SEARCH_STEPS + APPEND_STEPS * fields.length);
     const node = this.#nodeToFill(id, fields, charactersOf(fields) + charactersOf(values));
     this.#count(node, -1);
     node.push(id, fields, values);
@@ -156,6 +162,7 @@ export class Stream implements Collection {
 
   /** As `delete`, but leaves `maxDeletedId` as it is. */
   trimOne(id: StreamId): boolean {
+    meter.work(2 * SEARCH_STEPS);
     const at = this.#nodeOf(id);
     const found = this.#nodes.at(at);
     const place = found?.indexOf(id) ?? -1;
@@ -177,6 +184,7 @@ export class Stream implements Collection {
     for (let node = this.#nodes.at(0); node !== undefined; node = this.#nodes.at(0)) {
       const count = this.#trimsOf(node, trim, removed);
       if (count === 0) break;
+      meter.work(count === Infinity ? SEARCH_STEPS : APPEND_STEPS * count);
       removed += Math.min(count, node.entries.size);
       if (count === Infinity) this.#removeNode(0, node);
       else {
@@ -189,6 +197,7 @@ export class Stream implements Collection {
 
   /** Selects the first `count` entries from id `from` to id `to`, inclusive. A count of 0 means all. */
   range(from: StreamId, to: StreamId, count = 0): StreamRange {
+    meter.work(2 * SEARCH_STEPS);
     const range = new StreamRange(count, false);
     this.#nodes.visit(this.#nodeOf(from), this.#nodes.size, (node) => {
       const end = node.countUpTo(to);
@@ -199,6 +208,7 @@ export class Stream implements Collection {
 
   /** As `range`, the last entry first. */
   rangeBackwards(from: StreamId, to: StreamId, count = 0): StreamRange {
+    meter.work(2 * SEARCH_STEPS);
     const range = new StreamRange(count, true);
     this.#nodes.visitBackwards(0, this.#nodeOf(to) + 1, (node) => {
       const start = node.countBefore(from);

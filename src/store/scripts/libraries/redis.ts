@@ -8,11 +8,11 @@ import { Recording } from '../../recording.ts';
 import { sha1 } from '../sha1.ts';
 import { SCRIPT_FLAGS, type RegisteredFunction, type ScriptFlag, type ScriptHost } from '../host.ts';
 import { shortestText } from '../../base/double.ts';
+import { replySteps, WORD_STEPS } from '../costs.ts';
 
 /**
  * Cost of reading one argument or converting one value of a reply. For the cost of commands, see `costs.ts`.
  */
-const WORD_STEPS = 64;
 /** Additional cost per byte of a long argument. */
 const ARGUMENT_BYTE_STEPS = 0.5;
 const HASH_STEPS = 600;
@@ -114,7 +114,7 @@ function command(raises: boolean): HostFunction {
         pushCommandError(lua, state, rejection ?? `-${String(reply.valueAt(0))}`);
         return raises ? lua.raise(state) : 1;
       }
-      lua.charge(reply.length * WORD_STEPS + (reply.bytes >> 2));
+      lua.charge(replySteps(reply));
       pushReply(lua, state, reply, host.protocol);
       return 1;
     } finally {
