@@ -13,11 +13,15 @@ import { isString } from './types/value.ts';
 import { copyOf } from './base/latin1.ts';
 
 /** Steps to visit one element and to write it to the reply. */
-const ELEMENT_STEPS = 200;
+const ELEMENT_STEPS = 300;
 /** Steps per byte of a collection's counted size. A string takes one. */
-const COLLECTION_BYTE_STEPS = 2;
+const COLLECTION_BYTE_STEPS = 4;
 /** How many times longer it takes to sort, index or encode elements than to visit them. */
-const REBUILD_FACTOR = 6;
+const REBUILD_FACTOR = 5;
+/** Steps to turn a byte of an argument into a value. */
+const PARSED_BYTE_STEPS = 100;
+/** Matching a pattern of this length takes as long as visiting the element. */
+const PATTERN_BYTES_PER_VISIT = 16;
 /** Steps of a script that has not run on this node yet, and the least steps of any script. */
 const UNKNOWN_SCRIPT_STEPS = 10_000_000;
 const SCRIPT_STEPS_MIN = 10_000;
@@ -62,9 +66,36 @@ export const wholeKeyspace: Estimate = (_command, _args, { size }) => REBUILD_FA
 /** The command parses its arguments into a value, and may visit the old one. */
 export const parsedArguments: Estimate = (command, args, keyspace) => {
   let steps = wholeValues(command, args, keyspace);
-  for (const { length } of args) steps += (ELEMENT_STEPS / 4) * length;
+  for (const { length } of args) steps += PARSED_BYTE_STEPS * length;
   return steps;
 };
+
+export function times(factor: number, estimate: Estimate): Estimate {
+  return (command, args, keyspace) => factor * estimate(command, args, keyspace);
+}
+
+/** Each argument takes far longer than reading it does. */
+export function perArgument(steps: number): Estimate {
+  return (_command, { length }) => steps * length;
+}
+
+/**
+ * The command may match a pattern, which is at most its longest argument from `from` on, against each
+ * element.
+ */
+export function withPattern(from: number, estimate: Estimate): Estimate {
+  return (command, args, keyspace) => {
+    let longest = 0;
+    for (let at = from; at < args.length; at++) longest = Math.max(longest, args[at]?.length ?? 0);
+    return (1 + longest / PATTERN_BYTES_PER_VISIT) * estimate(command, args, keyspace);
+  };
+}
+
+/** The command scans as many elements of a collection as its COUNT option says. */
+export const scannedElements: Estimate = withPattern(
+  3,
+  limitedBy('count', 1, () => 0),
+);
 
 function numberAt(args: readonly string[], position: number): number {
   const number = Number(args[position]);

@@ -19,6 +19,7 @@ const CONSTANT: ReadonlySet<string> = new Set([
   ...'copy flushall flushdb swapdb xgroup|destroy kvorum.lease|revoke kvorum.lease|kill'.split(' '),
   // They visit a bounded part, or only their arguments.
   ...'randomkey bf.reserve bf.scandump xgroup|create xgroup|createconsumer xgroup|setid'.split(' '),
+  ...'pfadd geopos geohash bf.madd bf.insert bf.mexists'.split(' '),
   ...'config|set acl|setuser acl|deluser'.split(' '),
   // Like EVAL.
   ...'evalsha evalsha_ro fcall fcall_ro'.split(' '),

@@ -12,7 +12,7 @@ import { Bytes, CHUNK_BYTES } from '../types/bytes.ts';
 import { byteAt, isString, MAX_STRING_BYTES, plainOf, type PlainString } from '../types/value.ts';
 import { hasNewOptions, followsRedis8 } from '../entry-format.ts';
 import { meter } from '../base/meter.ts';
-import { growsTo } from '../estimate.ts';
+import { growsTo, rebuiltValues, wholeValues } from '../estimate.ts';
 import { VISIT_STEPS } from '../base/steps.ts';
 
 export const BAD_BIT_OFFSET = 'ERR bit offset is not an integer or out of range';
@@ -395,6 +395,7 @@ export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
   },
   {
     name: 'bitcount',
+    estimate: wholeValues,
     arity: -2,
     flags: ['readonly'],
     scriptSteps: allUnderKeys,
@@ -407,6 +408,7 @@ export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
   },
   {
     name: 'bitpos',
+    estimate: wholeValues,
     arity: -3,
     flags: ['readonly'],
     scriptSteps: allUnderKeys,
@@ -418,6 +420,7 @@ export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
   },
   {
     name: 'bitop',
+    estimate: rebuiltValues,
     arity: -4,
     flags: ['write', 'denyoom'],
     keys: { first: 2, last: -1, step: 1 },

@@ -1,11 +1,17 @@
 /** Bloom filter commands; see `types/bloom.ts`. */
-import type { DataCommand, Run } from '../command.ts';
+import { type DataCommand, type Estimate, type Run } from '../command.ts';
 import { changeAs, type Context, entryAs, readAs } from '../context.ts';
 import { parseDouble } from '../base/double.ts';
 import { clampInteger, parseInteger } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { byProtocol, type ProtocolReply, replyIntegerOrNull, type ReplyWriter } from '../reply.ts';
-import { BloomFilter, type BloomOptions, EXPANSION_DEFAULT, EXPANSION_MAX } from '../types/bloom.ts';
+import {
+  BloomFilter,
+  type BloomOptions,
+  EXPANSION_DEFAULT,
+  EXPANSION_MAX,
+  PROBE_STEPS,
+} from '../types/bloom.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { wrongArity, rejectWith } from '../errors.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
@@ -299,6 +305,14 @@ const runLoadChunk: Run = (context, args, reply) => {
 // --- The table ---------------------------------------------------------------------------------------------
 
 /** Introduced by RedisBloom 1.0.0; BF.CARD by 2.4.4. */
+/** Each item tests up to one bit per hash of every filter. A new filter's error rate may need a thousand. */
+const itemsEstimate: Estimate = (_command, args, keyspace) => {
+  const filter = keyspace.peek(args[1] ?? '')?.value;
+  const hashes =
+    filter instanceof BloomFilter ? filter.details.reduce((sum, each) => sum + each.hashes, 0) : 1000;
+  return PROBE_STEPS * hashes * args.length;
+};
+
 const shared = { since: '1.0.0' };
 const writing = { ...shared, flags: ['write', 'denyoom'], categories: ['write', 'bloom', 'slow'] } as const;
 const reading = { ...shared, flags: ['readonly', 'fast'], categories: ['read', 'bloom', 'fast'] } as const;
@@ -329,7 +343,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...writing,
     name: 'bf.madd',
-    estimate: null,
+    estimate: itemsEstimate,
     arity: -3,
     keyUse: 'RW insert',
     usage: '<key> <item> [<item> ...]',
@@ -340,7 +354,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...writing,
     name: 'bf.insert',
-    estimate: null,
+    estimate: itemsEstimate,
     arity: -4,
     keyUse: 'RW insert',
     usage:
@@ -374,6 +388,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...reading,
     name: 'bf.mexists',
+    estimate: itemsEstimate,
     arity: -3,
     keyUse: 'RO',
     usage: '<key> <item> [<item> ...]',

@@ -14,7 +14,7 @@ import { parseScanOptions } from './scan-options.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { replyFields, replyStrings, type ReplyWriter } from '../reply.ts';
 import { hasArity } from '../arity.ts';
-import { wholeKeyspace } from '../estimate.ts';
+import { times, wholeKeyspace, withPattern } from '../estimate.ts';
 import { someKeys } from '../scripts/costs.ts';
 import { meter } from '../base/meter.ts';
 import type { Entry } from '../keyspace/entry.ts';
@@ -72,7 +72,7 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
 export const clusterScanCommands: readonly DataCommand[] = commandsOf('cluster', [
   {
     name: 'clusterscan',
-    estimate: someKeys,
+    estimate: withPattern(2, times(5, someKeys)),
     arity: -2,
     flags: ['readonly'],
     keyUse: 'not_key',

@@ -8,6 +8,7 @@ import { isString, textOf } from '../types/value.ts';
 import { OptionReader } from './option-reader.ts';
 import { TWO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
+import { times } from '../estimate.ts';
 
 interface Options {
   /** The LEN option. */
@@ -72,6 +73,7 @@ function replyRanges(common: CommonSubsequence, options: Options, reply: ReplyWr
 export const commonSubsequenceCommands: readonly DataCommand[] = commandsOf('string', [
   {
     name: 'lcs',
+    estimate: times(5, allPairs),
     arity: -3,
     flags: ['readonly'],
     keys: TWO_KEYS,

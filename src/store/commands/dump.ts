@@ -13,7 +13,7 @@ import { rejectLock } from './locks.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { meter } from '../base/meter.ts';
-import { parsedArguments, rebuiltValues } from '../estimate.ts';
+import { parsedArguments, rebuiltValues, times } from '../estimate.ts';
 import { payForSteps } from '../scripts/costs.ts';
 
 const FREQUENCY_MAX = 255;
@@ -121,7 +121,8 @@ export const dumpCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'restore',
-    estimate: parsedArguments,
+    // The payload may be compressed.
+    estimate: times(5, parsedArguments),
     feeds: 'any',
     arity: -4,
     flags: ['write', 'denyoom'],

@@ -1,5 +1,5 @@
 /** GEOSEARCH and GEOSEARCHSTORE, and their predecessors GEORADIUS and GEORADIUSBYMEMBER. */
-import type { DataCommand, Run } from '../command.ts';
+import { type DataCommand, type Estimate, type Run } from '../command.ts';
 import { type Context, entryAs, readAs } from '../context.ts';
 import { parseDouble } from '../base/double.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
@@ -293,6 +293,10 @@ function storingKeys(from: number): Pick<DataRow, 'keySpecs' | 'findKeys'> {
   return { keySpecs: [keysAt(1, 'RO access'), ...targets], findKeys: keysOfSearch(from) };
 }
 
+/** A polygon adds its vertices to the arguments, and each member is tested against all of them. */
+const searchEstimate: Estimate = (command, args, keyspace) =>
+  (2 + args.length / 1000) * rebuiltValues(command, args, keyspace);
+
 const SEARCH =
   'O(N + log M) where N is the number of members in the cells around the shape and M all there are';
 
@@ -303,7 +307,7 @@ const georadius: DataRow = {
   flags: ['write', 'denyoom', 'movablekeys'],
   ...storingKeys(6),
   scriptSteps: allUnderKeys,
-  estimate: rebuiltValues,
+  estimate: searchEstimate,
   usage:
     '<key> <longitude> <latitude> <radius> M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count> [ANY]] [ASC|DESC] [STORE <key>] [STOREDIST <key>]',
   summary: 'Finds the members within a radius of a position; replaced by GEOSEARCH',
@@ -318,7 +322,7 @@ const georadiusRo: DataRow = {
   arity: -6,
   flags: ['readonly'],
   scriptSteps: allUnderKeys,
-  estimate: rebuiltValues,
+  estimate: searchEstimate,
   usage:
     '<key> <longitude> <latitude> <radius> M|KM|FT|MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count> [ANY]] [ASC|DESC]',
   summary: 'Finds the members within a radius of a position, never stores them; replaced by GEOSEARCH',
@@ -334,7 +338,7 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
     newOption: optionAmong(['bypolygon'], 2, new Map([['frommember', 1]])),
     flags: ['readonly'],
     scriptSteps: allUnderKeys,
-    estimate: rebuiltValues,
+    estimate: searchEstimate,
     usage:
       '<key> ((FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI))|BYPOLYGON <num-vertices> <longitude> <latitude> <longitude> <latitude> <longitude> <latitude> [<longitude> <latitude> ...]) [ASC|DESC] [COUNT <count> [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
     summary: 'Finds the members in a circle or a box around a position or a member, or in a polygon',
@@ -351,7 +355,7 @@ export const geoSearchCommands: readonly DataCommand[] = commandsOf('geo', [
     keys: TWO_KEYS,
     keySpecs: [keysAt(1, 'OW update'), keysAt(2, 'RO access')],
     scriptSteps: allUnderKeys,
-    estimate: rebuiltValues,
+    estimate: searchEstimate,
     usage:
       '<destination> <source> ((FROMMEMBER <member>|FROMLONLAT <longitude> <latitude>) (BYRADIUS <radius> (M|KM|FT|MI)|BYBOX <width> <height> (M|KM|FT|MI))|BYPOLYGON <num-vertices> <longitude> <latitude> <longitude> <latitude> <longitude> <latitude> [<longitude> <latitude> ...]) [ASC|DESC] [COUNT <count> [ANY]] [STOREDIST]',
     summary: 'Finds the members in a circle, a box or a polygon and stores them as another sorted set',

@@ -13,6 +13,7 @@ import { commandsOf } from './rows.ts';
 import { type Addition, addMembers, PLAIN } from './sorted-sets.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
 import { followsRedis8 } from '../entry-format.ts';
+import { perArgument } from '../estimate.ts';
 
 /** Steps to compute and format a distance or a geohash. */
 export const NUMBER_STEPS = 2000;
@@ -132,7 +133,7 @@ export const geoCommands: readonly DataCommand[] = commandsOf('geo', [
   },
   {
     name: 'geopos',
-    estimate: null,
+    estimate: perArgument(2 * NUMBER_STEPS),
     arity: -2,
     flags: ['readonly'],
     usage: '<key> [<member> ...]',
@@ -143,7 +144,7 @@ export const geoCommands: readonly DataCommand[] = commandsOf('geo', [
   },
   {
     name: 'geohash',
-    estimate: null,
+    estimate: perArgument(2 * NUMBER_STEPS),
     arity: -2,
     flags: ['readonly'],
     usage: '<key> [<member> ...]',

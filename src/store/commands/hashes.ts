@@ -11,7 +11,7 @@ import { randomOf, scanOf } from './elements.ts';
 import { integerArgument } from './option-reader.ts';
 import { commandsOf } from './rows.ts';
 import { scanOption } from './scan-options.ts';
-import { countedElements } from '../estimate.ts';
+import { countedElements, scannedElements } from '../estimate.ts';
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
@@ -258,6 +258,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hscan',
+    estimate: scannedElements,
     arity: -3,
     flags: ['readonly'],
     scriptSteps: someElements,

@@ -27,6 +27,7 @@ import { isString, plainOf, type PlainString, type StringValue, textOf, type Val
 import { ALL_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { meter } from '../base/meter.ts';
+import { perArgument, times } from '../estimate.ts';
 
 const NO_SKETCH = 'WRONGTYPE Key is not a valid HyperLogLog string value.';
 const DIRECT_ARGUMENTS_MAX = 10_000;
@@ -143,6 +144,7 @@ const runPfMerge: Run = (context, args, reply) => {
 export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperloglog', [
   {
     name: 'pfadd',
+    estimate: perArgument(5000),
     // Each element may take a pass over a sparse sketch.
     isUnbounded: ({ length }) => length > DIRECT_ARGUMENTS_MAX,
     arity: -2,
@@ -175,6 +177,7 @@ export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperlogl
   },
   {
     name: 'pfmerge',
+    estimate: times(10, allRegisters),
     arity: -2,
     flags: ['write', 'denyoom'],
     keys: ALL_KEYS,

@@ -1,5 +1,5 @@
 /** Helpers shared by the JSON commands; see `json/value.ts`. */
-import type { DataCommand } from '../command.ts';
+import { type DataCommand, type Estimate } from '../command.ts';
 import { type Context, entryAs, readAs } from '../context.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { rejectWith, wrongArity } from '../errors.ts';
@@ -12,7 +12,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { JsonDocument } from '../types/json.ts';
 import { clampedArgument } from './option-reader.ts';
 import { commandsOf, type DataRow } from './rows.ts';
-import { parsedArguments } from '../estimate.ts';
+import { parsedArguments, rebuiltValues } from '../estimate.ts';
 
 export const NO_DOCUMENT = "ERR could not perform this operation on a key that doesn't exist";
 
@@ -157,7 +157,7 @@ export function jsonCommandsOf(rows: readonly JsonRow[]): readonly DataCommand[]
       since: '1.0.0',
       complexity: 'O(N) where N is the number of values that are visited, given or returned',
       clusterVersion: FORMAT_WITH_DATABASES,
-      estimate: parsedArguments,
+      estimate: jsonEstimate,
       ...row,
       run(context, args, reply) {
         if (args.length > arityMax) rejectWith(wrongArity(row.name));
@@ -168,3 +168,10 @@ export function jsonCommandsOf(rows: readonly JsonRow[]): readonly DataCommand[]
     })),
   );
 }
+
+/** Wildcards, descents, filters, slices and unions. Only a path with one of them can match several values. */
+const MATCHES_SEVERAL = /^[$.].*(?:[*?:,]|\.\.)|^\.\./s;
+
+const jsonEstimate: Estimate = (command, args, keyspace) =>
+  parsedArguments(command, args, keyspace) +
+  (args.some((arg) => MATCHES_SEVERAL.test(arg)) ? rebuiltValues(command, args, keyspace) : 0);

@@ -29,7 +29,7 @@ import {
 import { parseDatabase } from './databases.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
-import { wholeKeyspace } from '../estimate.ts';
+import { times, wholeKeyspace, withPattern } from '../estimate.ts';
 import { sortSteps, VISIT_STEPS } from '../base/steps.ts';
 
 /** SCAN and RANDOMKEY read a bucket with at most this many keys as a whole. */
@@ -340,7 +340,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'keys',
-    estimate: wholeKeyspace,
+    estimate: withPattern(1, wholeKeyspace),
     arity: 2,
     flags: ['readonly'],
     keys: NO_KEYS,
@@ -354,6 +354,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'scan',
+    estimate: withPattern(2, times(5, someKeys)),
     arity: -2,
     flags: ['readonly'],
     keys: NO_KEYS,

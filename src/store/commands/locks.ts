@@ -16,7 +16,7 @@ import { clampedArgument, OptionReader } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { NameFilter } from './scan-options.ts';
-import { wholeKeyspace } from '../estimate.ts';
+import { wholeKeyspace, withPattern } from '../estimate.ts';
 
 export const LOCK_WAITERS_MAX = 100_000;
 /** Locks that one lease may hold or wait for. It leaves all of them in one entry. */
@@ -210,7 +210,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.locks',
-    estimate: wholeKeyspace,
+    estimate: withPattern(1, wholeKeyspace),
     arity: -1,
     flags: ['readonly'],
     keys: NO_KEYS,

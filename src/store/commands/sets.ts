@@ -10,7 +10,7 @@ import { parsePopCount } from './pops.ts';
 import { TWO_KEYS } from './positions.ts';
 import { randomOf, scanOf } from './elements.ts';
 import { commandsOf } from './rows.ts';
-import { countedElements } from '../estimate.ts';
+import { countedElements, scannedElements } from '../estimate.ts';
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
@@ -170,6 +170,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'sscan',
+    estimate: scannedElements,
     arity: -3,
     flags: ['readonly'],
     scriptSteps: someElements,

@@ -189,7 +189,10 @@ function intersect(
 /** Removing a member from a copy takes about this many times as long as looking it up. */
 const REMOVAL_COST = 3;
 
-/** Looks up each member of the first set in the others, or removes their members from a copy if that is faster. */
+/**
+ * Looks up each member of the first set in the others, or removes their members from a copy if that is
+ * faster.
+ */
 function difference({ inputs }: Query): Member[] {
   let [first] = inputs;
   let others = inputs.filter(({ size }, at) => at > 0 && size > 0);

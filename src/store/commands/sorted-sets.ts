@@ -11,7 +11,7 @@ import { commandsOf } from './rows.ts';
 import { scanOption } from './scan-options.ts';
 import { hasNewOptions } from '../entry-format.ts';
 import { meter, OBJECT_BYTES } from '../base/meter.ts';
-import { countedElements } from '../estimate.ts';
+import { countedElements, scannedElements } from '../estimate.ts';
 
 // --- Adding ------------------------------------------------------------------------------------------------
 
@@ -324,6 +324,7 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
   },
   {
     name: 'zscan',
+    estimate: scannedElements,
     arity: -3,
     flags: ['readonly'],
     scriptSteps: someElements,

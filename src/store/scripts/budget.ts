@@ -39,8 +39,8 @@ export class ScriptBudget {
   }
 
   /**
-   * `isLimited`: whether the request has a step limit of its own. The budget is then checked only now, because
-   * a transaction that exhausts it alone would fail on every retry.
+   * `isLimited`: whether the request has a step limit of its own. The budget is then checked only now,
+   * because a transaction that exhausts it alone would fail on every retry.
    */
   beginRequest(isLimited: boolean): void {
     this.#isAdmitted = isLimited && this.#steps < this.#stepsMax;

@@ -43,9 +43,9 @@ export function replySteps({ length, bytes }: Recording): number {
 }
 
 /**
- * Returns the part of a command's `work` that its script pays for. A call costs at most {@link RISE_MAX} times
- * as much as in log format 8, so every script that stayed within that format's default limit stays within
- * today's. The request's limit covers the rest.
+ * Returns the part of a command's `work` that its script pays for. A call costs at most {@link RISE_MAX}
+ * times as much as in log format 8, so every script that stayed within that format's default limit stays
+ * within today's. The request's limit covers the rest.
  *
  * `common`: the steps that all formats charge. `older`: those that only the older formats charge.
  */
@@ -90,9 +90,9 @@ export const allRegisters: ScriptSteps = (_command, args) => REGISTERS_STEPS * (
 export const newKeyspace: ScriptSteps = () => CLEAR_STEPS;
 
 /**
- * Charges, in every log format, for elements that a command read, stored or removed individually, whether or not they
- * appear in the reply. Deleting a whole range is free, because its elements were charged for when they were
- * added.
+ * Charges, in every log format, for elements that a command read, stored or removed individually, whether or
+ * not they appear in the reply. Deleting a whole range is free, because its elements were charged for when
+ * they were added.
  */
 export function payForElements(context: Context, count: number): void {
   payForSteps(context, ELEMENT_STEPS * count);

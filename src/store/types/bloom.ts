@@ -39,7 +39,7 @@ const BITS_MAX = 2 ** 36;
 /** Adding items never creates more sub-filters than this, because the error rate would underflow to 0. */
 const FILTERS_MAX = 1100;
 /** Steps to test one bit, or to hash eight bytes. */
-const PROBE_STEPS = 60;
+export const PROBE_STEPS = 100;
 export const EXPANSION_MAX = 32_768;
 export const EXPANSION_DEFAULT = 2;
 

@@ -27,7 +27,9 @@ import { meter } from '../base/meter.ts';
 
 export const REGISTERS = 16_384;
 const HEAD_BYTES = 16;
-/** Steps for an element, for a byte of an element or of a sparse sketch, and for a pass over all registers. */
+/**
+ * Steps for an element, for a byte of an element or of a sparse sketch, and for a pass over all registers.
+ */
 const ELEMENT_STEPS = 100;
 const BYTE_STEPS = 4;
 export const REGISTERS_STEPS: number = 8 * REGISTERS;
