@@ -1,7 +1,6 @@
 /** DUMP and RESTORE: values in Redis's serialization format; see `rdb/`. */
 import { MAX_STRING_BYTES } from '../base/bytes.ts';
 import type { DataCommand, Run } from '../command.ts';
-import type { Context } from '../context.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import { addWrapping, clampInteger, type Integer } from '../base/integer.ts';
 import { dumpOf } from '../rdb/dump.ts';
