@@ -144,7 +144,8 @@ export class JsonReply extends TreeReply<Json> {
   }
 
   #reserve(text: string): boolean {
-    if (!this.unread) this.#count(jsonLength(text));
+    this.#count(text.length);
+    if (!this.#tooLong) this.#count(jsonLength(text) - text.length);
     return !this.#tooLong;
   }
 }

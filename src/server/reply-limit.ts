@@ -21,6 +21,8 @@ const MEASURED_BYTES_MAX = 2 ** 28;
 export interface ReplyLimit {
   /** The bytes of long replies that may arrive together with the client's next one. May be `Infinity`. */
   readonly bytesMax: number;
+  /** Whether the client holds a reservation for its next reply. It must not wait for a second one. */
+  readonly isGranted: boolean;
   /** Whether the limit also applies to writes, which is safe only if the client can undo them. */
   readonly coversWrites: boolean;
   /** The reply to a read was over the limit, and the read is reported as not run. */
@@ -58,7 +60,7 @@ export class ReplyReservation implements ReplyLimit {
   }
 
   get bytesMax(): number {
-    return this.#isGranted ? Infinity : this.#memory.fetchBytesMax;
+    return this.isGranted ? Infinity : this.#memory.fetchBytesMax;
   }
 
   withheld(bytes: number): void {
@@ -69,7 +71,7 @@ export class ReplyReservation implements ReplyLimit {
 
   /** Counts bytes that have arrived, or may arrive, without a reservation. */
   charge(bytes: number): void {
-    if (this.#isGranted || bytes <= SHORT_REPLY_BYTES) return;
+    if (this.isGranted || bytes <= SHORT_REPLY_BYTES) return;
     this.#bytes += bytes;
     this.#memory.countReserved(bytes);
   }

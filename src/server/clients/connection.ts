@@ -214,7 +214,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
 
   settled(count: number): void {
     this.pipeline.settled(count);
-    this.#fetched?.settled();
+    this.#fetched?.release();
     this.port.touch(this);
   }
 

@@ -25,17 +25,13 @@ export class FetchedReplies extends ReplyReservation {
     if (writer.length === 0 && !backPressure.draining) void this.#resume();
   }
 
-  /** Call when requests have completed. Their replies now count as the connection's buffers. */
-  settled(): void {
-    if (!this.#connection.pipeline.hasPending) this.release();
-  }
-
   async #resume(): Promise<void> {
     const connection = this.#connection;
     await this.reserve();
     connection.backPressure.awaitReservation(false);
     if (!connection.closed) connection.pipeline.submit();
     connection.port.touch(connection);
-    this.settled();
+    // Otherwise the first reply releases the reservation, and counts as a buffer instead.
+    if (!connection.pipeline.hasPending) this.release();
   }
 }

@@ -114,6 +114,11 @@ function onceFor({ request, user, database }: Caller, calls: readonly Call[]): O
   return { kind: 'key', key, fingerprint: hash.digest().toString('latin1', 0, FINGERPRINT_BYTES) };
 }
 
+function hasSameCalls(one: Request, other: Request): boolean {
+  if (one.kind === 'command') return other.kind === 'command' && one.args === other.args;
+  return one.kind === 'transaction' && other.kind === 'transaction' && one.calls === other.calls;
+}
+
 /** A request on its way to the leader, which may be this node. */
 class Submission implements Client, Requester {
   reply: JsonReply;
@@ -168,17 +173,15 @@ class Submission implements Client, Requester {
   }
 
   #attempt(): Promise<void> {
-    const writes = isWrite(this.#request);
-    const route = this.#caller.router.route([this.#request], writes, PROXY_MODE);
+    const route = this.#caller.router.route([this.#request], isWrite(this.#request), PROXY_MODE);
     if (isRemote(route) && this.#caller.provisionalAt !== undefined) throw new Unconfirmed();
-    if (!writes) this.reply.limit = this.replyLimit;
     this.#submit(route);
     return this.#replied.promise;
   }
 
   /** Whether the request was not run, or is a read whose reply did not fit into the memory for clients. */
   get #mustRepeat(): boolean {
-    return this.#isTakenBack || (this.reply.limit !== null && this.reply.withheldBytes > 0);
+    return this.#isTakenBack || (this.reply.withheldBytes > 0 && !isWrite(this.#request));
   }
 
   /** Prepares the next attempt. */
@@ -216,6 +219,8 @@ class Submission implements Client, Requester {
   }
 
   permitted(request: Request): Request {
+    // A reply that was fetched, or joined from several shards, has already passed the limit.
+    if (hasSameCalls(request, this.#request) && !isWrite(request)) this.reply.limit = this.replyLimit;
     const { users, user, provisionalAt = users.changes } = this.#caller;
     if (provisionalAt === users.changes || this.#hasRun)
       return permittedTo(users.current(user), request, this);

@@ -189,7 +189,7 @@ export class FanOutCommands {
 
   readonly #readAllKeys: FanOutHandler = async (request) => {
     const { client, command, args } = request;
-    const limit = new GatheredReplies(this.#node.memory);
+    const limit = new GatheredReplies(this.#node.memory, client);
     const result = await this.#parts.owners.read([{ command, args }], request, limit);
     if (result?.errors[0] !== undefined) client.reply.error(result.errors[0]);
     else if (result !== null) {

@@ -1,6 +1,6 @@
 /** A node's part in transactions across shards: it assembles the manager and the resolver. */
 import { mayBeStale } from '../engine/gate.ts';
-import { type Client, replyUnknown, type Request, writeCopiedReply } from '../engine/request.ts';
+import { type Client, NODE_CLIENT, replyUnknown, type Request, writeCopiedReply } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { GatheredReplies } from '../transactions/gathered-replies.ts';
 import { KeyMemory, keyBytesOf } from '../transactions/key-memory.ts';
@@ -87,7 +87,7 @@ export class Transactions {
       return true;
     }
     const once = 'once' in request ? request.once : null;
-    const replies = new GatheredReplies(this.#node.memory);
+    const replies = new GatheredReplies(this.#node.memory, client);
     const outcome = await this.#manager.run(plan, client, once, replies);
     this.#keyMemory.release(keyBytes);
     if (outcome.reason === 'unknown') replyUnknown(client);
@@ -104,7 +104,8 @@ export class Transactions {
    */
   async attempt(plan: Plan, client: Client, shardBytesMax?: number): Promise<Uint8Array | 'unknown' | null> {
     if (this.#isDoubted) return null;
-    const replies = new GatheredReplies(this.#node.memory, shardBytesMax);
+    // A reservation of the client covers only its first request.
+    const replies = new GatheredReplies(this.#node.memory, NODE_CLIENT, shardBytesMax);
     const outcome = await this.#manager.tryOnce(plan, client, replies);
     replies.release();
     if (outcome?.reason === 'unknown') return 'unknown';

@@ -3,6 +3,7 @@
  * long reply, so the request can wait for memory, or be rejected, before such replies are fetched.
  */
 import type { ClientMemory } from '../client-memory.ts';
+import type { Client } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { ReplyReservation } from '../reply-limit.ts';
 import { FORWARDED_REPLY_BYTES_MAX, LARGE_RESPONSE_BYTES } from '../routing/leader.ts';
@@ -23,12 +24,18 @@ export class GatheredReplies extends ReplyReservation {
   /** The sizes of this round's replies, whether or not they were fetched. */
   totalBytes = 0;
   largestBytes = 0;
+  readonly #isReservedByClient: boolean;
   readonly #shardBytesMax: number;
 
   /** `shardBytesMax`: a longer reply of a shard is not fetched without a reservation. */
-  constructor(memory: ClientMemory, shardBytesMax: number = LARGE_RESPONSE_BYTES) {
+  constructor(memory: ClientMemory, client: Client, shardBytesMax: number = LARGE_RESPONSE_BYTES) {
     super(memory);
+    this.#isReservedByClient = client.replyLimit?.isGranted === true;
     this.#shardBytesMax = shardBytesMax;
+  }
+
+  override get isGranted(): boolean {
+    return this.#isReservedByClient || super.isGranted;
   }
 
   override get bytesMax(): number {

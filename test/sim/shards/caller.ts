@@ -13,6 +13,8 @@ import type { SimNode } from './node.ts';
 import type { World } from './world.ts';
 
 const REDIRECTS_MAX = 4;
+/** How long a slow client takes to read its replies. */
+const READING_MS = 1;
 /**
  * How long a node may hold a request, in ms. The numbers are deliberately not imported from the product, so
  * that a change to the product's constants is detected.
@@ -166,9 +168,21 @@ export function callAt(
     const [refused, repeated] = [new Set<number>(), new Set<number>()];
     let watches: readonly Watch[] = [];
     let [open, since] = [asks.length, world.time.now];
+    // Every third length of a pipeline stands for a client that reads its replies slowly.
+    const readsSlowly = way === 'proxy' && asks.length % 3 === 0;
+    const takenBack: Request[] = [];
+    let readReplies = 0;
+    const resubmit = (): void => {
+      readReplies = recorder.replies.length;
+      world.count('pipeline taken back');
+      if (node.isAlive) for (const request of takenBack.splice(0)) node.shards.proxy.submit(request, true);
+    };
     // Checks how long the node held a request, counted from when all earlier requests of the pipeline had
     // their replies.
-    const settled = (count: number): void => {
+    const settled = (all: number): void => {
+      const count = all - takenBack.length;
+      if (takenBack.length > 0) world.time.after(READING_MS, resubmit);
+      if (count === 0) return;
       const [request, ms] = [requests[asks.length - open]!, Math.round(world.time.now - since)];
       const msMax = heldMsMax(way, request, world.slotLocks.wasLockedSince(node.group, since));
       world.check(ms <= msMax, () => `GO: ${node.url} holds a request for ${ms} ms, beyond ${msMax}`);
@@ -195,6 +209,8 @@ export function callAt(
       userName: 'default',
       permitted: (request) => permittedTo(node.accounts.default, request, { noteDenial() {} }),
       settled,
+      takeBack: readsSlowly ? (rest) => void takenBack.push(...rest) : undefined,
+      isCongested: () => readsSlowly && recorder.replies.length > readReplies,
       watched: (seen) => (watches = seen),
       repeated: () => repeated.add(recorder.replies.length - 1),
       refused: () => {

@@ -22,6 +22,13 @@ test('600 writes that alternate between shards take a few log entries', () =>
     expect(await story.send('s2', ...reads)).toEqual(range(600).map(String));
   }));
 
+test('commands that may be slow are not combined', () =>
+  runSharded(2, async (story) => {
+    const writes = alternating(8, (key) => `lrem ${key} 0 x`);
+    expect(await story.send('main', ...writes)).toEqual(range(8).map(() => 0));
+    expect(statisticsOf(story).committed).toBe(0);
+  }));
+
 test('each command sees the earlier ones, and gets its own error and database', () =>
   runSharded(2, async (story) => {
     const replies = await story.send(

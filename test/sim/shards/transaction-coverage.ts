@@ -26,8 +26,8 @@ export class TransactionCoverage {
   /** Counts how the pipelines end that a proxy combines. */
   watchPipelines({ shards: { transactions } }: SimNode): void {
     const attempt = transactions.attempt.bind(transactions);
-    transactions.attempt = async (plan, client) => {
-      const result = await attempt(plan, client);
+    transactions.attempt = async (plan, ...rest) => {
+      const result = await attempt(plan, ...rest);
       const end = result === null ? 'run shard by shard' : result === 'unknown' ? 'unknown' : 'replied';
       this.#count(`pipeline of ${plan.isVersionedRead ? 'reads' : 'writes'} combined: ${end}`);
       return result;

@@ -185,6 +185,13 @@ describe('a prepare', () => {
     }),
   );
 
+  test('of a slow command that takes several timeouts is repeated only once', () =>
+    runSharded(3, async (story) => {
+      intercept(story, 's3', { 'prepare s2': after(() => story.sleep(9000)) });
+      expect(await manage(story, multi(`incr ${A}`, `incr ${B}`, `smembers ${B}set`))).toEqual([1, 1, []]);
+      expect(story.node('s3').shards.transactions.statistics.aborted.timeout).toBe(1);
+    }));
+
   test('waits for locks in one shard after the other, in the order of their names', () =>
     runSharded(3, async (story) => {
       const seen: number[][] = [];
