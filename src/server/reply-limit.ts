@@ -23,7 +23,7 @@ export interface ReplyLimit {
   readonly bytesMax: number;
   /** Whether the client holds a reservation for its next reply. It must not wait for a second one. */
   readonly isGranted: boolean;
-  /** Whether the limit also applies to writes, which is safe only if the client can undo them. */
+  /** Whether the limit also applies to writes, which is safe only if they have no lasting effect. */
   readonly coversWrites: boolean;
   /** The reply to a read was over the limit, and the read is reported as not run. */
   withheld(bytes: number): void;

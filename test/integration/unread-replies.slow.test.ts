@@ -38,7 +38,9 @@ function sendUnread(port: number, bytes: string): Socket {
   return socket;
 }
 
-/** Reads until the server closes the connection. Resolves to the first letter of each value, in order. */
+/**
+ * Reads until the server closes the connection. Resolves to the first letter of each value, and any error.
+ */
 async function readValues(socket: Socket): Promise<string> {
   let [letters, rest] = ['', ''];
   socket.setEncoding('latin1').on('data', (text: string) => {
@@ -46,6 +48,7 @@ async function readValues(socket: Socket): Promise<string> {
     const all = rest + text;
     for (const [, letter] of all.matchAll(/[\n"]([nf])\1{3}/g)) letters += letter;
     rest = all.slice(-4);
+    letters += /^-[A-Z]+ .*|"code":.*/m.exec(text)?.[0] ?? '';
   });
   await once(socket.resume(), 'close');
   return letters;
@@ -90,6 +93,9 @@ test('many clients together stay within the budget, and a bystander is served', 
   expect(await info('evicted_clients')).toBe(0);
 });
 
+// oxlint-disable-next-line unicorn/no-thenable -- no function, so `await` leaves it alone
+const reading = (key: string): object => ({ then: [['GET', key]] });
+
 function http(line: string, body: object | null, isLast: boolean): string {
   const text = body === null ? '' : JSON.stringify(body);
   const type = body === null ? '' : `content-type: application/json\r\ncontent-length: ${text.length}\r\n`;
@@ -99,18 +105,9 @@ function http(line: string, body: object | null, isLast: boolean): string {
 test.for([
   ['commands for another shard', 'POST /v1/command', ['GET', FAR], 'f'],
   ["commands for the proxy's own shard", 'POST /v1/command', ['GET', NEAR], 'n'],
-  // oxlint-disable-next-line unicorn/no-thenable -- no function, so `await` leaves it alone
-  [
-    'transactions',
-    'POST /v1/transaction',
-    {
-      then: [
-        ['GET', NEAR],
-        ['GET', FAR],
-      ],
-    },
-    'nf',
-  ],
+  ['transactions in another shard', 'POST /v1/transaction', reading(FAR), 'f'],
+  ["transactions in the proxy's own shard", 'POST /v1/transaction', reading(NEAR), 'n'],
+  ['requests across shards', 'POST /v1/command', ['MGET', NEAR, FAR], 'nf'],
   ['keys of another shard', `GET /v1/kv/${encodeURIComponent(FAR)}`, null, 'f'],
   ['listings', 'GET /v1/kv?values=true&prefix=%7B', null, 'fn'],
 ] as const)('many HTTP pipelines of %s get all their responses', async ([, line, body, letters]) => {

@@ -8,7 +8,8 @@
 import { createHash } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
 import type { Denial } from '../../store/acl/permissions.ts';
-import type { Call, CommandSpec } from '../../store/command.ts';
+import { type Call, type CommandSpec, mayWrite } from '../../store/command.ts';
+import { conditionCalls } from '../../store/commands/conditions.ts';
 import { queuedLock } from '../../store/commands/lock-arguments.ts';
 import { FOR_USER } from '../../store/commands/on-behalf.ts';
 import { KEY_BYTES_MAX, type Once } from '../../store/replicated/exactly-once.ts';
@@ -20,6 +21,7 @@ import { type Client, isWrite, type Request, unknownToLeader, type Waits } from 
 import { slotsOf } from '../engine/gate.ts';
 import { SEVERAL_SLOTS } from '../../store/slots/keys.ts';
 import { clusterDown } from '../errors.ts';
+import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { isRemote, PROXY_MODE, type Route } from '../routing/router.ts';
 import { crossSlotError } from '../shards/cross-slot.ts';
 import { crossSlotRejection } from '../transactions/planner.ts';
@@ -114,6 +116,21 @@ function onceFor({ request, user, database }: Caller, calls: readonly Call[]): O
   return { kind: 'key', key, fingerprint: hash.digest().toString('latin1', 0, FINGERPRINT_BYTES) };
 }
 
+/** Whether the request changes nothing, although it may go through the log. */
+function isRepeatable(request: Request): boolean {
+  if (request.kind !== 'transaction' || request.once !== null) return !isWrite(request);
+  return request.calls.every((call) => !mayWrite(call) || conditionCalls.has(call.command.name));
+}
+
+/** The limit of a request that {@link isRepeatable}. */
+class RepeatableReply extends ReplyReservation {
+  override readonly coversWrites: boolean = true;
+
+  override tooLong(bytes: number): void {
+    if (bytes <= FORWARDED_REPLY_BYTES_MAX) this.withheld(bytes);
+  }
+}
+
 function hasSameCalls(one: Request, other: Request): boolean {
   if (one.kind === 'command') return other.kind === 'command' && one.args === other.args;
   return one.kind === 'transaction' && other.kind === 'transaction' && one.calls === other.calls;
@@ -122,7 +139,7 @@ function hasSameCalls(one: Request, other: Request): boolean {
 /** A request on its way to the leader, which may be this node. */
 class Submission implements Client, Requester {
   reply: JsonReply;
-  readonly replyLimit: ReplyReservation;
+  readonly replyLimit: RepeatableReply | undefined;
   readonly remoteAddress: string;
   readonly #caller: Caller;
   readonly #request: Request;
@@ -143,10 +160,10 @@ class Submission implements Client, Requester {
 
   constructor(caller: Caller, requestOf: (client: Submission) => Request) {
     this.reply = replyFor(caller);
-    this.replyLimit = new ReplyReservation(caller.memory);
     this.remoteAddress = addressOf(caller.request);
     this.#caller = caller;
     this.#request = { ...requestOf(this), database: caller.database };
+    this.replyLimit = isRepeatable(this.#request) ? new RepeatableReply(caller.memory) : undefined;
   }
 
   get userName(): string {
@@ -161,12 +178,12 @@ class Submission implements Client, Requester {
     if (error !== null) throw HttpError.of(error);
     try {
       await this.#attempt();
-      while (this.#mustRepeat) {
+      while (this.#isTakenBack || this.#withheldBytes > 0) {
         await this.#awaitMemory();
         await this.#attempt();
       }
     } finally {
-      this.replyLimit.release();
+      this.replyLimit?.release();
     }
     if (this.#isUnconfirmed) throw new Unconfirmed();
     return resultOf(this.reply);
@@ -179,18 +196,18 @@ class Submission implements Client, Requester {
     return this.#replied.promise;
   }
 
-  /** Whether the request was not run, or is a read whose reply did not fit into the memory for clients. */
-  get #mustRepeat(): boolean {
-    return this.#isTakenBack || (this.reply.withheldBytes > 0 && !isWrite(this.#request));
+  /** The size of a reply that did not fit into the memory for clients, if the request can run again. */
+  get #withheldBytes(): number {
+    return this.replyLimit === undefined ? 0 : this.replyLimit.withheldBytes + this.reply.withheldBytes;
   }
 
   /** Prepares the next attempt. */
   async #awaitMemory(): Promise<void> {
-    const bytes = this.replyLimit.withheldBytes + this.reply.withheldBytes;
+    const bytes = this.#withheldBytes;
     this.#isTakenBack = false;
     this.reply = replyFor(this.#caller);
     this.#replied = Promise.withResolvers();
-    if (bytes > 0) await this.replyLimit.reserve(bytes);
+    if (bytes > 0) await this.replyLimit?.reserve(bytes);
     if (this.#caller.request.socket.destroyed)
       throw new HttpError(503, 'failed', 'the client has disconnected');
   }
@@ -220,7 +237,7 @@ class Submission implements Client, Requester {
 
   permitted(request: Request): Request {
     // A reply that was fetched, or joined from several shards, has already passed the limit.
-    if (hasSameCalls(request, this.#request) && !isWrite(request)) this.reply.limit = this.replyLimit;
+    if (hasSameCalls(request, this.#request)) this.reply.limit = this.replyLimit ?? null;
     const { users, user, provisionalAt = users.changes } = this.#caller;
     if (provisionalAt === users.changes || this.#hasRun)
       return permittedTo(users.current(user), request, this);

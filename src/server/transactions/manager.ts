@@ -225,10 +225,10 @@ export class Manager {
       this.#count(result);
       if (result.reason === 'finished' || result.reason === 'replied') return result;
       if (result.reason === 'withheld') {
-        // No slot is locked during this wait, and it does not count against the time for retries.
-        const since = this.#clock.monotonic();
+        // This happens once, and no slot is locked meanwhile. The time for retries starts afterwards.
         await options.replies?.reserve();
-        until += this.#clock.monotonic() - since;
+        until = this.#clock.monotonic() + RETRY_MS_MAX;
+        blockedSince = unavailableSince = undefined;
       }
       if (result.reason === 'timeout') {
         const doubled = Math.min(2 * options.timeoutMs, TIMEOUT_FACTOR_MAX * this.#timeoutMs);

@@ -168,8 +168,8 @@ export function callAt(
     const [refused, repeated] = [new Set<number>(), new Set<number>()];
     let watches: readonly Watch[] = [];
     let [open, since] = [asks.length, world.time.now];
-    // Every third length of a pipeline stands for a client that reads its replies slowly.
-    const readsSlowly = way === 'proxy' && asks.length % 3 === 0;
+    // A third of the clients read their replies slowly.
+    const readsSlowly = way === 'proxy' && asks.length > 1 && Math.floor(since) % 3 === 0;
     const takenBack: Request[] = [];
     let readReplies = 0;
     const resubmit = (): void => {
