@@ -1,5 +1,4 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { asIndex, asTerm, EntryType, type Rejection } from '../../raft/types.ts';
 import { Random } from '../../store/base/random.ts';
 import type { Call } from '../../store/command.ts';
 import { deleteListedCommand } from '../../store/commands/prefix-deletion.ts';
@@ -12,96 +11,16 @@ import { call } from '../../store/testing/harness.ts';
 import { ATTEMPT, MOVE } from '../../store/testing/moving.ts';
 import { callOfMessage, callOfPrepare } from '../../store/transactions/calls.ts';
 import type { Message, Prepare } from '../../store/transactions/messages.ts';
-import { Activity } from '../activity/activity.ts';
-import { ManualClock } from '../testing/clock.ts';
+import { EngineNode } from '../testing/engine-node.ts';
 import { RecordingClient, requestOf } from '../testing/requests.ts';
 import { PENDING_BYTES_MAX } from './admission.ts';
 import { BATCH_BYTES_MAX } from './batch.ts';
-import { BlockedClients } from './blocked-clients.ts';
 import { viewOfLock } from './lock-view.ts';
 import { submitNoop } from './read-round.ts';
 import type { Client, Lane } from './request.ts';
-import { Requests } from './requests.ts';
+import type { Requests } from './requests.ts';
 import { RETRY_RESERVATION_MS, RETURN_MS, STALLED_MS, TIMEOUT_MS } from './slot-waits.ts';
-import { StoreEvents } from './store-events.ts';
-
-/** Each event-loop turn takes time, so that a batch does not wait forever for more requests. */
-class TurningClock extends ManualClock {
-  override soon(callback: () => void): void {
-    super.soon(() => ((this.now += 0.01), callback()));
-  }
-}
-
-/** The engine of a node of the shard `main`, which owns all slots. A test commits its entries. */
-class Node {
-  readonly store = new StateMachine();
-  readonly clock = new TurningClock();
-  readonly blocked = new BlockedClients({
-    store: this.store,
-    clock: this.clock,
-    events: new StoreEvents(this.store),
-  });
-  readonly requests: Requests;
-  readonly proposals: Uint8Array[] = [];
-  readonly log: Uint8Array[] = [];
-  readonly rounds: number[] = [];
-  isLeading = true;
-  rejection: Rejection | null = null;
-
-  constructor() {
-    const { store, clock, blocked, proposals } = this;
-    this.requests = new Requests({
-      store,
-      clock,
-      blocked,
-      activity: new Activity(clock),
-      clusterId: 'a',
-      proposer: {
-        time: () => 1_000_000 + clock.now,
-        isLeading: () => this.isLeading,
-        asksForReads: () => false,
-        isDiskBusy: () => false,
-        isDiskFull: () => this.rejection === 'diskFull',
-        entryFormat: () => FORMAT_MAX,
-        propose: (id, payload) => {
-          const reason = this.isLeading ? this.rejection : 'notLeader';
-          if (reason !== null) this.requests.rejected(id, reason);
-          else this.requests.proposed(id, store.appliedIndex + proposals.push(payload), 1);
-        },
-        read: (id) => this.rounds.push(id),
-      },
-    });
-  }
-
-  /** Proposes what was submitted, without committing it. */
-  propose(): void {
-    this.clock.pass(5);
-  }
-
-  apply(payload: Uint8Array): void {
-    this.log.push(payload);
-    const index = asIndex(this.store.appliedIndex + 1);
-    this.requests.apply({ index, term: asTerm(1), type: EntryType.batch, payload });
-  }
-
-  commitOne(): void {
-    const payload = this.proposals.shift();
-    if (payload !== undefined) this.apply(payload);
-  }
-
-  /** Runs until nothing is in flight, and for at least `ms`. */
-  run(ms = 0): void {
-    const until = this.clock.now + ms;
-    for (
-      this.propose();
-      this.proposals.length + this.rounds.length > 0 || this.clock.now < until;
-      this.propose()
-    ) {
-      this.requests.readsReady(this.rounds.splice(0));
-      this.commitOne();
-    }
-  }
-}
+import { SLICE_MS, SLICE_STEPS } from './time-budget.ts';
 
 class ForwardedClient extends RecordingClient {
   readonly order: { isCut: boolean };
@@ -116,10 +35,10 @@ class ForwardedClient extends RecordingClient {
   }
 }
 
-let node: Node;
+let node: EngineNode;
 
 beforeEach(() => {
-  node = new Node();
+  node = new EngineNode();
   node.requests.advanceTime();
   node.run();
   write('CONFIG SET cross-slot-requests no');
@@ -179,6 +98,34 @@ function voteOf({ replies: [vote] }: RecordingClient): string | undefined {
 }
 
 describe('a request for a locked slot', () => {
+  test.each(['log', 'read'] as const)(
+    'runs in a slice of the %s lane if it is slow, like the other waiters',
+    (lane) => {
+      lock('T', 'a');
+      const clients = Array.from({ length: 10 }, () => new RecordingClient());
+      for (const client of clients) {
+        const request = requestOf('SCARD a', client);
+        const run = (): void => void ((node.clock.now += SLICE_MS), client.reply.ok());
+        node.requests.submit(lane, {
+          ...request,
+          command: { ...request.command, run, estimate: () => SLICE_STEPS },
+        });
+      }
+      node.run(100);
+      expect([node.requests.slotWaits.waiting, node.requests.heldRequests]).toEqual([10, 0]);
+      send({ type: 'abort', id: 'T' });
+      const served = (): number => clients.filter(({ replies }) => replies[0] === 'OK').length;
+      const counts = new Set<number>();
+      for (let turn = 0; turn < 100; turn++) {
+        node.propose();
+        counts.add(served());
+        node.commitOne();
+        counts.add(served());
+      }
+      expect([...counts]).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+    },
+  );
+
   test.each(['log', 'read'] as const)('waits in the %s lane, and holds up only its own client', (lane) => {
     lock('T', 'a');
     const waiter = through(lane, new RecordingClient(), 'GET b', 'GET a', 'EXISTS b');
@@ -417,7 +364,7 @@ describe('fairness', () => {
     lock('1', 'a');
     prepare('2', ['a']);
     node.run();
-    const follower = new Node();
+    const follower = new EngineNode();
     follower.isLeading = false;
     for (const payload of node.log) follower.apply(payload);
     const readers = ['GET a', 'DBSIZE', 'MGET a b'].map((line) => {

@@ -19,6 +19,8 @@ import {
 } from './codec.ts';
 import { runForwarded } from './leader.ts';
 import { Forwarder, type ForwarderOptions } from './follower.ts';
+import { OVERDUE_MS, RPC_CALLS, SLOW_RPCS_MAX } from './slow-requests.ts';
+import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { catalogue } from '../commands/table.ts';
 import { FakeEngine, OTHER, SELF } from '../testing/engine.ts';
 import { Users } from '../access/users.ts';
@@ -120,6 +122,104 @@ async function submit(...requests: readonly Request[]): Promise<void> {
   for (const request of requests) forwarder.submit(request);
   await turn();
 }
+
+describe('requests that may be slow', () => {
+  const SLOW = 'SUNIONSTORE all a b';
+  const pipeline = (length: number, from = client): Request[] =>
+    Array.from({ length }, () => command(SLOW, from));
+  const sizes = (): number[] => rpcs.map(({ body }) => decodeRequests(body).length);
+
+  /** Lets the forwarder measure a round trip of `ms`. */
+  async function roundTrip(ms: number): Promise<void> {
+    await submit(command('GET a', new RecordingClient()));
+    now += ms;
+    await run();
+  }
+
+  /** Runs all RPCs, each of which takes `msOf` its number of requests. Returns those numbers. */
+  async function runAll(msOf: (size: number) => number): Promise<number[]> {
+    const all: number[] = [];
+    for (let [size] = sizes(); size !== undefined; [size] = sizes()) {
+      all.push(size);
+      now += msOf(size);
+      await run();
+    }
+    return all;
+  }
+
+  test('share no RPC with the fast requests of other clients, which do not wait for them', async () => {
+    const other = new RecordingClient();
+    await submit(command('SET a 1'), command('SET b 1', other), command('LRANGE l 0 -1'), command('GET a'));
+    expect(sizes()).toEqual([1, 3]);
+    await run();
+    await submit(command('INCR a'), command('GET b', other));
+    rpcs.reverse();
+    await run();
+    expect([other.replies, client.replies]).toEqual([['OK', '1'], []]);
+    await runAll(() => 0);
+    expect(client.replies).toEqual(['OK', '*0', '1', ':2']);
+    expect(forwarder.pendingBytes).toBe(0);
+  });
+
+  test('wait for the earlier requests of their client', async () => {
+    await submit(command('SADD a x'));
+    await submit(command(SLOW));
+    expect(sizes()).toEqual([1]);
+    await runAll(() => 0);
+    expect(client.replies).toEqual([':1', ':1']);
+  });
+
+  test('are sent in growing RPCs while they are fast, also on a slow network', async () => {
+    await roundTrip(300);
+    await submit(...pipeline(100));
+    expect(await runAll(() => 301)).toEqual([1, 4, 16, 64, 15]);
+  });
+
+  test('are sent in RPCs of a bounded time when they are slow', async () => {
+    await roundTrip(0);
+    await submit(...pipeline(9));
+    expect(await runAll((size) => (size * RPC_CALLS.targetMs) / 2)).toEqual([1, 2, 2, 2, 2]);
+  });
+
+  test('overtake an overdue RPC and the clients that queue for the next one', async () => {
+    await roundTrip(0);
+    await submit(...Array.from({ length: 10 }, () => command(SLOW, new RecordingClient())));
+    await submit(command('LRANGE l 0 -1'));
+    expect(sizes()).toEqual([1]);
+    await pass(OVERDUE_MS);
+    rpcs.reverse();
+    await run();
+    expect(client.replies).toHaveLength(1);
+    for (let round = 0; round < 10; round++) await pass(OVERDUE_MS);
+    expect(rpcs).toHaveLength(SLOW_RPCS_MAX);
+  });
+
+  test('share no RPC with a pipeline if they come alone', async () => {
+    await submit(...pipeline(5));
+    await runAll(() => 0);
+    await submit(command('HGETALL h', new RecordingClient()), ...pipeline(5));
+    expect(await runAll(() => 0)).toEqual([1, 5]);
+  });
+
+  test('wait for the next leader, however long they have queued', async () => {
+    await submit(...pipeline(3));
+    now += 2 * LEADER_WAIT_MS;
+    known = null;
+    await run();
+    await pass(LEADER_WAIT_MS / 2);
+    leading = true;
+    await pass(100);
+    expect([client.replies, own.length]).toEqual([[':0'], 2]);
+  });
+
+  test('are rejected in order when the forwarder stops', async () => {
+    await submit(...pipeline(3));
+    forwarder.stop();
+    await turn();
+    expect(client.replies).toEqual(['-UNKNOWN', 'refused', 'refused']);
+    expect(forwarder.pendingBytes).toBe(0);
+  });
+});
 
 test('requests of all clients share one RPC, and those that arrive meanwhile share the next', async () => {
   const other = new RecordingClient();

@@ -56,6 +56,6 @@ export class ManualClock implements Clock {
       this.now = Math.max(this.now, next.at);
       next.callback();
     }
-    this.now = until;
+    this.now = Math.max(this.now, until);
   }
 }

@@ -1,0 +1,303 @@
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import type { DataCommand } from '../../store/command.ts';
+import { FOR_USER } from '../../store/commands/on-behalf.ts';
+import { call } from '../../store/testing/harness.ts';
+import { EngineNode } from '../testing/engine-node.ts';
+import { RecordingClient, requestOf } from '../testing/requests.ts';
+import { PENDING_BYTES_MAX } from './admission.ts';
+import { HEAVY_STEPS } from './backlog.ts';
+import { type Client, type CommandRequest, type Lane, rejectedWith, type Request } from './request.ts';
+import { PAUSE_SHARE, SLICE_MS, SLICE_STEPS } from './time-budget.ts';
+import { CALLS, kindOf, STEPS } from './write-costs.ts';
+
+const WRITE = 'SUNIONSTORE all a b';
+const READ = 'SINTERCARD 2 a b';
+const SLOW: Record<Lane, string> = { log: WRITE, read: READ };
+const LANES = ['log', 'read'] as const;
+
+let node: EngineNode;
+let client: RecordingClient;
+/** The labels of the slow requests, in the order in which they ran. */
+let ran: string[];
+
+beforeEach(() => {
+  node = new EngineNode();
+  node.requests.advanceTime();
+  node.run();
+  client = new RecordingClient();
+  ran = [];
+});
+
+afterEach(() => {
+  slices();
+  expect([node.requests.heldRequests, node.requests.pendingBytes]).toEqual([0, 0]);
+});
+
+interface Cost {
+  readonly ms: number;
+  /** The estimate. */
+  readonly steps: number;
+}
+
+const LONG: Cost = { ms: SLICE_MS, steps: SLICE_STEPS };
+const SHORT: Cost = { ms: 0.001, steps: 100 };
+
+/** Returns a request that advances the clock when it runs. */
+function costing(line: string, { ms, steps }: Cost, from: Client = client, label = ''): CommandRequest {
+  const request = requestOf(line, from);
+  const run: DataCommand['run'] = (context, args, reply) => {
+    node.clock.now += ms;
+    ran.push(label);
+    request.command.run(context, args, reply);
+  };
+  return { ...request, command: { ...request.command, run, estimate: () => steps } };
+}
+
+function submit(lane: Lane, count: number, make: (at: number) => Request): void {
+  for (let at = 0; at < count; at++) node.requests.submit(lane, make(at));
+}
+
+/** Runs the event loop until a slow request has run, or nothing is left. Returns how many ran in that turn. */
+function slice(): number {
+  const before = ran.length;
+  for (let turn = 0; ran.length === before && node.requests.pendingBytes > 0; turn++) {
+    if (turn === 10_000) throw new Error('the requests make no progress');
+    if (node.rounds.length > 0) node.requests.readsReady(node.rounds.splice(0));
+    else if (node.proposals.length > 0) while (node.proposals.length > 0) node.commitOne();
+    else node.clock.pass(0.5);
+  }
+  return ran.length - before;
+}
+
+/** Runs all requests, and returns the size of each slice. */
+function slices(): number[] {
+  const sizes: number[] = [];
+  for (let size = slice(); size > 0; size = slice()) sizes.push(size);
+  return sizes;
+}
+
+describe.each(LANES)('slow requests in the %s lane', (lane) => {
+  const FAST = lane === 'log' ? 'INCR n' : 'EXISTS n';
+
+  test('run one slice at a time', () => {
+    submit(lane, 5, () => costing(SLOW[lane], LONG));
+    expect(slices()).toEqual([1, 1, 1, 1, 1]);
+    expect(client.settledCount).toBe(5);
+  });
+
+  test('run one slice at a time if each comes from another client', () => {
+    submit(lane, 5, () => costing(SLOW[lane], LONG, new RecordingClient()));
+    expect(slices()).toEqual([1, 1, 1, 1, 1]);
+  });
+
+  test('run one slice at a time although their estimate is low', () => {
+    submit(lane, 5, () => costing(SLOW[lane], { ms: SLICE_MS, steps: 0 }));
+    expect(slices()).toEqual([1, 1, 1, 1, 1]);
+  });
+
+  test('pause after a slice, in proportion to its time', () => {
+    submit(lane, 2, () => costing(SLOW[lane], { ...LONG, ms: 500 }));
+    slice();
+    node.clock.pass(500 * PAUSE_SHARE - 1);
+    expect([ran.length, node.requests.heldRequests]).toEqual([1, 1]);
+    node.clock.pass(2);
+    expect(node.requests.heldRequests).toBe(0);
+  });
+
+  test('are overtaken by fast and by light requests of other clients', () => {
+    submit(lane, 20, () => costing(SLOW[lane], LONG, new RecordingClient(), 'heavy'));
+    slice();
+    const other = new RecordingClient();
+    node.requests.submit(lane, requestOf(FAST, other));
+    node.requests.submit(lane, costing(SLOW[lane], { ms: 0, steps: HEAVY_STEPS - 1 }, other, 'light'));
+    slice();
+    expect([ran, other.settledCount]).toEqual([['heavy', 'light'], 2]);
+  });
+
+  test('take turns with those of other clients', () => {
+    const other = new RecordingClient();
+    submit(lane, 5, () => costing(SLOW[lane], LONG, client, 'a'));
+    slice();
+    submit(lane, 2, () => costing(SLOW[lane], LONG, other, 'b'));
+    slices();
+    expect(ran.join('')).toMatch(/^aa?babaa?a$/);
+  });
+
+  test('are not overtaken by later requests of their sender', () => {
+    const order = { isCut: false };
+    const sameRpc = (): Client => ({ reply: client.reply, order, settled() {}, refused() {} });
+    submit(lane, 3, () => costing(SLOW[lane], LONG, sameRpc()));
+    slice();
+    node.requests.submit(lane, rejectedWith('LAST', requestOf(FAST, sameRpc())));
+    slices();
+    expect(client.replies).toEqual([':0', ':0', ':0', '-LAST']);
+  });
+
+  test('are not divided in a transaction', () => {
+    const calls = Array.from({ length: 5 }, () => costing(SLOW[lane], LONG));
+    submit(lane, 2, () => ({ kind: 'transaction', client, calls, watches: [], once: null }));
+    expect(slices()).toEqual([5, 5]);
+  });
+
+  test('are checked against the permissions at the time of their slice', () => {
+    let isDenied = false;
+    const user = Object.assign(client, {
+      permitted: (request: Request) => (isDenied ? rejectedWith('NOPERM', request) : request),
+    });
+    submit(lane, 3, () => costing(SLOW[lane], LONG, user));
+    slice();
+    isDenied = true;
+    slices();
+    expect(client.replies).toEqual([':0', '-NOPERM', '-NOPERM']);
+  });
+
+  test('are dropped if they would block, and their client has left meanwhile', () => {
+    submit(lane, 2, () => costing(SLOW[lane], LONG));
+    const line = lane === 'log' ? 'BLMPOP 0 1 list LEFT' : 'XREAD BLOCK 0 STREAMS s 0';
+    const waits = { again: false, starts: () => false, nothingYet() {} };
+    node.requests.submit(lane, { ...costing(line, LONG, new RecordingClient(), 'left'), waits });
+    slices();
+    expect(ran).not.toContain('left');
+  });
+
+  test('count as pending, but leave room for the requests that overtake them', () => {
+    const large = `${SLOW[lane]}${'b'.repeat(PENDING_BYTES_MAX / 16)}`;
+    submit(lane, 17, () => costing(large, LONG));
+    slice();
+    submit(lane, 1, () => costing(large, LONG));
+    const other = new RecordingClient();
+    node.requests.submit(lane, requestOf(`${FAST}${'n'.repeat(PENDING_BYTES_MAX / 16)}`, other));
+    slices();
+    expect(client.replies.filter((reply) => reply === '-BUSY')).toHaveLength(2);
+    expect(other.replies).not.toContain('-BUSY');
+  });
+
+  test('need no slice if their client is going to postpone them', () => {
+    const congested = Object.assign(client, { postpones: () => true });
+    submit(lane, 5, () => costing(SLOW[lane], LONG, congested));
+    expect(slices()).toEqual([5]);
+  });
+});
+
+describe('slices of writes', () => {
+  test('leave a pipeline of fast commands in one entry', () => {
+    submit('log', 2000, (at) => requestOf(at % 2 === 0 ? 'SET k v' : 'GET k', client));
+    node.run();
+    expect([client.settledCounts, node.requests.heldRequests]).toEqual([[2000], 0]);
+  });
+
+  test('include the reads between the writes', () => {
+    submit('log', 6, (at) => (at % 2 === 0 ? requestOf('INCR n', client) : costing(READ, LONG)));
+    expect(slices()).toEqual([1, 1, 1]);
+    expect(client.replies).toEqual([':1', ':0', ':2', ':0', ':3', ':0']);
+  });
+
+  test('grow while they are fast, and start small again after a while', () => {
+    const pipeline = (count: number): number[] => (
+      submit('log', count, () => costing(WRITE, SHORT)), slices()
+    );
+    expect(pipeline(2500)).toEqual([1, 4, 16, 64, 256, 1024, 1024, 111]);
+    expect(pipeline(100)).toEqual([100]);
+    node.clock.pass(CALLS.validMs + 1);
+    expect(pipeline(5)).toEqual([1, 4]);
+  });
+
+  test('grow up to a limit if the estimate is too high', () => {
+    submit('log', 53, () => costing(WRITE, { ...SHORT, steps: STEPS.max / 16 }));
+    expect(slices()).toEqual([1, 4, 16, 16, 16]);
+  });
+
+  test('shrink to the measured time', () => {
+    submit('log', 13, (at) => costing(WRITE, at === 0 ? SHORT : { ...SHORT, ms: SLICE_MS / 2 }));
+    expect(slices()).toEqual([1, 4, 2, 2, 2, 2]);
+  });
+
+  test('follow the estimate when a command that was fast meets large keys', () => {
+    submit('log', 100, () => costing(WRITE, SHORT));
+    slices();
+    submit('log', 3, () => costing(WRITE, LONG));
+    expect(slices()).toEqual([1, 1, 1]);
+  });
+
+  test('do not grow from the time of other commands or scripts', () => {
+    submit('log', 100, () => costing('EVAL return(1) 0', SHORT));
+    slices();
+    submit('log', 3, () => costing('EVAL return(2) 0', { ...SHORT, ms: SLICE_MS }));
+    expect(slices()).toEqual([1, 1, 1]);
+  });
+
+  test('do not grow from reads that were not run', () => {
+    const denied = Object.assign(new RecordingClient(), {
+      permitted: (request: Request) => rejectedWith('NOPERM', request),
+    });
+    submit('log', 30, () => costing(READ, SHORT, denied));
+    slices();
+    submit('log', 3, () => costing(READ, { ...SHORT, ms: SLICE_MS }));
+    expect(slices()).toEqual([1, 1, 1]);
+  });
+
+  test('grow for fast scripts that are all different', () => {
+    submit('log', 21, (at) => costing(`EVAL return(${at}) 0`, SHORT));
+    expect(slices()).toEqual([1, 4, 16]);
+  });
+
+  test('recognize a script that runs on behalf of a user', () => {
+    const request = requestOf('EVAL return(1) 0');
+    expect(kindOf({ ...request, ...call(FOR_USER.writing, 'ann', ...request.args) })).toBe(kindOf(request));
+  });
+
+  test('are rejected in order when the leadership is lost, and the next term starts with none', () => {
+    submit('log', 3, () => costing(WRITE, LONG));
+    node.propose();
+    node.requests.leadershipLost();
+    expect(client.replies).toEqual(['-UNKNOWN', 'refused', 'refused']);
+    node.proposals.length = 0;
+    submit('log', 1, () => costing(WRITE, LONG));
+    expect(slices()).toEqual([1]);
+  });
+
+  test('do not wait for a slice that a full disk holds up', () => {
+    const other = new RecordingClient();
+    submit('log', 1, () => costing(WRITE, LONG));
+    submit('log', 2, () => costing(WRITE, LONG, other));
+    node.propose();
+    node.rejection = 'diskFull';
+    node.requests.flush();
+    node.propose();
+    expect([client.replies, other.replies]).toEqual([[], ['-OOM', '-OOM']]);
+  });
+});
+
+describe('slices of reads', () => {
+  test('span the batches that are confirmed together', () => {
+    for (let batch = 0; batch < 3; batch++) {
+      submit('read', 2, () => costing(READ, { ...LONG, ms: SLICE_MS / 3 + 1 }, new RecordingClient()));
+      node.propose();
+    }
+    expect(node.rounds).toHaveLength(3);
+    expect(slices()).toEqual([3, 3]);
+  });
+
+  test('do not follow a long entry in the same turn', () => {
+    submit('log', 1, () => costing(WRITE, LONG));
+    submit('read', 1, () => costing(READ, LONG, new RecordingClient()));
+    node.propose();
+    node.commitOne();
+    node.requests.readsReady(node.rounds.splice(0));
+    expect(ran).toHaveLength(1);
+  });
+
+  test('hold any number of short reads', () => {
+    submit('read', 2000, () => costing(READ, SHORT));
+    expect(slices()).toEqual([2000]);
+  });
+
+  test('are rejected before a later read of their client whose round has failed', () => {
+    submit('read', 3, () => costing(READ, LONG));
+    slice();
+    node.requests.submit('read', { kind: 'text', client, write() {}, refused: () => client.reply.ok() });
+    node.requests.flush();
+    node.requests.readsFailed(node.rounds.splice(0), 'notLeader');
+    expect(client.replies).toEqual([':0', 'refused', 'refused', 'OK']);
+  });
+});
