@@ -404,6 +404,7 @@ describe('a node that is not the leader', () => {
       ['GET foo', '-MOVED 12182 127.0.0.1:7002'],
       ['SET {foo}a 1', '-MOVED 12182 127.0.0.1:7002'],
       ['MGET foo bar', '-MOVED 12182 127.0.0.1:7002'],
+      ['SORT foo', '-MOVED 12182 127.0.0.1:7002'],
       ['WATCH foo', '-MOVED 12182 127.0.0.1:7002'],
       ['PING', '+PONG'],
       ['CLUSTER KEYSLOT foo', ':12182'],
@@ -962,6 +963,21 @@ describe('limits', () => {
     for (let at = 0; at < count; at += 1) expect((await redis.through(reply)) === reply).toBe(true);
     await redis.expect('+PONG', ':1');
     expect(calls()).toBe(count);
+  });
+
+  test('a cutover counts requests that wait for a slice as an open pipeline', () => {
+    expect(port.arePipelinesOpen()).toBe(false);
+    engine.heldRequests = 1;
+    expect(port.arePipelinesOpen()).toBe(true);
+  });
+
+  test('SORT without STORE takes the read lane, but a follower redirects it even after READONLY', async () => {
+    await redis.exchange(['SORT foo', '*0']);
+    await redis.exchange(['MULTI', '+OK'], ['SORT foo', '+QUEUED'], ['EXEC', '*1\r\n*0']);
+    expect(engine.taken.map(({ lane }) => lane)).toEqual(['read', 'read']);
+    engine.leading = false;
+    engine.leader = OTHER;
+    await redis.exchange(['READONLY', '+OK'], ['SORT foo', '-MOVED 12182 127.0.0.1:7002']);
   });
 
   test('stops reading from a client that keeps sending while the engine does not reply', async () => {
