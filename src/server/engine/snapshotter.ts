@@ -279,7 +279,7 @@ export class Snapshotter {
 
   /** How much of the snapshot in progress should be written by now. */
   get #paceBytes(): number {
-    return WRITE_SPEED_FACTOR * this.#bytesSince + SLICE_BYTES_PER_APPLY_MS * this.#applyMsSince;
+    return WRITE_SPEED_FACTOR * this.#bytesSince + SLICE_BYTES_PER_APPLY_MS * Math.floor(this.#applyMsSince);
   }
 
   /** Returns null when the snapshot was aborted. Removes an unfinished file. */
