@@ -142,6 +142,8 @@ export class Host implements Process {
   restoring: SnapshotMeta | null = null;
   /** The slow entry or read that the process is running, with its start by the node's own clock. */
   running: { readonly startedAt: number; readonly until: number; readonly isEntry: boolean } | null = null;
+  /** Number of `applyMore` events that are being processed or are due. */
+  applySteps = 0;
   /** Whether the node sends messages while it is busy. Over TLS it does not. */
   sendsWhileBusy = true;
   savingSnapshot = false;
@@ -531,7 +533,14 @@ export class Cluster {
     const { entry, hasMore } = effect;
     const slow = entry.type === EntryType.batch ? this.slowEntries.get(proposalOf(entry)) : undefined;
     if (slow !== undefined) this.runSlowly(host, slow.ms * host.random.between(1, SLOWNESS_MAX));
-    else if (hasMore) this.step(host, { type: 'applyMore', now: this.clock(host) });
+    else if (hasMore) this.applyMore(host);
+  }
+
+  /** Applies a backlog in a loop, because recursion would overflow the stack. */
+  private applyMore(host: Host): void {
+    if (host.applySteps++ > 0) return;
+    for (; host.applySteps > 0; host.applySteps--)
+      if (host.running === null) this.step(host, { type: 'applyMore', now: this.clock(host) });
   }
 
   /** Blocks the process for `ms`. Meanwhile it only sends the messages of a busy node. */
