@@ -255,6 +255,7 @@ class Server {
       shardDifferences: () => this.#shards?.settingDifferences() ?? [],
     });
     meter.onProgress = driver.whileBusy;
+    meter.onStepLimit = driver.activity.stopped;
     this.#users.attach(driver);
     api.attach(driver, store, wal.identity.clusterId);
     const forwarder = new Forwarder({

@@ -11,7 +11,7 @@
  * them. The step limit is a replicated setting. The writes and the reads of a transaction each have the whole
  * limit, because followers may not run the reads.
  */
-import { meter, RequestStopped } from './base/meter.ts';
+import { meter, RequestStopped, type StopReason } from './base/meter.ts';
 import type { DataCommand } from './command.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { ReplyBuffer } from './recording.ts';
@@ -285,7 +285,9 @@ export class ReadBudget {
     this.#into?.truncate(this.#start);
     if (!(error instanceof RequestStopped)) throw error;
     if (error.reason === 'work')
-      reply.error(`${stoppedAfter(this.#stepsMax)}. Read less in one request, ${RAISE_LIMIT}`);
+      reply.error(
+        reportStop('work', `${stoppedAfter(this.#stepsMax)}. Read less in one request, ${RAISE_LIMIT}`),
+      );
     else
       reply.error(`${needsMore(this.#bytes)}. Read less in one request, or give the node ${LARGER_MEMORY}`);
   }
@@ -309,7 +311,8 @@ export function isOverBudget(error: string): boolean {
   return error.startsWith('OOM ') && error.endsWith(LARGER_MEMORY);
 }
 
-/** Whether this is the error reply to a request or a script that was stopped at its step limit. */
-export function isOverStepLimit(error: string): boolean {
-  return error.startsWith('ERR ') && error.endsWith('-step-limit.');
+/** Returns the error reply to an aborted request, after reporting it to the host if a step limit is the cause. */
+export function reportStop(reason: StopReason, error: string): string {
+  if (reason === 'work' || reason === 'steps') meter.onStepLimit(error);
+  return error;
 }

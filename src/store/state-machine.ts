@@ -27,6 +27,7 @@ import {
   needsStepLimit,
   ReadBudget,
   REQUEST_BYTES_MAX,
+  reportStop,
   requestBytes,
   stepLimitOf,
   UNLIMITED,
@@ -271,7 +272,7 @@ export class StateMachine extends StoreState {
     const isOutcome = error.reason === 'work' || error.reason === 'steps' || error.reason === 'script';
     this.#written = isOutcome ? written + 1 : written;
     if (!isOutcome) this.writes.rejections += 1;
-    reply.error(this.#writeBudget.errorOf(error));
+    reply.error(reportStop(error.reason, this.#writeBudget.errorOf(error)));
     return error;
   }
 

@@ -1,7 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest';
 import { applyWrite } from './apply-batch.ts';
 import { meter, PROGRESS_STEPS } from './base/meter.ts';
-import { isOverStepLimit } from './budget.ts';
 import type { Call } from './command.ts';
 import { tooNew } from './encoding/logged.ts';
 import { FORMAT_MAX, FORMAT_WITH_BUDGETS } from './entry-format.ts';
@@ -155,13 +154,8 @@ describe('a script', () => {
     const harness = newHarness();
     harness.run('CONFIG', 'SET', 'script-step-limit', '1000000', 'request-step-limit', '0');
     const reply = harness.run('EVAL', "for i = 1, 10 do redis.call('LREM', 'list', 1, 'none') end", '0');
-    expect(isOverStepLimit((reply as Error).message)).toBe(true);
     expect(String(reply)).toContain('script-step-limit');
   });
-});
-
-test('only the errors of the step limits are recognized as such', () => {
-  expect([STOPPED, READ_STOPPED, 'ERR syntax error'].map(isOverStepLimit)).toEqual([true, true, false]);
 });
 
 test.each([

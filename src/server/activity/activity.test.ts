@@ -22,6 +22,39 @@ beforeEach(async () => {
   two = await connectTo(port);
 });
 
+test('a transaction of many fast commands that stalls the node is logged and counted once', () => {
+  let now = 0;
+  const warnings: unknown[] = [];
+  const logger = { warn: (fields: unknown) => void warnings.push(fields) };
+  const activity = new Activity({ monotonic: () => now, wall: () => 0 }, logger);
+  activity.configure((name) => (name === 'slowlog-log-slower-than' ? 10_000 : 128));
+  const args = ['LREM', 'list', '1', 'secret'];
+  const calls = Array.from({ length: 600 }, () => ({ command: dataCommandOf(args)!, args }));
+  const caller = { remoteAddress: '10.0.0.7:5000', name: 'reports', userName: 'ann' };
+  activity.begin();
+  activity.transactionStarts();
+  for (const { command } of calls) {
+    activity.starts(command);
+    now += 1;
+    activity.ran(args, caller);
+  }
+  activity.transactionRan(calls, caller);
+  activity.end();
+  activity.stalls.addEntry(7, 600);
+  expect(warnings).toEqual([
+    {
+      topic: 'stall',
+      command: 'EXEC (600 LREM)',
+      address: '10.0.0.7:5000',
+      name: 'reports',
+      user: 'ann',
+      ms: 600,
+    },
+  ]);
+  expect(activity.stalls).toMatchObject({ count: 1, seconds: 0.6, stoppedRequests: 0 });
+  expect(activity.slowLog.entries).toMatchObject([{ args: ['EXEC', '(600 LREM)'], microseconds: 600_000 }]);
+});
+
 describe('SLOWLOG', () => {
   test('records slow commands, truncated and without passwords', async () => {
     one.request('CONFIG SET slowlog-log-slower-than 0', 'CLIENT SETNAME me', 'SLOWLOG RESET');

@@ -4,10 +4,11 @@
  * ```
  * requests := format:u8  count  request*      2: requests and idempotency identifiers have users
  *                                             3: requests and their watches have databases
- *                                             4: requests have limits for their replies
- * request  := head:u8  name  asker  limits  body      head and name as in the store's `batch.ts`; format 1: no asker
+ *                                             4: requests have limits for their replies, and origins
+ * request  := head:u8  name  asker  limits  origin  body      head and name as in the store's `batch.ts`; format 1: no asker
  *   asker                 := user  index  doubtful:u8  database    see `writeUser` and {@link Sender}
  *   limits                := previous  replyBytesMax               see `reply-limits.ts`
+ *   origin                := 0 | 1 arguments       the client's address and name, if it may be slow
  *   command     (kind 1) := arguments
  *   transaction (kind 2) := watches  count  arguments*
  *   watch       (kind 3) := arguments                     the keys
@@ -38,7 +39,7 @@ import { withoutOwner } from '../../store/commands/on-behalf.ts';
 import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../../store/entry-format.ts';
 import type { Wait } from '../../store/context.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
-import type { Request } from '../engine/request.ts';
+import { type Request, slowCallsOf } from '../engine/request.ts';
 import { type ClientLimits, FORMAT_WITH_REPLY_LIMITS, LimitWriter, readLimits } from './reply-limits.ts';
 
 const FORMAT_VERSION = 1;
@@ -62,6 +63,8 @@ const OUTCOME = {
   postponed: 9,
   measured: 10,
 } as const;
+const NO_ORIGIN: readonly string[] = [];
+const NAME_BYTES_MAX = 128;
 const BUFFER_BYTES = 16 * 1024;
 
 /** A request that can be forwarded: one that needs the leader. */
@@ -86,6 +89,8 @@ export type DecodedRequest = {
   readonly sender: Sender | null;
   readonly database: number;
   readonly limits: ClientLimits | null;
+  /** The address and the name of the client, for SLOWLOG and the log. May be empty. */
+  readonly origin: readonly string[];
 } & (
   | {
       readonly kind: 'command';
@@ -148,7 +153,9 @@ export function encodeRequests(
     writer.varint(appliedIndex);
     writer.byte(client.doubtful === true ? 1 : 0);
     if (format >= FORMAT_WITH_DATABASES) writer.varint(database);
-    limits?.write(writer, request);
+    if (limits === null) return;
+    limits.write(writer, request);
+    writeOrigin(writer, request);
   };
   for (const request of requests) {
     switch (request.kind) {
@@ -183,26 +190,57 @@ export function decodeRequests(bytes: Uint8Array): DecodedRequest[] {
     const sender = version === FORMAT_VERSION ? null : readSender(reader);
     const database = format >= FORMAT_WITH_DATABASES ? readDatabase(reader) : 0;
     const limits = version >= FORMAT_VERSION_WITH_LIMITS ? readLimits(reader) : null;
+    const origin = version >= FORMAT_VERSION_WITH_LIMITS ? readOrigin(reader) : NO_ORIGIN;
     switch (head & ~ONCE_BITS) {
       case KIND.command:
-        return { kind: 'command', sender, database, limits, once, args: readArguments(reader), waits: 'no' };
+        return {
+          kind: 'command',
+          sender,
+          database,
+          limits,
+          origin,
+          once,
+          args: readArguments(reader),
+          waits: 'no',
+        };
       case KIND.waiting: {
         const waits = reader.byte('whether a client waits') === 0 ? 'may' : 'again';
-        return { kind: 'command', sender, database, limits, once, args: readArguments(reader), waits };
+        return {
+          kind: 'command',
+          sender,
+          database,
+          limits,
+          origin,
+          once,
+          args: readArguments(reader),
+          waits,
+        };
       }
       case KIND.transaction: {
         const watches = readWatches(reader, format);
         const calls: string[][] = [];
         for (let left = reader.count('the number of calls', 2); left > 0; left--)
           calls.push(readArguments(reader));
-        return { kind: 'transaction', sender, database, limits, once, watches, calls };
+        return { kind: 'transaction', sender, database, limits, origin, once, watches, calls };
       }
       case KIND.watch:
-        return { kind: 'watch', sender, database, limits, keys: readArguments(reader) };
+        return { kind: 'watch', sender, database, limits, origin, keys: readArguments(reader) };
       default:
         return reader.fail(`corrupt forwarded request: unknown type ${head}`);
     }
   });
+}
+
+function writeOrigin(writer: ByteWriter, request: Request): void {
+  const { client } = request;
+  const mayStall = request.kind === 'transaction' || slowCallsOf(request) > 0;
+  writer.byte(mayStall ? 1 : 0);
+  if (mayStall)
+    writeArguments(writer, [client.remoteAddress ?? '', (client.name ?? '').slice(0, NAME_BYTES_MAX)]);
+}
+
+function readOrigin(reader: ByteReader): readonly string[] {
+  return reader.byte('whether a request has an origin') === 0 ? NO_ORIGIN : readArguments(reader);
 }
 
 function readSender(reader: ByteReader): Sender | null {

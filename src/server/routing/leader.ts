@@ -64,7 +64,7 @@ export async function runForwarded(
     deletedAt,
     done,
   };
-  const clients = arrived.map(({ sender }) => new ForwardedClient(rpc, users, sender));
+  const clients = arrived.map((each) => new ForwardedClient(rpc, users, each));
   const requests = arrived.map((each, at) => requestOf(each, clients[at] as ForwardedClient));
   // All requests take one lane, so they run in order.
   const lastWrite = requests.findLastIndex(isWrite);
@@ -129,6 +129,7 @@ class ForwardedClient implements Client, Requester {
   readonly #rpc: RpcState;
   readonly #users: KnownUsers;
   readonly #sender: Sender | null;
+  readonly #origin: readonly string[];
   #user: User | undefined;
   /** Whether this request comes after all writes of the RPC. */
   afterWrites = false;
@@ -142,12 +143,24 @@ class ForwardedClient implements Client, Requester {
   /** The outcome if it is not a reply. */
   #outcome: Outcome | null = null;
 
-  /** `sender`: see {@link DecodedRequest}. */
-  constructor(rpc: RpcState, users: KnownUsers, sender: Sender | null) {
+  constructor(rpc: RpcState, users: KnownUsers, { sender, origin }: DecodedRequest) {
+    this.#origin = origin;
     this.#rpc = rpc;
     this.#users = users;
     this.#sender = sender;
     this.#user = sender === null ? undefined : users.get(sender.user);
+  }
+
+  get remoteAddress(): string {
+    return this.#origin[0] ?? '';
+  }
+
+  get name(): string {
+    return this.#origin[1] ?? '';
+  }
+
+  get userName(): string | undefined {
+    return this.#sender?.user;
   }
 
   postpones(request: Request): boolean {

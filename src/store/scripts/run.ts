@@ -1,4 +1,5 @@
 /** Runs a script or a function for a client. Shared by EVAL and FCALL. */
+import { reportStop } from '../budget.ts';
 import { type Context, inputOf } from '../context.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, followsRedis8 } from '../entry-format.ts';
 import { OUT_OF_MEMORY, rejectWith } from '../errors.ts';
@@ -86,7 +87,7 @@ function stopped(context: Context, stop: RequestStopped, wrote: boolean): string
   const isSetting = reason === 'steps' && format >= FORMAT_WITH_BUDGETS;
   const remedy = `Do less in one call${isSetting ? ', or raise script-step-limit' : ''}.`;
   if (canRollBack) throw new RequestStopped(reason, 0, `${text}; not applied. ${remedy}`);
-  return `${text}${wrote ? '; what it wrote before stays written' : ''}. ${remedy}`;
+  return reportStop(reason, `${text}${wrote ? '; what it wrote before stays written' : ''}. ${remedy}`);
 }
 
 const recording = new Recording();
