@@ -1,6 +1,6 @@
 /**
- * Upgrades from the previous release and back, in each order and with each load. For work on a release; takes
- * some minutes.
+ * Upgrades from the first and the previous release and back, in each order and with each load. For work on a
+ * release; takes some minutes.
  *
  *   npm run test:upgrade -- [--seed 1]
  */
@@ -9,11 +9,13 @@ import { PreviousRelease } from './release.ts';
 import { upgrade } from './run.ts';
 
 await soak({ seed: 1 }, async ({ seed }) => {
-  await using before = await PreviousRelease.checkOut();
-  for (const load of ['random', 'checked'] as const) {
-    for (const leader of ['first', 'last'] as const) {
-      console.log(`the leader ${leader}, ${load} commands`);
-      await upgrade({ before, leader, load, seed, say: (line) => console.log(`  ${line}`) });
+  for (const release of ['0.5.0', '0.1.0'] as const) {
+    await using before = await PreviousRelease.checkOut(release);
+    for (const load of ['random', 'checked'] as const) {
+      for (const leader of ['first', 'last'] as const) {
+        console.log(`release ${release}, the leader ${leader}, ${load} commands`);
+        await upgrade({ before, leader, load, seed, say: (line) => console.log(`  ${line}`) });
+      }
     }
   }
 });

@@ -12,6 +12,7 @@ import { run } from '../support/processes.ts';
 const RELEASES = {
   '0.1.0': 'bde0d11d82bca559c90088055011a62823f195da',
   '0.4.0': '9dbfbaa3523af27f8e6b8391072523f122e39dd9',
+  '0.5.0': 'f3ea7845048f722e48ed22a35dd6fbdd259e0dde',
 } as const;
 const ROOT = resolve(import.meta.dirname, '../..');
 

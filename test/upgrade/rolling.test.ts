@@ -8,6 +8,6 @@ const TIMEOUT_MS = 300_000;
 test('a cluster under load is upgraded, rolled back, upgraded again and finalized', {
   timeout: TIMEOUT_MS,
 }, async () => {
-  await using before = await PreviousRelease.checkOut();
+  await using before = await PreviousRelease.checkOut('0.5.0');
   await upgrade({ before, leader: 'first', load: 'checked' });
 });
