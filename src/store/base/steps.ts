@@ -7,7 +7,8 @@ import { meter } from './meter.ts';
 
 /** Running a command, apart from what it visits. */
 const COMMAND_STEPS = 500;
-const ARGUMENT_STEPS = 40;
+/** Any argument may be a key. Charging for lookups here keeps the meter out of GET and SET. */
+const ARGUMENT_STEPS = 250;
 /** Passing over an element in a loop. */
 export const VISIT_STEPS = 40;
 /** Adding an element to a list, an array or a tree at a known position. */

@@ -27,7 +27,7 @@ import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { ELEMENT_OVERHEAD_BYTES } from '../types/collection.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { rebuiltValues } from '../estimate.ts';
-import { APPEND_STEPS, sortSteps, sortWithProgress, VISIT_STEPS } from '../base/steps.ts';
+import { APPEND_STEPS, keySteps, sortSteps, sortWithProgress, VISIT_STEPS } from '../base/steps.ts';
 
 // --- Options -----------------------------------------------------------------------------------------------
 
@@ -122,7 +122,9 @@ function lookUp({ keyspace, now }: Context, pattern: Pattern, element: string): 
       const { before, after } = pattern;
       // The key name would exceed the maximum string length, so the key cannot exist.
       if (before.length + element.length + after.length > MAX_STRING_BYTES) return undefined;
-      const value = keyspace.get(before + element + after, now)?.value;
+      const key = before + element + after;
+      meter.work(2 * keySteps(key));
+      const value = keyspace.get(key, now)?.value;
       if (value === undefined) return undefined;
       let text: string | undefined;
       if (pattern.field !== null) text = value instanceof Hash ? value.get(pattern.field, now) : undefined;

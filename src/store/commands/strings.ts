@@ -28,6 +28,8 @@ import { compares, type Comparison, COMPARISON_USAGE, COMPARISONS, isComparison 
 import { leaseArgument, requireRoomForKeys } from './lease-argument.ts';
 import { integerArgument, optionAmong } from './option-reader.ts';
 import { growsTo, indexRange } from '../estimate.ts';
+import { keySteps } from '../base/steps.ts';
+import { meter } from '../base/meter.ts';
 
 /** Replies with the value or the null bulk; for another type replies WRONGTYPE and returns false. */
 function replyValue(entry: Entry | undefined, reply: ReplyWriter): boolean {
@@ -261,7 +263,11 @@ const runMGet: Run = (context, args, reply) => {
 };
 
 function setPairs(context: Context, args: readonly string[]): void {
-  for (let at = 1; at < args.length; at += 2) set(context, args[at] ?? '', args[at + 1] ?? '');
+  for (let at = 1; at < args.length; at += 2) {
+    const key = args[at] ?? '';
+    meter.work(2 * keySteps(key));
+    set(context, key, args[at + 1] ?? '');
+  }
 }
 
 const runMSet: Run = (context, args, reply) => {
@@ -294,6 +300,7 @@ const runMSetEx: Run = (context, args, reply) => {
     if (!isMet(context, keyspace.getForWrite(args[at] ?? '', now), options)) return reply.integer(0);
   for (let at = 2; at < end; at += 2) {
     const key = args[at] ?? '';
+    meter.work(2 * keySteps(key));
     const kept = options.ttlFlag ? keyspace.getForWrite(key, now) : undefined;
     const value = args[at + 1] ?? '';
     if (expiresAt > now) {

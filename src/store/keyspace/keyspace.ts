@@ -207,7 +207,6 @@ export class Keyspace {
 
   /** Like `find`, but counts as an access. For commands that read the value. */
   get(key: string, now: number): Entry | undefined {
-    meter.work(keySteps(key));
     const entry = this.find(key, now);
     if (entry === undefined) this.usage.misses++;
     else {
@@ -238,7 +237,6 @@ export class Keyspace {
 
   /** As `get`, and removes the key if it has expired. For writes. */
   getForWrite(key: string, now: number): Entry | undefined {
-    meter.work(keySteps(key));
     const entry = this.peek(key);
     if (entry === undefined) return undefined;
     if (!isExpired(entry, now)) {
@@ -277,7 +275,6 @@ export class Keyspace {
    * key's entry. `known`: the entry, if the caller has it already.
    */
   set(key: string, value: Value, expiresAt: number, known?: Entry, lease = 0): Entry {
-    meter.work(3 * keySteps(key));
     const hash = known === undefined || this.#views.length > 0 ? fnv1a(key) : 0;
     let entry = known ?? this.#table.get(key, hash);
     if (!this.#common.undo.isOpen) meter.turnOff();

@@ -33,6 +33,7 @@ import { parseDatabase, withOneDatabase } from '../commands/databases.ts';
 import { noReply, type ReplyWriter } from '../reply.ts';
 import { isCallLocked, SLOT_LOCKED } from '../transactions/slot-locks.ts';
 import { scriptOnlyCalls } from './waits.ts';
+import { commandSteps } from '../base/steps.ts';
 
 /** Restrictions on one run of a script. */
 export interface ScriptLimits {
@@ -264,6 +265,7 @@ export class ScriptCalls implements ScriptHost {
     if (command.write) this.#wrote = true;
     this.#context.extraSteps = 0;
     const { left, steps } = meter;
+    meter.work(commandSteps(args));
     // The store may retain the arguments, which are copies made from the interpreter's memory.
     for (let at = 1; at < args.length; at++) meter.charge(stringBytes((args[at] ?? '').length));
     runCommand(command.name === 'select' ? SELECT : command, this.#context, args, reply);
