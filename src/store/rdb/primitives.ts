@@ -13,7 +13,7 @@ import { type Integer, parseInteger } from '../base/integer.ts';
 import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { compress, decompress } from './lzf.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
-import { APPEND_STEPS, VISIT_STEPS } from '../base/steps.ts';
+import { APPEND_STEPS } from '../base/steps.ts';
 
 const ENCODED = 0xc0;
 export const COMPRESSED = 0xc3;
@@ -27,6 +27,8 @@ const INTEGER_CHARACTERS_MAX = 11;
  */
 const UNCOMPRESSED_BYTES_MAX = 20;
 const SAVED_BYTES_MIN = 4;
+/** Steps to compress one byte. */
+const COMPRESSION_STEPS = 20;
 /**
  * Unlike Redis, kvorum does not compress longer strings, because compression blocks the node for up to 25 ms
  * per megabyte.
@@ -195,7 +197,7 @@ function writeNumber(writer: ByteWriter, number: number): void {
 
 /** Writes a string that is not the decimal form of an integer. */
 export function writeBlob(writer: ByteWriter, bytes: Buffer): void {
-  meter.progress(VISIT_STEPS * bytes.length);
+  if (isCompressible(bytes)) meter.work(COMPRESSION_STEPS * bytes.length);
   const compressed = isCompressible(bytes) ? compress(bytes, bytes.length - SAVED_BYTES_MIN) : null;
   if (compressed !== null) {
     writer.byte(COMPRESSED);
