@@ -57,7 +57,7 @@ function submit(lane: Lane, count: number, make: (at: number) => Request): void 
   for (let at = 0; at < count; at++) node.requests.submit(lane, make(at));
 }
 
-/** Runs the event loop until a slow request has run, or nothing is left. Returns how many ran in that turn. */
+/** Runs until a slow request has run, or nothing is left. Returns how many ran in that turn. */
 function slice(): number {
   const before = ran.length;
   for (let turn = 0; ran.length === before && node.requests.pendingBytes > 0; turn++) {

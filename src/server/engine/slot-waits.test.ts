@@ -3,10 +3,8 @@ import { Random } from '../../store/base/random.ts';
 import type { Call } from '../../store/command.ts';
 import { deleteListedCommand } from '../../store/commands/prefix-deletion.ts';
 import { callOfChange } from '../../store/commands/shards.ts';
-import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { ALL_SLOTS, joined } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { StateMachine } from '../../store/state-machine.ts';
 import { call } from '../../store/testing/harness.ts';
 import { ATTEMPT, MOVE } from '../../store/testing/moving.ts';
 import { callOfMessage, callOfPrepare } from '../../store/transactions/calls.ts';
@@ -105,7 +103,10 @@ describe('a request for a locked slot', () => {
       const clients = Array.from({ length: 10 }, () => new RecordingClient());
       for (const client of clients) {
         const request = requestOf('SCARD a', client);
-        const run = (): void => void ((node.clock.now += SLICE_MS), client.reply.ok());
+        const run = (): void => {
+          node.clock.now += SLICE_MS;
+          client.reply.ok();
+        };
         node.requests.submit(lane, {
           ...request,
           command: { ...request.command, run, estimate: () => SLICE_STEPS },
