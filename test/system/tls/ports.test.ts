@@ -239,7 +239,7 @@ describe.runIf(hasTool('openssl'))('a node with TLS', () => {
         return once(secure, 'data');
       });
       const started = (): number =>
-        emit.mock.calls.filter(([event]) => String(event) === 'connection').length;
+        emit.mock.calls.filter(([event]: readonly unknown[]) => event === 'connection').length;
       expect(await mostPerTurn(started, sockets.length)).toBe(HANDSHAKES_PER_TURN);
       for (const received of await Promise.all(replies)) expect(String(received)).toContain(reply);
     },
