@@ -3,7 +3,7 @@ import { commandTable } from '../../src/server/commands/table.ts';
 import type { CommandSpec } from '../../src/store/command.ts';
 import type { Random } from '../sim/random.ts';
 import { CALL_NUMBER, generate, type Limits } from './arguments.ts';
-import { range, type Request, type Source } from './data.ts';
+import { range, type Request, type Source, TAG } from './data.ts';
 
 /** Commands that are not sent, because they stop the node or its leadership. */
 const NOT_SENT: ReadonlySet<string> = new Set(['shutdown', 'failover']);
@@ -66,7 +66,12 @@ export function numbered(args: Request, call: number): Request {
   );
 }
 
-function abbreviated(args: Request): string {
+/** Moves the keys that a request creates from any shard into the slot of the sources. */
+export function inOneSlot(args: Request): Request {
+  return args.map((arg) => (/^out[\d:]/.test(arg) ? TAG + arg : arg));
+}
+
+export function abbreviated(args: Request): string {
   const shown = (arg: string): string =>
     arg.length <= 200 ? JSON.stringify(arg) : `${JSON.stringify(arg.slice(0, 30))}…(${arg.length} bytes)`;
   if (args.length <= 14) return args.map(shown).join(' ');
@@ -78,6 +83,7 @@ export function caseOf(
   command: CommandSpec,
   sources: readonly Source[],
   limits: Limits,
+  isSharded: boolean,
 ): Case {
   let form = random.pick<Case['form']>([
     'alone',
@@ -91,7 +97,8 @@ export function caseOf(
   ]);
   const bytes =
     form === 'alone' && random.chance(0.5) ? limits.bytes : Math.ceil(random.spread(30, limits.bytes));
-  const { args, work } = generate(random, command, sources, { bytes, work: limits.work });
+  const { args: anywhere, work } = generate(random, command, sources, { bytes, work: limits.work });
+  const args = isSharded && (form === 'script' || random.chance(0.5)) ? inOneSlot(anywhere) : anywhere;
   if (form === 'script' && (args.length > SCRIPT_ARGUMENTS_MAX || command.flags.includes('noscript')))
     form = 'transaction';
   const size = args.reduce((sum, arg) => sum + arg.length + 8, 0);
@@ -109,7 +116,7 @@ export function caseOf(
     pipeline: () => [repeated()],
     connections: () => repeated().map((request) => [request]),
     transaction: () => [[['MULTI'], ...repeated(), ['EXEC']]],
-    script: () => [[['EVAL', repeatingScript(calls, random.chance(0.5)), '0', ...args]]],
+    script: () => [[['EVAL', repeatingScript(calls, random.chance(0.5)), '1', TAG, ...args]]],
   }[form]();
   return { command, form, connections, description: `${form} × ${calls}: ${abbreviated(args)}` };
 }

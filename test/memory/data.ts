@@ -9,9 +9,11 @@ export type Request = readonly string[];
 /** Values of this size leave the largest part of V8's pages unused. */
 export const WIDE_BYTES = 88_000;
 /** Approximate memory of a tiny element. */
-const ELEMENT_BYTES = 100;
+export const ELEMENT_BYTES = 100;
 const BATCH_BYTES = 1024 * 1024;
 
+/** The hash tag of sources. Its slot is in the last of a few shards, which a proxy has to forward to. */
+export const TAG = '{a}';
 export const GROUP = 'g';
 export const CONSUMER = 'c';
 
@@ -97,12 +99,19 @@ const ADD: Readonly<Record<string, Add>> = {
 
 export const TYPES: readonly string[] = Object.keys(ADD);
 
+/** The type of a source whose elements are keys, which start with its `key`. */
+export const KEYSPACE = 'keyspace';
+
+const addKeys: Add = ({ key }, indexes) => [
+  ['MSET', ...indexes.flatMap((index) => [`${key}:${index}`, '1'])],
+];
+
 /** Yields pipelines that replace the key of a source. */
 export function* building(source: Source): Generator<Request[]> {
   yield [['DEL', source.key]];
   const batch = Math.floor(BATCH_BYTES / bytesPerElement(source));
   for (let from = 0; from < source.elements; from += batch)
-    yield ADD[source.type]!(
+    yield (source.type === KEYSPACE ? addKeys : ADD[source.type]!)(
       source,
       range(Math.min(batch, source.elements - from), (index) => from + index),
     );

@@ -1,15 +1,30 @@
 /**
- * Sends every command with arguments that maximise its memory, and checks that no node exits, exceeds its
- * memory, differs from the others or fails to restart.
+ * Sends every command with arguments that maximise its memory or its time.
  *
- *   npm run test:memory -- [--minutes 5 | --rounds 1] [--nodes 3] [--memory 256mb] [--seed 1] [--round 1]
+ *   npm run test:memory -- [--minutes 5 | --rounds 1] [--round 1] [--sample 20] [--report-resident]
+ *   npm run test:memory -- --time [--commands zunion,json] [--sample 20]
  *
- * `--verbose` reports each request.
+ * The first form checks that no node exits, exceeds its memory, differs from the others or fails to restart.
+ * `--round` starts at the round that a failure names, and `--sample` shortens each round to that many cases.
  * `--report-resident` only reports peak resident memory, for small nodes (docs/reference/memory.md).
- * Without `--memory`, the nodes have default settings. `--round` starts at the round that a failure names.
+ *
+ * The second form checks that no pipeline or transaction stalls the cluster: see `time-search.ts`.
+ * `--commands` selects commands by name or group, and `--sample` takes a random subset of that size.
+ *
+ * Both accept these options:
+ *
+ *   --seed 1
+ *   --nodes 3            of each shard
+ *   --shards 1           with several, requests go through a proxy
+ *   --elements 1000000   the size of a large key
+ *   --memory 256mb       without it, the nodes have their default limit
+ *   --heartbeat 500      long, so that a busy machine causes no elections; a node's default is 100
+ *   --verbose            reports each request
  */
 import { forMinutes, soak } from '../support/soak.ts';
-import { run } from './run.ts';
+import { MemorySearch } from './memory-search.ts';
+import { runSearch } from './search.ts';
+import { selectCommands, TimeSearch } from './time-search.ts';
 
 function bytesOf(size: string): number {
   const [, number, unit] = /^(\d+)(mb|gb)$/i.exec(size) ?? [];
@@ -20,21 +35,44 @@ function bytesOf(size: string): number {
 
 await soak(
   {
+    seed: 1,
+    nodes: 3,
+    shards: 1,
+    memory: '',
+    heartbeat: 500,
+    verbose: false,
     minutes: 5,
     rounds: Infinity,
-    nodes: 3,
-    memory: '',
-    seed: 1,
     round: 1,
     'report-resident': false,
-    verbose: false,
+    time: false,
+    commands: '',
+    sample: Infinity,
+    elements: 1_000_000,
   },
-  ({ minutes, memory, round, 'report-resident': reportsResident, ...flags }) =>
-    run({
-      ...flags,
+  (flags) => {
+    const { seed, nodes, shards, memory, heartbeat, verbose, time, elements, rounds } = flags;
+    const topology = {
+      nodes,
+      shards,
+      heartbeatMs: heartbeat,
       memoryBytes: memory === '' ? null : bytesOf(memory),
-      limitsResident: !reportsResident,
-      firstRound: round,
-      shouldContinue: forMinutes(flags.rounds < Infinity ? Infinity : minutes),
-    }),
+      limitsResident: !time && !flags['report-resident'],
+    };
+    if (time) {
+      const commands = selectCommands(flags.commands, flags.sample, seed);
+      return runSearch(topology, (started) => new TimeSearch(started, { seed, commands, elements, verbose }));
+    }
+    const shouldContinue = forMinutes(rounds < Infinity ? Infinity : flags.minutes);
+    const options = {
+      seed,
+      firstRound: flags.round,
+      rounds,
+      elements,
+      sample: flags.sample,
+      shouldContinue,
+      verbose,
+    };
+    return runSearch(topology, (started) => new MemorySearch(started, options));
+  },
 );

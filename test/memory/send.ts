@@ -16,6 +16,7 @@ export interface Replies {
 
 /** Uses a new connection, so that no request affects later ones. Resolves when the node has closed it. */
 export function sendDiscarding(port: number, requests: readonly Request[]): Promise<Replies> {
+  const encoded = Buffer.from([...requests, ['QUIT']].map(encode).join(''), 'latin1');
   return new Promise((resolve, reject) => {
     const socket = connect({ host: '127.0.0.1', port, noDelay: true });
     let [head, tail, bytes] = ['', '', 0];
@@ -34,6 +35,6 @@ export function sendDiscarding(port: number, requests: readonly Request[]): Prom
       const error = tail.split('\r\n').findLast((line) => /^-[A-Z]/.test(line));
       resolve({ first: head.split('\r\n', 1)[0]!, error, bytes });
     });
-    socket.write([...requests, ['QUIT']].map(encode).join(''), 'latin1');
+    socket.write(encoded);
   });
 }

@@ -8,24 +8,23 @@
  */
 import type { CommandSpec } from '../../src/store/command.ts';
 import { Random } from '../sim/random.ts';
-import { SoakError } from '../support/soak.ts';
-import { generate, lease, KNOWN_SCRIPT, type Limits, USER } from './arguments.ts';
+import { call } from '../support/resp-client.ts';
+import { generate, type Limits } from './arguments.ts';
 import { caseOf, COMMANDS, NEVER_SUCCEED, numbered } from './cases.ts';
-import { building, bulkFiller, FILLERS, type Request, type Source, sourceOf, TYPES } from './data.ts';
-import { Nodes } from './nodes.ts';
-import { FUNCTION, LIBRARY, library } from './payloads.ts';
+import { building, bulkFiller, ELEMENT_BYTES, FILLERS, type Source, sourceOf, TAG, TYPES } from './data.ts';
+import type { Nodes } from './nodes.ts';
+import { deleteResults, grantLease, PREPARE, RESET, type Search } from './search.ts';
 
 export interface Options {
   readonly seed: number;
-  readonly nodes: number;
-  /** The memory limit of each node; null for the default. */
-  readonly memoryBytes: number | null;
-  /** Whether the run fails when a node's resident memory exceeds `memoryBytes`. */
-  readonly limitsResident: boolean;
   readonly firstRound: number;
   /** The search ends after this many rounds, or as soon as `shouldContinue` returns false. */
   readonly rounds: number;
   readonly shouldContinue: () => boolean;
+  /** The most elements of a source. */
+  readonly elements: number;
+  /** The most cases of a round. */
+  readonly sample: number;
   /** Report each request, not only each round. */
   readonly verbose: boolean;
 }
@@ -42,38 +41,11 @@ const SMALL: Limits = { bytes: 40, work: 20 };
 const ATTEMPTS_MAX = 300;
 const CASES_OF_TYPE = 40;
 const OTHER_CASES = 10;
-const REQUESTS_SHOWN = 12;
 
-const RESET: readonly Request[] = [
-  ['FLUSHALL'],
-  ['SCRIPT', 'FLUSH'],
-  ['FUNCTION', 'FLUSH'],
-  ['ACL', 'DELUSER', USER],
-];
-/** Creates the things other than keys that arguments name. */
-const PREPARE: readonly Request[] = [
-  ['SCRIPT', 'LOAD', KNOWN_SCRIPT],
-  ['FUNCTION', 'LOAD', 'REPLACE', library(LIBRARY, FUNCTION)],
-  ['ACL', 'SETUSER', USER, 'on', 'nopass'],
-];
-
-/** Rejects with a report if a check fails. The directories and logs of the nodes are kept then. */
-export async function run(options: Options): Promise<void> {
-  const nodes = await Nodes.start(options.nodes, options.memoryBytes, options.limitsResident);
-  const search = new Search(nodes, options);
-  try {
-    await search.run();
-  } catch (error) {
-    await nodes.cluster.killAll();
-    throw new SoakError(search.report(error), { cause: error });
-  }
-  await nodes.cluster.stop();
-}
-
-class Search {
+export class MemorySearch implements Search {
   readonly #nodes: Nodes;
   readonly #options: Options;
-  readonly #recent: string[] = [];
+  readonly recent: string[] = [];
   #stage = 'the first pass';
   #cases = 0;
   #slowest = { ms: 0, description: '' };
@@ -88,28 +60,25 @@ class Search {
     const nodes = this.#nodes;
     const { limit } = await this.#memory();
     if (limit > DATA_BYTES_MAX) await nodes.call([['CONFIG', 'SET', 'maxmemory', String(DATA_BYTES_MAX)]]);
-    if (firstRound === 1) await this.#callEveryCommand(Random.of(seed, 'first pass'));
+    // Some commands can't succeed with shards, and the first pass only tests the generator.
+    if (firstRound === 1 && !nodes.isSharded) await this.#callEveryCommand(Random.of(seed, 'first pass'));
     const types = Random.of(seed, 'types').shuffled(TYPES);
     let round = firstRound;
     do await this.#round(round, types[round % types.length]!, Math.min(limit, DATA_BYTES_MAX));
     while (++round < firstRound + rounds && shouldContinue());
     this.#stage = 'the last restarts';
-    for (const from of ['log', 'snapshot'] as const)
-      for (const node of nodes.all) await nodes.restart(node, from);
+    // A sample is meant to be short, and its rounds have restarted a node each.
+    if (this.#options.sample === Infinity)
+      for (const from of ['log', 'snapshot'] as const)
+        for (const node of nodes.all) await nodes.restart(node, from);
     console.log(
       `seed ${seed}: ${this.#cases} cases passed, at most ${nodes.peakMib} MiB resident, ${nodes.peakWithFilesMib} with Node's executable`,
     );
     console.log(`slowest, with ${Math.round(this.#slowest.ms)} ms: ${this.#slowest.description}`);
   }
 
-  report(error: unknown): string {
-    // The cause comes last, where a truncated log still shows it.
-    return [
-      'the last requests:',
-      ...this.#recent.slice(-REQUESTS_SHOWN).map((line) => `  ${line}`),
-      `directories and logs: ${this.#nodes.cluster.root}`,
-      `seed ${this.#options.seed}, ${this.#stage}: ${error instanceof Error ? error.message : String(error)}`,
-    ].join('\n');
+  get position(): string {
+    return `seed ${this.#options.seed}, ${this.#stage}`;
   }
 
   async #callEveryCommand(random: Random): Promise<void> {
@@ -139,9 +108,9 @@ class Search {
     // OBJECT FREQ and OBJECT IDLETIME need different policies.
     const policy = ['CONFIG', 'SET', 'maxmemory-policy', random.pick(['noeviction', 'allkeys-lfu'])];
     await this.#nodes.call([['FLUSHALL'], policy, ...PREPARE, ...[...building(source)].flat()]);
-    if (command.group === 'lock' || command.name === 'set') await this.#grantLease();
+    if (command.group === 'lock' || command.name === 'set') await grantLease(this.#nodes);
     const args = numbered(generate(random, command, [source], SMALL).args, 0);
-    this.#recent.push(JSON.stringify(args));
+    this.recent.push(JSON.stringify(args));
     const { first } = await this.#nodes.send([args]);
     return first.startsWith('-') ? `${JSON.stringify(args)} ${first}` : null;
   }
@@ -150,17 +119,22 @@ class Search {
     const nodes = this.#nodes;
     const random = Random.of(this.#options.seed, `round ${round}`);
     const shape = random.pick(['integers', 'words', 'wide'] as const);
-    const bytes = Math.min(SOURCE_BYTES_MAX, limit / 2) * random.pick([0.05, 0.2, 1]);
-    const sources = [sourceOf(type, 'large', shape, bytes), sourceOf(type, 'medium', shape, bytes / 30)];
+    const bytes =
+      Math.min(SOURCE_BYTES_MAX, limit / 2, this.#options.elements * ELEMENT_BYTES) *
+      random.pick([0.05, 0.2, 1]);
+    const sources = [
+      sourceOf(type, `${TAG}large`, shape, bytes),
+      sourceOf(type, `${TAG}medium`, shape, bytes / 30),
+    ];
     const policy = random.pick(['noeviction', 'noeviction', 'allkeys-lru', 'volatile-ttl']);
     const filler = random.chance(0.6) ? random.pick(Object.keys(FILLERS)) : null;
     const level = random.pick([0.8, 0.95, 1.1]);
     const state = filler === null ? 'empty' : `filled to ${Math.round(100 * level)} % with ${filler}`;
     this.#stage = `round ${round} (${type} of ${sources[0]!.elements} ${shape}, ${state}, ${policy})`;
-    this.#recent.push('(building the sources and filling the node)');
+    this.recent.push('(building the sources and filling the node)');
 
     await nodes.call([...RESET, ['CONFIG', 'SET', 'maxmemory-policy', policy], ...PREPARE]);
-    await this.#grantLease();
+    await grantLease(this.#nodes);
     const sizes = new Map<Source, number>();
     for (const source of sources) sizes.set(source, await this.#build(source));
     if (filler !== null) await this.#fill(Random.of(round, 'filler'), filler, level * limit);
@@ -175,11 +149,13 @@ class Search {
     ]);
     // A flush comes last, so that the other commands find the node full.
     const flushes = ({ name }: CommandSpec): number => Number(/^(?:flush|swapdb)/.test(name));
-    for (const command of commands.sort((one, other) => flushes(one) - flushes(other))) {
+    for (const command of commands
+      .slice(0, this.#options.sample)
+      .sort((one, other) => flushes(one) - flushes(other))) {
       if (!this.#options.shouldContinue()) break;
       await this.#sendCase(random, command, sources);
       // Otherwise the results of one request would leave no memory for all later ones.
-      if (random.chance(0.7)) await this.#deleteResults();
+      if (random.chance(0.7)) await deleteResults(nodes);
       for (const [source, size] of sizes) {
         const now = await this.#sizeOf(source);
         if (now < size / 2 || now > size * 2) await this.#build(source);
@@ -189,39 +165,25 @@ class Search {
     await nodes.compare();
     const from = random.pick(['log', 'snapshot'] as const);
     const node = random.pick(nodes.all);
-    this.#recent.push(`(restarting ${node.id} from its ${from})`);
+    this.recent.push(`(restarting ${nodes.nameOf(node)} from its ${from})`);
     await nodes.restart(node, from);
-    console.log(`${this.#stage}: ${node.id} restarted from its ${from}; at most ${nodes.peakMib} MiB so far`);
+    console.log(
+      `${this.#stage}: ${nodes.nameOf(node)} restarted from its ${from}; at most ${nodes.peakMib} MiB so far`,
+    );
   }
 
   async #sendCase(random: Random, command: CommandSpec, sources: readonly Source[]): Promise<void> {
-    const { connections, description } = caseOf(random, command, sources, LIMITS);
-    this.#recent.push(description);
+    const { connections, description } = caseOf(random, command, sources, LIMITS, this.#nodes.isSharded);
+    this.recent.push(description);
     const start = performance.now();
     const [replies] = await Promise.all(connections.map((requests) => this.#nodes.send(requests)));
     const ms = performance.now() - start;
     const outcome = `${Math.round(ms)} ms, ${replies?.bytes} bytes ${replies?.error?.slice(0, 100) ?? ''}`;
-    this.#recent.splice(-1, 1, `${description} → ${outcome}`);
-    if (this.#options.verbose) console.log(`  ${this.#recent.at(-1)}`);
+    this.recent.splice(-1, 1, `${description} → ${outcome}`);
+    if (this.#options.verbose) console.log(`  ${this.recent.at(-1)}`);
     if (ms > this.#slowest.ms) this.#slowest = { ms, description };
     this.#cases++;
     this.#nodes.check();
-  }
-
-  async #grantLease(): Promise<void> {
-    const [id] = await this.#nodes.call([['KVORUM.LEASE', 'GRANT', '3600000']]);
-    if (typeof id === 'number') lease.id = String(id);
-  }
-
-  async #deleteResults(): Promise<void> {
-    await this.#nodes.call([['SELECT', '1'], ['FLUSHDB']]);
-    for (let cursor = ''; cursor !== '0'; ) {
-      const [reply] = await this.#nodes.call([['SCAN', cursor || '0', 'MATCH', 'out*', 'COUNT', '50000']]);
-      if (!Array.isArray(reply)) return;
-      const [next, keys] = reply as [string, string[]];
-      if (keys.length > 0) await this.#nodes.call([['DEL', ...keys]]);
-      cursor = next;
-    }
   }
 
   /** Returns the size of the source, which is incomplete if the node is full. */
@@ -249,11 +211,11 @@ class Search {
     }
   }
 
-  /** Bytes of keys and values. */
+  /** Bytes of keys and values in the fullest shard. */
   async #memory(): Promise<{ used: number; limit: number }> {
-    const [info] = await this.#nodes.call([['INFO', 'memory']]);
+    const infos = await Promise.all(this.#nodes.leaders.map((node) => call<string>(node, 'INFO', 'memory')));
     const field = (name: string): number =>
-      Number(new RegExp(`^${name}:(\\d+)`, 'm').exec(info as string)?.[1]);
+      Math.max(...infos.map((info) => Number(new RegExp(`^${name}:(\\d+)`, 'm').exec(info)?.[1])));
     return { used: field('used_memory_dataset'), limit: field('maxmemory') };
   }
 }
