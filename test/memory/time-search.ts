@@ -9,7 +9,6 @@
  * Garbage collection or a snapshot can prolong any request, so a time counts only if a second run confirms
  * it.
  */
-import { isOverStepLimit } from '../../src/store/budget.ts';
 import type { CommandSpec } from '../../src/store/command.ts';
 import { Random } from '../sim/random.ts';
 import { type Measurement, measure } from './bystander.ts';
@@ -173,7 +172,7 @@ export class TimeSearch implements Search {
       const found = await this.#withCalls(fixture, profile, calls, (requests) =>
         this.#withLowLimit(() => this.#measure(profile, 'transaction', [['MULTI'], ...requests, ['EXEC']])),
       );
-      const isStopped = isOverStepLimit(found.error?.slice(1) ?? '');
+      const isStopped = found.error?.includes(LIMIT_SETTING) === true;
       this.#hasRolledBack ||= isStopped && !command.flags.includes('readonly');
       // Restoring a source would hide a difference between the nodes.
       if (this.#hasRolledBack && (await fixture.changed()).length > 0) await this.#compare();
