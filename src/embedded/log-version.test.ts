@@ -36,6 +36,16 @@ test.each<[string, number, (store: Store) => unknown]>([
     (store) => store.execute(['EVAL', "redis.call('BLPOP', 'l', 0) redis.call('SET', 'a', 2)", 0]),
   ],
   [
+    'a script that exceeds the step limit of version 8',
+    9,
+    (store) => {
+      // Older versions charge each call for the whole bitmap.
+      store.execute(['SETBIT', 'bits', 2 ** 27, 1]);
+      const script = "for i = 1, 300 do redis.call('BITCOUNT', 'bits', 0, 0) end redis.call('SET', 'a', 2)";
+      return store.execute(['EVAL', script, 0]);
+    },
+  ],
+  [
     'a function and a snapshot',
     6,
     (store) => {

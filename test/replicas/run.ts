@@ -20,6 +20,8 @@ import { replicatedGroups } from './commands.ts';
 import { compare, differences } from './digests.ts';
 import { type Caller, play, type Request, type Scene, unruly } from './scenes.ts';
 
+const SCRIPT_STEPS = '200000000';
+
 export interface Options {
   readonly seed: number;
   /** Called before each round with the number of finished rounds. */
@@ -47,6 +49,10 @@ export async function run({ seed, shouldContinue, scenes = SCENES, say = () => {
   const replicas = new Replicas(cluster, groups, seed, scenes, say);
   let rounds = 0;
   try {
+    // Endless scripts run on every node and in every replay.
+    await retryTransient(async () =>
+      call(await cluster.leader(), 'CONFIG', 'SET', 'script-step-limit', SCRIPT_STEPS),
+    );
     for (; shouldContinue(rounds); rounds += 1) await replicas.round(rounds);
   } catch (error) {
     const text = await replicas.explain(error, rounds);
