@@ -12,6 +12,7 @@
  * | slot migration | `mover.ts`, `chunk-source.ts`, `pause-budget.ts` |
  * | replicating users and settings to all shards | `common.ts` |
  * | proxy mode | `shard-proxy.ts`, `shard-client.ts`, `fan-out.ts`, `remote-keys.ts` |
+ * | backpressure and memory limits at a proxy | `relay.ts`, `buffered-reply.ts`, `../reply-limit.ts` |
  * | transactions across shards | `transactions.ts`, `participants.ts`, `../transactions/` |
  * | copying scripts and sessions to all shards | `script-copier.ts`, `sessions.ts` |
  * | leases and locks | `lease-sync.ts`, `lease-commands.ts` |
