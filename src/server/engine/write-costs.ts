@@ -22,7 +22,7 @@ export const CALLS: AdaptiveLimitOptions = { min: 1, max: SLICE_SHARES, targetMs
 /** `max` bounds the time of a slice whose calls suddenly take as long as estimated. */
 export const STEPS: AdaptiveLimitOptions = {
   min: SLICE_STEPS,
-  max: 256 * SLICE_STEPS,
+  max: 512 * SLICE_STEPS,
   targetMs: SLICE_MS,
   validMs: 250,
 };

@@ -181,10 +181,14 @@ describe('requests that may be slow', () => {
     expect(await runAll((size) => (size * RPC_CALLS.targetMs) / 2)).toEqual([1, 2, 2, 2, 2]);
   });
 
-  test('overtake an overdue RPC and the clients that queue for the next one', async () => {
+  test.each([
+    ['they came last', SLOW, 0],
+    ['they are another command', 'LRANGE l 0 -1', 10],
+  ])('overtake an overdue RPC and the clients that queue for the next if %s', async (_, line, later) => {
+    const others = (length: number): Request[] =>
+      Array.from({ length }, () => command(SLOW, new RecordingClient()));
     await roundTrip(0);
-    await submit(...Array.from({ length: 10 }, () => command(SLOW, new RecordingClient())));
-    await submit(command('LRANGE l 0 -1'));
+    await submit(...others(10), command(line), ...others(later));
     expect(sizes()).toEqual([1]);
     await pass(OVERDUE_MS);
     rpcs.reverse();

@@ -10,6 +10,7 @@ import { AdaptiveLimit, type AdaptiveLimitOptions } from '../engine/adaptive-lim
 import { BATCH_BYTES_MAX } from '../engine/batch.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { type Client, type Request, slowCallsOf } from '../engine/request.ts';
+import { kindOf } from '../engine/write-costs.ts';
 
 /** Maximum number of requests in one RPC. */
 export const RPC_REQUESTS_MAX = 4_096;
@@ -35,6 +36,8 @@ export interface QueuedRequest {
 
 interface ClientQueue {
   requests: QueuedRequest[];
+  /** The kind of the first slow request. */
+  readonly kind: string;
   /** The slow calls that were added. */
   calls: number;
   /** Whether earlier requests are in an RPC. */
@@ -77,7 +80,8 @@ export class SlowRequests {
     for (const { request } of waiting) {
       if (slowCallsOf(request) === 0 || queues.has(request.client)) continue;
       busy ??= new Set(inFlight.map((each) => each.request.client));
-      if (!busy.has(request.client)) queues.set(request.client, { requests: [], calls: 0, isBusy: false });
+      if (busy.has(request.client)) continue;
+      queues.set(request.client, { requests: [], kind: kindOf(request), calls: 0, isBusy: false });
     }
     if (queues.size === 0) return waiting;
     return waiting.filter((queued) => {
@@ -122,9 +126,13 @@ export class SlowRequests {
 
   /** Returns the clients that may share the next RPC, in the order of their turns. */
   #readyClients(): [Client, ClientQueue][] {
-    const ready = [...this.#queues].filter(([, { isBusy }]) => !isBusy);
+    const queues = [...this.#queues];
+    const idle = queues.filter(([, { isBusy }]) => !isBusy);
+    const overdueKinds = new Set(queues.flatMap(([, { isBusy, kind }]) => (isBusy ? [kind] : [])));
+    const ofOtherKinds = idle.filter(([, { kind }]) => !overdueKinds.has(kind));
+    const ready = ofOtherKinds.length > 0 ? ofOtherKinds : idle;
     // The first RPC serves those who have waited longest. The others are for clients who would otherwise wait
-    // for all of them, although their request may well be short.
+    // for all of them, although their request may well be short: other commands and newcomers first.
     if (this.#inFlight.size > 0) ready.reverse().sort(([, one], [, other]) => one.calls - other.calls);
     const isPipeline = ([, { calls }]: [Client, ClientQueue]): boolean => calls > 1;
     const [first] = ready;
