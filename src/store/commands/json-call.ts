@@ -172,6 +172,6 @@ export function jsonCommandsOf(rows: readonly JsonRow[]): readonly DataCommand[]
 /** Wildcards, descents, filters, slices and unions. Only a path with one of them can match several values. */
 const MATCHES_SEVERAL = /^[$.].*(?:[*?:,]|\.\.)|^\.\./s;
 
-const jsonEstimate: Estimate = (command, args, keyspace) =>
+export const jsonEstimate: Estimate = (command, args, keyspace) =>
   parsedArguments(command, args, keyspace) +
   (args.some((arg) => MATCHES_SEVERAL.test(arg)) ? rebuiltValues(command, args, keyspace) : 0);

@@ -24,6 +24,7 @@ import {
   ARRAY,
   type JsonCall,
   jsonCommandsOf,
+  jsonEstimate,
   type JsonRun,
   type Kind,
   NO_DOCUMENT,
@@ -38,6 +39,7 @@ import {
 import { formatted, parseReplyFormat, type ReplyFormat, writeFormatted } from './json-format.ts';
 import { optionAmong } from './option-reader.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
+import { withPattern } from '../estimate.ts';
 
 /** Memory used per match when only its value is kept. */
 const KEPT_BYTES = 16;
@@ -206,6 +208,8 @@ const atPath = { flags, arity: -2, arityMax: 3, usage: '<key> [<path>]' } as con
 export const jsonReadCommands: readonly DataCommand[] = jsonCommandsOf([
   {
     name: 'json.get',
+    // Like a pattern, the text of INDENT, NEWLINE or SPACE adds its length to each value.
+    estimate: withPattern(2, jsonEstimate),
     flags,
     arity: -2,
     usage:

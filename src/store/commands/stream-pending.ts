@@ -244,6 +244,8 @@ const runXclaim: Run = (context, args, reply) => {
 /** Number of pending entries that XAUTOCLAIM scans per entry that it may claim. */
 const ATTEMPTS_PER_ENTRY = 10;
 const AUTOCLAIM_COUNT_DEFAULT = 100;
+/** The estimate for that many entries. */
+const AUTOCLAIM_STEPS_DEFAULT = 500_000;
 /** Redis's limit on COUNT: the number of 16-byte IDs whose total size fits in a signed 64-bit integer. */
 const AUTOCLAIM_COUNT_MAX = 2n ** 59n - 1n;
 
@@ -330,7 +332,7 @@ export const streamPendingCommands: readonly DataCommand[] = commandsOf('stream'
   {
     ...shared,
     name: 'xautoclaim',
-    estimate: limitedBy('count', 1, () => 0),
+    estimate: limitedBy('count', 1, () => AUTOCLAIM_STEPS_DEFAULT),
     arity: -6,
     flags: ['write', 'fast'],
     keyUse: 'RW delete',

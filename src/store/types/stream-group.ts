@@ -167,7 +167,7 @@ export class StreamGroup {
     if (removed === undefined) return undefined;
     const { size } = removed.pending;
     removed.pending.visit(0, size, (pending) => {
-      meter.work(searchSteps(this.#pending.size));
+      meter.work(this.#changeSteps);
       this.#pending.delete(pending);
       this.#byDelivery?.delete(pending);
     });
