@@ -311,7 +311,9 @@ export function isOverBudget(error: string): boolean {
   return error.startsWith('OOM ') && error.endsWith(LARGER_MEMORY);
 }
 
-/** Returns the error reply to an aborted request, after reporting it to the host if a step limit is the cause. */
+/**
+ * Returns the error reply to an aborted request, after reporting it to the host if a step limit is the cause.
+ */
 export function reportStop(reason: StopReason, error: string): string {
   if (reason === 'work' || reason === 'steps') meter.onStepLimit(error);
   return error;
