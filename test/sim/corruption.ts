@@ -95,6 +95,8 @@ function canSpare(cluster: Cluster, host: Host): boolean {
   const believed = cluster.hosts.some((other) => {
     const role = other.node?.role;
     if (role?.name !== 'leader') return false;
+    // A busy leader is about to read the replies that have arrived in the meantime.
+    if (other.running !== null) return true;
     const contact = role.progress.get(host.id)?.lastContact ?? Number.NEGATIVE_INFINITY;
     return cluster.clock(other) - contact < cluster.options.electionMs;
   });
