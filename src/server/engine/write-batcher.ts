@@ -27,15 +27,7 @@ import { EntryWaits } from './entry-waits.ts';
 import { LeaseClock } from './lease-clock.ts';
 import { lingers } from './lock-view.ts';
 import type { QueueContext } from './queue-context.ts';
-import {
-  type CommandRequest,
-  estimatedStepsOf,
-  inOneDatabase,
-  isRetry,
-  isWrite,
-  type Request,
-  sizeOf,
-} from './request.ts';
+import { type CommandRequest, inOneDatabase, isRetry, isWrite, type Request, sizeOf } from './request.ts';
 import type { LockChanges } from './slot-locks.ts';
 import { encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
 import { WriteSlices } from './write-slices.ts';
@@ -322,8 +314,9 @@ export class WriteBatcher {
     batch.term = term;
     batch.sentAt = this.#proposedAt = this.#context.clock.monotonic();
     this.#inFlight.push(batch);
+    if (batch.slice === null) return 0;
     let steps = 0;
-    for (const request of batch.requests) steps += estimatedStepsOf(request, this.#context.store.databases);
+    for (const usage of batch.slice.usage.values()) steps += usage.steps;
     return steps;
   }
 
