@@ -13,12 +13,9 @@ import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
 import { bytesOf, isString } from '../types/value.ts';
 import { meter } from '../base/meter.ts';
-import type { Recording } from '../recording.ts';
 
 const READ_STEPS = 1000;
 const WRITE_STEPS = 3000;
-/** Cost of passing one argument or one element of a reply between Lua and the store. */
-export const WORD_STEPS = 64;
 /** The ratio between the defaults of `script-step-limit` in log formats 9 and 8. */
 const RISE_MAX = 4;
 /** Cost of visiting one key in a keyspace scan, or one element of a collection. */
@@ -35,11 +32,6 @@ type ScriptSteps = NonNullable<DataCommand['scriptSteps']>;
 /** The constant cost of a call. */
 export function stepsOf({ write }: DataCommand): number {
   return write ? WRITE_STEPS : READ_STEPS;
-}
-
-/** The cost of passing a reply to the script. */
-export function replySteps({ length, bytes }: Recording): number {
-  return length * WORD_STEPS + (bytes >> 2);
 }
 
 /**

@@ -8,7 +8,7 @@ import { Recording } from '../../recording.ts';
 import { sha1 } from '../sha1.ts';
 import { SCRIPT_FLAGS, type RegisteredFunction, type ScriptFlag, type ScriptHost } from '../host.ts';
 import { shortestText } from '../../base/double.ts';
-import { replySteps, WORD_STEPS } from '../costs.ts';
+import { replySteps, WORD_STEPS } from '../reply-steps.ts';
 
 /**
  * Cost of reading one argument or converting one value of a reply. For the cost of commands, see `costs.ts`.
