@@ -48,7 +48,7 @@ async function expectReport(send: () => Promise<unknown>, command: string, name:
   const timeline = await (await request(leader, 'POST /v1/console/timeline', {})).json();
   const { items } = timeline as { items: { kind: string; at: number; details: string }[] };
   const latest = items.filter(({ kind }) => kind === 'stall').sort((a, b) => b.at - a.at)[0];
-  expect(latest?.details).toContain(`address=${address}`.replace(/\d+$/, ''));
+  expect(latest?.details).toContain(`address=${String(address)}`.replace(/\d+$/, ''));
   expect(latest?.details).toContain(`${name === '' ? '' : `name=${name} `}user=default`);
 }
 

@@ -144,6 +144,7 @@ export class ScriptOutput {
         break;
       case 'readLog':
       case 'compact':
+      case 'commitAnnounced':
       case 'deferralTimer':
         break;
     }
