@@ -284,10 +284,7 @@ export class ReadBudget {
     this.#pause();
     this.#into?.truncate(this.#start);
     if (!(error instanceof RequestStopped)) throw error;
-    if (error.reason === 'work')
-      reply.error(
-        reportStop('work', `${stoppedAfter(this.#stepsMax)}. Read less in one request, ${RAISE_LIMIT}`),
-      );
+    if (error.reason === 'work') reply.error(reportStop('work', tooManyReadSteps(this.#stepsMax)));
     else
       reply.error(`${needsMore(this.#bytes)}. Read less in one request, or give the node ${LARGER_MEMORY}`);
   }
@@ -296,6 +293,11 @@ export class ReadBudget {
     this.#steps = meter.steps;
     meter.left = meter.stepsMax = Infinity;
   }
+}
+
+/** Returns the error reply to a read after its request has reached the step limit. */
+export function tooManyReadSteps(stepsMax: number): string {
+  return `${stoppedAfter(stepsMax)}. Read less in one request, ${RAISE_LIMIT}`;
 }
 
 function stoppedAfter(steps: number): string {

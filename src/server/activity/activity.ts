@@ -12,7 +12,7 @@
  */
 import type { Logger } from 'pino';
 import { copyOf } from '../../store/base/latin1.ts';
-import type { Call, CommandSpec } from '../../store/command.ts';
+import type { CommandSpec } from '../../store/command.ts';
 import type { Clock } from '../clock.ts';
 import { errorCodeOf } from '../errors.ts';
 import { type Distribution, Durations } from './durations.ts';
@@ -42,6 +42,10 @@ const QUICK: ReadonlySet<string> = new Set(['set', 'setex', 'psetex', 'getset'])
 const NO_FLAGS = { flags: [] };
 /** The command under which the statistics count a transaction. */
 const EXEC: Pick<CommandSpec, 'name' | 'flags'> = { name: 'exec', flags: [] };
+
+interface NamedCall {
+  readonly command: Pick<CommandSpec, 'name'>;
+}
 
 export class CommandStatistics {
   calls = 0;
@@ -188,12 +192,16 @@ export class Activity {
     const microseconds = (now - this.#clockReadAt) * 1000;
     this.#clockReadAt = now;
     ran.took(microseconds, Histogram.bucketOf(microseconds));
-    const isReported = this.#transactionAt === null && this.#mustReport(microseconds / 1000);
-    if (isReported) this.#report(ran.name.toUpperCase(), caller, microseconds / 1000);
+    const ms = microseconds / 1000;
+    const isReported = this.#transactionAt === null && (ms >= STALL_MS || this.#stopError !== null);
+    if (isReported) {
+      this.stalls.addRequest(ran.name.toUpperCase(), caller, ms, this.#stopError);
+      this.#stopError = null;
+    }
     if (this.#slowerThan >= 0 && (isReported || microseconds >= this.#slowerThan) && ran.logged)
       this.slowLog.add(Math.round(microseconds), args, caller, this.#seconds());
     if (this.latency.threshold > 0)
-      this.latency.add(ran.fast ? 'fast-command' : 'command', microseconds / 1000, this.#seconds());
+      this.latency.add(ran.fast ? 'fast-command' : 'command', ms, this.#seconds());
   }
 
   /** Call before each transaction. Its commands are reported with `starts` and `ran`. */
@@ -204,15 +212,20 @@ export class Activity {
   }
 
   /** Call after each transaction. Its commands may all be too fast for SLOWLOG, so a stall gets an entry. */
-  transactionRan(calls: readonly Call[], caller: Caller): void {
+  transactionRan(calls: readonly NamedCall[], caller: Caller): void {
     const startedAt = this.#transactionAt ?? this.#clockReadAt;
     this.#transactionAt = null;
     // The command that was stopped has not been timed.
     if (this.#stopError !== null) this.#clockReadAt = this.#clock.monotonic();
-    const ms = this.#clockReadAt - startedAt;
-    if (!this.#mustReport(ms)) return;
+    this.reportTransaction(calls, caller, this.#clockReadAt - startedAt, this.#stopError);
+    this.#stopError = null;
+  }
+
+  /** Reports a transaction if it has stalled this node, or was stopped with `error`. */
+  reportTransaction(calls: readonly NamedCall[], caller: Caller, ms: number, error: string | null): void {
+    if (ms < STALL_MS && error === null) return;
     const summary = summaryOf(calls);
-    this.#report(`EXEC ${summary}`, caller, ms);
+    this.stalls.addRequest(`EXEC ${summary}`, caller, ms, error);
     if (this.#slowerThan >= 0)
       this.slowLog.add(Math.round(ms * 1000), ['EXEC', summary], caller, this.#seconds());
   }
@@ -221,15 +234,6 @@ export class Activity {
   readonly stopped = (error: string): void => {
     if (this.#isRunning) this.#stopError = error;
   };
-
-  #mustReport(ms: number): boolean {
-    return ms >= STALL_MS || this.#stopError !== null;
-  }
-
-  #report(command: string, caller: Caller, ms: number): void {
-    this.stalls.addRequest(command, caller, ms, this.#stopError);
-    this.#stopError = null;
-  }
 
   /** Called when the running command continues as another command. Only that other command is counted. */
   passedOn(): void {
@@ -302,7 +306,7 @@ export class Activity {
 }
 
 /** Returns the most frequent commands of a transaction, such as `(400 LREM, 2 SET)`. */
-function summaryOf(calls: readonly Call[]): string {
+function summaryOf(calls: readonly NamedCall[]): string {
   const counts = new Map<string, number>();
   for (const { command } of calls) counts.set(command.name, (counts.get(command.name) ?? 0) + 1);
   const parts = [...counts]

@@ -35,6 +35,8 @@ import type { ClientAddress } from '../../transport/identity.ts';
 import type { Message } from '../shards/rpc.ts';
 import type { ClientPortHooks, Shards } from '../shards/shards.ts';
 import { isInPipeline, leaveMovedSlots, shardRedirection } from './slots.ts';
+import { systemClock } from '../clock.ts';
+import { LocalSlices } from './local-slices.ts';
 import { Totals } from './totals.ts';
 import { portFor } from '../status.ts';
 import { Acceptor } from '../tls/acceptor.ts';
@@ -101,6 +103,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   readonly statistics: PortStatistics;
   readonly connections: Map<number, Connection> = new Map();
   readonly byUser: ByUser<Connection> = new ByUser();
+  readonly localSlices: LocalSlices<Connection> = new LocalSlices(systemClock, (each) => this.touch(each));
   readonly totals: Totals = new Totals();
   settings: PortSettings;
 

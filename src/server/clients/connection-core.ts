@@ -5,6 +5,7 @@ import type { Client } from '../engine/request.ts';
 import type { RespWriter } from '../resp/writer.ts';
 import type { BackPressure } from './back-pressure.ts';
 import type { ByUser } from './by-user.ts';
+import type { LocalSlices } from './local-slices.ts';
 import type { Totals } from './totals.ts';
 import type { Transaction } from './transaction.ts';
 
@@ -12,6 +13,7 @@ import type { Transaction } from './transaction.ts';
 export interface ConnectionOwner<C> extends PortContext {
   readonly byUser: ByUser<C>;
   readonly totals: Totals;
+  readonly localSlices: Pick<LocalSlices<C>, 'holds' | 'spend'>;
   /** Calls `turn` of the connection at the end of this event-loop turn. */
   touch(connection: C): void;
   /** Checks every few milliseconds whether the connection's WAIT has finished. */

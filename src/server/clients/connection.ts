@@ -421,11 +421,13 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
       this.reply.error(rejection);
       return;
     }
+    const startedAt = this.port.monotonic();
     activity.begin();
     activity.starts(command);
     runCommand(command, this, args, this.reply);
     activity.ran(args, this);
     activity.end();
+    this.port.localSlices.spend(this, this.port.monotonic() - startedAt);
   }
 
   // --- For the client port ---------------------------------------------------------------------------------

@@ -29,7 +29,8 @@ export function dispatch(connection: DispatchContext, args: readonly string[]): 
   const command = resolve(args);
   if (typeof command === 'string') return rejectUnresolved(connection, args, command);
   connection.lastCommand = command.name;
-  if (awaitsStart(connection, command, args)) return connection.backPressure.postpone(args);
+  if (awaitsStart(connection, command, args) || awaitsSlice(connection, command))
+    return connection.backPressure.postpone(args);
   const rejection = rejectionText(connection, command, args);
   if (rejection !== null) return reject(connection, command, rejection);
   if (isPaused(connection, command, args)) {
@@ -60,6 +61,7 @@ export function staysPostponed(connection: DispatchContext, args: readonly strin
   return (
     typeof command !== 'string' &&
     (awaitsStart(connection, command, args) ||
+      awaitsSlice(connection, command) ||
       isPaused(connection, command, args) ||
       awaitsSlot(connection, command, args))
   );
@@ -89,6 +91,10 @@ function needsCatchUp(connection: DispatchContext, command: Command, args: reado
   const { port } = connection;
   if (port.engine.caughtUp || worksEarly(command)) return false;
   return command.kind !== 'data' || port.engine.onlyVoter || isServed(connection, command, args);
+}
+
+function awaitsSlice(connection: DispatchContext, { kind, flags }: Command): boolean {
+  return kind === 'local' && !flags.includes('fast') && connection.port.localSlices.holds(connection);
 }
 
 /** Whether the command has to wait until CLIENT PAUSE ends. */

@@ -1,6 +1,8 @@
 /**
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH. A connection's `Transaction` queues requests until EXEC runs them.
  */
+import { meter } from '../../store/base/meter.ts';
+import { stepLimitOf, tooManyReadSteps } from '../../store/budget.ts';
 import type { DataCommand } from '../../store/command.ts';
 import { queuedUnwatch } from '../../store/commands/pure.ts';
 import type { TransactionCommand } from '../../store/commands/transaction.ts';
@@ -15,6 +17,7 @@ import { MixedTransaction } from './mixed-transaction.ts';
 import { type NodeCall, watchHeapBytes } from './transaction.ts';
 
 const OK = (reply: ReplyWriter): void => reply.ok();
+const STEPS_PER_MS = 1_000_000;
 const QUEUED = (reply: ReplyWriter): void => reply.simple('QUEUED');
 const NO_CALLS = (reply: ReplyWriter): void => reply.array(0);
 
@@ -129,6 +132,26 @@ function exec(connection: DispatchContext): void {
   else pipeline.add(request, writes && isWrite(request));
 }
 
+/**
+ * Returns a function that runs the local commands of a transaction. They have the step limit like its reads,
+ * but their steps can be timed, because no other node runs them.
+ */
+function limitedRunner(connection: DispatchContext, calls: readonly NodeCall[]): (call: NodeCall) => void {
+  const { port } = connection;
+  const stepsMax = stepLimitOf(port.engine.store);
+  let ms = 0;
+  let error: string | null = null;
+  return (call) => {
+    const startedAt = port.monotonic();
+    if (ms * STEPS_PER_MS > stepsMax) connection.reply.error((error ??= tooManyReadSteps(stepsMax)));
+    else connection.runLocal(call.command, call.args, true);
+    const callMs = port.monotonic() - startedAt;
+    ms += callMs;
+    meter.progress(callMs * STEPS_PER_MS);
+    if (call === calls.at(-1)) port.engine.activity.reportTransaction(calls, connection, ms, error);
+  };
+}
+
 /** `selected`: the database of the connection if the transaction runs. */
 function execMixed(
   connection: DispatchContext,
@@ -141,7 +164,7 @@ function execMixed(
   const client = new MixedTransaction(
     connection,
     nodeCalls,
-    ({ command, args }) => connection.runLocal(command, args, true),
+    limitedRunner(connection, nodeCalls),
     () => (connection.database = selected),
   );
   const run = (): void => {

@@ -192,7 +192,7 @@ export class SnapshotEncoder {
    */
   next(maxBytes: number): Uint8Array | null {
     invariant(
-      maxBytes >= FRAME_BYTES_MIN && maxBytes <= FRAME_BYTES_MAX,
+      Number.isInteger(maxBytes) && maxBytes >= FRAME_BYTES_MIN && maxBytes <= FRAME_BYTES_MAX,
       `invalid snapshot frame size ${maxBytes}`,
     );
     if (this.#state === 'ended') return null;

@@ -1,0 +1,50 @@
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { SLICE_MS } from '../engine/time-budget.ts';
+import { FakeEngine } from '../testing/engine.ts';
+import { connectTo, openPort } from '../testing/port.ts';
+
+/** Returns a port on which every local command takes a slice. */
+async function slowPort() {
+  const port = await openPort(new FakeEngine());
+  let now = 0;
+  const clock = vi.spyOn(port, 'monotonic').mockImplementation(() => now);
+  const { activity } = port.engine;
+  const starts = activity.starts.bind(activity);
+  const order: string[] = [];
+  activity.starts = (command) => {
+    order.push(command.name);
+    now += SLICE_MS;
+    starts(command);
+  };
+  onTestFinished(() => clock.mockRestore());
+  return { port, order };
+}
+
+test('other clients are served in the middle of a pipeline of slow local commands', async () => {
+  const { port, order } = await slowPort();
+  const [busy, other] = [await connectTo(port), await connectTo(port)];
+  busy.request(...Array<string>(30).fill('CLIENT GETNAME'));
+  await busy.expect('$-1');
+  await other.exchange(['ACL WHOAMI', '$7\r\ndefault']);
+  await busy.expect(...Array<string>(29).fill('$-1'));
+  expect(order.indexOf('acl|whoami')).toBeLessThan(20);
+});
+
+test('the local commands of a transaction stop at the step limit', async () => {
+  const { port } = await slowPort();
+  const client = await connectTo(port);
+  await client.exchange([`CONFIG SET request-step-limit ${1.5 * SLICE_MS * 1e6}`, '+OK']);
+  client.request(
+    'MULTI',
+    'CLIENT GETNAME',
+    'CLIENT GETNAME',
+    'CLIENT SETNAME late',
+    'EXEC',
+    'CLIENT GETNAME',
+  );
+  const stopped = expect.stringMatching(/^-ERR the request was stopped after 75000000 steps/);
+  await client.expect('+OK', '+QUEUED', '+QUEUED', '+QUEUED', '*3', '$-1', '$-1');
+  expect(await client.through('\r\n')).toEqual(stopped);
+  await client.expect('$-1');
+  expect(port.engine.activity.stalls.stoppedRequests).toBe(1);
+});
