@@ -108,6 +108,8 @@ function mayPutBack(cluster: Cluster, host: Host): boolean {
   const leader = cluster.leader();
   const node = leader?.node ?? null;
   if (leader === null || node === null || leader === host || node.role.name !== 'leader') return false;
+  // A busy or paused leader has not read the node's last acknowledgements yet.
+  if (leader.pausedUntil > cluster.now) return false;
   const { term, log, commitIndex } = node;
   if (host.disk.hardState.term > term) return false;
   const quiet = cluster.hosts.every((other) => {
