@@ -48,8 +48,9 @@ export class Requests {
     this.#scheduleFlush = coalesced(options.clock, () => this.flush());
     const admission = (this.#admission = new Admission(options, () => this.#resume()));
     const resume = (): void => {
-      this.#resume();
+      // Writes first: held reads would start the next pause before a write is admitted.
       this.flush();
+      this.#resume();
     };
     this.#budgets = {
       light: new TimeBudget(options.clock, resume),
