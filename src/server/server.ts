@@ -427,8 +427,8 @@ class Server {
     transport.serve(this.#http, COMPARE_RPC, COMPARE_BYTES_MAX, async (rpc) =>
       this.#memberDriver().replicaCheck.respond(rpc),
     );
-    transport.serve(this.#http, FORWARD_RPC, forwardedBytesMax(maxRequestBytes), async (rpc) =>
-      runForwarded(this.#memberDriver(), rpc, this.#users),
+    transport.serve(this.#http, FORWARD_RPC, forwardedBytesMax(maxRequestBytes), async (rpc, isAbandoned) =>
+      runForwarded(this.#memberDriver(), rpc, this.#users, undefined, isAbandoned),
     );
     const target = (): CommandTarget | null => this.#commandTarget();
     const forUsers = { users: this.#users, maxRequestBytes, tls, target, waiting };

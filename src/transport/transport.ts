@@ -197,7 +197,7 @@ export class Transport {
     app: Server<Log>,
     name: string,
     bodyBytesMax: number,
-    respond: (body: Buffer) => Promise<Uint8Array>,
+    respond: (body: Buffer, isAbandoned: () => boolean) => Promise<Uint8Array>,
   ): void {
     const path = `/raft/v1/${this.#options.self.group}/${name}`;
     void app.register((scope, _options, done) => {
@@ -212,7 +212,7 @@ export class Transport {
         if (this.#admit(request, reply) !== null) next();
       };
       scope.post(path, { logLevel: 'warn', bodyLimit: bodyBytesMax, onRequest }, async (request, reply) => {
-        const bytes = await respond(request.body as Buffer);
+        const bytes = await respond(request.body as Buffer, () => !request.socket.writable);
         reply
           .headers({ ...this.#identity.responseHeaders(), 'content-type': 'application/octet-stream' })
           .send(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));

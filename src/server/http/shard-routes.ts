@@ -184,7 +184,11 @@ export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions)
     scope.post(SHARD_RPC_PATH, { logLevel: 'warn', bodyLimit, onRequest: admit }, async (request, reply) =>
       reply
         .type(BYTES_TYPE)
-        .send(await options.shards()?.respond(request.body as Buffer, app.answerAboutKeys)),
+        .send(
+          await options
+            .shards()
+            ?.respond(request.body as Buffer, app.answerAboutKeys, () => !request.socket.writable),
+        ),
     );
     done();
   });

@@ -12,6 +12,7 @@ import {
   type Client,
   isWrite,
   type Request,
+  slowCallsOf,
   unknownToLeader,
   type Waits,
 } from '../engine/request.ts';
@@ -45,12 +46,14 @@ export function forwardedBytesMax(maxRequestBytes: number): number {
 /**
  * Runs the requests of one RPC, in order. Rejects without running any if the bytes are not valid requests.
  * `deletedAt`: when a user was last deleted, as an index in the forwarding node's log: see {@link Sender}.
+ * `isAbandoned`: whether the forwarding node has stopped waiting for the response.
  */
 export async function runForwarded(
   engine: Pick<Engine, 'leading' | 'submit' | 'activity' | 'now' | 'store'>,
   body: Uint8Array,
   users: KnownUsers,
   deletedAt: () => number = () => users.deletedAt,
+  isAbandoned: (() => boolean) | null = null,
 ): Promise<Uint8Array> {
   const arrived = decodeRequests(body);
   const { promise, resolve: done } = Promise.withResolvers<void>();
@@ -62,10 +65,12 @@ export async function runForwarded(
     order: { isCut: false },
     activity,
     deletedAt,
+    isAbandoned: null,
     done,
   };
   const clients = arrived.map((each) => new ForwardedClient(rpc, users, each));
   const requests = arrived.map((each, at) => requestOf(each, clients[at] as ForwardedClient));
+  if (requests.some((request) => slowCallsOf(request) > 0)) rpc.isAbandoned = isAbandoned;
   // All requests take one lane, so they run in order.
   const lastWrite = requests.findLastIndex(isWrite);
   const route = routeInShard(engine, lastWrite !== -1, PROXY_MODE);
@@ -121,6 +126,11 @@ interface RpcState {
   /** Shared by all requests, because any two of them may come from the same client. */
   readonly order: { isCut: boolean };
   readonly deletedAt: () => number;
+  /**
+   * Set if the requests may be held back. Those of an abandoned RPC must not run, because their clients' later
+   * requests may have overtaken them.
+   */
+  isAbandoned: (() => boolean) | null;
   readonly done: () => void;
 }
 
@@ -164,7 +174,8 @@ class ForwardedClient implements Client, Requester {
   }
 
   postpones(request: Request): boolean {
-    const { bytes, last } = this.#rpc;
+    const { bytes, last, isAbandoned } = this.#rpc;
+    if (isAbandoned?.() === true) return true;
     const mayWait = this.afterWrites && !(request.kind === 'command' && request.waits !== undefined);
     if (!mayWait) return false;
     if (this.previous !== undefined) this.#bytesBefore = this.previous.#clientBytes;

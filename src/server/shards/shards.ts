@@ -240,7 +240,11 @@ export class Shards {
   /**
    * Handles an RPC from another shard, or from a node that runs an operator's command. See `rpc.ts`.
    */
-  async respond(message: Uint8Array, aboutKeys?: KeyRpcHandler): Promise<Uint8Array> {
+  async respond(
+    message: Uint8Array,
+    aboutKeys?: KeyRpcHandler,
+    isAbandoned?: () => boolean,
+  ): Promise<Uint8Array> {
     try {
       const { fields, bytes } = decodeMessage(message);
       const { to, question: rpc } = fields as { readonly to: string | null; readonly question: RpcRequest };
@@ -256,7 +260,8 @@ export class Shards {
       }
       if (!this.node.engine.caughtUp && (rpc.type === 'forward' || rpc.type === 'chunk'))
         throw new ShardError('CLUSTERDOWN the node is starting', false);
-      if (rpc.type === 'forward') return encodeMessage({ result: null }, await this.#runForwarded(bytes));
+      if (rpc.type === 'forward')
+        return encodeMessage({ result: null }, await this.#runForwarded(bytes, isAbandoned));
       if ((rpc.type === 'keys' || rpc.type === 'scan') && aboutKeys !== undefined) {
         const found = await aboutKeys(rpc.about);
         return encodeMessage({ result: found.result }, found.bytes);
@@ -310,10 +315,10 @@ export class Shards {
    * Runs requests forwarded by another shard, which sends its version of the common tables instead of an
    * index of this shard's log.
    */
-  #runForwarded(rpc: Uint8Array): Promise<Uint8Array> {
+  #runForwarded(rpc: Uint8Array, isAbandoned?: () => boolean): Promise<Uint8Array> {
     const { engine, users } = this.node;
     const { own } = this;
-    return runForwarded(engine, rpc, users, () => own.state?.usersDeletedAt ?? 0);
+    return runForwarded(engine, rpc, users, () => own.state?.usersDeletedAt ?? 0, isAbandoned);
   }
 
   async #report(): Promise<ShardReport> {
