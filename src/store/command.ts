@@ -125,6 +125,8 @@ export interface DataCommand extends CommandSpec {
    * runs, and its error is then the transaction's reply. It must change nothing.
    */
   readonly precondition?: (context: Context, args: readonly string[]) => void;
+  /** May read keys whose names it builds from a pattern. */
+  readonly readsPatterns?: true;
   /** Runs code written by a client. */
   readonly runsScripts?: true;
   /** Missing if the command's time depends only on the size of its arguments. */

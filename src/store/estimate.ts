@@ -56,6 +56,9 @@ export const wholeValues: Estimate = (command, args, keyspace) => {
   return total.steps;
 };
 
+/** The command is fast, but the estimates of later commands don't see the value under its new key yet. */
+export const movedValue: Estimate = wholeValues;
+
 /** The command sorts, indexes or encodes the whole values of its keys. */
 export const rebuiltValues: Estimate = (command, args, keyspace) =>
   REBUILD_FACTOR * wholeValues(command, args, keyspace);

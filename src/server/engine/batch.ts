@@ -46,6 +46,9 @@ export class Batch {
 /** The requests of a batch that may be slow: see `write-slices.ts`. */
 export interface Slice {
   readonly shares: Record<'light' | 'heavy' | 'unlocked', number>;
+  /** The memory of the requests, and the highest estimate of a write among them. */
+  bytes: number;
+  largestSteps: number;
   /** By the kind of request: see `write-costs.ts`. */
   readonly usage: Map<string, SliceUsage>;
 }

@@ -342,8 +342,12 @@ export function keysRead(request: Request): readonly string[] {
 
 /** Whether the request may depend on keys that it does not name. */
 export function mayReadAnyKey(request: Request): boolean {
-  if (request.kind === 'command') return !hasKeys(request.command);
-  return request.kind === 'transaction' && request.calls.some(({ command }) => !hasKeys(command));
+  if (request.kind === 'command') return readsUnnamedKeys(request);
+  return request.kind === 'transaction' && request.calls.some(readsUnnamedKeys);
+}
+
+function readsUnnamedKeys({ command }: Call): boolean {
+  return command.readsPatterns === true || !hasKeys(command);
 }
 
 /** Estimated memory of the request, in bytes. */

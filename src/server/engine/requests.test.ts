@@ -522,6 +522,19 @@ describe('expiry', () => {
     expect(client.replies).toEqual(['nil array']);
   });
 
+  test('SORT treats a key that a pattern names as expired only once its expiry is in the log', () => {
+    wall -= 11;
+    requests.submit('log', command('RPUSH list c', new RecordingClient()));
+    requests.submit('log', command('SET c 1 PX 100', new RecordingClient()));
+    requests.flush();
+    commit();
+    wall += 200;
+    requests.submit('read', command('SORT_RO list BY nosort GET *'));
+    requests.flush();
+    confirmReads();
+    expect(client.replies).toEqual(['*1', '1']);
+  });
+
   test('a command that reads all keys treats a key as expired only once its expiry is in the log', () => {
     requests.submit('read', command('KEYS *'));
     requests.flush();

@@ -301,3 +301,28 @@ describe('slices of reads', () => {
     expect(client.replies).toEqual([':0', 'refused', 'refused', 'OK']);
   });
 });
+
+test('a heavy write is not starved by a stream of heavy reads', () => {
+  submit('read', 20, () => costing(READ, LONG, client, 'read'));
+  slice();
+  node.requests.submit('log', costing(WRITE, LONG, new RecordingClient(), 'write'));
+  slices();
+  expect(ran.indexOf('write')).toBeLessThan(5);
+});
+
+test.each([
+  ['a slow write', () => costing('COPY large a', { ms: 0, steps: 100 * SLICE_STEPS })],
+  ['RENAME', () => requestOf('RENAME large a', client)],
+  ['a long argument', () => requestOf(['SET', 'a', 'x'.repeat(2_000_000)], client)],
+])('writes that used to be fast run one at a time if %s before them enlarges their key', (_, enlarge) => {
+  node.requests.submit('log', requestOf(`SETRANGE large ${SLICE_STEPS} x`, client));
+  submit('log', 500, () => costing(WRITE, SHORT));
+  slices();
+  node.requests.submit('log', enlarge());
+  submit('log', 20, () => {
+    const request = costing(WRITE, LONG, client, 'long');
+    const estimate = () => (ran.includes('long') ? SLICE_STEPS : SHORT.steps);
+    return { ...request, command: { ...request.command, estimate } };
+  });
+  expect(Math.max(...slices())).toBeLessThan(3);
+});

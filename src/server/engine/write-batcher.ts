@@ -66,7 +66,10 @@ export class WriteBatcher {
   constructor(context: QueueContext) {
     this.#context = context;
     this.#cohort = new Cohort(context.clock);
-    this.#slices = new WriteSlices(context, (request, bytes) => this.#enqueue(request, bytes));
+    this.#slices = new WriteSlices(context, (request, bytes) => this.#enqueue(request, bytes), [
+      this.#queued,
+      this.#inFlight,
+    ]);
     this.leaseClock = new LeaseClock(
       context.store,
       context.clock,

@@ -5,29 +5,51 @@
  * as `write-costs.ts` predicts it. Others wait in the backlog, and requests that can't be slow overtake them
  * unless they have the same sender. A request is never divided: if it is larger than a slice, it gets one to
  * itself.
+ *
+ * Estimates come from the applied data. Writes that are not applied yet may be about to put a large value
+ * under any key, so while there are such writes, every slow request is assumed to visit that value.
  */
-import { Backlog, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
+import { Backlog, HEAVY_STEPS, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
 import type { Slice, SliceUsage, WriteBatch } from './batch.ts';
 import type { QueueContext } from './queue-context.ts';
-import { estimatedStepsOf, isCancelled, type Request, sizeOf, slowCallsOf } from './request.ts';
+import { estimatedStepsOf, isCancelled, isWrite, type Request, sizeOf, slowCallsOf } from './request.ts';
 import type { SliceLimit } from './slot-waits.ts';
 import { kindOf, SLICE_SHARES, WriteCosts } from './write-costs.ts';
 
 /** `unlocked`: requests whose wait for a locked slot is over. Many slices may have gathered there. */
 type Pool = keyof Slice['shares'];
 
+/** Steps to visit what one byte of a request adds to a value. */
+const STEPS_PER_BYTE = 8;
+
 export class WriteSlices implements SliceIntake {
   readonly backlog: Backlog = new Backlog();
   readonly #context: QueueContext;
   readonly #enqueue: (request: Request, bytes: number) => WriteBatch;
+  /** The lists of the batches that are not applied yet. */
+  readonly #unapplied: readonly (readonly WriteBatch[])[];
   readonly #costs = new WriteCosts();
   /** The shares of the requests that are admitted and not complete. */
   readonly #shares: Slice['shares'] = { light: 0, heavy: 0, unlocked: 0 };
   /** The request that was weighed last. `pool`: set while it is reserved and not yet in a batch. */
-  readonly #weighed = { kind: '', calls: 0, steps: 0, shares: 0, at: 0, pool: null as Pool | null };
+  readonly #weighed = {
+    kind: '',
+    calls: 0,
+    steps: 0,
+    addedSteps: 0,
+    bytes: 0,
+    shares: 0,
+    at: 0,
+    pool: null as Pool | null,
+  };
 
   /** `enqueue`: adds a request to a batch, and returns that. */
-  constructor(context: QueueContext, enqueue: (request: Request, bytes: number) => WriteBatch) {
+  constructor(
+    context: QueueContext,
+    enqueue: (request: Request, bytes: number) => WriteBatch,
+    unapplied: readonly (readonly WriteBatch[])[],
+  ) {
+    this.#unapplied = unapplied;
     this.#context = context;
     this.#enqueue = enqueue;
   }
@@ -57,10 +79,26 @@ export class WriteSlices implements SliceIntake {
     const weighed = this.#weighed;
     weighed.kind = kindOf(request);
     weighed.calls = slowCallsOf(request);
-    weighed.steps = estimatedStepsOf(request, store.databases);
+    const steps = estimatedStepsOf(request, store.databases);
+    weighed.steps = Math.max(steps, weighed.calls * this.#unappliedSteps);
+    weighed.addedSteps = steps >= HEAVY_STEPS && isWrite(request) ? steps / weighed.calls : 0;
+    weighed.bytes = sizeOf(request);
     weighed.at = clock.monotonic();
     weighed.shares = this.#costs.sharesOf(weighed.kind, weighed, weighed.at);
-    return weightOf(weighed.steps);
+    return weightOf(steps);
+  }
+
+  /** The steps to visit the largest value that the unapplied writes may create; 0 unless that is heavy. */
+  get #unappliedSteps(): number {
+    let fastBytes = 0;
+    let largestSteps = 0;
+    for (const batches of this.#unapplied)
+      for (const { bytes, slice } of batches) {
+        fastBytes += bytes - (slice?.bytes ?? 0);
+        largestSteps = Math.max(largestSteps, slice?.largestSteps ?? 0);
+      }
+    const steps = Math.max(largestSteps, STEPS_PER_BYTE * fastBytes);
+    return steps < HEAVY_STEPS ? 0 : steps;
   }
 
   reserve(weight: Weight): boolean {
@@ -94,8 +132,10 @@ export class WriteSlices implements SliceIntake {
 
   /** Counts the request that was weighed last as a part of the batch. */
   #count(batch: WriteBatch, pool: Pool): void {
-    const { kind, calls, steps, shares, at } = this.#weighed;
-    const slice = (batch.slice ??= { shares: { light: 0, heavy: 0, unlocked: 0 }, usage: new Map() });
+    const { kind, calls, steps, addedSteps, bytes, shares, at } = this.#weighed;
+    const slice = (batch.slice ??= newSlice());
+    slice.bytes += bytes;
+    slice.largestSteps = Math.max(slice.largestSteps, addedSteps);
     slice.shares[pool] += shares;
     this.#shares[pool] += shares;
     let usage = slice.usage.get(kind);
@@ -124,6 +164,10 @@ export class WriteSlices implements SliceIntake {
     if (ofNewKinds.calls > 0) this.#costs.measured(null, ofNewKinds, ofNewKinds.ms, now);
     if (this.backlog.size > 0) this.#context.scheduleFlush();
   }
+}
+
+function newSlice(): Slice {
+  return { shares: { light: 0, heavy: 0, unlocked: 0 }, bytes: 0, largestSteps: 0, usage: new Map() };
 }
 
 function newUsage(isNew: boolean): SliceUsage {

@@ -1,4 +1,5 @@
 /** Commands that take a database number as an argument. */
+import { movedValue } from '../estimate.ts';
 import { parseInteger } from '../base/integer.ts';
 import type { Call, DataCommand, Run } from '../command.ts';
 import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
@@ -58,6 +59,7 @@ const rows: readonly DataCommand[] = [
     {
       ...shared,
       name: 'move',
+      estimate: movedValue,
       feeds: 'any',
       usage: '<key> <db>',
       summary: 'Moves a key to another database, unless the key already exists there',

@@ -29,7 +29,7 @@ import {
 import { parseDatabase } from './databases.ts';
 import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
-import { times, wholeKeyspace, withPattern } from '../estimate.ts';
+import { movedValue, times, wholeKeyspace, withPattern } from '../estimate.ts';
 import { sortSteps, VISIT_STEPS } from '../base/steps.ts';
 
 /** SCAN and RANDOMKEY read a bucket with at most this many keys as a whole. */
@@ -418,7 +418,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'rename',
-    estimate: null,
+    estimate: movedValue,
     feeds: 'any',
     arity: 3,
     flags: ['write'],
@@ -432,6 +432,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'renamenx',
+    estimate: movedValue,
     feeds: 'any',
     arity: 3,
     flags: ['write', 'fast'],

@@ -347,6 +347,7 @@ const SORTED = [
 ];
 
 const shared = {
+  readsPatterns: true,
   arity: -2,
   complexity: 'O(N+M*log(M)) where N is the number of elements to sort and M that of those returned',
 } as const;
