@@ -5,12 +5,10 @@
  * A command gets {@link wholeValues} unless its row shows that its time depends only on the size of its
  * arguments, or names a closer estimate: see `commands/rows.ts`. Arguments may be malformed.
  */
-import { LruTable } from './base/lru-table.ts';
 import type { DataCommand, Estimate } from './command.ts';
 import { forEachKey } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import { isString } from './types/value.ts';
-import { copyOf } from './base/latin1.ts';
 
 /** Steps to visit one element and to write it to the reply. */
 const ELEMENT_STEPS = 300;
@@ -25,8 +23,6 @@ const PATTERN_BYTES_PER_VISIT = 16;
 /** Steps of a script that has not run on this node yet, and the least steps of any script. */
 const UNKNOWN_SCRIPT_STEPS = 10_000_000;
 const SCRIPT_STEPS_MIN = 10_000;
-const REMEMBERED_SCRIPTS_MAX = 1000;
-const REMEMBERED_SCRIPT_BYTES_MAX: number = 1024 * 1024;
 
 /** Whether the command's time can grow with the stored data, or with a number in its arguments. */
 export function mayBeSlow(command: DataCommand): boolean {
@@ -148,26 +144,12 @@ export function growsTo(position: number, steps: number): Estimate {
 
 // --- Scripts -----------------------------------------------------------------------------------------------
 
-/** The steps of each script's recent runs, by its text, its hash or its function's name. */
-const scriptHistory = new LruTable<string, { steps: number }>(
-  REMEMBERED_SCRIPTS_MAX,
-  REMEMBERED_SCRIPT_BYTES_MAX,
-);
-
-/** `script`: the argument that names the script. A slow run is forgotten gradually. */
-export function recordScriptSteps(script: string, steps: number): void {
-  const known = scriptHistory.use(script);
-  if (known !== undefined) known.steps = Math.max(steps, Math.floor(known.steps / 2));
-  else if (script.length < REMEMBERED_SCRIPT_BYTES_MAX)
-    scriptHistory.add(copyOf(script), { steps }, script.length);
-}
-
 /** A script can loop without any key, so only its earlier runs tell how long it takes. */
 export function earlierRuns(position: number): Estimate {
   return (command, args, keyspace) =>
     Math.max(
       SCRIPT_STEPS_MIN,
-      scriptHistory.use(args[position] ?? '')?.steps ?? UNKNOWN_SCRIPT_STEPS,
+      keyspace.scriptHistory.stepsOf(args[position] ?? '') ?? UNKNOWN_SCRIPT_STEPS,
       Math.min(UNKNOWN_SCRIPT_STEPS, wholeValues(command, args, keyspace)),
     );
 }

@@ -1,4 +1,5 @@
 import type { NotificationTargets } from './notifications.ts';
+import type { ScriptHistory } from './script-history.ts';
 import type { UsageClock } from './usage.ts';
 
 /** What the keyspaces of a store share. */
@@ -21,6 +22,7 @@ export interface Common extends NotificationTargets {
   copiedBytes: number;
   /** The time for access statistics and events, which are not replicated. Set before every command. */
   readonly usage: UsageClock;
+  readonly scriptHistory: ScriptHistory;
   /** Whether entries are `TimedEntry`. */
   readonly timed: boolean;
   /**

@@ -2,6 +2,7 @@
  * The numbered databases. Each is a keyspace that is created on first use. A keyspace that was never written
  * to is equivalent to a missing one, so a read may create it on a single node.
  */
+import { ScriptHistory } from './script-history.ts';
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
 import { Leases } from '../replicated/leases.ts';
@@ -58,6 +59,7 @@ export class Databases implements Common {
   keepsLayouts = false;
   recordsCreation = false;
   readonly usage: UsageClock = new UsageClock();
+  readonly scriptHistory: ScriptHistory = new ScriptHistory();
   readonly undo: UndoLog = new UndoLog(this);
   readonly leases: Leases = new Leases(this);
   listener: StoreListener | null = null;

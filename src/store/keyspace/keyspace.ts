@@ -5,6 +5,7 @@
  * removed by the next write to the key, or by an expiry operation in the log.
  */
 import type { Common } from './common.ts';
+import type { ScriptHistory } from './script-history.ts';
 import { type Entry, type KeyAttributes, TimedEntry } from './entry.ts';
 import { isPacked, KeyTable, onHeap } from './key-table.ts';
 import { BUCKET_COUNT, bucketOf } from './entry-table.ts';
@@ -92,6 +93,10 @@ export class Keyspace {
     this.usage = common.usage;
     this.timed = common.timed;
     this.#table = this.newTable();
+  }
+
+  get scriptHistory(): ScriptHistory {
+    return this.#common.scriptHistory;
   }
 
   get writeNumber(): number {
