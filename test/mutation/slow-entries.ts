@@ -124,7 +124,7 @@ export const SLOW_ENTRIES: readonly TestedMutation[] = [
   },
   {
     name: 'grace-ends-at-contact',
-    fault: 'the grace period goes on after the others have finished',
+    fault: 'the grace period continues after the others have finished',
     file: 'raft/busy.ts',
     find: ' && !hasFreshContact(node);',
     replace: ';',
@@ -133,7 +133,7 @@ export const SLOW_ENTRIES: readonly TestedMutation[] = [
   },
   {
     name: 'grace-ends-at-crash',
-    fault: 'the grace period goes on after the leader has crashed',
+    fault: 'the grace period continues after the leader has crashed',
     file: 'raft/busy.ts',
     find: ' && node.leader !== null && ',
     replace: ' && ',

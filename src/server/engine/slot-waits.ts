@@ -40,7 +40,7 @@ const CONFLICT = JSON.stringify({ kind: 'conflict' } satisfies Vote);
 /** Null: the request may run. {@link WRONG_SHARD}: its sender must retry it. Otherwise its replacement. */
 export type Verdict = Request | typeof WRONG_SHARD | null;
 
-/** Keeps the slow requests that have gathered behind a lock from running all at once. */
+/** Keeps the slow requests that have gathered behind a lock from running together. */
 export interface SliceLimit {
   hasRoom(request: Request): boolean;
   /** Called after `hasRoom`, if the request has left its queue. */

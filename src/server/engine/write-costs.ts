@@ -3,7 +3,7 @@
  * has to be known before the request is proposed.
  *
  * The store's estimate is not enough. It is too low if earlier requests are about to enlarge a key, and far
- * too high for an LREM that finds its element at once. So each *kind* of request, a command or one script,
+ * too high for an LREM that finds its element early. So each *kind* of request, a command or one script,
  * has limits on its calls and on their estimated steps. Both start low and follow the measured time.
  */
 import { copyOf } from '../../store/base/latin1.ts';

@@ -8,7 +8,7 @@ import { ClientMemory } from '../client-memory.ts';
 import { mostPerTurn, until } from '../testing/until.ts';
 import { PARSED_BYTES_PER_TURN, paceRequests } from './pipelining.ts';
 
-/** Unlike the server's `request` event, this includes the requests that Node answers itself. */
+/** Unlike the server's `request` event, this includes the requests that Node rejects itself. */
 const PARSED_CHANNEL = 'http.server.request.start';
 const POST = 'POST /body HTTP/1.1\r\nHost: a\r\nContent-Type: text/plain\r\n';
 const READ_BYTES = 64 * 1024;

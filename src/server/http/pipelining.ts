@@ -1,7 +1,7 @@
 /**
  * Back-pressure for HTTP pipelining. Left alone, Node parses up to 2 MiB of a connection in one turn of the
  * event loop, and starts every request in it. That takes a second for short requests, and some of them are
- * answered before any hook runs.
+ * rejected before any hook runs.
  *
  * So the input is handed to Node's parser in pieces, none of which extends beyond the end of a request. The
  * next request is parsed only when the response before it has been sent, and in a later turn.

@@ -127,8 +127,8 @@ interface RpcState {
   readonly order: { isCut: boolean };
   readonly deletedAt: () => number;
   /**
-   * Set if the requests may be held back. Those of an abandoned RPC must not run, because their clients' later
-   * requests may have overtaken them.
+   * Set if the requests may be held back. Those of an abandoned RPC must not run, because their clients'
+   * later requests may have overtaken them.
    */
   isAbandoned: (() => boolean) | null;
   readonly done: () => void;

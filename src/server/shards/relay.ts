@@ -17,7 +17,7 @@ export interface Relayed {
   readonly isTakenBack: boolean;
 }
 
-/** Runs in place of a deferred read. */
+/** Replaces a deferred read. */
 const NO_REQUEST: Request = { kind: 'text', client: NODE_CLIENT, write() {} };
 
 export class Relay extends ClientDelegate implements ClientWrapper {

@@ -29,7 +29,7 @@ export type End = 'head' | 'tail';
  * rest.
  */
 const REBUILT_FROM = 1 / 16;
-/** Steps to look at an element's length. */
+/** Steps to check an element's length. */
 const COMPARISON_STEPS = 20;
 
 const CODEC: ElementCodec<string> = {
