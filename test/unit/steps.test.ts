@@ -17,6 +17,7 @@ const [small, large] = [filled(FORMAT_MAX, SMALL), filled(FORMAT_MAX, LARGE)];
 const CONSTANT: ReadonlySet<string> = new Set([
   // They replace or share whole values.
   ...'copy flushall flushdb swapdb xgroup|destroy kvorum.lease|revoke kvorum.lease|kill'.split(' '),
+  ...'rename renamenx move'.split(' '),
   // They visit a bounded part, or only their arguments.
   ...'randomkey bf.reserve bf.scandump xgroup|create xgroup|createconsumer xgroup|setid'.split(' '),
   ...'pfadd geopos geohash bf.madd bf.insert bf.mexists'.split(' '),
