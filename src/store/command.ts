@@ -44,6 +44,8 @@ export interface CommandSpec {
   /** Number of arguments, the name included. Negative: at least that many. */
   readonly arity: number;
   readonly flags: readonly CommandFlag[];
+  /** Whether `flags` has `fast`, which is checked for every read. */
+  readonly fast?: boolean;
   /**
    * Positions of the first key (0: no keys; the name is at 0) and of the last key (negative: counted from the
    * end), and the distance between keys.

@@ -275,7 +275,7 @@ export class Pipeline {
   mustDefer(request: Request): boolean {
     const { port, backPressure, writer } = this.#connection;
     if (this.#deferred.length > 0 || writer.length > UNSENT_BYTES_SOFT) return true;
-    if (request.kind === 'text' || (request.kind === 'command' && request.command.flags.includes('fast')))
+    if (request.kind === 'text' || (request.kind === 'command' && request.command.fast === true))
       return false;
     const hasMemory = port.memory.admits(this.#connection, this.#hasWaited);
     backPressure.awaitMemory(!hasMemory);

@@ -107,9 +107,17 @@ export class Admission {
    * Returns the error reply for a new request of `bytes`, or null if it is accepted. `overtakes`: whether it
    * goes before held requests.
    */
-  onSubmit(lane: Lane, request: Request, bytes: number, overtakes = false): string | null {
+  onSubmit(
+    lane: Lane,
+    request: Request,
+    bytes: number,
+    overtakes: (request: Request) => boolean,
+  ): string | null {
     const pending = this.#pendingBytes;
-    const isFull = exceedsPendingBytes(pending, bytes, overtakes) && request.kind !== 'text';
+    const isFull =
+      pending + bytes > PENDING_BYTES_MAX &&
+      request.kind !== 'text' &&
+      exceedsPendingBytes(pending, bytes, overtakes(request));
     const error = isFull ? busy(pending) : this.eviction.memoryError(request, bytes);
     // The memory may be held by requests that wait for this commit.
     return error === null || isMessage(request) ? this.#formatError(lane, request) : error;

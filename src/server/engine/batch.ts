@@ -104,6 +104,8 @@ export class ReadBatch extends Batch {
   confirmed = false;
   /** The time that the log must reach before the reads run; 0 until it is known. */
   until = 0;
+  /** Noted as the reads are added, which saves a pass over those that are all fast. */
+  mayBeSlow = false;
 }
 
 /** Batches that wait for a response from Raft, by the id that the response carries. */

@@ -13,7 +13,7 @@ import { Batch, PendingBatches, ReadBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import type { QueueContext } from './queue-context.ts';
 import { ReadSlices } from './read-slices.ts';
-import { keysRead, mayReadAnyKey, type Request } from './request.ts';
+import { keysRead, mayReadAnyKey, type Request, slowCallsOf } from './request.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 
 export class ReadQueue {
@@ -39,7 +39,9 @@ export class ReadQueue {
   }
 
   add(request: Request, bytes: number): void {
-    (this.#open ??= new ReadBatch()).add(request, bytes);
+    const batch = (this.#open ??= new ReadBatch());
+    batch.add(request, bytes);
+    if (slowCallsOf(request) > 0) batch.mayBeSlow = true;
   }
 
   /** Starts a ReadIndex round for the open batch, unless it should wait for more reads. */

@@ -4,7 +4,7 @@
  * round. Its slots and permissions are checked when it runs.
  */
 import { Backlog, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
-import { Batch } from './batch.ts';
+import { Batch, type ReadBatch } from './batch.ts';
 import type { QueueContext } from './queue-context.ts';
 import { estimatedStepsOf, isCancelled, type Request, sizeOf } from './request.ts';
 import type { SliceLimit } from './slot-waits.ts';
@@ -28,9 +28,9 @@ export class ReadSlices implements SliceIntake {
   }
 
   /** Moves the slow reads of a confirmed batch to the backlog, with the later reads of their senders. */
-  holdSlowReads(batch: Batch): void {
+  holdSlowReads(batch: ReadBatch): void {
     const { backlog } = this;
-    if (backlog.size === 0 && !batch.requests.some(needsSlice)) return;
+    if (backlog.size === 0 && !batch.mayBeSlow) return;
     for (const request of batch.takeAll()) {
       if (backlog.append(request)) continue;
       // A read is weighed in its turn, when the estimate is up to date.

@@ -108,7 +108,7 @@ export class Requests {
     let bytes = sizeOf(request);
     if (isRetry(request)) this.#writes.addRetry(request);
     else {
-      const error = this.#admission.onSubmit(lane, request, bytes, this.#overtakes(request));
+      const error = this.#admission.onSubmit(lane, request, bytes, this.#overtakes);
       const accepted = error === null ? request : rejectedWith(error, request);
       if (error !== null) bytes = sizeOf(accepted);
       if (lane === 'log') this.#writes.add(accepted, bytes);
@@ -119,10 +119,10 @@ export class Requests {
   }
 
   /** Whether the request goes before held requests. */
-  #overtakes(request: Request): boolean {
+  readonly #overtakes = (request: Request): boolean => {
     if (this.heldRequests === 0 || needsSlice(request)) return false;
     return !this.#writes.backlog.precedes(request) && !this.#reads.backlog.precedes(request);
-  }
+  };
 
   /** Sends the batches that are ready. The driver calls this when the disk becomes idle. */
   flush(): void {

@@ -57,9 +57,12 @@ interface Facts extends Pick<CommandSpec, 'group' | 'flags' | 'keys'> {
 }
 
 /** Returns the row with its derived fields. */
-export function complete<Some extends Facts>(row: Some): Some & Pick<CommandSpec, 'keySpecs' | 'categories'> {
+export function complete<Some extends Facts>(
+  row: Some,
+): Some & Pick<CommandSpec, 'fast' | 'keySpecs' | 'categories'> {
   return {
     ...row,
+    fast: row.flags.includes('fast'),
     keySpecs: row.keySpecs ?? keySpecsOf(row),
     categories: row.categories ?? categoriesOf(row),
   };
