@@ -267,6 +267,7 @@ export class Writer {
     const version = versionFor(machine, command, args);
     if (version > machine.format) this.#nextEntry(machine.time, version);
     if (!this.#executeWithinBudget(command, args, reply)) return;
+    if (this.#dryRunPassed) journal?.batch.liftStepLimit();
     journal?.batch.addCommand(args);
     if (changesLeases) this.leaseTimer.schedule();
     if (this.#parts.loading.size > 0) this.#invalidateLoads(command, args);
@@ -274,13 +275,14 @@ export class Writer {
     notifier.wrote();
   }
 
-  /** Returns false if a script was stopped. A stopped command has changed nothing, so it is not logged. */
+  /** Returns false if the command was stopped. It has then changed nothing, so it is not logged. */
   #executeWithinBudget(command: DataCommand, args: readonly string[], reply: ValueReply): boolean {
     const parts = this.#parts;
     const { machine, recent } = parts;
     let allowance = this.#dryRunPassed ? null : allowanceOf(parts, lengthOf(args));
     for (;;) {
       machine.allowance = allowance;
+      if (this.#dryRunPassed) machine.liftStepLimit();
       const stop = machine.execute(command, args, reply);
       if (stop === null) return true;
       // A key that was deleted and then restored by the rollback has a new entry object.

@@ -52,6 +52,7 @@ interface EntryTarget {
   allowance: Allowance | null;
   beginEntry(index: number, time: number, format: number): void;
   endEntry(): void;
+  liftStepLimit(): void;
   execute(command: DataCommand, args: Call['args'], reply: ReplyWriter, database: number): void;
   executeOrWait(command: DataCommand, args: Call['args'], reply: ReplyWriter, database: number): Wait | null;
   executeTransaction(
@@ -115,6 +116,7 @@ export function applyOperations(
     if (at % PREFETCHED_MAX === 0) prefetch(store.databases.at(database), runs, at, likelyKey);
     if (run.kind === 'select') database = run.database;
     else if (run.kind === 'allowance') store.allowance = run;
+    else if (run.kind === 'unlimited') store.liftStepLimit();
     else if (run.kind === 'databases') store.databases.count = run.count;
     else if (run.kind === 'skip') continue;
     else {

@@ -142,6 +142,7 @@ export class WriteBudget {
   readonly buffer: ReplyBuffer = new ReplyBuffer();
   /** The whole budget of the request. */
   bytes = 0;
+  hasStepLimit = true;
   #left = 0;
   #dataMax = 0;
   #steps = 0;
@@ -152,6 +153,7 @@ export class WriteBudget {
   /** Sets the memory limits. Null if the memory use of writes is not tracked, as before log format 8. */
   allow(allowance: Allowance | null): void {
     this.#isTracked = allowance !== null;
+    this.hasStepLimit = true;
     if (allowance === null) return;
     const own = this.#allowance;
     own.dataBytes = allowance.dataBytes;
@@ -184,7 +186,7 @@ export class WriteBudget {
    */
   begin(allowance: Allowance, { bytes }: Databases, stepsMax: number): void {
     this.#steps = 0;
-    this.#stepsMax = stepsMax;
+    this.#stepsMax = this.hasStepLimit ? stepsMax : Infinity;
     this.bytes = this.#left = requestBytes(allowance, bytes);
     this.#dataMax = dataMax(allowance, bytes);
   }
@@ -230,8 +232,7 @@ export class WriteBudget {
   /** Returns the error reply for an aborted request. */
   errorOf({ reason, missingBytes, text }: RequestStopped): string {
     if (reason === 'memory') return `${needsMore(this.bytes)}; not applied. ${REMEDY}`;
-    if (reason === 'work')
-      return `${stoppedAfter(this.#stepsMax)}; not applied. Do less in one request, ${RAISE_LIMIT}`;
+    if (reason === 'work') return tooManyWriteSteps(this.#stepsMax);
     if (reason !== 'data') return text;
     const size = Math.ceil(this.#dataMax + missingBytes);
     return `OOM the request makes the data grow to ${size} bytes, and there is room for ${this.#dataMax}; not applied. ${REMEDY}`;
@@ -293,6 +294,11 @@ export class ReadBudget {
     this.#steps = meter.steps;
     meter.left = meter.stepsMax = Infinity;
   }
+}
+
+/** Returns the error reply to a write that was rolled back at the step limit. */
+export function tooManyWriteSteps(stepsMax: number): string {
+  return `${stoppedAfter(stepsMax)}; not applied. Do less in one request, ${RAISE_LIMIT}`;
 }
 
 /** Returns the error reply to a read after its request has reached the step limit. */

@@ -156,6 +156,14 @@ export class StateMachine extends StoreState {
   }
 
   /**
+   * Exempts writes from the step limit, until the next {@link allowance} or entry. For separate requests that
+   * must all be applied, and have kept the limit in a dry run.
+   */
+  liftStepLimit(): void {
+    this.#writeBudget.hasStepLimit = false;
+  }
+
+  /**
    * Performs a dry run: calls `run` between entries, as if inside the next one. Each request that it executes
    * is metered and then rolled back. `run` receives a function that returns by how many bytes the last
    * request grew the data.

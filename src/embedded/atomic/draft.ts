@@ -20,7 +20,7 @@ import { ValueReply } from '../value-reply.ts';
 import { makesChoice, withChoice } from '../../common/deterministic.ts';
 import { isPut, type Operation } from './operation.ts';
 import { meter, RequestStopped } from '../../store/base/meter.ts';
-import { REQUEST_BYTES_MIN } from '../../store/budget.ts';
+import { REQUEST_BYTES_MIN, stepLimitOf, tooManyReadSteps, tooManyWriteSteps } from '../../store/budget.ts';
 
 /** The value and expiry time of a key. */
 export interface Image {
@@ -52,7 +52,8 @@ export class Draft {
 
   /**
    * `below` looks up keys that the draft has not written. `requireMemory` throws if the heap can't hold the
-   * bytes that the commands add beyond the size of their arguments. `store` has the leases.
+   * bytes that the commands add beyond the size of their arguments. `store` has the leases and the step
+   * limit.
    */
   constructor(
     below: (key: string) => Image | undefined,
@@ -92,6 +93,10 @@ export class Draft {
         return this.#callWithin(budget, call, strings);
       } catch (error) {
         if (!(error instanceof RequestStopped)) throw error;
+        if (error.reason === 'work') {
+          const tooManySteps = call.command.write ? tooManyWriteSteps : tooManyReadSteps;
+          throw new CommandError(call.command.name, tooManySteps(stepLimitOf(this.#store)));
+        }
         budget = 2 * budget + error.missingBytes;
       }
     }
@@ -120,6 +125,8 @@ export class Draft {
       const { bytes } = databases;
       meter.left = budget;
       meter.dataMax = bytes + budget;
+      meter.steps = 0;
+      meter.stepsMax = stepLimitOf(this.#store);
       runCommand(command, scratch, args, reply);
       keyspace.settle();
       meter.turnOff();

@@ -139,3 +139,35 @@ test('retries a function that throws because it saw only part of a concurrent wr
   await store.batch().put('current', 'b').put('b', 'new').delete('a').write();
   expect(await read).toBe('NEW');
 });
+
+async function withLowStepLimit(directory: string): Promise<Store> {
+  const store = await opened({ directory });
+  store.execute(['SADD', 'set', ...Array.from({ length: 20_000 }, (_, at) => `m${at}`)]);
+  store.execute(['CONFIG', 'SET', 'request-step-limit', 1_000_000]);
+  return store;
+}
+
+test('a batch or transaction with a command that reaches the step limit changes nothing', async () => {
+  const store = await withLowStepLimit(folder());
+  const slow = ['SUNIONSTORE', 'union', 'set', 'set'] as const;
+  const stopped = /stopped after 1000000 steps.*not applied/;
+  await expect(store.batch().increment('before').execute(slow).write()).rejects.toThrow(stopped);
+  const transaction = store.transaction((each: Transaction) => {
+    each.set('before', '1');
+    each.execute(slow);
+  });
+  await expect(transaction).rejects.toThrow(stopped);
+  expect([store.get('before'), store.has('union')]).toEqual([undefined, false]);
+});
+
+test('a batch that has passed its dry run is applied and replayed without the step limit', async () => {
+  const directory = folder();
+  const store = await withLowStepLimit(directory);
+  // Only the real run is charged for the bytes of the arguments.
+  const long = ['HSETEX', 'hash', 'FIELDS', 1, 'field', 'v'.repeat(1_000_000)] as const;
+  expect(() => store.execute(long)).toThrow(/stopped after 1000000 steps/);
+  await store.batch().increment('before').execute(long).write();
+  await store.close();
+  const reopened = await opened({ directory });
+  expect([reopened.get('before'), reopened.has('hash')]).toEqual(['1', true]);
+});

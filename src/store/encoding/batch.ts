@@ -18,6 +18,7 @@
  * wait        (kind 8) := count  key*  arguments   a blocking command, see `StateMachine.waitInEntry`
  * allowance   (kind 9) := data  memory  held  offHeap      bytes for the requests after it, see `budget.ts`
  * skip       (kind 10) := entry  position         alone in its entry: an operator drops that earlier operation
+ * unlimited  (kind 11)                            the requests after it have passed a dry run: no step limit
  * arguments := count  string*             the first is the command's name
  * ```
  *
@@ -35,7 +36,7 @@
  * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  * | 7 | the calls of `commands/shards.ts`; the setting `cross-slot-requests` |
  * | 8 | kinds 9, 10; metering and rollback; `script-step-limit`; leases, locks; `transactions/calls.ts` |
- * | 9 | `request-step-limit`; scripts pay for what their commands visit, and have a higher default limit |
+ * | 9 | kind 11; `request-step-limit`; scripts pay for what their commands visit, and get more steps |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent
  * write that was rejected as "not run" can be retried with the same sequence number or key.
@@ -55,6 +56,7 @@ import {
   FORMAT_WITH_BUDGETS,
   FORMAT_WITH_DATABASES,
   FORMAT_WITH_PUTS,
+  FORMAT_WITH_STEP_LIMIT,
   FORMAT_WITH_USERS,
 } from '../entry-format.ts';
 import { withoutOwner } from '../commands/on-behalf.ts';
@@ -77,6 +79,7 @@ const KIND = {
   wait: 8,
   allowance: 9,
   skip: 10,
+  unlimited: 11,
 } as const;
 const FLAG = { session: 0x10, key: 0x20, allCalls: 0x40 } as const;
 const KIND_BITS = 0x0f;
@@ -111,6 +114,7 @@ export type Operation =
   | { readonly kind: 'wait'; readonly keys: readonly string[]; readonly args: readonly string[] }
   | ({ readonly kind: 'allowance' } & Allowance)
   | ({ readonly kind: 'skip' } & RequestId)
+  | { readonly kind: 'unlimited' }
   | { readonly kind: 'select'; readonly database: number }
   | { readonly kind: 'databases'; readonly count: number }
   | { readonly kind: 'expire'; readonly keys: readonly string[] }
@@ -173,6 +177,13 @@ export class BatchEncoder {
     this.#writer.varint(memoryBytes);
     this.#writer.varint(heldBytes);
     this.#writer.varint(offHeapBytes);
+  }
+
+  /** See `StateMachine.liftStepLimit`. Older formats have no step limit. */
+  liftStepLimit(): void {
+    if (this.format < FORMAT_WITH_STEP_LIMIT) return;
+    this.#operations++;
+    this.#writer.byte(KIND.unlimited);
   }
 
   #addNumber(kind: number, number: number): void {
@@ -362,6 +373,9 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
         heldBytes: reader.varint('an allowance'),
         offHeapBytes: reader.varint('an allowance'),
       };
+    case KIND.unlimited:
+      if (head !== KIND.unlimited || format < FORMAT_WITH_STEP_LIMIT) break;
+      return { kind: 'unlimited' };
     case KIND.skip:
       if (head !== KIND.skip || format < FORMAT_WITH_BUDGETS) break;
       return { kind: 'skip', ...readSkip(reader) };
