@@ -1,5 +1,6 @@
 /** Subscriptions, which each node manages itself, and PUBSUB, which reports the subscribers of this node. */
-import { matchesGlob } from '../../store/base/glob.ts';
+import { NameFilter } from '../../store/commands/scan-options.ts';
+import { FORMAT_MAX } from '../../store/entry-format.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { ALL_KEYS } from '../../store/commands/positions.ts';
 import { ONE_NODE } from '../../store/commands/rows.ts';
@@ -31,7 +32,8 @@ function subscribe(kind: string, space: Space): Pick<LocalSpec, 'fresh' | 'run'>
     run: (connection, args) => {
       const names = args.slice(1);
       let bytes = 0;
-      for (const name of names) if (!connection.subscribed[space].has(name)) bytes += subscriptionBytes(name);
+      for (const name of names)
+        if (!connection.subscribed[space].has(name)) bytes += subscriptionBytes(space, name);
       needMemory(connection, bytes, 'more subscriptions');
       for (const name of names) {
         connection.port.subscriptions.subscribe(connection, space, name);
@@ -92,9 +94,13 @@ function pair(
   ];
 }
 
-/** Returns the names that match, sorted so that the reply does not depend on the order of subscription. */
-function matching(names: Iterable<string>, pattern: string | undefined): string[] {
-  return [...names].filter((name) => pattern === undefined || matchesGlob(pattern, name)).sort();
+/** Replies with the names that match, sorted so that the order of subscription does not matter. */
+function replyMatching(names: Iterable<string>, pattern: string | undefined, reply: ReplyWriter): void {
+  const filter = new NameFilter({ format: FORMAT_MAX, extraSteps: 0 }, pattern ?? '*');
+  // As in Redis, `*` does not match the empty name.
+  const found = [...names].filter((name) => filter.matches(name) && (name !== '' || pattern !== '*'));
+  if (filter.error === null) writeValue(reply, found.sort());
+  else reply.error(filter.error);
 }
 
 function replyCounts(
@@ -137,8 +143,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         arity: -2,
         summary: 'Lists the channels with subscribers.',
         since: '2.8.0',
-        run: ({ port }, args, reply) =>
-          writeValue(reply, matching(port.subscriptions.names('channels'), args[2])),
+        run: ({ port }, args, reply) => replyMatching(port.subscriptions.names('channels'), args[2], reply),
       },
       {
         name: 'numsub',
@@ -162,8 +167,7 @@ export const pubsubCommands: readonly LocalCommand[] = [
         arity: -2,
         summary: 'Lists the shard channels with subscribers.',
         since: '7.0.0',
-        run: ({ port }, args, reply) =>
-          writeValue(reply, matching(port.subscriptions.names('shards'), args[2])),
+        run: ({ port }, args, reply) => replyMatching(port.subscriptions.names('shards'), args[2], reply),
       },
       {
         name: 'shardnumsub',

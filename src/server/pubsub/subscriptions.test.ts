@@ -1,4 +1,5 @@
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { meter } from '../../store/base/meter.ts';
 import type { ClientPort } from '../clients/client-port.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
@@ -122,4 +123,26 @@ test('a follower accepts PUBLISH, and redirects SPUBLISH', async () => {
   one.request('SPUBLISH foo x', 'PUBLISH a x');
   expect(await one.through('\r\n')).toMatch(/^-(MOVED 12182|CLUSTERDOWN)/);
   await one.expect(':0');
+});
+
+test('a message is matched only against the patterns with its prefix', () => {
+  const { subscriptions } = port;
+  const subscribed = { channels: new Set<string>(), patterns: new Set<string>(), shards: new Set<string>() };
+  const subscriber = { subscribed, subscriptionCount: 0, subscriptionBytes: 0, push: () => undefined };
+  for (let room = 0; room < 1000; room++) subscriptions.subscribe(subscriber, 'patterns', `room:${room}:*`);
+  const progress = vi.spyOn(meter, 'progress');
+  onTestFinished(() => progress.mockRestore());
+  expect(subscriptions.message('room:7:door', 'open', false)).toBe(1);
+  // One match and one delivery.
+  expect(progress).toHaveBeenCalledTimes(2);
+});
+
+test('PUBSUB CHANNELS has one limit of comparisons for all names', async () => {
+  const [listener, client] = [await connectTo(port), await connectTo(port)];
+  listener.request(
+    `SUBSCRIBE ${Array.from({ length: 300 }, (_, at) => 'a'.repeat(45) + String(at)).join(' ')}`,
+  );
+  await listener.through(':300\r\n');
+  client.request(`PUBSUB CHANNELS *[${'b'.repeat(20_000)}]`);
+  expect(await client.through('\r\n')).toMatch(/^-ERR the pattern takes more than \d+ comparisons/);
 });

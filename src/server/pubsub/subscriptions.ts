@@ -9,7 +9,9 @@
  * Keyspace notifications are messages that every node generates locally from the key changes that it applies,
  * when the replicated setting `notify-keyspace-events` enables them.
  */
-import { matchesGlob } from '../../store/base/glob.ts';
+import { literalPrefixOf, matchesGlob } from '../../store/base/glob.ts';
+import { meter } from '../../store/base/meter.ts';
+import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
 import type { EventClass } from '../../store/keyspace/listener.ts';
 import { ALL_EVENTS } from '../../store/replicated/settings.ts';
 import type { Push } from '../resp/push.ts';
@@ -31,9 +33,10 @@ export interface Subscriber {
 
 /** Heap that a subscription takes besides its name, if it is the only one to that name. Measured. */
 const SUBSCRIPTION_BYTES = 384;
+const DELIVERY_STEPS = 100;
 
-export function subscriptionBytes(name: string): number {
-  return SUBSCRIPTION_BYTES + name.length;
+export function subscriptionBytes(space: Space, name: string): number {
+  return SUBSCRIPTION_BYTES + name.length + (space === 'patterns' ? INDEXED_BYTES + name.length : 0);
 }
 
 export class Subscriptions {
@@ -42,6 +45,7 @@ export class Subscriptions {
     patterns: new Map(),
     shards: new Map(),
   };
+  readonly #patterns = new PrefixIndex<string>();
   #notify: ReadonlySet<string> = new Set();
 
   /** Returns false when the subscriber had this subscription already. */
@@ -50,11 +54,12 @@ export class Subscriptions {
     if (own.has(name)) return false;
     own.add(name);
     subscriber.subscriptionCount += 1;
-    subscriber.subscriptionBytes += subscriptionBytes(name);
+    subscriber.subscriptionBytes += subscriptionBytes(space, name);
     const names = this.#spaces[space];
     const there = names.get(name);
     if (there === undefined) names.set(name, new Set([subscriber]));
     else there.add(subscriber);
+    if (there === undefined && space === 'patterns') this.#patterns.add(literalPrefixOf(name), name);
     return true;
   }
 
@@ -62,11 +67,13 @@ export class Subscriptions {
   unsubscribe(subscriber: Subscriber, space: Space, name: string): boolean {
     if (!subscriber.subscribed[space].delete(name)) return false;
     subscriber.subscriptionCount -= 1;
-    subscriber.subscriptionBytes -= subscriptionBytes(name);
+    subscriber.subscriptionBytes -= subscriptionBytes(space, name);
     const names = this.#spaces[space];
     const there = names.get(name);
     there?.delete(subscriber);
-    if (there?.size === 0) names.delete(name);
+    if (there?.size !== 0) return true;
+    names.delete(name);
+    if (space === 'patterns') this.#patterns.delete(literalPrefixOf(name), name);
     return true;
   }
 
@@ -98,11 +105,14 @@ export class Subscriptions {
       channel,
       message,
     ]);
-    if (sharded) return receivers;
-    for (const [pattern, subscribers] of this.#spaces.patterns) {
+    const { patterns } = this.#spaces;
+    if (sharded || patterns.size === 0) return receivers;
+    const deliverIfMatching = (pattern: string): boolean => {
       if (matchesGlob(pattern, channel))
-        receivers += this.#deliver(subscribers, ['pmessage', pattern, channel, message]);
-    }
+        receivers += this.#deliver(patterns.get(pattern), ['pmessage', pattern, channel, message]);
+      return false;
+    };
+    this.#patterns.some(channel, deliverIfMatching, null);
     return receivers;
   }
 
@@ -122,6 +132,7 @@ export class Subscriptions {
   #deliver(subscribers: ReadonlySet<Subscriber> | undefined, parts: readonly string[]): number {
     if (subscribers === undefined) return 0;
     const push = pushOf(parts);
+    meter.progress(DELIVERY_STEPS * subscribers.size);
     for (const subscriber of subscribers) subscriber.push(push, subscribers.size);
     return subscribers.size;
   }

@@ -31,6 +31,7 @@
  * remember the keys that they read before they run ({@link Tracker.following}). The store is watched only
  * while there are such connections.
  */
+import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
 import { type DataCommand, keysOf, runCommand } from '../../store/command.ts';
 import type { Context } from '../../store/context.ts';
 import { dataCommandOf } from '../../store/table.ts';
@@ -92,7 +93,7 @@ export interface TrackingOptions {
 }
 
 export function prefixBytes(prefixes: readonly string[]): number {
-  return prefixes.reduce((sum, { length }) => sum + PREFIX_BYTES + length, 0);
+  return prefixes.reduce((sum, { length }) => sum + PREFIX_BYTES + INDEXED_BYTES + length, 0);
 }
 
 type Role = 'read' | 'write' | 'both';
@@ -216,6 +217,7 @@ export class Tracker {
 
 /** Clients that get invalidations for all keys with one prefix. */
 interface Broadcast {
+  readonly prefix: string;
   readonly trackers: Set<Tracker>;
   /**
    * Keys changed since the last invalidations, and the client that changed them; `null` for several clients,
@@ -243,7 +245,9 @@ export class Tracking {
   /** 0: no limit. */
   #keysMax = 0;
   readonly #prefixes = new Map<string, Broadcast>();
-  #broadcastScheduled = false;
+  readonly #prefixIndex = new PrefixIndex<Broadcast>();
+  /** Those that have changed keys. */
+  #dueBroadcasts: Broadcast[] = [];
   /** Key that the running write has changed without an invalidation for its client, because of NOLOOP. */
   #suppressedKey: string | null = null;
   #unwatch: (() => void) | null = null;
@@ -306,10 +310,10 @@ export class Tracking {
     for (const prefix of prefixes.length === 0 ? [''] : prefixes) {
       if (!own.prefixes.has(prefix)) own.bytes += prefixBytes([prefix]);
       own.prefixes.add(prefix);
-      const broadcast = this.#prefixes.get(prefix);
-      if (broadcast === undefined)
-        this.#prefixes.set(prefix, { trackers: new Set([own]), changed: new Map() });
-      else broadcast.trackers.add(own);
+      const broadcast = this.#prefixes.get(prefix) ?? { prefix, trackers: new Set(), changed: new Map() };
+      broadcast.trackers.add(own);
+      this.#prefixes.set(prefix, broadcast);
+      this.#prefixIndex.add(prefix, broadcast);
     }
     return own;
   }
@@ -321,7 +325,9 @@ export class Tracking {
     for (const prefix of tracker.prefixes) {
       const broadcast = this.#prefixes.get(prefix);
       broadcast?.trackers.delete(tracker);
-      if (broadcast?.trackers.size === 0) this.#prefixes.delete(prefix);
+      if (broadcast?.trackers.size !== 0) continue;
+      this.#prefixes.delete(prefix);
+      this.#prefixIndex.delete(prefix, broadcast);
     }
     this.#endedBytes += tracker.bytes;
     if (this.#endedBytes > ENDED_SHARE * this.#bytesMax) this.#forgetEnded();
@@ -408,7 +414,7 @@ export class Tracking {
   }
 
   #changed(key: string): void {
-    if (this.#prefixes.size > 0) this.#recordForPrefixes(key);
+    if (this.#prefixes.size > 0) this.#prefixIndex.some(key, this.#recordChange, null);
     const known = this.#table.get(key);
     if (known !== undefined) this.#invalidate(key, known, this.writer);
   }
@@ -441,24 +447,20 @@ export class Tracking {
 
   // --- Broadcasts ------------------------------------------------------------------------------------------
 
-  #recordForPrefixes(key: string): void {
-    for (const [prefix, { changed }] of this.#prefixes) {
-      if (!key.startsWith(prefix)) continue;
-      const before = changed.get(key);
-      changed.set(key, before === undefined || before === this.writer ? this.writer : null);
-      if (this.#broadcastScheduled) continue;
-      this.#broadcastScheduled = true;
-      // Once for all changes that one turn of the event loop has applied.
+  readonly #recordChange = (broadcast: Broadcast, key: string): boolean => {
+    const { changed } = broadcast;
+    // Once for all changes that one turn of the event loop has applied.
+    if (changed.size === 0 && this.#dueBroadcasts.push(broadcast) === 1)
       process.nextTick(() => this.#broadcast());
-    }
-  }
+    const before = changed.get(key);
+    changed.set(key, before === undefined || before === this.writer ? this.writer : null);
+    return false;
+  };
 
   #broadcast(): void {
-    this.#broadcastScheduled = false;
-    for (const prefix of [...this.#prefixes.keys()].sort()) {
-      const broadcast = this.#prefixes.get(prefix);
-      if (broadcast === undefined || broadcast.changed.size === 0) continue;
-      const { trackers, changed } = broadcast;
+    const due = this.#dueBroadcasts.sort((one, other) => (one.prefix < other.prefix ? -1 : 1));
+    this.#dueBroadcasts = [];
+    for (const { trackers, changed } of due) {
       const keys = [...changed.keys()].sort();
       const all = new Messages(keys, trackers.size);
       for (const tracker of trackers) {

@@ -3,7 +3,8 @@
  * request: the command, its databases, each key for the kind of access, and each channel.
  */
 import type { CommandSpec } from '../command.ts';
-import { matchesGlob } from '../base/glob.ts';
+import { literalPrefixOf, matchesGlob } from '../base/glob.ts';
+import { PrefixIndex } from '../base/prefix-index.ts';
 import { hasKeys, type KeyFlag, keyReferences, type KeyReference } from '../key-specs.ts';
 import { Allowed } from './allowed.ts';
 import type { Catalogue } from './catalogue.ts';
@@ -52,19 +53,39 @@ const SEE_ALL_DATABASES: ReadonlySet<string> = new Set(['flushall', 'monitor', '
  */
 const REASONS: readonly Denial['reason'][] = ['command', 'database', 'key', 'channel'];
 
+type Grant = readonly [pattern: string, permissions: number];
+
+function indexOf(all: Iterable<Grant>): PrefixIndex<Grant> {
+  const index = new PrefixIndex<Grant>();
+  for (const grant of all) index.add(literalPrefixOf(grant[0]), grant);
+  return index;
+}
+
+function grants(grant: Grant, name: string, needed: number): boolean {
+  return (grant[1] & needed) === needed && matchesGlob(grant[0], name);
+}
+
+function isIdentical(grant: Grant, pattern: string): boolean {
+  return grant[0] === pattern;
+}
+
 class SelectorPermissions {
   readonly commands: Allowed;
   readonly databases: readonly number[] | null;
   readonly #catalogue: Catalogue;
-  readonly #keys: readonly (readonly [pattern: string, permissions: number])[] | null;
-  readonly #channels: readonly string[] | null;
+  /** Null: all are allowed. */
+  readonly #keys: PrefixIndex<Grant> | null;
+  readonly #channels: PrefixIndex<Grant> | null;
+  /** Whether all keys may be read. */
+  readonly readsAll: boolean;
 
   constructor(catalogue: Catalogue, { keys, channels, commands, databases }: Selector) {
     this.databases = databases;
     this.#catalogue = catalogue;
     this.commands = new Allowed(catalogue, commands.values());
-    this.#keys = keys === null ? null : [...keys];
-    this.#channels = channels === null ? null : [...channels];
+    this.#keys = keys === null ? null : indexOf(keys);
+    this.readsAll = keys === null || ((keys.get('*') ?? 0) & READ) !== 0;
+    this.#channels = channels === null ? null : indexOf([...channels].map((pattern) => [pattern, READ]));
   }
 
   /** Whether everything is allowed. */
@@ -108,17 +129,7 @@ class SelectorPermissions {
 
   #allowsKey(key: string, flags: readonly KeyFlag[]): boolean {
     if (flags.includes('not_key')) return true;
-    const needed = permissionsFor(flags);
-    return (this.#keys ?? []).some(
-      ([pattern, permissions]) => (permissions & needed) === needed && matchesGlob(pattern, key),
-    );
-  }
-
-  /** Whether all keys may be read. */
-  get readsAll(): boolean {
-    return (
-      this.#keys?.some(([pattern, permissions]) => pattern === '*' && (permissions & READ) !== 0) ?? true
-    );
+    return this.#keys?.some(key, grants, permissionsFor(flags)) === true;
   }
 
   /**
@@ -127,9 +138,7 @@ class SelectorPermissions {
    */
   mayListen(channel: string, isPattern: boolean): boolean {
     if (this.#channels === null) return true;
-    return isPattern
-      ? this.#channels.includes(channel)
-      : this.#channels.some((pattern) => matchesGlob(pattern, channel));
+    return this.#channels.some(channel, isPattern ? isIdentical : grants, READ);
   }
 }
 

@@ -6,6 +6,7 @@
  * A pattern and a string of a megabyte each would still take minutes, so comparisons are counted, in bytes of
  * the pattern, and bounded.
  */
+import { meter } from './meter.ts';
 
 /**
  * Number of comparisons that a match may always take per byte of the text. A pattern shorter than this never
@@ -14,10 +15,21 @@
 export const COMPARISONS_PER_BYTE = 64;
 /** Additional comparisons that one match may take, about a millisecond of work. */
 const COMPARISONS_MAX = 1_000_000;
+/** The price of a match, and of each comparison in it: see `steps.ts`. */
+export const MATCH_STEPS = 40;
+export const COMPARISON_STEPS = 4;
 
 /** Whether the pattern matches. A match that takes more than {@link COMPARISONS_MAX} comparisons fails. */
 export function matchesGlob(pattern: string, text: string): boolean {
-  return compareGlob(pattern, text, COMPARISONS_PER_BYTE * text.length + COMPARISONS_MAX) > 0;
+  const result = compareGlob(pattern, text, COMPARISONS_PER_BYTE * text.length + COMPARISONS_MAX);
+  meter.progress(MATCH_STEPS + COMPARISON_STEPS * Math.abs(result));
+  return result > 0;
+}
+
+/** Returns what every text that matches the pattern starts with, for a `PrefixIndex`. */
+export function literalPrefixOf(pattern: string): string {
+  const end = pattern.search(/[*?[\\]/);
+  return end === -1 ? pattern : pattern.slice(0, end);
 }
 
 /** Returns the number of comparisons, negative if there is no match or if they exceed `limit`. */

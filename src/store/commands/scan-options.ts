@@ -2,17 +2,15 @@
 import type { Context } from '../context.ts';
 import { FORMAT_WITH_USERS, followsRedis8 } from '../entry-format.ts';
 import { SYNTAX_ERROR, rejectWith } from '../errors.ts';
-import { COMPARISONS_PER_BYTE, compareGlob } from '../base/glob.ts';
+import { COMPARISON_STEPS, COMPARISONS_PER_BYTE, compareGlob, MATCH_STEPS } from '../base/glob.ts';
 import { clampInteger } from '../base/integer.ts';
 import { OLD_STEP_LIMIT } from '../scripts/engine.ts';
 import { OptionReader, optionAmong } from './option-reader.ts';
 import { meter } from '../base/meter.ts';
-import { VISIT_STEPS } from '../base/steps.ts';
 
 export const INVALID_CURSOR = 'ERR invalid cursor';
 
 const COUNT_DEFAULT = 10;
-const COMPARISON_STEPS = 4;
 /**
  * Maximum number of comparisons that matching a pattern may take in one command, in addition to {@link
  * COMPARISONS_PER_BYTE} for each byte. This takes about 0.2 s. It must not be lower than the step limit of
@@ -68,7 +66,7 @@ export function scanOption(word: string): (args: readonly string[]) => string | 
 
 /** Matches key, field or member names against a glob pattern. Scripts are charged for the comparisons. */
 export class NameFilter {
-  readonly #context: Context;
+  readonly #context: Pick<Context, 'extraSteps'>;
   readonly #pattern: string;
   /**
    * Remaining comparisons. Unlimited before log format 5, because old entries must give the same replies in
@@ -76,7 +74,7 @@ export class NameFilter {
    */
   #left: number;
 
-  constructor(context: Context, pattern: string) {
+  constructor(context: Pick<Context, 'format' | 'extraSteps'>, pattern: string) {
     this.#context = context;
     this.#pattern = pattern;
     this.#left = context.format < FORMAT_WITH_USERS ? Infinity : COMPARISONS_MAX;
@@ -89,7 +87,7 @@ export class NameFilter {
     const result = compareGlob(this.#pattern, name, free + this.#left);
     const comparisons = Math.abs(result);
     this.#context.extraSteps += comparisons;
-    meter.work(VISIT_STEPS + COMPARISON_STEPS * comparisons);
+    meter.work(MATCH_STEPS + COMPARISON_STEPS * comparisons);
     if (comparisons > free) this.#left -= comparisons - free;
     return result > 0;
   }
