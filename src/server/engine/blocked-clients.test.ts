@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { dataCommandOf, dataCommands } from '../../store/table.ts';
 import { BlockedClients, GONE, LEADER_LOST, TIMED_OUT, UNBLOCKED } from './blocked-clients.ts';
 import type { Request } from './request.ts';
+import { SLICE_MS } from './time-budget.ts';
 import { ManualClock } from '../testing/clock.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { applyEntry, RecordingClient, requestOf } from '../testing/requests.ts';
@@ -249,6 +250,17 @@ describe('streams', () => {
     expect(clients.map(({ settledCount }) => settledCount)).toEqual([1, 1, 0]);
     apply('SET t text', 'DEL t', 'XADD t 1-1 f v');
     expect(clients[2]?.replies).toEqual(['t', '1-1', 'f', 'v']);
+  });
+
+  test('serves many slow readers in slices', () => {
+    const clients = waiting(...Array<string>(5).fill('XREAD BLOCK 0 STREAMS s $'));
+    const read = engine.store.readOrWait.bind(engine.store);
+    engine.store.readOrWait = (...args) => ((clock.now += SLICE_MS / 2), read(...args));
+    const served = (): number => clients.filter(({ replies }) => replies.length > 0).length;
+    apply('XADD s 1-1 f v');
+    expect(served()).toBe(2);
+    clock.pass(10 * SLICE_MS);
+    expect(served()).toBe(5);
   });
 
   test('a reader gets everything that one log entry added, and only the first of two streams', () => {

@@ -20,7 +20,7 @@
  * success of each client is the change that wakes the next one. The next client is also woken when a retry
  * ends with an error or an unknown outcome. Readers without a group consume nothing: all of them are served
  * from the locally applied state. That is linearizable on any node: what they wait for was committed after
- * they sent their command.
+ * they sent their command. They are served in slices, like other slow reads.
  *
  * A client that is woken and finds nothing keeps its place: another may have taken the data first. A timeout,
  * or any other end of the wait, is deferred once a retry is in flight: the outcome of the retry is the reply,
@@ -55,6 +55,7 @@ import { type FeedVisitor, visitFeeds } from './feeds.ts';
 import { argumentHeapBytes } from '../resp/parser.ts';
 import { ClientDelegate } from './client-delegate.ts';
 import type { StoreEvents } from './store-events.ts';
+import { TimeBudget } from './time-budget.ts';
 import { WRONG_TYPE } from '../../store/errors.ts';
 import { noGroup } from '../../store/commands/stream-reads.ts';
 
@@ -247,6 +248,9 @@ class WaitQueues {
   #changed = new Map<string, number>();
   /** Keys whose retries were rejected. */
   readonly #rejectedKeys = new Set<string>();
+  /** Keys whose readers wait for the next slice. */
+  readonly #pausedKeys = new Set<string>();
+  readonly #readBudget: TimeBudget;
   readonly #scheduleCheck: () => void;
   readonly #scheduleRetries: () => void;
 
@@ -256,7 +260,8 @@ class WaitQueues {
     this.database = database;
     this.#left = left;
     this.#scheduleCheck = coalesced(clock, () => this.applied());
-    this.#scheduleRetries = coalesced(clock, () => this.#retryRejected(), RETRY_DELAY_MS);
+    this.#scheduleRetries = coalesced(clock, () => this.#wakeAgain(this.#rejectedKeys), RETRY_DELAY_MS);
+    this.#readBudget = new TimeBudget(clock, () => this.#wakeAgain(this.#pausedKeys));
   }
 
   add(waiter: Waiter, { wait, seen }: Waiting): void {
@@ -320,9 +325,9 @@ class WaitQueues {
     this.#scheduleRetries();
   }
 
-  #retryRejected(): void {
-    for (const key of this.#rejectedKeys) this.note(key);
-    this.#rejectedKeys.clear();
+  #wakeAgain(keys: Set<string>): void {
+    for (const key of keys) this.note(key);
+    keys.clear();
     this.applied();
   }
 
@@ -401,8 +406,19 @@ class WaitQueues {
     for (const line of this.of(key)) {
       const text = line.takes === 'news' ? whyGone(key, value, line.group) : null;
       if (text !== null) for (const waiter of line.waiters) waiter.end({ kind: 'error', text });
-      else if (value !== undefined && typeOf(value) === line.type)
-        call(line, key, quota(line, value, changes));
+      else if (value === undefined || typeOf(value) !== line.type) continue;
+      else if (line.takes === 'nothing') this.#wakeReaders(line, key);
+      else call(line, key, quota(line, value, changes));
+    }
+  }
+
+  #wakeReaders({ waiters }: WaitQueue, key: string): void {
+    for (const waiter of waiters) {
+      if (this.#readBudget.isPaused) return void this.#pausedKeys.add(key);
+      const startedAt = this.#clock.monotonic();
+      waiter.call(key);
+      // Readers that find nothing stay first in the queue, and must not use up every slice.
+      if (!waiters.has(waiter)) this.#readBudget.spend(this.#clock.monotonic() - startedAt);
     }
   }
 
@@ -665,16 +681,10 @@ function idleSince(value: Value | undefined, group: string): number {
   return since;
 }
 
-/** Returns how many clients of the queue the value may be able to serve. */
+/** Returns how many consumers of the queue the value may be able to serve. */
 function quota({ takes, called, group }: WaitQueue, value: Value, changes: number): number {
-  switch (takes) {
-    case 'elements':
-      return (value instanceof List || value instanceof SortedSet ? value.size : 1) - called;
-    case 'news':
-      return hasUnreadEntries(value, group) ? changes : 0;
-    case 'nothing':
-      return Infinity;
-  }
+  if (takes === 'news') return hasUnreadEntries(value, group) ? changes : 0;
+  return (value instanceof List || value instanceof SortedSet ? value.size : 1) - called;
 }
 
 /** Wakes the first `count` clients that have no retry pending. */
