@@ -24,6 +24,8 @@ export class Stalls {
   readonly #clock: Pick<Clock, 'monotonic'>;
   readonly #logger: Pick<Logger, 'warn'> | null;
   #stoppedLoggedAt = Number.NEGATIVE_INFINITY;
+  /** Stopped requests since the last one that was logged. */
+  #unlogged = 0;
   #lastStallAt = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Pick<Clock, 'monotonic'>, logger: Pick<Logger, 'warn'> | null) {
@@ -39,14 +41,17 @@ export class Stalls {
     const now = this.#clock.monotonic();
     if (error !== null) this.stoppedRequests += 1;
     if (ms >= STALL_MS) this.#count(ms);
-    else if (now - this.#stoppedLoggedAt < STOPPED_LOG_MS) return;
+    else if (now - this.#stoppedLoggedAt < STOPPED_LOG_MS) return void (this.#unlogged += 1);
     else this.#stoppedLoggedAt = now;
     const { remoteAddress: address = '', name = '', userName: user = '' } = caller;
+    const others =
+      error === null || this.#unlogged === 0 ? '' : ` (and ${this.#unlogged} more since the last message)`;
+    if (error !== null) this.#unlogged = 0;
     this.#logger?.warn(
       { topic: 'stall', command, address, name: startOf(name, NAME_BYTES_MAX), user, ms: Math.round(ms) },
       error === null
         ? `${command} blocked this node for ${Math.round(ms)} ms; SLOWLOG GET shows the arguments`
-        : `${command} was stopped after ${Math.round(ms)} ms: ${error}`,
+        : `${command} was stopped after ${Math.round(ms)} ms${others}: ${error}`,
     );
   }
 

@@ -163,7 +163,8 @@ function respond(caller: Caller, services: ApiServices, key: string): unknown {
   requirePermission(caller, 'get', key);
   const owners = isElsewhere(caller, key) ? KeyOwners.of(caller) : null;
   if (owners !== null) return respondFromOwner(caller, services, owners, key);
-  return send(caller, services, key, find(store, engine.activity, key, database, addressOf(request)));
+  const client = { remoteAddress: addressOf(request), userName: caller.user.name };
+  return send(caller, services, key, find(store, engine.activity, key, database, client));
 }
 
 async function respondFromOwner(
@@ -214,7 +215,7 @@ export function keyForShard(
   activity: Activity,
   { key, database, isHead, headers: given, bytesMax = Infinity }: KeyRpcRequest<'key'>,
 ): { readonly facts: KeyMetadata | null; readonly bytes: Uint8Array; readonly withheldBytes?: number } {
-  const found = store.shard.owns(keySlot(key)) ? find(store, activity, key, database, '') : null;
+  const found = store.shard.owns(keySlot(key)) ? find(store, activity, key, database, {}) : null;
   if (found === null) return { facts: null, bytes: NO_BYTES };
   const { facts } = found;
   if (isHead || given['if-none-match'] === etagOf(facts.version)) return { facts, bytes: NO_BYTES };
@@ -237,7 +238,7 @@ function find(
   activity: Activity,
   key: string,
   database: number,
-  remoteAddress: string,
+  client: Parameters<Activity['ran']>[1],
 ): Found | null {
   const entry = store.use(key, () => store.time, database);
   if (entry === undefined) return null;
@@ -262,7 +263,7 @@ function find(
       activity.begin();
       activity.starts(command);
       store.read(command, args, json, store.time, database);
-      activity.ran(args, { remoteAddress });
+      activity.ran(args, client);
       activity.end();
       const content = resultOf(json);
       // A document is JSON text already.
