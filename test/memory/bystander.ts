@@ -15,6 +15,8 @@ export interface Measurement {
   readonly delayMs: number;
   /** The last error near the end of the replies, if any. */
   readonly error: string | undefined;
+  /** The length of the replies. */
+  readonly bytes: number;
 }
 
 /** Sends the requests on one connection, while another one keeps sending SET. */
@@ -38,5 +40,6 @@ export async function measure(nodes: Nodes, requests: readonly Request[]): Promi
   } finally {
     bystander.close();
   }
-  return { ms: run.ms, delayMs, error: (await sent).error };
+  const { error, bytes } = await sent;
+  return { ms: run.ms, delayMs, error, bytes };
 }

@@ -39,8 +39,9 @@ const LIMIT_STEPS = 100_000_000;
 const LIMIT_MS: number = (2 * LIMIT_STEPS) / 1e6;
 /** CPU time of a transaction if nothing stops it. */
 const TRANSACTION_MS: number = 2 * (LIMIT_MS + MARGIN_MS);
-/** Time to receive, log and decode the arguments of a transaction, which the limit does not cover. */
+/** The limit does not cover the time to receive, log and decode a transaction, or to send its reply. */
 const MS_PER_ARGUMENT = 0.002;
+const MS_PER_REPLY_BYTE = 0.000_003;
 
 /** `names`: commands or groups, separated by commas; empty for all. `sample`: how many of them to pick. */
 export function selectCommands(names: string, sample: number, seed: number): readonly CommandSpec[] {
@@ -167,7 +168,6 @@ export class TimeSearch implements Search {
     const { command, args, callMs } = profile;
     if (command.flags.includes('no_multi') || command.group === 'transactions') return;
     const calls = callMs < FAST_CALL_MS ? 2 : callsFor(profile, TRANSACTION_MS);
-    const allowedMs = LIMIT_MS + MARGIN_MS + calls * (FAST_CALL_MS + args.length * MS_PER_ARGUMENT);
     const run = async (): Promise<Measurement & { readonly isStopped: boolean }> => {
       const found = await this.#withCalls(fixture, profile, calls, (requests) =>
         this.#withLowLimit(() => this.#measure(profile, 'transaction', [['MULTI'], ...requests, ['EXEC']])),
@@ -182,6 +182,8 @@ export class TimeSearch implements Search {
     const first = await run();
     this.#counts.transactions++;
     this.#counts.stopped += Number(first.isStopped);
+    const requestMs = calls * (FAST_CALL_MS + args.length * MS_PER_ARGUMENT);
+    const allowedMs = LIMIT_MS + MARGIN_MS + requestMs + first.bytes * MS_PER_REPLY_BYTE;
     if (first.ms <= allowedMs) return;
     const ms = Math.min(first.ms, (await run()).ms);
     if (ms > allowedMs)
