@@ -11,7 +11,8 @@ const HEAD = `# Configuration: settings, memory, secrets, heartbeat
 
 You can pass every setting of \`kvorum serve\` as a flag or as an environment variable. A flag overrides a variable, which overrides the
 default, and an empty variable counts as unset. The node validates all settings before it touches its data. If one is invalid, it exits
-with code 1 and prints one line with the setting, its value and the fix.
+with code 1 and prints one line with the setting, its value and the fix. Settings of the whole cluster, such as \`request-step-limit\`, are
+changed with [\`CONFIG SET\`](commands.md) instead.
 
 | flag | variable | default | meaning |
 |---|---|---|---|
