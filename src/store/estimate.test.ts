@@ -22,6 +22,10 @@ test.each(['SET', 'GET', 'INCR', 'HSET', 'LPUSH', 'SADD', 'ZADD', 'XADD', 'DEL',
   (name) => expect(mayBeSlow(callOf([name]).command)).toBe(false),
 );
 
+test('PUBLISH may be slow, because a node can have any number of subscribers', () => {
+  expect(mayBeSlow(callOf(['PUBLISH']).command)).toBe(true);
+});
+
 test('a new command may be slow unless its row shows otherwise', () => {
   const row = { name: 'new', arity: 2, summary: '', since: '', complexity: '', run: () => undefined };
   const commands = commandsOf('generic', [

@@ -4,12 +4,15 @@
  */
 import type { DataCommand } from '../command.ts';
 import { NO_KEYS, ONE_KEY } from './positions.ts';
+import { perArgument } from '../estimate.ts';
 import { commandsOf, type DataRow } from './rows.ts';
 
 function publish(name: string, since: string, sharded: boolean, differs: string): DataRow {
   return {
     name,
     arity: 3,
+    // The time depends on the node's subscribers and patterns, so only a measurement can tell it.
+    estimate: perArgument(100),
     replyVaries: true,
     ...(sharded ? {} : { anywhere: true }),
     flags: ['pubsub', 'loading', 'stale', 'fast', 'may_replicate'],
