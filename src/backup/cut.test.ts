@@ -3,7 +3,7 @@ import { copyFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { temporaryDirectory } from '../../test/support/temporary.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../store/entry-format.ts';
 import { keySlot } from '../store/slots/slot.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { call, Harness, Recorder, type Reply } from '../store/testing/harness.ts';
@@ -47,7 +47,7 @@ const valuesAt = (sources: string | string[], until: number | null = null): Prom
 const allAre = (value: string): string[] => KEYS.map(() => value);
 
 describe('the directory of kvorum backup', () => {
-  test.each([FORMAT_WITH_SHARDS, FORMAT_MAX])(
+  test.each([FORMAT_OF.shards, FORMAT_MAX])(
     'restores each key once at every step of a migration, in log format %i',
     async (format) => {
       const shards = filled(format);

@@ -5,7 +5,7 @@
  * machines agree without communicating.
  */
 import { createHash } from 'node:crypto';
-import { FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
+import { FORMAT_OF } from '../store/entry-format.ts';
 import { type LeaseMark, markOf } from '../store/slots/lease-copies.ts';
 import type { Recovered } from '../store/slots/membership.ts';
 import { joined, type Ranges, rangesText, shared } from '../store/slots/ranges.ts';
@@ -96,7 +96,7 @@ export class Cut {
       lastId: highest((shard) => shard.leases.lastId),
     };
     this.#recovered = {
-      ...((shards[0]?.format ?? 0) >= FORMAT_WITH_BUDGETS && { leases }),
+      ...((shards[0]?.format ?? 0) >= FORMAT_OF.leases && { leases }),
       // Without addresses, a restored shard can't reach the cluster that was backed up.
       shards: shards.map(({ state, clusterId }) => ({ name: state.name, clusterId, urls: [] })),
       map,
@@ -177,7 +177,7 @@ async function summaryOf(source: ShardSource): Promise<Summary> {
       writes.length > 0 ? [coordinator] : [],
     ),
     // Older formats have no transactions across shards, and an idle shard writes no entries in them.
-    completeUntil: format >= FORMAT_WITH_BUDGETS ? completeUntil : Infinity,
+    completeUntil: format >= FORMAT_OF.crossShardTransactions ? completeUntil : Infinity,
   };
 }
 

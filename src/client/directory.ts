@@ -13,7 +13,7 @@ import type { Visited } from '../embedded/scan.ts';
 import { open, type Store } from '../embedded/store.ts';
 import { CommandError, StoreError } from '../files/errors.ts';
 import { toBuffer } from '../store/base/bytes.ts';
-import { FORMAT_WITH_BUDGETS } from '../store/entry-format.ts';
+import { FORMAT_OF } from '../store/entry-format.ts';
 import { isString, textOf } from '../store/types/value.ts';
 import type {
   Backend,
@@ -56,7 +56,7 @@ class DirectoryBackend implements Backend {
     this.#core = store.core;
     this.leases = new DirectoryLeases(store.core);
     // Commands must behave as in a cluster, and keys must get creation versions.
-    store.core.writer.formatMin = FORMAT_WITH_BUDGETS;
+    store.core.writer.formatMin = FORMAT_OF.createVersions;
   }
 
   command(args: Command, { strings = 'stored' }: RequestOptions = {}): Promise<Value> {

@@ -7,14 +7,7 @@
 import { type DataCommand, isKnownAt, NAME_MAX } from '../store/command.ts';
 import { withOneDatabase } from '../store/commands/databases.ts';
 import { tooNew } from '../store/encoding/logged.ts';
-import {
-  FORMAT_MAX,
-  FORMAT_OF_ALL,
-  FORMAT_WITH_BUDGETS,
-  FORMAT_WITH_DATABASES,
-  FORMAT_WITH_SHARDS,
-  FORMAT_WITH_STEP_LIMIT,
-} from '../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
 import { functionIndex } from '../store/scripts/function-index.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { dataCommands } from '../store/table.ts';
@@ -61,13 +54,13 @@ export function versionFor(machine: StateMachine, command: DataCommand, args: re
   const { format } = machine;
   if (format >= FORMAT_MAX) return format;
   if (command.runsScripts === true)
-    return format >= FORMAT_WITH_BUDGETS
+    return format >= FORMAT_OF.redis8
       ? format
       : Math.max(format, versionOfScript(sourceOf(machine, command, args[1] ?? '') ?? '', args));
   const call = { command, args };
   if (tooNew(call, format) === null) return format;
-  if (tooNew(call, FORMAT_WITH_SHARDS) === null) return Math.max(format, FORMAT_WITH_DATABASES);
-  return tooNew(call, FORMAT_WITH_BUDGETS) === null ? FORMAT_WITH_BUDGETS : FORMAT_WITH_STEP_LIMIT;
+  if (tooNew(call, FORMAT_OF.shards) === null) return Math.max(format, FORMAT_OF.newerCommands);
+  return tooNew(call, FORMAT_OF.redis8) === null ? FORMAT_OF.redis8 : FORMAT_OF.stepLimit;
 }
 
 function versionOfScript(source: string, args: readonly string[]): number {
@@ -76,11 +69,11 @@ function versionOfScript(source: string, args: readonly string[]): number {
     [...quoted, ...args].filter(({ length }) => length <= NAME_MAX).map((word) => word.toLowerCase()),
   );
   if (CODE_OF_VERSION_8.test(source) || [...words].some((word) => WORD_OF_VERSION_8.test(word)))
-    return FORMAT_WITH_BUDGETS;
+    return FORMAT_OF.redis8;
   const isNewer =
     /\bserver\.p?call\b/.test(source) ||
     [...words].some((name) => isNew(name) || NEW_OPTIONS.get(name)?.some((option) => words.has(option)));
-  return isNewer ? FORMAT_WITH_DATABASES : FORMAT_OF_ALL;
+  return isNewer ? FORMAT_OF.newerCommands : FORMAT_OF_ALL;
 }
 
 function sourceOf({ meta }: StateMachine, { name }: DataCommand, first: string): string | undefined {

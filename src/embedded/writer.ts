@@ -7,7 +7,7 @@
  * necessary. Only then does it change anything.
  */
 import { type DataCommand, keysOf, mayGrow } from '../store/command.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS, FORMAT_WITH_STEP_LIMIT } from '../store/entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
 import { markAscii } from '../store/keyspace/entry.ts';
 import { noReply } from '../store/reply.ts';
 import { dataCommands } from '../store/table.ts';
@@ -287,8 +287,8 @@ export class Writer {
       if (stop === null) return true;
       // A key that was deleted and then restored by the rollback has a new entry object.
       recent.clear();
-      const hasMoreSteps = stop.reason === 'steps' && machine.format < FORMAT_WITH_STEP_LIMIT;
-      const next = Math.max(machine.format + 1, FORMAT_WITH_BUDGETS);
+      const hasMoreSteps = stop.reason === 'steps' && machine.format < FORMAT_OF.stepLimit;
+      const next = Math.max(machine.format + 1, FORMAT_OF.scriptStepLimit);
       // Start a new log entry. The aborted script is not logged, so a replay would not charge its steps to
       // this entry's budget, and later scripts in the entry could behave differently.
       this.#nextEntry(machine.time, hasMoreSteps ? next : machine.format);

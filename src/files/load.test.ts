@@ -12,7 +12,7 @@ import { portable } from '../formats/rdb/values.ts';
 import { checkOwnCommand } from '../formats/replay/checks.ts';
 import { PostponedExpiries } from '../formats/replay/postponed-expiries.ts';
 import { MergedNames } from '../formats/replay/merged-names.ts';
-import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../store/entry-format.ts';
+import { FORMAT_OF } from '../store/entry-format.ts';
 import { StateMachine } from '../store/state-machine.ts';
 import { callOf } from '../store/table.ts';
 import { Recorder } from '../store/testing/harness.ts';
@@ -29,7 +29,7 @@ const FAR = '4102444800000';
 
 class Target {
   readonly machine = new StateMachine();
-  version = FORMAT_WITH_DATABASES;
+  version = FORMAT_OF.databases;
 
   /** Returns the reply as a flat list of strings. An error reply is thrown. */
   run(line: string | readonly string[], database = 0): string[] {
@@ -94,7 +94,7 @@ describe.each(readdirSync(SERVERS))('files written by %s', (server) => {
     const target = new Target();
     // An RDB snapshot must also load into a cluster whose upgrade is not finalized, and which is still at an
     // older version.
-    if (name === 'saved.rdb') target.version = FORMAT_WITH_USERS;
+    if (name === 'saved.rdb') target.version = FORMAT_OF.sessionUsers;
     await load(join(SERVERS, server, name), {}, target);
     expect(reads.map(([database, read]) => [database, read, target.run(read, database)])).toEqual(reads);
     expect([target.run('EXISTS counter expired'), target.run('HLEN hash')]).toEqual([['0'], ['3']]);
@@ -139,7 +139,7 @@ test.each([
   ['a release candidate', footed(`\x16${CANDIDATE_HASH}`), 'Bad data'],
 ])('RESTORE of a dump (%s) requires log version 6', (_what, dump, error) => {
   const target = new Target();
-  target.version = FORMAT_WITH_USERS;
+  target.version = FORMAT_OF.sessionUsers;
   expect(() => target.run(['RESTORE', 'k', '0', dump])).toThrow(error);
   expect(new Target().run(['RESTORE', 'k', '0', dump])).toEqual(['OK']);
 });

@@ -9,7 +9,7 @@ import { withOneDatabase } from './commands/databases.ts';
 import type { Wait } from './context.ts';
 import { decodeBatch, type Operation } from './encoding/batch.ts';
 import { keepsReply, loggedCommand } from './encoding/logged.ts';
-import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from './entry-format.ts';
+import { FORMAT_OF } from './entry-format.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { prefetch, PREFETCHED_MAX } from './keyspace/prefetch.ts';
 import type { Once } from './replicated/exactly-once.ts';
@@ -193,7 +193,7 @@ export function likelyKey(run: { readonly kind: string; readonly args?: Call['ar
 function resolve(operation: Operation, format: number): Resolved {
   if (operation.kind === 'command') {
     const { once, args } = operation;
-    const command = commandOf(args, once !== null && format >= FORMAT_WITH_USERS, format);
+    const command = commandOf(args, once !== null && format >= FORMAT_OF.replyOnlyCalls, format);
     return { kind: 'command', once, command, args };
   }
   if (operation.kind === 'wait') return { ...operation, command: commandOf(operation.args, false, format) };
@@ -206,6 +206,6 @@ function resolve(operation: Operation, format: number): Resolved {
 function commandOf(args: readonly string[], reads: boolean, format: number): DataCommand {
   const command = loggedCommand(args, reads);
   if (command === undefined) throw new UnknownWriteError(args[0] ?? '', args.length);
-  const older = format < FORMAT_WITH_DATABASES ? withOneDatabase.get(command.name) : undefined;
+  const older = format < FORMAT_OF.databases ? withOneDatabase.get(command.name) : undefined;
   return older ?? command;
 }

@@ -3,7 +3,7 @@ import { meter } from './base/meter.ts';
 import { allowanceFor, REQUEST_BYTES_MIN } from './budget.ts';
 import { directCommands } from './commands/direct.ts';
 import { BatchEncoder } from './encoding/batch.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from './entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from './entry-format.ts';
 import { dataCommands } from './table.ts';
 import { call, eventsOf, Harness, Recorder } from './testing/harness.ts';
 
@@ -176,7 +176,7 @@ describe('the setting script-step-limit', () => {
   });
 
   test('is rejected as an unknown option before log format 8', () => {
-    const reply = new Harness(FORMAT_WITH_SHARDS).run('CONFIG', 'SET', 'script-step-limit', '1000000');
+    const reply = new Harness(FORMAT_OF.shards).run('CONFIG', 'SET', 'script-step-limit', '1000000');
     expect(messageOf(reply)).toMatch(/^ERR Unknown option/);
   });
 });

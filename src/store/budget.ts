@@ -17,7 +17,7 @@ import type { Databases } from './keyspace/databases.ts';
 import { ReplyBuffer } from './recording.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
 import type { Context } from './context.ts';
-import { FORMAT_WITH_STEP_LIMIT } from './entry-format.ts';
+import { FORMAT_OF } from './entry-format.ts';
 import { REQUEST_LIMIT_DEFAULT, REQUEST_LIMIT_SETTING } from './replicated/settings.ts';
 
 /** The memory budget that a request gets even when the node's memory is full. */
@@ -127,12 +127,12 @@ export function needsStepLimit(
   args: readonly string[],
   format: number,
 ): boolean {
-  return isUnbounded !== undefined && format >= FORMAT_WITH_STEP_LIMIT && isUnbounded(args);
+  return isUnbounded !== undefined && format >= FORMAT_OF.stepLimit && isUnbounded(args);
 }
 
 /** Returns the steps that the writes or the reads of a request may take in an entry of this format. */
 export function stepLimitOf({ format, meta }: Pick<Context, 'format' | 'meta'>): number {
-  if (format < FORMAT_WITH_STEP_LIMIT) return Infinity;
+  if (format < FORMAT_OF.stepLimit) return Infinity;
   return Number(meta.get('settings', REQUEST_LIMIT_SETTING) ?? REQUEST_LIMIT_DEFAULT) || Infinity;
 }
 

@@ -8,7 +8,7 @@ import type { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import { ScriptBudget } from './scripts/budget.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { Random } from './base/random.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_BUDGETS } from './entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';
 import { ReplyBuffer, TOKEN } from './recording.ts';
 import type { ReplyWriter } from './reply.ts';
 import type { Input } from './transactions/prepared.ts';
@@ -130,7 +130,7 @@ export class StoreContext implements Context {
     }
     const changesUserList =
       table === 'users' &&
-      this.format >= FORMAT_WITH_BUDGETS &&
+      this.format >= FORMAT_OF.migrationReports &&
       (value === null || this.meta.get(table, key) === undefined);
     if (value === null) this.meta.delete(table, key);
     else this.meta.set(table, key, value);

@@ -5,33 +5,74 @@
 
 /** The log format that every release can read. */
 export const FORMAT_OF_ALL = 3;
-export const FORMAT_WITH_PUTS = 4;
-export const FORMAT_WITH_USERS = 5;
-/**
- * This log format adds numbered databases, JSON documents, and the commands and options that came after Redis
- * 7.0.
- */
-export const FORMAT_WITH_DATABASES = 6;
-/** This log format adds slots, their migrations, and the tables that all shards of a cluster share. */
-export const FORMAT_WITH_SHARDS = 7;
-/**
- * This log format adds memory limits for requests, rollback of aborted requests, skipped requests, and the
- * behaviour of Redis 8.6.
- */
-export const FORMAT_WITH_BUDGETS = 8;
-/** This log format limits the steps of a request, and charges scripts for what their commands visit. */
-export const FORMAT_WITH_STEP_LIMIT = 9;
+
+/** The first format that has each feature. A check names the feature that it needs. */
+export const FORMAT_OF = {
+  compressedPuts: 4,
+
+  /** Sessions and idempotency keys belong to a user. */
+  sessionUsers: 5,
+  /** A write that was rejected as "not run" can be retried with the same sequence number or key. */
+  retries: 5,
+  /** An idempotent write may have calls that only reply, and calls whose keys have no fixed position. */
+  replyOnlyCalls: 5,
+  conditions: 5,
+  /** All work of scripts is counted, and matching a pattern is limited. */
+  scriptLimits: 5,
+  versionInSnapshots: 5,
+
+  databases: 6,
+  json: 6,
+  /** The commands and options that came after Redis 7.0. */
+  newerCommands: 6,
+  /** Blocked clients are served inside the entry that feeds them. */
+  waitsInEntries: 6,
+  /** No reply depends on how a collection is laid out in memory. */
+  layoutIndependence: 6,
+
+  /** Slots, their migrations, and the tables that all shards of a cluster share. */
+  shards: 7,
+
+  /** Memory limits for requests, and the rollback of aborted requests. */
+  budgets: 8,
+  skips: 8,
+  /** Includes locks. */
+  leases: 8,
+  createVersions: 8,
+  prefixDeletion: 8,
+  /** Commands behave as in Redis 8.6 where that differs from 7.0. */
+  redis8: 8,
+  scriptStepLimit: 8,
+  /** SCAN may stop inside a bucket, and RANDOMKEY need not read a whole one. */
+  keyOrder: 8,
+  /** A write to an expired key reports the expiry as a change of its own. */
+  expiryEvents: 8,
+  packedSizes: 8,
+  crossShardTransactions: 8,
+  /** Calls that concern all shards are checked in scripts, and shards report their slots with replies. */
+  shardWideCalls: 8,
+  sessionUseAcrossShards: 8,
+  /** A migration tracks its format, expiring keys and users, can be withdrawn, and allows eviction. */
+  migrationReports: 8,
+  /** A stale copy of a shard is fenced, and a recovery starts from a known state. */
+  shardRecovery: 8,
+
+  /** `request-step-limit`; scripts pay for what their commands visit. */
+  stepLimit: 9,
+  /** Forwarded requests limit the length of their replies. */
+  replyLimits: 9,
+} as const;
+
 /** Newest format that this release reads. */
-export const FORMAT_MAX: number = FORMAT_WITH_STEP_LIMIT;
+export const FORMAT_MAX: number = Math.max(...Object.values(FORMAT_OF));
 
 /** Whether commands accept the options that were added after Redis 7.0: see `DataCommand.newOption`. */
 export function hasNewOptions({ format }: { readonly format: number }): boolean {
-  return format >= FORMAT_WITH_DATABASES;
+  return format >= FORMAT_OF.newerCommands;
 }
 
-/** Whether commands behave as in Redis 8.6 where that differs from 7.0. */
 export function followsRedis8({ format }: { readonly format: number }): boolean {
-  return format >= FORMAT_WITH_BUDGETS;
+  return format >= FORMAT_OF.redis8;
 }
 
 /** Maximum number of databases that an entry can refer to. An empty database takes 130 KB. */

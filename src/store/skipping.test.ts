@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { BatchEncoder, decodeBatch, encodeSkip, skipIn } from './encoding/batch.ts';
-import { FORMAT_WITH_SHARDS } from './entry-format.ts';
+import { FORMAT_OF } from './entry-format.ts';
 import { describeRequest, type LoggedRequest } from './skipping.ts';
 import { StateMachine } from './state-machine.ts';
 
@@ -39,7 +39,7 @@ test('recognises a log entry that skips a request, and mistakes no other entry f
 
 test('a blocked command is checked for skipping again when a later write wakes it', () => {
   const batch = new BatchEncoder();
-  batch.format = FORMAT_WITH_SHARDS;
+  batch.format = FORMAT_OF.shards;
   batch.addWait(['BLPOP', 'queue', '0'], ['queue']);
   batch.addCommand(['RPUSH', 'queue', 'job']);
   const positions: number[] = [];

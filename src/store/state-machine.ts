@@ -39,12 +39,7 @@ import { elseCommand, ifCommand, isMet, rollbackCommand, versionsCommand } from 
 import { rejectedCommand } from './commands/pure.ts';
 import type { StoreContext, Wait } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
-import {
-  FORMAT_OF_ALL,
-  FORMAT_WITH_BUDGETS,
-  FORMAT_WITH_STEP_LIMIT,
-  FORMAT_WITH_USERS,
-} from './entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';
 import { ReplyEncoder, writeEncodedReply } from './encoding/encoded-reply.ts';
 import { invariant } from './base/invariant.ts';
 import { UNSETTLED } from './keyspace/keyspace.ts';
@@ -142,7 +137,7 @@ export class StateMachine extends StoreState {
     this.reads.format = Math.max(this.reads.format, format);
     this.databases.useFormat(format);
     this.writes.scripts.renew();
-    this.#writeBudget.allow(format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null);
+    this.#writeBudget.allow(format >= FORMAT_OF.budgets ? UNLIMITED : null);
     this.databases.usage.now = this.logTime;
     this.databases.reportsOverwrites = namesOverwrites(this.meta.get('settings', NOTIFY_SETTING) ?? '');
   }
@@ -152,7 +147,7 @@ export class StateMachine extends StoreState {
    * these limits, so a caller may set them there only if it leaves aborted requests out of the log.
    */
   set allowance(allowance: Allowance | null) {
-    this.#writeBudget.allow(allowance ?? (this.writes.format >= FORMAT_WITH_BUDGETS ? UNLIMITED : null));
+    this.#writeBudget.allow(allowance ?? (this.writes.format >= FORMAT_OF.budgets ? UNLIMITED : null));
   }
 
   /**
@@ -460,7 +455,7 @@ export class StateMachine extends StoreState {
         // A write that was rejected without being run can be retried with the same sequence number or
         // idempotency key.
         const refused = this.#written === written && this.#rejections !== rejections;
-        if (refused && this.writes.format >= FORMAT_WITH_USERS) return false;
+        if (refused && this.writes.format >= FORMAT_OF.retries) return false;
         this.#recordOnce(once, encoder.overflowed ? null : encoder.view().toString('latin1'));
         return false;
       }
@@ -662,8 +657,8 @@ export class StateMachine extends StoreState {
 
   /** Call before a request that may run scripts: see `ScriptBudget.beginRequest`. */
   #beginScripts(): void {
-    this.writes.scripts.beginRequest(this.writes.format >= FORMAT_WITH_STEP_LIMIT);
-    this.#scriptReads.beginRequest(this.reads.format >= FORMAT_WITH_STEP_LIMIT);
+    this.writes.scripts.beginRequest(this.writes.format >= FORMAT_OF.stepLimit);
+    this.#scriptReads.beginRequest(this.reads.format >= FORMAT_OF.stepLimit);
   }
 
   #runRead(

@@ -3,7 +3,7 @@ import { applyWrite } from './apply-batch.ts';
 import { meter, PROGRESS_STEPS } from './base/meter.ts';
 import type { Call } from './command.ts';
 import { tooNew } from './encoding/logged.ts';
-import { FORMAT_MAX, FORMAT_WITH_BUDGETS } from './entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from './entry-format.ts';
 import { call, eventsOf, Harness, Recorder, type Reply } from './testing/harness.ts';
 import { commit, newShard, prepare } from './testing/participating.ts';
 import { ScriptBudget } from './scripts/budget.ts';
@@ -124,15 +124,15 @@ describe('the setting', () => {
     ['script-step-limit', '2000000001'],
   ])('%s %s needs cluster version 9', (name, value) => {
     const set = call('CONFIG', 'SET', name, value);
-    expect(tooNew(set, FORMAT_WITH_BUDGETS)).toContain('needs version 9');
-    expect(new Harness(FORMAT_WITH_BUDGETS).write(set)).toBeInstanceOf(Error);
+    expect(tooNew(set, FORMAT_OF.budgets)).toContain('needs version 9');
+    expect(new Harness(FORMAT_OF.budgets).write(set)).toBeInstanceOf(Error);
     expect(new Harness(FORMAT_MAX).write(set)).toBe('OK');
   });
 
   test('does not apply to an entry of log format 8', () => {
     const { store, now } = newHarness();
     const recorder = new Recorder();
-    store.beginEntry(store.appliedIndex + 1, now, FORMAT_WITH_BUDGETS);
+    store.beginEntry(store.appliedIndex + 1, now, FORMAT_OF.budgets);
     store.executeTransaction(scans(10), [], recorder);
     expect(recorder.replies).toEqual([times(10, () => 0)]);
   });
@@ -142,7 +142,7 @@ describe('a script', () => {
   const popAll = "for i = 0, 99 do redis.call('LREM', 'list', 1, i) end return 100";
 
   test.each([
-    [FORMAT_WITH_BUDGETS, /stopped after 1000000 steps/],
+    [FORMAT_OF.budgets, /stopped after 1000000 steps/],
     [FORMAT_MAX, /^100$/],
   ])('pays for the whole key or for what it visits, in log format %i', (format, expected) => {
     const harness = newHarness(format);
@@ -163,7 +163,7 @@ test.each([
   ['reads', searches(60)],
   ['a loop in Lua', [call('EVAL', 'for i = 1, 2e6 do end', '0')]],
 ])('%s reports its progress, also without a limit', (_, calls) => {
-  const harness = newHarness(FORMAT_WITH_BUDGETS);
+  const harness = newHarness(FORMAT_OF.budgets);
   let reports = 0;
   meter.onProgress = () => void reports++;
   harness.transaction(calls);

@@ -5,7 +5,7 @@
  */
 import { StoreContext } from './context.ts';
 import type { Entry } from './keyspace/entry.ts';
-import { FORMAT_WITH_BUDGETS } from './entry-format.ts';
+import { FORMAT_OF } from './entry-format.ts';
 import { Digest, digestOf, type DigestScope } from './encoding/digest.ts';
 import { KeyspaceView } from './keyspace/view.ts';
 import { invariant } from './base/invariant.ts';
@@ -64,7 +64,7 @@ export class StoreState {
   }
 
   /**
-   * Newest format of the entries so far. Below `FORMAT_WITH_USERS`, some members may be unable to read
+   * Newest format of the entries so far. Below `FORMAT_OF.sessionUsers`, some members may be unable to read
    * newer formats. The first entry in that format shows that all members can.
    */
   get format(): number {
@@ -303,7 +303,7 @@ export class StoreState {
    */
   protected isEvictable(key: string, database: number, format: number): boolean {
     if (this.shard.transactions.lockOfKey(key) !== undefined) return false;
-    return (format >= FORMAT_WITH_BUDGETS || !this.shard.hides(key)) && !this.isPinned(key, database);
+    return (format >= FORMAT_OF.migrationReports || !this.shard.hides(key)) && !this.isPinned(key, database);
   }
 
   // --- Migrations, digests and snapshots -------------------------------------------------------------------

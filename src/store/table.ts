@@ -5,7 +5,7 @@
 import { ScriptPermissions } from './acl/script-permissions.ts';
 import { invariant } from './base/invariant.ts';
 import { type Call, type CommandSpec, type DataCommand, NAME_MAX } from './command.ts';
-import { FORMAT_WITH_BUDGETS } from './entry-format.ts';
+import { FORMAT_OF } from './entry-format.ts';
 import { bitFieldCommands } from './commands/bitfields.ts';
 import { bitmapCommands } from './commands/bitmaps.ts';
 import { bloomCommands } from './commands/bloom.ts';
@@ -134,7 +134,7 @@ export const dataSubcommands: ReadonlyMap<string, DataCommand> = new Map(
 /** Commands that have subcommands, each with the first log format in which scripts know it. */
 const containers: ReadonlyMap<string, number> = new Map([
   ...Array.from(dataSubcommands.keys(), (name) => [name.slice(0, name.indexOf('|')), 0] as const),
-  ['kvorum.lease', FORMAT_WITH_BUDGETS],
+  ['kvorum.lease', FORMAT_OF.leases],
 ]);
 
 /** Describes a container command for ACL rules, with the subcommands that this table has. */

@@ -2,7 +2,7 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import { V8_LIMITS } from './base/v8-limits.ts';
 import { allowanceFor } from './budget.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from './entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from './entry-format.ts';
 import { ReplyBuffer } from './recording.ts';
 import { Harness, Recorder } from './testing/harness.ts';
 
@@ -71,7 +71,7 @@ test.each([
   'ZRANGESTORE out zset 0 -1',
   'SORT list BY nosort STORE out',
 ])('%s is rejected if it needs an array longer than V8 allows, but not before log format 8', (line) => {
-  const [harness, older] = [filledStore(), filledStore(FORMAT_WITH_SHARDS)];
+  const [harness, older] = [filledStore(), filledStore(FORMAT_OF.shards)];
   harness.allowance = allowanceFor(harness.store.bytes, 0, 2 ** 30);
   const before = harness.store.digest();
   vi.spyOn(V8_LIMITS, 'arrayLength', 'get').mockReturnValue(LIMIT);

@@ -1,6 +1,6 @@
 /** A cluster of several shards as real processes: each shard is a {@link Cluster}. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { FORMAT_WITH_SHARDS } from '../../src/store/entry-format.ts';
+import { FORMAT_OF } from '../../src/store/entry-format.ts';
 import type { MoveStatus, ShardsStatus } from '../../src/server/shards/status-types.ts';
 import { call } from '../support/resp-client.ts';
 import { until, waitFor } from '../support/wait.ts';
@@ -56,7 +56,7 @@ export class Sharded {
     const leader = await cluster.leader();
     await until(
       `${name} to reach a cluster version that supports shards`,
-      async () => ((await cluster.status(leader))?.clusterVersion ?? 0) >= FORMAT_WITH_SHARDS,
+      async () => ((await cluster.status(leader))?.clusterVersion ?? 0) >= FORMAT_OF.shards,
     );
     await this.ask('POST', '', { name, url: urlOf(leader) });
     this.shards.set(name, cluster);

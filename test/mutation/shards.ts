@@ -206,7 +206,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-entries-wait',
     fault: 'sharding entries are written in a cluster of an older version',
     file: 'store/commands/shards.ts',
-    find: 'clusterVersion: FORMAT_WITH_SHARDS, ',
+    find: 'clusterVersion: FORMAT_OF.shards, ',
     replace: '',
   },
   // --- Leases ----------------------------------------------------------------------------------------------

@@ -135,7 +135,7 @@ export const TESTED: readonly TestedMutation[] = [
     name: 'not-run-leaves-number',
     fault: 'a write that was rejected and not run consumes its sequence number',
     file: 'store/state-machine.ts',
-    find: '        if (refused && this.writes.format >= FORMAT_WITH_USERS) return false;\n',
+    find: '        if (refused && this.writes.format >= FORMAT_OF.retries) return false;\n',
     replace: '        if (refused && this.writes.format < 0) return false;\n',
     test: 'src/store/replicated/exactly-once.test.ts',
     title: 'does not consume its sequence number',

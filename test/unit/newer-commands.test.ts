@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { settingsProblem } from '../../src/store/commands/settings.ts';
 import { tooNew } from '../../src/store/encoding/logged.ts';
-import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS, FORMAT_MAX } from '../../src/store/entry-format.ts';
+import { FORMAT_OF, FORMAT_MAX } from '../../src/store/entry-format.ts';
 import { call, eventsOf } from '../../src/store/testing/harness.ts';
 import { decode, areEquivalent, type Value } from '../differential/compare.ts';
 import { comparisonOf } from '../differential/groups.ts';
@@ -144,7 +144,7 @@ test.each([
 
 describe('before cluster version 6', () => {
   test('scripts have no global `server`', () => {
-    expect(session(FORMAT_WITH_USERS)('EVAL "return server" 0')).toContain('nonexistent global');
+    expect(session(FORMAT_OF.sessionUsers)('EVAL "return server" 0')).toContain('nonexistent global');
   });
 
   test.each([
@@ -165,10 +165,12 @@ describe('before cluster version 6', () => {
     'GEOSEARCHSTORE to z BYPOLYGON 3 0 0 1 1 0 1',
     'CONFIG SET maxmemory 0 hz 5',
   ])('%s is rejected with a hint to finalize, and fails if it is applied from the log', (line) => {
-    expect(tooNew(call(...line.split(' ')), FORMAT_WITH_USERS)).toMatch(/ with .* kvorum cluster finalize$/);
-    expect(tooNew(call(...line.split(' ')), FORMAT_WITH_DATABASES)).toBeNull();
+    expect(tooNew(call(...line.split(' ')), FORMAT_OF.sessionUsers)).toMatch(
+      / with .* kvorum cluster finalize$/,
+    );
+    expect(tooNew(call(...line.split(' ')), FORMAT_OF.databases)).toBeNull();
     const lines = ['SET k v', 'ZADD z 1 m', 'HSET h f v', 'XGROUP CREATE s g 0 MKSTREAM', line];
-    expect(lines.map(session(FORMAT_WITH_USERS)).at(-1)).toMatch(/^ERR/);
+    expect(lines.map(session(FORMAT_OF.sessionUsers)).at(-1)).toMatch(/^ERR/);
     expect(lines.map(session()).at(-1)).not.toMatch(/^ERR/);
   });
 
@@ -183,7 +185,7 @@ describe('before cluster version 6', () => {
     'GEOSEARCH bypolygon FROMMEMBER bypolygon BYRADIUS 1 m',
     'CONFIG SET appendonly yes',
   ])('%s is not mistaken for a use of a new option', (line) => {
-    expect(tooNew(call(...line.split(' ')), FORMAT_WITH_USERS)).toBeNull();
+    expect(tooNew(call(...line.split(' ')), FORMAT_OF.sessionUsers)).toBeNull();
   });
 });
 

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { clusterKeyCommands, clusterScanCommands } from '../../src/store/commands/cluster-keys.ts';
 import { rollbackCommand } from '../../src/store/commands/conditions.ts';
-import { FORMAT_MAX, FORMAT_WITH_BUDGETS } from '../../src/store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../src/store/entry-format.ts';
 import { estimatedSteps, mayBeSlow } from '../../src/store/estimate.ts';
 import { StateMachine } from '../../src/store/state-machine.ts';
 import { dataCommands, dataSubcommands } from '../../src/store/table.ts';
@@ -78,7 +78,7 @@ test.each([
 });
 
 test('no call costs a script more than four times as much as in log format 8', () => {
-  const older = filled(FORMAT_WITH_BUDGETS, LARGE);
+  const older = filled(FORMAT_OF.budgets, LARGE);
   const script = 'redis.pcall(unpack(ARGV)) return math.floor(1e9 * os.clock())';
   const rollback = { command: rollbackCommand, args: [rollbackCommand.name, 'always'] };
   const tooCostly = SAMPLES.filter((sample) => {

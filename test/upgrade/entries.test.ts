@@ -7,7 +7,7 @@ import * as library from '../../src/embedded/index.ts';
 import { type Call, type DataCommand, isKnownAt } from '../../src/store/command.ts';
 import { BatchEncoder } from '../../src/store/encoding/batch.ts';
 import { loggedCommand, optionTooNew } from '../../src/store/encoding/logged.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_SHARDS } from '../../src/store/entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_OF } from '../../src/store/entry-format.ts';
 import type { Once } from '../../src/store/replicated/exactly-once.ts';
 import { settings } from '../../src/store/replicated/settings.ts';
 import { StateMachine } from '../../src/store/state-machine.ts';
@@ -162,7 +162,7 @@ test('entries of format 7 behave exactly as in release 0.4.0, including the memo
       .filter((each) => !each.some((arg) => /^#?\d{7,10}$/.test(arg)))
       .entries()) {
       const isScript = /^(?:eval|fcall)/i.test(args[0] ?? '') && loggedCommand(args, false) !== undefined;
-      encoder.format = FORMAT_WITH_SHARDS;
+      encoder.format = FORMAT_OF.shards;
       encoder.addCommand(isScript ? args : ['EVAL', script, '0', ...args]);
       const payload = encoder.finish(START + at);
       for (const store of [old, now]) store.applyBatch(at + 1, payload);

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { allowanceFor } from '../../src/store/budget.ts';
 import { BatchEncoder } from '../../src/store/encoding/batch.ts';
 import { loggedCommand } from '../../src/store/encoding/logged.ts';
-import { FORMAT_WITH_BUDGETS } from '../../src/store/entry-format.ts';
+import { FORMAT_OF } from '../../src/store/entry-format.ts';
 import { StateMachine } from '../../src/store/state-machine.ts';
 import { snapshotOf } from '../../src/store/testing/harness.ts';
 import { commandOf, Source } from '../differential/group.ts';
@@ -42,7 +42,7 @@ class Pair {
   /** Applies the commands as one entry. `isFull`: with the smallest memory budget. */
   apply(commands: readonly (readonly string[])[], isFull = false): void {
     const encoder = new BatchEncoder();
-    encoder.format = FORMAT_WITH_BUDGETS;
+    encoder.format = FORMAT_OF.budgets;
     if (isFull) encoder.addAllowance(allowanceFor(this.old.bytes, 0, this.old.bytes));
     for (const args of commands) encoder.addCommand(args);
     const index = this.old.appliedIndex + 1;
@@ -72,7 +72,7 @@ test('random commands have the same effects and prices', async () => {
 
 test('commands that visit large values have the same effects and prices', () => {
   const size = 140;
-  const harness = filled(FORMAT_WITH_BUDGETS, size);
+  const harness = filled(FORMAT_OF.budgets, size);
   const snapshot = snapshotOf(harness.store);
   const unchanged = new Pair(snapshot);
   for (const sample of SAMPLES) {

@@ -1,7 +1,7 @@
 /** A rolling upgrade from release 0.4.0, with slots migrating between nodes of both releases. */
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../src/store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../src/store/entry-format.ts';
 import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
 import { Sharded } from '../integration/sharded.ts';
 import { MAIN } from '../support/build.ts';
@@ -58,11 +58,11 @@ test('shards of release 0.4.0 migrate slots during a rolling upgrade, and keep a
 
   // Migrations work before the upgrade is finalized, between shards of both versions, and afterwards.
   expect(await sharded.move('0-1023', 'main')).toMatchObject([{ phase: 'done' }]);
-  expect(await versions()).toEqual([FORMAT_WITH_SHARDS, FORMAT_WITH_SHARDS]);
+  expect(await versions()).toEqual([FORMAT_OF.shards, FORMAT_OF.shards]);
   await finalize(first);
   expect(await sharded.move('1024-2047', 'main')).toMatchObject([{ phase: 'done' }]);
   expect(await sharded.move('8192-9215', 's2')).toMatchObject([{ phase: 'done' }]);
-  expect(await versions()).toEqual([FORMAT_MAX, FORMAT_WITH_SHARDS]);
+  expect(await versions()).toEqual([FORMAT_MAX, FORMAT_OF.shards]);
   expect(await backUp(upgraded)).toContain(`${KEYS} keys in the shards`);
   expect(await finalizeAll()).toMatch(/shard main has version 9.*shard s2 has version 9/s);
   expect(await sharded.move('2048-4095', 'main')).toMatchObject([{ phase: 'done' }]);

@@ -1,7 +1,7 @@
 /** Finds commands that a target would reject, whatever its keys hold. */
 import { hasArity } from '../../store/arity.ts';
 import { tooNew } from '../../store/encoding/logged.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_OF } from '../../store/entry-format.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import type { Command } from '../commands.ts';
 import { quoted } from '../format.ts';
@@ -24,7 +24,7 @@ export const checkOwnCommand: CommandCheck = (args) => {
 
 /** Cluster versions, which are log format numbers. Nodes of the oldest release do not report a version. */
 export const OLDEST_VERSION: number = FORMAT_OF_ALL;
-export const VERSION_WITH_DATABASES: number = FORMAT_WITH_DATABASES;
+export const VERSION_WITH_DATABASES: number = FORMAT_OF.databases;
 
 /** Whether a command or one of its options needs a newer version of the cluster. */
 export function isTooNew(args: Command, version: number): boolean {

@@ -22,7 +22,7 @@ import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
 import type { ShardPart } from '../../backup/shard-part.ts';
 import type { BackupTarget } from '../../backup/target.ts';
 import { asIndex } from '../../raft/types.ts';
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { timestampOf } from '../../store/transactions/timestamp.ts';
 import type { Wal } from '../../wal/wal.ts';
 import type { Config } from '../config.ts';
@@ -200,7 +200,11 @@ export class BackupSchedule {
   get #usesTimestamps(): boolean {
     const { driver, wal } = this.#options;
     const { shard, format } = driver.store;
-    return shard.hasOthers && format >= FORMAT_WITH_BUDGETS && !mayBeStale(shard, wal.identity.clusterId);
+    return (
+      shard.hasOthers &&
+      format >= FORMAT_OF.crossShardTransactions &&
+      !mayBeStale(shard, wal.identity.clusterId)
+    );
   }
 
   /** Returns a goal whose last entry has a later timestamp than its time, if restores need that. */

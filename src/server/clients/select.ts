@@ -3,7 +3,7 @@
  */
 import type { DataCommand } from '../../store/command.ts';
 import { parseDatabase, selectedCommand } from '../../store/commands/databases.ts';
-import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { rejectionOf } from '../../store/errors.ts';
 import { noDatabasesAt } from '../errors.ts';
 import type { DispatchContext } from './dispatch-context.ts';
@@ -26,7 +26,7 @@ export function select(connection: DispatchContext, plain: DataCommand, args: re
   }
   engine.activity.counts(plain);
   if (error !== null) {
-    const isOld = engine.databases === 1 && engine.store.format < FORMAT_WITH_DATABASES && database > 0;
+    const isOld = engine.databases === 1 && engine.store.format < FORMAT_OF.databases && database > 0;
     return pipeline.respondWithError(isOld ? noDatabasesAt(engine.store.format) : error);
   }
   connection.database = database;

@@ -10,7 +10,7 @@
 import type { FastifyInstance } from 'fastify';
 import { ALIVE_MAX, packedBeyondHeap } from '../../memory/heap-capacity.ts';
 import { memoryFor } from '../../memory/process-memory.ts';
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { type Capabilities, LOG_FORMAT_UNREPORTED } from '../../transport/identity.ts';
 import { probeNode } from '../../transport/node-request.ts';
@@ -42,7 +42,7 @@ export function missingCapability(
 ): string | null {
   if (logFormat < cluster.format)
     return `${id} runs an older release, which can't read the log of this cluster (version ${cluster.format}); start this release (${VERSION}) on it`;
-  const packed = cluster.format >= FORMAT_WITH_BUDGETS ? cluster.packedBytes : 0;
+  const packed = cluster.format >= FORMAT_OF.packedSizes ? cluster.packedBytes : 0;
   const capacity = heapBytes + packedBeyondHeap(packed, heapBytes);
   if (capacity >= cluster.bytes) return null;
   const size = (bytes: number): string => `${Math.ceil(bytes / MIB)} MiB`;

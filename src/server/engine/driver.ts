@@ -29,7 +29,7 @@ import {
   type Persist,
   type SnapshotMeta,
 } from '../../raft/types.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { PeerFacts } from '../../transport/identity.ts';
 import { Activity } from '../activity/activity.ts';
@@ -401,7 +401,7 @@ export class Driver implements Engine {
 
   get versionRises(): boolean {
     return (
-      this.#version.rises || (this.store.format < FORMAT_WITH_BUDGETS && !(this.caughtUp && this.#knowsUsers))
+      this.#version.rises || (this.store.format < FORMAT_OF.budgets && !(this.caughtUp && this.#knowsUsers))
     );
   }
 
@@ -409,7 +409,7 @@ export class Driver implements Engine {
     const { store, databases = 1 } = this.#options;
     // A node that does not know the cluster version yet accepts SELECT, because after an error some clients
     // continue in database 0.
-    const isOld = store.format < FORMAT_WITH_DATABASES && this.caughtUp && !this.#version.rises;
+    const isOld = store.format < FORMAT_OF.databases && this.caughtUp && !this.#version.rises;
     return isOld ? 1 : Math.max(databases, store.databases.count);
   }
 

@@ -4,7 +4,7 @@
  * applied.
  */
 import { type Call, changesCommon } from '../../store/command.ts';
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { CROSS_SLOT, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
 import type { Shard } from '../../store/slots/shard.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -89,7 +89,7 @@ function checkSeveralSlots(
   request: Request,
 ): string | typeof WRONG_SHARD | null {
   const mayBlock = request.kind === 'command' && request.waits !== undefined;
-  if (format < FORMAT_WITH_BUDGETS || mayBlock) return CROSS_SLOT;
+  if (format < FORMAT_OF.crossShardTransactions || mayBlock) return CROSS_SLOT;
   const { slots } = addKeys(new SlotList(), request);
   if (slots.includes(SEVERAL_SLOTS)) return CROSS_SLOT;
   return slots.every((slot) => shard.owns(slot)) ? null : WRONG_SHARD;

@@ -22,7 +22,7 @@ import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { noDatabasesAt, outcomeUnknown } from '../errors.ts';
 import { type ReplyLimit, SHORT_REPLY_BYTES } from '../reply-limit.ts';
 import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
-import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
 
 /** Memory that a request takes besides the bytes of its arguments. */
 const REQUEST_OVERHEAD_BYTES = 96;
@@ -239,7 +239,7 @@ export function isWrite(request: Request): boolean {
  * `version`: the cluster version.
  */
 export function unreadable(request: Request, version: number): string | null {
-  if (version < FORMAT_WITH_DATABASES && usesDatabases(request)) return noDatabasesAt(version);
+  if (version < FORMAT_OF.databases && usesDatabases(request)) return noDatabasesAt(version);
   return firstError(request, version, unreadableCall);
 }
 
@@ -282,7 +282,7 @@ export function inOneDatabase(request: Request): Request {
 
 /** Returns the error for a request that the leader may not support; null if it does. */
 export function unknownToLeader(request: Request, version: number): string | null {
-  if (version < FORMAT_WITH_DATABASES && usesDatabases(request)) return noDatabasesAt(version);
+  if (version < FORMAT_OF.databases && usesDatabases(request)) return noDatabasesAt(version);
   return firstError(request, version, tooNew);
 }
 

@@ -13,12 +13,7 @@
 import { allocating } from '../../memory/garbage.ts';
 import type { Entry, Rejection } from '../../raft/types.ts';
 import { BatchEncoder } from '../../store/encoding/batch.ts';
-import {
-  FORMAT_MAX,
-  FORMAT_WITH_BUDGETS,
-  FORMAT_WITH_DATABASES,
-  FORMAT_WITH_USERS,
-} from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
 import { coalesced } from '../clock.ts';
 import { type Backlog, needsSlice } from './backlog.ts';
 import { Batch, BATCH_BYTES_MAX, isBarrier, PendingBatches, WriteBatch } from './batch.ts';
@@ -138,7 +133,7 @@ export class WriteBatcher {
   needsUpkeep(now: number): boolean {
     const { store, proposer, admission } = this.#context;
     if (store.format < FORMAT_MAX && proposer.entryFormat() > store.format) return true;
-    if (store.format >= FORMAT_WITH_DATABASES && this.#newDatabases !== 0) return true;
+    if (store.format >= FORMAT_OF.databases && this.#newDatabases !== 0) return true;
     return store.hasDue(now) || admission.eviction.due;
   }
 
@@ -150,7 +145,7 @@ export class WriteBatcher {
       if (proposer.isLeading() && this.#shouldWait()) return;
       const batch = this.#nextBatch();
       if (batch === undefined) return;
-      if (blocked.size > 0 && store.format >= FORMAT_WITH_DATABASES) this.#addBlockedClients(batch);
+      if (blocked.size > 0 && store.format >= FORMAT_OF.waitsInEntries) this.#addBlockedClients(batch);
       const limit = admission.slotWaits.has('log') ? this.#slices.limitFor(batch) : null;
       // Waiting requests that did not fit get the next batch to themselves.
       if (!admission.onPropose(batch, this.#pendingLockChanges(), proposer.isLeading(), limit))
@@ -256,13 +251,13 @@ export class WriteBatcher {
     const time = (batch.time = now());
     const format = store.format < FORMAT_MAX ? Math.max(store.format, proposer.entryFormat()) : store.format;
     batch.format = encoder.format = format;
-    const count = format >= FORMAT_WITH_DATABASES ? this.#newDatabases : 0;
-    if (format < FORMAT_WITH_DATABASES)
+    const count = format >= FORMAT_OF.databases ? this.#newDatabases : 0;
+    if (format < FORMAT_OF.databases)
       requests.forEach((request, at) => (requests[at] = inOneDatabase(request)));
     const tick = proposer.isLeading() ? this.leaseClock.nextTick() : null;
     if (tick !== null) upkeep.push({ kind: 'command', once: null, ...tick });
     const allowance = requests.length === 0 ? null : eviction.allowance();
-    if (allowance !== null && format >= FORMAT_WITH_BUDGETS) upkeep.push({ kind: 'allowance', ...allowance });
+    if (allowance !== null && format >= FORMAT_OF.budgets) upkeep.push({ kind: 'allowance', ...allowance });
     else if (allowance !== null && proposer.isLeading()) admission.dryRun(batch, this.#inFlight);
     if (count !== 0) upkeep.push({ kind: 'databases', count });
     // A batch of one huge request is already as large as an entry may be.
@@ -283,8 +278,9 @@ export class WriteBatcher {
       if (request.kind !== 'command') continue;
       // In older log formats, a read with an idempotency identifier is logged as an empty transaction that
       // carries only its sequence number.
-      if (!request.command.write && format < FORMAT_WITH_USERS) encoder.addTransaction([], [], request.once);
-      else if (request.waits?.inEntry !== undefined && format >= FORMAT_WITH_DATABASES) {
+      if (!request.command.write && format < FORMAT_OF.replyOnlyCalls)
+        encoder.addTransaction([], [], request.once);
+      else if (request.waits?.inEntry !== undefined && format >= FORMAT_OF.waitsInEntries) {
         encoder.addWait(request.args, request.waits.inEntry);
         (batch.waits ??= new EntryWaits(store, activity)).proposed(request);
       } else encoder.addCommand(request.args, request.once);

@@ -9,7 +9,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeId } from '../../raft/types.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Upgrade } from '../status.ts';
@@ -124,5 +124,5 @@ export function obstacleToFinalize(version: number, upgrade: Upgrade | null): st
 }
 
 export function supportsShards(version: number): boolean {
-  return version >= FORMAT_WITH_SHARDS;
+  return version >= FORMAT_OF.shards;
 }

@@ -18,7 +18,7 @@ import { fail } from '../http-failure.ts';
 import { fromNamedPage } from './browser-guard.ts';
 import type { ClientMemory } from '../client-memory.ts';
 import { HttpError, invalidRequest } from './errors.ts';
-import { FORMAT_WITH_DATABASES } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 
 const NOT_SERVING = 'this node does not serve clients now; its log says why';
 const NOT_CAUGHT_UP = 'this node was started and has not caught up with the cluster yet; retry in a moment';
@@ -149,7 +149,7 @@ export async function serveInEngine(
 function databaseOf({ query }: FastifyRequest, { engine }: CommandTarget): number {
   const text = String((query as { db?: string | number }).db ?? 0);
   if (/^\d+$/.test(text) && Number(text) < engine.databases) return Number(text);
-  if (engine.store.format < FORMAT_WITH_DATABASES) throw HttpError.of(noDatabasesAt(engine.store.format));
+  if (engine.store.format < FORMAT_OF.databases) throw HttpError.of(noDatabasesAt(engine.store.format));
   throw invalidRequest(`db must be a number from 0 to ${engine.databases - 1}, not ${quoted(text)}`);
 }
 

@@ -8,7 +8,7 @@ import {
   type Rejection,
 } from '../../raft/types.ts';
 import { encodeSkip, type RequestId } from '../../store/encoding/batch.ts';
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { type ClusterVersion, describeUpgrade } from '../health/upgrade.ts';
 import type { MembershipOutcome } from '../membership-outcome.ts';
@@ -135,9 +135,9 @@ export class SkipCommand {
 
   #upgradeObstacle(finalize: boolean): MembershipOutcome | null {
     const { store, version } = this.#options;
-    if (version.entryFormat >= FORMAT_WITH_BUDGETS) return null;
+    if (version.entryFormat >= FORMAT_OF.skips) return null;
     const { upgrade } = version;
-    const needs = `a skip needs version ${FORMAT_WITH_BUDGETS}`;
+    const needs = `a skip needs version ${FORMAT_OF.skips}`;
     if (upgrade === null) return rejection('notReady', `${needs}; start all members, then retry`);
     if (upgrade.waitsFor.length > 0)
       return rejection(

@@ -36,11 +36,11 @@ import {
 } from '../../store/encoding/batch.ts';
 import type { Watch } from '../../store/command.ts';
 import { withoutOwner } from '../../store/commands/on-behalf.ts';
-import { FORMAT_OF_ALL, FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../../store/entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_OF } from '../../store/entry-format.ts';
 import type { Wait } from '../../store/context.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import { type Request, slowCallsOf } from '../engine/request.ts';
-import { type ClientLimits, FORMAT_WITH_REPLY_LIMITS, LimitWriter, readLimits } from './reply-limits.ts';
+import { type ClientLimits, LimitWriter, readLimits } from './reply-limits.ts';
 
 const FORMAT_VERSION = 1;
 const FORMAT_VERSION_WITH_LIMITS = 4;
@@ -48,7 +48,7 @@ const FORMAT_VERSION_WITH_LIMITS = 4;
  * For each forwarding format, the log entry format whose encoding of idempotency identifiers and watches it
  * uses.
  */
-const ENTRY_FORMATS = [FORMAT_OF_ALL, FORMAT_WITH_USERS, FORMAT_WITH_DATABASES, FORMAT_WITH_REPLY_LIMITS];
+const ENTRY_FORMATS = [FORMAT_OF_ALL, FORMAT_OF.sessionUsers, FORMAT_OF.databases, FORMAT_OF.replyLimits];
 const KIND = { command: 1, transaction: 2, watch: 3, waiting: 4 } as const;
 const OUTCOME = {
   reply: 0,
@@ -132,7 +132,7 @@ export type Outcome =
  * `format`: the newest log entry format that all members can read.
  */
 export function leaderChecksPermissions(format: number): boolean {
-  return format >= FORMAT_WITH_USERS;
+  return format >= FORMAT_OF.sessionUsers;
 }
 
 /** `format`: see {@link leaderChecksPermissions}. `appliedIndex`: see {@link Sender}. */
@@ -145,14 +145,14 @@ export function encodeRequests(
   const owned = leaderChecksPermissions(format);
   writer.byte(FORMAT_VERSION + ENTRY_FORMATS.findLastIndex((each) => each <= format));
   writer.varint(requests.length);
-  const limits = format >= FORMAT_WITH_REPLY_LIMITS ? new LimitWriter() : null;
+  const limits = format >= FORMAT_OF.replyLimits ? new LimitWriter() : null;
   const writeSender = (request: ForwardableRequest): void => {
     const { client, database = 0 } = request;
     if (!owned) return;
     writeUser(writer, client.userName);
     writer.varint(appliedIndex);
     writer.byte(client.doubtful === true ? 1 : 0);
-    if (format >= FORMAT_WITH_DATABASES) writer.varint(database);
+    if (format >= FORMAT_OF.databases) writer.varint(database);
     if (limits === null) return;
     limits.write(writer, request);
     writeOrigin(writer, request);
@@ -188,7 +188,7 @@ export function decodeRequests(bytes: Uint8Array): DecodedRequest[] {
     const format = ENTRY_FORMATS[version - FORMAT_VERSION] ?? FORMAT_OF_ALL;
     const once = readOnce(reader, head, format);
     const sender = version === FORMAT_VERSION ? null : readSender(reader);
-    const database = format >= FORMAT_WITH_DATABASES ? readDatabase(reader) : 0;
+    const database = format >= FORMAT_OF.databases ? readDatabase(reader) : 0;
     const limits = version >= FORMAT_VERSION_WITH_LIMITS ? readLimits(reader) : null;
     const origin = version >= FORMAT_VERSION_WITH_LIMITS ? readOrigin(reader) : NO_ORIGIN;
     switch (head & ~ONCE_BITS) {

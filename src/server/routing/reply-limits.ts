@@ -5,8 +5,6 @@
 import type { ByteReader, ByteWriter } from '../../store/base/bytes.ts';
 import { type Client, isWrite, type Request } from '../engine/request.ts';
 
-/** From this cluster version on, every leader decodes {@link ClientLimits}. */
-export const FORMAT_WITH_REPLY_LIMITS = 9;
 /** Once a client's replies exceed this size, its reads after the last write of the RPC are postponed. */
 export const CLIENT_REPLY_BYTES: number = 1024 * 1024;
 

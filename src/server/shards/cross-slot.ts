@@ -2,7 +2,7 @@
  * Counts requests that work with one shard but not with several, mostly those whose keys are in different
  * slots. This shows an operator which clients would break before a shard is added.
  */
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { CROSS_SLOT, type SlotFinder } from '../../store/slots/keys.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
@@ -92,7 +92,8 @@ export function crossSlotError(
   if (!isStrict) return null;
   if (!isProxied) return CROSS_SLOT;
   return (
-    rejection ?? (node.store.format < FORMAT_WITH_BUDGETS ? errorText(ERRORS.crossSlotNotFinalized) : null)
+    rejection ??
+    (node.store.format < FORMAT_OF.crossShardTransactions ? errorText(ERRORS.crossSlotNotFinalized) : null)
   );
 }
 

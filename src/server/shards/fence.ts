@@ -8,7 +8,7 @@
  * requests for keys, and records the fence in the log for the other nodes. `kvorum shard recover` lifts the
  * fence.
  */
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { shared } from '../../store/slots/ranges.ts';
 import { highestEpoch, merged, type SlotMap } from '../../store/slots/slot-map.ts';
 import { FIRST_MAP, FIRST_SHARD, type ShardState } from '../../store/slots/state.ts';
@@ -137,7 +137,7 @@ export class Fence {
     const epoch = highestEpoch(shard.state?.map ?? []);
     const { listing } = this.#claims;
     if (shard.hasOthers) await change(this.#node, { type: 'freeze', epoch });
-    else if (listing !== undefined && format >= FORMAT_WITH_BUDGETS)
+    else if (listing !== undefined && format >= FORMAT_OF.shardRecovery)
       await change(this.#node, { type: 'fence', epoch, ...listing });
   }
 }

@@ -2,7 +2,7 @@
  * Keeps the other shards' copies of the lease table up to date: see `store/slots/lease-copies.ts`. The leader
  * of each shard long-polls the first shard, and commits the updates to its own log.
  */
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import {
   hasReached,
   type LeaseMark,
@@ -57,7 +57,7 @@ export class LeaseSync {
     const { engine, store, clusterId } = this.#node;
     const { shard } = store;
     if (this.#stopped || !engine.leading || shard.isFirst || shard.state?.isRetired === true) return false;
-    return store.format >= FORMAT_WITH_BUDGETS && !mayBeStale(shard, clusterId);
+    return store.format >= FORMAT_OF.leases && !mayBeStale(shard, clusterId);
   }
 
   async #follow(): Promise<void> {
@@ -79,7 +79,7 @@ export class LeaseSync {
       const { shard } = store;
       if (!shard.hasOthers || !shard.isFirst || store.isEmptied || mayBeStale(shard, clusterId))
         throw new ShardError('CLUSTERDOWN this node does not have the lease table', false);
-      return store.format < FORMAT_WITH_BUDGETS ? null : readLeaseUpdate(store.databases, store.time, from);
+      return store.format < FORMAT_OF.leases ? null : readLeaseUpdate(store.databases, store.time, from);
     });
   }
 
@@ -92,7 +92,7 @@ export class LeaseSync {
   /** Resolves when this shard has applied the changes up to the mark, or after a timeout. */
   async awaitMark({ mark }: RpcRequest<'leaseSync'>): Promise<null> {
     const { store } = this.#node;
-    if (store.format >= FORMAT_WITH_BUDGETS)
+    if (store.format >= FORMAT_OF.leases)
       await this.#until(STEP_MS_MAX, () => hasReached(store.shard.leaseProgress, mark) || null);
     return null;
   }

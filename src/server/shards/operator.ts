@@ -3,7 +3,7 @@
  * interruption. They all reject with a {@link ShardError} on failure.
  */
 import type { ShardChange } from '../../store/commands/shards.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { queueingError } from '../../store/slots/arrivals.ts';
 import { NOTHING_COPIED } from '../../store/slots/departures.ts';
 import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../../store/slots/ranges.ts';
@@ -338,7 +338,7 @@ export class Operator {
       lastId: highest((report) => report.leases?.lastId ?? 0),
     };
     const all = {
-      ...((reports[0]?.clusterVersion ?? 0) >= FORMAT_WITH_BUDGETS && { leases }),
+      ...((reports[0]?.clusterVersion ?? 0) >= FORMAT_OF.leases && { leases }),
       shards: reports.map(recordOf),
       map: recovery.map,
       commonVersion: highest(({ view }) => view.commonVersion) + 1,
@@ -499,9 +499,9 @@ function requireShardSupport(which: string, report: ShardReport): void {
   const { clusterVersion, versionRises } = report;
   if (versionRises === true)
     fail(`TRYAGAIN ${which} is still raising its version; start all its nodes, and retry`);
-  if (clusterVersion < FORMAT_WITH_SHARDS)
+  if (clusterVersion < FORMAT_OF.shards)
     fail(
-      `ERR ${which} has version ${clusterVersion}, and shards need ${FORMAT_WITH_SHARDS}: upgrade all nodes, then run kvorum cluster finalize --url ${recordOf(report).urls.join()}`,
+      `ERR ${which} has version ${clusterVersion}, and shards need ${FORMAT_OF.shards}: upgrade all nodes, then run kvorum cluster finalize --url ${recordOf(report).urls.join()}`,
     );
 }
 

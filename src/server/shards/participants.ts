@@ -1,6 +1,6 @@
 /** Gives the transaction manager and the resolver access to the shards. */
 import type { Watch } from '../../store/command.ts';
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { Request } from '../engine/request.ts';
 import type { GatheredReplies } from '../transactions/gathered-replies.ts';
 import type { Channel, Participants } from '../transactions/participants.ts';
@@ -52,11 +52,15 @@ export class ShardParticipants implements Participants {
   async isFinalized(shard: string): Promise<boolean | null> {
     const { store } = this.#node;
     const remoteShard = this.#parts.remoteShards.get(shard);
-    if (remoteShard === undefined ? store.format >= FORMAT_WITH_BUDGETS : this.#finalized.has(remoteShard))
+    if (
+      remoteShard === undefined
+        ? store.format >= FORMAT_OF.crossShardTransactions
+        : this.#finalized.has(remoteShard)
+    )
       return true;
     const report = await this.#reportOf(shard);
     if (report === null) return null;
-    const isFinalized = report.clusterVersion >= FORMAT_WITH_BUDGETS;
+    const isFinalized = report.clusterVersion >= FORMAT_OF.crossShardTransactions;
     if (isFinalized && remoteShard !== undefined) this.#finalized.add(remoteShard);
     return isFinalized;
   }

@@ -5,7 +5,7 @@
  * cluster.
  */
 import type { ShardChange } from '../../store/commands/shards.ts';
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { coversOnce } from '../../store/slots/ranges.ts';
 import { callOf } from '../../store/table.ts';
 import type { CommandRequest } from '../engine/request.ts';
@@ -103,7 +103,7 @@ export class Sessions {
   async #reportUse(): Promise<void> {
     const { store, engine } = this.#node;
     const ids = store.takeUsedSessions();
-    if (ids.length === 0 || engine.store.format < FORMAT_WITH_BUDGETS) return;
+    if (ids.length === 0 || engine.store.format < FORMAT_OF.sessionUseAcrossShards) return;
     const names = this.#remoteShards.all.map(({ record }) => record.name);
     const reachable = names.filter((name) => !this.#outages.isDown(name));
     await Promise.all(reachable.map((name) => this.#change(name, { type: 'sessionsUsed', ids })));

@@ -4,7 +4,7 @@
 import { asNodeId } from '../../raft/types.ts';
 import type { Watch } from '../../store/command.ts';
 import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import { callOf } from '../../store/table.ts';
 import { type Client, isWrite, NODE_CLIENT, type Request } from '../engine/request.ts';
 import { replyTooLong } from '../errors.ts';
@@ -204,7 +204,7 @@ export class ShardClient {
         store: {
           get format() {
             // The shards are finalized one by one. Every release that has shards decodes format 8.
-            const known = Math.max(FORMAT_WITH_BUDGETS, remoteShard.view?.clusterVersion ?? 0);
+            const known = Math.max(FORMAT_OF.crossShardTransactions, remoteShard.view?.clusterVersion ?? 0);
             return Math.min(node.store.format, known);
           },
           get appliedIndex() {

@@ -6,7 +6,7 @@
  * Stored as a ring buffer with one array per field, because this runs on every write and must not allocate. A
  * *position* is the sequence number of a change in this process.
  */
-import { FORMAT_WITH_BUDGETS } from '../../store/entry-format.ts';
+import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { Changed, PreviousValue, RemovalReason } from '../../store/keyspace/listener.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { CollectionType } from '../../store/types/collection.ts';
@@ -247,7 +247,7 @@ export class History {
    * format 8, because all members must count the changes of an entry alike.
    */
   #mayMerge(slot: number): boolean {
-    return this.#kinds[slot] !== 'expired' || this.#store.format < FORMAT_WITH_BUDGETS;
+    return this.#kinds[slot] !== 'expired' || this.#store.format < FORMAT_OF.expiryEvents;
   }
 
   #dropOldest(): void {

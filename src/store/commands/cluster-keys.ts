@@ -11,7 +11,7 @@ import { keySlot, SLOTS } from '../slots/slot.ts';
 import { scanKeys, SCANNED_KEY_STEPS } from './keys.ts';
 import { clampedArgument, OptionReader } from './option-reader.ts';
 import { parseScanOptions } from './scan-options.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { replyFields, replyStrings, type ReplyWriter } from '../reply.ts';
 import { hasArity } from '../arity.ts';
 import { times, wholeKeyspace, withPattern } from '../estimate.ts';
@@ -24,7 +24,7 @@ const shared = {
   flags: ['stale'],
   estimate: wholeKeyspace,
   // A leader that runs an older release cannot handle these commands when a follower forwards them.
-  clusterVersion: FORMAT_WITH_DATABASES,
+  clusterVersion: FORMAT_OF.newerCommands,
   since: '3.0.0',
   complexity: 'O(N) where N is the number of keys',
 } as const;
@@ -77,7 +77,7 @@ export const clusterScanCommands: readonly DataCommand[] = commandsOf('cluster',
     flags: ['readonly'],
     keyUse: 'not_key',
     categories: ['keyspace', 'read', 'slow'],
-    clusterVersion: FORMAT_WITH_DATABASES,
+    clusterVersion: FORMAT_OF.newerCommands,
     usage: '<cursor> [MATCH <pattern>] [COUNT <count>] [TYPE <type>] [SLOT <slot>]',
     summary: 'Iterates incrementally over the keys of the cluster or of one slot',
     differs: 'Uses the same cursors as SCAN, and scans all keys even with SLOT. Not available in scripts.',

@@ -5,7 +5,7 @@
 import { xxh3 } from '../base/xxh3.ts';
 import type { DataCommand, Run } from '../command.ts';
 import { type Context, removeKey } from '../context.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, WRONG_TYPE, wrongArity } from '../errors.ts';
 import { keyReference } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -83,7 +83,7 @@ const COMPARED = [keyReference(1, 'RW delete')];
 const REMOVED = [keyReference(1, 'RM delete')];
 
 const shared = {
-  clusterVersion: FORMAT_WITH_DATABASES,
+  clusterVersion: FORMAT_OF.newerCommands,
   since: '8.4.0',
   complexity: 'O(N) where N is the length of the value',
 } as const;

@@ -14,7 +14,7 @@
  */
 import type { Call, DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { isString } from '../types/value.ts';
 import { isHeld } from './locks.ts';
 import { internalCommand } from './rows.ts';
@@ -35,7 +35,11 @@ export interface Condition {
 }
 
 // MONITOR omits commands with the `admin` flag.
-const shared = { write: true, clusterVersion: FORMAT_WITH_USERS, flags: ['may_replicate', 'admin'] } as const;
+const shared = {
+  write: true,
+  clusterVersion: FORMAT_OF.conditions,
+  flags: ['may_replicate', 'admin'],
+} as const;
 
 export const ifCommand: DataCommand = internalCommand({
   ...shared,
@@ -65,7 +69,7 @@ export const versionsCommand: DataCommand = internalCommand({
 /** The replies of the transaction are returned even if it is rolled back. */
 export const rollbackCommand: DataCommand = internalCommand({
   ...shared,
-  clusterVersion: FORMAT_WITH_BUDGETS,
+  clusterVersion: FORMAT_OF.budgets,
   name: 'kvorum.rollback',
   arity: 2,
   run: (_context, _args, reply) => reply.ok(),

@@ -2,7 +2,7 @@
 import { movedValue } from '../estimate.ts';
 import { parseInteger } from '../base/integer.ts';
 import type { Call, DataCommand, Run } from '../command.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, SAME_OBJECT } from '../errors.ts';
 import { rejectLock } from './locks.ts';
 import { integerArgument } from './option-reader.ts';
@@ -42,7 +42,7 @@ const runSwap: Run = (context, args, reply) => {
   const { databases, format } = context;
   const [first = 0, second = 0] = ['first', 'second'].map((which, at) => {
     const database = Number(parseInteger(args[at + 1] ?? ''));
-    const isTooLong = format >= FORMAT_WITH_DATABASES && (database < INT_MIN || database > INT_MAX);
+    const isTooLong = format >= FORMAT_OF.databases && (database < INT_MIN || database > INT_MAX);
     return Number.isNaN(database) || isTooLong ? rejectWith(`ERR invalid ${which} DB index`) : database;
   });
   if (Math.min(first, second) < 0 || Math.max(first, second) >= databases.count) rejectWith(NO_DATABASE);
@@ -83,7 +83,7 @@ const rows: readonly DataCommand[] = [
 
 export const databaseCommands: readonly DataCommand[] = rows.map((command) => ({
   ...command,
-  clusterVersion: FORMAT_WITH_DATABASES,
+  clusterVersion: FORMAT_OF.databases,
   ...(command.run === runSwap && { scriptSteps: newKeyspace, estimate: newKeyspace }),
 }));
 
@@ -104,7 +104,7 @@ export const selectedCommand: DataCommand = internalCommand({
   name: 'kvorum.selected',
   arity: 2,
   write: false,
-  clusterVersion: FORMAT_WITH_DATABASES,
+  clusterVersion: FORMAT_OF.databases,
   // MONITOR omits commands with the `admin` flag.
   flags: ['admin'],
   run: (_context, _args, reply) => reply.ok(),

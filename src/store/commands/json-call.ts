@@ -1,7 +1,7 @@
 /** Helpers shared by the JSON commands; see `json/value.ts`. */
 import { type DataCommand, type Estimate } from '../command.ts';
 import { type Context, entryAs, readAs } from '../context.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, wrongArity } from '../errors.ts';
 import { DOCUMENT_BYTES_MAX, Work } from '../json/limits.ts';
 import { type JsonNumber, SIGNED_MAX } from '../json/numbers.ts';
@@ -156,7 +156,7 @@ export function jsonCommandsOf(rows: readonly JsonRow[]): readonly DataCommand[]
     rows.map(({ run, event, arityMax = Infinity, ...row }) => ({
       since: '1.0.0',
       complexity: 'O(N) where N is the number of values that are visited, given or returned',
-      clusterVersion: FORMAT_WITH_DATABASES,
+      clusterVersion: FORMAT_OF.json,
       estimate: jsonEstimate,
       ...row,
       run(context, args, reply) {

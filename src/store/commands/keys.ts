@@ -27,7 +27,7 @@ import {
   type ScanOptions,
 } from './scan-options.ts';
 import { parseDatabase } from './databases.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { movedValue, times, wholeKeyspace, withPattern } from '../estimate.ts';
 import { sortSteps, VISIT_STEPS } from '../base/steps.ts';
@@ -118,7 +118,7 @@ function collectKeys(
  * contains capitals.
  */
 function scannedType({ format }: Context, type: string): string {
-  return format < FORMAT_WITH_DATABASES ? type : type.toLowerCase();
+  return format < FORMAT_OF.json ? type : type.toLowerCase();
 }
 
 const runKeys: Run = (context, args, reply) => {
@@ -144,7 +144,7 @@ export function scanKeys(
   const { table } = context.keyspace;
   // Older releases end a scan at a cursor inside a bucket. So no such cursor is issued while a member may run
   // one, or with several shards, which share cursors but are upgraded independently.
-  const isOldFormat = context.format < FORMAT_WITH_BUDGETS;
+  const isOldFormat = context.format < FORMAT_OF.keyOrder;
   const splitsBuckets = !isOldFormat && context.databases.shard.state === null;
   let position =
     isOldFormat && context.isInScript && cursor >= BUCKET_COUNT ? END_POSITION : positionAt(cursor);
@@ -182,7 +182,7 @@ const runRandomKey: Run = (context, _args, reply) => {
     if (place < size) break;
     place -= size;
   }
-  const drawn = context.format < FORMAT_WITH_BUDGETS ? undefined : drawKey(context, start);
+  const drawn = context.format < FORMAT_OF.keyOrder ? undefined : drawKey(context, start);
   if (drawn !== undefined) return reply.bulk(drawn);
   // If all keys in the bucket have expired, use the next bucket that has an unexpired key.
   const found: string[] = [];

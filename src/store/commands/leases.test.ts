@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { allowanceWith } from '../budget.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { tooNew } from '../encoding/logged.ts';
 import { call, eventsOf, Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
 import { LEASE_KEYS_MAX } from './lease-argument.ts';
@@ -143,13 +143,13 @@ test('SET finds its LEASE option among values that look like it, and only in for
   for (const options of ['LEASE', `LEASE ${id} LEASE ${id}`, 'LEASE x'])
     expect(kv.send(`SET k v ${options}`)).toBe('-ERR');
   const args = ['SET', 'k', 'v', 'LEASE', '1'];
-  expect(tooNew(call(...args), FORMAT_WITH_SHARDS)).toContain('needs version 8');
-  expect(new Harness(FORMAT_WITH_SHARDS).run(...args)).toEqual(new Error('ERR syntax error'));
+  expect(tooNew(call(...args), FORMAT_OF.shards)).toContain('needs version 8');
+  expect(new Harness(FORMAT_OF.shards).run(...args)).toEqual(new Error('ERR syntax error'));
 });
 
 test('a script in an older entry does not know KVORUM.LEASE', () => {
   const error = (name: string) =>
-    new Harness(FORMAT_WITH_SHARDS).run('EVAL', `return redis.pcall('${name}').err`, '0');
+    new Harness(FORMAT_OF.shards).run('EVAL', `return redis.pcall('${name}').err`, '0');
   expect(error('kvorum.lease')).toBe(error('unknown'));
 });
 

@@ -2,7 +2,7 @@
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import type { Call, DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import { endLease, visibleCountsOf } from '../replicated/lease-effects.ts';
 import { type Lease, MICROSECONDS_PER_MS } from '../replicated/leases.ts';
@@ -39,7 +39,7 @@ export const tickCommand: DataCommand = internalCommand({
   arity: 2,
   write: true,
   unmetered: true,
-  clusterVersion: FORMAT_WITH_BUDGETS,
+  clusterVersion: FORMAT_OF.leases,
   flags: ['admin', 'skip_slowlog'],
   run({ databases, now }, args, reply) {
     const { leases } = databases;
@@ -188,7 +188,7 @@ const runList: Run = (context, args, reply) => {
 
 // --- The table ---------------------------------------------------------------------------------------------
 
-const shared = { since: '7.0.0', clusterVersion: FORMAT_WITH_BUDGETS } as const;
+const shared = { since: '7.0.0', clusterVersion: FORMAT_OF.leases } as const;
 const ofLease = { ...shared, arity: 3, keys: NO_KEYS, userAt: (): number => 2, usage: '<lease>' } as const;
 const ofKey = { ...shared, arity: 3, keys: { first: 2, last: 2, step: 1 }, usage: '<key>' } as const;
 /** Without `write` and `read`, so that only users who are granted these categories get the command. */

@@ -2,7 +2,7 @@
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import type { DataCommand, Run } from '../command.ts';
 import { type Context, entryAs, inputOf, readAs } from '../context.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { CommandRejection, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
@@ -169,7 +169,7 @@ const runAdvance: Run = ({ databases }, args, reply) => {
   reply.integer(databases.writeNumber);
 };
 
-const shared = { since: '7.0.0', clusterVersion: FORMAT_WITH_BUDGETS } as const;
+const shared = { since: '7.0.0', clusterVersion: FORMAT_OF.leases } as const;
 
 export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {

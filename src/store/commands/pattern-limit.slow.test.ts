@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { FORMAT_OF_ALL, FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_OF_ALL, FORMAT_OF } from '../entry-format.ts';
 import { call, Harness, Recorder, type Reply } from '../testing/harness.ts';
 
 describe('a pattern that needs too many comparisons against long names', () => {
@@ -30,7 +30,7 @@ describe('a pattern that needs too many comparisons against long names', () => {
     ['SSCAN', 'set', '0', 'MATCH', pattern],
     ['ZSCAN', 'sorted set', '0', 'MATCH', pattern],
   ])('makes %s return an error', (...args) => {
-    expect(String(replyIn(FORMAT_WITH_USERS, ...args))).toMatch(
+    expect(String(replyIn(FORMAT_OF.sessionUsers, ...args))).toMatch(
       /the pattern takes more than \d+ comparisons/,
     );
   });

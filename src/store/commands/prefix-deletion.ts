@@ -9,7 +9,7 @@
  */
 import type { Call, DataCommand } from '../command.ts';
 import { removeKey } from '../context.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { keysFrom } from '../key-specs.ts';
 import { keySlot } from '../slots/slot.ts';
 import { ONE_KEY } from './positions.ts';
@@ -17,7 +17,7 @@ import { internalCommand } from './rows.ts';
 
 const shared = {
   write: true,
-  clusterVersion: FORMAT_WITH_BUDGETS,
+  clusterVersion: FORMAT_OF.prefixDeletion,
   // MONITOR omits commands with the `admin` flag.
   flags: ['write', 'admin'],
   direct: 'bounded',

@@ -9,7 +9,7 @@ import { parseDatabase, selectedCommand } from './databases.ts';
 import type { ReplyWriter } from '../reply.ts';
 import { NO_KEYS } from './positions.ts';
 import { complete, internalCommand, type Row } from './rows.ts';
-import { followsRedis8, FORMAT_MAX, FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { followsRedis8, FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { REDIS_VERSION, REDIS_VERSION_BEFORE_FORMAT_8 } from '../base/redis-version.ts';
 
 /**
@@ -142,7 +142,7 @@ export const permitCommand: DataCommand = internalCommand({
   write: false,
   name: 'kvorum.permit',
   arity: -2,
-  clusterVersion: FORMAT_WITH_BUDGETS,
+  clusterVersion: FORMAT_OF.crossShardTransactions,
   // MONITOR omits commands with the `admin` flag.
   flags: ['admin'],
   run: (_context, _args, reply) => reply.ok(),

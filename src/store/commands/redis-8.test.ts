@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { splitWords } from '../base/split-words.ts';
 import { tooNew } from '../encoding/logged.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { call, eventsOf, Harness, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
 function runner(harness: Harness): (...lines: string[]) => Reply {
@@ -85,8 +85,8 @@ test.each<[string, string[], unknown, unknown]>([
     '[]',
   ],
 ])('%s behaves differently in log formats 7 and 8', (_what, lines, before, after) => {
-  expect(runner(new Harness(FORMAT_WITH_SHARDS))(...lines)).toEqual(before);
-  expect(runner(new Harness(FORMAT_WITH_BUDGETS))(...lines)).toEqual(after);
+  expect(runner(new Harness(FORMAT_OF.shards))(...lines)).toEqual(before);
+  expect(runner(new Harness(FORMAT_OF.budgets))(...lines)).toEqual(after);
 });
 
 test.each([
@@ -96,13 +96,13 @@ test.each([
   'CONFIG SET notify-keyspace-events Eo',
 ])('%s requires cluster version 8', (line) => {
   const request = call(...line.split(' '));
-  expect(tooNew(request, FORMAT_WITH_SHARDS)).toContain('needs version 8');
-  expect(tooNew(request, FORMAT_WITH_BUDGETS)).toBeNull();
+  expect(tooNew(request, FORMAT_OF.shards)).toContain('needs version 8');
+  expect(tooNew(request, FORMAT_OF.budgets)).toBeNull();
 });
 
 describe('idempotent stream producers', () => {
   test('a repeated message is a duplicate until IDMP-DURATION has passed, and its memory is freed later', () => {
-    const harness = new Harness(FORMAT_WITH_BUDGETS);
+    const harness = new Harness(FORMAT_OF.budgets);
     const run = runner(harness);
     const first = run('XADD s IDMP p 1 * f v');
     run('XADD s IDMP q 1 * f v');
@@ -116,7 +116,7 @@ describe('idempotent stream producers', () => {
   });
 
   test('snapshots include recorded messages, limits and the activity times of consumers', () => {
-    const harness = new Harness(FORMAT_WITH_BUDGETS);
+    const harness = new Harness(FORMAT_OF.budgets);
     const run = runner(harness);
     run('XGROUP CREATE s g 0 MKSTREAM', 'XCFGSET s IDMP-MAXSIZE 2', 'XGROUP CREATECONSUMER s g idle');
     run('XADD s IDMP p 1 * f v', 'XADD s IDMPAUTO q * f v', 'XREADGROUP GROUP g c STREAMS s >');
@@ -139,7 +139,7 @@ test.each([
   ['SETRANGE k 90000 v', []],
 ])('%s emits %j if notify-keyspace-events enables those events', (line, expected) => {
   for (const flags of ['Eoc', 'EA']) {
-    const harness = new Harness(FORMAT_WITH_BUDGETS);
+    const harness = new Harness(FORMAT_OF.budgets);
     const run = runner(harness);
     run(`CONFIG SET notify-keyspace-events ${flags}`, 'RPUSH l 1', 'SET k v');
     const events = eventsOf(harness.store);

@@ -1,6 +1,6 @@
 /** Cursor and option parsing, shared by SCAN, HSCAN, SSCAN and ZSCAN. */
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_USERS, followsRedis8 } from '../entry-format.ts';
+import { FORMAT_OF, followsRedis8 } from '../entry-format.ts';
 import { SYNTAX_ERROR, rejectWith } from '../errors.ts';
 import { COMPARISON_STEPS, COMPARISONS_PER_BYTE, compareGlob, MATCH_STEPS } from '../base/glob.ts';
 import { clampInteger } from '../base/integer.ts';
@@ -77,7 +77,7 @@ export class NameFilter {
   constructor(context: Pick<Context, 'format' | 'extraSteps'>, pattern: string) {
     this.#context = context;
     this.#pattern = pattern;
-    this.#left = context.format < FORMAT_WITH_USERS ? Infinity : COMPARISONS_MAX;
+    this.#left = context.format < FORMAT_OF.scriptLimits ? Infinity : COMPARISONS_MAX;
   }
 
   matches(name: string): boolean {

@@ -3,7 +3,7 @@
  * nodes, and isolation between runs.
  */
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import type { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
@@ -37,7 +37,7 @@ function inNewEntry(...commands: readonly string[][]): {
 } {
   const { store, now } = new Harness();
   const recorder = new Recorder();
-  store.beginEntry(1, now, FORMAT_WITH_USERS);
+  store.beginEntry(1, now, FORMAT_OF.sessionUsers);
   for (const args of commands) store.execute(call(...(args as [string])).command, args, recorder);
   store.endEntry();
   return { store, replies: recorder.replies, reply: recorder.replies.at(-1) ?? null };
@@ -215,7 +215,7 @@ describe('a script is stopped', () => {
   ])('by the step limit after a few expensive commands: %s', (_what, script) => {
     const { store, now } = new Harness();
     const recorder = new Recorder();
-    store.beginEntry(1, now, FORMAT_WITH_USERS);
+    store.beginEntry(1, now, FORMAT_OF.sessionUsers);
     const long = 'x'.repeat(50_000);
     for (const args of [
       ['SET', long, long.repeat(20)],
@@ -238,7 +238,7 @@ describe('a script is stopped', () => {
     const recorder = new Recorder();
     const numbers = Array.from({ length: 5000 }, (_, at) => String(at + 1));
     const script = 'while true do redis.call("incr", "calls") redis.call(unpack(ARGV)) end';
-    store.beginEntry(1, now, FORMAT_WITH_USERS);
+    store.beginEntry(1, now, FORMAT_OF.sessionUsers);
     for (const each of [
       ...numbers.map((id) => ['XADD', 'stream', id, 'field', '']),
       ['XGROUP', 'CREATE', 'stream', 'group', '0'],
@@ -252,7 +252,7 @@ describe('a script is stopped', () => {
     ])
       store.execute(call(...each).command, each, recorder);
     store.endEntry();
-    store.beginEntry(2, now + 1, FORMAT_WITH_USERS);
+    store.beginEntry(2, now + 1, FORMAT_OF.sessionUsers);
     const evaluation = ['EVAL', script, '0', ...args];
     store.execute(call(...evaluation).command, evaluation, recorder);
     store.endEntry();
@@ -370,7 +370,7 @@ describe('a script is stopped', () => {
 test('scripts can call a newer command only if the log format supports it', () => {
   const { command } = call('SETNX', 'a', '1');
   onTestFinished(() => void delete (command as { clusterVersion?: number }).clusterVersion);
-  Object.assign(command, { clusterVersion: FORMAT_WITH_USERS });
+  Object.assign(command, { clusterVersion: FORMAT_OF.sessionUsers });
   const script = 'return redis.call("setnx", "a", 1)';
   expect(error(new Harness().run('EVAL', script, '0'))).toContain('Unknown Redis command');
   expect(inNewEntry(['EVAL', script, '0']).reply).toBe(1);

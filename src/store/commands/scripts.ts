@@ -17,7 +17,7 @@ import { sha1OfScript } from '../scripts/sha1.ts';
 import { readScript } from '../scripts/shebang.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { earlierRuns, parsedArguments } from '../estimate.ts';
 
 const SHA1_CHARACTERS = 40;
@@ -160,7 +160,7 @@ export const scriptSubcommands: readonly DataCommand[] = commandsOf('scripting',
     usage: '<sha1>',
     arity: 3,
     flags: ['noscript', 'stale'],
-    clusterVersion: FORMAT_WITH_DATABASES,
+    clusterVersion: FORMAT_OF.newerCommands,
     summary: 'Returns the source of a cached script.',
     since: '8.0.0',
     ofValkey: true,

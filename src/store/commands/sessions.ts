@@ -4,7 +4,7 @@
  */
 import type { DataCommand } from '../command.ts';
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
 import { unknownSession } from '../replicated/exactly-once.ts';
 import { replyFields } from '../reply.ts';
@@ -14,7 +14,7 @@ import { commandsOf } from './rows.ts';
 
 /** Before log format 5, the log does not record the owner of a session, so any user can use it. */
 function ownerOf({ format, user }: Context): string | null {
-  return format < FORMAT_WITH_USERS ? null : user;
+  return format < FORMAT_OF.sessionUsers ? null : user;
 }
 
 const shared = {

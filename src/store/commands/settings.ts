@@ -13,14 +13,7 @@ import {
 } from '../replicated/settings.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
-import {
-  followsRedis8,
-  FORMAT_MAX,
-  FORMAT_WITH_BUDGETS,
-  FORMAT_WITH_SHARDS,
-  FORMAT_WITH_STEP_LIMIT,
-  hasNewOptions,
-} from '../entry-format.ts';
+import { followsRedis8, FORMAT_MAX, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { CROSS_SLOT_SETTING } from '../slots/shard.ts';
 import { aliases, constantSettings, inertSettings, whyFixed } from '../replicated/tuning.ts';
 
@@ -45,19 +38,19 @@ export function settingsProblem(args: readonly string[]): string | null {
 
 /** The settings that were added after log format 6, each with the format that it requires. */
 const NEWER_SETTINGS: ReadonlyMap<string, number> = new Map([
-  [CROSS_SLOT_SETTING, FORMAT_WITH_SHARDS],
-  [STEP_LIMIT_SETTING, FORMAT_WITH_BUDGETS],
-  [REQUEST_LIMIT_SETTING, FORMAT_WITH_STEP_LIMIT],
-  ['busy-reply-threshold', FORMAT_WITH_BUDGETS],
-  ['lua-time-limit', FORMAT_WITH_BUDGETS],
+  [CROSS_SLOT_SETTING, FORMAT_OF.shards],
+  [STEP_LIMIT_SETTING, FORMAT_OF.scriptStepLimit],
+  [REQUEST_LIMIT_SETTING, FORMAT_OF.stepLimit],
+  ['busy-reply-threshold', FORMAT_OF.redis8],
+  ['lua-time-limit', FORMAT_OF.redis8],
 ]);
 
 /** Returns the format that a parameter requires for this value; 0 if it requires log format 6 or older. */
 function formatOfSetting(name: string, text: string): number {
-  if (name === STEP_LIMIT_SETTING && Number(text) > FORMAT_8_STEP_LIMIT_MAX) return FORMAT_WITH_STEP_LIMIT;
+  if (name === STEP_LIMIT_SETTING && Number(text) > FORMAT_8_STEP_LIMIT_MAX) return FORMAT_OF.stepLimit;
   const isNewValue =
     name === NOTIFY_SETTING ? namesOverwrites(text) : name === TIMEOUT_SETTING && text !== '0';
-  return isNewValue ? FORMAT_WITH_BUDGETS : (NEWER_SETTINGS.get(name) ?? 0);
+  return isNewValue ? FORMAT_OF.redis8 : (NEWER_SETTINGS.get(name) ?? 0);
 }
 
 /** Returns the highest format that any parameter of a CONFIG SET requires; see {@link formatOfSetting}. */

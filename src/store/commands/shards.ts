@@ -12,7 +12,7 @@
 import { jsonArgument } from '../base/json-argument.ts';
 import type { Call, DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
 import { visibleCountsOf } from '../replicated/lease-effects.ts';
 import { begin, cancel, open, applyChunk, finishAttempt } from '../slots/arrivals.ts';
@@ -112,7 +112,7 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
       if (context.once.facts(change.id, null) === null) context.once.open(change.id, change.owner);
       return shard.recordChange('session', String(change.id));
     case 'sessionsUsed':
-      return context.format >= FORMAT_WITH_BUDGETS ? context.once.touch(change.ids) : undefined;
+      return context.format >= FORMAT_OF.sessionUseAcrossShards ? context.once.touch(change.ids) : undefined;
     case 'leases':
       return applyLeaseUpdate(context, state, change.update);
     case 'open':
@@ -139,7 +139,7 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
     case 'release':
       return release(context, state, change.of, change.change, change.bytesMax);
     case 'end':
-      if (context.format >= FORMAT_WITH_BUDGETS) shard.transactions.advanceTime(change.time);
+      if (context.format >= FORMAT_OF.crossShardTransactions) shard.transactions.advanceTime(change.time);
       return end(context, state, change.of, change.outcome, change.expiring);
     case 'sweep':
       return sweep(databases, state, change.keys);
@@ -162,7 +162,7 @@ const runChange: Run = (context, [, text = '', chunk = ''], reply) => {
 };
 
 // MONITOR omits commands with the `admin` flag.
-const shared = { clusterVersion: FORMAT_WITH_SHARDS, flags: ['admin', 'skip_slowlog'] } as const;
+const shared = { clusterVersion: FORMAT_OF.shards, flags: ['admin', 'skip_slowlog'] } as const;
 
 const changeCommand: DataCommand = internalCommand({
   ...shared,
@@ -190,7 +190,7 @@ export const slotsCommand: DataCommand = internalCommand({
 export const leaseCountsCommand: DataCommand = internalCommand({
   ...shared,
   name: 'kvorum.leased',
-  clusterVersion: FORMAT_WITH_BUDGETS,
+  clusterVersion: FORMAT_OF.leases,
   arity: -2,
   write: false,
   run({ databases }, args, reply) {

@@ -8,7 +8,7 @@
 import { type DataCommand, type Estimate, type Run } from '../command.ts';
 import { type Context, entryAs, readAs, removeKey } from '../context.ts';
 import { parseBoundDouble } from '../base/double.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import { keysAt } from '../key-specs.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -50,7 +50,7 @@ export function parseRange(context: Context, by: Range['by'], min: string, max: 
     case 'lex': {
       const [low, high] = [parseLexBound(min), parseLexBound(max)];
       if (low === undefined || high === undefined) rejectWith('ERR min or max not valid string range item');
-      return { by, range: { min: low, max: high }, byShape: context.format < FORMAT_WITH_DATABASES };
+      return { by, range: { min: low, max: high }, byShape: context.format < FORMAT_OF.layoutIndependence };
     }
   }
 }

@@ -5,7 +5,7 @@ import { keysOf } from '../command.ts';
 import { FORMAT_MAX } from '../entry-format.ts';
 import { WRONG_TYPE } from '../errors.ts';
 import { StateMachine } from '../state-machine.ts';
-import { FORMAT_WITH_DATABASES, FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { call, eventsOf, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 
 /** Returns a harness with the given sorted sets, each written as members and scores: `a 1 b 2`. */
@@ -289,7 +289,7 @@ describe('unions, intersections and differences', () => {
   });
 
   test('AGGREGATE COUNT adds the weights of the sets that have a member, as in Redis 8.8', () => {
-    const harness = withSets({ a: 'x 1 y 2 z inf', b: 'y 5 z 0 w 7' }, FORMAT_WITH_DATABASES);
+    const harness = withSets({ a: 'x 1 y 2 z inf', b: 'y 5 z 0 w 7' }, FORMAT_OF.databases);
     harness.run('SADD', 's', 'y', 'q');
     const run = (command: string): string => [harness.run(...command.split(' '))].flat(2).join(' ');
     expect(run('ZUNION 3 a b s AGGREGATE COUNT WITHSCORES')).toBe('q 1 w 1 x 1 z 2 y 3');
@@ -433,7 +433,7 @@ test('ZREMRANGEBYLEX on members with different scores removes the same members a
 });
 
 test('below format 6, lexicographic ranges over different scores are those of the older releases', () => {
-  const harness = new Harness(FORMAT_WITH_USERS);
+  const harness = new Harness(FORMAT_OF.sessionUsers);
   harness.run('ZADD', 'z', '-inf', 'a', 'inf', 'z');
   for (let at = 0; at < 200; at++) harness.run('ZADD', 'z', `${(at * 7919) % 1009}`, `m${at}`);
   const stored = [1, 2, 3, 7].map((at) => harness.run('ZRANGESTORE', 'range', 'z', `[m${at}`, '+', 'BYLEX'));

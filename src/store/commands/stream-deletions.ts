@@ -4,7 +4,7 @@
  */
 import type { DataCommand, Run } from '../command.ts';
 import { type Context, entryAs } from '../context.ts';
-import { FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -180,7 +180,7 @@ const OPTIONS = '[KEEPREF|DELREF|ACKED] IDS <numids> <id> [<id> ...]';
 
 const shared = {
   flags: ['write', 'fast'],
-  clusterVersion: FORMAT_WITH_DATABASES,
+  clusterVersion: FORMAT_OF.newerCommands,
   since: '8.2.0',
   complexity: 'O(log N) per entry; with DELREF or ACKED per entry and group',
 } as const;

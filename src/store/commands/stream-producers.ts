@@ -3,7 +3,7 @@ import { compare } from '../base/compare.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import type { DataCommand, Run } from '../command.ts';
 import { type Context, entryAs } from '../context.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { NO_SUCH_KEY, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { sha1OfAll } from '../scripts/sha1.ts';
@@ -114,7 +114,7 @@ const runXidmprecord: Run = (context, args, reply) => {
   reply.ok();
 };
 
-const shared = { keyUse: 'RW update', clusterVersion: FORMAT_WITH_BUDGETS, since: '8.6.0' } as const;
+const shared = { keyUse: 'RW update', clusterVersion: FORMAT_OF.redis8, since: '8.6.0' } as const;
 
 export const streamProducerCommands: readonly DataCommand[] = commandsOf('stream', [
   {

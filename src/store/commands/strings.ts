@@ -23,7 +23,7 @@ import type { ReplyWriter } from '../reply.ts';
 import { append, isString, MAX_STRING_BYTES, type StringValue, textOf } from '../types/value.ts';
 import { ALL_KEYS, KEY_VALUE_PAIRS, NO_KEYS } from './positions.ts';
 import { commandsOf, type DataRow } from './rows.ts';
-import { FORMAT_WITH_DATABASES, followsRedis8, hasNewOptions } from '../entry-format.ts';
+import { FORMAT_OF, followsRedis8, hasNewOptions } from '../entry-format.ts';
 import { compares, type Comparison, COMPARISON_USAGE, COMPARISONS, isComparison } from './comparisons.ts';
 import { leaseArgument, requireRoomForKeys } from './lease-argument.ts';
 import { integerArgument, optionAmong } from './option-reader.ts';
@@ -590,7 +590,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
     flags: ['write', 'denyoom', 'movablekeys'],
     keys: NO_KEYS,
     keySpecs: [keysCountedAt(1, 'OW update', 2)],
-    clusterVersion: FORMAT_WITH_DATABASES,
+    clusterVersion: FORMAT_OF.newerCommands,
     usage: `<numkeys> <key> <value> [<key> <value> ...] [NX|XX] ${EXPIRY_USAGE}`,
     summary: 'Sets several keys atomically; options add a condition for all or an expiry time',
     since: '8.4.0',

@@ -16,7 +16,7 @@ import {
 import { meter } from '../base/meter.ts';
 import type { DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 
@@ -65,7 +65,7 @@ const runDelUser: Run = (context, args, reply) => {
   if (names.includes(DEFAULT_USER)) rejectWith("ERR The 'default' user cannot be removed");
   const deleted = new Set(names.filter((name) => context.meta.get('users', name) !== undefined));
   for (const name of deleted) context.setMeta('users', name, null);
-  if (context.format >= FORMAT_WITH_USERS) context.once.closeAllOf(deleted);
+  if (context.format >= FORMAT_OF.sessionUsers) context.once.closeAllOf(deleted);
   reply.integer(deleted.size);
 };
 

@@ -1,6 +1,6 @@
 /** Lets Redis clients read the versions that HTTP clients get in headers. */
 import type { DataCommand } from '../command.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { replyFields } from '../reply.ts';
 import { commandsOf } from './rows.ts';
 
@@ -14,7 +14,7 @@ export const versionCommands: readonly DataCommand[] = commandsOf('generic', [
     summary: 'Returns the numbers of the writes that last changed a key and that created it',
     since: '7.0.0',
     complexity: 'O(1)',
-    clusterVersion: FORMAT_WITH_BUDGETS,
+    clusterVersion: FORMAT_OF.createVersions,
     run({ keyspace, now }, [, key = ''], reply) {
       const entry = keyspace.find(key, now);
       if (entry === undefined) return reply.bulk(null);

@@ -49,16 +49,7 @@ import { ByteReader, ByteWriter, FormatError } from '../base/bytes.ts';
 import type { Allowance } from '../budget.ts';
 import { type Call, decidesOutcome, type Watch } from '../command.ts';
 import { invariant } from '../base/invariant.ts';
-import {
-  DATABASES_MAX,
-  FORMAT_MAX,
-  FORMAT_OF_ALL,
-  FORMAT_WITH_BUDGETS,
-  FORMAT_WITH_DATABASES,
-  FORMAT_WITH_PUTS,
-  FORMAT_WITH_STEP_LIMIT,
-  FORMAT_WITH_USERS,
-} from '../entry-format.ts';
+import { DATABASES_MAX, FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../entry-format.ts';
 import { withoutOwner } from '../commands/on-behalf.ts';
 import { rejectedCommand } from '../commands/pure.ts';
 import type { Once } from '../replicated/exactly-once.ts';
@@ -169,10 +160,7 @@ export class BatchEncoder {
   }
 
   addAllowance({ dataBytes, memoryBytes, heldBytes, offHeapBytes }: Allowance): void {
-    invariant(
-      this.format >= FORMAT_WITH_BUDGETS,
-      'the format of this entry is too old for a memory allowance',
-    );
+    invariant(this.format >= FORMAT_OF.budgets, 'the format of this entry is too old for a memory allowance');
     this.#addNumber(KIND.allowance, dataBytes);
     this.#writer.varint(memoryBytes);
     this.#writer.varint(heldBytes);
@@ -181,14 +169,14 @@ export class BatchEncoder {
 
   /** See `StateMachine.liftStepLimit`. Older formats have no step limit. */
   liftStepLimit(): void {
-    if (this.format < FORMAT_WITH_STEP_LIMIT) return;
+    if (this.format < FORMAT_OF.stepLimit) return;
     this.#operations++;
     this.#writer.byte(KIND.unlimited);
   }
 
   #addNumber(kind: number, number: number): void {
     invariant(
-      this.format >= FORMAT_WITH_DATABASES,
+      this.format >= FORMAT_OF.databases,
       'the format of this entry is too old for multiple databases',
     );
     this.#operations++;
@@ -200,7 +188,7 @@ export class BatchEncoder {
   addCommand(args: readonly string[], once: Once | null = null): void {
     this.#operations++;
     writeHead(this.#writer, KIND.command, once, this.format);
-    writeArguments(this.#writer, this.format < FORMAT_WITH_USERS ? withoutOwner(args) : args);
+    writeArguments(this.#writer, this.format < FORMAT_OF.sessionUsers ? withoutOwner(args) : args);
   }
 
   /**
@@ -210,7 +198,7 @@ export class BatchEncoder {
    */
   addTransaction(calls: readonly Call[], watches: readonly Watch[], once: Once | null = null): void {
     const all = once !== null && keepsReply(calls, this.format);
-    const recordsErrors = once !== null && this.format >= FORMAT_WITH_USERS;
+    const recordsErrors = once !== null && this.format >= FORMAT_OF.retries;
     this.#operations++;
     writeHead(this.#writer, KIND.transaction | (all ? FLAG.allCalls : 0), once, this.format);
     writeWatches(this.#writer, watches, this.format);
@@ -223,7 +211,7 @@ export class BatchEncoder {
 
   addWait(args: readonly string[], keys: readonly string[]): void {
     invariant(
-      this.format >= FORMAT_WITH_DATABASES,
+      this.format >= FORMAT_OF.waitsInEntries,
       'the format of this entry is too old for a blocked command',
     );
     this.#addKeys(KIND.wait, keys);
@@ -261,7 +249,7 @@ export class BatchEncoder {
   finish(time: number): Uint8Array {
     const payload = Buffer.allocUnsafeSlow(this.#writer.length);
     payload.set(this.#writer.view());
-    payload.writeUInt8(this.#puts ? Math.max(this.format, FORMAT_WITH_PUTS) : this.format, 0);
+    payload.writeUInt8(this.#puts ? Math.max(this.format, FORMAT_OF.compressedPuts) : this.format, 0);
     payload.writeDoubleLE(time, 1);
     payload.writeUInt32LE(this.#operations, 9);
     if (payload.length > BUFFER_BYTES_KEPT_MAX) this.#writer = new ByteWriter(BUFFER_BYTES);
@@ -312,7 +300,7 @@ export function timeOfBatch(payload: Uint8Array): number {
 /** Returns the payload of a skip record. `time`: in ms since 1970. */
 export function encodeSkip({ entry, position }: RequestId, time: number): Uint8Array {
   const header = Buffer.alloc(HEADER_BYTES);
-  header.writeUInt8(FORMAT_WITH_BUDGETS, 0);
+  header.writeUInt8(FORMAT_OF.skips, 0);
   header.writeDoubleLE(time, 1);
   header.writeUInt32LE(1, 9);
   const operation = new ByteWriter(HEADER_BYTES);
@@ -356,16 +344,16 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
       if (once !== null || all) break;
       return { kind: head === KIND.expire ? 'expire' : 'evict', keys: readKeys(reader) };
     case KIND.wait:
-      if (head !== KIND.wait || format < FORMAT_WITH_DATABASES) break;
+      if (head !== KIND.wait || format < FORMAT_OF.waitsInEntries) break;
       return { kind: 'wait', keys: readKeys(reader), args: readArguments(reader) };
     case KIND.select:
-      if (head !== KIND.select || format < FORMAT_WITH_DATABASES) break;
+      if (head !== KIND.select || format < FORMAT_OF.databases) break;
       return { kind: 'select', database: readDatabase(reader) };
     case KIND.databases:
-      if (head !== KIND.databases || format < FORMAT_WITH_DATABASES) break;
+      if (head !== KIND.databases || format < FORMAT_OF.databases) break;
       return { kind: 'databases', count: readDatabase(reader, DATABASES_MAX) };
     case KIND.allowance:
-      if (head !== KIND.allowance || format < FORMAT_WITH_BUDGETS) break;
+      if (head !== KIND.allowance || format < FORMAT_OF.budgets) break;
       return {
         kind: 'allowance',
         dataBytes: reader.varint('an allowance'),
@@ -374,10 +362,10 @@ function readOperation(reader: ByteReader, known: number, format: number): Opera
         offHeapBytes: reader.varint('an allowance'),
       };
     case KIND.unlimited:
-      if (head !== KIND.unlimited || format < FORMAT_WITH_STEP_LIMIT) break;
+      if (head !== KIND.unlimited || format < FORMAT_OF.stepLimit) break;
       return { kind: 'unlimited' };
     case KIND.skip:
-      if (head !== KIND.skip || format < FORMAT_WITH_BUDGETS) break;
+      if (head !== KIND.skip || format < FORMAT_OF.skips) break;
       return { kind: 'skip', ...readSkip(reader) };
     case KIND.put: {
       if (once !== null || all) break;
@@ -414,7 +402,7 @@ export function writeHead(writer: ByteWriter, bits: number, once: Once | null, f
     writer.byte(bits | FLAG.session);
     writer.varint(once.session);
     writer.varint(once.sequence);
-    if (format >= FORMAT_WITH_USERS) writeUser(writer, once.user);
+    if (format >= FORMAT_OF.sessionUsers) writeUser(writer, once.user);
   } else {
     writer.byte(bits | FLAG.key);
     writer.string(once.key);
@@ -430,7 +418,7 @@ export function readOnce(reader: ByteReader, head: number, format: number): Once
     case FLAG.session: {
       const session = reader.varint('a session');
       const sequence = reader.sequence('a sequence');
-      if (format < FORMAT_WITH_USERS) return { kind: 'session', session, sequence };
+      if (format < FORMAT_OF.sessionUsers) return { kind: 'session', session, sequence };
       return { kind: 'session', session, sequence, user: readUser(reader) };
     }
     case FLAG.key: {
@@ -467,7 +455,7 @@ export function writeWatches(writer: ByteWriter, watches: readonly Watch[], form
   for (const { key, version, database = 0 } of watches) {
     writer.string(key);
     writer.varint(version);
-    if (format >= FORMAT_WITH_DATABASES) writer.varint(database);
+    if (format >= FORMAT_OF.databases) writer.varint(database);
   }
 }
 
@@ -475,7 +463,7 @@ export function readWatches(reader: ByteReader, format: number): Watch[] {
   const watches: Watch[] = [];
   for (let left = reader.count('the number of watches', 2); left > 0; left--) {
     const watch = { key: reader.string('a watched key'), version: reader.varint('a version') };
-    const database = format >= FORMAT_WITH_DATABASES ? readDatabase(reader) : 0;
+    const database = format >= FORMAT_OF.databases ? readDatabase(reader) : 0;
     watches.push(database === 0 ? watch : { ...watch, database });
   }
   return watches;

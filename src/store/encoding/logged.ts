@@ -11,7 +11,7 @@ import { prefixDeletionCalls } from '../commands/prefix-deletion.ts';
 import { keylessCalls, rejectedCommand } from '../commands/pure.ts';
 import { shardCalls, slotsCommand } from '../commands/shards.ts';
 import { formatOfSettings } from '../commands/settings.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
@@ -54,11 +54,11 @@ export function tooNew(call: Call, version: number): string | null {
 export function optionTooNew({ command, args }: Call, version: number): string | null {
   const needed = command.name === 'config|set' ? formatOfSettings(args) : 0;
   if (version < needed) return needs(`${command.name} of this parameter`, needed, version);
-  const newest = version < FORMAT_WITH_BUDGETS ? (command.optionOfFormat8?.(args) ?? null) : null;
-  if (newest !== null) return needs(`${command.name} with ${newest}`, FORMAT_WITH_BUDGETS, version);
-  if (version >= FORMAT_WITH_DATABASES) return null;
+  const newest = version < FORMAT_OF.redis8 ? (command.optionOfFormat8?.(args) ?? null) : null;
+  if (newest !== null) return needs(`${command.name} with ${newest}`, FORMAT_OF.redis8, version);
+  if (version >= FORMAT_OF.newerCommands) return null;
   const option = command.newOption?.(args) ?? null;
-  return option === null ? null : needs(`${command.name} with ${option}`, FORMAT_WITH_DATABASES, version);
+  return option === null ? null : needs(`${command.name} with ${option}`, FORMAT_OF.newerCommands, version);
 }
 
 function needs(name: string, needed: number | undefined, version: number): string {
@@ -93,7 +93,7 @@ function isSameEverywhere(command: DataCommand, format: number): boolean {
   if (command.write) return true;
   const keyless = keylessCalls.has(command.name) || withOneDatabase.has(command.name);
   // Older releases can't run commands without keys, and found keys only by their position.
-  if (format < FORMAT_WITH_USERS) return command.keys.first > 0 && !keyless;
-  if (command === slotsCommand) return format >= FORMAT_WITH_BUDGETS;
+  if (format < FORMAT_OF.replyOnlyCalls) return command.keys.first > 0 && !keyless;
+  if (command === slotsCommand) return format >= FORMAT_OF.shardWideCalls;
   return keyless || hasKeys(command) || command.name === FOR_USER.reading;
 }

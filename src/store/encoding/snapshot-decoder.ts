@@ -3,7 +3,7 @@ import * as zlib from 'node:zlib';
 import { ByteReader, FormatError, VARINT_BYTES_MAX } from '../base/bytes.ts';
 import { Chunks } from './chunks.ts';
 import type { Collection } from '../types/collection.ts';
-import { DATABASES_MAX, FORMAT_OF_ALL, FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
+import { DATABASES_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../entry-format.ts';
 import { invariant } from '../base/invariant.ts';
 import { readDatabase } from './batch.ts';
 import { Databases, type Layout } from '../keyspace/databases.ts';
@@ -162,9 +162,9 @@ export class SnapshotDecoder {
     this.#keyspace.usage.now = time;
     this.#databases.writeNumber = reader.varint('the number of writes');
     this.#databases.useFormat(version);
-    this.#hasLeases = version >= FORMAT_WITH_BUDGETS;
+    this.#hasLeases = version >= FORMAT_OF.leases;
     this.#bodies.take(reader.offset);
-    return { time, appliedIndex, format: version >= FORMAT_WITH_USERS ? version : FORMAT_OF_ALL };
+    return { time, appliedIndex, format: version >= FORMAT_OF.versionInSnapshots ? version : FORMAT_OF_ALL };
   }
 
   /** Reads the next record. Returns false if it is not completely buffered yet. */

@@ -47,7 +47,7 @@ import { fnv1a } from '../base/fnv.ts';
 import type { Entry, KeyAttributes } from '../keyspace/entry.ts';
 import { isPackedText } from '../keyspace/key-table.ts';
 import { PackedEntry } from '../keyspace/packed-entry.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { type Image, imageOf, KeyspaceView } from '../keyspace/view.ts';
 import { invariant } from '../base/invariant.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
@@ -132,11 +132,11 @@ export class SnapshotEncoder {
   constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, position: SnapshotPosition) {
     const { time, appliedIndex, format } = position;
     this.#keys = new KeyspaceView(databases);
-    this.#hasLeases = format >= FORMAT_WITH_BUDGETS;
+    this.#hasLeases = format >= FORMAT_OF.leases;
     const header = new ByteWriter(FRAME_BYTES_MIN);
     header.characters(MAGIC);
     const older = databases.timed ? FORMAT_VERSION_WITH_TIMES : FORMAT_VERSION_WITHOUT_TIMES;
-    header.byte(format >= FORMAT_WITH_USERS ? format : older);
+    header.byte(format >= FORMAT_OF.versionInSnapshots ? format : older);
     header.double(time);
     header.varint(appliedIndex);
     header.varint(databases.writeNumber);

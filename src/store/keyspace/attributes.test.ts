@@ -4,7 +4,7 @@ import { RequestStopped } from '../base/meter.ts';
 import { Random } from '../base/random.ts';
 import type { Call } from '../command.ts';
 import { internalCommand } from '../commands/rows.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { mayEvict } from '../replicated/memory.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
@@ -168,7 +168,7 @@ test('COPY does not copy the lease, and the digest covers it', () => {
 
 test('a key from before format 8 has creation version 0, with or without a snapshot in between', () => {
   const replayed = new StateMachine();
-  run(replayed, [call('SET', 'a', '1'), call('RPUSH', 'b', '1')], 0, FORMAT_WITH_SHARDS);
+  run(replayed, [call('SET', 'a', '1'), call('RPUSH', 'b', '1')], 0, FORMAT_OF.shards);
   for (const store of [restored(snapshotOf(replayed)), replayed]) {
     run(store, [call('SET', 'a', '2'), call('RPUSH', 'b', '2'), call('SET', 'c', '1')]);
     for (const each of [store, restored(snapshotOf(store))])
@@ -216,7 +216,7 @@ describe('a slot migration', () => {
 
   test('leaves the creation version unknown in a target that is still at format 7', () => {
     const move = new Moving({ a: '1' }, 1000);
-    const target = new Moving({}, 1000, FORMAT_WITH_SHARDS);
+    const target = new Moving({}, 1000, FORMAT_OF.shards);
     target.take(move.read());
     expect(target.to.store.stored('a')?.createVersion).toBe(0);
   });

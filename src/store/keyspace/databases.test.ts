@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { BatchEncoder } from '../encoding/batch.ts';
-import { FORMAT_MAX, FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { StateMachine } from '../state-machine.ts';
 import { restored, snapshotOf } from '../testing/harness.ts';
 
@@ -89,6 +89,6 @@ test('every SWAPDB changes the version of a key, even if one write has set it in
 
 test('a script in an entry of an older log format sees only one database', () => {
   const script = 'redis.call("set", "a", redis.pcall("move", "a", 1).err .. redis.call("swapdb", 0, 0).ok)';
-  const store = apply(new StateMachine(), [[0, ['EVAL', script, '0']]], FORMAT_WITH_USERS);
+  const store = apply(new StateMachine(), [[0, ['EVAL', script, '0']]], FORMAT_OF.sessionUsers);
   expect(store.peek('a')).toBe('ERR DB index is out of rangeOK');
 });

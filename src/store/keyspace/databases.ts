@@ -4,7 +4,7 @@
  */
 import { ScriptHistory } from './script-history.ts';
 import { invariant } from '../base/invariant.ts';
-import { DATABASES_MAX, FORMAT_WITH_BUDGETS, FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { DATABASES_MAX, FORMAT_OF } from '../entry-format.ts';
 import { Leases } from '../replicated/leases.ts';
 import { Shard } from '../slots/shard.ts';
 import type { Common } from './common.ts';
@@ -139,9 +139,9 @@ export class Databases implements Common {
    * objects.
    */
   useFormat(format: number): void {
-    this.keepsLayouts = format < FORMAT_WITH_DATABASES;
-    this.recordsCreation = format >= FORMAT_WITH_BUDGETS;
-    if (this.countsPacked || format < FORMAT_WITH_BUDGETS) return;
+    this.keepsLayouts = format < FORMAT_OF.layoutIndependence;
+    this.recordsCreation = format >= FORMAT_OF.createVersions;
+    if (this.countsPacked || format < FORMAT_OF.packedSizes) return;
     this.countsPacked = true;
     this.bytes = this.#all.reduce((sum, { bytes }) => sum + bytes, 0);
   }

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest';
 import { fnv1a } from '../base/fnv.ts';
 import { Random } from '../base/random.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, Harness, Recorder, type Reply, restored, snapshotOf } from '../testing/harness.ts';
 import { Moving } from '../testing/moving.ts';
@@ -98,7 +98,7 @@ describe('SCAN in large buckets', () => {
   });
 
   test('returns whole buckets before log format 8, and continues from their cursors afterwards', () => {
-    expect(step(filled(FORMAT_WITH_SHARDS).store, '0')).toEqual(['4095', FIRST.toSorted()]);
+    expect(step(filled(FORMAT_OF.shards).store, '0')).toEqual(['4095', FIRST.toSorted()]);
     expect(step(filled(FORMAT_MAX).store, '4095', 100)).toEqual(['0', LAST.toSorted()]);
   });
 
@@ -109,7 +109,7 @@ describe('SCAN in large buckets', () => {
 
   test('continues inside a bucket on a node that has not reached format 8, except in a script', () => {
     const [cursor, keys] = step(filled(FORMAT_MAX).store, '0');
-    const lagging = filled(FORMAT_WITH_SHARDS);
+    const lagging = filled(FORMAT_OF.shards);
     expect([...keys, ...step(lagging.store, cursor)[1]].sort()).toEqual(FIRST.toSorted());
     expect(lagging.run('EVAL', "return redis.call('SCAN', ARGV[1])", '0', cursor)).toEqual(['0', []]);
   });

@@ -10,7 +10,7 @@
  */
 import { ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
-import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { compress, decompress } from './lzf.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 import { APPEND_STEPS } from '../base/steps.ts';
@@ -57,7 +57,7 @@ export class DumpReader extends ByteReader {
    * entries.
    */
   tolerate(what: string): void {
-    if (this.format < FORMAT_WITH_DATABASES) this.fail(`${what} is not supported before log format 6`);
+    if (this.format < FORMAT_OF.newerCommands) this.fail(`${what} is not supported before log format 6`);
   }
 
   /**

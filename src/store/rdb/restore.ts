@@ -7,7 +7,7 @@ import { LargeMap } from '../base/large-map.ts';
 import { FormatError } from '../base/bytes.ts';
 import { parseDouble } from '../base/double.ts';
 import { clampInteger, parseInteger } from '../base/integer.ts';
-import { FORMAT_MAX, FORMAT_WITH_DATABASES } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { type Field, Hash } from '../types/hash.ts';
 import { List } from '../types/list.ts';
 import { MemberSet } from '../types/set.ts';
@@ -34,7 +34,7 @@ export function isKnownVersion(version: number): boolean {
 export function isIntact(dump: Buffer, format: number = FORMAT_MAX): boolean {
   if (dump.length < FOOTER_BYTES) return false;
   const version = versionOf(dump);
-  if (format < FORMAT_WITH_DATABASES ? version > VERSION_FIELD_EXPIRY : !isKnownVersion(version))
+  if (format < FORMAT_OF.newerCommands ? version > VERSION_FIELD_EXPIRY : !isKnownVersion(version))
     return false;
   const checksum = dump.length - 8;
   return crc64(dump.subarray(0, checksum)).equals(dump.subarray(checksum));
@@ -53,7 +53,7 @@ export function valueOf(dump: Buffer, format: number = FORMAT_MAX): Value | unde
 /** Reads a kind and a value; undefined if the bytes are invalid. */
 export function readValue(reader: DumpReader, version: number): Value | undefined {
   try {
-    if (reader.format >= FORMAT_WITH_DATABASES && isJsonDump(reader)) return readJson(reader);
+    if (reader.format >= FORMAT_OF.json && isJsonDump(reader)) return readJson(reader);
     return read(reader, version);
   } catch (error) {
     if (error instanceof FormatError) return undefined;

@@ -20,7 +20,7 @@
  * the log, including the LRU order that decides which entries are evicted from a full table.
  */
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
-import { FORMAT_WITH_USERS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { LruTable } from '../base/lru-table.ts';
 
 /** Maximum number of sessions. Opening another one evicts the least recently used. */
@@ -153,7 +153,7 @@ export class ExactlyOnceTable {
    */
   check(once: Once, format: number, gaps = false): Verdict {
     if (once.kind === 'key') return this.#checkKey(once.key, once.fingerprint);
-    const user = format < FORMAT_WITH_USERS ? null : (once.user ?? null);
+    const user = format < FORMAT_OF.sessionUsers ? null : (once.user ?? null);
     return this.#checkSession(once.session, once.sequence, user, gaps);
   }
 

@@ -4,7 +4,7 @@
  * specified when the node starts.
  */
 import { parseInteger } from '../base/integer.ts';
-import { FORMAT_WITH_STEP_LIMIT } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 
 export interface Setting {
   readonly name: string;
@@ -121,7 +121,7 @@ function stepsOrZero(text: string): ReturnType<Setting['parse']> {
 
 /** The value of a setting that has not been changed, in a cluster of this version. */
 export function initialValue({ name, initial }: Pick<Setting, 'name' | 'initial'>, format: number): string {
-  const isOlder = name === STEP_LIMIT_SETTING && format < FORMAT_WITH_STEP_LIMIT;
+  const isOlder = name === STEP_LIMIT_SETTING && format < FORMAT_OF.stepLimit;
   return isOlder ? String(FORMAT_8_STEP_LIMIT_DEFAULT) : initial;
 }
 

@@ -6,13 +6,7 @@ import { type Permissions, sortDenialText, describeDenial } from '../acl/permiss
 import { hasArity } from '../arity.ts';
 import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
 import { type Context, inputOf, type Wait } from '../context.ts';
-import {
-  followsRedis8,
-  FORMAT_WITH_BUDGETS,
-  FORMAT_WITH_STEP_LIMIT,
-  FORMAT_WITH_USERS,
-  hasNewOptions,
-} from '../entry-format.ts';
+import { followsRedis8, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { meter, RequestStopped, stringBytes } from '../base/meter.ts';
 import {
   FORMAT_8_STEP_LIMIT_DEFAULT,
@@ -212,13 +206,13 @@ export class ScriptCalls implements ScriptHost {
   constructor(finder: CommandFinder, context: Context, { readOnly, full, keys }: ScriptLimits) {
     for (let at = 0; at < keys.length; at++) this.#slots.add(keys[at] ?? '');
     this.#finder = finder;
-    this.countsAll = context.format >= FORMAT_WITH_USERS;
+    this.countsAll = context.format >= FORMAT_OF.scriptLimits;
     this.hasServer = hasNewOptions(context);
     this.followsRedis8 = followsRedis8(context);
-    this.#paysForWork = context.format >= FORMAT_WITH_STEP_LIMIT;
+    this.#paysForWork = context.format >= FORMAT_OF.stepLimit;
     const initial = this.#paysForWork ? STEP_LIMIT_DEFAULT : FORMAT_8_STEP_LIMIT_DEFAULT;
     this.stepLimit =
-      context.format < FORMAT_WITH_BUDGETS
+      context.format < FORMAT_OF.scriptStepLimit
         ? OLD_STEP_LIMIT
         : inputOf(context, Number(context.meta.get('settings', STEP_LIMIT_SETTING) ?? initial));
     this.#context = new CallContext(context);
@@ -258,7 +252,7 @@ export class ScriptCalls implements ScriptHost {
     // Computed before the command changes its keys.
     const declared = command.scriptSteps?.(command, args, keyspace) ?? 0;
     if (!this.#paysForWork) this.#callSteps += declared;
-    const limitsJson = hasNewOptions(this.#context) && this.#context.format < FORMAT_WITH_BUDGETS;
+    const limitsJson = hasNewOptions(this.#context) && this.#context.format < FORMAT_OF.redis8;
     const parsed = limitsJson ? (command.jsonBytes?.(args) ?? 0) : 0;
     this.#callSteps += Math.min(parsed, PARSED_STEPS_MAX);
     if (parsed > 0 && this.#jsonBytes + parsed > JSON_BYTES_MAX) return TOO_MUCH_JSON;
@@ -318,7 +312,7 @@ export class ScriptCalls implements ScriptHost {
       return this.followsRedis8 ? scriptOnlyCalls.get((args[0] ?? '').toLowerCase()) : undefined;
     if (!isKnownAt(command, format)) return withOneDatabase.get(command.name);
     if (this.followsRedis8) return command;
-    const before5 = format < FORMAT_WITH_USERS ? command.beforeFormat5 : undefined;
+    const before5 = format < FORMAT_OF.replyOnlyCalls ? command.beforeFormat5 : undefined;
     const before6 = hasNewOptions(this.#context) ? undefined : command.beforeFormat6;
     const before8 = command.beforeFormat8;
     if ((before5 ?? before6 ?? before8) === undefined) return command;
@@ -349,7 +343,7 @@ export class ScriptCalls implements ScriptHost {
     const { slot: before } = this.#slots;
     if (coversAllKeys(command) || command.name === 'swapdb') {
       databases.listener?.scriptNeedsOneShard?.(command.name, 'inScript');
-      if (databases.shard.hasOthers && format >= FORMAT_WITH_BUDGETS)
+      if (databases.shard.hasOthers && format >= FORMAT_OF.shardWideCalls)
         return `'${command.name}' ${ALL_SHARDS}`;
     }
     // The script has already accessed several slots, which was reported then. Unless this shard requires a

@@ -1,7 +1,7 @@
 /** Runs a script or a function for a client. Shared by EVAL and FCALL. */
 import { reportStop } from '../budget.ts';
 import { type Context, inputOf } from '../context.ts';
-import { FORMAT_WITH_BUDGETS, FORMAT_WITH_USERS, followsRedis8 } from '../entry-format.ts';
+import { FORMAT_OF, followsRedis8 } from '../entry-format.ts';
 import { OUT_OF_MEMORY, rejectWith } from '../errors.ts';
 import { parseInteger } from '../base/integer.ts';
 import { isFull } from '../replicated/memory.ts';
@@ -54,7 +54,7 @@ export function codeFor<Code>(
   prepare: (text: string, followsRedis8: boolean) => Prepared<Code>,
 ): Code | string {
   // Before log format 5, compiling or loading code is not charged to the step budget.
-  if (context.format < FORMAT_WITH_USERS) return prepare(text, false).code;
+  if (context.format < FORMAT_OF.scriptLimits) return prepare(text, false).code;
   if (context.scripts.full) {
     context.rejections += 1;
     return entryFull(context);
@@ -83,7 +83,7 @@ function stopped(context: Context, stop: RequestStopped, wrote: boolean): string
     context.rejections += 1;
     return text;
   }
-  const isSetting = reason === 'steps' && format >= FORMAT_WITH_BUDGETS;
+  const isSetting = reason === 'steps' && format >= FORMAT_OF.scriptStepLimit;
   const remedy = `Do less in one call${isSetting ? ', or raise script-step-limit' : ''}.`;
   if (canRollBack) throw new RequestStopped(reason, 0, `${text}; not applied. ${remedy}`);
   return reportStop(reason, `${text}${wrote ? '; what it wrote before stays written' : ''}. ${remedy}`);

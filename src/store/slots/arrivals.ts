@@ -9,7 +9,7 @@
  */
 import { ByteReader } from '../base/bytes.ts';
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
 import { rememberScript } from '../replicated/scripts.ts';
 import type { Value } from '../types/value.ts';
@@ -81,7 +81,7 @@ export function begin({ databases: { shard }, now, format }: Context, state: Sha
   arrival.phase = 'copying';
   arrival.attempt = ++state.attempts;
   arrival.startedAt = now;
-  if (format >= FORMAT_WITH_BUDGETS) [arrival.format, arrival.expiring] = [format, []];
+  if (format >= FORMAT_OF.migrationReports) [arrival.format, arrival.expiring] = [format, []];
 }
 
 /**
@@ -166,7 +166,8 @@ function applyItem(context: Context, state: ShardState, arrival: IncomingMigrati
   const reader = new ByteReader(item);
   const put = ({ head, value }: { readonly head: Head; readonly value: Value }): void => {
     const usage = databases.usage.of(head.idleSeconds, head.frequency);
-    const attributes = context.format >= FORMAT_WITH_BUDGETS ? head : { ...head, createVersion: 0, lease: 0 };
+    const attributes =
+      context.format >= FORMAT_OF.createVersions ? head : { ...head, createVersion: 0, lease: 0 };
     databases.at(head.database).adopt(head.key, value, attributes, usage);
     databases.shard.withheld.forget(head.database, head.key);
     addTo(arrival.keys, head.database, 1);
@@ -209,7 +210,7 @@ function accept(
   arrival.phase = 'accepted';
   state.map = merged([...state.map, { owner: state.name, epoch: handover.epoch, slots: arrival.move.slots }]);
   state.time = Math.max(state.time, handover.time);
-  if (format >= FORMAT_WITH_BUDGETS)
+  if (format >= FORMAT_OF.crossShardTransactions)
     databases.shard.transactions.advanceTime(handover.timestamp ?? handover.time);
   addCopies(databases, handover.leases ?? []);
   for (const database of handover.databases) databases.at(database).raiseRemovals();

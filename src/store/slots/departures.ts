@@ -7,7 +7,7 @@
  * ```
  */
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import { addToHistory } from './arrivals.ts';
@@ -59,7 +59,7 @@ export function offer(context: Context, state: ShardState, asked: Attempt, move:
   if (missing.length > 0)
     return { outcome: 'failed', reason: `${state.name} does not own the slots ${rangesText(missing)}` };
   state.departure = { move, attempt: asked.attempt, startedAt: now, epoch: 0, spoiled: null };
-  if (format >= FORMAT_WITH_BUDGETS) state.departure.format = format;
+  if (format >= FORMAT_OF.migrationReports) state.departure.format = format;
   shard.update();
   for (const id of once.sessionIds()) shard.recordChange('session', String(id));
   for (const key of once.keyNames()) shard.recordChange('name', key);
@@ -127,7 +127,7 @@ export function copied(
 export function withdraw(context: Context, state: ShardState, id: string): boolean {
   const { departure, shards } = state;
   const to = shards.find(({ name }) => name === departure?.move.to)?.clusterId;
-  if (context.format < FORMAT_WITH_BUDGETS || to === undefined) return false;
+  if (context.format < FORMAT_OF.migrationReports || to === undefined) return false;
   if (departure?.move.id !== id || departure.epoch !== 0) return false;
   end(context, state, { to, attempt: departure.attempt }, { ...NOTHING_COPIED, outcome: 'cancelled' });
   return true;
@@ -154,7 +154,7 @@ export function end(
   const events = shard.withheld.take(move.slots);
   if (outcome.outcome === 'done') {
     const left: KeyCounts = { keys: [...outcome.keys] };
-    if (format >= FORMAT_WITH_BUDGETS) {
+    if (format >= FORMAT_OF.migrationReports) {
       left.expiring = [...expiring];
       state.cutovers = { ...state.cutovers, [asked.to]: { owner: move.to, epoch, slots: move.slots } };
     }

@@ -3,7 +3,7 @@
  * (settings, function libraries and users).
  */
 import type { Context } from '../context.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
@@ -166,7 +166,7 @@ export function fence(
   { databases: { shard }, format }: Context,
   { name, shards, epoch }: Pick<ShardState, 'name' | 'shards'> & { readonly epoch: number },
 ): void {
-  if (format < FORMAT_WITH_BUDGETS) return;
+  if (format < FORMAT_OF.shardRecovery) return;
   const map = [{ owner: shards[0]?.name ?? name, epoch: 0, slots: ALL_SLOTS }];
   const state = (shard.state ??= newState(name, '', shards, map));
   freeze(state, epoch);
@@ -208,7 +208,7 @@ export function recover({ databases, format }: Context, recovered: Recovered): v
   shard.withheld = new WithheldEvents();
   shard.isFenced = false;
   shard.restartSweep({ keys: [] });
-  if (format < FORMAT_WITH_BUDGETS) return;
+  if (format < FORMAT_OF.shardRecovery) return;
   // An old copy of the data directory may be missing attempts that the other shards know about.
   shard.state.attempts = Math.max(before.attempts, attempts?.[own.clusterId] ?? 0);
   recoverLeases(databases, shard.state, recovered.leases ?? { ends: 0, lastId: 0 });

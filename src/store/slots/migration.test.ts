@@ -1,6 +1,6 @@
 /** Flushes, expiry, eviction and cancellation during a migration. */
 import { describe, expect, test, vi } from 'vitest';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import type { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, type Harness, restored, snapshotOf } from '../testing/harness.ts';
 import { ATTEMPT, change, MOVE, Moving } from '../testing/moving.ts';
@@ -70,7 +70,7 @@ describe('a flush during a slot migration', () => {
   });
 
   test('restarts the copy in log format 7', () => {
-    const { from, to } = copied(['set key 1'], FORMAT_WITH_SHARDS);
+    const { from, to } = copied(['set key 1'], FORMAT_OF.shards);
     for (const at of [from, to]) at.run('flushdb');
     expect(from.store.shard.state?.departure?.spoiled).toMatch('flushed');
     expect(to.store.shard.state?.arrivals[0]?.ending?.outcome).toBe('again');
@@ -145,9 +145,9 @@ test('the target can evict copied keys, and reports the eviction once it owns th
 });
 
 test('keys that the target has copied but does not own yet are not evicted in log format 7', () => {
-  const { to } = copied(['set key 1'], FORMAT_WITH_SHARDS);
+  const { to } = copied(['set key 1'], FORMAT_OF.shards);
   expect(to.store.sampleKeys('all', 5, () => 0.5)).toEqual([]);
-  evict(to, 'key', FORMAT_WITH_SHARDS);
+  evict(to, 'key', FORMAT_OF.shards);
   expect(to.store.size).toBe(1);
 });
 
@@ -205,7 +205,7 @@ test('a cutover notifies listeners of every database as if it were swapped, with
 test.each([
   ['succeeds before the release', FORMAT_MAX, false, true],
   ['is ignored after the release', FORMAT_MAX, true, false],
-  ['is ignored in format 7', FORMAT_WITH_SHARDS, false, false],
+  ['is ignored in format 7', FORMAT_OF.shards, false, false],
 ])('cancelling a migration on the source alone %s', (_title, format, isReleased, cancels) => {
   const move = copied([], format);
   const { shard } = move.from.store;

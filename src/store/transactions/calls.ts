@@ -10,7 +10,7 @@
 import { jsonArgument } from '../base/json-argument.ts';
 import type { Call, DataCommand } from '../command.ts';
 import { internalCommand } from '../commands/rows.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
 import type { Message, Prepare } from './messages.ts';
 
@@ -20,7 +20,7 @@ function messageCarrier(name: string): DataCommand {
     arity: 2,
     write: true,
     unmetered: true,
-    clusterVersion: FORMAT_WITH_BUDGETS,
+    clusterVersion: FORMAT_OF.crossShardTransactions,
     // MONITOR omits commands with the `admin` flag.
     flags: ['admin', 'skip_slowlog'],
     run: () => rejectWith(`ERR ${name} is not allowed in this position`),

@@ -5,7 +5,7 @@ import { deleteListedCommand } from '../commands/prefix-deletion.ts';
 import { callOfChange } from '../commands/shards.ts';
 import { allowanceFor } from '../budget.ts';
 import { ReplyEncoder } from '../encoding/encoded-reply.ts';
-import { FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once } from '../replicated/exactly-once.ts';
 import { noReply } from '../reply.ts';
 import { sha1OfScript } from '../scripts/sha1.ts';
@@ -121,7 +121,7 @@ describe('a prepare', () => {
   });
 
   test('is rejected before log format 8, whose entries cannot roll back a trial', () => {
-    expect(() => prepare(newShard(FORMAT_WITH_SHARDS), SET_BOTH)).toThrow(/need log format 8/);
+    expect(() => prepare(newShard(FORMAT_OF.shards), SET_BOTH)).toThrow(/need log format 8/);
   });
 
   test('confines a script to one of its slots', () => {

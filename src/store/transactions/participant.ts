@@ -24,7 +24,7 @@ import { prefixDeletionCalls } from '../commands/prefix-deletion.ts';
 import type { Context } from '../context.ts';
 import { writeEncodedReply } from '../encoding/encoded-reply.ts';
 import { loggedCommand } from '../encoding/logged.ts';
-import { FORMAT_WITH_BUDGETS } from '../entry-format.ts';
+import { FORMAT_OF } from '../entry-format.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once, type Verdict } from '../replicated/exactly-once.ts';
 import { endLease } from '../replicated/lease-effects.ts';
 import type { ReplyWriter } from '../reply.ts';
@@ -78,7 +78,7 @@ export class Participant {
     const { databases, format } = this.#context;
     const { state } = databases.shard;
     if (state === null) return 'ERR this cluster is not a shard of a larger one';
-    if (format < FORMAT_WITH_BUDGETS) return 'ERR transactions across shards need log format 8';
+    if (format < FORMAT_OF.crossShardTransactions) return 'ERR transactions across shards need log format 8';
     return state.clusterId === '' ? 'TRYAGAIN the shard is being recovered' : null;
   }
 

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { meter } from '../base/meter.ts';
 import { Random } from '../base/random.ts';
 import { allowanceWith } from '../budget.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import { isPacked } from '../keyspace/key-table.ts';
 import { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
@@ -151,7 +151,7 @@ test.each([1, 2, 3])(
     const seen = { snapshots: 0, inCells: 0, rollbacks: 0 };
 
     for (let now = 1; now <= 1500; now++) {
-      const format = now < 200 ? FORMAT_WITH_SHARDS : FORMAT_MAX;
+      const format = now < 200 ? FORMAT_OF.shards : FORMAT_MAX;
       const calls = range(random.next() < 0.2 ? 4 : 1).map(() => call(...nextCommand()));
       if (calls.length > 1 && format === FORMAT_MAX && random.next() < 0.5) calls.push(ABORT);
       const { command, args } = calls[0]!;
@@ -199,7 +199,7 @@ test.each([
 ])(
   'after %s, a collection counts as objects until the first entry of format 8',
   (name, args, before, after) => {
-    const harness = new Harness(FORMAT_WITH_SHARDS);
+    const harness = new Harness(FORMAT_OF.shards);
     const { store } = harness;
     const sizes = () => [
       store.bytes,

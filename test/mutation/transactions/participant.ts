@@ -19,7 +19,7 @@ export const PARTICIPANT_GUARDS: readonly TestedMutation[] = [
     name: 'prepare-needs-format',
     fault: 'a trial runs in an entry that cannot roll it back',
     file: 'store/transactions/participant.ts',
-    find: 'format < FORMAT_WITH_BUDGETS',
+    find: 'format < FORMAT_OF.crossShardTransactions',
     replace: 'format < 0',
     test: PARTICIPANT,
     title: 'before log format 8',

@@ -21,7 +21,7 @@ import { Router } from '../../../src/server/routing/router.ts';
 import { Signal, type ShardNode } from '../../../src/server/shards/node.ts';
 import { Shards } from '../../../src/server/shards/shards.ts';
 import type { MemberStatus } from '../../../src/server/status.ts';
-import { FORMAT_MAX, FORMAT_WITH_SHARDS } from '../../../src/store/entry-format.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../../src/store/entry-format.ts';
 import { merged, type SlotMap } from '../../../src/store/slots/slot-map.ts';
 import { StateMachine } from '../../../src/store/state-machine.ts';
 import { restored, snapshotOf } from '../../../src/store/testing/harness.ts';
@@ -33,7 +33,7 @@ const EXPIRE_EVERY_MS = 100;
 const START_CHECK_MS = 10;
 const BLOCK_BYTES = 16 * 1024;
 
-const PREVIOUS_FORMAT = FORMAT_WITH_SHARDS - 1;
+const PREVIOUS_FORMAT = FORMAT_OF.shards - 1;
 
 export type Snapshot = readonly Uint8Array[];
 

@@ -6,7 +6,7 @@
 import type { Entry } from '../../../src/raft/types.ts';
 import { change, orNull } from '../../../src/server/shards/node.ts';
 import { decodeBatch } from '../../../src/store/encoding/batch.ts';
-import { FORMAT_WITH_SHARDS } from '../../../src/store/entry-format.ts';
+import { FORMAT_OF } from '../../../src/store/entry-format.ts';
 import type { Group } from './group.ts';
 import type { World } from './world.ts';
 
@@ -14,7 +14,7 @@ import type { World } from './world.ts';
 export async function upgrade(world: World, group: Group): Promise<void> {
   const { random, time } = world;
   let isFinalized = false;
-  while (group.witness.format < FORMAT_WITH_SHARDS) {
+  while (group.witness.format < FORMAT_OF.shards) {
     const node = random.pick(group.nodes);
     if (node.isAlive && !node.isOld)
       await node.unlessCrashed(orNull(change(node.shards.node, { type: 'sweep' })));
@@ -42,6 +42,6 @@ export async function upgrade(world: World, group: Group): Promise<void> {
 export function checkReadable(world: World, { name, old }: Group, { payload }: Entry): void {
   if (payload.length === 0) return;
   const isNew =
-    decodeBatch(payload).format >= FORMAT_WITH_SHARDS || Buffer.from(payload).includes('kvorum.shard');
+    decodeBatch(payload).format >= FORMAT_OF.shards || Buffer.from(payload).includes('kvorum.shard');
   world.check(!isNew, () => `UP: ${name} writes an entry that ${[...old].join()} can't read`);
 }
