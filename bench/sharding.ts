@@ -1,6 +1,6 @@
 /** Joins running clusters into one with several shards, through the HTTP API of the first. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { MoveStatus, ShardsStatus } from '../src/server/shards/status-types.ts';
+import type { MoveStatus, ShardsStatus } from '../src/server/shards/admin/status-types.ts';
 import { parseRanges, type Ranges } from '../src/store/slots/ranges.ts';
 import { until } from './processes.ts';
 import { ask, type Running } from './systems.ts';

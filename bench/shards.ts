@@ -7,7 +7,7 @@
 import { parseArgs } from 'node:util';
 import { contains, parseRanges } from '../src/store/slots/ranges.ts';
 import { keySlot } from '../src/store/slots/slot.ts';
-import type { MoveStatus } from '../src/server/shards/status-types.ts';
+import type { MoveStatus } from '../src/server/shards/admin/status-types.ts';
 import { type Connection, randomKeysFor, randomKeysWhile, withClients } from './load.ts';
 import { median } from './results.ts';
 import { joinShards, migrate, slotsOfShards } from './sharding.ts';

@@ -33,7 +33,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
     modules: [
       'server/console/views.ts',
       'server/key-tree.ts',
-      'server/shards/status-types.ts',
+      'server/shards/admin/status-types.ts',
       'server/commands/hints.ts',
       'server/commands/help.ts',
       'server/resp/quoted.ts',
@@ -63,14 +63,15 @@ const CLIENT_DIRECTORY: Layer = { imports: ['common', 'embedded', 'store', 'file
 
 /**
  * The folders of `src/server`. Each may import only those before it. `.` stands for the files at the root,
- * except `server.ts`, which assembles the node.
+ * except `server.ts` and `shards/shards.ts`, which assemble the others.
  */
 const SERVER_ORDER: readonly string[] = [
   '. resp sockets activity health',
   'rescue engine',
   'access tls pubsub',
-  'routing transactions',
-  'shards cluster backup',
+  'routing locks transactions',
+  'shards shards/map shards/migration shards/proxy shards/shards.ts shards/admin',
+  'cluster backup',
   'commands clients',
   'http watch api metrics console',
   'server.ts testing',
@@ -169,8 +170,8 @@ export function violations(root: string): string[] {
 }
 
 function serverFolderOf(path: string): string {
-  const [, name = '', rest] = path.split('/');
-  return rest !== undefined || name === 'server.ts' ? name : '.';
+  const inServer = path.slice('server/'.length);
+  return SERVER_ORDER.includes(inServer) ? inServer : dirname(inServer);
 }
 
 /** Returns one line for each import that closes a cycle in a depth-first search. */

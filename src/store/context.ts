@@ -130,7 +130,7 @@ export class StoreContext implements Context {
     }
     const changesUserList =
       table === 'users' &&
-      this.format >= FORMAT_OF.migrationReports &&
+      this.format >= FORMAT_OF.userCreationVersions &&
       (value === null || this.meta.get(table, key) === undefined);
     if (value === null) this.meta.delete(table, key);
     else this.meta.set(table, key, value);

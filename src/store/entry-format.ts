@@ -52,7 +52,9 @@ export const FORMAT_OF = {
   /** Calls that concern all shards are checked in scripts, and shards report their slots with replies. */
   shardWideCalls: 8,
   sessionUseAcrossShards: 8,
-  /** A migration tracks its format, expiring keys and users, can be withdrawn, and allows eviction. */
+  /** The first shard records when each user was created. */
+  userCreationVersions: 8,
+  /** A migration records its format and expiring keys, can be withdrawn, and its keys can be evicted. */
   migrationReports: 8,
   /** A stale copy of a shard is fenced, and a recovery starts from a known state. */
   shardRecovery: 8,

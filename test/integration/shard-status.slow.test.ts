@@ -3,7 +3,7 @@
  * state that the previous one left.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { ClusterSummary } from '../../src/server/shards/status-types.ts';
+import type { ClusterSummary } from '../../src/server/shards/admin/status-types.ts';
 import { type Exit, startKvorum } from '../support/processes.ts';
 import { call, send } from '../support/resp-client.ts';
 import { until, waitFor } from '../support/wait.ts';

@@ -1,7 +1,7 @@
 /** A cluster of several shards as real processes: each shard is a {@link Cluster}. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FORMAT_OF } from '../../src/store/entry-format.ts';
-import type { MoveStatus, ShardsStatus } from '../../src/server/shards/status-types.ts';
+import type { MoveStatus, ShardsStatus } from '../../src/server/shards/admin/status-types.ts';
 import { call } from '../support/resp-client.ts';
 import { until, waitFor } from '../support/wait.ts';
 import { Cluster, type NodeProcess, request, urlOf } from './cluster.ts';

@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import type { NodeCheck } from '../../src/server/shards/operator.ts';
+import type { NodeCheck } from '../../src/server/shards/admin/operator.ts';
 import { keySlot } from '../../src/store/slots/slot.ts';
 import { startCluster } from '../support/resources.ts';
 import { call, lines, send } from '../support/resp-client.ts';

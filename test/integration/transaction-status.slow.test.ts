@@ -1,6 +1,6 @@
 /** What status, doctor, metrics and alarms report about transactions across shards. */
 import { expect, onTestFinished, test } from 'vitest';
-import type { ClusterSummary } from '../../src/server/shards/status-types.ts';
+import type { ClusterSummary } from '../../src/server/shards/admin/status-types.ts';
 import { type Exit, startKvorum } from '../support/processes.ts';
 import { call } from '../support/resp-client.ts';
 import { scrape, urlOf } from './cluster.ts';

@@ -5,7 +5,7 @@ export const SHARD_LEASES: readonly TestedMutation[] = [
   {
     name: 'shard-lease-emptied',
     fault: 'a node that is installing a snapshot tells other shards that no lease exists',
-    file: 'server/shards/lease-sync.ts',
+    file: 'server/shards/proxy/lease-sync.ts',
     find: ' || store.isEmptied',
     replace: '',
     test: 'test/sim/shards/leases.test.ts',
@@ -41,7 +41,7 @@ export const SHARD_LEASES: readonly TestedMutation[] = [
   {
     name: 'shard-lease-revoke-waits',
     fault: 'REVOKE replies before the other shards have ended the lease',
-    file: 'server/shards/lease-commands.ts',
+    file: 'server/shards/proxy/lease-commands.ts',
     find: 'await this.#sync.awaitAllShards();',
     replace: ';',
     test: 'test/sim/shards/leases.test.ts',
@@ -59,7 +59,7 @@ export const SHARD_LEASES: readonly TestedMutation[] = [
   {
     name: 'shard-lease-old-target',
     fault: 'leased keys and locks migrate to a shard whose log format has none',
-    file: 'server/shards/chunk-source.ts',
+    file: 'server/shards/migration/chunk-source.ts',
     find: 'leasesReceived === undefined && ',
     replace: 'false && ',
     test: 'test/sim/shards/leases.test.ts',

@@ -170,7 +170,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-fence-verified',
     fault: 'a node that is merely lagging fences its shard',
-    file: 'server/shards/fence.ts',
+    file: 'server/shards/map/fence.ts',
     find: 'await readIndexRound(this.#node);',
     replace: '',
   },
@@ -256,7 +256,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-silence-known',
     fault: 'a proxy keeps waiting for a shard that is known to be unresponsive',
-    file: 'server/shards/shard-client.ts',
+    file: 'server/shards/proxy/shard-client.ts',
     find: ' || this.#outages.isDownPastTimeout(name)',
     replace: '',
   },
@@ -271,14 +271,14 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-maps-meet',
     fault: 'a node never learns of a migration between two other shards',
-    file: 'server/shards/remote-shards.ts',
+    file: 'server/shards/map/remote-shards.ts',
     find: 'merged([...view.map, ...(before?.map ?? [])])',
     replace: 'before?.map ?? view.map',
   },
   {
     name: 'shard-flush-everywhere',
     fault: 'FLUSHALL at a proxy empties only one shard',
-    file: 'server/shards/fan-out.ts',
+    file: 'server/shards/proxy/fan-out.ts',
     find: '(isWhole && coversAllKeys(command))',
     replace: '(isWhole && !write && coversAllKeys(command))',
   },
@@ -292,14 +292,14 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-publish-first',
     fault: 'PUBLISH messages have no global order',
-    file: 'server/shards/shard-proxy.ts',
+    file: 'server/shards/proxy/shard-proxy.ts',
     find: "request.command.name === 'publish'",
     replace: 'false',
   },
   {
     name: 'shard-gap-told',
     fault: 'subscribers miss messages of another shard without being disconnected',
-    file: 'server/shards/long-poll.ts',
+    file: 'server/shards/map/long-poll.ts',
     find: 'if (after < this.#floor) return null;',
     replace: '',
   },

@@ -572,7 +572,7 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'shard-recovery-gap',
     fault: 'subscribers miss the messages of other shards during a recovery, and are not notified',
-    file: 'server/shards/remote-shards.ts',
+    file: 'server/shards/map/remote-shards.ts',
     find: 'this.#wasDoubted ? GAP_INDEX : null',
     replace: 'null',
     test: 'test/sim/shards/scenarios.slow.test.ts',
@@ -584,7 +584,7 @@ export const TESTED: readonly TestedMutation[] = [
     file: 'server/engine/gate.ts',
     find: 'return hasOthers && state?.clusterId !== clusterId;',
     replace: 'return false;',
-    test: 'src/server/shards/recovery.test.ts',
+    test: 'src/server/shards/admin/recovery.test.ts',
     title: 'a shard restored into a different Raft group rejects requests for keys',
   },
   {
@@ -644,16 +644,16 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'shard-source-behind',
     fault: 'a node that is lagging overwrites copied changes with old values',
-    file: 'server/shards/chunk-source.ts',
+    file: 'server/shards/migration/chunk-source.ts',
     find: 'return position.change <= this.#node.store.shard.changes.last;',
     replace: 'return true;',
-    test: 'src/server/shards/chunk-source.test.ts',
+    test: 'src/server/shards/migration/chunk-source.test.ts',
     title: 'a lagging source node never overwrites a copied change',
   },
   {
     name: 'shard-proxy-gives-up',
     fault: 'a proxy holds a request for as long as its shard is unavailable',
-    file: 'server/shards/shard-client.ts',
+    file: 'server/shards/proxy/shard-client.ts',
     find: ' || !this.#outages.allowsRetry(next, since))',
     replace: ')',
     test: 'test/sim/shards/proxy.test.ts',
@@ -662,7 +662,7 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'pipeline-unknown',
     fault: 'a combined pipeline whose outcome is unknown runs again',
-    file: 'server/shards/shard-proxy.ts',
+    file: 'server/shards/proxy/shard-proxy.ts',
     find: 'if (replies === null) {',
     replace: "if (replies === null || replies === 'unknown') {",
     test: 'test/sim/shards/pipelines.test.ts',
@@ -671,7 +671,7 @@ export const TESTED: readonly TestedMutation[] = [
   {
     name: 'pipeline-one-group',
     fault: 'the pipelines of one proxy conflict with each other',
-    file: 'server/shards/shard-proxy.ts',
+    file: 'server/shards/proxy/shard-proxy.ts',
     find: 'mayLock: !this.#isLocking',
     replace: 'mayLock: true',
     test: 'test/sim/shards/pipelines.test.ts',

@@ -4,7 +4,7 @@ import { Sharded } from '../integration/sharded.ts';
 import { MAIN } from '../support/build.ts';
 import type { PreviousRelease } from '../upgrade/release.ts';
 import { finalize, move } from '../upgrade/run.ts';
-import type { MoveStatus } from '../../src/server/shards/status-types.ts';
+import type { MoveStatus } from '../../src/server/shards/admin/status-types.ts';
 import { Load } from './load.ts';
 
 export interface GrowthOptions {

@@ -6,7 +6,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ShardsStatus } from '../../src/server/shards/status-types.ts';
+import type { ShardsStatus } from '../../src/server/shards/admin/status-types.ts';
 import { fillDisk, freeDisk } from '../cluster/disks.ts';
 import { caughtUp, leaderAmong, type Machine, SECRET, statusOf } from '../cluster/machines.ts';
 import { request } from '../integration/cluster.ts';

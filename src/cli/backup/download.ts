@@ -14,7 +14,7 @@ import { DirectoryTarget } from '../../backup/directory-target.ts';
 import { coverOf, SHARDS_FILE } from '../../backup/shard-part.ts';
 import { FileSink, orDiscard } from '../../files/export.ts';
 import { downloadFrom, errorOf, probeNode, secretHeaders } from '../../transport/node-request.ts';
-import type { ShardsStatus, ShardStatus } from '../../server/shards/status-types.ts';
+import type { ShardsStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
 import type { NodeStatus } from '../../server/status.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
 import type { ClusterTarget } from '../cluster.ts';

@@ -5,13 +5,13 @@ import type {
   RequestKind,
   UnsupportedKind,
 } from '../../server/shards/cross-slot.ts';
-import type { NodeCheck } from '../../server/shards/operator.ts';
+import type { NodeCheck } from '../../server/shards/admin/operator.ts';
 import { SHARDS_PATH } from '../../server/http/shard-routes.ts';
 import type { Unsupported } from '../../server/shards/unsupported.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
 import { columns } from '../columns.ts';
 import { HEALTH } from '../status.ts';
-import type { ShardsStatus } from '../../server/shards/status-types.ts';
+import type { ShardsStatus } from '../../server/shards/admin/status-types.ts';
 import type { ShardFlags } from './flags.ts';
 import { shardsOf } from './follow.ts';
 import { counted, print } from './text.ts';

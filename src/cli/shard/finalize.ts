@@ -2,11 +2,11 @@
 import { CLUSTER_PATH } from '../../server/cluster/membership.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
 import { obstacleToFinalize, supportsShards } from '../../server/health/upgrade.ts';
-import { NOT_ASKED } from '../../server/shards/operator.ts';
+import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
 import { CommandError } from '../command-error.ts';
 import { say } from '../visible.ts';
-import type { ShardStatus } from '../../server/shards/status-types.ts';
+import type { ShardStatus } from '../../server/shards/admin/status-types.ts';
 import { shardsOf } from './follow.ts';
 
 /** Changes nothing unless every shard is ready. `isOneShard`: finalize only the shard at `target`. */

@@ -6,11 +6,11 @@ import { constants } from 'node:os';
 import { clearLine, cursorTo } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SHARDS_PATH } from '../../server/http/shard-routes.ts';
-import { countOfSlots } from '../../server/shards/status.ts';
+import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
 import { CommandError } from '../command-error.ts';
 import { note, visible } from '../visible.ts';
-import type { MoveStatus, ShardsStatus } from '../../server/shards/status-types.ts';
+import type { MoveStatus, ShardsStatus } from '../../server/shards/admin/status-types.ts';
 import { moveLine, type Planned, problemLines } from './text.ts';
 
 const POLL_INTERVAL_MS = 200;

@@ -1,8 +1,8 @@
 /** Fetches the list of shards from one node, and then the status of the nodes of every shard. */
 import { messageOf } from '../../backup/errors.ts';
-import { NOT_ASKED } from '../../server/shards/operator.ts';
-import type { ClusterSummary, ShardsStatus, ShardStatus } from '../../server/shards/status-types.ts';
-import { summaryOf } from '../../server/shards/summary.ts';
+import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
+import type { ClusterSummary, ShardsStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
+import { summaryOf } from '../../server/shards/admin/summary.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import { CommandError } from '../command-error.ts';
 import type { ClusterReport, NodeReport, SharedAlarm } from '../node-report.ts';

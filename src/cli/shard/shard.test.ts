@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { CrossSlotReport } from '../../server/shards/cross-slot.ts';
-import { NOT_ASKED } from '../../server/shards/operator.ts';
-import type { ShardStatus } from '../../server/shards/status-types.ts';
+import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
+import type { ShardStatus } from '../../server/shards/admin/status-types.ts';
 import { findingsOf, linesOf, nextSteps } from './check.ts';
 import { find } from './follow.ts';
 import { problemLines } from './text.ts';

@@ -1,15 +1,15 @@
 /** Formats the summary of a cluster of several shards, for `kvorum status` and `kvorum doctor`. */
 import { sizeOf } from '../../server/health/alarms.ts';
 import { type Finding, finding } from '../../server/health/finding.ts';
-import { NOT_ASKED } from '../../server/shards/operator.ts';
+import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import type {
   ClusterSummary,
   Rates,
   ShardSummary,
   TransactionFigures,
   TransactionSummary,
-} from '../../server/shards/status-types.ts';
-import { slotCells } from '../../server/shards/summary.ts';
+} from '../../server/shards/admin/status-types.ts';
+import { slotCells } from '../../server/shards/admin/summary.ts';
 import { columns } from '../columns.ts';
 import { briefly, counted, ID_CHARACTERS, moveLine } from './text.ts';
 

@@ -1,11 +1,11 @@
 /** Formats shards and slot migrations as text. */
 import { sizeOf } from '../../server/health/alarms.ts';
-import { NOT_ASKED } from '../../server/shards/operator.ts';
-import { RESTORED_REMEDY } from '../../server/shards/summary.ts';
-import { countOfSlots } from '../../server/shards/status.ts';
+import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
+import { RESTORED_REMEDY } from '../../server/shards/admin/summary.ts';
+import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { columns } from '../columns.ts';
 import { say } from '../visible.ts';
-import type { MoveStatus, ShardStatus } from '../../server/shards/status-types.ts';
+import type { MoveStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
 
 export const ID_CHARACTERS = 8;
 const RANGES_SHOWN = 6;

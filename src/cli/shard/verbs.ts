@@ -1,16 +1,16 @@
 /** `kvorum shard …`: the routes under `/v1/shards` on the command line. */
-import type { Recovery } from '../../server/shards/recovery.ts';
+import type { Recovery } from '../../server/shards/admin/recovery.ts';
 import { ID_PATTERN } from '../../server/cluster/bootstrap.ts';
-import { WEIGHTS_MS_MAX } from '../../server/shards/operator.ts';
+import { WEIGHTS_MS_MAX } from '../../server/shards/admin/operator.ts';
 import { BYTES_PER_SECOND_MIN, PAUSE_MS_MAX, SHARDS_PATH } from '../../server/http/shard-routes.ts';
-import { countOfSlots } from '../../server/shards/status.ts';
+import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
 import { columns } from '../columns.ts';
 import { CommandError } from '../command-error.ts';
 import { HEALTH } from '../status.ts';
 import { note, say } from '../visible.ts';
 import { readFlag, size, wholeNumber } from '../../server/config-values.ts';
-import type { MoveStatus, ShardsStatus } from '../../server/shards/status-types.ts';
+import type { MoveStatus, ShardsStatus } from '../../server/shards/admin/status-types.ts';
 import type { ShardFlags } from './flags.ts';
 import { follow, type QueuedMigration, shardsOf } from './follow.ts';
 import { counted, moveLine, planTable, print, shardTable, problemLines } from './text.ts';

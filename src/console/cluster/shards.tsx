@@ -5,7 +5,7 @@ import { view } from '../base/api.ts';
 import { count, counted, duration, localTime, rate, size, slotRanges } from '../base/format.ts';
 import { useLoad } from '../base/use-load.ts';
 import { Bar, Fact, Pending, Table } from '../parts/widgets.tsx';
-import type { MoveStatus } from '../../server/shards/status-types.ts';
+import type { MoveStatus } from '../../server/shards/admin/status-types.ts';
 import { SlotMap, SLOTS } from './slot-map.tsx';
 import { Transactions } from './transactions.tsx';
 

@@ -1,6 +1,6 @@
 /** The 16,384 slots from left to right, in one row for each shard. */
 import type { VNode } from 'preact';
-import type { ClusterSummary } from '../../server/shards/status-types.ts';
+import type { ClusterSummary } from '../../server/shards/admin/status-types.ts';
 import { count, counted, slotRanges } from '../base/format.ts';
 
 export const SLOTS = 16_384;

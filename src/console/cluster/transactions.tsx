@@ -1,6 +1,6 @@
 /** Transactions across shards: the totals of the cluster, and the oldest open ones. */
 import type { VNode } from 'preact';
-import type { ClusterSummary, TransactionSummary } from '../../server/shards/status-types.ts';
+import type { ClusterSummary, TransactionSummary } from '../../server/shards/admin/status-types.ts';
 import { count, duration, slotRanges } from '../base/format.ts';
 import { Fact, Table } from '../parts/widgets.tsx';
 

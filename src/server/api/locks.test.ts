@@ -9,7 +9,7 @@ import { limitConnections } from '../http/connections.ts';
 import { LongResponses } from '../http/long-responses.ts';
 import { countRequests } from '../http/memory.ts';
 import { addHttpRules } from '../http/rules.ts';
-import { LockWaits } from '../routing/lock-waits.ts';
+import { LockWaits } from '../locks/lock-waits.ts';
 import { Router } from '../routing/router.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { requestOf } from '../testing/requests.ts';

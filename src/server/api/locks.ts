@@ -7,7 +7,7 @@ import { bytesFrom } from '../http/json-bytes.ts';
 import { submitCommand, submitWaiting } from '../http/submission.ts';
 import type { Json } from '../json-reply.ts';
 import { quoted } from '../resp/quoted.ts';
-import { lockWaiterBytes } from '../routing/lock-waiter.ts';
+import { lockWaiterBytes } from '../locks/lock-waiter.ts';
 import { strictObject } from '../validation.ts';
 import { admitCall, type Arguments, LEASE, option, runCall, TOKEN } from './coordination.ts';
 import { RAW_TYPE } from './read-key.ts';

@@ -15,7 +15,7 @@ import { ClientMemory } from '../client-memory.ts';
 import { KEEPALIVE_SECONDS } from '../commands/config.ts';
 import type { UnknownOutcome } from '../config.ts';
 import { usedMemory } from '../commands/memory.ts';
-import type { LockWaits } from '../routing/lock-waits.ts';
+import type { LockWaits } from '../locks/lock-waits.ts';
 import type { Router } from '../routing/router.ts';
 import { AcceptBursts, LISTEN_BACKLOG } from '../sockets/accept-bursts.ts';
 import { keepAlive } from '../sockets/keep-alive.ts';

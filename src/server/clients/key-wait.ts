@@ -1,7 +1,7 @@
 /**
  * Blocking commands, such as BLPOP. Such a command is submitted once all earlier requests have their replies,
  * and no later request is parsed until it has its own. `engine/blocked-clients.ts` holds the queues of
- * blocked clients, and `routing/lock-waits.ts` those that wait for a lock.
+ * blocked clients, and `locks/lock-waits.ts` those that wait for a lock.
  */
 import type { DataCommand, Watch } from '../../store/command.ts';
 import { queuedLock } from '../../store/commands/lock-arguments.ts';
@@ -9,7 +9,7 @@ import type { Wait } from '../../store/context.ts';
 import { type Ending, type Waiter, waiterBytes } from '../engine/blocked-clients.ts';
 import type { Request, Waits } from '../engine/request.ts';
 import { busy } from '../errors.ts';
-import { lockWaiterBytes } from '../routing/lock-waiter.ts';
+import { lockWaiterBytes } from '../locks/lock-waiter.ts';
 import { routeInShard, servesOnFollower } from '../routing/router.ts';
 import type { PipelinedConnection } from './pipeline.ts';
 import { remoteWaitRoute } from './slots.ts';

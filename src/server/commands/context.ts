@@ -13,7 +13,7 @@ import type { UnknownOutcome } from '../config.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { Subscriber, Subscriptions } from '../pubsub/subscriptions.ts';
 import type { Tracker, Tracking } from '../pubsub/tracking.ts';
-import type { LockWaits } from '../routing/lock-waits.ts';
+import type { LockWaits } from '../locks/lock-waits.ts';
 import type { Router } from '../routing/router.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Users } from '../access/users.ts';

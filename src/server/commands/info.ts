@@ -3,7 +3,7 @@ import { machine, release, totalmem, type } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import { countOf } from '../../store/slots/ranges.ts';
-import { lockStatistics } from '../activity/lock-statistics.ts';
+import { lockStatistics } from '../locks/lock-statistics.ts';
 import type { NodeStatus } from '../status.ts';
 import type { LocalCommand, PortContext } from './context.ts';
 import { VERSION } from '../version.ts';

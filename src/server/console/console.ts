@@ -12,7 +12,7 @@ import type { MembershipOptions } from '../cluster/membership.ts';
 import type { UserRouteOptions } from '../http/admission.ts';
 import { HttpError, invalidRequest } from '../http/errors.ts';
 import type { DiskMeter } from '../metrics/disk-use.ts';
-import type { NodeActivity } from '../shards/status-types.ts';
+import type { NodeActivity } from '../shards/admin/status-types.ts';
 import { VERSION } from '../version.ts';
 import { clientReport } from './clients.ts';
 import { addFiles } from './files.ts';

@@ -1,10 +1,10 @@
 /** The summary of the whole cluster, for the Shards page. */
 import { probeNode } from '../../transport/node-request.ts';
-import { NOT_ASKED, Operator } from '../shards/operator.ts';
+import { NOT_ASKED, Operator } from '../shards/admin/operator.ts';
 import type { Shards } from '../shards/shards.ts';
-import { statusOf } from '../shards/status.ts';
-import type { NodeActivity, ShardStatus } from '../shards/status-types.ts';
-import { summaryOf } from '../shards/summary.ts';
+import { statusOf } from '../shards/admin/status.ts';
+import type { NodeActivity, ShardStatus } from '../shards/admin/status-types.ts';
+import { summaryOf } from '../shards/admin/summary.ts';
 import type { NodeStatus } from '../status.ts';
 import type { ShardsView } from './views.ts';
 

@@ -5,7 +5,7 @@
  */
 import type { Described } from '../commands/hints.ts';
 import type { NamesPart, TreePart } from '../key-tree.ts';
-import type { ClusterSummary, ShardSummary } from '../shards/status-types.ts';
+import type { ClusterSummary, ShardSummary } from '../shards/admin/status-types.ts';
 
 export interface Views {
   readonly session: Session;

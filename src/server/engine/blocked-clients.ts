@@ -30,7 +30,7 @@
  * applied state, and wakes clients only when a pending entry has been idle for long enough.
  *
  * When a slot migrates away, its clients are redirected. Proxied clients stay blocked, and are woken one by
- * one: see `shards/remote-keys.ts`.
+ * one: see `shards/proxy/remote-keys.ts`.
  *
  * When this node stops leading, it ends the waits that only a leader can serve. A client whose requests are
  * forwarded stays blocked. Retries in flight have an unknown outcome.

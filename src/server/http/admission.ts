@@ -6,7 +6,7 @@ import type { DeniedRequest } from '../access/acl-log.ts';
 import { TOO_MANY_LOGINS } from '../access/login-queue.ts';
 import { denialText } from '../access/permission.ts';
 import { credentialsOf, type User, type Users } from '../access/users.ts';
-import type { LockWaits } from '../routing/lock-waits.ts';
+import type { LockWaits } from '../locks/lock-waits.ts';
 import type { Router } from '../routing/router.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Engine } from '../engine/engine.ts';

@@ -22,10 +22,10 @@ import { type Guard, REJECTION_HEADER, REJECTIONS } from '../../transport/identi
 import { ID_PATTERN } from '../cluster/bootstrap.ts';
 import { URL_SCHEMA } from '../cluster/membership.ts';
 import { problemOf, ShardError, hasCode } from '../shards/node.ts';
-import { Operator, type MigrationLimits } from '../shards/operator.ts';
+import { Operator, type MigrationLimits } from '../shards/admin/operator.ts';
 import { SHARD_RPC_PATH } from '../shards/rpc.ts';
 import type { Shards } from '../shards/shards.ts';
-import { statusOf } from '../shards/status.ts';
+import { statusOf } from '../shards/admin/status.ts';
 import type { KeyRpcHandler } from '../shards/key-rpc.ts';
 import { BYTES_TYPE } from '../../transport/rpc.ts';
 import { fail } from '../http-failure.ts';

@@ -19,7 +19,7 @@ import type { Users } from '../access/users.ts';
 import { upToDate } from '../engine/read-round.ts';
 import { fail } from '../http-failure.ts';
 import { hasCode, problemOf } from '../shards/node.ts';
-import type { Transactions } from '../shards/transactions.ts';
+import type { Transactions } from '../shards/proxy/transactions.ts';
 import { admitted, type CommandTarget } from './admission.ts';
 import { type Copies, CopyRefused } from '../backup/copies.ts';
 

@@ -10,7 +10,7 @@
 import type { FastifyInstance } from 'fastify';
 import type { Driver } from '../engine/driver.ts';
 import type { FirstStage } from '../cluster/startup.ts';
-import type { NodeActivity } from '../shards/status-types.ts';
+import type { NodeActivity } from '../shards/admin/status-types.ts';
 import { VERSION } from '../version.ts';
 import { fail } from '../http-failure.ts';
 

@@ -9,7 +9,7 @@ import { countOf } from '../../store/slots/ranges.ts';
 import type { IncomingMigration } from '../../store/slots/state.ts';
 import type { CommandStatistics } from '../activity/activity.ts';
 import type { Distribution } from '../activity/durations.ts';
-import { lockStatistics } from '../activity/lock-statistics.ts';
+import { lockStatistics } from '../locks/lock-statistics.ts';
 import type { PortContext } from '../commands/context.ts';
 import { commandTable } from '../commands/table.ts';
 import type { Driver } from '../engine/driver.ts';

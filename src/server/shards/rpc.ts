@@ -43,7 +43,7 @@ export interface ShardView {
   readonly clusterVersion?: number;
 }
 
-/** Slot ownership according to a shard's log. See `fence.ts`. */
+/** Slot ownership according to a shard's log. See `map/fence.ts`. */
 export interface Claims {
   readonly map: SlotMap;
   /** Slots that the receiver has accepted from the sender. */
@@ -123,7 +123,9 @@ export interface ShardRpcs {
   news: [{ stamp: number; after: number | null; sharded: boolean; claims?: Claims }, PollResult];
   report: [object, ShardReport];
   change: [{ change: ShardChange }, unknown];
-  /** Introduces a restored shard to the first one, and returns the new list: see `restored-cluster.ts`. */
+  /**
+   * Introduces a restored shard to the first one, and returns the new list: see `map/restored-cluster.ts`.
+   */
   restored: [{ id: string; record: ShardRecord }, readonly ShardRecord[]];
   /** Forwards client requests. The payload is encoded by `routing/codec.ts`. */
   forward: [object, null];

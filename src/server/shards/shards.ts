@@ -6,18 +6,18 @@
  * |---|---|
  * | the state in a shard's log | `store/slots/` |
  * | whether this shard may run a request | `../engine/gate.ts` |
- * | slot owners and their leaders | `remote-shards.ts`, `long-poll.ts` |
- * | detecting that this shard is a stale copy | `fence.ts` |
- * | connecting the shards of a restored backup | `restored-cluster.ts` |
- * | slot migration | `mover.ts`, `chunk-source.ts`, `pause-budget.ts` |
- * | replicating users and settings to all shards | `common.ts` |
- * | proxy mode | `shard-proxy.ts`, `shard-client.ts`, `fan-out.ts`, `remote-keys.ts` |
- * | backpressure and memory limits at a proxy | `relay.ts`, `buffered-reply.ts`, `../reply-limit.ts` |
- * | transactions across shards | `transactions.ts`, `participants.ts`, `../transactions/` |
- * | copying scripts and sessions to all shards | `script-copier.ts`, `sessions.ts` |
- * | leases and locks | `lease-sync.ts`, `lease-commands.ts` |
+ * | slot owners and their leaders | `map/remote-shards.ts`, `map/long-poll.ts` |
+ * | detecting that this shard is a stale copy | `map/fence.ts` |
+ * | connecting the shards of a restored backup | `map/restored-cluster.ts` |
+ * | slot migration | `migration/mover.ts`, `migration/chunk-source.ts`, `migration/pause-budget.ts` |
+ * | replicating users and settings to all shards | `map/common.ts` |
+ * | proxy mode | `proxy/`: `shard-proxy.ts`, `shard-client.ts`, `fan-out.ts`, `remote-keys.ts` |
+ * | backpressure and memory limits at a proxy | `proxy/relay.ts`, `../reply-limit.ts` |
+ * | transactions across shards | `proxy/transactions.ts`, `proxy/participants.ts`, `../transactions/` |
+ * | copying scripts and sessions to all shards | `proxy/script-copier.ts`, `proxy/sessions.ts` |
+ * | leases and locks | `proxy/lease-sync.ts`, `proxy/lease-commands.ts` |
  * | reads, listings and watches of the HTTP API | `key-rpc.ts`, `../api/owners.ts` |
- * | administrative operations | `operator.ts`, `plan.ts`, `../http/shard-routes.ts` |
+ * | administrative operations | `admin/operator.ts`, `admin/plan.ts`, `../http/shard-routes.ts` |
  */
 import { BUCKET_COUNT } from '../../store/keyspace/entry-table.ts';
 import { markOf } from '../../store/slots/lease-copies.ts';
@@ -31,28 +31,28 @@ import { mayBeStale } from '../engine/gate.ts';
 import { runForwarded } from '../routing/leader.ts';
 import { downShards } from '../health/other-shards.ts';
 import { differenceOfShards, needsGivenPassword } from '../health/shared-settings.ts';
-import { ChunkSource } from './chunk-source.ts';
-import { CommonTables } from './common.ts';
-import { ShardClient } from './shard-client.ts';
+import { ChunkSource } from './migration/chunk-source.ts';
+import { CommonTables } from './map/common.ts';
+import { ShardClient } from './proxy/shard-client.ts';
 import { CrossSlotCounts, type Sender } from './cross-slot.ts';
-import { Fence } from './fence.ts';
+import { Fence } from './map/fence.ts';
 import type { KeyRpcHandler } from './key-rpc.ts';
-import { LeaseCommands } from './lease-commands.ts';
-import { LeaseSync } from './lease-sync.ts';
-import { Mover } from './mover.ts';
-import { RemoteShards } from './remote-shards.ts';
-import { PollResponder, viewOf } from './long-poll.ts';
+import { LeaseCommands } from './proxy/lease-commands.ts';
+import { LeaseSync } from './proxy/lease-sync.ts';
+import { Mover } from './migration/mover.ts';
+import { RemoteShards } from './map/remote-shards.ts';
+import { PollResponder, viewOf } from './map/long-poll.ts';
 import { change, readIndexRound, ShardError, type ShardNode, sleep } from './node.ts';
-import { Outages } from './outages.ts';
+import { Outages } from './map/outages.ts';
 import { decodeMessage, encodeMessage, type Message, type RpcRequest, type ShardReport } from './rpc.ts';
-import { RestoredCluster } from './restored-cluster.ts';
-import { RemoteKeys } from './remote-keys.ts';
-import { ShardProxy } from './shard-proxy.ts';
-import { ScriptCopier } from './script-copier.ts';
-import { Sessions } from './sessions.ts';
-import { SlotOwners } from './slot-owners.ts';
-import { FanOutCommands } from './fan-out.ts';
-import { Transactions } from './transactions.ts';
+import { RestoredCluster } from './map/restored-cluster.ts';
+import { RemoteKeys } from './proxy/remote-keys.ts';
+import { ShardProxy } from './proxy/shard-proxy.ts';
+import { ScriptCopier } from './proxy/script-copier.ts';
+import { Sessions } from './proxy/sessions.ts';
+import { SlotOwners } from './proxy/slot-owners.ts';
+import { FanOutCommands } from './proxy/fan-out.ts';
+import { Transactions } from './proxy/transactions.ts';
 
 const POLL_INTERVAL_MS = 50;
 const WRONG_GROUP_ERROR =

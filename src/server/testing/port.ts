@@ -8,7 +8,7 @@ import type { Engine } from '../engine/engine.ts';
 import { catalogue } from '../commands/table.ts';
 import { Users } from '../access/users.ts';
 import type { Forwarder } from '../routing/follower.ts';
-import { LockWaits } from '../routing/lock-waits.ts';
+import { LockWaits } from '../locks/lock-waits.ts';
 import { Router } from '../routing/router.ts';
 import { RawClient } from './socket.ts';
 

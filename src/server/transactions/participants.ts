@@ -1,4 +1,6 @@
-/** The interface through which transactions reach the shards. `shards/participants.ts` implements it. */
+/**
+ * The interface through which transactions reach the shards. `shards/proxy/participants.ts` implements it.
+ */
 import { ByteReader } from '../../store/base/bytes.ts';
 import type { Watch } from '../../store/command.ts';
 import { writeEncodedElement } from '../../store/encoding/encoded-reply.ts';

@@ -451,7 +451,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
   {
     name: 'removed-own-list',
     fault: 'an old copy of the first shard makes a shard count as removed',
-    file: 'server/shards/participants.ts',
+    file: 'server/shards/proxy/participants.ts',
     find: ' || shards.some(({ name }) => name === shard)',
     replace: '',
     test: MESSAGES,
@@ -460,7 +460,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
   {
     name: 'removed-first-list',
     fault: 'a new shard counts as removed',
-    file: 'server/shards/participants.ts',
+    file: 'server/shards/proxy/participants.ts',
     find: 'listed?.every(({ name }) => name !== shard) === true',
     replace: 'true',
     test: MESSAGES,
@@ -469,7 +469,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
   {
     name: 'remove-down-coordinator',
     fault: 'a coordinator that is down is removed with its decisions',
-    file: 'server/shards/operator.ts',
+    file: 'server/shards/admin/operator.ts',
     find: 'report?.coordinators?.includes(name) === true',
     replace: 'false',
     test: MESSAGES,
@@ -478,7 +478,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
   {
     name: 'manager-stale-copy',
     fault: 'a stale copy of a shard manages transactions',
-    file: 'server/shards/transactions.ts',
+    file: 'server/shards/proxy/transactions.ts',
     find: 'if (this.#isDoubted) {',
     replace: 'if (false) {',
     test: MESSAGES,
@@ -487,7 +487,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
   {
     name: 'single-attempt-whole',
     fault: 'the error of a guard is taken for the replies of a pipeline',
-    file: 'server/shards/transactions.ts',
+    file: 'server/shards/proxy/transactions.ts',
     find: ' && outcome.isWhole',
     replace: '',
     test: MESSAGES,
@@ -496,7 +496,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
   {
     name: 'manager-drains',
     fault: 'a node stops before it has sent its commits',
-    file: 'server/shards/transactions.ts',
+    file: 'server/shards/proxy/transactions.ts',
     find: '!(this.#manager.isIdle && this.#outbox.isEmpty)',
     replace: 'false',
     test: MANAGER,
@@ -541,7 +541,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
   {
     name: 'watch-all-shards',
     fault: 'a WATCH omits a shard that has not run it',
-    file: 'server/shards/watch-across.ts',
+    file: 'server/shards/proxy/watch-across.ts',
     find: 'notRun.length === 0',
     replace: 'true',
     test: MESSAGES,
@@ -550,7 +550,7 @@ export const MANAGER_GUARDS: readonly TestedMutation[] = [
   {
     name: 'watch-error',
     fault: 'a WATCH succeeds although a shard has rejected it',
-    file: 'server/shards/watch-across.ts',
+    file: 'server/shards/proxy/watch-across.ts',
     find: 'error !== undefined',
     replace: 'false',
     test: MESSAGES,

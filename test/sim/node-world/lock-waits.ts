@@ -2,7 +2,7 @@
 import type { Clock } from '../../../src/server/clock.ts';
 import type { Driver } from '../../../src/server/engine/driver.ts';
 import type { Request } from '../../../src/server/engine/request.ts';
-import { LockWaits } from '../../../src/server/routing/lock-waits.ts';
+import { LockWaits } from '../../../src/server/locks/lock-waits.ts';
 import { Router } from '../../../src/server/routing/router.ts';
 
 export { queuedLock } from '../../../src/store/commands/lock-arguments.ts';

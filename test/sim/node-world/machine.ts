@@ -22,7 +22,7 @@ import {
 } from '../../../src/raft/types.ts';
 import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
 import type { Driver } from '../../../src/server/engine/driver.ts';
-import type { LockWaits } from '../../../src/server/routing/lock-waits.ts';
+import type { LockWaits } from '../../../src/server/locks/lock-waits.ts';
 import type { StateMachine } from '../../../src/store/state-machine.ts';
 import type { Reply } from '../../../src/store/testing/harness.ts';
 import { type Wal, WalError } from '../../../src/wal/wal.ts';

@@ -3,8 +3,8 @@
  * any node.
  */
 import { orNull } from '../../../src/server/shards/node.ts';
-import { Operator } from '../../../src/server/shards/operator.ts';
-import type { Recovery } from '../../../src/server/shards/recovery.ts';
+import { Operator } from '../../../src/server/shards/admin/operator.ts';
+import type { Recovery } from '../../../src/server/shards/admin/recovery.ts';
 import { joined, type Range } from '../../../src/store/slots/ranges.ts';
 import { SLOTS } from '../../../src/store/slots/slot.ts';
 import { call, command } from './caller.ts';

@@ -14,7 +14,7 @@ import { Requests } from '../../../src/server/engine/requests.ts';
 import { StoreEvents } from '../../../src/server/engine/store-events.ts';
 import { Forwarder } from '../../../src/server/routing/follower.ts';
 import { runForwarded } from '../../../src/server/routing/leader.ts';
-import { LockWaits } from '../../../src/server/routing/lock-waits.ts';
+import { LockWaits } from '../../../src/server/locks/lock-waits.ts';
 import type { Members } from '../../../src/server/health/members.ts';
 import { ClusterVersion, type ClusterVersionOptions } from '../../../src/server/health/upgrade.ts';
 import { Router } from '../../../src/server/routing/router.ts';

@@ -1,5 +1,5 @@
 /** Runs a scripted test in the simulator, in virtual time, without random faults. */
-import { Operator } from '../../../src/server/shards/operator.ts';
+import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import type { Ranges } from '../../../src/store/slots/ranges.ts';
 import { Recorder } from '../../../src/store/testing/harness.ts';
 import type { Client } from '../../../src/server/engine/request.ts';

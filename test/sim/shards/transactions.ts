@@ -3,7 +3,7 @@
  * shards.
  */
 import { orNull } from '../../../src/server/shards/node.ts';
-import { Operator } from '../../../src/server/shards/operator.ts';
+import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import { keySlot } from '../../../src/store/slots/slot.ts';
 import type { Environment } from '../../transactions/environment.ts';
 import { type Task, TASKS, Workload } from '../../transactions/workload.ts';

@@ -1,0 +1,202 @@
+/**
+ * One client that waits for a lock, from the write that queued its lease until its reply.
+ *
+ * ```
+ *   queued ──granted, or removed by UNLOCK─────────────────────────────────────────────▶ token, or nil
+ *    │ ▲ │
+ *    │ │ └──timeout──▶ LEAVE ──────────────────────────────────────────────────────────▶ token, or nil
+ *    │ └───queued again───┐
+ *    └──lease or lock gone─┴▶ the first write again ───────────────────────────────────▶ token, or error
+ * ```
+ *
+ * Nil without QUEUE means that the lease neither holds the lock nor waits for it. If a write fails so that
+ * the lease may still be queued, the outcome is therefore unknown.
+ */
+import type { Call, Watch } from '../../store/command.ts';
+import { leavingLock, parseLock, queuedLock } from '../../store/commands/lock-arguments.ts';
+import { noReply, type ReplyWriter } from '../../store/reply.ts';
+import { type Ending, TIMED_OUT, waiterBytes } from '../engine/blocked-clients.ts';
+import { ClientDelegate } from '../engine/client-delegate.ts';
+import type { LockView, Standing } from '../engine/lock-view.ts';
+import { type Client, replyUnknown, type Request, type Waits } from '../engine/request.ts';
+import type { Clock } from '../clock.ts';
+import { isRemote, PROXY_MODE, type Route, type Router } from '../routing/router.ts';
+
+/** The longest time that a timer can be set to. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
+/** Errors of a write that did not run. */
+const NOT_RUN = /^(?:BUSY|TRYAGAIN|CLUSTERDOWN|OOM) /;
+
+/** A KVORUM.LOCK, as its client sent it, whose lease has joined the queue. */
+export interface QueuedLock extends Call {
+  readonly client: Client;
+  readonly database: number;
+  /** The lock's `Keyspace.version` after that write. */
+  readonly version: number;
+}
+
+/** See `lock-waits.ts`. */
+export interface WaiterOwner {
+  readonly router: Router;
+  readonly clock: Clock;
+  /** Calls `observe` of the lock's waiters soon. */
+  look(key: string, database: number): void;
+  /** `ran`: whether the reply is that of a write, which the engine has counted. */
+  remove(waiter: LockWaiter, ran: boolean): void;
+}
+
+/** Estimated memory of a client that waits with these arguments, in bytes. */
+export function lockWaiterBytes(args: readonly string[]): number {
+  return waiterBytes({ keys: [args[1] ?? ''], retry: args, timeoutMs: 0 });
+}
+
+/** `Keyspace.version` of an existing key is twice the number of its last write. */
+function writeNumberOf(version: number): number {
+  return version / 2;
+}
+
+export class LockWaiter extends ClientDelegate implements Client, Waits {
+  /** Its writes are admitted even if memory is full. */
+  readonly again = true;
+  readonly call: Call;
+  readonly key: string;
+  readonly database: number;
+  readonly lease: number;
+  readonly bytes: number;
+  readonly #owner: WaiterOwner;
+  readonly #keepsPlace: boolean;
+  /** The number of a write after which the lease was in the queue. */
+  #queuedAt: number;
+  #state: 'queued' | 'writing' | 'done' = 'queued';
+  /** The reason to end the wait. It takes effect when no write is in flight. */
+  #ending: Ending | null = null;
+  #cancelTimer: (() => void) | null = null;
+  #route: Route = 'log';
+  /**
+   * The result of the write in flight: its reply, or the write itself if it was not run. Undefined: unknown.
+   */
+  #result: number | string | null | Request | undefined;
+
+  constructor(owner: WaiterOwner, { client, command, args, database, version }: QueuedLock) {
+    super(client);
+    const { key, lease, waitMs, queues } = parseLock(args);
+    this.call = { command, args };
+    this.key = key;
+    this.database = database;
+    this.lease = lease;
+    this.bytes = lockWaiterBytes(args);
+    this.#owner = owner;
+    this.#keepsPlace = queues;
+    this.#queuedAt = writeNumberOf(version);
+    if (waitMs !== null && waitMs > 0) this.#setTimer(waitMs);
+  }
+
+  #setTimer(ms: number): void {
+    this.#cancelTimer = this.#owner.clock.after(Math.min(ms, TIMER_MS_MAX), () =>
+      ms > TIMER_MS_MAX ? this.#setTimer(ms - TIMER_MS_MAX) : this.end(TIMED_OUT),
+    );
+  }
+
+  /** Returns whether the view has woken the client. */
+  observe({ writeNumber, createVersion }: LockView, standing: Standing): boolean {
+    // An older view may still show a grant that the lease has released since.
+    if (this.#state !== 'queued' || standing === 'queued' || writeNumber < this.#queuedAt) return false;
+    const isSameLock = createVersion !== null && createVersion <= this.#queuedAt;
+    if (typeof standing === 'number') this.#reply(standing, false);
+    else if (standing === 'absent' && isSameLock) this.#reply(null, false);
+    else this.#write(queuedLock(this.call.args));
+    return true;
+  }
+
+  /** After `gone` and `lost` the lease keeps its place, so that its client can continue on another node. */
+  end(ending: Ending): void {
+    if (this.#state === 'done') return;
+    this.#ending ??= ending;
+    if (this.#state === 'writing') return;
+    if (ending.kind === 'gone') this.#done(false);
+    else if (ending.kind === 'lost') {
+      if (this.client.lost === undefined) replyUnknown(this.client);
+      else this.client.lost();
+      this.#done(false);
+    } else if (this.#keepsPlace) this.#reply(null, false);
+    else this.#write(leavingLock(this.call.args));
+  }
+
+  #reply(result: number | string | null, ran: boolean): void {
+    const { reply } = this.client;
+    if (typeof result === 'number') reply.integer(result);
+    else if (result !== null) reply.error(result);
+    else if (this.#ending?.kind === 'error') reply.error(this.#ending.text);
+    else reply.bulk(null);
+    this.#done(ran);
+  }
+
+  #done(ran: boolean): void {
+    this.#state = 'done';
+    this.#cancelTimer?.();
+    this.#owner.remove(this, ran);
+    this.client.settled(1);
+  }
+
+  // --- Writes ----------------------------------------------------------------------------------------------
+
+  /** The write goes to whichever node leads the lock's shard by now. */
+  #write(args: readonly string[]): void {
+    const { database, call } = this;
+    const { command } = call;
+    const request: Request = {
+      kind: 'command',
+      client: this,
+      database,
+      command,
+      args,
+      once: null,
+      waits: this,
+    };
+    this.#state = 'writing';
+    this.#submit(this.#owner.router.route([request], true, PROXY_MODE), request);
+  }
+
+  #submit(route: Route, request: Request): void {
+    this.#route = route;
+    this.#result = undefined;
+    this.#owner.router.submit(route, request, PROXY_MODE);
+  }
+
+  get reply(): ReplyWriter {
+    return {
+      ...noReply,
+      unread: false,
+      integer: (token) => void (this.#result = Number(token)),
+      bulk: () => void (this.#result = null),
+      error: (text) => void (this.#result = NOT_RUN.test(text) ? undefined : text),
+    };
+  }
+
+  starts(): boolean {
+    return true;
+  }
+
+  nothingYet(_wait: unknown, [seen]: readonly Watch[]): void {
+    if (seen !== undefined) this.#queuedAt = writeNumberOf(seen.version);
+    this.#state = 'queued';
+    if (this.#ending === null) this.#owner.look(this.key, this.database);
+    else this.end(this.#ending);
+  }
+
+  refused(request: Request): void {
+    if (!isRemote(this.#route)) this.#result = request;
+  }
+
+  unknown(): void {}
+
+  settled(): void {
+    const result = this.#result;
+    if (result === undefined) {
+      replyUnknown(this.client);
+      this.#done(true);
+    } else if (typeof result === 'object' && result !== null)
+      this.#submit(this.#owner.router.fallback, result);
+    else this.#reply(result, true);
+  }
+}

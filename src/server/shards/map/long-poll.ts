@@ -1,0 +1,152 @@
+/**
+ * Serves the long polls of nodes in other shards. A response carries this node's view of its own shard and
+ * the pub/sub messages published in it, and is sent as soon as either has changed.
+ *
+ * Messages are numbered by log index, so a poller can resume at any node without losing or reordering any.
+ */
+import { heapBytes } from '../../../memory/heap.ts';
+import { fnv1a } from '../../../store/base/fnv.ts';
+import { FIRST_MAP } from '../../../store/slots/state.ts';
+import type { ClientAddress } from '../../../transport/identity.ts';
+import { hostOf } from '../../addresses.ts';
+import { Signal, type ShardNode } from '../node.ts';
+import type { Message, PollResult, RpcRequest, ShardView } from '../rpc.ts';
+
+/** Long-poll timeout. When it expires, the node responds even if nothing has changed. */
+export const LONG_POLL_MS = 1000;
+const RETENTION_MS = 30_000;
+const RETAINED_BYTES_MAX = Math.min(32 * 2 ** 20, heapBytes() / 32);
+const MESSAGE_OVERHEAD_BYTES = 128;
+
+interface RetainedMessage {
+  readonly index: number;
+  readonly at: number;
+  readonly message: Message;
+}
+
+export function viewOf({ engine, settings, store: { shard, format } }: ShardNode): ShardView {
+  const { term, leader, members } = engine.status();
+  return {
+    name: shard.name,
+    term,
+    leader,
+    members: members.map(({ id, url, client, connected }) => ({
+      id,
+      url,
+      client: client && reachableAt(client, url),
+      connected,
+    })),
+    settings: settings?.() ?? [],
+    map: shard.state?.map ?? FIRST_MAP,
+    commonVersion: shard.state?.commonVersion ?? 0,
+    clusterVersion: format,
+  };
+}
+
+/** Replaces a wildcard listen address with the host of the node's URL. */
+function reachableAt(client: ClientAddress, url: string): ClientAddress {
+  return client.host === '0.0.0.0' || client.host === '::' ? { ...client, host: hostOf(url) } : client;
+}
+
+export class PollResponder {
+  readonly #node: ShardNode;
+  readonly #changed: Signal;
+  #stamp = 0;
+  #retained: RetainedMessage[] = [];
+  #first = 0;
+  #bytes = 0;
+  /** All messages after this log index are retained. */
+  #floor: number;
+
+  constructor(node: ShardNode) {
+    const { store, engine, clock } = node;
+    this.#node = node;
+    this.#changed = new Signal(clock);
+    this.#floor = store.appliedIndex;
+    engine.events.watch({
+      message: (channel, message, sharded) => this.#retain([channel, message, sharded]),
+      shardChanged: () => this.#hasReleased || this.#changed.notify(),
+      metaChanged: () => this.#changed.notify(),
+      restored: () => (this.#floor = store.appliedIndex),
+    });
+  }
+
+  /** Call periodically: no event signals a change of the leader or the membership. */
+  poll(): void {
+    if (this.#changed.isAwaited && !this.#hasReleased && stampOf(viewOf(this.#node)) !== this.#stamp)
+      this.#changed.notify();
+    this.#dropOld();
+  }
+
+  async respond({ stamp, after, sharded }: RpcRequest<'news'>): Promise<PollResult> {
+    const { store, clock } = this.#node;
+    for (
+      const until = clock.monotonic() + LONG_POLL_MS;
+      ;
+      await this.#changed.next(until - clock.monotonic())
+    ) {
+      const view = viewOf(this.#node);
+      this.#stamp = stampOf(view);
+      const messages = after === null ? [] : this.#messagesAfter(after, sharded);
+      const isNew = this.#stamp !== stamp || after === null || messages?.length !== 0;
+      if (isNew || clock.monotonic() + 1 >= until)
+        return {
+          view: this.#stamp === stamp ? null : view,
+          stamp: this.#stamp,
+          index: store.appliedIndex,
+          messages,
+        };
+    }
+  }
+
+  /**
+   * Whether this shard is in a cutover and has stopped serving the migrating slots. Pollers are not woken for
+   * that: responding to all of them would delay the cutover, and the target notifies them right afterwards.
+   * If the cutover is stuck, they find out within {@link LONG_POLL_MS}.
+   */
+  get #hasReleased(): boolean {
+    return (this.#node.store.shard.state?.departure?.epoch ?? 0) !== 0;
+  }
+
+  #messagesAfter(after: number, sharded: boolean): Message[] | null {
+    if (after < this.#floor) return null;
+    const from = Math.max(this.#first, this.#retained.findLastIndex(({ index }) => index <= after) + 1);
+    return this.#retained.slice(from).flatMap(({ message }) => (sharded || !message[2] ? [message] : []));
+  }
+
+  /**
+   * Retains a published message, while its log entry is being applied. Returns the number of subscribers
+   * reached, which is always 0.
+   */
+  #retain(message: Message): number {
+    const { store, clock } = this.#node;
+    const index = store.appliedIndex + 1;
+    if (!store.shard.hasOthers) this.#floor = index;
+    else {
+      this.#dropOld();
+      this.#retained.push({ index, at: clock.monotonic(), message });
+      this.#bytes += bytesOf(message);
+      this.#changed.notify();
+    }
+    return 0;
+  }
+
+  #dropOld(): void {
+    const since = this.#node.clock.monotonic() - RETENTION_MS;
+    for (let kept; (kept = this.#retained[this.#first]) !== undefined; this.#first++) {
+      if (kept.at > since && this.#bytes <= RETAINED_BYTES_MAX) break;
+      this.#floor = Math.max(this.#floor, kept.index);
+      this.#bytes -= bytesOf(kept.message);
+    }
+    if (2 * this.#first > this.#retained.length)
+      [this.#retained, this.#first] = [this.#retained.slice(this.#first), 0];
+  }
+}
+
+function stampOf(view: ShardView): number {
+  return fnv1a(JSON.stringify(view));
+}
+
+function bytesOf([channel, message]: Message): number {
+  return channel.length + message.length + MESSAGE_OVERHEAD_BYTES;
+}

@@ -1,0 +1,126 @@
+/**
+ * Keeps the other shards' copies of the lease table up to date: see `store/slots/lease-copies.ts`. The leader
+ * of each shard long-polls the first shard, and commits the updates to its own log.
+ */
+import { FORMAT_OF } from '../../../store/entry-format.ts';
+import {
+  hasReached,
+  type LeaseMark,
+  type LeaseUpdate,
+  markOf,
+  readLeaseUpdate,
+} from '../../../store/slots/lease-copies.ts';
+import { mayBeStale } from '../../engine/gate.ts';
+import { LONG_POLL_MS } from '../map/long-poll.ts';
+import { change, orNull, readIndexRound, ShardError, type ShardNode, Signal, sleep } from '../node.ts';
+import type { Outages } from '../map/outages.ts';
+import type { RemoteShards } from '../map/remote-shards.ts';
+import type { RpcRequest } from '../rpc.ts';
+import type { SlotOwners } from './slot-owners.ts';
+
+/** Timeout of each step in waiting for the other shards. A slower shard catches up later. */
+const STEP_MS_MAX = 1000;
+const RETRY_MS = 50;
+
+export class LeaseSync {
+  readonly #node: ShardNode;
+  readonly #remoteShards: RemoteShards;
+  readonly #outages: Outages;
+  readonly #owners: SlotOwners;
+  readonly #changed: Signal;
+  #isFollowing = false;
+  #stopped = false;
+  /** The wait for all shards that is in progress, and the one that new callers share. */
+  #round: Promise<void> = Promise.resolve();
+  #nextRound: Promise<void> | null = null;
+
+  constructor(node: ShardNode, remoteShards: RemoteShards, outages: Outages, owners: SlotOwners) {
+    this.#node = node;
+    this.#remoteShards = remoteShards;
+    this.#outages = outages;
+    this.#owners = owners;
+    this.#changed = new Signal(node.clock);
+    const notify = (): void => this.#changed.notify();
+    node.engine.events.watch({ leasesAdded: notify, leaseEnded: notify, restored: notify });
+  }
+
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  /** Starts to poll the first shard if this node should. Call periodically. */
+  check(): void {
+    if (!this.#isFollowing && this.#shouldFollow) this.#follow().catch(this.#node.onFatal);
+  }
+
+  get #shouldFollow(): boolean {
+    const { engine, store, clusterId } = this.#node;
+    const { shard } = store;
+    if (this.#stopped || !engine.leading || shard.isFirst || shard.state?.isRetired === true) return false;
+    return store.format >= FORMAT_OF.leases && !mayBeStale(shard, clusterId);
+  }
+
+  async #follow(): Promise<void> {
+    this.#isFollowing = true;
+    while (this.#shouldFollow) if ((await orNull(this.#pull())) === null) await sleep(this.#node, RETRY_MS);
+    this.#isFollowing = false;
+  }
+
+  async #pull(): Promise<void> {
+    const rpc = { type: 'leases', from: this.#node.store.shard.leaseProgress } as const;
+    const { result } = await this.#remoteShards.ask(this.#owners.first, rpc, { ms: 2 * LONG_POLL_MS });
+    if (result !== null) await change(this.#node, { type: 'leases', update: result });
+  }
+
+  /** Serves the long poll of another shard. */
+  nextUpdate({ from }: RpcRequest<'leases'>): Promise<LeaseUpdate | null> {
+    const { store, clusterId } = this.#node;
+    return this.#until(LONG_POLL_MS, () => {
+      const { shard } = store;
+      if (!shard.hasOthers || !shard.isFirst || store.isEmptied || mayBeStale(shard, clusterId))
+        throw new ShardError('CLUSTERDOWN this node does not have the lease table', false);
+      return store.format < FORMAT_OF.leases ? null : readLeaseUpdate(store.databases, store.time, from);
+    });
+  }
+
+  /** Returns a mark that covers every acknowledged change. Runs in the first shard. */
+  async currentMark(): Promise<LeaseMark> {
+    await readIndexRound(this.#node);
+    return markOf(this.#node.store.databases);
+  }
+
+  /** Resolves when this shard has applied the changes up to the mark, or after a timeout. */
+  async awaitMark({ mark }: RpcRequest<'leaseSync'>): Promise<null> {
+    const { store } = this.#node;
+    if (store.format >= FORMAT_OF.leases)
+      await this.#until(STEP_MS_MAX, () => hasReached(store.shard.leaseProgress, mark) || null);
+    return null;
+  }
+
+  /** Resolves when the reachable shards have applied every change that was acknowledged before this call. */
+  awaitAllShards(): Promise<void> {
+    return (this.#nextRound ??= this.#round.then(() => {
+      this.#nextRound = null;
+      return (this.#round = this.#runRound());
+    }));
+  }
+
+  async #runRound(): Promise<void> {
+    const { first, namesWithSpares } = this.#owners;
+    const options = { ms: STEP_MS_MAX };
+    const response = await orNull(this.#remoteShards.ask(first, { type: 'leaseMark' }, options));
+    if (response === null) return;
+    const rpc = { type: 'leaseSync', mark: response.result } as const;
+    const reachable = namesWithSpares.filter((name) => name !== first && !this.#outages.isDown(name));
+    await Promise.all(reachable.map((name) => orNull(this.#remoteShards.ask(name, rpc, options))));
+  }
+
+  /** Calls `read` after each change of the leases until it returns a result, or `ms` have passed. */
+  async #until<Result>(ms: number, read: () => Result | null): Promise<Result | null> {
+    const { clock } = this.#node;
+    for (const until = clock.monotonic() + ms; ; await this.#changed.next(until - clock.monotonic())) {
+      const result = read();
+      if (result !== null || clock.monotonic() + 1 >= until) return result;
+    }
+  }
+}

@@ -1,0 +1,225 @@
+/**
+ * Sends requests to the leader of any shard, and retries them at the new owner if their slot has migrated.
+ */
+import { asNodeId } from '../../../raft/types.ts';
+import type { Watch } from '../../../store/command.ts';
+import type { ReplyEncoder } from '../../../store/encoding/encoded-reply.ts';
+import { FORMAT_OF } from '../../../store/entry-format.ts';
+import { callOf } from '../../../store/table.ts';
+import { type Client, isWrite, NODE_CLIENT, type Request } from '../../engine/request.ts';
+import { replyTooLong } from '../../errors.ts';
+import { Forwarder } from '../../routing/follower.ts';
+import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
+import { routeInternal, type ToLeader } from '../../routing/router.ts';
+import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
+import type { Channel } from '../../transactions/participants.ts';
+import { encode } from '../../transactions/split-replies.ts';
+import { BufferedReply, type ReplyBuffers } from './buffered-reply.ts';
+import type { RemoteShard, RemoteShards } from '../map/remote-shards.ts';
+import { ShardError, type ShardNode } from '../node.ts';
+import type { Outages } from '../map/outages.ts';
+import { sendShardRpc } from '../rpc.ts';
+import { Relay, type Relayed } from './relay.ts';
+import { type Scalars, scalarsOf } from './replies.ts';
+
+/** Bounds of the exponential backoff between retries. A change of the slot map ends the delay early. */
+const RETRY_MS_MIN = 2;
+const RETRY_MS_MAX = 100;
+
+export class ShardClient {
+  readonly #node: ShardNode;
+  readonly #remoteShards: RemoteShards;
+  readonly #outages: Outages;
+  readonly #forwarders = new WeakMap<RemoteShard, Forwarder>();
+  /** The forwarders of the `priority` channel. This node's own shard is represented by the node. */
+  readonly #priority = new WeakMap<RemoteShard | ShardNode, ToLeader>();
+  readonly #dedicated = new Set<ToLeader>();
+  readonly #buffers: ReplyBuffers = { latest: null };
+  #stopped = false;
+
+  constructor(node: ShardNode, remoteShards: RemoteShards, outages: Outages) {
+    this.#node = node;
+    this.#remoteShards = remoteShards;
+    this.#outages = outages;
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    for (const remoteShard of this.#remoteShards.all) this.#forwarders.get(remoteShard)?.stop();
+    for (const shard of [this.#node, ...this.#remoteShards.all]) this.#priority.get(shard)?.stop?.();
+    for (const forwarder of this.#dedicated) forwarder.stop?.();
+  }
+
+  /**
+   * Runs one client's requests in the shard that `shardOf` returns, which is the shard of the first request.
+   * Retries until at least one request gets a reply or is taken back. Otherwise no shard
+   * accepted them before the timeout, or before `shardOf` returned null. For `buffer`, see {@link Relay}.
+   */
+  async run(
+    requests: readonly Request[],
+    shardOf: () => string | null,
+    buffer: BufferedReply | null = null,
+  ): Promise<Relayed> {
+    const since = this.#node.clock.monotonic();
+    for (
+      let [ms, tried] = [RETRY_MS_MIN, requests];
+      ;
+      [ms, tried] = [Math.min(2 * ms, RETRY_MS_MAX), tried.slice(0, 1)]
+    ) {
+      const shard = shardOf();
+      if (shard === null) break;
+      const target = this.#targetOf(shard, tried.some(isWrite), 'shared');
+      const client = requests[0]?.client;
+      if (target !== null && client !== undefined) {
+        const { replied, left, isTakenBack } = await this.#relay(client, buffer, target).run(tried);
+        if (left < tried.length || isTakenBack)
+          return { replied, left: left + requests.length - tried.length, isTakenBack };
+      }
+      const next = shardOf();
+      if (next === null || this.#stopped || !this.#outages.allowsRetry(next, since)) break;
+      if (next === shard) await this.#remoteShards.changed.next(ms);
+    }
+    return { replied: 0, left: requests.length, isTakenBack: false };
+  }
+
+  #relay(client: Client, buffer: BufferedReply | null, target: ToLeader): Relay {
+    return new Relay(client, buffer, target, this.#node.engine.activity);
+  }
+
+  /**
+   * Runs one request. Resolves to its buffered reply, or to null if it was not run. With a `limit`, check
+   * afterwards whether it was exceeded.
+   */
+  async fetch(
+    request: Request,
+    shardOf: () => string,
+    limit?: GatheredReplies,
+  ): Promise<ReplyEncoder | null> {
+    const buffer = new BufferedReply(this.#buffers, limit);
+    const { left } = await this.run([request], shardOf, buffer);
+    const encoder = left === 0 ? buffer.encoder : null;
+    buffer.close();
+    return encoder;
+  }
+
+  /** Runs an internal command. Resolves to its reply or its error message, or to null if it was not run. */
+  async call(shard: string, args: readonly string[]): Promise<Scalars | string | null> {
+    const request: Request = { kind: 'command', client: NODE_CLIENT, ...callOf(args), once: null };
+    const kept = await this.fetch(request, () => shard);
+    return kept && scalarsOf(kept);
+  }
+
+  /**
+   * Sends a request once. Resolves to its encoded reply, or to null if it was not run. For `limit`, see
+   * {@link fetch}.
+   */
+  async send(
+    shard: string,
+    request: Request,
+    channel: Channel,
+    limit?: GatheredReplies,
+  ): Promise<Uint8Array | null> {
+    const target = this.#targetOf(shard, isWrite(request), channel);
+    if (target === null) return null;
+    if (channel === 'dedicated') this.#dedicated.add(target);
+    const buffer = new BufferedReply(this.#buffers, limit);
+    const { left } = await this.#relay(request.client, buffer, target).run([request]);
+    this.#dedicated.delete(target);
+    if (left > 0) return null;
+    const { encoder } = buffer;
+    buffer.close();
+    if (!encoder.overflowed) return encoder.view();
+    return encode((reply) => reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX)));
+  }
+
+  /** Fetches the versions of each group of keys, in one attempt. Resolves to null unless it gets them all. */
+  async versions(
+    shard: string,
+    groups: readonly { readonly database: number; readonly keys: readonly string[] }[],
+  ): Promise<(readonly Watch[])[] | null> {
+    if (groups.length === 0) return [];
+    const target = this.#targetOf(shard, false, 'shared');
+    if (target === null) return null;
+    const found: (readonly Watch[])[] = [];
+    const client = { ...NODE_CLIENT, watched: (watches: readonly Watch[]) => void found.push(watches) };
+    const requests = groups.map((group): Request => ({ kind: 'watch', client, ...group }));
+    await this.#relay(client, null, target).run(requests);
+    return found.length === groups.length ? found : null;
+  }
+
+  /**
+   * Waits before a retry at a shard that has not accepted a request. Resolves to false if it is time to give
+   * up. `since`: the time of the first failure.
+   */
+  async backOff(shard: string, since: number): Promise<boolean> {
+    if (this.#stopped || !this.#outages.allowsRetry(shard, since)) return false;
+    await this.pause(since);
+    return true;
+  }
+
+  /** Waits for about as long as has passed since `since`, within bounds, or until the slot map changes. */
+  pause(since: number): Promise<void> {
+    const ms = this.#node.clock.monotonic() - since;
+    return this.#remoteShards.changed.next(Math.min(Math.max(ms, RETRY_MS_MIN), RETRY_MS_MAX));
+  }
+
+  /** Returns null if the shard is down. */
+  #targetOf(name: string, writes: boolean, channel: Channel): ToLeader | null {
+    const { engine, router } = this.#node;
+    const remoteShard = this.#remoteShards.get(name);
+    if (this.#stopped || this.#outages.isDown(name)) return null;
+    if (remoteShard === undefined) {
+      const route = routeInternal(engine, writes);
+      if (route !== 'leader' || channel === 'shared')
+        return { submit: (request) => router.submit(route, request) };
+    } else if (channel === 'shared') return this.#forwarderOf(remoteShard);
+    const known = channel === 'priority' ? this.#priority.get(remoteShard ?? this.#node) : undefined;
+    if (known !== undefined) return known;
+    const created = remoteShard === undefined ? router.newForwarder() : this.#forwarderOf(remoteShard).fork();
+    if (channel === 'priority') this.#priority.set(remoteShard ?? this.#node, created);
+    return created;
+  }
+
+  /**
+   * Returns the forwarder to a remote shard. It uses URLs as node ids, and the version of the common tables
+   * as the applied index.
+   */
+  #forwarderOf(remoteShard: RemoteShard): Forwarder {
+    const known = this.#forwarders.get(remoteShard);
+    if (known !== undefined) return known;
+    const node = this.#node;
+    const { name, clusterId } = remoteShard.record;
+    const forwarder = new Forwarder({
+      self: asNodeId('this node'),
+      clock: node.clock,
+      engine: {
+        leading: false,
+        successor: null,
+        submit() {},
+        leaderAddress: () => {
+          const url = this.#remoteShards.leaderOf(name)?.url;
+          // Reporting no leader makes the forwarder stop waiting for a reply.
+          return url === undefined || this.#outages.isDownPastTimeout(name) ? null : { id: asNodeId(url) };
+        },
+        store: {
+          get format() {
+            // The shards are finalized one by one. Every release that has shards decodes format 8.
+            const known = Math.max(FORMAT_OF.crossShardTransactions, remoteShard.view?.clusterVersion ?? 0);
+            return Math.min(node.store.format, known);
+          },
+          get appliedIndex() {
+            return node.store.shard.state?.commonVersion ?? 0;
+          },
+        },
+      },
+      ask: async (url, bytes, signal) => {
+        // Fail fast: at an unresponsive shard, these requests would wait a full timeout after the previous
+        // ones.
+        if (remoteShard.problem !== null) throw new ShardError(`CLUSTERDOWN ${remoteShard.problem}`, false);
+        return (await sendShardRpc(node, { url, clusterId }, { type: 'forward' }, { bytes, signal })).bytes;
+      },
+    });
+    this.#forwarders.set(remoteShard, forwarder);
+    return forwarder;
+  }
+}
