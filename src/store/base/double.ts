@@ -60,8 +60,9 @@ export function doubleText(value: number): string {
  * digits that round-trip. It switches to exponent notation at different thresholds than JavaScript.
  */
 export function shortestText(value: number): string {
-  if (Number.isSafeInteger(value)) return String(value);
-  if (Number.isInteger(value) && Math.abs(value) <= 2 ** 62) return String(BigInt(value));
+  const size = Math.abs(value);
+  if (Number.isSafeInteger(value) || (size >= 1e-3 && size < 1e4)) return String(value);
+  if (Number.isInteger(value) && size <= 2 ** 62) return String(BigInt(value));
   const scientific = value.toExponential();
   const [mantissa = '', power = ''] = scientific.split('e');
   const digits = mantissa.replaceAll(/\D/g, '');

@@ -4,11 +4,13 @@
  * doubles. Estimates are used only if they differ clearly, so every result agrees with {@link
  * distanceBetween}.
  */
+import { meter } from '../base/meter.ts';
 import { roughCosine, roughSine } from '../base/trigonometry.ts';
 import { distanceBetween, EARTH_RADIUS, isOnMap, type Place, radians } from './geohash.ts';
 
 /** Factor by which two estimates must differ to decide a comparison. Their relative error is below 10^-13. */
 const CLEARLY = 1 + 1e-9;
+const EXACT_STEPS = 5000;
 
 export class Distance {
   /** The estimated haversine of the distance, or NaN if it cannot be estimated reliably. */
@@ -24,7 +26,10 @@ export class Distance {
   }
 
   get metres(): number {
-    return (this.#metres ??= distanceBetween(this.#one, this.#other));
+    if (this.#metres !== null) return this.#metres;
+    // Not a charge: how many distances a sort needs exactly depends on the version of V8.
+    meter.progress(EXACT_STEPS);
+    return (this.#metres = distanceBetween(this.#one, this.#other));
   }
 
   /**
@@ -34,8 +39,15 @@ export class Distance {
   compare(other: Length): number {
     if (this.haversine > other.haversine * CLEARLY) return 1;
     if (other.haversine > this.haversine * CLEARLY) return -1;
+    // Many members may be at one place, such as the customers in a building.
+    const isTie = this.haversine === other.haversine && #one in other && this.#one === other.#one;
+    if (isTie && isSamePlace(this.#other, other.#other)) return 0;
     return this.metres - other.metres;
   }
+}
+
+function isSamePlace(one: Place, other: Place): boolean {
+  return one.longitude === other.longitude && one.latitude === other.latitude;
 }
 
 export type Length = Pick<Distance, 'metres' | 'haversine'>;
