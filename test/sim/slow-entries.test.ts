@@ -30,7 +30,7 @@ test.each([
   ['during which no message can be sent', true, false],
 ])('a slow entry %s causes no election', (_, isExpected, sendsWhileBusy) => {
   for (const seed of SEEDS)
-    for (const ms of [0.3, 1.5, 4, 12].map((elections) => elections * electionMs)) {
+    for (const ms of [0.3, 1.5, 4, 12, 20].map((elections) => elections * electionMs)) {
       const { cluster, leader, term } = started(seed, seed % 2 === 0 ? 3 : 5);
       for (const host of cluster.hosts) host.sendsWhileBusy = sendsWhileBusy;
       cluster.propose(leader, 0, { ms, isExpected });
@@ -56,9 +56,9 @@ test('a follower that does not run the slow entry wins no votes', () => {
   for (const seed of SEEDS) {
     const { cluster, leader, term } = started(seed);
     const [first, second] = cluster.hosts.filter((host) => host !== leader) as [Host, Host];
-    cluster.runSlowly(leader, 9 * electionMs);
-    cluster.runSlowly(first, 5 * electionMs);
-    cluster.run(20 * electionMs);
+    cluster.runSlowly(leader, (BUSY_ELECTIONS_MAX + 8) * electionMs);
+    cluster.runSlowly(first, (BUSY_ELECTIONS_MAX + 4) * electionMs);
+    cluster.run(40 * electionMs);
     expect([terms(cluster), second.node!.leader]).toEqual([[term], leader.id]);
   }
 });
@@ -80,7 +80,7 @@ test('a leader that is busy alone with a read keeps its followers for a while', 
   for (const seed of SEEDS) {
     const { cluster, leader, term } = started(seed);
     cluster.runSlowly(leader, (BUSY_ELECTIONS_MAX + 0.7) * electionMs, false);
-    cluster.run(10 * electionMs);
+    cluster.run((BUSY_ELECTIONS_MAX + 10) * electionMs);
     expect([terms(cluster), leader.leads]).toEqual([[term], true]);
   }
 });
