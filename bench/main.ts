@@ -9,7 +9,6 @@ import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { CLI } from './processes.ts';
-import { chartOf } from './report/chart.ts';
 import { markdownOf } from './report/markdown.ts';
 import type { Report } from './results.ts';
 import { runWorkloads, type Started, startSystems } from './suites/commands.ts';
@@ -80,9 +79,7 @@ for (let round = 1; round <= report.rounds; round += 1) {
   // Save after each round, so that an interrupted run keeps its completed rounds.
   save({ ...report, rounds: round });
 }
-console.error(
-  `bench.md, bench.json and bench.svg are in ${options.out}, after ${Math.round(process.uptime())} s\n`,
-);
+console.error(`bench.md and bench.json are in ${options.out}, after ${Math.round(process.uptime())} s\n`);
 console.log(options.json ? JSON.stringify(report, null, 2) : markdownOf(report));
 
 function parsedOptions(): ReturnType<typeof parseArgs<{ options: typeof OPTIONS }>>['values'] {
@@ -96,7 +93,6 @@ function parsedOptions(): ReturnType<typeof parseArgs<{ options: typeof OPTIONS 
 function save(soFar: Report): void {
   writeFileSync(join(options.out, 'bench.json'), `${JSON.stringify(soFar, null, 2)}\n`);
   writeFileSync(join(options.out, 'bench.md'), `${markdownOf(soFar)}\n`);
-  writeFileSync(join(options.out, 'bench.svg'), chartOf(soFar));
 }
 
 function fail(message: string): never {

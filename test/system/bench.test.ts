@@ -14,7 +14,7 @@ import { folder } from '../support/resources.ts';
 const ROOT = join(import.meta.dirname, '../..');
 
 test.runIf(hasTool('redis-server'))(
-  'the benchmark runs every operation, and reports as text, JSON and SVG',
+  'the benchmark runs every operation, and reports as text and JSON',
   async () => {
     const out = folder();
     const tiny =
@@ -34,6 +34,5 @@ test.runIf(hasTool('redis-server'))(
     expect(printed).toMatch(/first page ms +\| – +\| \d/);
     expect(printed).toMatch(/restart ÷ Redis +\| \d/);
     if (process.platform === 'linux') expect(printed).toMatch(/CPU, one node ÷ Redis[^|]+\| \d/);
-    expect(readFileSync(join(out, 'bench.svg'), 'utf8')).toContain('SET c=50 P=16: ops/s');
   },
 );

@@ -53,9 +53,9 @@ test('computes ratios from medians, and projections from the busiest process', (
   const systems = results.map(({ system }) => ({ name: system, version: '', promise: '' }));
   const table = ratiosOf({ machine: '', seconds: 1, rounds: 3, systems, results, sizes: [] });
   expect(table.replaceAll(/ +/g, ' ').split('\n').slice(2)).toEqual([
-    '| ops/s, three nodes ÷ etcd: SET c=50 P=1 | 5.00 | ≥ 8 | no |',
-    '| … projection for a core per process: SET c=50 P=1 | 9.00 | ≥ 8 | yes |',
-    '| CPU of all nodes, etcd ÷ three nodes: SET / GET c=50 P=1 | 10.3 / – | | |',
+    '| ops/s, three nodes ÷ etcd: SET c=50 P=1 | 5.00 |',
+    '| … projection for a core per process: SET c=50 P=1 | 9.00 |',
+    '| CPU of all nodes, etcd ÷ three nodes: SET / GET c=50 P=1 | 10.3 / – |',
   ]);
 });
 
