@@ -220,7 +220,7 @@ function linked(text: string, exported: Exports): string {
 if (import.meta.main) {
   const api = new API({ cwd: ROOT });
   try {
-    for (const page of PAGES) writeOrCheck(`reference/${page.name}`, textOf(api, page));
+    for (const page of PAGES) writeOrCheck(`docs/reference/${page.name}`, textOf(api, page));
   } finally {
     api.close();
   }

@@ -174,4 +174,4 @@ All remaining parameters of Redis and Valkey are rejected:
 ${refused.join('')}`;
 }
 
-if (import.meta.main) writeOrCheck('reference/commands.md', commandDocs());
+if (import.meta.main) writeOrCheck('docs/reference/commands.md', commandDocs());

@@ -166,4 +166,4 @@ function row(setting: Setting<unknown>): string {
   return `| \`${flag}\` | \`${variableOf(setting)}\` | ${fallback} | ${setting.description} |\n`;
 }
 
-if (import.meta.main) writeOrCheck('reference/configuration.md', configurationDocs());
+if (import.meta.main) writeOrCheck('docs/reference/configuration.md', configurationDocs());

@@ -17,4 +17,4 @@ const rows = METRICS.map(
   ({ name, type, labels = [], help }) => `| \`${name}\` | ${type} | ${labels.join(', ')} | ${help} |\n`,
 );
 
-writeOrCheck('reference/metrics.md', HEAD + rows.join(''));
+writeOrCheck('docs/reference/metrics.md', HEAD + rows.join(''));

@@ -29,7 +29,7 @@ const FAR = '4102444800000';
 
 class Target {
   readonly machine = new StateMachine();
-  version = FORMAT_OF.databases;
+  version: number = FORMAT_OF.databases;
 
   /** Returns the reply as a flat list of strings. An error reply is thrown. */
   run(line: string | readonly string[], database = 0): string[] {

@@ -1,7 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { meter } from './base/meter.ts';
 import { allowanceFor, REQUEST_BYTES_MIN } from './budget.ts';
-import { directCommands } from './commands/direct.ts';
 import { BatchEncoder } from './encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF } from './entry-format.ts';
 import { dataCommands } from './table.ts';
@@ -179,10 +178,6 @@ describe('the setting script-step-limit', () => {
     const reply = new Harness(FORMAT_OF.shards).run('CONFIG', 'SET', 'script-step-limit', '1000000');
     expect(messageOf(reply)).toMatch(/^ERR Unknown option/);
   });
-});
-
-test('the list directCommands contains only known commands', () => {
-  expect([...directCommands.keys()].filter((name) => !dataCommands.has(name))).toEqual([]);
 });
 
 test('the beforeLarge hook is called a few times for a large result, not at each step of building it', () => {

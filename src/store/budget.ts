@@ -182,7 +182,7 @@ export class WriteBudget {
 
   /**
    * Starts a request. The caller opens the undo log, unless the command can run without one (see
-   * `commands/direct.ts`).
+   * `DataCommand.direct`).
    */
   begin(allowance: Allowance, { bytes }: Databases, stepsMax: number): void {
     this.#steps = 0;

@@ -7,7 +7,6 @@ import { CommandRejection } from './errors.ts';
 import { type KeyReference, forEachKey, type KeySpec } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { ReplyWriter } from './reply.ts';
-import type { Directness } from './commands/direct.ts';
 
 /** No command or subcommand has a longer name, so a longer name is unknown. */
 export const NAME_MAX = 64;
@@ -51,6 +50,15 @@ export interface CommandSpec {
    * end), and the distance between keys.
    */
   readonly keys: { readonly first: number; readonly last: number; readonly step: number };
+  /**
+   * What the command uses besides the keys that it names.
+   * - `allKeys`: the whole keyspace. A proxy runs it in all shards, which a transaction or script can't.
+   * - `databases`: it exchanges whole databases, which is impossible with several shards.
+   * - `cursor`: the slots that its cursor names. The cursor is where cluster clients expect a key.
+   * - `unnamedKeys`: it may read any key of the shard that runs it.
+   * - `everyShard`: a table of which every shard has its own copy.
+   */
+  readonly scope?: 'allKeys' | 'databases' | 'cursor' | 'unnamedKeys' | 'everyShard';
   /** Where all keys are, and how each is used. */
   readonly keySpecs: readonly KeySpec[];
   /**
@@ -145,8 +153,17 @@ export interface DataCommand extends CommandSpec {
    * memory is full. The arguments may be malformed.
    */
   readonly addsNothing?: (args: readonly string[], keyspace: Keyspace) => boolean;
-  /** Whether the command needs no undo log when it runs alone: see `commands/direct.ts`. */
-  readonly direct?: Directness | undefined;
+  /**
+   * Lets the command run without an undo log and a reply buffer when it is sent alone. That is only an
+   * optimisation, so omitting it is always safe. The value says why the command needs neither:
+   * - `bounded`: its memory use and reply are proportional to the arguments, apart from one returned element.
+   * - `boundedWithoutCount`: the same, but only if no argument follows the key.
+   * - `checked`: it charges the meter for all memory before its first change and before it replies.
+   *
+   * Such a write can't be rolled back, so it has no step limit unless {@link isUnbounded} says otherwise. If
+   * a full node accepts it, it must never make the data grow. SMOVE can, from a packed set to a large one.
+   */
+  readonly direct?: 'bounded' | 'boundedWithoutCount' | 'checked' | undefined;
   /**
    * Whether this call of a `direct` command can take far longer than one pass over its value and arguments.
    * It then runs with the undo log, so that the step limit can stop it. The arguments may be malformed.

@@ -5,8 +5,8 @@
  *
  * For each guard, prints the first seed that detects its removal, and the violated invariant. If N seeds
  * detect nothing, the simulator's golden scripts are tried, each of which provokes one risky situation on
- * purpose. The rules in `slow-entries.ts` have one test each instead. Exit code 1: the removal of a guard was not
- * detected, or the seed, script or test that detected it also fails with the guard in place.
+ * purpose. The rules in `slow-entries.ts` have one test each instead. Exit code 1: the removal of a guard was
+ * not detected, or the seed, script or test that detected it also fails with the guard in place.
  */
 import { spawn } from 'node:child_process';
 import { availableParallelism } from 'node:os';

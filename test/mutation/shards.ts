@@ -279,8 +279,8 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-flush-everywhere',
     fault: 'FLUSHALL at a proxy empties only one shard',
     file: 'server/shards/proxy/fan-out.ts',
-    find: '(isWhole && coversAllKeys(command))',
-    replace: '(isWhole && !write && coversAllKeys(command))',
+    find: "(isWhole && scope === 'allKeys')",
+    replace: "(isWhole && !write && scope === 'allKeys')",
   },
   {
     name: 'shard-read-order',

@@ -46,6 +46,11 @@ export function deleteOperation(key: string): Put {
   return { key, value: null, ttl: undefined, plain: false };
 }
 
+/** Whether a command uses nothing but the keys among its arguments. */
+export function namesAllKeys({ name, runsScripts, readsPatterns, scope }: Call['command']): boolean {
+  return runsScripts !== true && readsPatterns !== true && scope === undefined && !name.startsWith('kvorum.');
+}
+
 /**
  * Returns the call with the prefix prepended to its keys. Rejects commands that may access undeclared keys.
  */
@@ -53,7 +58,7 @@ export function keyedCall(prefix: string, given: readonly Argument[]): Call {
   const args = toArguments(given);
   const { command } = callOf(args);
   const positions = new Set(keyReferences(command, args).map(({ position }) => position));
-  if (positions.size === 0 || command.runsScripts === true || /^(?:sort|kvorum\.)/.test(command.name))
+  if (positions.size === 0 || !namesAllKeys(command))
     throw new StoreError(
       'INVALID_ARGUMENT',
       `${command.name}: batches, transactions and views take only commands that name all their keys; use store.execute()`,

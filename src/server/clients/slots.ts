@@ -48,7 +48,7 @@ export function commandRejection(
   const { open } = connection.transaction;
   // A transaction is counted once, at EXEC, unless one of its commands is rejected.
   if (shards === null || (open && !shards.isStrict)) return null;
-  if (command.name === 'swapdb' && !open)
+  if (command.scope === 'databases' && !open)
     shards.crossSlot.countUnsupported(command.name, 'swap', connection, engine.now());
   const slots = finder.reset().addCall(command, args);
   if (slots.slot !== SEVERAL_SLOTS) return null;

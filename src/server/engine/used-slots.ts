@@ -2,7 +2,7 @@
 import type { Call } from '../../store/command.ts';
 import { FOR_USER } from '../../store/commands/on-behalf.ts';
 import { deleteListedCommand, listedKeysOf } from '../../store/commands/prefix-deletion.ts';
-import { coversAllKeys } from '../../store/slots/all-keys.ts';
+import { releasesSlots } from '../../store/commands/shards.ts';
 import { SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
 import { ALL_SLOTS, joined, type Ranges } from '../../store/slots/ranges.ts';
 import type { Shard } from '../../store/slots/shard.ts';
@@ -19,18 +19,6 @@ export interface UsedSlots {
    */
   readonly access: 'scan' | 'read' | 'exclusive';
 }
-
-/** Besides those of `coversAllKeys`. */
-const OVER_ALL_KEYS: ReadonlySet<string> = new Set([
-  'cluster|countkeysinslot',
-  'cluster|getkeysinslot',
-  'cluster|slot-stats',
-  'clusterscan',
-  'kvorum.lease|keys',
-  'swapdb',
-]);
-
-const RELEASE = '{"type":"release"';
 
 /** Lists the slot of every key. A SORT pattern that may match any slot is listed as `SEVERAL_SLOTS`. */
 export class SlotList extends SlotFinder {
@@ -55,9 +43,9 @@ export function slotsUsedBy(request: Request, shard: Shard): UsedSlots | null {
     else if (command.name !== 'spublish') list.addCall(command, args);
     const isScript = runsScript(command, args);
     hasScript ||= isScript;
+    isOverAll ||= command.scope !== undefined && command.scope !== 'everyShard';
     // A script that declares no key may access any slot.
-    isOverAll ||=
-      coversAllKeys(command) || OVER_ALL_KEYS.has(command.name) || (isScript && slots.length === before);
+    isOverAll ||= isScript && slots.length === before;
   }
   const [first] = slots;
   const isRead = !hasScript && !isWrite(request);
@@ -71,9 +59,7 @@ export function slotsUsedBy(request: Request, shard: Shard): UsedSlots | null {
 
 /** Whether the request gives up the slots of a migration. */
 export function isRelease(request: Request): boolean {
-  if (request.kind !== 'command') return false;
-  const { command, args } = request;
-  return command.name === 'kvorum.shard' && args[1]?.startsWith(RELEASE) === true;
+  return request.kind === 'command' && releasesSlots(request);
 }
 
 function runsScript({ name, runsScripts }: Call['command'], args: Call['args']): boolean {

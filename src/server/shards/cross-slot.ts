@@ -135,7 +135,7 @@ export class CrossSlotCounts {
    * treats the cluster as a single server.
    */
   inspect(request: Request, sender: Sender, isProxied: boolean, clock: { now(): number }): void {
-    if (request.kind === 'command' && request.command.name === 'swapdb')
+    if (request.kind === 'command' && request.command.scope === 'databases')
       this.countUnsupported('swapdb', 'swap', sender, clock.now());
     if (request.kind !== 'transaction') return;
     for (const call of request.calls) {

@@ -152,7 +152,7 @@ function partsOf(calls: readonly PlacedCall[], keylessSlot: number): Part[] {
     if (command === elseCommand || command === rollbackCommand || command === selectedCommand)
       return { call, branch: 'both', pieces: [], combine: () => OK };
     // As in a transaction of one shard, only this call fails.
-    if (command.name === 'swapdb') return { call, branch, pieces: [], combine: () => NO_SWAP };
+    if (command.scope === 'databases') return { call, branch, pieces: [], combine: () => NO_SWAP };
     const slot = slotOf(call);
     const division =
       slot === SEVERAL_SLOTS ? split(call) : whole({ ...call, slot: slot === NO_SLOT ? keylessSlot : slot });

@@ -374,6 +374,7 @@ const runBitOp: Run = (context, args, reply) => {
 export const bitmapCommands: readonly DataCommand[] = commandsOf('bitmap', [
   {
     name: 'setbit',
+    direct: 'checked',
     estimate: growsTo(2, 1 / 512),
     arity: 4,
     flags: ['write', 'denyoom'],

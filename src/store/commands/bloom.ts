@@ -333,6 +333,7 @@ export const bloomCommands: readonly DataCommand[] = commandsOf('bf', [
   {
     ...writing,
     name: 'bf.add',
+    direct: 'checked',
     arity: 3,
     keyUse: 'RW insert',
     usage: '<key> <item>',

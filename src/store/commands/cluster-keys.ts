@@ -33,6 +33,7 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
   {
     ...shared,
     name: 'cluster|countkeysinslot',
+    scope: 'unnamedKeys',
     usage: '<slot>',
     arity: 3,
     summary: 'Returns the number of keys in a slot.',
@@ -46,6 +47,7 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
   {
     ...shared,
     name: 'cluster|getkeysinslot',
+    scope: 'unnamedKeys',
     usage: '<slot> <count>',
     arity: 4,
     summary: 'Returns keys in a slot, up to the given number.',
@@ -59,6 +61,7 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
   {
     ...shared,
     name: 'cluster|slot-stats',
+    scope: 'unnamedKeys',
     usage: '(SLOTSRANGE <start-slot> <end-slot>|ORDERBY <metric> [LIMIT <limit>] [ASC|DESC])',
     arity: -4,
     summary:
@@ -72,6 +75,7 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
 export const clusterScanCommands: readonly DataCommand[] = commandsOf('cluster', [
   {
     name: 'clusterscan',
+    scope: 'cursor',
     estimate: withPattern(2, times(5, someKeys)),
     arity: -2,
     flags: ['readonly'],

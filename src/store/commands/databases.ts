@@ -71,6 +71,7 @@ const rows: readonly DataCommand[] = [
     {
       ...shared,
       name: 'swapdb',
+      scope: 'databases',
       keys: NO_KEYS,
       categories: ['keyspace', 'write', 'fast', 'dangerous'],
       usage: '<index1> <index2>',

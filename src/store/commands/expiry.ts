@@ -99,6 +99,7 @@ function runTtl(unit: TimeUnit): Run {
 function expire(name: string, unit: TimeUnit, since: string, summary: string): DataRow {
   return {
     name,
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'fast'],
     keyUse: 'RW update',
@@ -136,6 +137,7 @@ export const expiryCommands: readonly DataCommand[] = commandsOf('generic', [
   ),
   {
     name: 'persist',
+    direct: 'bounded',
     arity: 2,
     flags: ['write', 'fast'],
     keyUse: 'RW update',

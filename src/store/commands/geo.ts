@@ -121,6 +121,7 @@ const runDistance: Run = (context, args, reply) => {
 export const geoCommands: readonly DataCommand[] = commandsOf('geo', [
   {
     name: 'geoadd',
+    direct: 'bounded',
     feeds: 'first',
     arity: -5,
     flags: ['write', 'denyoom'],

@@ -175,6 +175,7 @@ const runHincrbyfloat: Run = (context, args, reply) => {
 export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   {
     name: 'hget',
+    direct: 'bounded',
     arity: 3,
     flags: ['readonly', 'fast'],
     usage: '<key> <field>',
@@ -283,6 +284,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hset',
+    direct: 'bounded',
     arity: -4,
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'RW update',
@@ -294,6 +296,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hmset',
+    direct: 'bounded',
     arity: -4,
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'RW update',
@@ -305,6 +308,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hsetnx',
+    direct: 'bounded',
     arity: 4,
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'RW insert',
@@ -316,6 +320,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hincrby',
+    direct: 'bounded',
     arity: 4,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key> <field> <increment>',
@@ -326,6 +331,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hincrbyfloat',
+    direct: 'bounded',
     arity: 4,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key> <field> <increment>',
@@ -336,6 +342,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hdel',
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'fast'],
     keyUse: 'RW delete',

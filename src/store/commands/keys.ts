@@ -282,6 +282,7 @@ const runCopy: Run = ({ keyspace, databases, now }, args, reply) => {
 
 const del: DataRow = {
   name: 'del',
+  direct: 'bounded',
   arity: -2,
   flags: ['write'],
   keys: ALL_KEYS,
@@ -295,10 +296,11 @@ const del: DataRow = {
 
 export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   del,
-  { ...del, name: 'delete', summary: 'Removes keys; another name for DEL' },
+  { ...del, name: 'delete', direct: 'bounded', summary: 'Removes keys; another name for DEL' },
   {
     ...del,
     name: 'unlink',
+    direct: 'bounded',
     flags: ['write', 'fast'],
     summary: 'Removes keys; identical to DEL in kvorum',
     since: '4.0.0',
@@ -340,6 +342,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'keys',
+    scope: 'allKeys',
     estimate: withPattern(1, wholeKeyspace),
     arity: 2,
     flags: ['readonly'],
@@ -354,6 +357,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'scan',
+    scope: 'allKeys',
     estimate: withPattern(2, times(5, someKeys)),
     arity: -2,
     flags: ['readonly'],
@@ -369,6 +373,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'randomkey',
+    scope: 'allKeys',
     arity: 1,
     flags: ['readonly'],
     keys: NO_KEYS,
@@ -380,6 +385,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'dbsize',
+    scope: 'allKeys',
     arity: 1,
     flags: ['readonly', 'fast'],
     keys: NO_KEYS,
@@ -390,6 +396,8 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'flushall',
+    scope: 'allKeys',
+    direct: 'bounded',
     arity: -1,
     flags: ['write'],
     keys: NO_KEYS,
@@ -404,6 +412,8 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'flushdb',
+    scope: 'allKeys',
+    direct: 'bounded',
     arity: -1,
     flags: ['write'],
     keys: NO_KEYS,

@@ -293,6 +293,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|keys',
+    scope: 'unnamedKeys',
     estimate: wholeKeyspace,
     arity: -3,
     flags: ['readonly', 'noscript'],

@@ -57,6 +57,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'lmove',
+    direct: 'bounded',
     arity: 5,
     flags: ['write', 'denyoom'],
     usage: '<source> <destination> LEFT|RIGHT LEFT|RIGHT',
@@ -67,6 +68,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'rpoplpush',
+    direct: 'bounded',
     arity: 3,
     flags: ['write', 'denyoom'],
     usage: '<source> <destination>',
@@ -77,6 +79,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'blmove',
+    direct: 'bounded',
     arity: 6,
     ...BLOCKING_FLAGS,
     usage: '<source> <destination> LEFT|RIGHT LEFT|RIGHT <timeout>',
@@ -87,6 +90,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'brpoplpush',
+    direct: 'bounded',
     arity: 4,
     ...BLOCKING_FLAGS,
     usage: '<source> <destination> <timeout>',

@@ -85,6 +85,7 @@ function popFirst(
 
 const pop: DataRow = {
   name: 'lpop',
+  direct: 'boundedWithoutCount',
   estimate: countedElements,
   arity: -2,
   flags: ['write', 'fast'],
@@ -101,6 +102,7 @@ export const listPopCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...pop,
     name: 'rpop',
+    direct: 'boundedWithoutCount',
     summary: 'Removes and returns elements from the tail of a list',
     run: runPop('rpop', 'tail'),
   },
@@ -114,11 +116,13 @@ export const listPopCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...blockingRow('head'),
     name: 'blpop',
+    direct: 'bounded',
     summary: 'Removes and returns the first element of the first non-empty list; blocks until there is one',
   },
   {
     ...blockingRow('tail'),
     name: 'brpop',
+    direct: 'bounded',
     summary: 'Removes and returns the last element of the first non-empty list; blocks until there is one',
   },
   {

@@ -178,6 +178,7 @@ const runLpos: Run = (context, args, reply) => {
 
 const push: DataRow = {
   name: 'lpush',
+  direct: 'bounded',
   arity: -3,
   flags: ['write', 'denyoom', 'fast'],
   keyUse: 'RW insert',
@@ -193,6 +194,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...push,
     name: 'rpush',
+    direct: 'bounded',
     feeds: 'first',
     summary: 'Adds elements at the tail of a list; creates a missing list',
     run: runPush('tail', false),
@@ -200,6 +202,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...push,
     name: 'lpushx',
+    direct: 'bounded',
     summary: 'Adds elements at the head of a list if the list exists',
     since: '2.2.0',
     run: runPush('head', true),
@@ -207,6 +210,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...push,
     name: 'rpushx',
+    direct: 'bounded',
     summary: 'Adds elements at the tail of a list if the list exists',
     since: '2.2.0',
     run: runPush('tail', true),
@@ -235,6 +239,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   },
   {
     name: 'ltrim',
+    direct: 'bounded',
     arity: 4,
     flags: ['write'],
     keyUse: 'RW delete',
@@ -257,6 +262,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   },
   {
     name: 'lset',
+    direct: 'bounded',
     arity: 4,
     flags: ['write', 'denyoom'],
     keyUse: 'RW update',
@@ -268,6 +274,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   },
   {
     name: 'linsert',
+    direct: 'bounded',
     arity: 5,
     flags: ['write', 'denyoom'],
     keyUse: 'RW insert',
@@ -280,6 +287,7 @@ export const listCommands: readonly DataCommand[] = commandsOf('list', [
   },
   {
     name: 'lrem',
+    direct: 'bounded',
     arity: 4,
     flags: ['write'],
     keyUse: 'RW delete',

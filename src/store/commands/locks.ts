@@ -210,6 +210,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.locks',
+    scope: 'allKeys',
     estimate: withPattern(1, wholeKeyspace),
     arity: -1,
     flags: ['readonly'],

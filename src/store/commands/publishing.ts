@@ -10,6 +10,7 @@ import { commandsOf, type DataRow } from './rows.ts';
 function publish(name: string, since: string, sharded: boolean, differs: string): DataRow {
   return {
     name,
+    direct: 'bounded',
     arity: 3,
     // The time depends on the node's subscribers and patterns, so only a measurement can tell it.
     estimate: perArgument(100),

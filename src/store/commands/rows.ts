@@ -3,7 +3,6 @@ import { CATEGORIES } from '../acl/catalogue.ts';
 import { type CommandFlag, type CommandSpec, type DataCommand, type Estimate } from '../command.ts';
 import { type KeySpec, keysFrom, type KeyUse } from '../key-specs.ts';
 import { NO_KEYS, ONE_KEY } from './positions.ts';
-import { directCommands } from './direct.ts';
 import { wholeValues } from '../estimate.ts';
 
 /** Differences from Redis that several commands share: {@link CommandSpec.differs}. */
@@ -93,7 +92,7 @@ export function commandsOf(group: string, rows: readonly DataRow[]): readonly Da
       group,
       write: row.flags.includes('write') || row.flags.includes('may_replicate'),
       keys: ONE_KEY,
-      direct: directCommands.get(row.name),
+      direct: undefined,
       ...row,
       estimate: estimateOf(row),
     }),
@@ -101,10 +100,10 @@ export function commandsOf(group: string, rows: readonly DataRow[]): readonly Da
 }
 
 /** A command may be slow unless its row shows otherwise, so that a new one cannot be overlooked. */
-function estimateOf({ name, flags, estimate, scriptSteps }: DataRow): Estimate | undefined {
+function estimateOf({ direct, flags, estimate, scriptSteps }: DataRow): Estimate | undefined {
   if (estimate !== undefined) return estimate ?? undefined;
   if (scriptSteps !== undefined) return scriptSteps;
-  return flags.includes('fast') || directCommands.has(name) ? undefined : wholeValues;
+  return flags.includes('fast') || direct !== undefined ? undefined : wholeValues;
 }
 
 type InternalRow = Pick<DataCommand, 'name' | 'arity' | 'write' | 'run'> & Partial<DataCommand>;

@@ -41,6 +41,7 @@ export const sessionCommands: readonly DataCommand[] = commandsOf('kvorum', [
   {
     ...shared,
     name: 'kvorum.session|close',
+    scope: 'everyShard',
     usage: '<id>',
     arity: 3,
     flags: ['write', 'no_multi', 'fast'],
@@ -53,6 +54,7 @@ export const sessionCommands: readonly DataCommand[] = commandsOf('kvorum', [
   {
     ...shared,
     name: 'kvorum.session|info',
+    scope: 'everyShard',
     usage: '<id>',
     arity: 3,
     flags: ['readonly', 'no_multi', 'fast'],

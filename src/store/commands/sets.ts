@@ -194,6 +194,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'sadd',
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'RW insert',
@@ -205,6 +206,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'srem',
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'fast'],
     keyUse: 'RW delete',
@@ -228,6 +230,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'spop',
+    direct: 'boundedWithoutCount',
     estimate: countedElements,
     arity: -2,
     flags: ['write', 'fast'],

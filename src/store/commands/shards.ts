@@ -213,7 +213,14 @@ export const shardCalls: ReadonlyMap<string, DataCommand> = new Map(
  */
 export function callOfChange(change: ShardChange, chunk = '', needsMemory = false): Call {
   const command = needsMemory ? copyCommand : changeCommand;
-  return { command, args: [command.name, jsonArgument(change), chunk] };
+  // The type comes first, so that the predicates below need not parse the change.
+  const json = jsonArgument(Object.assign({ type: change.type }, change));
+  return { command, args: [command.name, json, chunk] };
+}
+
+/** Whether the call gives up the slots of a migration. */
+export function releasesSlots({ command, args }: Call): boolean {
+  return command === changeCommand && args[1]?.startsWith('{"type":"release"') === true;
 }
 
 /**

@@ -94,6 +94,7 @@ function popFirst(
 
 const zpopmin: DataRow = {
   name: 'zpopmin',
+  direct: 'boundedWithoutCount',
   estimate: countedElements,
   arity: -2,
   flags: ['write', 'fast'],
@@ -110,6 +111,7 @@ export const sortedSetPopCommands: readonly DataCommand[] = commandsOf('sorted-s
   {
     ...zpopmin,
     name: 'zpopmax',
+    direct: 'boundedWithoutCount',
     summary: 'Removes and returns the members with the highest scores',
     run: runPop('max'),
   },
@@ -124,12 +126,14 @@ export const sortedSetPopCommands: readonly DataCommand[] = commandsOf('sorted-s
   {
     ...blockingRow('min'),
     name: 'bzpopmin',
+    direct: 'bounded',
     summary:
       'Removes and returns the member with the lowest score of the first non-empty sorted set; blocks until there is one',
   },
   {
     ...blockingRow('max'),
     name: 'bzpopmax',
+    direct: 'bounded',
     summary:
       'Removes and returns the member with the highest score of the first non-empty sorted set; blocks until there is one',
   },

@@ -277,6 +277,7 @@ const count: DataRow = {
 
 const removeRange: DataRow = {
   name: 'zremrangebyrank',
+  direct: 'bounded',
   estimate: wholeValues,
   arity: 4,
   flags: ['write'],
@@ -360,6 +361,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   {
     ...removeRange,
     name: 'zremrangebyscore',
+    direct: 'bounded',
     usage: '<key> <min> <max>',
     summary: 'Removes the members in a range of scores',
     since: '1.2.0',
@@ -368,6 +370,7 @@ export const sortedSetRangeCommands: readonly DataCommand[] = commandsOf('sorted
   {
     ...removeRange,
     name: 'zremrangebylex',
+    direct: 'bounded',
     usage: '<key> <min> <max>',
     summary: 'Removes the members in a lexicographical range; all scores must be equal',
     since: '2.8.9',

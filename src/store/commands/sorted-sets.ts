@@ -243,6 +243,7 @@ const ranking = {
 export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set', [
   {
     name: 'zadd',
+    direct: 'bounded',
     feeds: 'first',
     arity: -4,
     flags: ['write', 'denyoom', 'fast'],
@@ -255,6 +256,7 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
   },
   {
     name: 'zincrby',
+    direct: 'bounded',
     feeds: 'first',
     arity: 4,
     flags: ['write', 'denyoom', 'fast'],
@@ -266,6 +268,7 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
   },
   {
     name: 'zrem',
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'fast'],
     keyUse: 'RW delete',

@@ -159,6 +159,7 @@ const runXack: Run = (context, args, reply) => {
 export const streamGroupCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     name: 'xack',
+    direct: 'bounded',
     arity: -4,
     flags: ['write', 'fast'],
     keyUse: 'RW update',

@@ -214,6 +214,7 @@ const runXsetid: Run = (context, args, reply) => {
 export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     name: 'xadd',
+    direct: 'bounded',
     isUnbounded: trimsWithGroups,
     feeds: 'first',
     arity: -5,
@@ -268,6 +269,7 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   },
   {
     name: 'xdel',
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'fast'],
     keyUse: 'RW delete',
@@ -279,6 +281,7 @@ export const streamCommands: readonly DataCommand[] = commandsOf('stream', [
   },
   {
     name: 'xtrim',
+    direct: 'bounded',
     isUnbounded: trimsWithGroups,
     estimate: wholeValues,
     arity: -4,

@@ -452,6 +452,7 @@ const getrange: DataRow = {
 export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   {
     name: 'get',
+    direct: 'bounded',
     arity: 2,
     flags: ['readonly', 'fast'],
     usage: '<key>',
@@ -462,6 +463,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'set',
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'denyoom'],
     keySpecs: [
@@ -483,6 +485,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'setnx',
+    direct: 'bounded',
     arity: 3,
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'OW insert',
@@ -494,6 +497,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'setex',
+    direct: 'bounded',
     arity: 4,
     flags: ['write', 'denyoom'],
     keyUse: 'OW update',
@@ -505,6 +509,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'psetex',
+    direct: 'bounded',
     arity: 4,
     flags: ['write', 'denyoom'],
     keyUse: 'OW update',
@@ -516,6 +521,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'getset',
+    direct: 'bounded',
     arity: 3,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key> <value>',
@@ -526,6 +532,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'getdel',
+    direct: 'bounded',
     arity: 2,
     flags: ['write', 'fast'],
     keyUse: 'RW access delete',
@@ -561,6 +568,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'mset',
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'denyoom'],
     keys: KEY_VALUE_PAIRS,
@@ -573,6 +581,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'msetnx',
+    direct: 'bounded',
     arity: -3,
     flags: ['write', 'denyoom'],
     keys: KEY_VALUE_PAIRS,
@@ -599,6 +608,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'append',
+    direct: 'checked',
     arity: 3,
     flags: ['write', 'denyoom', 'fast'],
     keyUse: 'RW insert',
@@ -628,6 +638,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'setrange',
+    direct: 'checked',
     estimate: growsTo(2, 1 / 64),
     arity: 4,
     flags: ['write', 'denyoom'],
@@ -640,6 +651,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'incr',
+    direct: 'bounded',
     arity: 2,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key>',
@@ -650,6 +662,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'decr',
+    direct: 'bounded',
     arity: 2,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key>',
@@ -660,6 +673,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'incrby',
+    direct: 'bounded',
     arity: 3,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key> <increment>',
@@ -670,6 +684,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'decrby',
+    direct: 'bounded',
     arity: 3,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key> <decrement>',
@@ -680,6 +695,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'incrbyfloat',
+    direct: 'bounded',
     arity: 3,
     flags: ['write', 'denyoom', 'fast'],
     usage: '<key> <increment>',

@@ -341,7 +341,7 @@ export class ScriptCalls implements ScriptHost {
   #slotError(command: DataCommand, args: readonly string[]): string | null {
     const { databases, meta, format } = this.#context;
     const { slot: before } = this.#slots;
-    if (coversAllKeys(command) || command.name === 'swapdb') {
+    if (coversAllKeys(command)) {
       databases.listener?.scriptNeedsOneShard?.(command.name, 'inScript');
       if (databases.shard.hasOthers && format >= FORMAT_OF.shardWideCalls)
         return `'${command.name}' ${ALL_SHARDS}`;

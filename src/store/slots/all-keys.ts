@@ -4,18 +4,9 @@
  */
 import type { CommandSpec } from '../command.ts';
 
-const NAMES: ReadonlySet<string> = new Set([
-  'dbsize',
-  'flushall',
-  'flushdb',
-  'keys',
-  'kvorum.locks',
-  'randomkey',
-  'scan',
-]);
-
-export function coversAllKeys({ name }: Pick<CommandSpec, 'name'>): boolean {
-  return NAMES.has(name);
+/** Whether the command may read or change the keys of any slot. */
+export function coversAllKeys({ scope }: Pick<CommandSpec, 'scope'>): boolean {
+  return scope === 'allKeys' || scope === 'databases';
 }
 
 /**
@@ -26,7 +17,9 @@ export function isKeylessLeaseCommand({ group, keys }: Pick<CommandSpec, 'group'
 }
 
 /** Whether a proxy runs the command in all shards, which it can't do inside a transaction. */
-export function needsAllShards(command: Pick<CommandSpec, 'name' | 'group' | 'keys'>): boolean {
-  if (coversAllKeys(command) || isKeylessLeaseCommand(command)) return true;
-  return command.name === 'script|flush' || command.name === 'clusterscan';
+export function needsAllShards(command: Pick<CommandSpec, 'name' | 'group' | 'keys' | 'scope'>): boolean {
+  const { name, scope } = command;
+  return (
+    scope === 'allKeys' || scope === 'cursor' || name === 'script|flush' || isKeylessLeaseCommand(command)
+  );
 }

@@ -39,12 +39,11 @@ export class SlotFinder {
   }
 
   addCall(command: Call['command'], args: Call['args']): this {
-    // CLUSTERSCAN has its cursor in the position where cluster clients expect a key.
-    if (command.name === 'clusterscan') return this;
+    if (command.scope === 'cursor') return this;
     if (hasOneKey(command) || command === ifCommand) this.add(args[1] ?? '');
     else if (command === versionsCommand) for (let at = 1; at < args.length; at++) addKey(this, args, at);
     else forEachKey(command, args, addKey, this);
-    if (command.name === 'sort' || command.name === 'sort_ro') this.#addPatterns(args);
+    if (command.readsPatterns === true) this.#addPatterns(args);
     return this;
   }
 

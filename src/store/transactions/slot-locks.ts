@@ -15,10 +15,10 @@ const finder = new SlotFinder();
 
 /** Returns the slots that a call names, or null if it may use any slot. */
 export function slotsOfCall({ command, args }: Call): readonly number[] | null {
-  if (coversAllKeys(command) || command.name === 'swapdb') return null;
+  if (coversAllKeys(command)) return null;
   const { slot } = finder.reset().addCall(command, args);
   if (slot !== SEVERAL_SLOTS) return slot === NO_SLOT ? [] : [slot];
-  if (command.name === 'sort' || command.name === 'sort_ro') return null;
+  if (command.readsPatterns === true) return null;
   return (command === versionsCommand ? args.slice(1) : keysOf(command, args)).map(keySlot);
 }
 

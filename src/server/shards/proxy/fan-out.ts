@@ -4,7 +4,7 @@ import { fnv1a } from '../../../store/base/fnv.ts';
 import type { ReplyEncoder } from '../../../store/encoding/encoded-reply.ts';
 import { cursorAt, END_POSITION, positionAt, positionOf } from '../../../store/keyspace/scan-order.ts';
 import type { ReplyWriter } from '../../../store/reply.ts';
-import { coversAllKeys, isKeylessLeaseCommand } from '../../../store/slots/all-keys.ts';
+import { isKeylessLeaseCommand } from '../../../store/slots/all-keys.ts';
 import { ALL_SLOTS, joined, without } from '../../../store/slots/ranges.ts';
 import { mayBeStale } from '../../engine/gate.ts';
 import type { CommandRequest } from '../../engine/request.ts';
@@ -79,14 +79,6 @@ const COMBINE_READS: Readonly<Record<string, Combine>> = {
   },
 };
 
-const BROADCAST_COMMANDS: ReadonlySet<string> = new Set([
-  'script|load',
-  'script|flush',
-  'script|exists',
-  'kvorum.session|close',
-  'kvorum.session|info',
-]);
-
 export interface FanOutParts {
   readonly outages: Outages;
   readonly shardClient: ShardClient;
@@ -115,19 +107,19 @@ export class FanOutCommands {
    * cluster as a single server.
    */
   of({ command }: CommandRequest, isWhole: boolean): FanOutHandler | undefined {
-    const { name, keys, write } = command;
+    const { name, keys, write, scope } = command;
     if (isKeylessLeaseCommand(command))
       return mayBeStale(this.#node.store.shard, this.#node.clusterId)
         ? undefined
         : this.#parts.leases.of(name);
-    if (name === 'clusterscan' || (isWhole && coversAllKeys(command)))
+    if (scope === 'cursor' || (isWhole && scope === 'allKeys'))
       return write ? this.#flush : this.#readAllKeys;
     if (keys.first !== 0) return undefined;
     if (changesCommon(command)) return (request) => this.#changeCommon(request, isWhole);
     if (name === 'kvorum.session|open') return (request) => this.#parts.sessions.open(request);
     // For a proxied client, one shard's reply is enough: the proxy copies scripts between shards on demand.
     if (isWhole && name === 'script|exists') return undefined;
-    return BROADCAST_COMMANDS.has(name) ? (request) => this.#broadcast(request, isWhole) : undefined;
+    return scope === 'everyShard' ? (request) => this.#broadcast(request, isWhole) : undefined;
   }
 
   /**
