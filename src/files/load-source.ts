@@ -15,7 +15,7 @@ import {
   RECOGNISED_BYTES,
   type TextOptions,
 } from '../formats/format.ts';
-import { DamagedFile, FileError, Input } from '../formats/input.ts';
+import { CorruptFile, FileError, Input } from '../formats/input.ts';
 import { shapeOf } from '../formats/json.ts';
 import { isManifest, manifestFiles } from '../formats/resp.ts';
 import { encodingIn, encodingNamed, inUtf8, lineAt } from '../formats/text.ts';
@@ -195,7 +195,7 @@ export async function describePosition(part: Part, offset: number): Promise<stri
 /** Turns an error in a file into a `StoreError` that names the line. Other errors stay as they are. */
 export async function located(error: unknown, part: Part, remedy = ''): Promise<unknown> {
   if (!(error instanceof FileError)) return error;
-  const code = error instanceof DamagedFile ? 'DAMAGED' : 'INVALID_ARGUMENT';
+  const code = error instanceof CorruptFile ? 'DAMAGED' : 'INVALID_ARGUMENT';
   return new StoreError(code, `${error.at(await describePosition(part, error.offset))}${remedy}`, error);
 }
 

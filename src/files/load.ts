@@ -8,7 +8,7 @@
 import { splitCommand, requestBytes } from '../formats/commands.ts';
 import { type ImportFormat, quoted, type ReadCommand, type ReaderOptions } from '../formats/format.ts';
 import { readFormat } from '../formats/formats.ts';
-import { DamagedFile, UnreadableFile } from '../formats/input.ts';
+import { CorruptFile, UnreadableFile } from '../formats/input.ts';
 import {
   described,
   type CommandCheck,
@@ -197,7 +197,7 @@ export async function checkSource(
       // Only the last file of a multi-part append-only file can be incomplete after a crash.
       const mayBeTorn =
         part === parts.at(-1) && part.encoding === null && ['resp', 'rdb', 'kvlg'].includes(format);
-      const end = mayBeTorn && error instanceof DamagedFile ? error.wholeTo : null;
+      const end = mayBeTorn && error instanceof CorruptFile ? error.wholeTo : null;
       if (end === null || end >= part.end) throw await located(error, part);
       if (!taking.tornEnd)
         throw await located(

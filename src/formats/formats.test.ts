@@ -33,7 +33,7 @@ import {
   Unrepresentable,
 } from './format.ts';
 import { encoderOf, readFormat } from './formats.ts';
-import { DamagedFile, FileError, Input } from './input.ts';
+import { CorruptFile, FileError, Input } from './input.ts';
 import { isManifest, manifestFiles } from './resp.ts';
 import { encodeCommand } from './encode-command.ts';
 
@@ -67,13 +67,13 @@ async function argsIn(format: Format, bytes: Uint8Array, size?: number): Promise
   return commands.map(({ args }) => [...args]);
 }
 
-async function corruptionIn(format: ImportFormat, bytes: Uint8Array): Promise<DamagedFile> {
+async function corruptionIn(format: ImportFormat, bytes: Uint8Array): Promise<CorruptFile> {
   const error: unknown = await read(format, bytes).then(
     () => null,
     (thrown: unknown) => thrown,
   );
-  expect(error).toBeInstanceOf(DamagedFile);
-  return error as DamagedFile;
+  expect(error).toBeInstanceOf(CorruptFile);
+  return error as CorruptFile;
 }
 
 function encode(format: Format, entries: readonly Entry[], now: number = NOW): Buffer {
@@ -588,7 +588,7 @@ describe('fuzz', () => {
       for (let size = 0; size < file.length; size += Math.ceil(file.length / 500)) {
         const cut = file.subarray(0, size);
         const outcome = await read(format, cut, 1000).catch((error: unknown) => error);
-        if (outcome instanceof DamagedFile) expect(outcome.offset).toBeLessThanOrEqual(size);
+        if (outcome instanceof CorruptFile) expect(outcome.offset).toBeLessThanOrEqual(size);
         else {
           expect(['kvlg', 'resp']).toContain(format);
           const commands = (outcome as Read).commands.map(({ args }) => args);

@@ -41,8 +41,8 @@ export class UnreadableFile extends FileError {
 }
 
 /** The bytes at `offset` are not as expected. */
-export class DamagedFile extends FileError {
-  override readonly name = 'DamagedFile';
+export class CorruptFile extends FileError {
+  override readonly name = 'CorruptFile';
   readonly file: string;
   readonly expected: string;
   readonly found: string;
@@ -102,10 +102,10 @@ export class Cursor extends ByteReader {
     return this.#record.subarray(this.taken);
   }
 
-  /** Throws a {@link DamagedFile}: the bytes at `offset` are not as expected. */
+  /** Throws a {@link CorruptFile}: the bytes at `offset` are not as expected. */
   corrupt(expected: string, offset: number = this.offset, found?: string): never {
     found ??= foundIn(this.#record.subarray(offset - this.#start));
-    throw new DamagedFile(this.#file, offset, expected, found);
+    throw new CorruptFile(this.#file, offset, expected, found);
   }
 
   /** Throws an {@link UnreadableFile}. */
@@ -223,9 +223,9 @@ export class Input {
     return this.#at === this.#buffer.length;
   }
 
-  /** Throws a {@link DamagedFile} about the file as a whole. */
+  /** Throws a {@link CorruptFile} about the file as a whole. */
   corrupt(expected: string, found: string, wholeTo: number | null = null): never {
-    throw new DamagedFile(this.file, this.offset, expected, found, wholeTo);
+    throw new CorruptFile(this.file, this.offset, expected, found, wholeTo);
   }
 
   /** Throws an {@link UnreadableFile}. */
@@ -251,9 +251,9 @@ export class Input {
     await this.#chunks.return?.();
   }
 
-  #truncationError({ what }: NeedMoreBytes): DamagedFile {
+  #truncationError({ what }: NeedMoreBytes): CorruptFile {
     const found = `the end of the file, inside what begins at byte ${this.offset}`;
-    return new DamagedFile(this.file, this.#base + this.#buffer.length, what, found, this.offset);
+    return new CorruptFile(this.file, this.#base + this.#buffer.length, what, found, this.offset);
   }
 
   async #fetch({ needed, what }: NeedMoreBytes): Promise<void> {

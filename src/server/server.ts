@@ -242,7 +242,7 @@ class Server {
     if (this.#config.place === undefined) checkMembers(this.#config, recovered, this.#logger);
     const driver = this.#newDriver(transport, wal, recovered, {
       store,
-      founds: notes.beginsAt === FORMAT_MAX,
+      bootstraps: notes.beginsAt === FORMAT_MAX,
       notes,
       crashes: {
         file: markerFileIn(dataDir),
@@ -530,7 +530,7 @@ class Server {
     transport: Transport,
     wal: Wal,
     recovered: Recovered,
-    parts: Pick<DriverOptions, 'store' | 'founds' | 'notes' | 'crashes'> & ShardSources,
+    parts: Pick<DriverOptions, 'store' | 'bootstraps' | 'notes' | 'crashes'> & ShardSources,
   ): Driver {
     const { id, databases, heartbeatMs, snapshotEntries, snapshotBytes, compareEveryMs, fsync } =
       this.#config;

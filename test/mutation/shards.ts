@@ -279,8 +279,8 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-flush-everywhere',
     fault: 'FLUSHALL at a proxy empties only one shard',
     file: 'server/shards/proxy/fan-out.ts',
-    find: "(isWhole && scope === 'allKeys')",
-    replace: "(isWhole && !write && scope === 'allKeys')",
+    find: "(isProxied && scope === 'allKeys')",
+    replace: "(isProxied && !write && scope === 'allKeys')",
   },
   {
     name: 'shard-read-order',

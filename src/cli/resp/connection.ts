@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import { encodeCommand } from '../../formats/encode-command.ts';
-import { DamagedFile, Input, RECORD_BYTES_MAX, UnreadableFile } from '../../formats/input.ts';
+import { CorruptFile, Input, RECORD_BYTES_MAX, UnreadableFile } from '../../formats/input.ts';
 import { type Address, ConnectionLost, connectTo, nameOf } from '../address.ts';
 import { messageOf } from '../../backup/errors.ts';
 import { readReply, type Reply } from './reply.ts';
@@ -135,7 +135,7 @@ export class Connection {
 
   #describe(error: unknown): string {
     if (error instanceof UnreadableFile) return error.at('one of its replies');
-    if (!(error instanceof DamagedFile)) return `${this.name}: ${messageOf(error)}`;
+    if (!(error instanceof CorruptFile)) return `${this.name}: ${messageOf(error)}`;
     return error.wholeTo === null
       ? `${this.name}: its reply is not RESP; specify the client port`
       : `${this.name} closed the connection`;

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { coverOf, EVERY_SLOT } from '../../backup/shard-part.ts';
 import type { Entry } from '../../formats/format.ts';
-import { DamagedFile, Input } from '../../formats/input.ts';
+import { CorruptFile, Input } from '../../formats/input.ts';
 import { readParts, readVersion } from '../../formats/rdb/parts.ts';
 import { type Address, ConnectionLost, nameOf } from '../address.ts';
 import { CommandError } from '../command-error.ts';
@@ -89,7 +89,7 @@ async function snapshotAt(
     if (RETRYABLE_CODES.has(snapshot.code)) return message;
     throw new CommandError(`${message}; ${NEEDS_PERMISSIONS}`);
   } catch (error) {
-    if (error instanceof ConnectionLost || error instanceof DamagedFile) return error.message;
+    if (error instanceof ConnectionLost || error instanceof CorruptFile) return error.message;
     throw error;
   }
 }
@@ -133,7 +133,7 @@ export async function* entriesIn(
         yield { ...part, kind: 'dump', dump: part.dump.toString('latin1') };
     }
   } catch (error) {
-    if (!(error instanceof DamagedFile) || error.wholeTo === null) throw error;
+    if (!(error instanceof CorruptFile) || error.wholeTo === null) throw error;
     throw new CommandError(
       `${snapshot.file} sent an incomplete snapshot; see the log of that node, and export again`,
       { cause: error },

@@ -4,7 +4,7 @@ import { KIND } from '../../store/rdb/kinds.ts';
 import { isString } from '../../store/types/value.ts';
 import { addingCommands, type Command, LARGE_BYTES, restoreCommand } from '../commands.ts';
 import { quoted, type ReadCommand, type ReaderOptions } from '../format.ts';
-import { DamagedFile, type Input } from '../input.ts';
+import { CorruptFile, type Input } from '../input.ts';
 import { type Part, type Piece, readParts, readVersion } from './parts.ts';
 import { decode, relabelled } from './values.ts';
 
@@ -25,9 +25,9 @@ export async function* readRdb(input: Input, reading: ReaderOptions): AsyncGener
         for (const args of commandsFor(part, input, reading)) yield { args, database: part.database, offset };
     }
   } catch (error) {
-    if (!(error instanceof DamagedFile)) throw error;
+    if (!(error instanceof CorruptFile)) throw error;
     // Unlike a truncated log, a truncated snapshot has no usable prefix, so `wholeTo` is dropped.
-    throw new DamagedFile(input.file, error.offset, error.expected, error.found);
+    throw new CorruptFile(input.file, error.offset, error.expected, error.found);
   }
 }
 

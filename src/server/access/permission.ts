@@ -21,7 +21,7 @@ import {
   deletionResultCommand,
   listedKeysOf,
 } from '../../store/commands/prefix-deletion.ts';
-import { permitCommand, refusedCall, rejectedCommand } from '../../store/commands/pure.ts';
+import { permitCommand, rejectedCall, rejectedCommand } from '../../store/commands/pure.ts';
 import { slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
 import { watchCommand } from '../../store/commands/transaction.ts';
@@ -167,10 +167,10 @@ function permittedCall(user: User, call: Call, requester: Requester, database: n
   const denial = user.permissions.check(command, args, database);
   if (denial !== null) {
     requester.noteDenial(denial, command, args, true);
-    return refusedCall(lateDenialText(denial));
+    return rejectedCall(lateDenialText(denial));
   }
   const option = deniedOptionOfSort(user, call, database);
-  return option === null ? onBehalfOf(user, call, requester) : refusedCall(option);
+  return option === null ? onBehalfOf(user, call, requester) : rejectedCall(option);
 }
 
 function denied({ client }: Request, error: string): Request {

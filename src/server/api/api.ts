@@ -26,7 +26,7 @@ import { KeyOrder } from '../watch/key-order.ts';
 import { SharedItems } from '../watch/response-chunk.ts';
 import { Streams } from '../watch/streams.ts';
 import { deletePrefixRoute } from './delete-prefix.ts';
-import { answerAboutKeys } from './key-rpc-handler.ts';
+import { handleKeyRpc } from './key-rpc-handler.ts';
 import { leaseRoutes } from './leases.ts';
 import { listRoutes } from './list.ts';
 import { lockRoutes } from './locks.ts';
@@ -67,11 +67,11 @@ export class Api {
     this.#memory = memory;
     this.#options = options;
     this.#longResponses = longResponses;
-    app.decorate('answerAboutKeys', (rpc: KeyRpcRequest) => {
+    app.decorate('handleKeyRpc', (rpc: KeyRpcRequest) => {
       const shards = options.target()?.shards ?? null;
       return shards === null || this.#services === null
         ? Promise.reject(new ShardError(`CLUSTERDOWN ${options.waiting()}`, false))
-        : answerAboutKeys(shards, this.#services, rpc);
+        : handleKeyRpc(shards, this.#services, rpc);
     });
     void app.register((scope, _options, done) => {
       scope.removeContentTypeParser(['text/plain']);

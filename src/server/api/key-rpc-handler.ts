@@ -18,7 +18,7 @@ import { requireReadableStore, type ApiServices } from './route.ts';
 const LOCKED_MS_MAX = 1000;
 
 /** Rejects with a {@link ShardError}. */
-export async function answerAboutKeys(
+export async function handleKeyRpc(
   shards: Shards,
   services: ApiServices,
   rpc: KeyRpcRequest,
@@ -38,7 +38,7 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
   const { database } = rpc;
   const needServing = (): void => {
     requireReadableStore(services);
-    if (shards.isDoubted) throw HttpError.of(errorText(ERRORS.shardRestored));
+    if (shards.mayBeStale) throw HttpError.of(errorText(ERRORS.shardRestored));
   };
   const share = <Found>(find: () => Found): ShardResult<Found> => {
     needServing();

@@ -57,7 +57,7 @@ export class KeyOwners {
   private constructor(shards: Shards, caller: Caller) {
     this.#shards = shards;
     this.#caller = caller;
-    this.#handleLocally = caller.request.server.answerAboutKeys;
+    this.#handleLocally = caller.request.server.handleKeyRpc;
   }
 
   /** The number of shards that own slots. */
@@ -159,7 +159,7 @@ export class KeyOwners {
   async #withRetries<Result>(work: () => Promise<Result>): Promise<Result> {
     const until = performance.now() + LEADER_WAIT_MS;
     for (let ms = RETRY_MS_MIN; ; ms = Math.min(2 * ms, RETRY_MS_MAX)) {
-      if (this.#shards.isDoubted) throw HttpError.of(errorText(ERRORS.shardRestored));
+      if (this.#shards.mayBeStale) throw HttpError.of(errorText(ERRORS.shardRestored));
       if (this.#caller.request.socket.destroyed)
         throw new HttpError(503, 'failed', 'the client has disconnected');
       try {

@@ -152,7 +152,7 @@ export async function awaitExpiry(
 }
 
 function isElsewhere({ shards }: Caller, key: string): boolean {
-  return shards?.isSharded === true && (shards.isDoubted || !shards.own.owns(keySlot(key)));
+  return shards?.isSharded === true && (shards.mayBeStale || !shards.own.owns(keySlot(key)));
 }
 
 function respond(caller: Caller, services: ApiServices, key: string): unknown {

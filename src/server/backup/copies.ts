@@ -54,10 +54,10 @@ export interface Copy {
 export type Reader<T = void> = (copy: Copy) => Promise<T>;
 
 /** A copy could not be started. The caller can try another node, or this one later. */
-export class CopyRefused extends Error {
+export class CopyRejected extends Error {
   readonly code: 'BUSY' | 'CLUSTERDOWN';
 
-  constructor(code: CopyRefused['code'], message: string) {
+  constructor(code: CopyRejected['code'], message: string) {
     super(message);
     this.code = code;
   }
@@ -97,7 +97,7 @@ export class Copies {
   rdb(withKeys: boolean, read: Reader): Promise<void> {
     const freeze = (store: StateMachine): Frozen => {
       if (withKeys && mayBeStale(store.shard, this.#options.clusterId))
-        throw new CopyRefused(
+        throw new CopyRejected(
           'CLUSTERDOWN',
           'this shard was restored, and serves no keys until you run kvorum shard recover',
         );
@@ -113,7 +113,7 @@ export class Copies {
 
   async #counted(run: () => Promise<void>): Promise<void> {
     if (this.#clientCopies >= COPIES_MAX)
-      throw new CopyRefused(
+      throw new CopyRejected(
         'BUSY',
         `this node is sending ${COPIES_MAX} backups already; ask another node, or retry later`,
       );
@@ -129,7 +129,7 @@ export class Copies {
     const { store, clusterId, clock, now, upToDate } = this.#options;
     const askedAt = now();
     if (!(await upToDate()) || store.isEmptied)
-      throw new CopyRefused(
+      throw new CopyRejected(
         'CLUSTERDOWN',
         'no leader confirms that this node has all writes; ask another node, or see kvorum status',
       );

@@ -29,7 +29,7 @@ import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
 import { mayBeStale } from '../engine/gate.ts';
 import type { BackupStatus } from '../status.ts';
-import { type Copies, type Copy, CopyRefused } from './copies.ts';
+import { type Copies, type Copy, CopyRejected } from './copies.ts';
 import { compareHistory } from './history.ts';
 import { overdueOf } from './overdue.ts';
 import { WriterChoice } from './writer-choice.ts';
@@ -362,7 +362,7 @@ export class BackupSchedule {
       this.#backupProblem = null;
     } catch (error) {
       // A missing leader has its own alarm.
-      if (!(error instanceof CopyRefused)) this.#backupProblem = messageOf(error);
+      if (!(error instanceof CopyRejected)) this.#backupProblem = messageOf(error);
       this.#roundsToRetry = retryRounds;
     }
     this.#backup = null;

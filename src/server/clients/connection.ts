@@ -191,8 +191,8 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
     return this.port.users.nameOf(this.identity.user);
   }
 
-  get doubtful(): boolean {
-    return this.identity.doubtful;
+  get mayNeedPassword(): boolean {
+    return this.identity.mayNeedPassword;
   }
 
   permitted(request: Request): Request {

@@ -29,11 +29,11 @@ export class Identity {
   /** Whether the authentication is confirmed, or the user needs no password. */
   get known(): boolean {
     const { users } = this.#connection.port;
-    return !this.doubtful || (users.open && this.user === users.default);
+    return !this.mayNeedPassword || (users.open && this.user === users.default);
   }
 
-  /** Whether it is unconfirmed that the client may go without a password: see `Client.doubtful`. */
-  get doubtful(): boolean {
+  /** Whether it is unconfirmed that the client may go without a password: see `Client.mayNeedPassword`. */
+  get mayNeedPassword(): boolean {
     return this.#pendingCheck !== null || !this.authenticated;
   }
 

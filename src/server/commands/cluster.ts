@@ -243,7 +243,7 @@ function info(connection: ClientConnection): string {
   const groups = groupsOf(connection);
   const { shards } = connection.port;
   const isUp = ({ name, hasLeader }: Group): boolean =>
-    hasLeader && shards?.isDoubted !== true && typeof shards?.remoteShards.get(name)?.problem !== 'string';
+    hasLeader && shards?.mayBeStale !== true && typeof shards?.remoteShards.get(name)?.problem !== 'string';
   const served = countOf(groups.filter(isUp).flatMap((group) => group.slots));
   const fields: [string, string | number][] = [
     // Clients don't connect to a cluster whose state is `fail`, so this behaves like Redis without

@@ -9,7 +9,7 @@ import { messageOf } from '../../backup/errors.ts';
 import { EVERY_SLOT } from '../../backup/shard-part.ts';
 import { SYNTAX_ERROR } from '../../store/errors.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { type Copies, CopyRefused } from '../backup/copies.ts';
+import { type Copies, CopyRejected } from '../backup/copies.ts';
 import { localCommands } from './container.ts';
 import type { ClientConnection, LocalCommand } from './context.ts';
 
@@ -109,7 +109,7 @@ async function send(
     });
     connection.quit();
   } catch (error) {
-    if (error instanceof CopyRefused) return (reply) => reply.error(`${error.code} ${error.message}`);
+    if (error instanceof CopyRejected) return (reply) => reply.error(`${error.code} ${error.message}`);
     connection.evict(`SYNC did not complete: ${messageOf(error)}`);
   }
   return () => {};

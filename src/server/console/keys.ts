@@ -67,7 +67,7 @@ export async function scanShards(caller: Caller): Promise<{ parts: (TreePart | N
   }
   try {
     // The caller was admitted after a ReadIndex round.
-    const response = await request.server.answerAboutKeys({ ...rpc, isStale: true });
+    const response = await request.server.handleKeyRpc({ ...rpc, isStale: true });
     return { parts: [(response as KeyRpcResponse<'scan'>).result.found] };
   } catch (error) {
     throw error instanceof ShardError ? HttpError.of(error.message) : error;

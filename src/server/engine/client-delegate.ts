@@ -26,8 +26,8 @@ export abstract class ClientDelegate {
     return this.client.userName;
   }
 
-  get doubtful(): boolean {
-    return this.client.doubtful === true;
+  get mayNeedPassword(): boolean {
+    return this.client.mayNeedPassword === true;
   }
 
   permitted(request: Request): Request {

@@ -112,7 +112,7 @@ function open(
   said: (line: string) => void = () => undefined,
   transport: Peers = peers,
   others: readonly NodeId[] = [],
-  founds = false,
+  bootstraps = false,
   notes?: DriverOptions['notes'],
 ): Driver {
   const voters = [...configuration.voters, ...others.map((other) => memberOf(other, other))];
@@ -140,7 +140,7 @@ function open(
       snapshotEntries: 1000,
       snapshotBytes: 1_000_000,
       fsync: 'always',
-      founds,
+      bootstraps,
       ...(notes === undefined ? {} : { notes }),
       seed: 1,
       clientAddress: () => ({ host: 'h', port: 1 }),
@@ -271,8 +271,8 @@ test.each([
   ['a new', true, /^:\d+/],
 ])(
   'a node of %s cluster rejects a command as too new only once its version is settled',
-  async (_, founds, final) => {
-    const driver = open(undefined, undefined, peers, [], founds);
+  async (_, bootstraps, final) => {
+    const driver = open(undefined, undefined, peers, [], bootstraps);
     const grant = async (): Promise<string | undefined> => {
       const client = new RecordingClient({ errorTexts: true });
       driver.submit('log', requestOf('KVORUM.LEASE GRANT 1000', client));

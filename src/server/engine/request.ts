@@ -44,7 +44,7 @@ export interface Client {
    * Whether the client is the `default` user and has sent no password, although one may be required,
    * according to what this node knows now or knew when the client connected.
    */
-  readonly doubtful?: boolean;
+  readonly mayNeedPassword?: boolean;
   /**
    * Checks the request against its user's current permissions and returns the request to run; see
    * `permission.ts`. Called when a read runs, or before a write is proposed. Without this method the request

@@ -28,7 +28,7 @@ export async function awaitVersion(isEarly: () => boolean): Promise<void> {
 export interface ClusterVersionOptions extends Pick<MembersOptions, 'id' | 'logger' | 'notes'> {
   readonly store: StateMachine;
   /** Whether this node has bootstrapped the cluster, which is yet to be raised to the newest version. */
-  readonly founds?: boolean | undefined;
+  readonly bootstraps?: boolean | undefined;
 }
 
 export class ClusterVersion {
@@ -44,7 +44,7 @@ export class ClusterVersion {
     this.#options = options;
     this.#members = members;
     this.#peers = peers;
-    this.#raises = options.founds ?? false;
+    this.#raises = options.bootstraps ?? false;
     this.#logged = options.store.format;
   }
 

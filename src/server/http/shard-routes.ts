@@ -34,7 +34,7 @@ import { strictObject } from '../validation.ts';
 declare module 'fastify' {
   interface FastifyInstance {
     /** Set by the HTTP API, which holds the sorted key index and the change history. */
-    readonly answerAboutKeys: KeyRpcHandler;
+    readonly handleKeyRpc: KeyRpcHandler;
   }
 }
 
@@ -187,7 +187,7 @@ export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions)
         .send(
           await options
             .shards()
-            ?.respond(request.body as Buffer, app.answerAboutKeys, () => !request.socket.writable),
+            ?.respond(request.body as Buffer, app.handleKeyRpc, () => !request.socket.writable),
         ),
     );
     done();

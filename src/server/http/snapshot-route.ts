@@ -21,7 +21,7 @@ import { fail } from '../http-failure.ts';
 import { hasCode, problemOf } from '../shards/node.ts';
 import type { Transactions } from '../shards/proxy/transactions.ts';
 import { admitted, type CommandTarget } from './admission.ts';
-import { type Copies, CopyRefused } from '../backup/copies.ts';
+import { type Copies, CopyRejected } from '../backup/copies.ts';
 
 /** How long a client may keep all slots locked. Requests wait longer than this before they fail. */
 const LOCK_MS_MAX = 3000;
@@ -151,7 +151,7 @@ async function send(
       log.info({ topic: 'backup', index: header.last, to: ip }, 'backup sent');
     });
   } catch (error) {
-    if (error instanceof CopyRefused) return fail(reply, 503, error.code, error.message);
+    if (error instanceof CopyRejected) return fail(reply, 503, error.code, error.message);
     if (!reply.sent) throw error;
     log.warn({ topic: 'backup', to: ip }, `a backup transfer did not complete: ${messageOf(error)}`);
   }

@@ -6,7 +6,7 @@
  *                                             3: requests and their watches have databases
  *                                             4: requests have limits for their replies, and origins
  * request  := head:u8  name  asker  limits  origin  body      head and name as in the store's `batch.ts`; format 1: no asker
- *   asker                 := user  index  doubtful:u8  database    see `writeUser` and {@link Sender}
+ *   asker                 := user  index  mayNeedPassword:u8  database    see `writeUser` and {@link Sender}
  *   limits                := previous  replyBytesMax               see `reply-limits.ts`
  *   origin                := 0 | 1 arguments       the client's address and name, if it may be slow
  *   command     (kind 1) := arguments
@@ -77,8 +77,8 @@ export type ForwardableRequest = Exclude<Request, { kind: 'text' }>;
 export interface Sender {
   readonly user: string;
   readonly appliedIndex: number;
-  /** See {@link Client.doubtful}. */
-  readonly doubtful: boolean;
+  /** See {@link Client.mayNeedPassword}. */
+  readonly mayNeedPassword: boolean;
 }
 
 /**
@@ -151,7 +151,7 @@ export function encodeRequests(
     if (!owned) return;
     writeUser(writer, client.userName);
     writer.varint(appliedIndex);
-    writer.byte(client.doubtful === true ? 1 : 0);
+    writer.byte(client.mayNeedPassword === true ? 1 : 0);
     if (format >= FORMAT_OF.databases) writer.varint(database);
     if (limits === null) return;
     limits.write(writer, request);
@@ -246,8 +246,8 @@ function readOrigin(reader: ByteReader): readonly string[] {
 function readSender(reader: ByteReader): Sender | null {
   const user = readUser(reader);
   const appliedIndex = reader.varint('an index');
-  const doubtful = reader.byte('whether a user is in doubt') !== 0;
-  return user === undefined ? null : { user, appliedIndex, doubtful };
+  const mayNeedPassword = reader.byte('whether a user is in doubt') !== 0;
+  return user === undefined ? null : { user, appliedIndex, mayNeedPassword };
 }
 
 export function encodeOutcomes(outcomes: readonly Outcome[]): Uint8Array {

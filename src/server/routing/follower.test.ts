@@ -523,12 +523,15 @@ describe('the codec', () => {
     expect(decodeRequests(encodeRequests(requests as never, FORMAT_MAX, 300))).toMatchObject(come(null));
     const anns = requests.map((request) => ({ ...request, client: { userName: 'ann' } }));
     expect(decodeRequests(encodeRequests(anns as never, FORMAT_MAX, 300))).toMatchObject(
-      come({ user: 'ann', appliedIndex: 300, doubtful: false }),
+      come({ user: 'ann', appliedIndex: 300, mayNeedPassword: false }),
     );
     // The empty string is also a valid user name.
-    const nameless = requests.map((request) => ({ ...request, client: { userName: '', doubtful: true } }));
+    const nameless = requests.map((request) => ({
+      ...request,
+      client: { userName: '', mayNeedPassword: true },
+    }));
     expect(decodeRequests(encodeRequests(nameless as never, FORMAT_MAX, 300))).toMatchObject(
-      come({ user: '', appliedIndex: 300, doubtful: true }),
+      come({ user: '', appliedIndex: 300, mayNeedPassword: true }),
     );
     // Older releases do not support users.
     expect(decodeRequests(encodeRequests(anns as never, FORMAT_OF_ALL, 300))).toMatchObject(come(null));

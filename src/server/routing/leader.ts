@@ -195,7 +195,7 @@ class ForwardedClient implements Client, Requester {
     // A leader that was just elected may learn of the user only now.
     if (this.#user === undefined && sender.appliedIndex >= this.#rpc.deletedAt())
       this.#user = this.#users.get(sender.user);
-    const isKnown = !sender.doubtful || this.#users.open;
+    const isKnown = !sender.mayNeedPassword || this.#users.open;
     return permittedTo(isKnown ? this.#users.current(this.#user) : undefined, request, this);
   }
 

@@ -24,9 +24,9 @@ export const PROXY_MODE: RoutingMode = { proxy: true, readsHere: false };
 /** See `shards/shards.ts`. */
 interface ShardRoutes {
   readonly isSharded: boolean;
-  readonly isDoubted: boolean;
+  readonly mayBeStale: boolean;
   readonly own: { owns(slot: number): boolean };
-  readonly proxy: { submit(request: Request, isWhole: boolean): void };
+  readonly proxy: { submit(request: Request, isProxied: boolean): void };
 }
 
 /** The outcome of {@link Router.call}. `text`: the reply, if it is a bulk string. */
@@ -89,7 +89,7 @@ export class Router {
 
   /** Whether a blocked client keeps waiting here when its key has migrated, instead of being redirected. */
   followsKeys(mode: RoutingMode): boolean {
-    return mode.proxy && this.#shards?.isDoubted === false;
+    return mode.proxy && this.#shards?.mayBeStale === false;
   }
 
   /** The reply comes later, never within this call. `mode` matters only for the route `shard`. */

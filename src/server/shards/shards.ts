@@ -89,7 +89,7 @@ export class Shards {
   readonly #outages: Outages;
   readonly #sessions: Sessions;
   readonly #leaseSync: LeaseSync;
-  readonly #news: PollResponder;
+  readonly #pollResponder: PollResponder;
   readonly #mover: Mover;
   readonly #restored: RestoredCluster;
   readonly #chunks: ChunkSource;
@@ -132,13 +132,13 @@ export class Shards {
       remoteShards,
       outages,
       shardClient,
-      spreads: fanOut,
+      fanOut,
       scripts,
       transactions: this.transactions,
     });
     node.router.attach(this);
     this.remoteKeys = new RemoteKeys(node, remoteShards);
-    this.#news = new PollResponder(node);
+    this.#pollResponder = new PollResponder(node);
     this.#mover = new Mover(node, remoteShards);
     this.#restored = new RestoredCluster(node);
     this.#chunks = new ChunkSource(node, () => this.clients?.arePipelinesOpen() === true);
@@ -168,7 +168,7 @@ export class Shards {
     return this.own.isStrict(this.node.store.meta);
   }
 
-  get isDoubted(): boolean {
+  get mayBeStale(): boolean {
     return mayBeStale(this.own, this.node.clusterId);
   }
 
@@ -190,7 +190,7 @@ export class Shards {
       const [down] = downShards(this.remoteShards.all);
       return down === undefined ? null : errorText(ERRORS.shardDown, { shard: down.name });
     }
-    if (this.isDoubted) return errorText(ERRORS.shardRestored);
+    if (this.mayBeStale) return errorText(ERRORS.shardRestored);
     const shard = this.remoteShards.ownerOf(slot);
     return errorText(shard === this.own.name ? ERRORS.slotArrives : ERRORS.shardDown, { shard, slot });
   }
@@ -231,7 +231,7 @@ export class Shards {
       this.#sessions.check();
       this.#leaseSync.check();
       this.#restored.check();
-      this.#news.poll();
+      this.#pollResponder.poll();
       this.common.poll();
       this.#mover.wake();
     });
@@ -255,7 +255,7 @@ export class Shards {
       if (to !== null && to !== this.node.clusterId) {
         // If a recovery replaced the addressed group with this one, it may have excluded the caller's shard.
         // The map lets the caller detect that.
-        const map = claims === undefined || this.isDoubted ? undefined : this.own.state?.map;
+        const map = claims === undefined || this.mayBeStale ? undefined : this.own.state?.map;
         return encodeMessage({ error: WRONG_GROUP_ERROR, reached: false, map });
       }
       if (!this.node.engine.caughtUp && (rpc.type === 'forward' || rpc.type === 'chunk'))
@@ -278,7 +278,7 @@ export class Shards {
   #resultOf(rpc: Exclude<RpcRequest, { type: 'forward' | 'chunk' }>): unknown {
     switch (rpc.type) {
       case 'news':
-        return this.#news.respond(rpc);
+        return this.#pollResponder.respond(rpc);
       case 'report':
         return this.#report();
       case 'change':

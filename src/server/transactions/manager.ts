@@ -58,8 +58,8 @@ export interface TransactionStatistics {
 }
 
 export type Outcome =
-  /** `isWhole`: false if the request has ended with a failed watch, precondition or script limit. */
-  | { readonly reason: 'replied'; readonly reply: Uint8Array; readonly isWhole: boolean }
+  /** `hasAllReplies`: false if the request has ended with a failed watch, precondition or script limit. */
+  | { readonly reason: 'replied'; readonly reply: Uint8Array; readonly hasAllReplies: boolean }
   | Finished
   | { readonly reason: 'unknown' }
   | Extract<Failure, { reason: 'unavailable' | 'rejected' }>;
@@ -165,7 +165,7 @@ export class Manager {
     for (let left = attempts; left > 0; left--) {
       const reply = await readWithoutLocks(participants, plan, client, replies);
       if (reply === null || reply === 'withheld') return reply;
-      if (reply instanceof Uint8Array) return { reason: 'replied', reply, isWhole: true };
+      if (reply instanceof Uint8Array) return { reason: 'replied', reply, hasAllReplies: true };
       if (reply !== 'changed') return { reason: 'rejected', error: reply.error };
       this.statistics.readRetries++;
     }
@@ -182,7 +182,7 @@ export class Manager {
       if (!Array.isArray(prepared)) {
         // One changed key fails the watch, whatever the other shards hold, so no decision is needed.
         if (prepared.reply !== WATCH_FAILED || once !== null) return this.#decide(attempt, prepared, false);
-        return { reason: 'replied', reply: WATCH_FAILED, isWhole: false };
+        return { reason: 'replied', reply: WATCH_FAILED, hasAllReplies: false };
       }
       if (step.done !== true) step = steps.next(prepared);
     } while (step.done !== true);
@@ -191,9 +191,13 @@ export class Manager {
     return this.#decide(attempt, step.value, true);
   }
 
-  async #decide(attempt: Attempt, conclusion: Conclusion, isWhole: boolean): Promise<Outcome | Failure> {
+  async #decide(
+    attempt: Attempt,
+    conclusion: Conclusion,
+    hasAllReplies: boolean,
+  ): Promise<Outcome | Failure> {
     const result = await attempt.decide(conclusion);
-    if (result === 'decided') return { reason: 'replied', reply: conclusion.reply, isWhole };
+    if (result === 'decided') return { reason: 'replied', reply: conclusion.reply, hasAllReplies };
     return result === 'unknown' ? { reason: 'unknown' } : result;
   }
 

@@ -91,12 +91,12 @@ function collectKeys(
   const size = table.sizeOf(bucket);
   meter.work(VISIT_STEPS);
   if (size === 0) return 0;
-  const isWhole = to - from === RANK_COUNT;
+  const isWholeBucket = to - from === RANK_COUNT;
   // Charged first, because only some nodes may know that the bucket is hidden.
-  if (isWhole) meter.work(SCANNED_KEY_STEPS * size);
-  if (isWhole && context.databases.shard.hidesBucket(table, bucket, size)) return size;
+  if (isWholeBucket) meter.work(SCANNED_KEY_STEPS * size);
+  if (isWholeBucket && context.databases.shard.hidesBucket(table, bucket, size)) return size;
   const entries = table.entriesByRank(bucket, from, to);
-  if (!isWhole) meter.work(SCANNED_KEY_STEPS * entries.length);
+  if (!isWholeBucket) meter.work(SCANNED_KEY_STEPS * entries.length);
   const matches: string[] = [];
   for (const entry of entries) {
     const { key } = entry;

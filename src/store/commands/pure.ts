@@ -157,6 +157,6 @@ export const keylessCalls: ReadonlyMap<string, DataCommand> = new Map([
 ]);
 
 /** See {@link rejectedCommand}. */
-export function refusedCall(error: string): Call {
+export function rejectedCall(error: string): Call {
   return { command: rejectedCommand, args: [rejectedCommand.name, error] };
 }

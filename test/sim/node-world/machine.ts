@@ -191,7 +191,7 @@ export class Machine implements Subject, Process {
         snapshotEntries: world.options.snapshotEntries,
         snapshotBytes: world.options.snapshotBytes,
         fsync: 'always',
-        founds: true,
+        bootstraps: true,
         seed: world.random.seed(),
         clientAddress: () => ({ host: id, port: 1 }),
         urls: new Map(),

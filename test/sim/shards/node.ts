@@ -204,7 +204,7 @@ export class SimNode {
       all: this.#members,
       factsOf: (id: NodeId) => ({ logFormat: nodeOf(id).isOld ? PREVIOUS_FORMAT : FORMAT_MAX }),
     };
-    const options = { id: asNodeId(this.url), store, founds: !this.#world.plan.isUpgraded };
+    const options = { id: asNodeId(this.url), store, bootstraps: !this.#world.plan.isUpgraded };
     return new ClusterVersion(options as ClusterVersionOptions, members as unknown as Members, {
       connected: (id) => nodeOf(id).isAlive,
     });

@@ -86,7 +86,7 @@ export class Operator {
             name,
             urls,
             report: null,
-            problem: this.#shards.isDoubted ? NOT_ASKED : problemOf(error),
+            problem: this.#shards.mayBeStale ? NOT_ASKED : problemOf(error),
             slots: slotsOf(remoteShards.map, name),
           }),
         ),
@@ -118,7 +118,7 @@ export class Operator {
   /** Adds the empty cluster at `url` as a shard. If it already is that shard, updates its addresses. */
   async add(name: string, url: string): Promise<void> {
     const standings = await this.standings();
-    if (this.#shards.isDoubted) fail(errorText(ERRORS.shardRestored));
+    if (this.#shards.mayBeStale) fail(errorText(ERRORS.shardRestored));
     const report = reportOf(standings, standings[0]?.name ?? '');
     const added = await this.#reportAt(url);
     rejectIfBarred(report, url, added);
@@ -201,7 +201,7 @@ export class Operator {
   async #bar(standings: readonly ReportResult[], name: string): Promise<string> {
     // If this shard is a restored copy, it may list slots as its own that have since migrated to the
     // unresponsive shard.
-    if (this.#shards.isDoubted)
+    if (this.#shards.mayBeStale)
       fail('ERR this shard was restored; run kvorum shard recover with the shards that are to remain');
     const listed = reportOf(standings, standings[0]?.name ?? '').state?.shards ?? [];
     const clusterId =

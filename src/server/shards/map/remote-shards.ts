@@ -61,7 +61,7 @@ export class RemoteShards {
   #map: SlotMap | null = null;
   /** For each slot, the index of its claim in the map. */
   readonly #claims = new Uint16Array(SLOTS);
-  #wasDoubted = false;
+  #wasPossiblyStale = false;
   #stopped = false;
 
   constructor(node: ShardNode, watcher: RemoteShardWatcher) {
@@ -107,10 +107,10 @@ export class RemoteShards {
   update(): void {
     const { store, clusterId, onFatal } = this.#node;
     const { shard } = store;
-    const index = this.#wasDoubted ? GAP_INDEX : null;
-    this.#wasDoubted = mayBeStale(shard, clusterId);
+    const index = this.#wasPossiblyStale ? GAP_INDEX : null;
+    this.#wasPossiblyStale = mayBeStale(shard, clusterId);
     // A restored copy must not act as the shard that it was copied from, so it contacts no other shards.
-    const listed = this.#stopped || this.#wasDoubted ? [] : (shard.state?.shards ?? []);
+    const listed = this.#stopped || this.#wasPossiblyStale ? [] : (shard.state?.shards ?? []);
     for (const [name, { record }] of this.#byName)
       if (!listed.some((each) => each.name === name && each.clusterId === record.clusterId))
         this.#byName.delete(name);

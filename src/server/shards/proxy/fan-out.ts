@@ -103,37 +103,37 @@ export class FanOutCommands {
   }
 
   /**
-   * Returns the fan-out handler for a request, if it needs one. `isWhole`: whether the client treats the
+   * Returns the fan-out handler for a request, if it needs one. `isProxied`: whether the client treats the
    * cluster as a single server.
    */
-  of({ command }: CommandRequest, isWhole: boolean): FanOutHandler | undefined {
+  of({ command }: CommandRequest, isProxied: boolean): FanOutHandler | undefined {
     const { name, keys, write, scope } = command;
     if (isKeylessLeaseCommand(command))
       return mayBeStale(this.#node.store.shard, this.#node.clusterId)
         ? undefined
         : this.#parts.leases.of(name);
-    if (scope === 'cursor' || (isWhole && scope === 'allKeys'))
+    if (scope === 'cursor' || (isProxied && scope === 'allKeys'))
       return write ? this.#flush : this.#readAllKeys;
     if (keys.first !== 0) return undefined;
-    if (changesCommon(command)) return (request) => this.#changeCommon(request, isWhole);
+    if (changesCommon(command)) return (request) => this.#changeCommon(request, isProxied);
     if (name === 'kvorum.session|open') return (request) => this.#parts.sessions.open(request);
     // For a proxied client, one shard's reply is enough: the proxy copies scripts between shards on demand.
-    if (isWhole && name === 'script|exists') return undefined;
-    return scope === 'everyShard' ? (request) => this.#broadcast(request, isWhole) : undefined;
+    if (isProxied && name === 'script|exists') return undefined;
+    return scope === 'everyShard' ? (request) => this.#broadcast(request, isProxied) : undefined;
   }
 
   /**
    * Changes the common tables in the first shard, and replies once all shards have the change. After the
    * reply, a removed password is therefore rejected everywhere.
    */
-  async #changeCommon(request: CommandRequest, isWhole: boolean): Promise<boolean> {
+  async #changeCommon(request: CommandRequest, isProxied: boolean): Promise<boolean> {
     const { shardClient, owners, common } = this.#parts;
     const kept = await shardClient.fetch(request, () => owners.first);
     if (kept === null) return false;
     const { reply } = request.client;
     // A cluster client sends FUNCTION LOAD and DELETE to every shard. All but the first of those requests
     // find the change already made, which must not be reported as an error.
-    const error = kept.failed && !isWhole ? scalarsOf(kept) : null;
+    const error = kept.failed && !isProxied ? scalarsOf(kept) : null;
     const isDeleted = error === LIBRARY_NOT_FOUND;
     const loaded = typeof error === 'string' ? existingLibraryOf(error) : undefined;
     const late = kept.failed && !isDeleted && loaded === undefined ? [] : await common.awaitAllShards();
@@ -147,12 +147,12 @@ export class FanOutCommands {
   }
 
   /** Runs the command in every shard, except for shards that are down and own no slots. */
-  async #broadcast(request: CommandRequest, isWhole: boolean): Promise<boolean> {
+  async #broadcast(request: CommandRequest, isProxied: boolean): Promise<boolean> {
     const { shardClient, owners, outages, scripts } = this.#parts;
     const { client, command } = request;
     const names = owners.namesWithSpares;
     // A proxy copies the script to the shards that have missed it.
-    const isOneEnough = isWhole && command.name === 'script|load';
+    const isOneEnough = isProxied && command.name === 'script|load';
     if (!isOneEnough && names.some((name) => outages.isDownPastTimeout(name))) return false;
     const kept = await Promise.all(names.map((name) => shardClient.fetch(request, () => name)));
     if (command.name === 'script|flush') scripts.reset();

@@ -27,10 +27,10 @@ import type { FanOutCommands } from './fan-out.ts';
 import type { Transactions } from './transactions.ts';
 import { watchAcrossShards } from './watch-across.ts';
 
-interface Line {
+interface ClientQueue {
   readonly requests: Request[];
   /** Whether the client treats the cluster as a single server. */
-  readonly isWhole: boolean;
+  readonly isProxied: boolean;
   /** The number of requests that must complete before any are combined again. */
   serial: number;
   /** Whether a shard has applied backpressure to the last batch. */
@@ -41,7 +41,7 @@ export interface ShardProxyParts {
   readonly remoteShards: RemoteShards;
   readonly outages: Outages;
   readonly shardClient: ShardClient;
-  readonly spreads: FanOutCommands;
+  readonly fanOut: FanOutCommands;
   readonly scripts: ScriptCopier;
   readonly transactions: Transactions;
 }
@@ -49,7 +49,7 @@ export interface ShardProxyParts {
 export class ShardProxy {
   readonly #node: ShardNode;
   readonly #parts: ShardProxyParts;
-  readonly #lines = new Map<Client, Line>();
+  readonly #lines = new Map<Client, ClientQueue>();
   /**
    * Whether a group with writes is running. Concurrent groups would mostly conflict, and the batches of
    * concurrent clients share their commits anyway.
@@ -62,16 +62,16 @@ export class ShardProxy {
   }
 
   /** Queues a request. The reply is always delivered asynchronously, never during this call. */
-  submit(request: Request, isWhole: boolean): void {
+  submit(request: Request, isProxied: boolean): void {
     const { client } = request;
     const known = this.#lines.get(client);
     if (known !== undefined) return void known.requests.push(request);
-    const line = { requests: [request], isWhole, serial: 0, isTakenBack: false };
+    const line = { requests: [request], isProxied, serial: 0, isTakenBack: false };
     this.#lines.set(client, line);
     this.#serve(client, line).catch(this.#node.onFatal);
   }
 
-  async #serve(client: Client, line: Line): Promise<void> {
+  async #serve(client: Client, line: ClientQueue): Promise<void> {
     await sleep(this.#node, 0);
     while (line.requests.length > 0) {
       const replied = await this.#next(client, line);
@@ -85,7 +85,7 @@ export class ShardProxy {
   /**
    * Returns the queued requests to a client that can't take their replies now. The result is their number.
    */
-  #applyBackpressure(client: Client, line: Line, replied: number): number {
+  #applyBackpressure(client: Client, line: ClientQueue, replied: number): number {
     if (line.requests.length === 0 || client.takeBack === undefined) return 0;
     // A blocking command is submitted only when nothing is pending, so it is never taken back.
     const isCongested = line.isTakenBack || (replied > 0 && client.isCongested?.() === true);
@@ -121,27 +121,27 @@ export class ShardProxy {
   }
 
   /** Runs requests from the head of the client's queue and removes them. Resolves to the number completed. */
-  async #next(client: Client, line: Line): Promise<number> {
-    const { shardClient, spreads, scripts } = this.#parts;
-    const { requests, isWhole } = line;
+  async #next(client: Client, line: ClientQueue): Promise<number> {
+    const { shardClient, fanOut, scripts } = this.#parts;
+    const { requests, isProxied } = line;
     const first = requests[0] as Request;
-    const spread = first.kind === 'command' ? spreads.of(first, isWhole) : undefined;
-    if (first.kind === 'text' || (spread !== undefined && first.kind === 'command')) {
+    const fanOutHandler = first.kind === 'command' ? fanOut.of(first, isProxied) : undefined;
+    if (first.kind === 'text' || (fanOutHandler !== undefined && first.kind === 'command')) {
       if (first.kind === 'text') first.write(client.reply);
-      else if ((await spread?.(first)) === false) client.refused(first);
+      else if ((await fanOutHandler?.(first)) === false) client.refused(first);
       return requests.splice(0, 1).length;
     }
     const group = this.#groupOf(line);
     if (group !== null) return this.#runGroup(client, line, group);
     const shard = this.#shardOf(first);
     if (shard === null) {
-      await this.#runAcrossShards(first, isWhole);
+      await this.#runAcrossShards(first, isProxied);
       return requests.splice(0, 1).length;
     }
     const needsScripts = (request: Request): boolean =>
-      isWhole && scripts.unchecked(request, shard).length > 0;
+      isProxied && scripts.unchecked(request, shard).length > 0;
     const error =
-      this.#rejection(first, isWhole) ?? (needsScripts(first) ? await scripts.provide(first, shard) : null);
+      this.#rejection(first, isProxied) ?? (needsScripts(first) ? await scripts.provide(first, shard) : null);
     if (error !== null) {
       client.reply.error(error);
       return requests.splice(0, 1).length;
@@ -150,7 +150,7 @@ export class ShardProxy {
       line,
       (request, at) =>
         at === 0 ||
-        (this.#shardOf(request) === shard && !needsScripts(request) && !this.#rejection(request, isWhole)),
+        (this.#shardOf(request) === shard && !needsScripts(request) && !this.#rejection(request, isProxied)),
     );
     const { replied, left, isTakenBack } = await shardClient.run(together, () => this.#shardOf(first));
     line.isTakenBack = isTakenBack;
@@ -165,10 +165,10 @@ export class ShardProxy {
   }
 
   /** Runs a request with slots in several shards, and writes its reply. */
-  async #runAcrossShards(request: Request, isWhole: boolean): Promise<void> {
+  async #runAcrossShards(request: Request, isProxied: boolean): Promise<void> {
     const { outages, scripts, transactions } = this.#parts;
     const { client } = request;
-    if (!isWhole) return client.reply.error(CROSS_SLOT);
+    if (!isProxied) return client.reply.error(CROSS_SLOT);
     if (request.kind === 'watch') {
       if (await watchAcrossShards(this.#parts, request, this.#node.clock.monotonic())) return;
     } else {
@@ -184,31 +184,34 @@ export class ShardProxy {
   }
 
   /** Returns the error for a transaction with a command that needs all shards, or null for other requests. */
-  #rejection(request: Request, isWhole: boolean): string | null {
-    if (request.kind !== 'transaction' || !isWhole || !this.#node.store.shard.hasOthers) return null;
+  #rejection(request: Request, isProxied: boolean): string | null {
+    if (request.kind !== 'transaction' || !isProxied || !this.#node.store.shard.hasOthers) return null;
     const command = request.calls.find((call) => needsAllShards(call.command))?.command.name;
     return command === undefined ? null : errorText(ERRORS.allShardsInTransaction, { command });
   }
 
   /** Returns the longest prefix of the queue whose requests each go to one shard and satisfy `belongs`. */
-  #prefix({ requests, isWhole }: Line, belongs: (request: Request, at: number) => boolean): Request[] {
+  #prefix(
+    { requests, isProxied }: ClientQueue,
+    belongs: (request: Request, at: number) => boolean,
+  ): Request[] {
     const end = requests.findIndex(
       (request, at) =>
         request.kind === 'text' ||
-        (request.kind === 'command' && this.#parts.spreads.of(request, isWhole) !== undefined) ||
+        (request.kind === 'command' && this.#parts.fanOut.of(request, isProxied) !== undefined) ||
         !belongs(request, at),
     );
     return requests.slice(0, end === -1 ? undefined : end);
   }
 
-  #groupOf({ requests, isWhole, serial }: Line): Group | null {
+  #groupOf({ requests, isProxied, serial }: ClientQueue): Group | null {
     const { shard } = this.#node.store;
-    if (serial > 0 || !isWhole || !shard.hasOthers) return null;
+    if (serial > 0 || !isProxied || !shard.hasOthers) return null;
     return groupOf(requests, { ownerOf: this.#ownerOf, ownShard: shard.name, mayLock: !this.#isLocking });
   }
 
   /** Runs the group at the head of the client's queue. If that fails, its requests run one after another. */
-  async #runGroup(client: Client, line: Line, { plan, requests }: Group): Promise<number> {
+  async #runGroup(client: Client, line: ClientQueue, { plan, requests }: Group): Promise<number> {
     const locks = !plan.isVersionedRead;
     if (locks) this.#isLocking = true;
     const replies = await this.#parts.transactions.attempt(plan, client, GROUP_REPLY_BYTES_MAX);

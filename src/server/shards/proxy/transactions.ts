@@ -48,11 +48,11 @@ export class Transactions {
     const participants = (this.#participants = new ShardParticipants(node, parts));
     const outbox = (this.#outbox = new Outbox(participants, clock, onFatal));
     this.#manager = new Manager({ participants, outbox, newId }, clock, timeoutMs);
-    const isActive = (): boolean => node.engine.leading && !this.#isDoubted;
+    const isActive = (): boolean => node.engine.leading && !this.#mayBeStale;
     this.#resolver = new Resolver({ participants, outbox, clock, store, timeoutMs, isActive, onFatal });
   }
 
-  get #isDoubted(): boolean {
+  get #mayBeStale(): boolean {
     return mayBeStale(this.#node.store.shard, this.#node.clusterId);
   }
 
@@ -82,7 +82,7 @@ export class Transactions {
    */
   async run(plan: Plan, request: Request): Promise<boolean> {
     const { client } = request;
-    if (this.#isDoubted) {
+    if (this.#mayBeStale) {
       client.reply.error(errorText(ERRORS.shardRestored));
       return true;
     }
@@ -109,13 +109,13 @@ export class Transactions {
    * unavailable shard. Resolves to null if nothing was applied. `shardBytesMax`: limits each shard's reply.
    */
   async attempt(plan: Plan, client: Client, shardBytesMax?: number): Promise<Uint8Array | 'unknown' | null> {
-    if (this.#isDoubted) return null;
+    if (this.#mayBeStale) return null;
     // A reservation of the client covers only its first request.
     const replies = new GatheredReplies(this.#node.memory, NODE_CLIENT, shardBytesMax);
     const outcome = await this.#manager.tryOnce(plan, client, replies);
     replies.release();
     if (outcome?.reason === 'unknown') return 'unknown';
-    return outcome?.reason === 'replied' && outcome.isWhole ? outcome.reply : null;
+    return outcome?.reason === 'replied' && outcome.hasAllReplies ? outcome.reply : null;
   }
 
   /**
@@ -124,7 +124,7 @@ export class Transactions {
    * `work` receives the id of the transaction that holds the locks.
    */
   async withAllSlotsLocked<Result>(work: (id: string) => Promise<Result>): Promise<Result> {
-    if (this.#isDoubted) throw new ShardError(errorText(ERRORS.shardRestored), false);
+    if (this.#mayBeStale) throw new ShardError(errorText(ERRORS.shardRestored), false);
     let result: Result | undefined;
     const outcome = await this.#manager.lockAllSlots(async (id) => void (result = await work(id)));
     if (outcome.reason === 'replied') return result as Result;

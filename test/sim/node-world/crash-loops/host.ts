@@ -150,7 +150,7 @@ export class Host implements Process {
         snapshotEntries: world.snapshotEntries,
         snapshotBytes: 1 << 20,
         fsync: 'always',
-        founds: true,
+        bootstraps: true,
         seed: world.random.seed(),
         clientAddress: () => ({ host: id, port: 1 }),
         urls: new Map(),
