@@ -5,14 +5,17 @@
 
 const FACTOR_HIGH = 0xc6a4_a793;
 const FACTOR_LOW = 0x5bd1_e995;
+/** `low ^= high >>> SHIFT` computes Murmur's `hash ^= hash >> 47`. */
+const SHIFT = 15;
 
-/** The upper 32 bits of the product of two unsigned 32-bit numbers. */
-function upperProduct(one: number, other: number): number {
-  const [oneHigh, oneLow] = [one >>> 16, one & 0xffff];
-  const [otherHigh, otherLow] = [other >>> 16, other & 0xffff];
-  const middle = oneHigh * otherLow + ((oneLow * otherLow) >>> 16);
-  const carry = (middle & 0xffff) + oneLow * otherHigh;
-  return (oneHigh * otherHigh + Math.floor(middle / 0x1_0000) + Math.floor(carry / 0x1_0000)) | 0;
+/** The upper half of `high`:`low` times Murmur's constant, modulo 2^64. Uses only 32-bit arithmetic. */
+function upperProduct(high: number, low: number): number {
+  const upper = low >>> 16;
+  const lower = low & 0xffff;
+  const middle = (Math.imul(upper, FACTOR_LOW & 0xffff) + (Math.imul(lower, FACTOR_LOW & 0xffff) >>> 16)) | 0;
+  const carry = (middle & 0xffff) + Math.imul(lower, FACTOR_LOW >>> 16);
+  const ofLows = (Math.imul(upper, FACTOR_LOW >>> 16) + (middle >>> 16) + (carry >>> 16)) | 0;
+  return (ofLows + Math.imul(low, FACTOR_HIGH) + Math.imul(high, FACTOR_LOW)) | 0;
 }
 
 /** Hashes byte strings. The result stays in `high` and `low` until the next call. */
@@ -22,49 +25,30 @@ export class Murmur64 {
   low = 0;
 
   hash(text: string, seedHigh: number, seedLow: number): void {
-    this.high = 0;
-    this.low = text.length;
-    this.#multiply();
-    this.high ^= seedHigh;
-    this.low ^= seedLow;
+    let high = upperProduct(0, text.length) ^ seedHigh;
+    let low = Math.imul(text.length, FACTOR_LOW) ^ seedLow;
     const whole = text.length - (text.length % 8);
     for (let at = 0; at < whole; at += 8) {
-      const [high, low] = [this.high, this.low];
-      this.low = wordAt(text, at);
-      this.high = wordAt(text, at + 4);
-      this.#multiply();
-      this.#shiftIn();
-      this.#multiply();
-      this.high ^= high;
-      this.low ^= low;
-      this.#multiply();
+      const word = wordAt(text, at);
+      const mixedHigh = upperProduct(wordAt(text, at + 4), word);
+      const mixedLow = Math.imul(word, FACTOR_LOW) ^ (mixedHigh >>> SHIFT);
+      low ^= Math.imul(mixedLow, FACTOR_LOW);
+      high = upperProduct(high ^ upperProduct(mixedHigh, mixedLow), low);
+      low = Math.imul(low, FACTOR_LOW);
     }
     if (whole < text.length) {
       for (let at = whole; at < text.length; at++) {
         const place = at - whole;
-        if (place < 4) this.low ^= text.charCodeAt(at) << (8 * place);
-        else this.high ^= text.charCodeAt(at) << (8 * (place - 4));
+        if (place < 4) low ^= text.charCodeAt(at) << (8 * place);
+        else high ^= text.charCodeAt(at) << (8 * (place - 4));
       }
-      this.#multiply();
+      high = upperProduct(high, low);
+      low = Math.imul(low, FACTOR_LOW);
     }
-    this.#shiftIn();
-    this.#multiply();
-    this.#shiftIn();
-    this.high >>>= 0;
-    this.low >>>= 0;
-  }
-
-  /** Multiplies the hash by Murmur's constant, modulo 2^64. */
-  #multiply(): void {
-    const { high, low } = this;
-    this.high =
-      (upperProduct(low >>> 0, FACTOR_LOW) + Math.imul(low, FACTOR_HIGH) + Math.imul(high, FACTOR_LOW)) | 0;
-    this.low = Math.imul(low, FACTOR_LOW);
-  }
-
-  /** Computes `hash ^= hash >> 47`, which mixes the upper 17 bits into the lowest ones. */
-  #shiftIn(): void {
-    this.low ^= this.high >>> 15;
+    low ^= high >>> SHIFT;
+    high = upperProduct(high, low);
+    this.high = high >>> 0;
+    this.low = (Math.imul(low, FACTOR_LOW) ^ (high >>> SHIFT)) >>> 0;
   }
 }
 
