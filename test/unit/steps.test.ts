@@ -22,6 +22,8 @@ const CONSTANT: ReadonlySet<string> = new Set([
   ...'randomkey bf.reserve bf.scandump xgroup|create xgroup|createconsumer xgroup|setid'.split(' '),
   ...'pfadd geopos geohash bf.madd bf.insert bf.mexists'.split(' '),
   ...'config|set acl|setuser acl|deluser'.split(' '),
+  // Their time depends on a node's subscribers.
+  ...'publish spublish'.split(' '),
   // Like EVAL.
   ...'evalsha evalsha_ro fcall fcall_ro'.split(' '),
 ]);

@@ -9,6 +9,7 @@ import { meter } from './meter.ts';
 const COMMAND_STEPS = 500;
 /** Any argument may be a key. Charging for lookups here keeps the meter out of GET and SET. */
 const ARGUMENT_STEPS = 250;
+const ARGUMENT_BYTE_STEPS = 3;
 /** Passing over an element in a loop. */
 export const VISIT_STEPS = 40;
 /** Adding an element to a list, an array or a tree at a known position. */
@@ -26,7 +27,7 @@ const LONG_SORT_MIN = 10_000;
 export function commandSteps(args: readonly string[]): number {
   let bytes = 0;
   for (let at = 1; at < args.length; at++) bytes += (args[at] as string).length;
-  return COMMAND_STEPS + ARGUMENT_STEPS * args.length + bytes;
+  return COMMAND_STEPS + ARGUMENT_STEPS * args.length + ARGUMENT_BYTE_STEPS * bytes;
 }
 
 export function keySteps(key: string): number {

@@ -239,10 +239,10 @@ function wanted({ skipped, count }: Options, size: number): readonly [number, nu
 
 /** Returns the elements `[start, end)` in their stored order, or in reverse. */
 function inStoredOrder(source: Source, backwards: boolean, start: number, end: number): string[] {
-  // The members of an integer set must be converted to strings, which takes additional memory.
+  // The members of an integer set must be converted to strings, which takes additional memory and time.
   meter.charge((source instanceof MemberSet ? 2 : 1) * SLOT_BYTES * (end - start));
   meter.requireLength(end - start);
-  meter.work(VISIT_STEPS * (end - start));
+  meter.work((VISIT_STEPS + (source instanceof MemberSet ? APPEND_STEPS : 0)) * (end - start));
   const elements: string[] = [];
   // A set has no order to reverse.
   const [from, to] =
