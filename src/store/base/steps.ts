@@ -21,8 +21,8 @@ const LINEAR_SIZE_MAX = 128;
 const COMPARISON_STEPS = 50;
 /** Bytes that native code copies or compares in one step. */
 export const COPIED_PER_STEP = 4;
-/** A shorter sort ends too soon to report its progress. */
-const LONG_SORT_MIN = 10_000;
+/** A shorter sort ends within a heartbeat, and reporting its progress would double its time. */
+const LONG_SORT_MIN = 100_000;
 
 export function commandSteps(args: readonly string[]): number {
   let bytes = 0;
