@@ -180,15 +180,20 @@ export class WriteBudget {
     return own;
   }
 
-  /**
-   * Starts a request. The caller opens the undo log, unless the command can run without one (see
-   * `DataCommand.direct`).
-   */
+  /** Starts a request. The caller opens the undo log. */
   begin(allowance: Allowance, { bytes }: Databases, stepsMax: number): void {
     this.#steps = 0;
     this.#stepsMax = this.hasStepLimit ? stepsMax : Infinity;
     this.bytes = this.#left = requestBytes(allowance, bytes);
     this.#dataMax = dataMax(allowance, bytes);
+  }
+
+  /**
+   * Replaces `begin` and `resume` for a command without undo log and step limit: see `DataCommand.direct`.
+   */
+  beginDirect(allowance: Allowance, { bytes }: Databases): void {
+    meter.left = this.bytes = requestBytes(allowance, bytes);
+    meter.dataMax = this.#dataMax = dataMax(allowance, bytes);
   }
 
   /** Call before each command that writes. */

@@ -229,14 +229,15 @@ export class StateMachine extends StoreState {
       !this.#isDryRun &&
       isBounded(command, args, allowance.dataBytes - databases.bytes) &&
       !needsStepLimit(command, args, this.writes.format);
-    budget.begin(allowance, databases, isDirect ? Infinity : stepLimitOf(this.writes));
     try {
-      budget.resume();
       if (isDirect) {
+        budget.beginDirect(allowance, databases);
         this.#runWrite(command, args, reply, database);
         meter.turnOff();
         return null;
       }
+      budget.begin(allowance, databases, stepLimitOf(this.writes));
+      budget.resume();
       databases.undo.open();
       meter.work(commandSteps(args));
       this.#runWrite(command, args, budget.buffer, database);

@@ -92,11 +92,14 @@ export class WriteSlices implements SliceIntake {
   get #unappliedSteps(): number {
     let fastBytes = 0;
     let largestSteps = 0;
-    for (const batches of this.#unapplied)
-      for (const { bytes, slice } of batches) {
+    for (let list = 0; list < this.#unapplied.length; list++) {
+      const batches = this.#unapplied[list] as readonly WriteBatch[];
+      for (let at = 0; at < batches.length; at++) {
+        const { bytes, slice } = batches[at] as WriteBatch;
         fastBytes += bytes - (slice?.bytes ?? 0);
         largestSteps = Math.max(largestSteps, slice?.largestSteps ?? 0);
       }
+    }
     const steps = Math.max(largestSteps, STEPS_PER_BYTE * fastBytes);
     return steps < HEAVY_STEPS ? 0 : steps;
   }

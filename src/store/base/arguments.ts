@@ -24,10 +24,10 @@ export function commandName(bytes: Buffer, start: number, end: number): string {
 
 /**
  * Returns a preallocated array for `count` arguments. V8 would grow an empty one to a capacity of 17 on the
- * first write.
+ * first write, and would copy a literal of constants, so the elements are a variable.
  */
-export function arrayFor(count: number): string[] {
-  if (count === 2) return ['', ''];
-  if (count === 3) return ['', '', ''];
-  return count === 4 ? ['', '', '', ''] : [''];
+export function arrayFor(count: number, filler = ''): string[] {
+  if (count === 2) return [filler, filler];
+  if (count === 3) return [filler, filler, filler];
+  return count === 4 ? [filler, filler, filler, filler] : [filler];
 }
