@@ -3,7 +3,6 @@ import { meter } from './base/meter.ts';
 import { allowanceFor, REQUEST_BYTES_MIN } from './budget.ts';
 import { BatchEncoder } from './encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF } from './entry-format.ts';
-import { dataCommands } from './table.ts';
 import { call, eventsOf, Harness, Recorder } from './testing/harness.ts';
 
 const MIB = 2 ** 20;

@@ -12,7 +12,10 @@ test('finds exactly the values whose prefix the text starts with, after any addi
       const present = new Set<string>();
       for (const prefix of toggled) {
         if (present.delete(prefix)) index.delete(prefix, prefix);
-        else present.add(prefix), index.add(prefix, prefix);
+        else {
+          present.add(prefix);
+          index.add(prefix, prefix);
+        }
         const found: string[] = [];
         index.some(text, (value) => found.push(value) < 0, null);
         expect(found).toEqual([...present].filter((each) => text.startsWith(each)).sort());
