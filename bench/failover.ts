@@ -1,5 +1,5 @@
 /**
- * `npm run bench:failover`: three kvorum nodes under a load of writes repeatedly lose their leader.
+ * `npm run bench -- failover`: three kvorum nodes under a load of writes repeatedly lose their leader.
  * Measures the time from the loss to the first write that another node acknowledges, as seen by clients that
  * follow redirects.
  *

@@ -3,8 +3,8 @@
  * settings for the same durability class, in one run, on one machine and one thread.
  *
  * ```
- * npm run bench:library                 all of it
- * npm run bench:library -- --seconds 1  longer samples
+ * npm run bench -- library                 all of it
+ * npm run bench -- library --seconds 1  longer samples
  * ```
  *
  * `none`: writes need not survive. `process`: writes survive a process exit (`interval`, `never`). `power`: a

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:metrics`: the cost of metrics for a node under pipelined load. One node with scrapes and one
+ * `npm run bench -- metrics`: the cost of metrics for a node under pipelined load. One node with scrapes and one
  * without are loaded concurrently, so that the machine's noise affects both. `--against` runs the second one
  * from another checkout, which adds the cost of counting to the comparison. Differences are medians over the
  * rounds.

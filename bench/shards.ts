@@ -2,7 +2,7 @@
  * Compares SET and GET on three shards and on one, and measures the cost of a migration. Each client uses
  * only the keys of one leader, as the connections of a cluster client do.
  *
- *   npm run bench:shards -- [--nodes 3] [--seconds 2] [--rounds 5]
+ *   npm run bench -- shards [--nodes 3] [--seconds 2] [--rounds 5]
  */
 import { parseArgs } from 'node:util';
 import { contains, parseRanges } from '../src/store/slots/ranges.ts';

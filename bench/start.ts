@@ -1,7 +1,7 @@
 /**
  * Measures start times as whole processes, with warm caches. Builds take turns in each round.
  *
- *   npm run bench:start -- [--rounds 11] [--against BUILT_CHECKOUT]
+ *   npm run bench -- start [--rounds 11] [--against BUILT_CHECKOUT]
  */
 import { execFileSync } from 'node:child_process';
 import { join, resolve } from 'node:path';

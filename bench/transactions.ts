@@ -3,7 +3,7 @@
  * of the first shard as their proxy. A one-shard request goes to either shard with equal probability, as it
  * would in an application.
  *
- *   npm run bench:transactions -- [--nodes 3] [--seconds 2] [--rounds 5] [--only MGET]
+ *   npm run bench -- transactions [--nodes 3] [--seconds 2] [--rounds 5] [--only MGET]
  */
 import { parseArgs } from 'node:util';
 import { contains } from '../src/store/slots/ranges.ts';

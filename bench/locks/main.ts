@@ -2,7 +2,7 @@
  * Compares locks and leases with those of etcd. Both systems have three nodes on one disk, and sync a write
  * on a majority before they reply.
  *
- *   npm run bench:locks -- [--contenders 2,8,64] [--seconds 2] [--rounds 3] [--warm-up 20]
+ *   npm run bench -- locks [--contenders 2,8,64] [--seconds 2] [--rounds 3] [--warm-up 20]
  *                          [--leases 10000] [--lease-seconds 10]
  *
  * Handoffs: each contender takes one shared lock and releases it, in a loop. The run fails if two contenders

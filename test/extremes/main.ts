@@ -3,8 +3,8 @@
  * every few ms and records the longest wait. At the end all nodes must hold the same data.
  *
  * ```
- * npm run test:extremes            all of it, some minutes
- * npm run test:extremes -- lua     one of: value, json, set, subscribers, blocked, lua
+ * npm run soak -- extremes            all of it, some minutes
+ * npm run soak -- extremes lua     one of: value, json, set, subscribers, blocked, lua
  * ```
  */
 import { once } from 'node:events';

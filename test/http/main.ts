@@ -1,4 +1,4 @@
-/** Long runs: `npm run test:http -- requests|watch [--minutes N] [--seed N] [--pause MS]`. */
+/** Long runs: `npm run soak -- http requests|watch [--minutes N] [--seed N] [--pause MS]`. */
 import { forMinutes, soak } from '../support/soak.ts';
 import { watchWhileKilling } from './killed-nodes.ts';
 import { sendRandomRequests } from './random-requests.ts';

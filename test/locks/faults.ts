@@ -1,4 +1,4 @@
-/** The faults of `npm run test:locks`. Each resolves when it is over. */
+/** The faults of `npm run soak -- locks`. Each resolves when it is over. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { keySlot } from '../../src/store/slots/slot.ts';
 import type { NodeProcess } from '../integration/cluster.ts';

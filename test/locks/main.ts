@@ -1,7 +1,7 @@
 /**
  * Locks on real processes, with kills, partitions, pauses, clock jumps and slot migrations: see `run.ts`.
  *
- *   npm run test:locks -- [--minutes 2] [--seed 1] [--verbose]
+ *   npm run soak -- locks [--minutes 2] [--seed 1] [--verbose]
  *
  * If a guarantee is violated, the run exits with code 1 and keeps the histories, directories and logs.
  */

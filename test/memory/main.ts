@@ -1,8 +1,8 @@
 /**
  * Sends every command with arguments that maximise its memory or its time.
  *
- *   npm run test:memory -- [--minutes 5 | --rounds 1] [--round 1] [--sample 20] [--report-resident]
- *   npm run test:memory -- --time [--commands zunion,json] [--sample 20]
+ *   npm run soak -- memory [--minutes 5 | --rounds 1] [--round 1] [--sample 20] [--report-resident]
+ *   npm run soak -- memory --time [--commands zunion,json] [--sample 20]
  *
  * The first form checks that no node exits, exceeds its memory, differs from the others or fails to restart.
  * `--round` starts at the round that a failure names, and `--sample` shortens each round to that many cases.

@@ -2,7 +2,7 @@
  * Runs random commands of all types on three nodes that are snapshotted, restarted and replaced. All nodes
  * must hold the same data.
  *
- *   npm run test:replicas -- [--minutes 60] [--seed 1]
+ *   npm run soak -- replicas [--minutes 60] [--seed 1]
  *
  * If the nodes differ or a node exits unexpectedly, the run exits with code 1 and keeps the directories and
  * logs.

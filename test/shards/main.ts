@@ -1,8 +1,8 @@
 /**
  * Runs shards as real processes under a verified load. `faults` needs permission to mount.
  *
- *   npm run test:shards -- growth [--keys 100000] [--rate 500]
- *   npm run test:shards -- faults [--only kill,cut,full,apart]
+ *   npm run soak -- shards growth [--keys 100000] [--rate 500]
+ *   npm run soak -- shards faults [--only kill,cut,full,apart]
  */
 import { soak } from '../support/soak.ts';
 import { PreviousRelease } from '../upgrade/release.ts';

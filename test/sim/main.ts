@@ -1,9 +1,9 @@
 /**
  * The simulator's command line; docs/internals/simulator.md explains how to use it.
  *
- *   npm run test:sim -- [--seeds N] [--minutes M] [--seed FIRST] [--steps N] [--workers N] [--mutate NAME]
+ *   npm run sim -- [--seeds N] [--minutes M] [--seed FIRST] [--steps N] [--workers N] [--mutate NAME]
  *                       [--world mixed|core|node] [--trace] [--shrink] [--diagram [text|mermaid]] [--lines N]
- *   npm run test:sim -- --script FILE [--diagram [text|mermaid]] [--lines N]
+ *   npm run sim -- --script FILE [--diagram [text|mermaid]] [--lines N]
  *
  * Runs at least N seeds and for at least M minutes, starting at FIRST (by default 200 seeds from 1; with
  * --seed alone, only that one), on all cores. Stops at the first failure with exit code 1 and prints the
@@ -217,9 +217,7 @@ async function printResult(campaign: Campaign, args: Arguments): Promise<void> {
     console.log(`seed ${finding.seed}, step ${finding.step}: ${finding.what}`);
     const mutate = mutation === null ? '' : ` --mutate ${mutation}`;
     const world = ` --world ${worldOf(finding.seed, args.world)}`;
-    console.log(
-      `to reproduce: npm run test:sim -- --seed ${finding.seed} --steps ${args.steps}${world}${mutate}`,
-    );
+    console.log(`to reproduce: npm run sim -- --seed ${finding.seed} --steps ${args.steps}${world}${mutate}`);
   }
   console.log(campaign.summary());
   if (mutation === null) {

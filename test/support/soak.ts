@@ -1,4 +1,4 @@
-/** The command line of the long-running tests, such as `npm run test:replicas`. */
+/** The command line of the long-running tests, such as `npm run soak -- replicas`. */
 import { parseArgs } from 'node:util';
 import { numberOption } from '../number-option.ts';
 

@@ -1,4 +1,4 @@
-/** A short run of the lock test. `npm run test:locks` runs for as long as requested. */
+/** A short run of the lock test. `npm run soak -- locks` runs for as long as requested. */
 import { expect, test } from 'vitest';
 import { run } from '../locks/run.ts';
 

@@ -1,4 +1,4 @@
-/** A short run of the replica test. `npm run test:replicas` runs as long as requested. */
+/** A short run of the replica test. `npm run soak -- replicas` runs as long as requested. */
 import { test } from 'vitest';
 import { run } from '../replicas/run.ts';
 

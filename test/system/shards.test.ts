@@ -1,4 +1,4 @@
-/** Short runs of `npm run test:shards`. */
+/** Short runs of `npm run soak -- shards`. */
 import { test } from 'vitest';
 import { canMount } from '../integration/small-disk.ts';
 import { survive } from '../shards/faults.ts';

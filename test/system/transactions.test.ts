@@ -1,4 +1,4 @@
-/** A short run of the test of transactions. `npm run test:transactions` runs for as long as requested. */
+/** A short run of the test of transactions. `npm run soak -- transactions` runs for as long as requested. */
 import { expect, test } from 'vitest';
 import { runTransactions } from '../transactions/run.ts';
 

@@ -1,7 +1,7 @@
 /**
  * Runs transactions across three shards of real processes, with kills and migrations (`run.ts`).
  *
- *   npm run test:transactions -- [--minutes 20] [--backups 0] [--size 3] [--clients 8] [--seed N]
+ *   npm run soak -- transactions [--minutes 20] [--backups 0] [--size 3] [--clients 8] [--seed N]
  */
 import { soak } from '../support/soak.ts';
 import { runTransactions } from './run.ts';

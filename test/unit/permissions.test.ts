@@ -1,7 +1,7 @@
-/** Checks how the permissions test evaluates replies. The test with nodes is in `test/rights`. */
+/** Checks how the permissions test evaluates replies. The test with nodes is in `test/permissions`. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { type Account, type Action, History, type Rules, type Span } from '../rights/rules.ts';
+import { type Account, type Action, History, type Rules, type Span } from '../permissions/rules.ts';
 
 const DEED: Action = { command: 'get', name: 'a:key' };
 const ANN = { user: 'ann', password: 'first' };

@@ -2,7 +2,7 @@
  * Upgrades from the first and the previous release and back, in each order and with each load. For work on a
  * release; takes some minutes.
  *
- *   npm run test:upgrade -- [--seed 1]
+ *   npm run soak -- upgrade [--seed 1]
  */
 import { soak } from '../support/soak.ts';
 import { PreviousRelease } from './release.ts';

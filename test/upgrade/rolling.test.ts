@@ -1,4 +1,4 @@
-/** A short version of `npm run test:upgrade`. */
+/** A short version of `npm run soak -- upgrade`. */
 import { test } from 'vitest';
 import { PreviousRelease } from './release.ts';
 import { upgrade } from './run.ts';

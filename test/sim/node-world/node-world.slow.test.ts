@@ -20,7 +20,7 @@ function runSeed(seed: number): Promise<NodeRunResult> {
 
 /** Describes a failure with everything needed to understand and replay it. */
 function story(seed: number, { failure, records }: NodeRunResult): string {
-  const again = `npm run test:sim -- --world node --seed ${seed} --steps ${STEPS}`;
+  const again = `npm run sim -- --world node --seed ${seed} --steps ${STEPS}`;
   return failure === null ? '' : [...records.map(formatRecord), failure.message, again].join('\n');
 }
 

@@ -1,5 +1,5 @@
 /**
- * `npm run test:sim:shards`: runs seeds of the shard simulator (`world.ts`) with the options of
+ * `npm run sim -- shards`: runs seeds of the shard simulator (`world.ts`) with the options of
  * `command-line.ts`. Also prints how many seeds reached the rarest situation of each scenario. With
  * `--workload locks`, every seed runs the clients of leases and locks, and no others. With `--workload
  * transactions`, it runs transactions across shards, and the totals of all seeds are printed too.

@@ -1,4 +1,4 @@
-/** A few seeds of `npm run test:sim:shards -- --workload transactions`. */
+/** A few seeds of `npm run sim -- shards --workload transactions`. */
 import { expect, test } from 'vitest';
 import { COVERED } from './transaction-coverage.ts';
 import { transactionPlan } from './transactions.ts';

@@ -1,5 +1,5 @@
 /**
- * `npm run test:sim:crashes`: runs seeds of the crash loop simulator (`world.ts`) with the options of
+ * `npm run sim -- crashes`: runs seeds of the crash loop simulator (`world.ts`) with the options of
  * `command-line.ts`. Prints the trace of a seed that fails. Also exits with code 1 if a situation never
  * occurred although there were enough seeds.
  */

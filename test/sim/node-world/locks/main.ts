@@ -1,5 +1,5 @@
 /**
- * `npm run test:sim:locks`: runs seeds of the lock workload (`world.ts`) with the options of
+ * `npm run sim -- locks`: runs seeds of the lock workload (`world.ts`) with the options of
  * `command-line.ts`. Also exits with code 1 if a situation never occurred although there were enough seeds.
  */
 import { inspect } from 'node:util';

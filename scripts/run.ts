@@ -1,0 +1,99 @@
+/**
+ * Starts the programs behind `npm test`, `npm run sim`, `npm run soak` and `npm run bench`. The first
+ * argument after `--` names the program, and the others are passed on. CONTRIBUTING.md describes each.
+ */
+import { spawnSync } from 'node:child_process';
+
+interface Group {
+  /** Whether the programs start nodes from `dist`. */
+  readonly builds: boolean;
+  /** The arguments for Node, by name. The empty name is the default. */
+  readonly programs: Readonly<Record<string, string>>;
+}
+
+const GROUPS: Readonly<Record<string, Group>> = {
+  sim: {
+    builds: false,
+    programs: {
+      '': 'test/sim/main.ts',
+      crashes: 'test/sim/node-world/crash-loops/main.ts',
+      locks: 'test/sim/node-world/locks/main.ts',
+      shards: '--min-semi-space-size=64 --single-threaded-gc test/sim/shards/main.ts',
+    },
+  },
+  soak: {
+    builds: true,
+    programs: {
+      extremes: 'test/extremes/main.ts',
+      http: 'test/http/main.ts',
+      locks: 'test/locks/main.ts',
+      memory: 'test/memory/main.ts',
+      permissions: 'test/permissions/main.ts',
+      replicas: 'test/replicas/main.ts',
+      shards: 'test/shards/main.ts',
+      transactions: 'test/transactions/main.ts',
+      upgrade: 'test/upgrade/main.ts',
+    },
+  },
+  bench: {
+    builds: true,
+    programs: {
+      '': 'bench/main.ts',
+      failover: 'bench/failover.ts',
+      library: '--expose-gc bench/library.ts',
+      locks: 'bench/locks/main.ts',
+      memory: '--expose-gc bench/memory.ts',
+      metrics: 'bench/metrics.ts',
+      rolling: 'bench/rolling.ts',
+      shards: 'bench/shards.ts',
+      start: 'bench/start.ts',
+      transactions: 'bench/transactions.ts',
+    },
+  },
+};
+
+const DEFAULT_PROJECTS = ['unit-shared', 'unit', 'sim', 'integration'];
+/** The Vitest projects that have a package of their own in `test/`. */
+const PACKAGES = ['libraries', 'console', 'cluster'];
+
+/** Exits if the command fails. */
+function run(command: string, ...args: readonly string[]): void {
+  const { status, error } = spawnSync(command, args, { stdio: 'inherit' });
+  if (error !== undefined) throw error;
+  if (status !== 0) process.exit(status ?? 1);
+}
+
+function runTests(args: readonly string[]): void {
+  const words = args.flatMap((arg) => arg.split('='));
+  const projects = words.filter((_, at) => words[at - 1] === '--project');
+  for (const name of PACKAGES.filter((each) => projects.some((project) => project.startsWith(each)))) {
+    run('npm', 'ci', '--prefix', `test/${name}`);
+    run('tsc', '-p', `test/${name}`);
+  }
+  const defaults = ['--reporter=dot', ...DEFAULT_PROJECTS.flatMap((name) => ['--project', name])];
+  run(
+    process.execPath,
+    'node_modules/vitest/vitest.mjs',
+    'run',
+    ...(projects.length > 0 ? [] : defaults),
+    ...args,
+  );
+}
+
+function runProgram({ builds, programs }: Group, args: readonly string[]): void {
+  const name = args[0]?.startsWith('-') === false ? args[0] : '';
+  const program = programs[name];
+  if (program === undefined) {
+    console.error(
+      `'${name}' is not known; after --, name one of ${Object.keys(programs).filter(Boolean).join(', ')}`,
+    );
+    process.exit(1);
+  }
+  if (builds) run(process.execPath, 'scripts/build/main.ts');
+  run(process.execPath, ...program.split(' '), ...args.slice(name === '' ? 0 : 1));
+}
+
+const [group = '', ...args] = process.argv.slice(2);
+const known = GROUPS[group];
+if (known === undefined) runTests(args);
+else runProgram(known, args);
