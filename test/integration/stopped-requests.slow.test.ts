@@ -96,3 +96,8 @@ test('a stopped request over HTTP is reported with its address', async () => {
   const send = async () => (await request(proxy, 'POST /v1/command', ['SORT_RO', LIST, 'ALPHA'])).text();
   await expectReport(send, 'SORT_RO', '');
 });
+
+test('a stopped read of a key over HTTP is reported with its user', async () => {
+  const send = async () => (await request(leader, `GET /v1/kv/${encodeURIComponent(LIST)}`)).text();
+  await expectReport(send, 'LRANGE', '');
+});
