@@ -8,6 +8,7 @@ import { Harness } from './testing/harness.ts';
 const names = Array.from({ length: 10_000 }, (_, at) => `name:${at}`);
 const harness = new Harness(FORMAT_MAX);
 harness.run('RPUSH', 'list', ...names);
+harness.run('SET', 'text', names.join());
 harness.run('SADD', 'set', ...names);
 harness.run('HSET', 'hash', ...names);
 harness.run('ZADD', 'zset', ...names.flatMap((name) => ['1', name]));
@@ -40,6 +41,7 @@ test.each([
   ['HGETALL hash', 'HGETALL none'],
   ['SMEMBERS set', 'SMEMBERS none'],
   ['JSON.GET json', 'JSON.GET none'],
+  ['GETEX text', 'GETEX none'],
   ['DUMP zset', 'DUMP none'],
   ['LRANGE list 0 -1', 'LRANGE list 0 9'],
   ['LPOP list 5000', 'LPOP list'],

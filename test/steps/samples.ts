@@ -69,6 +69,7 @@ const LOOP = 'for\ti=1,ARGV[1]\tdo\tend';
 /** `#` stands for the size. */
 export const SAMPLES: readonly string[] = [
   'GETRANGE bits 0 -1',
+  'GETEX bits PERSIST',
   'SUBSTR bits 0 -1',
   'DIGEST text',
   'DELEX text IFDEQ 0123456789abcdef',

@@ -27,7 +27,7 @@ import { FORMAT_OF, followsRedis8, hasNewOptions } from '../entry-format.ts';
 import { compares, type Comparison, COMPARISON_USAGE, COMPARISONS, isComparison } from './comparisons.ts';
 import { leaseArgument, requireRoomForKeys } from './lease-argument.ts';
 import { integerArgument, optionAmong } from './option-reader.ts';
-import { growsTo, indexRange } from '../estimate.ts';
+import { growsTo, indexRange, wholeValues } from '../estimate.ts';
 import { keySteps } from '../base/steps.ts';
 import { meter } from '../base/meter.ts';
 
@@ -544,6 +544,8 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'getex',
+    // Unlike GET, it can't be deferred while its client has unsent replies.
+    estimate: wholeValues,
     arity: -2,
     flags: ['write', 'fast'],
     keySpecs: [{ ...keysAt(1, 'RW access update'), notes: 'RW and UPDATE because it changes the TTL' }],
