@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- memory`: the memory that each data type uses, per key and per element, compared with Redis
- * if a redis-server is on the PATH. The column `told` is what `MEMORY USAGE` reports; its sum triggers
+ * `npm run bench -- memory`: the memory that each data type uses, per key and per element, compared with
+ * Redis if a redis-server is on the PATH. The column `told` is what `MEMORY USAGE` reports; its sum triggers
  * eviction at `maxmemory`.
  */
 import { execFileSync, spawn } from 'node:child_process';

@@ -1,8 +1,8 @@
 /**
- * `npm run bench -- metrics`: the cost of metrics for a node under pipelined load. One node with scrapes and one
- * without are loaded concurrently, so that the machine's noise affects both. `--against` runs the second one
- * from another checkout, which adds the cost of counting to the comparison. Differences are medians over the
- * rounds.
+ * `npm run bench -- metrics`: the cost of metrics for a node under pipelined load. One node with scrapes and
+ * one without are loaded concurrently, so that the machine's noise affects both. `--against` runs the second
+ * one from another checkout, which adds the cost of counting to the comparison. Differences are medians over
+ * the rounds.
  *
  * Options: --rounds N (24), --against <folder of a checkout with its node_modules>.
  */

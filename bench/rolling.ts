@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- rolling`: how long a write of ioredis, with the README's settings, waits while all nodes are
- * restarted one after the other, the leader first. Exits with 1 if a write failed or was lost.
+ * `npm run bench -- rolling`: how long a write of ioredis, with the README's settings, waits while all nodes
+ * are restarted one after the other, the leader first. Exits with 1 if a write failed or was lost.
  *
  * Options: --rounds N (5), --nodes N (3); --from FILE: the main file of another release, from which the first
  * round is an upgrade.

@@ -1,6 +1,7 @@
 /**
- * A client process of `npm run soak -- locks`. Its argument is a {@link ClientPlan} in JSON. It runs contenders
- * and appends their history to a file, until its stdin ends. A line on stdin announces the end of the faults.
+ * A client process of `npm run soak -- locks`. Its argument is a {@link ClientPlan} in JSON. It runs
+ * contenders and appends their history to a file, until its stdin ends. A line on stdin announces the end of
+ * the faults.
  */
 import { openSync, writeSync } from 'node:fs';
 import { Contender, type ContenderOptions, type Environment } from './contender.ts';
