@@ -45,10 +45,21 @@ test('during a recovery, a subscriber either receives every message or is discon
 });
 
 test('a recovery may take away slots that a prepare in the old copy has locked', async () => {
-  const [, plan] = SCENARIOS.find(([name]) => name === 'combined-pipelines-in-the-cutover')!;
-  const { failure, counts } = await simulate(207, plan);
-  expect(failure).toBeNull();
-  expect([...counts.keys()]).toContain('restored prepare without its slots');
+  const plan: Partial<Plan> = {
+    ...PLAIN,
+    hasDisaster: true,
+    copy: 'backup',
+    actions: ['append', 'longPipeline'],
+    steps: ['prepare'],
+  };
+  let isReached = false;
+  // About one seed in a hundred gets there.
+  for (let seed = 1; !isReached && seed <= 500; seed++) {
+    const { failure, counts } = await simulate(seed, plan);
+    expect(failure, `seed ${seed}`).toBeNull();
+    isReached = counts.has('restored prepare without its slots');
+  }
+  expect(isReached).toBe(true);
 });
 
 test('the same seed produces exactly the same run', async () => {
