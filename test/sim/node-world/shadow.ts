@@ -40,8 +40,8 @@ export class Shadow implements DurableState {
   #entries: Entry[];
   /** Entries up to this index may have been compacted away. */
   #compacted = 0;
-  /** Snapshot files that are durable here, or were being written when the process died. */
-  readonly #files = new Map<number, SnapshotMeta>();
+  /** Indexes of the snapshots that are durable here, or were being written when the process died. */
+  readonly #files = new Set<number>();
   /** Entries that were truncated and overwritten by conflicting ones. */
   readonly #replaced = new Map<string, Entry>();
   /** Entries lost to corruption: their terms, by index. */
@@ -83,6 +83,7 @@ export class Shadow implements DurableState {
     const appendDirect = wal.appendDirect.bind(wal);
     const reset = wal.resetToSnapshot.bind(wal);
     const compact = wal.compact.bind(wal);
+    const create = wal.createSnapshot.bind(wal);
     const receive = wal.receiveSnapshot.bind(wal);
     wal.append = async (work) => {
       this.#appending = work;
@@ -106,15 +107,19 @@ export class Shadow implements DurableState {
       this.#compact(to);
       return compact(to);
     };
+    wal.createSnapshot = (state) => {
+      this.#files.add(state.index);
+      return create(state);
+    };
     wal.receiveSnapshot = (meta) => {
-      this.#files.set(meta.index, meta);
+      this.#files.add(meta.index);
       return receive(meta);
     };
   }
 
   /** Records a complete snapshot file that this node wrote itself. */
   saved(snapshot: SnapshotMeta): void {
-    this.#files.set(snapshot.index, snapshot);
+    this.#files.add(snapshot.index);
     if (snapshot.index > (this.snapshot?.index ?? 0)) this.snapshot = snapshot;
   }
 
