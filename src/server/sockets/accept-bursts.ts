@@ -11,8 +11,8 @@
 
 /** Connections that may wait to be accepted. The kernel lowers it to its own limit, `net.core.somaxconn`. */
 export const LISTEN_BACKLOG = 65_535;
-/** Limits of a burst. Accepting this many connections takes about 5 ms, unless turns have other work. */
-export const BURST_TURNS_MAX = 64;
+/** Limits of a burst. Accepting this many connections takes about 20 ms, unless turns have other work. */
+export const BURST_TURNS_MAX = 256;
 const BURST_MS_MAX = 100;
 
 /** Shared by all ports of a process, because they share the event loop. */
