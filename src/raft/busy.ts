@@ -26,8 +26,8 @@ import type { Effect } from './types.ts';
 /** A node sends its first messages when it has been busy for this long. */
 export const BUSY_MS: number = 10;
 /**
- * Number of election timeouts for which a busy node keeps sending messages. That covers any single read of a
- * million elements. An election would only move the rest of a pipeline of such reads to the next leader.
+ * Number of election timeouts for which a busy node keeps sending messages. A read of a million elements can
+ * take that long. An election would only move the rest of a pipeline of such reads to the next leader.
  */
 export const BUSY_ELECTIONS_MAX: number = 10;
 /** The longest grace period, in election timeouts. */

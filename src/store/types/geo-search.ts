@@ -29,7 +29,7 @@ import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
 /** Steps to find the cells around a shape, to test a member, and to test it against an edge of a polygon. */
 const CELLS_STEPS = 3000;
 const MEMBER_STEPS = 600;
-const EDGE_STEPS = 3;
+const EDGE_STEPS = 6;
 
 /** The area to search. `unit`: metres per unit. */
 export type Shape =
