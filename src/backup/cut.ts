@@ -6,8 +6,8 @@
  */
 import { createHash } from 'node:crypto';
 import { FORMAT_OF } from '../store/entry-format.ts';
-import { type LeaseMark, markOf } from '../store/slots/lease-copies.ts';
-import type { Recovered } from '../store/slots/membership.ts';
+import { type LeaseMark, markOf } from '../store/migration/lease-copies.ts';
+import type { Recovered } from '../store/migration/membership.ts';
 import { joined, type Ranges, rangesText, shared } from '../store/slots/ranges.ts';
 import { recoveredMap } from '../store/slots/recovered-map.ts';
 import { slotsOf } from '../store/slots/slot-map.ts';

@@ -9,7 +9,7 @@ import { skipIn, timeOfBatch } from '../store/encoding/batch.ts';
 import { UnknownWriteError } from '../store/apply-batch.ts';
 import type { RequestFilter } from '../store/skipping.ts';
 import { StateMachine } from '../store/state-machine.ts';
-import { timestampOf } from '../store/transactions/timestamp.ts';
+import { timestampOf } from '../store/shard/timestamp.ts';
 import { CorruptError } from '../wal/errors.ts';
 import { HEAD_MAGIC } from '../wal/snapshot-file.ts';
 import { Archive } from './archive.ts';

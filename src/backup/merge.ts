@@ -5,8 +5,8 @@
  */
 import { FitCheck } from '../memory/fit-check.ts';
 import type { ShardChange } from '../store/commands/shards.ts';
-import { ChunkReader } from '../store/slots/chunk-reader.ts';
-import { markOf } from '../store/slots/lease-copies.ts';
+import { ChunkReader } from '../store/migration/chunk-reader.ts';
+import { markOf } from '../store/migration/lease-copies.ts';
 import { ALL_SLOTS } from '../store/slots/ranges.ts';
 import { RECOVERY_EPOCHS } from '../store/slots/recovered-map.ts';
 import { highestEpoch } from '../store/slots/slot-map.ts';

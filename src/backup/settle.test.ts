@@ -7,7 +7,7 @@ import { keySlot } from '../store/slots/slot.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import { call } from '../store/testing/harness.ts';
 import { prepare, prepareCall, send, slotsOfKeys } from '../store/testing/participating.ts';
-import { callOfMessage } from '../store/transactions/calls.ts';
+import { callOfMessage } from '../store/commands/two-phase-commit.ts';
 import type { Results } from '../store/transactions/messages.ts';
 import { Archive } from './archive.ts';
 import { DirectoryTarget } from './directory-target.ts';

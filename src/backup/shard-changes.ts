@@ -3,7 +3,7 @@ import type { Call } from '../store/command.ts';
 import { callOfChange, type ShardChange } from '../store/commands/shards.ts';
 import { noReply } from '../store/reply.ts';
 import type { StateMachine } from '../store/state-machine.ts';
-import { callOfMessage } from '../store/transactions/calls.ts';
+import { callOfMessage } from '../store/commands/two-phase-commit.ts';
 import type { Message } from '../store/transactions/messages.ts';
 
 /** `format`: the log format of the entry. `chunk`: see `callOfChange`. */

@@ -13,7 +13,7 @@ import { FORMAT_OF } from './entry-format.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { prefetch, PREFETCHED_MAX } from './keyspace/prefetch.ts';
 import type { Once } from './replicated/exactly-once.ts';
-import type { WaitingCall } from './replicated/waiting-calls.ts';
+import type { WaitingCall } from './waiting-calls.ts';
 import { noReply, type ReplyWriter } from './reply.ts';
 import { type LoggedRequest, type RequestFilter, SKIPPED } from './skipping.ts';
 import type { CompressedString } from './types/compressed-string.ts';

@@ -5,7 +5,7 @@ import type { Keyspace } from './keyspace/keyspace.ts';
 import type { DenialReason, EventClass } from './keyspace/listener.ts';
 import type { Meta, MetaTable } from './replicated/meta.ts';
 import type { ExactlyOnceTable } from './replicated/exactly-once.ts';
-import { ScriptBudget } from './scripts/budget.ts';
+import { ScriptBudget } from './script-budget.ts';
 import type { Databases } from './keyspace/databases.ts';
 import { Random } from './base/random.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';

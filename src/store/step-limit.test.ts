@@ -6,7 +6,7 @@ import { tooNew } from './encoding/logged.ts';
 import { FORMAT_MAX, FORMAT_OF } from './entry-format.ts';
 import { call, eventsOf, Harness, Recorder, type Reply } from './testing/harness.ts';
 import { commit, newShard, prepare } from './testing/participating.ts';
-import { ScriptBudget } from './scripts/budget.ts';
+import { ScriptBudget } from './script-budget.ts';
 
 const STOPPED =
   'ERR the request was stopped after 1000000 steps, the most that one request may take; not applied. ' +

@@ -17,8 +17,8 @@ import { SnapshotEncoder, type SnapshotPosition } from './encoding/snapshot.ts';
 import { type RestoredState, SnapshotDecoder } from './encoding/snapshot-decoder.ts';
 import { PLAIN } from './keyspace/usage.ts';
 import type { Value } from './types/value.ts';
-import type { ChunkReader } from './slots/chunk-reader.ts';
-import type { Shard } from './slots/shard.ts';
+import type { ChunkReader } from './migration/chunk-reader.ts';
+import type { Shard } from './shard/shard.ts';
 import type { OutgoingMigration, Position } from './slots/state.ts';
 import { type DatabaseKey, Databases, type Layout } from './keyspace/databases.ts';
 import { settings } from './replicated/settings.ts';
@@ -299,7 +299,7 @@ export class StoreState {
 
   /**
    * Before log format 8, keys of slots that this shard does not own are not evicted, because their eviction
-   * could not be reported: see `slots/withheld-events.ts`.
+   * could not be reported: see `shard/withheld-events.ts`.
    */
   protected isEvictable(key: string, database: number, format: number): boolean {
     if (this.shard.transactions.lockOfKey(key) !== undefined) return false;

@@ -55,7 +55,7 @@ import type { CommandFinder } from './scripts/calls.ts';
 import { comparisonCommands } from './commands/comparisons.ts';
 import { streamDeletionCommands } from './commands/stream-deletions.ts';
 import { streamProducerCommands } from './commands/stream-producers.ts';
-import { scriptOnlyCalls } from './scripts/waits.ts';
+import { scriptOnlyCalls } from './commands/script-waits.ts';
 
 /** Finds commands that scripts may call. Used only while a script runs: the tables below exist by then. */
 const finder: CommandFinder = {

@@ -7,7 +7,7 @@
 import { existsSync, readdirSync, renameSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { join } from 'node:path';
-import type { Shard } from '../../src/store/slots/shard.ts';
+import type { Shard } from '../../src/store/shard/shard.ts';
 import { CAUGHT, type Step, STEPS } from './steps.ts';
 
 const POLL_MS = 5;

@@ -8,7 +8,7 @@ import { RpcTransport } from '../../src/server/shards/send.ts';
 import { FORMAT_MAX } from '../../src/store/entry-format.ts';
 import { keySlot } from '../../src/store/slots/slot.ts';
 import { callOf } from '../../src/store/table.ts';
-import { callOfMessage, callOfPrepare } from '../../src/store/transactions/calls.ts';
+import { callOfMessage, callOfPrepare } from '../../src/store/commands/two-phase-commit.ts';
 import { Guard } from '../../src/transport/identity.ts';
 import { send } from '../http/send.ts';
 import { type NodeProcess, urlOf } from '../integration/cluster.ts';

@@ -8,7 +8,7 @@ import { StoreContext } from '../../store/context.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { Databases } from '../../store/keyspace/databases.ts';
 import { ExactlyOnceTable } from '../../store/replicated/exactly-once.ts';
-import { keyCountOf } from '../../store/replicated/lease-effects.ts';
+import { keyCountOf } from '../../store/lease-effects.ts';
 import { Meta } from '../../store/replicated/meta.ts';
 import type { StoreState } from '../../store/store-state.ts';
 import { CommandError } from '../../files/errors.ts';

@@ -25,7 +25,7 @@ import { permitCommand, rejectedCall, rejectedCommand } from '../../store/comman
 import { slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
 import { watchCommand } from '../../store/commands/transaction.ts';
-import { messageCommand, prepareCommand } from '../../store/transactions/calls.ts';
+import { messageCommand, prepareCommand } from '../../store/commands/two-phase-commit.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import type { User } from './users.ts';

@@ -5,7 +5,7 @@ import { openTarget } from '../../backup/location.ts';
 import { partOf } from '../../backup/shard-part.ts';
 import type { BackupTarget } from '../../backup/target.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
-import { callOfMessage } from '../../store/transactions/calls.ts';
+import { callOfMessage } from '../../store/commands/two-phase-commit.ts';
 import type { Wal } from '../../wal/wal.ts';
 import { systemClock } from '../clock.ts';
 import type { Config } from '../config.ts';

@@ -23,7 +23,7 @@ import type { ShardPart } from '../../backup/shard-part.ts';
 import type { BackupTarget } from '../../backup/target.ts';
 import { asIndex } from '../../raft/types.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
-import { timestampOf } from '../../store/transactions/timestamp.ts';
+import { timestampOf } from '../../store/shard/timestamp.ts';
 import type { Wal } from '../../wal/wal.ts';
 import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';

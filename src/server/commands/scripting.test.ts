@@ -4,7 +4,7 @@ import { Harness } from '../../store/testing/harness.ts';
 import { dataContainers } from './data-containers.ts';
 import { commandTable } from './table.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
-import { scriptOnlyCalls } from '../../store/scripts/waits.ts';
+import { scriptOnlyCalls } from '../../store/commands/script-waits.ts';
 
 const own = [...new Set(commandTable.values())].filter(
   (command) =>

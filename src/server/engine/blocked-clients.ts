@@ -50,7 +50,7 @@ import { keySlot } from '../../store/slots/slot.ts';
 import { type Clock, coalesced } from '../clock.ts';
 import { type Client, type CommandRequest, type Request, replyUnknown, type Waits } from './request.ts';
 import { ERRORS, errorText } from '../errors.ts';
-import { awaitedBy, hasUnreadEntries } from '../../store/replicated/waiting-calls.ts';
+import { awaitedBy, hasUnreadEntries } from '../../store/waiting-calls.ts';
 import { type FeedVisitor, visitFeeds } from './feeds.ts';
 import { argumentHeapBytes } from '../resp/parser.ts';
 import { ClientDelegate } from './client-delegate.ts';

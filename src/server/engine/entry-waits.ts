@@ -1,4 +1,4 @@
-/** The clients that wait inside one entry of this leader: see `store/replicated/waiting-calls.ts`. */
+/** The clients that wait inside one entry of this leader: see `store/waiting-calls.ts`. */
 import { keysOf } from '../../store/command.ts';
 import type { Wait } from '../../store/context.ts';
 import type { StateMachine } from '../../store/state-machine.ts';

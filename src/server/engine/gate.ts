@@ -6,9 +6,9 @@
 import { type Call, changesCommon } from '../../store/command.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
 import { CROSS_SLOT, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
-import type { Shard } from '../../store/slots/shard.ts';
+import type { Shard } from '../../store/shard/shard.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
-import { messageCommand, prepareCommand } from '../../store/transactions/calls.ts';
+import { messageCommand, prepareCommand } from '../../store/commands/two-phase-commit.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { callsOf, type Request } from './request.ts';
 import { SlotList } from './used-slots.ts';

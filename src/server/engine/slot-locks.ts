@@ -6,8 +6,8 @@
  * The prediction errs only towards more locks: a prepare may still fail.
  */
 import { contains, type Ranges, shared } from '../../store/slots/ranges.ts';
-import type { Shard } from '../../store/slots/shard.ts';
-import { messageOf, prepareOf } from '../../store/transactions/calls.ts';
+import type { Shard } from '../../store/shard/shard.ts';
+import { messageOf, prepareOf } from '../../store/commands/two-phase-commit.ts';
 import type { Prepare } from '../../store/transactions/messages.ts';
 import type { Request } from './request.ts';
 

@@ -7,7 +7,7 @@ import { ALL_SLOTS, joined } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { call } from '../../store/testing/harness.ts';
 import { ATTEMPT, MOVE } from '../../store/testing/moving.ts';
-import { callOfMessage, callOfPrepare } from '../../store/transactions/calls.ts';
+import { callOfMessage, callOfPrepare } from '../../store/commands/two-phase-commit.ts';
 import type { Message, Prepare } from '../../store/transactions/messages.ts';
 import { EngineNode } from '../testing/engine-node.ts';
 import { RecordingClient, requestOf } from '../testing/requests.ts';

@@ -5,7 +5,7 @@ import { deleteListedCommand, listedKeysOf } from '../../store/commands/prefix-d
 import { releasesSlots } from '../../store/commands/shards.ts';
 import { SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
 import { ALL_SLOTS, joined, type Ranges } from '../../store/slots/ranges.ts';
-import type { Shard } from '../../store/slots/shard.ts';
+import type { Shard } from '../../store/shard/shard.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { callsOf, isWrite, type Request } from './request.ts';
 

@@ -15,7 +15,7 @@
  * ```
  */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { SHARDS_MAX } from '../../store/slots/membership.ts';
+import { SHARDS_MAX } from '../../store/migration/membership.ts';
 import { parseRanges, type Ranges, rangesText } from '../../store/slots/ranges.ts';
 import { slotsOf } from '../../store/slots/slot-map.ts';
 import { type Guard, REJECTION_HEADER, REJECTIONS } from '../../transport/identity.ts';

@@ -13,7 +13,7 @@ import { pipeline } from 'node:stream/promises';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { nameOf } from '../../backup/catalogue.ts';
 import { messageOf } from '../../backup/errors.ts';
-import type { Shard } from '../../store/slots/shard.ts';
+import type { Shard } from '../../store/shard/shard.ts';
 import type { Guard } from '../../transport/identity.ts';
 import type { Users } from '../access/users.ts';
 import { upToDate } from '../engine/read-round.ts';

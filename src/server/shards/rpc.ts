@@ -7,10 +7,10 @@
  * ```
  */
 import type { ShardChange } from '../../store/commands/shards.ts';
-import type { Backlog } from '../../store/slots/chunk-reader.ts';
-import type { Attempt } from '../../store/slots/departures.ts';
-import type { LeaseMark, LeaseUpdate } from '../../store/slots/lease-copies.ts';
-import type { Common } from '../../store/slots/membership.ts';
+import type { Backlog } from '../../store/migration/chunk-reader.ts';
+import type { Attempt } from '../../store/migration/departures.ts';
+import type { LeaseMark, LeaseUpdate } from '../../store/migration/lease-copies.ts';
+import type { Common } from '../../store/migration/membership.ts';
 import type { SlotMap } from '../../store/slots/slot-map.ts';
 import type { LeaseProgress, Migration, Position, ShardRecord, ShardState } from '../../store/slots/state.ts';
 import type { LockQuery, LockView } from '../engine/lock-view.ts';

@@ -4,7 +4,7 @@
  *
  * | topic | file |
  * |---|---|
- * | the state in a shard's log | `store/slots/` |
+ * | the state in a shard's log | `store/shard/`, `store/migration/` |
  * | whether this shard may run a request | `../engine/gate.ts` |
  * | slot owners and their leaders | `map/remote-shards.ts`, `map/long-poll.ts` |
  * | detecting that this shard is a stale copy | `map/fence.ts` |
@@ -20,10 +20,10 @@
  * | administrative operations | `admin/operator.ts`, `admin/plan.ts`, `../http/shard-routes.ts` |
  */
 import { BUCKET_COUNT } from '../../store/keyspace/entry-table.ts';
-import { markOf } from '../../store/slots/lease-copies.ts';
-import { whyNoShardCanBeAdded } from '../../store/slots/membership.ts';
+import { markOf } from '../../store/migration/lease-copies.ts';
+import { whyNoShardCanBeAdded } from '../../store/migration/membership.ts';
 import { contains } from '../../store/slots/ranges.ts';
-import type { Shard } from '../../store/slots/shard.ts';
+import type { Shard } from '../../store/shard/shard.ts';
 import { keySlot, SLOTS } from '../../store/slots/slot.ts';
 import { haveSameLineage } from '../../wal/cluster-id.ts';
 import { ERRORS, errorText } from '../errors.ts';

@@ -5,7 +5,7 @@ import { mayBeSlow } from '../../store/estimate.ts';
 import { KEPT_REPLY_BYTES_MAX, type Once } from '../../store/replicated/exactly-once.ts';
 import { joined, type Ranges } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { callOfPrepare } from '../../store/transactions/calls.ts';
+import { callOfPrepare } from '../../store/commands/two-phase-commit.ts';
 import type { Vote } from '../../store/transactions/messages.ts';
 import { type Client, sizeOf } from '../engine/request.ts';
 import { errorCodeOf } from '../errors.ts';

@@ -5,7 +5,7 @@ import { ByteReader } from '../../store/base/bytes.ts';
 import type { Watch } from '../../store/command.ts';
 import { writeEncodedElement } from '../../store/encoding/encoded-reply.ts';
 import { noReply } from '../../store/reply.ts';
-import { callOfMessage } from '../../store/transactions/calls.ts';
+import { callOfMessage } from '../../store/commands/two-phase-commit.ts';
 import type { Message, Results } from '../../store/transactions/messages.ts';
 import { NODE_CLIENT, type Request } from '../engine/request.ts';
 import { errorCodeOf } from '../errors.ts';

@@ -3,7 +3,7 @@
  * A timeout never frees a slot by itself: it only makes the resolver ask the coordinator.
  */
 import type { Ranges } from '../../store/slots/ranges.ts';
-import type { Shard } from '../../store/slots/shard.ts';
+import type { Shard } from '../../store/shard/shard.ts';
 import type { Decision, Prepare } from '../../store/transactions/messages.ts';
 import type { Clock } from '../clock.ts';
 import type { Outbox } from './outbox.ts';

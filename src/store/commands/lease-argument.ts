@@ -3,7 +3,7 @@ import { clampInteger, parseInteger } from '../base/integer.ts';
 import type { Call } from '../command.ts';
 import { type Context, inputOf } from '../context.ts';
 import { rejectWith } from '../errors.ts';
-import { keyCountOf } from '../replicated/lease-effects.ts';
+import { keyCountOf } from '../lease-effects.ts';
 import type { Lease } from '../replicated/leases.ts';
 import { userIn, withoutUser } from './on-behalf.ts';
 

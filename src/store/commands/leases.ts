@@ -4,7 +4,7 @@ import type { Call, DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
-import { endLease, visibleCountsOf } from '../replicated/lease-effects.ts';
+import { endLease, visibleCountsOf } from '../lease-effects.ts';
 import { type Lease, MICROSECONDS_PER_MS } from '../replicated/leases.ts';
 import { replyFields, replyIntegerOrNull, replyStrings, type ReplyWriter } from '../reply.ts';
 import { leaseArgument, mayUse, parseLeaseId, requireRoomForKeys, senderOf } from './lease-argument.ts';

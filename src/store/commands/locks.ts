@@ -6,7 +6,7 @@ import { FORMAT_OF } from '../entry-format.ts';
 import { CommandRejection, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
-import { joinLock, leaveLock, lockCountOf } from '../replicated/lease-effects.ts';
+import { joinLock, leaveLock, lockCountOf } from '../lease-effects.ts';
 import { replyFields, replyIntegerOrNull, replyStrings } from '../reply.ts';
 import { payForElements } from '../scripts/costs.ts';
 import { type Claim, Lock } from '../types/lock.ts';

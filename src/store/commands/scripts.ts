@@ -7,7 +7,7 @@ import type { DataCommand, Run } from '../command.ts';
 import { type Context, inputOf } from '../context.ts';
 import { NOT_AN_INTEGER, rejectWith } from '../errors.ts';
 import { keysCountedAt, type KeySpec } from '../key-specs.ts';
-import { rememberScript } from '../replicated/scripts.ts';
+import { rememberScript } from '../scripts/cache.ts';
 import type { ReplyWriter } from '../reply.ts';
 import type { CommandFinder } from '../scripts/calls.ts';
 import { type CompiledScript, engine, type Prepared } from '../scripts/engine.ts';

@@ -14,7 +14,7 @@ import {
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { followsRedis8, FORMAT_MAX, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
-import { CROSS_SLOT_SETTING } from '../slots/shard.ts';
+import { CROSS_SLOT_SETTING } from '../shard/shard.ts';
 import { aliases, constantSettings, inertSettings, whyFixed } from '../replicated/tuning.ts';
 
 const IMMUTABLE = "can't set immutable config";

@@ -14,8 +14,8 @@ import type { Call, DataCommand, Run } from '../command.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
-import { visibleCountsOf } from '../replicated/lease-effects.ts';
-import { begin, cancel, open, applyChunk, finishAttempt } from '../slots/arrivals.ts';
+import { visibleCountsOf } from '../lease-effects.ts';
+import { begin, cancel, open, applyChunk, finishAttempt } from '../migration/arrivals.ts';
 import {
   type Attempt,
   copied,
@@ -25,8 +25,8 @@ import {
   release,
   sweep,
   withdraw,
-} from '../slots/departures.ts';
-import { applyLeaseUpdate, endMissingLeases, type LeaseUpdate } from '../slots/lease-copies.ts';
+} from '../migration/departures.ts';
+import { applyLeaseUpdate, endMissingLeases, type LeaseUpdate } from '../migration/lease-copies.ts';
 import {
   add,
   type Common,
@@ -38,7 +38,7 @@ import {
   relist,
   retire,
   applyCommon,
-} from '../slots/membership.ts';
+} from '../migration/membership.ts';
 import { without } from '../slots/ranges.ts';
 import { type IncomingMigration, type Migration, type ShardRecord } from '../slots/state.ts';
 import { internalCommand } from './rows.ts';

@@ -15,7 +15,7 @@ import { FORMAT_OF } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
 import { dataCommandOf } from '../table.ts';
-import { transactionCalls } from '../transactions/calls.ts';
+import { transactionCalls } from '../commands/two-phase-commit.ts';
 import { selectedCommand, withOneDatabase } from '../commands/databases.ts';
 
 /** The highest sequence of a session that an entry can hold. The next number must be a safe integer, too. */

@@ -18,7 +18,7 @@
  *   select    (type 9) := database                               of the records after it; initially 0
  *   swap      (type 10) := number                                `swappedAt` of `keyspace.ts`, if not 0
  *   databases (type 11) := count                                 if not 1
- *   shard     (type 12) := as `slots/shard.ts` writes it         only in a cluster that has had several
+ *   shard     (type 12) := as `shard/shard.ts` writes it         only in a cluster that has had several
  *   taken key (type 13) := as type 3                             an idempotency key received in a migration
  *   lease counters (type 20) := leaseTime  lastId                if there has been a lease; see `leases.ts`
  *   lease     (type 21) := id  ttl  deadline  owner              the deadline of a copy is 0

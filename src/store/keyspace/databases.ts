@@ -6,7 +6,7 @@ import { ScriptHistory } from './script-history.ts';
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_OF } from '../entry-format.ts';
 import { Leases } from '../replicated/leases.ts';
-import { Shard } from '../slots/shard.ts';
+import { Shard } from '../shard/shard.ts';
 import type { Common } from './common.ts';
 import { Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
@@ -94,7 +94,7 @@ export class Databases implements Common {
 
   /**
    * Number of keys in all databases, excluding keys of slots that this shard does not own: see
-   * `slots/shard.ts`.
+   * `shard/shard.ts`.
    */
   get visible(): number {
     return this.#all.reduce((sum, { visible }) => sum + visible, 0);

@@ -18,7 +18,7 @@ import { PartExpiries } from './part-expiries.ts';
 import { ownObjectBytes, SavedKey } from './saved-key.ts';
 import type { StoredString } from './stored-string.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
-import { afterFlush } from '../slots/flush.ts';
+import { afterFlush } from '../shard/flush.ts';
 import type { Collection } from '../types/collection.ts';
 import { bytesOf, isString, KEY_OVERHEAD_BYTES, savedBytesOf, type Value, typeOf } from '../types/value.ts';
 import { keySteps } from '../base/steps.ts';
@@ -123,7 +123,7 @@ export class Keyspace {
     return this.#size;
   }
 
-  /** Like `size`, but excludes keys of slots that this shard does not own: see `slots/shard.ts`. */
+  /** Like `size`, but excludes keys of slots that this shard does not own: see `shard/shard.ts`. */
   get visible(): number {
     return Math.max(0, this.#size - this.#common.shard.hiddenIn(this.database));
   }

@@ -1,5 +1,5 @@
 /** Reports key changes: immediately, or at the commit if the undo log is open. */
-import type { Shard } from '../slots/shard.ts';
+import type { Shard } from '../shard/shard.ts';
 import { keySlot } from '../slots/slot.ts';
 import type { Entry } from './entry.ts';
 import { isPacked } from './key-table.ts';

@@ -27,7 +27,7 @@ import type { Recording } from '../recording.ts';
 import { parseDatabase, withOneDatabase } from '../commands/databases.ts';
 import { noReply, type ReplyWriter } from '../reply.ts';
 import { isCallLocked, SLOT_LOCKED } from '../transactions/slot-locks.ts';
-import { scriptOnlyCalls } from './waits.ts';
+import { scriptOnlyCalls } from '../commands/script-waits.ts';
 import { commandSteps } from '../base/steps.ts';
 
 /** Restrictions on one run of a script. */

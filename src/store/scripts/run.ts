@@ -7,7 +7,7 @@ import { parseInteger } from '../base/integer.ts';
 import { isFull } from '../replicated/memory.ts';
 import { noReply, type ReplyWriter } from '../reply.ts';
 import { type CommandFinder, ScriptCalls } from './calls.ts';
-import { ENTRY_FULL, ENTRY_FULL_NOT_APPLIED } from './budget.ts';
+import { ENTRY_FULL, ENTRY_FULL_NOT_APPLIED } from '../script-budget.ts';
 import type { Invocation, Prepared } from './engine.ts';
 import type { ScriptFlag } from './host.ts';
 import { Recording } from '../recording.ts';

@@ -1,8 +1,8 @@
 /** Test fixture: two shards with a slot migration that is driven one log entry at a time. */
 import { callOfChange, type ShardChange } from '../commands/shards.ts';
 import { FORMAT_MAX } from '../entry-format.ts';
-import { ChunkReader } from '../slots/chunk-reader.ts';
-import { type Attempt, NOTHING_COPIED } from '../slots/departures.ts';
+import { ChunkReader } from '../migration/chunk-reader.ts';
+import { type Attempt, NOTHING_COPIED } from '../migration/departures.ts';
 import { ALL_SLOTS } from '../slots/ranges.ts';
 import type { Migration, Position, ShardRecord } from '../slots/state.ts';
 import { Harness } from './harness.ts';

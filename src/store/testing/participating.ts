@@ -3,7 +3,7 @@ import type { Call, Watch } from '../command.ts';
 import { FORMAT_MAX } from '../entry-format.ts';
 import { joined, type Ranges } from '../slots/ranges.ts';
 import { keySlot } from '../slots/slot.ts';
-import { callOfMessage, callOfPrepare } from '../transactions/calls.ts';
+import { callOfMessage, callOfPrepare } from '../commands/two-phase-commit.ts';
 import type { Message, Prepare, Vote } from '../transactions/messages.ts';
 import { Harness, type Reply } from './harness.ts';
 import { change, MAIN, OTHER } from './moving.ts';

@@ -15,7 +15,7 @@ import {
   send,
   slotsOfKeys,
 } from '../testing/participating.ts';
-import { callOfMessage } from './calls.ts';
+import { callOfMessage } from '../commands/two-phase-commit.ts';
 import { SLOT_LOCKED } from './slot-locks.ts';
 
 const LOCKED = new Error(SLOT_LOCKED);

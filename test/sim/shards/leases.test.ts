@@ -1,7 +1,7 @@
 /** Tests leases and locks in a cluster of several shards. All times are virtual. */
 import { expect, test } from 'vitest';
 import { Operator } from '../../../src/server/shards/admin/operator.ts';
-import { UPDATED_LEASES_MAX } from '../../../src/store/slots/lease-copies.ts';
+import { UPDATED_LEASES_MAX } from '../../../src/store/migration/lease-copies.ts';
 import { FIRST_POSITION, NO_LEASE_PROGRESS } from '../../../src/store/slots/state.ts';
 import { callOf } from '../../../src/store/table.ts';
 import { callAt, command, transaction } from './caller.ts';

@@ -3,7 +3,7 @@ import type { Entry } from '../../../src/raft/types.ts';
 import { mayBeStale } from '../../../src/server/engine/gate.ts';
 import { isExpired } from '../../../src/store/keyspace/keyspace.ts';
 import { type Image, imageOf } from '../../../src/store/keyspace/view.ts';
-import { itemsOf } from '../../../src/store/slots/items.ts';
+import { itemsOf } from '../../../src/store/shard/items.ts';
 import {
   ALL_SLOTS,
   contains,
@@ -14,7 +14,7 @@ import {
   shared,
   without,
 } from '../../../src/store/slots/ranges.ts';
-import { COMMON_TABLES } from '../../../src/store/slots/shard.ts';
+import { COMMON_TABLES } from '../../../src/store/shard/shard.ts';
 import { keySlot, SLOTS } from '../../../src/store/slots/slot.ts';
 import { highestEpoch } from '../../../src/store/slots/slot-map.ts';
 import type { Group } from './group.ts';

@@ -10,7 +10,7 @@ import type { Plan } from '../../../src/server/transactions/plan.ts';
 import { encode } from '../../../src/server/transactions/split-replies.ts';
 import { ByteReader } from '../../../src/store/base/bytes.ts';
 import type { Watch } from '../../../src/store/command.ts';
-import { callOfMessage, messageOf, prepareOf } from '../../../src/store/transactions/calls.ts';
+import { callOfMessage, messageOf, prepareOf } from '../../../src/store/commands/two-phase-commit.ts';
 import type { Message } from '../../../src/store/transactions/messages.ts';
 import type { RequestFactory } from './caller.ts';
 import { A, B, counters, finished, INCREMENT, KEYED, multi, piece, planOf, READ, run } from './plans.ts';

@@ -4,8 +4,8 @@
  */
 import type { ShardChange } from '../../../store/commands/shards.ts';
 import { FORMAT_OF } from '../../../store/entry-format.ts';
-import { queueingError } from '../../../store/slots/arrivals.ts';
-import { NOTHING_COPIED } from '../../../store/slots/departures.ts';
+import { queueingError } from '../../../store/migration/arrivals.ts';
+import { NOTHING_COPIED } from '../../../store/migration/departures.ts';
 import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../../../store/slots/ranges.ts';
 import { SLOTS } from '../../../store/slots/slot.ts';
 import { highestEpoch, slotsOf } from '../../../store/slots/slot-map.ts';

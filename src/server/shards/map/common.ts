@@ -6,8 +6,8 @@
 import { DEFAULT_USER } from '../../../store/acl/rules.ts';
 import type { MetaTable } from '../../../store/replicated/meta.ts';
 import { sha1 } from '../../../store/scripts/sha1.ts';
-import type { Common } from '../../../store/slots/membership.ts';
-import { COMMON_TABLES } from '../../../store/slots/shard.ts';
+import type { Common } from '../../../store/migration/membership.ts';
+import { COMMON_TABLES } from '../../../store/shard/shard.ts';
 import type { RemoteShards } from './remote-shards.ts';
 import { viewOf } from './long-poll.ts';
 import { change, orNull, ShardError, type ShardNode, sleep } from '../node.ts';

@@ -6,7 +6,7 @@
  * logs the new list of shards and starts serving; each other shard does the same when it finds its own id in
  * that list. The only log entry is `recover`, which every release with shards can apply.
  */
-import { markOf } from '../../../store/slots/lease-copies.ts';
+import { markOf } from '../../../store/migration/lease-copies.ts';
 import type { ShardRecord, ShardState } from '../../../store/slots/state.ts';
 import { mayBeStale } from '../../engine/gate.ts';
 import { viewOf } from './long-poll.ts';

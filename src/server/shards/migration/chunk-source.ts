@@ -1,7 +1,7 @@
 /** The source's side of a slot migration: serves the chunk RPCs that the target sends from `mover.ts`. */
-import { backlogOf, CHUNK_BYTES, ChunkReader } from '../../../store/slots/chunk-reader.ts';
-import { departureOf, type OfferRejection } from '../../../store/slots/departures.ts';
-import { leasesAbove, UPDATED_LEASES_MAX } from '../../../store/slots/lease-copies.ts';
+import { backlogOf, CHUNK_BYTES, ChunkReader } from '../../../store/migration/chunk-reader.ts';
+import { departureOf, type OfferRejection } from '../../../store/migration/departures.ts';
+import { leasesAbove, UPDATED_LEASES_MAX } from '../../../store/migration/lease-copies.ts';
 import type { OutgoingMigration } from '../../../store/slots/state.ts';
 import { mayBeStale } from '../../engine/gate.ts';
 import { change, orNull, readIndexRound, type ShardNode } from '../node.ts';

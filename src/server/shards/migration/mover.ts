@@ -13,12 +13,12 @@
  * ```
  */
 import { evictionPolicy } from '../../../store/replicated/memory.ts';
-import { mayBegin } from '../../../store/slots/arrivals.ts';
-import { CHUNK_BYTES } from '../../../store/slots/chunk-reader.ts';
-import type { Outcome } from '../../../store/slots/departures.ts';
+import { mayBegin } from '../../../store/migration/arrivals.ts';
+import { CHUNK_BYTES } from '../../../store/migration/chunk-reader.ts';
+import type { Outcome } from '../../../store/migration/departures.ts';
 import { rangesText } from '../../../store/slots/ranges.ts';
 import type { IncomingMigration, ShardState } from '../../../store/slots/state.ts';
-import { timestampOf } from '../../../store/transactions/timestamp.ts';
+import { timestampOf } from '../../../store/shard/timestamp.ts';
 import { mayBeStale } from '../../engine/gate.ts';
 import { quoted } from '../../resp/quoted.ts';
 import { outOfMemory } from '../../errors.ts';

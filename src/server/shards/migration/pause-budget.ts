@@ -6,7 +6,7 @@
  * fits into the pause. The budget then grows up to the migration's limit, and if that is not enough, the
  * migration fails.
  */
-import { type Backlog, CHUNK_BYTES } from '../../../store/slots/chunk-reader.ts';
+import { type Backlog, CHUNK_BYTES } from '../../../store/migration/chunk-reader.ts';
 import { keySlot } from '../../../store/slots/slot.ts';
 import type { Migration } from '../../../store/slots/state.ts';
 

@@ -1,6 +1,6 @@
 /**
- * Keeps the other shards' copies of the lease table up to date: see `store/slots/lease-copies.ts`. The leader
- * of each shard long-polls the first shard, and commits the updates to its own log.
+ * Keeps the other shards' copies of the lease table up to date: see `store/migration/lease-copies.ts`. The
+ * leader of each shard long-polls the first shard, and commits the updates to its own log.
  */
 import { FORMAT_OF } from '../../../store/entry-format.ts';
 import {
@@ -9,7 +9,7 @@ import {
   type LeaseUpdate,
   markOf,
   readLeaseUpdate,
-} from '../../../store/slots/lease-copies.ts';
+} from '../../../store/migration/lease-copies.ts';
 import { mayBeStale } from '../../engine/gate.ts';
 import { LONG_POLL_MS } from '../map/long-poll.ts';
 import { change, orNull, readIndexRound, ShardError, type ShardNode, Signal, sleep } from '../node.ts';

@@ -4,7 +4,7 @@ import type { StateMachine } from '../state-machine.ts';
 import { Harness, restored, snapshotOf } from '../testing/harness.ts';
 import { change } from '../testing/moving.ts';
 import { addCopies, leasesAbove, readLeaseUpdate, UPDATED_LEASES_MAX } from './lease-copies.ts';
-import { CROSS_SLOT_SETTING } from './shard.ts';
+import { CROSS_SLOT_SETTING } from '../shard/shard.ts';
 
 const MAIN = { name: 'main', clusterId: 'a', urls: [] };
 const SECOND = { name: 's2', clusterId: 'b', urls: [] };

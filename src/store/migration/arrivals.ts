@@ -11,13 +11,13 @@ import { ByteReader } from '../base/bytes.ts';
 import type { Context } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
-import { rememberScript } from '../replicated/scripts.ts';
+import { rememberScript } from '../scripts/cache.ts';
 import type { Value } from '../types/value.ts';
 import { decodeChunk, type Cutover } from './chunk.ts';
-import { type Head, IncomingValue, ITEM, readKey } from './items.ts';
+import { type Head, IncomingValue, ITEM, readKey } from '../shard/items.ts';
 import { addCopies } from './lease-copies.ts';
-import { rangesText, shared } from './ranges.ts';
-import { merged } from './slot-map.ts';
+import { rangesText, shared } from '../slots/ranges.ts';
+import { merged } from '../slots/slot-map.ts';
 import {
   addTo,
   type IncomingMigration,
@@ -25,8 +25,8 @@ import {
   FIRST_POSITION,
   type Migration,
   type ShardState,
-} from './state.ts';
-import { countRemoved, deliver } from './withheld-events.ts';
+} from '../slots/state.ts';
+import { countRemoved, deliver } from '../shard/withheld-events.ts';
 
 const QUEUED_MOVES_MAX = 1024;
 const RETRIES_MAX = 5;

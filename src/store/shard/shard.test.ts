@@ -5,7 +5,7 @@ import { noReply } from '../reply.ts';
 import type { StateMachine } from '../state-machine.ts';
 import { type Harness, restored, snapshotOf } from '../testing/harness.ts';
 import { ATTEMPT, change, MOVE, Moving } from '../testing/moving.ts';
-import { mayBegin } from './arrivals.ts';
+import { mayBegin } from '../migration/arrivals.ts';
 
 const LONG = 'x'.repeat(100_000);
 const OUTCOME = { outcome: 'cancelled', reason: '', retries: 0, keys: [], bytes: 0, pauseMs: 0 } as const;

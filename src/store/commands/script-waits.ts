@@ -3,8 +3,8 @@
  * not part of the replicated state, so they always report 0.
  */
 import type { DataCommand, Run } from '../command.ts';
-import { integerArgument } from '../commands/option-reader.ts';
-import { internalCommand } from '../commands/rows.ts';
+import { integerArgument } from './option-reader.ts';
+import { internalCommand } from './rows.ts';
 import { rejectWith } from '../errors.ts';
 
 const run: Run = (_context, args, reply) => {

@@ -13,27 +13,27 @@
  * | leases, settings, scripts, functions, users | recorded: see `TransactionTable.input` |
  * | memory and script steps | the commit is not metered; its memory is reserved |
  */
-import type { CallObserver } from '../apply-batch.ts';
-import { ByteReader } from '../base/bytes.ts';
-import { invariant } from '../base/invariant.ts';
-import { jsonArgument } from '../base/json-argument.ts';
-import { type Call, decidesOutcome, type Watch } from '../command.ts';
-import { conditionCalls } from '../commands/conditions.ts';
-import { FOR_USER, runsWritingScript } from '../commands/on-behalf.ts';
-import { prefixDeletionCalls } from '../commands/prefix-deletion.ts';
-import type { Context } from '../context.ts';
-import { writeEncodedReply } from '../encoding/encoded-reply.ts';
-import { loggedCommand } from '../encoding/logged.ts';
-import { FORMAT_OF } from '../entry-format.ts';
-import { KEPT_REPLY_BYTES_MAX, type Once, type Verdict } from '../replicated/exactly-once.ts';
-import { endLease } from '../replicated/lease-effects.ts';
-import type { ReplyWriter } from '../reply.ts';
-import { contains, without } from '../slots/ranges.ts';
-import { keySlot } from '../slots/slot.ts';
-import type { Commit, Decide, Message, Prepare, Resolve, Results, Vote } from './messages.ts';
-import type { Environment, Prepared, PreparedWrite } from './prepared.ts';
-import { slotsOfCall } from './slot-locks.ts';
-import type { TransactionTable } from './table.ts';
+import type { CallObserver } from './apply-batch.ts';
+import { ByteReader } from './base/bytes.ts';
+import { invariant } from './base/invariant.ts';
+import { jsonArgument } from './base/json-argument.ts';
+import { type Call, decidesOutcome, type Watch } from './command.ts';
+import { conditionCalls } from './commands/conditions.ts';
+import { FOR_USER, runsWritingScript } from './commands/on-behalf.ts';
+import { prefixDeletionCalls } from './commands/prefix-deletion.ts';
+import type { Context } from './context.ts';
+import { writeEncodedReply } from './encoding/encoded-reply.ts';
+import { loggedCommand } from './encoding/logged.ts';
+import { FORMAT_OF } from './entry-format.ts';
+import { KEPT_REPLY_BYTES_MAX, type Once, type Verdict } from './replicated/exactly-once.ts';
+import { endLease } from './lease-effects.ts';
+import type { ReplyWriter } from './reply.ts';
+import { contains, without } from './slots/ranges.ts';
+import { keySlot } from './slots/slot.ts';
+import type { Commit, Decide, Message, Prepare, Resolve, Results, Vote } from './transactions/messages.ts';
+import type { Environment, Prepared, PreparedWrite } from './transactions/prepared.ts';
+import { slotsOfCall } from './transactions/slot-locks.ts';
+import type { TransactionTable } from './transactions/table.ts';
 
 /** A transaction as `StateMachine.executeTransaction` receives it, without its `kvorum.prepare`. */
 export interface TrialRequest {

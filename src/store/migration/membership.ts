@@ -8,15 +8,15 @@ import { rejectWith } from '../errors.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { MetaTable } from '../replicated/meta.ts';
-import { Changes } from './changes.ts';
-import { IncomingValue } from './items.ts';
+import { Changes } from '../shard/changes.ts';
+import { IncomingValue } from '../shard/items.ts';
 import { type LeaseMark, recoverLeases } from './lease-copies.ts';
-import { ALL_SLOTS, flagsOf, type Ranges, rangesText, without } from './ranges.ts';
-import { CROSS_SLOT_SETTING } from './shard.ts';
-import { keySlot } from './slot.ts';
-import { highestEpoch, type SlotMap, slotsOf } from './slot-map.ts';
-import { addTo, type KeyCounts, newState, type ShardRecord, type ShardState } from './state.ts';
-import { deliver, WithheldEvents } from './withheld-events.ts';
+import { ALL_SLOTS, flagsOf, type Ranges, rangesText, without } from '../slots/ranges.ts';
+import { CROSS_SLOT_SETTING } from '../shard/shard.ts';
+import { keySlot } from '../slots/slot.ts';
+import { highestEpoch, type SlotMap, slotsOf } from '../slots/slot-map.ts';
+import { addTo, type KeyCounts, newState, type ShardRecord, type ShardState } from '../slots/state.ts';
+import { deliver, WithheldEvents } from '../shard/withheld-events.ts';
 
 /** Limited because every node keeps a long-poll request open to each other shard. */
 export const SHARDS_MAX = 64;

@@ -9,10 +9,10 @@
  */
 import { jsonArgument } from '../base/json-argument.ts';
 import type { Call, DataCommand } from '../command.ts';
-import { internalCommand } from '../commands/rows.ts';
+import { internalCommand } from './rows.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
-import type { Message, Prepare } from './messages.ts';
+import type { Message, Prepare } from '../transactions/messages.ts';
 
 function messageCarrier(name: string): DataCommand {
   return internalCommand({

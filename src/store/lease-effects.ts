@@ -1,9 +1,9 @@
 /** What happens to keys and locks when a lease ends, or joins or leaves a lock. */
-import { meter, SLOT_BYTES } from '../base/meter.ts';
-import type { Databases } from '../keyspace/databases.ts';
-import type { Entry } from '../keyspace/entry.ts';
-import type { Keyspace } from '../keyspace/keyspace.ts';
-import { type Claim, CLAIM_BYTES, Lock } from '../types/lock.ts';
+import { meter, SLOT_BYTES } from './base/meter.ts';
+import type { Databases } from './keyspace/databases.ts';
+import type { Entry } from './keyspace/entry.ts';
+import type { Keyspace } from './keyspace/keyspace.ts';
+import { type Claim, CLAIM_BYTES, Lock } from './types/lock.ts';
 
 /** Number of the lease's keys in all databases, including expired ones that are not removed yet. */
 export function keyCountOf({ all }: Databases, lease: number): number {

@@ -5,9 +5,9 @@
  */
 import type { EventClass } from '../keyspace/listener.ts';
 import { Changes, CHANGES_BYTES_MAX } from './changes.ts';
-import { contains, type Ranges } from './ranges.ts';
-import { keySlot } from './slot.ts';
-import { addTo, type KeyCounts } from './state.ts';
+import { contains, type Ranges } from '../slots/ranges.ts';
+import { keySlot } from '../slots/slot.ts';
+import { addTo, type KeyCounts } from '../slots/state.ts';
 
 type EventName = 'hexpired' | 'del' | 'expired' | 'evicted';
 

@@ -4,7 +4,7 @@ import { FORMAT_MAX, FORMAT_OF } from '../entry-format.ts';
 import type { StateMachine } from '../state-machine.ts';
 import { call, eventsOf, type Harness, restored, snapshotOf } from '../testing/harness.ts';
 import { ATTEMPT, change, MOVE, Moving } from '../testing/moving.ts';
-import { keySlot } from './slot.ts';
+import { keySlot } from '../slots/slot.ts';
 
 const LONG = 'x'.repeat(100_000);
 

@@ -11,13 +11,13 @@ import { FORMAT_OF } from '../entry-format.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import { addToHistory } from './arrivals.ts';
-import { Changes } from './changes.ts';
+import { Changes } from '../shard/changes.ts';
 import { backlogOf } from './chunk-reader.ts';
-import { flagsOf, joined, rangesText, shared, without } from './ranges.ts';
-import { keySlot } from './slot.ts';
-import { merged, nextEpoch } from './slot-map.ts';
-import type { OutgoingMigration, EndedMigration, KeyCounts, Migration, ShardState } from './state.ts';
-import { countRemoved, deliver } from './withheld-events.ts';
+import { flagsOf, joined, rangesText, shared, without } from '../slots/ranges.ts';
+import { keySlot } from '../slots/slot.ts';
+import { merged, nextEpoch } from '../slots/slot-map.ts';
+import type { OutgoingMigration, EndedMigration, KeyCounts, Migration, ShardState } from '../slots/state.ts';
+import { countRemoved, deliver } from '../shard/withheld-events.ts';
 
 /**
  * Approximate number of keys that one sweep entry in the log scans, unless it specifies a number. The sweep

@@ -5,9 +5,9 @@
  * step limit, the following ones are not started. So if forty clients send an infinite loop at the same time,
  * it runs once, not forty times.
  */
-import { LruTable } from '../base/lru-table.ts';
-import { IMAGE_BYTES_MAX, IMAGES_MAX, type Prepared } from './engine.ts';
-import { meter } from '../base/meter.ts';
+import { LruTable } from './base/lru-table.ts';
+import { IMAGE_BYTES_MAX, IMAGES_MAX, type Prepared } from './scripts/engine.ts';
+import { meter } from './base/meter.ts';
 
 const ENTRY_STEPS_MAX = 2_000_000_000;
 export const ENTRY_FULL =

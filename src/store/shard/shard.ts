@@ -12,9 +12,9 @@ import type { Meta, MetaTable } from '../replicated/meta.ts';
 import { TransactionTable } from '../transactions/table.ts';
 import { Changes, CHANGES_BYTES_MAX, type Subject } from './changes.ts';
 import { IncomingValue } from './items.ts';
-import { ALL_SLOTS, contains, flagsOf, joined, type Ranges, without } from './ranges.ts';
-import { keySlot } from './slot.ts';
-import { slotsOf } from './slot-map.ts';
+import { ALL_SLOTS, contains, flagsOf, joined, type Ranges, without } from '../slots/ranges.ts';
+import { keySlot } from '../slots/slot.ts';
+import { slotsOf } from '../slots/slot-map.ts';
 import {
   addTo,
   type IncomingMigration,
@@ -25,7 +25,7 @@ import {
   type LeaseProgress,
   NO_LEASE_PROGRESS,
   type ShardState,
-} from './state.ts';
+} from '../slots/state.ts';
 import { WithheldEvents } from './withheld-events.ts';
 
 /** The tables that are identical on all shards. */

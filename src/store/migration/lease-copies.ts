@@ -15,9 +15,9 @@
  */
 import type { Context } from '../context.ts';
 import type { Databases } from '../keyspace/databases.ts';
-import { endLease } from '../replicated/lease-effects.ts';
+import { endLease } from '../lease-effects.ts';
 import type { Lease, LeaseTerms } from '../replicated/leases.ts';
-import type { LeaseProgress, ShardState } from './state.ts';
+import type { LeaseProgress, ShardState } from '../slots/state.ts';
 
 /**
  * Limit on each list of an update, and on the keys that it deletes, although it always ends whole leases. It

@@ -13,14 +13,14 @@ import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import type { Meta } from '../replicated/meta.ts';
 import { forkOf } from '../types/value.ts';
-import type { Change } from './changes.ts';
+import type { Change } from '../shard/changes.ts';
 import { encodeChunk, type Cutover } from './chunk.ts';
-import { type Head, ITEM, itemsOf, PART_BYTES, writeKey } from './items.ts';
+import { type Head, ITEM, itemsOf, PART_BYTES, writeKey } from '../shard/items.ts';
 import { leasesAbove } from './lease-copies.ts';
-import { flagsOf } from './ranges.ts';
-import { keySlot } from './slot.ts';
-import type { Cursor, OutgoingMigration, Position } from './state.ts';
-import type { WithheldEvent } from './withheld-events.ts';
+import { flagsOf } from '../slots/ranges.ts';
+import { keySlot } from '../slots/slot.ts';
+import type { Cursor, OutgoingMigration, Position } from '../slots/state.ts';
+import type { WithheldEvent } from '../shard/withheld-events.ts';
 
 /**
  * A chunk ends at this size, or after `SCANNED_KEYS_MAX` keys have been scanned. A chunk takes a few ms to

@@ -3,13 +3,13 @@
  * it waits for, so no other command sees the element in between. The wait ends with the entry: only the
  * leader knows which clients stay blocked for longer, and they are not part of the replicated state.
  */
-import type { Call, DataCommand } from '../command.ts';
-import { forOneKey, groupOf } from '../commands/one-key.ts';
-import type { Databases } from '../keyspace/databases.ts';
-import { isCallLocked } from '../transactions/slot-locks.ts';
-import type { CollectionType } from '../types/collection.ts';
-import { Stream } from '../types/stream.ts';
-import { typeOf, type Value } from '../types/value.ts';
+import type { Call, DataCommand } from './command.ts';
+import { forOneKey, groupOf } from './commands/one-key.ts';
+import type { Databases } from './keyspace/databases.ts';
+import { isCallLocked } from './transactions/slot-locks.ts';
+import type { CollectionType } from './types/collection.ts';
+import { Stream } from './types/stream.ts';
+import { typeOf, type Value } from './types/value.ts';
 
 const AWAITED: Readonly<Record<string, CollectionType>> = {
   list: 'list',

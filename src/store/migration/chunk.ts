@@ -8,8 +8,8 @@
  */
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { LeaseTerms } from '../replicated/leases.ts';
-import type { Position } from './state.ts';
-import type { WithheldEvent } from './withheld-events.ts';
+import type { Position } from '../slots/state.ts';
+import type { WithheldEvent } from '../shard/withheld-events.ts';
 
 /** What the target needs besides the keys for the cutover. Sent when nothing is left to copy. */
 export interface Cutover {

@@ -8,10 +8,10 @@ import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { KeyTable } from '../keyspace/key-table.ts';
 import { PLAIN } from '../keyspace/usage.ts';
 import { forkOf, type Value } from '../types/value.ts';
-import { flagsOf, type Ranges } from './ranges.ts';
+import { flagsOf, type Ranges } from '../slots/ranges.ts';
 import type { Shard } from './shard.ts';
-import { keySlot } from './slot.ts';
-import { addTo, type IncomingMigration } from './state.ts';
+import { keySlot } from '../slots/slot.ts';
+import { addTo, type IncomingMigration } from '../slots/state.ts';
 
 /**
  * Largest flush that a migration survives. Recording the keys on the source and putting them back on the
