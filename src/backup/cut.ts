@@ -171,7 +171,7 @@ async function summaryOf(source: ShardSource): Promise<Summary> {
     logTime: store.time,
     format,
     writeNumber,
-    leases: markOf(store.databases),
+    leases: markOf(store),
     decisions: new Map(shard.transactions.decisions),
     coordinators: [...shard.transactions.prepared.values()].flatMap(({ coordinator, writes }) =>
       writes.length > 0 ? [coordinator] : [],

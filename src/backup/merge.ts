@@ -27,7 +27,7 @@ export async function merge(cut: Cut): Promise<Loaded> {
     const map = [{ owner: name, epoch: highestEpoch(state.map) + RECOVERY_EPOCHS, slots: ALL_SLOTS }];
     const { commonVersion, shards } = state;
     const { time, writeNumber } = store;
-    const leases = markOf(store.databases);
+    const leases = markOf(store);
     const recovered = { name, shards: shards.slice(0, 1), map, commonVersion, time, writeNumber, leases };
     applyChange(store, { type: 'recover', recovered });
     sweepAll(store);

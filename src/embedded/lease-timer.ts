@@ -33,12 +33,12 @@ export class LeaseTimer {
   takeTick(): Call | null {
     const since = this.#since;
     this.#since = performance.now();
-    return this.#machine.databases.leases.size === 0 ? null : tickCall(this.#since - since);
+    return this.#machine.leases.size === 0 ? null : tickCall(this.#since - since);
   }
 
   /** Call after the leases have changed. */
   schedule(): void {
-    const { nextDue } = this.#machine.databases.leases;
+    const { nextDue } = this.#machine.leases;
     if (nextDue === Infinity) return this.stop();
     const dueAt = this.#since + Math.min(TICK_INTERVAL_MS, Math.max(TICK_INTERVAL_MS_MIN, nextDue));
     if (dueAt >= this.#dueAt) return;

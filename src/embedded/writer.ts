@@ -334,7 +334,7 @@ export class Writer {
     if (!given.every(isPut)) operations = this.#dryRun(given, bytes, at);
     else if (given.some(({ value }) => value !== null)) {
       // With leases, eviction may find too few entries, because it spares leased keys and locks.
-      const mayRunOut = settings.maxEntries !== Infinity && this.#parts.machine.databases.leases.size > 0;
+      const mayRunOut = settings.maxEntries !== Infinity && this.#parts.machine.leases.size > 0;
       if (settings.maxBytes !== Infinity || mayRunOut) operations = this.#dryRun(given, bytes, at);
       else {
         freeHeap(this.#parts, bytes);
@@ -426,7 +426,7 @@ export class Writer {
   /** Advances lease time, and ends overdue leases. */
   advanceLeases(): void {
     const { machine, notifier } = this.#parts;
-    if (machine.databases.leases.size === 0) return;
+    if (machine.leases.size === 0) return;
     if (this.#mayWrite()) this.#tick();
     // No lease can be renewed while writes are impossible, so that time does not count.
     else if (!this.closed) this.leaseTimer.start();

@@ -3,15 +3,14 @@ import { rejectWith, WRONG_TYPE } from './errors.ts';
 import type { Entry } from './keyspace/entry.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { DenialReason, EventClass } from './keyspace/listener.ts';
-import type { Meta, MetaTable } from './replicated/meta.ts';
-import type { ExactlyOnceTable } from './replicated/exactly-once.ts';
+import type { MetaTable } from './replicated/meta.ts';
 import { ScriptBudget } from './script-budget.ts';
-import type { Databases } from './keyspace/databases.ts';
 import { Random } from './base/random.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from './entry-format.ts';
 import { ReplyBuffer, TOKEN } from './recording.ts';
 import type { ReplyWriter } from './reply.ts';
 import type { Input } from './transactions/prepared.ts';
+import { type ReplicatedState, StateView } from './replicated-state.ts';
 
 /** Memory overhead of a published message that is deferred until the request commits. */
 const MESSAGE_BYTES = 128;
@@ -30,14 +29,9 @@ export interface Wait {
 }
 
 /** Data and effects that a handler may use, besides its arguments and its reply. */
-export interface Context {
+export interface Context extends StateView {
   /** The selected database. */
   readonly keyspace: Keyspace;
-  readonly databases: Databases;
-  /** Client sessions, and the outcomes of idempotent writes that must not run again. */
-  readonly once: ExactlyOnceTable;
-  /** Replicated settings, scripts, libraries and users. Change them with `setMeta` only. */
-  readonly meta: Meta;
   /**
    * Milliseconds since 1970. For a write, the time that the leader put into the entry. For a read, the node's
    * clock, but never before the last entry's time.
@@ -93,11 +87,8 @@ export interface Context {
  * The implementation of {@link Context}. A store has one instance for all its writes, and another for all its
  * reads.
  */
-export class StoreContext implements Context {
+export class StoreContext extends StateView implements Context {
   keyspace: Keyspace;
-  databases: Databases;
-  once: ExactlyOnceTable;
-  meta: Meta;
   now = 0;
   format: number = FORMAT_OF_ALL;
   scripts: ScriptBudget = new ScriptBudget();
@@ -110,12 +101,10 @@ export class StoreContext implements Context {
   readonly #random = new Random();
   readonly #writes: boolean;
 
-  constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, writes = true) {
+  constructor(state: ReplicatedState, writes = true) {
+    super(state);
     this.#writes = writes;
-    this.keyspace = databases.at(0);
-    this.databases = databases;
-    this.once = once;
-    this.meta = meta;
+    this.keyspace = state.databases.at(0);
   }
 
   get canRollBack(): boolean {
@@ -123,7 +112,8 @@ export class StoreContext implements Context {
   }
 
   setMeta(table: MetaTable, key: string, value: string | null): void {
-    const { shard, undo, listener } = this.databases;
+    const { shard } = this;
+    const { undo, listener } = this.databases;
     if (undo.isOpen) {
       const step = this.meta.undoStep(table, key, value === null, undo.serial);
       undo.add({ undo: step }, 0);
@@ -233,8 +223,8 @@ export function changeAs<C extends Collection>(
 }
 
 /** For values that a write reads outside of its keys: see `TransactionTable.input`. */
-export function inputOf<Value extends Input>({ databases }: Pick<Context, 'databases'>, value: Value): Value {
-  return databases.shard.transactions.input(value);
+export function inputOf<Value extends Input>({ shard }: Pick<Context, 'shard'>, value: Value): Value {
+  return shard.transactions.input(value);
 }
 
 /** Removes an existing key, and emits its `del` event. */

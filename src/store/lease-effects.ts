@@ -4,6 +4,7 @@ import type { Databases } from './keyspace/databases.ts';
 import type { Entry } from './keyspace/entry.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import { type Claim, CLAIM_BYTES, Lock } from './types/lock.ts';
+import type { StateView } from './replicated-state.ts';
 
 /** Number of the lease's keys in all databases, including expired ones that are not removed yet. */
 export function keyCountOf({ all }: Databases, lease: number): number {
@@ -16,10 +17,12 @@ export function lockCountOf({ all }: Databases, lease: number): number {
 }
 
 /** Like the two above, but without the keys and locks of slots that this shard does not own. */
-export function visibleCountsOf(databases: Databases, lease: number): { keys: number; locks: number } {
-  const { all, shard } = databases;
+export function visibleCountsOf(
+  { databases, shard }: StateView,
+  lease: number,
+): { keys: number; locks: number } {
   const counts = { keys: keyCountOf(databases, lease), locks: lockCountOf(databases, lease) };
-  for (const keyspace of shard.isMoving ? all : []) {
+  for (const keyspace of shard.isMoving ? databases.all : []) {
     for (const key of keyspace.keysOfLease(lease)) if (shard.hides(key)) counts.keys--;
     for (const key of keyspace.locks.of(lease)) if (shard.hides(key)) counts.locks--;
   }
@@ -30,25 +33,26 @@ export function visibleCountsOf(databases: Databases, lease: number): { keys: nu
  * Deletes the lease's keys, leaves its locks and removes it. Returns the number of those keys and locks.
  * `now`: the entry's time.
  */
-export function endLease(databases: Databases, id: number, now: number): number {
+export function endLease(store: StateView, id: number, now: number): number {
+  const { databases, shard, leases } = store;
   let count = 0;
   for (const keyspace of databases.all)
-    for (const key of inOrder(databases, keyspace.keysOfLease(id), id)) {
+    for (const key of inOrder(store, keyspace.keysOfLease(id), id)) {
       count++;
       if (keyspace.getForWrite(key, now) !== undefined) deleteLeased(keyspace, key);
     }
   // The keys go first, so that a watcher who sees the next holder has also seen them deleted.
   for (const keyspace of databases.all)
-    for (const key of inOrder(databases, keyspace.locks.of(id), id)) {
+    for (const key of inOrder(store, keyspace.locks.of(id), id)) {
       count++;
       const entry = keyspace.peek(key) as Entry<Lock>;
       if (entry.value.size === 1) deleteLeased(keyspace, key);
-      else leaveLock(databases, keyspace, entry, entry.value.claimOf(id) as Claim);
+      else leaveLock(store, keyspace, entry, entry.value.claimOf(id) as Claim);
     }
-  if (databases.leases.get(id) === undefined) return count;
-  databases.leases.delete(id);
+  if (leases.get(id) === undefined) return count;
+  leases.delete(id);
   databases.undo.whenApplied(() => {
-    databases.shard.leaseEnded(id);
+    shard.leaseEnded(id);
     databases.listener?.leaseEnded?.(id);
   });
   return count;
@@ -59,7 +63,7 @@ export function endLease(databases: Databases, id: number, now: number): number 
  * those of slots that this shard does not own: only their owner may change them. Also leaves out those of
  * locked slots, for which the lease is ended again when they are unlocked.
  */
-function inOrder({ shard }: Databases, keys: ReadonlySet<string>, id: number): string[] {
+function inOrder({ shard }: StateView, keys: ReadonlySet<string>, id: number): string[] {
   meter.charge(2 * SLOT_BYTES * keys.size);
   const sorted = [...keys].filter((key) => !shard.hides(key)).sort();
   return sorted.filter((key) => {
@@ -76,14 +80,14 @@ function deleteLeased(keyspace: Keyspace, key: string): void {
 
 /** Appends a lease to the queue of the lock at `key`. `entry`: undefined to create the lock with `limit`. */
 export function joinLock(
-  databases: Databases,
+  store: StateView,
   keyspace: Keyspace,
   entry: Entry<Lock> | undefined,
   { key, limit, lease, value }: { key: string; limit: number; lease: number; value: string },
 ): void {
   meter.charge(CLAIM_BYTES);
   const lock = entry?.value ?? new Lock(limit);
-  const token = lock.isFree ? nextToken(databases) : 0;
+  const token = lock.isFree ? nextToken(store) : 0;
   if (entry === undefined) {
     lock.join(lease, value, token);
     keyspace.set(key, lock, 0);
@@ -95,21 +99,22 @@ export function joinLock(
 }
 
 /** Removes a claim, and grants the lock to the next waiter if the claim was a holder's. */
-export function leaveLock(databases: Databases, keyspace: Keyspace, entry: Entry<Lock>, claim: Claim): void {
+export function leaveLock(store: StateView, keyspace: Keyspace, entry: Entry<Lock>, claim: Claim): void {
   const { key, value: lock } = entry;
   const [dequeued] = claim.token === 0 ? [claim] : lock.waiters(1);
-  const token = claim.token !== 0 && dequeued !== undefined ? nextToken(databases) : 0;
+  const token = claim.token !== 0 && dequeued !== undefined ? nextToken(store) : 0;
   keyspace.change(key, entry);
   keyspace.locks.leave(key, lock, claim, token);
   keyspace.notify('g', 'unlock', key);
   keyspace.settle();
   if (dequeued === undefined) return;
   const { database } = keyspace;
+  const { databases } = store;
   databases.undo.whenApplied(() => databases.listener?.dequeued?.(key, dequeued.lease, database));
 }
 
 /** Each grant gets its own write number, because one script or tick can grant a lock several times. */
-function nextToken(databases: Databases): number {
-  databases.leases.count('lockGrants');
+function nextToken({ databases, leases }: StateView): number {
+  leases.count('lockGrants');
   return ++databases.writeNumber;
 }

@@ -70,13 +70,13 @@ export class Participant {
   }
 
   get #table(): TransactionTable {
-    return this.#context.databases.shard.transactions;
+    return this.#context.shard.transactions;
   }
 
   /** Returns the error for any message, or null if the shard accepts messages. */
   #stateError(): string | null {
-    const { databases, format } = this.#context;
-    const { state } = databases.shard;
+    const { shard, format } = this.#context;
+    const { state } = shard;
     if (state === null) return 'ERR this cluster is not a shard of a larger one';
     if (format < FORMAT_OF.crossShardTransactions) return 'ERR transactions across shards need log format 8';
     return state.clusterId === '' ? 'TRYAGAIN the shard is being recovered' : null;
@@ -120,7 +120,7 @@ export class Participant {
   }
 
   #objection({ id, coordinator, epoch, slots, replaces }: Prepare): Vote | null {
-    const { shard } = this.#context.databases;
+    const { shard } = this.#context;
     const table = this.#table;
     const earlier = table.prepared.get(id);
     if ((earlier?.number ?? 0) !== replaces || table.decisions.has(id)) return { kind: 'conflict' };
@@ -219,7 +219,7 @@ export class Participant {
     const decision = table.decisions.get(id);
     if (decision !== undefined) return { time: decision.time };
     const prepared = table.prepared.get(id);
-    const { name } = this.#context.databases.shard;
+    const { name } = this.#context.shard;
     if (prepared?.coordinator !== name) return null;
     if (prepared.number !== numbers[name]) return this.#abort(id);
     if (this.#verdictOf(prepared).kind !== 'run') return this.#abort(id);
@@ -254,18 +254,17 @@ export class Participant {
 
   /** Runs the writes if `commits`, unlocks the slots, and catches up on what the locks have deferred. */
   #finish(prepared: Prepared, commits: boolean): void {
-    const { databases, now } = this.#context;
+    const { databases, leases, now } = this.#context;
     for (const { database, key } of this.#table.takeSuspended(prepared))
       databases.at(database).suspendExpiry(key, false);
     if (commits) this.#replay(prepared);
     this.#table.delete(prepared, databases);
-    for (const id of prepared.leases)
-      if (databases.leases.get(id) === undefined) endLease(databases, id, now);
+    for (const id of prepared.leases) if (leases.get(id) === undefined) endLease(this.#context, id, now);
   }
 
   #replay(prepared: Prepared): void {
-    const { databases } = this.#context;
-    const { shard, writeNumber } = databases;
+    const { databases, shard } = this.#context;
+    const { writeNumber } = databases;
     const table = this.#table;
     const hasLostSlots = without(prepared.slots, shard.slots).length > 0;
     table.running = prepared;

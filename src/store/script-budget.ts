@@ -6,9 +6,11 @@
  * it runs once, not forty times.
  */
 import { LruTable } from './base/lru-table.ts';
-import { IMAGE_BYTES_MAX, IMAGES_MAX, type Prepared } from './scripts/engine.ts';
 import { meter } from './base/meter.ts';
 
+/** Limits of the engine's image cache: the number of images, and their total size. */
+export const IMAGES_MAX = 256;
+export const IMAGE_BYTES_MAX: number = 32 * 1024 * 1024;
 const ENTRY_STEPS_MAX = 2_000_000_000;
 export const ENTRY_FULL =
   'BUSY other scripts sent at the same time took too many steps; this one was not run. Send it again.';
@@ -18,6 +20,18 @@ export const ENTRY_FULL_NOT_APPLIED: string = ENTRY_FULL.replace(
   'not run',
   'not run, and the request was not applied',
 );
+
+/** The cost of compiling or loading code. */
+export interface CodeCost {
+  readonly steps: number;
+  /** Whether preparing the code exceeded the step limit. */
+  readonly stopped: boolean;
+  /**
+   * Memory that the code counts in the cache, including the interpreter's constants. It decides when a log
+   * entry is charged for the code again, so change it only with a new entry format.
+   */
+  readonly bytes: number;
+}
 
 export class ScriptBudget {
   readonly #stepsMax: number;
@@ -59,7 +73,7 @@ export class ScriptBudget {
   }
 
   /** Charges for compiling or loading code, unless this budget has already been charged for it. */
-  payFor(text: string, { steps, stopped, bytes }: Prepared<unknown>): void {
+  payFor(text: string, { steps, stopped, bytes }: CodeCost): void {
     this.#paid ??= new LruTable(IMAGES_MAX, IMAGE_BYTES_MAX);
     if (this.#paid.use(text) !== undefined) return;
     this.#paid.add(text, true, bytes);

@@ -6,12 +6,10 @@ import { BatchEncoder } from './encoding/batch.ts';
 import { FormatError } from './base/bytes.ts';
 import type { DataCommand } from './command.ts';
 import { digestOf } from './encoding/digest.ts';
-import { Databases } from './keyspace/databases.ts';
-import { Meta } from './replicated/meta.ts';
-import { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import { noReply } from './reply.ts';
 import { StateMachine } from './state-machine.ts';
 import { call, Harness, Recorder } from './testing/harness.ts';
+import { emptyState } from './replicated-state.ts';
 
 describe('log entries', () => {
   test('a follower that applies the encoded entries reaches the same state as the leader', () => {
@@ -330,15 +328,17 @@ describe('the digest', () => {
 
   test('does not depend on the insertion order or the storage layout', () => {
     const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
-    const [one, other] = [new Databases(), new Databases({ kind: 'heap', timed: false })];
-    one.writeNumber = other.writeNumber = 7;
+    const [one, other] = [emptyState(), emptyState({ kind: 'heap', timed: false })];
+    one.databases.writeNumber = other.databases.writeNumber = 7;
     for (const key of keys)
-      one.at(0).restore(key, `value of ${key}`, { version: 7, createVersion: 0, expiresAt: 0, lease: 0 });
+      one.databases
+        .at(0)
+        .restore(key, `value of ${key}`, { version: 7, createVersion: 0, expiresAt: 0, lease: 0 });
     for (const key of keys.toReversed())
-      other.at(0).restore(key, `value of ${key}`, { version: 7, createVersion: 0, expiresAt: 0, lease: 0 });
-    expect(digestOf(other, new ExactlyOnceTable(), new Meta())).toBe(
-      digestOf(one, new ExactlyOnceTable(), new Meta()),
-    );
+      other.databases
+        .at(0)
+        .restore(key, `value of ${key}`, { version: 7, createVersion: 0, expiresAt: 0, lease: 0 });
+    expect(digestOf(other)).toBe(digestOf(one));
   });
 
   test('of the contents covers keys, values, expiry times and libraries, but not their history', () => {

@@ -306,7 +306,7 @@ export class StateMachine extends StoreState {
 
   /** Call after each operation of an entry in which commands wait. */
   serveWaiting(): void {
-    this.#waiting?.serve(this.databases, this.logTime);
+    this.#waiting?.serve(this, this.logTime);
   }
 
   /**

@@ -11,18 +11,16 @@ import { KeyspaceView } from './keyspace/view.ts';
 import { invariant } from './base/invariant.ts';
 import { isExpired, UNSETTLED } from './keyspace/keyspace.ts';
 import type { StoreListener } from './keyspace/listener.ts';
-import { Meta } from './replicated/meta.ts';
-import { ExactlyOnceTable } from './replicated/exactly-once.ts';
 import { SnapshotEncoder, type SnapshotPosition } from './encoding/snapshot.ts';
-import { type RestoredState, SnapshotDecoder } from './encoding/snapshot-decoder.ts';
+import { SnapshotDecoder } from './encoding/snapshot-decoder.ts';
 import { PLAIN } from './keyspace/usage.ts';
 import type { Value } from './types/value.ts';
 import type { ChunkReader } from './migration/chunk-reader.ts';
-import type { Shard } from './shard/shard.ts';
 import type { OutgoingMigration, Position } from './slots/state.ts';
-import { type DatabaseKey, Databases, type Layout } from './keyspace/databases.ts';
+import type { DatabaseKey, Layout } from './keyspace/databases.ts';
 import { settings } from './replicated/settings.ts';
 import { type Census, censusOf } from './census.ts';
+import { emptyState, type ReplicatedState, StateView } from './replicated-state.ts';
 
 /** Access statistics of a key on this node. */
 export interface KeyUse extends DatabaseKey {
@@ -34,11 +32,9 @@ export interface KeyUse extends DatabaseKey {
   readonly expiresAt: number;
 }
 
-export class StoreState {
-  #databases: Databases;
-  #meta = new Meta();
+/** Only log entries may change the state that it exposes. */
+export class StoreState extends StateView {
   #isEmptied = false;
-  protected once: ExactlyOnceTable = new ExactlyOnceTable();
   /** The state as writes see it, and as reads see it. */
   protected readonly writes: StoreContext;
   protected readonly reads: StoreContext;
@@ -48,9 +44,9 @@ export class StoreState {
   protected entry = 0;
 
   constructor(layout?: Layout) {
-    this.#databases = new Databases(layout);
-    this.writes = new StoreContext(this.#databases, this.once, this.#meta);
-    this.reads = new StoreContext(this.#databases, this.once, this.#meta, false);
+    super(emptyState(layout));
+    this.writes = new StoreContext(this.replicated);
+    this.reads = new StoreContext(this.replicated, false);
   }
 
   /** Time of the last entry in ms since 1970. Never runs backwards, whatever leaders' clocks do. */
@@ -73,27 +69,17 @@ export class StoreState {
 
   /** Number of the current write, or of the last one: see `Keyspace.writeNumber`. */
   get writeNumber(): number {
-    return this.#databases.writeNumber;
-  }
-
-  /** Read-only. Only a log entry may change the number of databases. */
-  get databases(): Databases {
-    return this.#databases;
-  }
-
-  /** Read-only. */
-  get shard(): Shard {
-    return this.#databases.shard;
+    return this.databases.writeNumber;
   }
 
   /** Number of keys in all databases, including expired keys that no entry has removed yet. */
   get size(): number {
-    return this.#databases.size;
+    return this.databases.size;
   }
 
   /** Number of keys with a TTL. */
   get expiring(): number {
-    return this.#databases.expiring;
+    return this.databases.expiring;
   }
 
   /**
@@ -101,47 +87,42 @@ export class StoreState {
    * same on every node.
    */
   get bytes(): number {
-    return this.#databases.bytes;
+    return this.databases.bytes;
   }
 
   /** The part of `bytes` that is outside of the heap. Differs between nodes. */
   get packedBytes(): number {
-    return this.#databases.packed.counted;
+    return this.databases.packed.counted;
   }
 
   /** Key lookups by read commands on this node, since it last installed a snapshot. */
   get lookups(): { readonly hits: number; readonly misses: number } {
-    const { hits, misses } = this.#databases.usage;
+    const { hits, misses } = this.databases.usage;
     return { hits, misses };
   }
 
   resetLookups(): void {
-    this.#databases.usage.hits = 0;
-    this.#databases.usage.expiredParts = 0;
-    this.#databases.usage.misses = 0;
+    this.databases.usage.hits = 0;
+    this.databases.usage.expiredParts = 0;
+    this.databases.usage.misses = 0;
   }
 
   get census(): Census {
-    return censusOf(this.#databases, this.#meta);
-  }
-
-  /** Replicated settings, scripts, libraries and users. Read only. */
-  get meta(): Meta {
-    return this.#meta;
+    return censusOf(this.databases, this.meta);
   }
 
   /** Returns the value of a replicated setting, or its default if it was never set. */
   setting(name: string): string {
-    return this.#meta.get('settings', name) ?? settings.get(name)?.initial ?? '';
+    return this.meta.get('settings', name) ?? settings.get(name)?.initial ?? '';
   }
 
   get listener(): StoreListener | null {
-    return this.#databases.listener;
+    return this.databases.listener;
   }
 
   /** Notified of what happens while entries are applied. At most one listener; `null` for none. */
   set listener(listener: StoreListener | null) {
-    this.#databases.listener = listener;
+    this.databases.listener = listener;
   }
 
   // --- Keys ------------------------------------------------------------------------------------------------
@@ -151,10 +132,10 @@ export class StoreState {
    * returns the time in ms since 1970; it is not called for strings without a TTL.
    */
   use(key: string, clock: () => number, database = 0): Entry | undefined {
-    const entry = this.#databases.at(database).peek(key);
+    const entry = this.databases.at(database).peek(key);
     if (entry === undefined) return undefined;
     if (this.isExpired(entry, clock)) return undefined;
-    entry.usage = this.#databases.usage.next(entry.usage) | (entry.usage & PLAIN);
+    entry.usage = this.databases.usage.next(entry.usage) | (entry.usage & PLAIN);
     return entry;
   }
 
@@ -170,7 +151,7 @@ export class StoreState {
 
   /** An object whose identity changes whenever database 0 is flushed or replaced as a whole. */
   get generation(): object {
-    return this.#databases.at(0).table;
+    return this.databases.at(0).table;
   }
 
   /**
@@ -178,12 +159,12 @@ export class StoreState {
    * as an access.
    */
   find(key: string, now: number, database = 0): Readonly<Entry> | undefined {
-    return this.#databases.at(database).find(key, this.#timeOf(key, now));
+    return this.databases.at(database).find(key, this.#timeOf(key, now));
   }
 
   /** Like `find`, but also returns expired keys. */
   stored(key: string, database = 0): Readonly<Entry> | undefined {
-    return this.#databases.at(database).peek(key);
+    return this.databases.at(database).peek(key);
   }
 
   /**
@@ -191,7 +172,7 @@ export class StoreState {
    * keys.
    */
   entriesOf(bucket: number, database = 0): readonly Readonly<Entry>[] {
-    return this.#databases.at(database).table.entriesOf(bucket);
+    return this.databases.at(database).table.entriesOf(bucket);
   }
 
   /**
@@ -199,12 +180,12 @@ export class StoreState {
    * continue. The caller must close it.
    */
   freeze(): KeyspaceView {
-    return new KeyspaceView(this.#databases);
+    return new KeyspaceView(this.databases);
   }
 
   /** Returns the key's value at the log's time, for reading only; undefined if the key is missing. */
   peek(key: string, database = 0): Value | undefined {
-    return this.#databases.at(database).find(key, this.logTime)?.value;
+    return this.databases.at(database).find(key, this.logTime)?.value;
   }
 
   /**
@@ -212,7 +193,7 @@ export class StoreState {
    * calls return the same number, nothing changed the key in between.
    */
   version(key: string, now: number = this.logTime, database = 0): number {
-    const version = this.#databases.at(database).version(key, this.#timeOf(key, now));
+    const version = this.databases.at(database).version(key, this.#timeOf(key, now));
     const lock = this.shard.transactions.lockOfKey(key);
     // The commit may create the key with a lower number, and removing it again would restore this version.
     return lock !== undefined && version > 2 * lock.number + 1 ? UNSETTLED : version;
@@ -230,7 +211,7 @@ export class StoreState {
    * or if the key is missing at the log's time.
    */
   expiryOf(key: string, database = 0): number {
-    const entry = this.#databases.at(database).find(key, this.logTime);
+    const entry = this.databases.at(database).find(key, this.logTime);
     if (entry === undefined) return Infinity;
     const { expiring, expiresAt } = entry;
     const next = expiring?.next(this.logTime) ?? Infinity;
@@ -239,7 +220,7 @@ export class StoreState {
 
   /** Whether `dueKeys` would find a key of some database. Amortised O(1). */
   hasDue(now: number): boolean {
-    for (const keyspace of this.#databases.all) if (keyspace.earliestExpiry <= now) return true;
+    for (const keyspace of this.databases.all) if (keyspace.earliestExpiry <= now) return true;
     return false;
   }
 
@@ -249,7 +230,7 @@ export class StoreState {
    * not due again until their slots are unlocked.
    */
   dueKeys(now: number, max: number, database = 0): string[] {
-    const keyspace = this.#databases.at(database);
+    const keyspace = this.databases.at(database);
     const { transactions } = this.shard;
     const keys = keyspace.due(now, max);
     if (transactions.size === 0) return keys;
@@ -267,10 +248,10 @@ export class StoreState {
    * `Keyspace.sample`.
    */
   sampleKeys(from: 'all' | 'expiring', count: number, random: () => number): KeyUse[] {
-    const { usage } = this.#databases;
+    const { usage } = this.databases;
     const found: KeyUse[] = [];
     for (let left = count; left > 0; left--) {
-      const keyspace = this.#databases.pick(from === 'all' ? 'size' : from, random());
+      const keyspace = this.databases.pick(from === 'all' ? 'size' : from, random());
       const entry = keyspace.sample(from, random);
       if (entry === undefined || !this.isEvictable(entry.key, keyspace.database, this.format)) continue;
       found.push({
@@ -287,14 +268,14 @@ export class StoreState {
 
   /** Whether the key has a lease or is a lock. Such keys are never evicted. */
   isPinned(key: string, database = 0): boolean {
-    const keyspace = this.#databases.at(database);
+    const keyspace = this.databases.at(database);
     const entry = keyspace.table.leased.size + keyspace.locks.size === 0 ? undefined : keyspace.peek(key);
     return entry !== undefined && (entry.lease !== 0 || entry.type === 'lock');
   }
 
   /** See `Databases.hasEvictable`. */
   hasEvictable(among: 'size' | 'expiring'): boolean {
-    return this.#databases.hasEvictable(among);
+    return this.databases.hasEvictable(among);
   }
 
   /**
@@ -321,11 +302,7 @@ export class StoreState {
     leasesReceived: number = Infinity,
   ): string {
     invariant(this.entry === 0, `cannot read a chunk while applying entry ${this.entry}`);
-    return reader.read(
-      { databases: this.#databases, once: this.once, meta: this.#meta, time: this.logTime, leasesReceived },
-      departure,
-      position,
-    );
+    return reader.read({ ...this.replicated, time: this.logTime, leasesReceived }, departure, position);
   }
 
   /**
@@ -334,19 +311,19 @@ export class StoreState {
    * stores have equal digests. The scope `contents` covers only what a data file holds.
    */
   digest(scope: DigestScope = 'state'): string {
-    return digestOf(this.#databases, this.once, this.#meta, scope);
+    return digestOf(this.replicated, scope);
   }
 
   /** Like `digest`, but computed incrementally from the current state. Call only between entries. */
   startDigest(): Digest {
     invariant(this.entry === 0, `cannot start a digest while applying entry ${this.entry}`);
-    return new Digest(this.#databases, this.once, this.#meta);
+    return new Digest(this.replicated);
   }
 
   /** Starts a snapshot of the current state, see {@link SnapshotEncoder}. Only between entries. */
   startSnapshot(): SnapshotEncoder {
     invariant(this.entry === 0, `cannot start a snapshot while applying entry ${this.entry}`);
-    return new SnapshotEncoder(this.#databases, this.once, this.#meta, {
+    return new SnapshotEncoder(this.replicated, {
       time: this.logTime,
       appliedIndex: this.lastIndex,
       format: this.format,
@@ -366,7 +343,7 @@ export class StoreState {
         appliedIndex: index ?? appliedIndex,
         format,
       });
-    }, this.#databases.layout);
+    }, this.databases.layout);
   }
 
   /**
@@ -376,7 +353,8 @@ export class StoreState {
    */
   emptyForRestore(): void {
     this.#isEmptied = true;
-    this.#replaceDatabases(new Databases(this.#databases.layout, this.shard));
+    const { databases, shard, meta, once } = this;
+    this.#replace({ ...emptyState(databases.layout, shard), meta, once });
   }
 
   /**
@@ -390,37 +368,25 @@ export class StoreState {
   /** Replaces everything by the contents of another store, which must not be used afterwards. */
   replaceWith(other: StoreState): void {
     invariant(this.entry === 0, `cannot replace the store while applying entry ${this.entry}`);
-    this.#restored(
-      { databases: other.#databases, once: other.once, meta: other.#meta },
-      {
-        time: Math.max(this.logTime, other.logTime),
-        appliedIndex: other.lastIndex,
-        format: other.format,
-      },
-    );
+    this.#restored(other.replicated, {
+      time: Math.max(this.logTime, other.logTime),
+      appliedIndex: other.lastIndex,
+      format: other.format,
+    });
   }
 
-  #restored({ databases, once, meta }: RestoredState, position: SnapshotPosition): void {
-    this.#replaceDatabases(databases);
-    this.once = once;
-    this.#meta = meta;
-    for (const context of [this.writes, this.reads]) {
-      context.once = once;
-      context.meta = meta;
-    }
+  #restored(state: ReplicatedState, position: SnapshotPosition): void {
+    this.#replace(state);
     this.#isEmptied = false;
     this.reads.format = position.format;
     this.logTime = position.time;
     this.lastIndex = position.appliedIndex;
-    databases.listener?.restored();
+    this.databases.listener?.restored();
   }
 
-  #replaceDatabases(databases: Databases): void {
-    databases.listener = this.#databases.listener;
-    this.#databases = databases;
-    for (const context of [this.writes, this.reads]) {
-      context.databases = databases;
-      context.keyspace = databases.at(0);
-    }
+  #replace(state: ReplicatedState): void {
+    state.databases.listener = this.databases.listener;
+    for (const view of [this, this.writes, this.reads]) Object.assign(view, new StateView(state));
+    this.writes.keyspace = this.reads.keyspace = state.databases.at(0);
   }
 }

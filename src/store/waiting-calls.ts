@@ -5,11 +5,11 @@
  */
 import type { Call, DataCommand } from './command.ts';
 import { forOneKey, groupOf } from './commands/one-key.ts';
-import type { Databases } from './keyspace/databases.ts';
 import { isCallLocked } from './transactions/slot-locks.ts';
 import type { CollectionType } from './types/collection.ts';
 import { Stream } from './types/stream.ts';
 import { typeOf, type Value } from './types/value.ts';
+import type { StateView } from './replicated-state.ts';
 
 const AWAITED: Readonly<Record<string, CollectionType>> = {
   list: 'list',
@@ -64,7 +64,7 @@ export class WaitingCalls {
   }
 
   /** Runs the calls that the changed keys can now serve, and then any calls that those unblock in turn. */
-  serve(databases: Databases, now: number): void {
+  serve({ databases, shard }: StateView, now: number): void {
     if (this.#ready.size === 0) return;
     for (const queue of this.#ready) {
       for (const call of queue.calls) {
@@ -74,7 +74,7 @@ export class WaitingCalls {
         if (group === null ? typeOf(value) !== awaitedBy(call.command) : !hasUnreadEntries(value, group))
           continue;
         const args = forOneKey(call.args, queue.key);
-        if (isCallLocked(databases.shard.transactions, { command: call.command, args })) continue;
+        if (isCallLocked(shard.transactions, { command: call.command, args })) continue;
         for (const key of call.keys) this.#queues[queue.database]?.get(key)?.calls.delete(call);
         call.run(args);
       }

@@ -547,8 +547,8 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'snapshot-settings',
     fault: 'snapshots omit the settings',
     file: 'store/encoding/snapshot.ts',
-    find: "const texts = meta.records().flatMap((body) => recordOf('text', body));",
-    replace: "const texts = meta.records().flatMap((body) => recordOf('text', body)).slice(0, 0);",
+    find: 'const records = kinds.map((kind) => kind.records());',
+    replace: 'const records = kinds.map((kind) => (kind === state.meta ? [] : kind.records()));',
     world: 'node',
   },
   {

@@ -28,14 +28,14 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-gate-scripts',
     fault: 'a script writes a key of another shard that it has not declared',
     file: 'store/scripts/calls.ts',
-    find: 'slot >= 0 && !databases.shard.owns(slot)',
+    find: 'slot >= 0 && !shard.owns(slot)',
     replace: 'false',
   },
   {
     name: 'shard-hidden-events',
     fault: 'listeners are notified about hidden keys',
     file: 'store/keyspace/notifications.ts',
-    find: 'else if (!audience.shard.hides(key)) audience',
+    find: 'else if (!audience.ownership.hides(key)) audience',
     replace: 'else if (true) audience',
   },
   {
@@ -64,7 +64,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-drop-final',
     fault: 'the last chunk is accepted after the migration was aborted',
     file: 'store/migration/arrivals.ts',
-    find: 'const arrival = databases.shard.receiving;',
+    find: 'const arrival = shard.receiving;',
     replace: 'const arrival = state.arrivals[0];',
   },
   {
@@ -100,7 +100,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-silent-changes',
     fault: 'a change without a new version is not copied',
     file: 'store/keyspace/keyspace.ts',
-    find: 'if (shard.isMoving) undo.whenApplied(() => shard.keyChanged(key, database));',
+    find: 'if (ownership.isMoving) undo.whenApplied(() => ownership.keyChanged(key, database));',
     replace: '',
   },
   {
@@ -128,7 +128,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-events-withheld',
     fault: 'a key that expires while it is hidden causes no event',
     file: 'store/keyspace/notifications.ts',
-    find: 'else audience.shard.withhold(key, database, event);',
+    find: 'else audience.ownership.withhold(key, database, event);',
     replace: '',
   },
   {
@@ -221,7 +221,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-lease-carried',
     fault: 'a migration does not carry the leases that its target has not received',
     file: 'store/migration/arrivals.ts',
-    find: 'addCopies(databases, handover.leases ?? []);',
+    find: 'addCopies(context, handover.leases ?? []);',
     replace: '',
   },
   {
@@ -310,7 +310,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     file: 'store/migration/departures.ts',
     find: 'epoch: departure.epoch, slots }]);',
     replace:
-      'epoch: departure.epoch, slots }]); databases.shard.restartSweep({ keys: [] }); sweep(databases, { ...state, departure: null });',
+      'epoch: departure.epoch, slots }]); context.shard.restartSweep({ keys: [] }); sweep(context, { ...state, departure: null });',
   },
   {
     name: 'shard-sweep-dropped',

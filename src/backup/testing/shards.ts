@@ -75,9 +75,9 @@ export class TestShards {
   }
 
   copyLeases(): void {
-    const { databases, time } = this.main.store;
+    const { store } = this.main;
     for (const other of [this.s2, this.s3]) {
-      const update = readLeaseUpdate(databases, time, other.store.shard.leaseProgress);
+      const update = readLeaseUpdate(store, store.time, other.store.shard.leaseProgress);
       if (update !== null) change(other, { type: 'leases', update });
     }
   }

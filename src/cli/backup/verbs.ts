@@ -66,7 +66,7 @@ export async function restore(source: Source, options: RestoreOptions): Promise<
     `  kvorum serve --id <name> --data-dir <new> --host <address> --join ${url}`,
     ...next,
   ];
-  if (loaded.store.databases.leases.lastId !== 0)
+  if (loaded.store.leases.lastId !== 0)
     lines.push(
       'Fencing tokens that were granted after the backup will be granted again. Before clients connect, skip them:',
       `  KVORUM.ADVANCE ${loaded.store.writeNumber + TOKENS_SKIPPED}`,
@@ -150,7 +150,8 @@ async function describedCut(cut: Cut): Promise<string[]> {
 
 function described({ store, clusterId, time }: Loaded): string[] {
   const shard = partOf(store);
-  const { visible, leases } = store.databases;
+  const { leases } = store;
+  const { visible } = store.databases;
   return columns([
     [
       '  moment',

@@ -6,10 +6,7 @@ import { type Call, keysOf, runCommand } from '../../store/command.ts';
 import { LEASE_KEYS_MAX, leaseOf, tooManyKeys } from '../../store/commands/lease-argument.ts';
 import { StoreContext } from '../../store/context.ts';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
-import { Databases } from '../../store/keyspace/databases.ts';
-import { ExactlyOnceTable } from '../../store/replicated/exactly-once.ts';
 import { keyCountOf } from '../../store/lease-effects.ts';
-import { Meta } from '../../store/replicated/meta.ts';
 import type { StoreState } from '../../store/store-state.ts';
 import { CommandError } from '../../files/errors.ts';
 import { forkOf, type Value as StoredValue } from '../../store/types/value.ts';
@@ -21,6 +18,7 @@ import { makesChoice, withChoice } from '../../common/deterministic.ts';
 import { isPut, type Operation } from './operation.ts';
 import { meter, RequestStopped } from '../../store/base/meter.ts';
 import { REQUEST_BYTES_MIN, stepLimitOf, tooManyReadSteps, tooManyWriteSteps } from '../../store/budget.ts';
+import { emptyState } from '../../store/replicated-state.ts';
 
 /** The value and expiry time of a key. */
 export interface Image {
@@ -105,11 +103,7 @@ export class Draft {
   #callWithin(budget: number, call: Call, strings: Strings): Value {
     const { command, args } = call;
     const keys = keysOf(command, args);
-    scratch ??= new StoreContext(
-      new Databases({ kind: 'heap', timed: false }),
-      new ExactlyOnceTable(),
-      new Meta(),
-    );
+    scratch ??= new StoreContext(emptyState({ kind: 'heap', timed: false }));
     const { keyspace, databases } = scratch;
     scratch.format = FORMAT_MAX;
     scratch.now = this.#now();
@@ -120,7 +114,7 @@ export class Draft {
         const image = this.find(key);
         if (image !== undefined) keyspace.set(key, forkOf(image.value), image.expiresAt);
       }
-      this.#copyLease(call, databases);
+      this.#copyLease(call, scratch);
       const reply = new RecordingReply(command.name, strings);
       const { bytes } = databases;
       meter.left = budget;
@@ -153,9 +147,9 @@ export class Draft {
    * Makes the lease of a `SET … LEASE` usable in `target`, which lacks its other keys. So the limit of its
    * keys is checked here, as if every such command of the draft added one.
    */
-  #copyLease(call: Call, target: Databases): void {
-    const { databases } = this.#store;
-    const lease = databases.leases.size === 0 ? undefined : databases.leases.live(leaseOf(call));
+  #copyLease(call: Call, target: StoreContext): void {
+    const { databases, leases } = this.#store;
+    const lease = leases.size === 0 ? undefined : leases.live(leaseOf(call));
     if (lease === undefined) return;
     if (keyCountOf(databases, lease.id) + ++this.#attached > LEASE_KEYS_MAX)
       throw new CommandError(call.command.name, tooManyKeys(lease.id));

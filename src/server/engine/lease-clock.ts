@@ -36,7 +36,7 @@ export class LeaseClock {
 
   /** Infinity if no tick is needed. */
   get #nextDue(): number {
-    const { nextDue } = this.#store.databases.leases;
+    const { nextDue } = this.#store.leases;
     return nextDue === Infinity || this.#isStopped() ? Infinity : nextDue;
   }
 

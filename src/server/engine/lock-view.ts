@@ -37,7 +37,7 @@ export function viewOfLock(store: StateMachine, { key, database, leases }: LockQ
     standings: leases.map((lease) => {
       const token = lock?.claimOf(lease)?.token;
       if (token !== undefined) return token === 0 ? 'queued' : token;
-      return store.databases.leases.live(lease) === undefined ? 'ended' : 'absent';
+      return store.leases.live(lease) === undefined ? 'ended' : 'absent';
     }),
   };
 }

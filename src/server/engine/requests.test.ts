@@ -1133,7 +1133,7 @@ test('the leader starts each entry with a tick while a lease exists, and followe
   };
   run();
   run('KVORUM.LEASE GRANT 1500');
-  run(`SET k v LEASE ${store.databases.leases.lastId}`);
+  run(`SET k v LEASE ${store.leases.lastId}`);
   requests.leadershipLost();
   steady += 900;
   run();

@@ -2,11 +2,10 @@
 import type { StateMachine } from '../../store/state-machine.ts';
 
 export type LockStatistics = Readonly<
-  Record<'leases' | 'leasedKeys' | 'locks' | 'waiters', number> &
-    StateMachine['databases']['leases']['counts']
+  Record<'leases' | 'leasedKeys' | 'locks' | 'waiters', number> & StateMachine['leases']['counts']
 >;
 
-export function lockStatistics({ databases: { all, leases } }: StateMachine): LockStatistics {
+export function lockStatistics({ databases: { all }, leases }: StateMachine): LockStatistics {
   const sum = (count: (keyspace: (typeof all)[number]) => number): number =>
     all.reduce((total, keyspace) => total + count(keyspace), 0);
   return {

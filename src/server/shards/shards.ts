@@ -339,7 +339,7 @@ export class Shards {
       waitsFor: this.#mover.waitsFor,
       obstacle: whyNoShardCanBeAdded(store),
       isFenced: this.own.isFenced,
-      leases: markOf(store.databases),
+      leases: markOf(store),
       coordinators: [...new Set(Array.from(prepared.values(), ({ coordinator }) => coordinator))],
       decisions: decisions.size,
     };

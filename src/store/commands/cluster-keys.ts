@@ -153,7 +153,7 @@ function parseStatistics(args: readonly string[]): { order: number; from: number
 }
 
 function slotStatistics(
-  { keyspace, databases, now }: Context,
+  { keyspace, shard, now }: Context,
   args: readonly string[],
   reply: ReplyWriter,
 ): void {
@@ -164,9 +164,7 @@ function slotStatistics(
       const slot = slots[keySlot(entry.key)];
       if (slot !== undefined && !isExpired(entry, now)) slot.keys++;
     }
-  const owned = (order === 0 ? slots.slice(from, to) : slots).filter(({ slot }) =>
-    databases.shard.owns(slot),
-  );
+  const owned = (order === 0 ? slots.slice(from, to) : slots).filter(({ slot }) => shard.owns(slot));
   const shown = order === 0 ? owned : owned.sort((a, b) => order * (a.keys - b.keys)).slice(from, to);
   reply.array(shown.length);
   for (const { slot, keys } of shown) {
@@ -178,8 +176,8 @@ function slotStatistics(
 }
 
 /** Returns the first `max` keys of a slot, in sorted order. */
-function keysIn({ keyspace, databases, now }: Context, slot: number, max: number): string[] {
-  if (!databases.shard.owns(slot)) return [];
+function keysIn({ keyspace, shard, now }: Context, slot: number, max: number): string[] {
+  if (!shard.owns(slot)) return [];
   const keys: string[] = [];
   for (let shard = 0; shard < BUCKET_COUNT; shard++)
     for (const entry of entriesOf(keyspace, shard))

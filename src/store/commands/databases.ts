@@ -46,7 +46,7 @@ const runSwap: Run = (context, args, reply) => {
     return Number.isNaN(database) || isTooLong ? rejectWith(`ERR invalid ${which} DB index`) : database;
   });
   if (Math.min(first, second) < 0 || Math.max(first, second) >= databases.count) rejectWith(NO_DATABASE);
-  if (databases.shard.hasOthers) rejectWith(NO_SWAP_IN_SHARDS);
+  if (context.shard.hasOthers) rejectWith(NO_SWAP_IN_SHARDS);
   payForKeyspaces(context, 1);
   databases.swap(first, second);
   reply.ok();

@@ -94,13 +94,13 @@ function collectKeys(
   const isWholeBucket = to - from === RANK_COUNT;
   // Charged first, because only some nodes may know that the bucket is hidden.
   if (isWholeBucket) meter.work(SCANNED_KEY_STEPS * size);
-  if (isWholeBucket && context.databases.shard.hidesBucket(table, bucket, size)) return size;
+  if (isWholeBucket && context.shard.hidesBucket(table, bucket, size)) return size;
   const entries = table.entriesByRank(bucket, from, to);
   if (!isWholeBucket) meter.work(SCANNED_KEY_STEPS * entries.length);
   const matches: string[] = [];
   for (const entry of entries) {
     const { key } = entry;
-    if (isExpired(entry, context.now) || context.databases.shard.hides(key)) continue;
+    if (isExpired(entry, context.now) || context.shard.hides(key)) continue;
     if (type !== null && scannedType(context, entry.type) !== type) continue;
     if (names !== null && !names.matches(key)) continue;
     // A key that is stored off-heap (packed) is copied into a new string when it is read.
@@ -145,7 +145,7 @@ export function scanKeys(
   // Older releases end a scan at a cursor inside a bucket. So no such cursor is issued while a member may run
   // one, or with several shards, which share cursors but are upgraded independently.
   const isOldFormat = context.format < FORMAT_OF.keyOrder;
-  const splitsBuckets = !isOldFormat && context.databases.shard.state === null;
+  const splitsBuckets = !isOldFormat && context.shard.state === null;
   let position =
     isOldFormat && context.isInScript && cursor >= BUCKET_COUNT ? END_POSITION : positionAt(cursor);
   for (let left = options.count; position < END_POSITION && left > 0; ) {

@@ -47,7 +47,7 @@ export function mayUse(context: Context, { owner }: Lease, text: string | undefi
 /** Returns the ID of the lease that the argument names. Rejects with NOLEASE unless the sender may use it. */
 export function leaseArgument(context: Context, text: string | undefined): number {
   const id = parseLeaseId(text);
-  const { shard, leases } = context.databases;
+  const { shard, leases } = context;
   const lease = leases.live(id);
   if (inputOf(context, lease !== undefined && mayUse(context, lease, text))) {
     shard.transactions.usesLease(id);

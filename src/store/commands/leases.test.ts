@@ -67,7 +67,7 @@ describe('a lease', () => {
     const kv = new Store();
     const id = kv.grant();
     kv.send(`KVORUM.LEASE REVOKE ${id}`);
-    expect(restored(snapshotOf(kv.store)).databases.leases.lastId).toBe(id);
+    expect(restored(snapshotOf(kv.store)).leases.lastId).toBe(id);
     expect(kv.grant()).toBe(id + 1);
     kv.now += 500;
     expect(kv.grant()).toBe(kv.now);

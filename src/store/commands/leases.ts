@@ -41,13 +41,13 @@ export const tickCommand: DataCommand = internalCommand({
   unmetered: true,
   clusterVersion: FORMAT_OF.leases,
   flags: ['admin', 'skip_slowlog'],
-  run({ databases, now }, args, reply) {
-    const { leases } = databases;
+  run(context, args, reply) {
+    const { leases, now } = context;
     leases.advance(Number(args[1]));
     for (let work = 0; work < TICK_WORK_MAX; work++) {
       const lease = leases.firstOverdue;
       if (lease === undefined) break;
-      work += endLease(databases, lease.id, now);
+      work += endLease(context, lease.id, now);
       leases.count('expired');
     }
     reply.ok();
@@ -65,8 +65,7 @@ export function tickCall(ms: number): Call {
 // --- Leases ------------------------------------------------------------------------------------------------
 
 const runGrant: Run = (context, [, , text = ''], reply) => {
-  const { databases, now } = context;
-  const { leases } = databases;
+  const { databases, leases, now } = context;
   const ttl = clampedArgument(withoutUser(text));
   if (ttl < LEASE_TTL_MS_MIN || ttl > LEASE_TTL_MS_MAX)
     rejectWith(`ERR the TTL of a lease must be from ${LEASE_TTL_MS_MIN} to ${LEASE_TTL_MS_MAX} ms`);
@@ -80,12 +79,12 @@ const runGrant: Run = (context, [, , text = ''], reply) => {
 };
 
 function namedLease(context: Context, text: string | undefined): Lease {
-  return context.databases.leases.get(leaseArgument(context, text)) as Lease;
+  return context.leases.get(leaseArgument(context, text)) as Lease;
 }
 
-function renew({ databases }: Context, lease: Lease): void {
+function renew({ leases }: Context, lease: Lease): void {
   // Only the shard that owns a lease may give it a deadline.
-  if (lease.deadline !== Infinity) databases.leases.start(lease);
+  if (lease.deadline !== Infinity) leases.start(lease);
 }
 
 const runRenew: Run = (context, args, reply) => {
@@ -99,7 +98,7 @@ const runRenewMany: Run = (context, args, reply) => {
   const ids = args.slice(2).map((text) => parseLeaseId(text));
   reply.array(ids.length);
   for (const id of ids) {
-    const lease = context.databases.leases.live(id);
+    const lease = context.leases.live(id);
     const isUsable = lease !== undefined && mayUse(context, lease, args[2]);
     if (isUsable) renew(context, lease);
     reply.integer(isUsable ? 1 : 0);
@@ -108,11 +107,11 @@ const runRenewMany: Run = (context, args, reply) => {
 
 function runRevoke(ofAnyUser: boolean): Run {
   return (context, args, reply) => {
-    const { databases, now } = context;
-    const lease = databases.leases.get(parseLeaseId(args[2]));
+    const { leases, now } = context;
+    const lease = leases.get(parseLeaseId(args[2]));
     if (lease === undefined || !(ofAnyUser || mayUse(context, lease, args[2]))) return reply.integer(0);
-    endLease(databases, lease.id, now);
-    databases.leases.count('revoked');
+    endLease(context, lease.id, now);
+    leases.count('revoked');
     reply.integer(1);
   };
 }
@@ -152,27 +151,26 @@ const runOf: Run = ({ keyspace, now }, [, , key = ''], reply) => {
   replyIntegerOrNull(reply, lease === 0 ? null : lease);
 };
 
-function replyLease({ databases }: Context, lease: Lease, reply: ReplyWriter): void {
+function replyLease(context: Context, lease: Lease, reply: ReplyWriter): void {
   const { id, ttl, owner } = lease;
-  const remaining = databases.leases.remaining(lease);
+  const remaining = context.leases.remaining(lease);
   reply.map(6);
-  replyFields(reply, { id, ttl, remaining, owner, ...visibleCountsOf(databases, id) });
+  replyFields(reply, { id, ttl, remaining, owner, ...visibleCountsOf(context, id) });
 }
 
 const runKeys: Run = (context, args, reply) => {
-  const { keyspace, databases, now } = context;
+  const { keyspace, shard, now } = context;
   const most = onlyCount(args, 3, Infinity);
   const id = leaseArgument(context, args[2]);
   const [keys, locks] = [keyspace.keysOfLease(id), keyspace.locks.of(id)];
   meter.charge(3 * SLOT_BYTES * (keys.size + locks.size));
   meter.work(2 * sortSteps(keys.size + locks.size));
-  const isVisible = (key: string): boolean =>
-    !databases.shard.hides(key) && keyspace.find(key, now) !== undefined;
+  const isVisible = (key: string): boolean => !shard.hides(key) && keyspace.find(key, now) !== undefined;
   replyStrings(reply, [...keys, ...locks].filter(isVisible).sort().slice(0, most));
 };
 
 const runList: Run = (context, args, reply) => {
-  const { leases } = context.databases;
+  const { leases } = context;
   let [after, most] = [0, LEASES_LISTED];
   for (const reader = new OptionReader(args, 2); reader.left > 0; ) {
     const word = reader.word();

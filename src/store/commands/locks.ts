@@ -32,16 +32,16 @@ export function rejectLock(entry: Entry | undefined, command: string): void {
 
 /** Whether the key is a lock, and a lease that has not ended holds it with this token. */
 export function isHeld(context: Context, key: string, token: number): boolean {
-  const { keyspace, databases, now } = context;
+  const { keyspace, leases, now } = context;
   const value = keyspace.find(key, now)?.value;
   const holder = value instanceof Lock ? value.holderWith(token) : undefined;
-  return holder !== undefined && inputOf(context, databases.leases.live(holder.lease) !== undefined);
+  return holder !== undefined && inputOf(context, leases.live(holder.lease) !== undefined);
 }
 
 function requireHeld(context: Context, [, key = '', text]: readonly string[]): void {
   const token = clampedArgument(text);
   if (isHeld(context, key, token)) return;
-  context.databases.leases.count('failedGuards');
+  context.leases.count('failedGuards');
   rejectWith(`NOTHELD the lock is not held with token ${token}; acquire it again`);
 }
 
@@ -49,7 +49,7 @@ const runLock: Run = (context, args, reply) => {
   const request = parseLock(args);
   leaseArgument(context, args[2]);
   const { key, lease, waitMs } = request;
-  const { databases, keyspace } = context;
+  const { keyspace } = context;
   const entry = entryAs(context, key, Lock);
   const limit = entry?.value.limit ?? request.limit ?? 1;
   if ((request.limit ?? limit) !== limit)
@@ -57,7 +57,7 @@ const runLock: Run = (context, args, reply) => {
   const old = entry?.value.claimOf(lease);
   if (entry === undefined || old === undefined) {
     if (!request.leaves) join(context, entry, request, limit);
-  } else if (request.leaves && old.token === 0) leaveLock(databases, keyspace, entry, old);
+  } else if (request.leaves && old.token === 0) leaveLock(context, keyspace, entry, old);
   else if (request.value !== null && request.value !== old.value) {
     keyspace.change(key, entry);
     entry.value.setValue(old, request.value);
@@ -90,7 +90,7 @@ function join(context: Context, entry: Entry<Lock> | undefined, request: LockReq
     rejectWith(`ERR the lock already has ${LOCK_WAITERS_MAX} waiters; try again later`);
   if (inputOf(context, lockCountOf(databases, lease) >= LEASE_LOCKS_MAX))
     rejectWith(`ERR lease ${lease} already holds or waits for ${LEASE_LOCKS_MAX} locks; use several leases`);
-  joinLock(databases, keyspace, entry, { key, limit, lease, value: value ?? '' });
+  joinLock(context, keyspace, entry, { key, limit, lease, value: value ?? '' });
 }
 
 const runUnlock: Run = (context, args, reply) => {
@@ -102,7 +102,7 @@ const runUnlock: Run = (context, args, reply) => {
   const claim = entry?.value.claimOf(id);
   if (entry === undefined || claim === undefined) return reply.integer(0);
   if (token !== null && entry.value.holderWith(token) !== claim) return reply.integer(0);
-  leaveLock(context.databases, context.keyspace, entry, claim);
+  leaveLock(context, context.keyspace, entry, claim);
   reply.integer(1);
 };
 
@@ -153,7 +153,7 @@ const runLocks: Run = (context, args, reply) => {
   context.keyspace.locks.visit((name) => {
     if (found.length === count) return false;
     payForElements(context, 1);
-    if (context.databases.shard.hides(name) || !names.matches(name)) return true;
+    if (context.shard.hides(name) || !names.matches(name)) return true;
     meter.charge(SLOT_BYTES);
     found.push(name);
     return true;

@@ -34,7 +34,7 @@ export const deleteListedCommand: DataCommand = internalCommand({
   name: 'kvorum.delete',
   arity: -3,
   run(context, args, reply) {
-    const { shard } = context.databases;
+    const { shard } = context;
     const elsewhere: number[] = [];
     let deleted = 0;
     for (const [at, key] of listedKeysOf(args).entries()) {

@@ -26,7 +26,7 @@ const immutable = (name: string): string =>
 test('accepts an immutable parameter if it is set to its current value', () => {
   const harness = new Harness();
   expect(set(harness, 'save', '', 'APPENDONLY', 'Yes', 'maxmemory', '1')).toBe('OK');
-  expect(harness.store.meta.size).toBe(1);
+  expect(harness.store.meta.recordCount).toBe(1);
 });
 
 test.each([
@@ -61,7 +61,7 @@ test.each([
 ])('rejects %o without changing any setting', (pairs, message) => {
   const harness = new Harness();
   expect(set(harness, ...pairs)).toEqual(new Error(message));
-  expect(harness.store.meta.size).toBe(0);
+  expect(harness.store.meta.recordCount).toBe(0);
 });
 
 test('normalizes the flags of notify-keyspace-events, with A for all event classes', () => {

@@ -22,7 +22,7 @@ const IMMUTABLE = "can't set immutable config";
 /** Sets the parameters atomically: if one is invalid, none is changed. */
 const runSet: Run = (context, args, reply) => {
   const values = valuesOf(args, context.format);
-  if (values.get(CROSS_SLOT_SETTING) === 'yes' && context.databases.shard.hasOthers)
+  if (values.get(CROSS_SLOT_SETTING) === 'yes' && context.shard.hasOthers)
     rejectWith(settingError(CROSS_SLOT_SETTING, 'the cluster has several shards'));
   for (const [name, value] of values) context.setMeta('settings', name, value);
   reply.ok();

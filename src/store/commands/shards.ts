@@ -89,8 +89,7 @@ export type ShardChange =
 const ROUTINE = /^\{"type":"(?:take|sweep|copied|session|sessionsUsed|leases)"/;
 
 function apply(context: Context, change: ShardChange, chunk: string): unknown {
-  const { databases } = context;
-  const { shard } = databases;
+  const { databases, shard } = context;
   if (change.type === 'add') return add(context, change.own, change.added);
   if (change.type === 'join') return join(context, change.first, change.own);
   if (change.type === 'recover') return recover(context, change.recovered);
@@ -142,12 +141,13 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
       if (context.format >= FORMAT_OF.crossShardTransactions) shard.transactions.advanceTime(change.time);
       return end(context, state, change.of, change.outcome, change.expiring);
     case 'sweep':
-      return sweep(databases, state, change.keys);
+      return sweep(context, state, change.keys);
   }
 }
 
 const runChange: Run = (context, [, text = '', chunk = ''], reply) => {
-  const { shard, listener, count } = context.databases;
+  const { shard } = context;
+  const { listener, count } = context.databases;
   const before = shard.slots;
   const result = apply(context, JSON.parse(text) as ShardChange, chunk);
   shard.update();
@@ -183,7 +183,7 @@ export const slotsCommand: DataCommand = internalCommand({
   name: 'kvorum.slots',
   arity: -1,
   write: false,
-  run: ({ databases: { shard } }, [, which], reply) =>
+  run: ({ shard }, [, which], reply) =>
     reply.bulk(JSON.stringify(which === 'counted' ? shard.countedSlots : shard.slots)),
 });
 
@@ -193,10 +193,10 @@ export const leaseCountsCommand: DataCommand = internalCommand({
   clusterVersion: FORMAT_OF.leases,
   arity: -2,
   write: false,
-  run({ databases }, args, reply) {
+  run(context, args, reply) {
     reply.array(2 * (args.length - 1));
     for (const id of args.slice(1)) {
-      const { keys, locks } = visibleCountsOf(databases, Number(id));
+      const { keys, locks } = visibleCountsOf(context, Number(id));
       reply.integer(keys);
       reply.integer(locks);
     }

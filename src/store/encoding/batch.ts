@@ -35,7 +35,7 @@
  * | 5 | users of sessions; reply-only commands in idempotent writes; retries after a rejection |
  * | 6 | kinds 6 to 8; each watch ends with its database; `MOVE` and `SWAPDB` write; newer commands |
  * | 7 | the calls of `commands/shards.ts`; the setting `cross-slot-requests` |
- * | 8 | kinds 9, 10; metering and rollback; `script-step-limit`; leases, locks; `commands/two-phase-commit.ts` |
+ * | 8 | kinds 9, 10; metering and rollback; `script-step-limit`; leases, locks; two-phase commit |
  * | 9 | kind 11; `request-step-limit`; scripts pay for what their commands visit, and get more steps |
  *
  * Reply-only commands are `MOVE` before version 6, or `PING` in a transaction. Since version 5, an idempotent

@@ -1,19 +1,17 @@
 /**
  * A hash of the whole state, for comparing nodes. It is the sum of one hash per key, the hashes of the
- * removal versions, settings, scripts, leases and transactions, and a hash of the idempotent writes. Summing
- * makes the order of keys within a node irrelevant, but the order of idempotent writes does count. It detects
- * accidental divergence and is not cryptographic.
+ * removal versions, and the terms of each `StateKind`. Summing makes the order of keys within a node
+ * irrelevant. It detects accidental divergence and is not cryptographic.
  */
 import { ByteWriter } from '../base/bytes.ts';
 import { KeyspaceView, type FrozenKey } from '../keyspace/view.ts';
-import type { Databases } from '../keyspace/databases.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
-import type { LeaseRecord } from '../replicated/leases.ts';
-import type { Meta } from '../replicated/meta.ts';
-import type { OnceRecord, ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import { dumpOf } from '../rdb/dump.ts';
 import { CompressedString } from '../types/compressed-string.ts';
 import { isString, textOf, typeOf, type Value } from '../types/value.ts';
+import { kindsOf, type ReplicatedState } from '../replicated-state.ts';
+import type { DigestTerm } from '../replicated/kind.ts';
+import { absorb, finish, mix } from '../base/word-hash.ts';
 
 /**
  * `state`: everything that is replicated. `contents`: keys, values, expiry times and function libraries,
@@ -31,13 +29,8 @@ const PIECE_BYTES: number = 2 * CHUNK_BYTES;
 const STEP_BYTES = 256 * 1024;
 
 /** Returns 16 hexadecimal digits. Takes O(bytes) and blocks until it is done. */
-export function digestOf(
-  databases: Databases,
-  once: ExactlyOnceTable,
-  meta: Meta,
-  scope: DigestScope = 'state',
-): string {
-  const digest = new Digest(databases, once, meta, scope);
+export function digestOf(state: ReplicatedState, scope: DigestScope = 'state'): string {
+  const digest = new Digest(state, scope);
   for (;;) {
     const result = digest.step();
     if (result !== null) return result;
@@ -47,45 +40,34 @@ export function digestOf(
 /** Digest of the state at the time of construction, computed incrementally while writes continue. */
 export class Digest {
   readonly #keys: KeyspaceView;
-  readonly #once: Iterator<OnceRecord> | null;
-  readonly #leases: Iterator<LeaseRecord, void> | null;
+  /** The terms of everything but keys. */
+  readonly #terms: Iterator<DigestTerm, void>;
   readonly #scope: DigestScope;
   #high = 0;
   #low = 0;
   /** The collection that is partly hashed: its key, its remaining chunks and the hash state so far. */
   #rest: { readonly key: FrozenKey; readonly texts: Iterator<string>; state: KeyState } | null = null;
 
-  constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, scope: DigestScope = 'state') {
+  constructor(state: ReplicatedState, scope: DigestScope = 'state') {
+    const { databases, meta } = state;
     this.#keys = new KeyspaceView(databases);
     this.#scope = scope;
-    this.#once = null;
-    this.#leases = scope === 'state' ? databases.leases.records() : null;
-    if (scope === 'contents') {
-      this.#addMeta(meta.records(['libraries']));
-      return;
-    }
-    if (once.sessions + once.keys > 0) this.#once = once.records();
+    const kinds =
+      scope === 'state' ? kindsOf(state).map((kind) => kind.digest()) : [meta.digest(['libraries'])];
+    this.#terms = chained(kinds);
+    if (scope === 'contents') return;
     for (const { database, removals, swappedAt } of databases.all) {
       const first = database * (BUCKET_COUNT + 1);
       removals.forEach((number, bucket) => this.#addNumber(first + bucket, number));
       this.#addNumber(first + BUCKET_COUNT, swappedAt);
     }
     this.#addNumber(-1, databases.count - 1);
-    this.#addMeta([...meta.records(), ...databases.shard.records()]);
-    for (const [at, [type, body]] of databases.shard.transactions.records().entries()) {
-      const seed = mix(at, type.charCodeAt(0));
-      this.#add(absorb(seed, body), absorb(~seed, body));
-    }
   }
 
   #addNumber(place: number, number: number): void {
     if (number === 0) return;
     const one = mix(mix(mix(0x2545_f491, place), number | 0), Math.floor(number / 0x1_0000_0000) | 0);
     this.#add(one, mix(one, place));
-  }
-
-  #addMeta(records: readonly string[]): void {
-    for (const body of records) this.#add(absorb(0x5f35_6495, body), absorb(0x4cf5_ad43, body));
   }
 
   /** Runs for at most a few ms. Returns 16 hexadecimal digits when finished, otherwise null. */
@@ -119,7 +101,7 @@ export class Digest {
   #next(): number | null {
     if (this.#rest === null) {
       const next = this.#keys.peek();
-      if (next === undefined) return this.#nextLease();
+      if (next === undefined) return this.#nextTerm();
       this.#keys.take();
       const { value } = next.image;
       if (this.#scope === 'contents' && typeOf(value) === 'lock') return KEY_COST;
@@ -147,10 +129,10 @@ export class Digest {
     return text.value.length;
   }
 
-  #nextLease(): number | null {
-    const record = this.#leases?.next().value;
-    if (record === undefined) return null;
-    this.#addMeta([record.type + record.body]);
+  #nextTerm(): number | null {
+    const term = this.#terms.next().value;
+    if (term === undefined) return null;
+    this.#add(...term);
     return KEY_COST;
   }
 
@@ -178,19 +160,12 @@ export class Digest {
 
   #finish(): string {
     this.#keys.close();
-    const records = this.#once;
-    if (records === null) return hexadecimal(this.#high) + hexadecimal(this.#low);
-    let one = 0x1b87_3593;
-    let other = 0x27d4_eb2f;
-    for (let next = records.next(); next.done !== true; next = records.next()) {
-      const { type, body } = next.value;
-      one = mix(absorb(one, type), body.length);
-      one = absorb(one, body);
-      other = mix(absorb(other, body), body.length);
-    }
-    this.#add(one, other);
     return hexadecimal(this.#high) + hexadecimal(this.#low);
   }
+}
+
+function* chained(kinds: readonly Iterable<DigestTerm>[]): Generator<DigestTerm, void> {
+  for (const terms of kinds) yield* terms;
 }
 
 /** The intermediate hash state of a key whose value has been read only in part. */
@@ -229,28 +204,6 @@ function* textsOf(held: Value): Generator<string, void> {
     for (let at = 0; at < writer.length; at += PIECE_BYTES)
       yield writer.view().toString('latin1', at, at + PIECE_BYTES);
   }
-}
-
-/** Murmur3's step for a 32-bit word. */
-function mix(hash: number, word: number): number {
-  let scrambled = Math.imul(word, 0xcc9e_2d51);
-  scrambled = Math.imul((scrambled << 15) | (scrambled >>> 17), 0x1b87_3593);
-  const mixed = hash ^ scrambled;
-  return (Math.imul((mixed << 13) | (mixed >>> 19), 5) + 0xe654_6b64) | 0;
-}
-
-function absorb(hash: number, text: string): number {
-  let absorbed = hash;
-  for (let at = 0; at < text.length; at++) absorbed = mix(absorbed, text.charCodeAt(at));
-  return absorbed;
-}
-
-/** Murmur3's last step, after which every bit of the input affects every bit of the result. */
-function finish(hash: number): number {
-  let mixed = hash;
-  mixed = Math.imul(mixed ^ (mixed >>> 16), 0x85eb_ca6b);
-  mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2_ae35);
-  return mixed ^ (mixed >>> 16);
 }
 
 function hexadecimal(word: number): string {

@@ -6,12 +6,10 @@ import type { Collection } from '../types/collection.ts';
 import { DATABASES_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../entry-format.ts';
 import { invariant } from '../base/invariant.ts';
 import { readDatabase } from './batch.ts';
-import { Databases, type Layout } from '../keyspace/databases.ts';
+import type { Databases, Layout } from '../keyspace/databases.ts';
 import { attributesOf, type KeyAttributes } from '../keyspace/entry.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
 import { StoredString } from '../keyspace/stored-string.ts';
-import { Meta } from '../replicated/meta.ts';
-import { ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import {
   FORMAT_VERSION,
   FORMAT_VERSION_MIN,
@@ -23,24 +21,30 @@ import {
 } from './snapshot.ts';
 import { newCollection } from '../types/registry.ts';
 import { MAX_STRING_BYTES } from '../types/value.ts';
+import { emptyState, kindsOf, type ReplicatedState } from '../replicated-state.ts';
+import type { StateKind } from '../replicated/kind.ts';
 
 /** Maximum size of a record: a key, a value and a few numbers. The record of a session is always smaller. */
 const RECORD_BYTES_MAX = 2 * MAX_STRING_BYTES + 1024;
 
-/** The state that a snapshot restores. */
-export interface RestoredState {
-  readonly databases: Databases;
-  readonly once: ExactlyOnceTable;
-  readonly meta: Meta;
+function kindsByRecordType(state: ReplicatedState): ReadonlyMap<number, StateKind> {
+  const kinds = new Map<number, StateKind>();
+  const ofKeys: readonly number[] = Object.values(RECORD_TYPE);
+  for (const kind of kindsOf(state))
+    for (const type of kind.recordTypes) {
+      invariant(!kinds.has(type) && !ofKeys.includes(type), `snapshot record type ${type} is declared twice`);
+      kinds.set(type, kind);
+    }
+  return kinds;
 }
 
 /** Builds the databases from the bytes of a snapshot, which may arrive in chunks of any size. */
 export class SnapshotDecoder {
-  readonly #complete: (state: RestoredState, position: SnapshotPosition) => void;
+  readonly #complete: (state: ReplicatedState, position: SnapshotPosition) => void;
   readonly #databases: Databases;
   #keyspace: Keyspace;
-  readonly #once = new ExactlyOnceTable();
-  readonly #meta = new Meta();
+  readonly #restored: ReplicatedState;
+  readonly #kinds: ReadonlyMap<number, StateKind>;
   /** The collection whose parts may follow. Added to the keyspace when it is complete. */
   #collection: {
     readonly key: string;
@@ -57,9 +61,11 @@ export class SnapshotDecoder {
   #state: 'open' | 'ended' | 'failed' = 'open';
 
   /** `complete`: called by `finish` with the result. */
-  constructor(complete: (state: RestoredState, position: SnapshotPosition) => void, layout: Layout) {
+  constructor(complete: (state: ReplicatedState, position: SnapshotPosition) => void, layout: Layout) {
     this.#complete = complete;
-    this.#databases = new Databases(layout);
+    this.#restored = emptyState(layout);
+    this.#kinds = kindsByRecordType(this.#restored);
+    this.#databases = this.#restored.databases;
     this.#keyspace = this.#databases.at(0);
   }
 
@@ -100,7 +106,7 @@ export class SnapshotDecoder {
       this.#state = 'failed';
       throw new FormatError('the snapshot is truncated', this.#frames.offset + this.#frames.length);
     }
-    this.#complete({ databases: this.#databases, once: this.#once, meta: this.#meta }, this.#position);
+    this.#complete(this.#restored, this.#position);
   }
 
   /** Reads the next frame. Returns false if it is not completely buffered yet. */
@@ -199,33 +205,9 @@ export class SnapshotDecoder {
         stored.read(reader, this.#hasLeases);
         if (!this.#keyspace.restoreString(stored)) reader.fail('corrupt snapshot: duplicate key');
         break;
-      case RECORD_TYPE.session:
-        this.#once.restoreSession(reader);
-        break;
-      case RECORD_TYPE.key:
-        this.#once.restoreKey(reader);
-        break;
-      case RECORD_TYPE.takenKey:
-        this.#once.restoreKey(reader, 'takenKey');
-        break;
-      case RECORD_TYPE.shard:
-        this.#databases.shard.restore(reader);
-        break;
-      case RECORD_TYPE.transactions:
-        this.#databases.shard.transactions.restore(reader, this.#databases);
-        break;
-      case RECORD_TYPE.leaseCounters:
-        this.#databases.leases.restoreCounters(reader);
-        break;
-      case RECORD_TYPE.lease:
-        this.#databases.leases.restoreLease(reader);
-        break;
       case RECORD_TYPE.removals:
         this.#removalRecords++;
         while (reader.remaining > 0) this.#restoreRemoval(reader);
-        break;
-      case RECORD_TYPE.text:
-        this.#meta.restore(reader);
         break;
       case RECORD_TYPE.collection:
         this.#beginCollection(reader, stored);
@@ -246,8 +228,10 @@ export class SnapshotDecoder {
       case RECORD_TYPE.databases:
         this.#databases.count = readDatabase(reader, DATABASES_MAX);
         break;
-      default:
-        reader.fail(`corrupt snapshot: unknown record type ${type}`);
+      default: {
+        const kind = this.#kinds.get(type) ?? reader.fail(`corrupt snapshot: unknown record type ${type}`);
+        kind.restore(reader, type, this.#databases);
+      }
     }
     if (reader.remaining < behind) reader.fail('corrupt snapshot: truncated record');
     if (reader.remaining > behind)
@@ -290,9 +274,8 @@ export class SnapshotDecoder {
     reader.byte('the end');
     this.#finishCollection(reader);
     const count = reader.varint('the number of records');
-    const { sessions, keys } = this.#once;
-    const { size, leases } = this.#databases;
-    const found = size + leases.size + this.#meta.size + sessions + keys + this.#removalRecords;
+    let found = this.#databases.size + this.#removalRecords;
+    for (const { recordCount } of kindsOf(this.#restored)) found += recordCount;
     if (count !== found) reader.fail(`corrupt snapshot: expected ${count} records but found ${found}`);
     if (reader.remaining > 0) reader.fail('corrupt snapshot: trailing bytes');
     this.#bodies.take(this.#bodies.length);

@@ -52,11 +52,9 @@ import { type Image, imageOf, KeyspaceView } from '../keyspace/view.ts';
 import { invariant } from '../base/invariant.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { Keyspace } from '../keyspace/keyspace.ts';
-import type { LeaseRecord } from '../replicated/leases.ts';
-import type { Meta } from '../replicated/meta.ts';
-import type { OnceRecord, ExactlyOnceTable } from '../replicated/exactly-once.ts';
 import { nameOf } from '../types/registry.ts';
-import type { Databases } from '../keyspace/databases.ts';
+import { kindsOf, type ReplicatedState } from '../replicated-state.ts';
+import type { StateRecord } from '../replicated/kind.ts';
 
 export const MAGIC = 'KVSS';
 export const FORMAT_VERSION = 9;
@@ -70,23 +68,16 @@ const FORMAT_VERSION_WITHOUT_TIMES = 3;
  * The oldest snapshot version that can be read. All later ones can be read too.
  */
 export const FORMAT_VERSION_MIN = 1;
+/** The records of keys and databases. Each `StateKind` declares its own. */
 export const RECORD_TYPE = {
   string: 1,
-  session: 2,
-  key: 3,
   removals: 4,
-  text: 5,
   collection: 6,
   part: 7,
   times: 8,
   select: 9,
   swap: 10,
   databases: 11,
-  shard: 12,
-  takenKey: 13,
-  leaseCounters: 20,
-  lease: 21,
-  transactions: 22,
 } as const;
 
 export const FRAME_HEADER_BYTES = 8;
@@ -129,7 +120,8 @@ export class SnapshotEncoder {
   #count = 0;
   #state: 'open' | 'ended' = 'open';
 
-  constructor(databases: Databases, once: ExactlyOnceTable, meta: Meta, position: SnapshotPosition) {
+  constructor(state: ReplicatedState, position: SnapshotPosition) {
+    const { databases } = state;
     const { time, appliedIndex, format } = position;
     this.#keys = new KeyspaceView(databases);
     this.#hasLeases = format >= FORMAT_OF.leases;
@@ -142,17 +134,10 @@ export class SnapshotEncoder {
     header.varint(databases.writeNumber);
     const count = databases.count === 1 ? [] : numberPieces('databases', databases.count);
     const removals = databases.all.flatMap((keyspace) => this.#versionPieces(keyspace));
-    this.#count += meta.size + databases.leases.size;
-    const texts = meta.records().flatMap((body) => recordOf('text', body));
-    const shard = databases.shard.records().flatMap((body) => recordOf('shard', body));
-    const transactions = databases.shard.transactions
-      .records()
-      .flatMap(([type, body]) => [recordHead('transactions', 1 + body.length) + type, body]);
-    this.#pieces = this.#allPieces(
-      [header.view(), ...count, ...removals, ...texts, ...shard, ...transactions],
-      once.records(),
-      databases.leases.records(),
-    );
+    const kinds = kindsOf(state);
+    for (const { recordCount } of kinds) this.#count += recordCount;
+    const records = kinds.map((kind) => kind.records());
+    this.#pieces = this.#allPieces([header.view(), ...count, ...removals], records);
   }
 
   /**
@@ -234,17 +219,11 @@ export class SnapshotEncoder {
     }
   }
 
-  *#allPieces(
-    first: readonly Piece[],
-    named: Iterator<OnceRecord>,
-    leases: Iterable<LeaseRecord>,
-  ): Generator<Piece, void> {
+  *#allPieces(first: readonly Piece[], kinds: readonly Iterable<StateRecord>[]): Generator<Piece, void> {
     yield* first;
-    for (const { type, body } of leases) yield* recordOf(type, body);
-    for (let next = named.next(); next.done !== true; next = named.next()) {
-      this.#count++;
-      yield* recordOf(next.value.type, next.value.body);
-    }
+    for (const records of kinds)
+      for (const { type, prefix = '', body } of records)
+        yield* [recordHead(type, prefix.length + body.length) + prefix, body];
     for (let bucket = this.#keys.takeBucket(); bucket !== undefined; bucket = this.#keys.takeBucket()) {
       const later = this.#writeShort(bucket.entries);
       const records = this.#records.view();
@@ -300,7 +279,7 @@ export class SnapshotEncoder {
       for (let cursor: number | null = 0; cursor !== null; ) {
         part.truncate(0);
         cursor = value.encode(cursor, part, PART_BYTES);
-        yield* [recordHead('part', part.length), part.view()];
+        yield* [recordHead(RECORD_TYPE.part, part.length), part.view()];
       }
     if (times !== null) yield* timesPieces(key, times);
   }
@@ -405,12 +384,12 @@ function numberPieces(type: keyof typeof RECORD_TYPE, number: number): string[] 
 }
 
 function recordOf(type: keyof typeof RECORD_TYPE, body: string): string[] {
-  return [recordHead(type, body.length), body];
+  return [recordHead(RECORD_TYPE[type], body.length), body];
 }
 
-function recordHead(type: keyof typeof RECORD_TYPE, bodyBytes: number): string {
+function recordHead(type: number, bodyBytes: number): string {
   const writer = new ByteWriter(FRAME_BYTES_MIN);
   writer.varint(1 + bodyBytes);
-  writer.byte(RECORD_TYPE[type]);
+  writer.byte(type);
   return writer.view().toString('latin1');
 }

@@ -204,7 +204,7 @@ describe('a slot migration', () => {
   test('keeps the attributes of strings and collections, also across a flush of the target', () => {
     const move = new Moving({ a: '1', b: 'x'.repeat(100_000), c: '1' }, 1000);
     move.from.run('RPUSH', 'd', '1');
-    for (const id of [1, 2]) move.to.store.databases.leases.addCopy({ id, ttl: 1000, owner: 'default' });
+    for (const id of [1, 2]) move.to.store.leases.addCopy({ id, ttl: 1000, owner: 'default' });
     move.catchUp();
     run(move.from.store, [attach('a', 1), attach('b', 2), attach('d', 1)]);
     move.catchUp();

@@ -5,8 +5,6 @@
 import { ScriptHistory } from './script-history.ts';
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_OF } from '../entry-format.ts';
-import { Leases } from '../replicated/leases.ts';
-import { Shard } from '../shard/shard.ts';
 import type { Common } from './common.ts';
 import { Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
@@ -14,6 +12,7 @@ import { UsageClock } from './usage.ts';
 import { UndoLog } from './undo-log.ts';
 import { meter } from '../base/meter.ts';
 import { bytesOf, savedBytesOf, type Value } from '../types/value.ts';
+import type { SlotOwnership } from './ownership.ts';
 
 export interface DatabaseKey {
   readonly database: number;
@@ -61,10 +60,9 @@ export class Databases implements Common {
   readonly usage: UsageClock = new UsageClock();
   readonly scriptHistory: ScriptHistory = new ScriptHistory();
   readonly undo: UndoLog = new UndoLog(this);
-  readonly leases: Leases = new Leases(this);
   listener: StoreListener | null = null;
   waiting: Common['waiting'] = null;
-  readonly shard: Shard;
+  readonly ownership: SlotOwnership;
   readonly layout: Layout;
   readonly timed: boolean;
   readonly packs: boolean;
@@ -75,8 +73,8 @@ export class Databases implements Common {
   readonly #byNumber: (Keyspace | undefined)[] = [];
   #all: readonly Keyspace[] = [];
 
-  constructor(layout: Layout = PACKED, shard: Shard = new Shard()) {
-    this.shard = shard;
+  constructor(ownership: SlotOwnership, layout: Layout = PACKED) {
+    this.ownership = ownership;
     this.layout = layout;
     this.timed = layout.kind === 'heap' && layout.timed;
     this.packs = layout.kind === 'packed';

@@ -18,7 +18,6 @@ import { PartExpiries } from './part-expiries.ts';
 import { ownObjectBytes, SavedKey } from './saved-key.ts';
 import type { StoredString } from './stored-string.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
-import { afterFlush } from '../shard/flush.ts';
 import type { Collection } from '../types/collection.ts';
 import { bytesOf, isString, KEY_OVERHEAD_BYTES, savedBytesOf, type Value, typeOf } from '../types/value.ts';
 import { keySteps } from '../base/steps.ts';
@@ -125,7 +124,7 @@ export class Keyspace {
 
   /** Like `size`, but excludes keys of slots that this shard does not own: see `shard/shard.ts`. */
   get visible(): number {
-    return Math.max(0, this.#size - this.#common.shard.hiddenIn(this.database));
+    return Math.max(0, this.#size - this.#common.ownership.hiddenIn(this.database));
   }
 
   /** Number of keys with a TTL. */
@@ -337,9 +336,9 @@ export class Keyspace {
       if (!isString(value)) value.keepLayout?.(this.#common.keepsLayouts);
     } else if (entry.version === this.writeNumber) return;
     if (silently) {
-      const { shard, undo } = this.#common;
+      const { ownership, undo } = this.#common;
       const { database } = this;
-      if (shard.isMoving) undo.whenApplied(() => shard.keyChanged(key, database));
+      if (ownership.isMoving) undo.whenApplied(() => ownership.keyChanged(key, database));
       return;
     }
     this.#markWritten(entry);
@@ -395,8 +394,9 @@ export class Keyspace {
     this.#uncountValue(entry);
     const at = bucketOf(hash);
     this.#removals[at] = Math.max(this.#removals[at] ?? 0, entry.version);
-    const { shard } = this.#common;
-    if (shard.hides(key)) shard.hiddenRemoved(key, this.database, entry.expiresAt !== 0, this.#table, at);
+    const { ownership } = this.#common;
+    if (ownership.hides(key))
+      ownership.hiddenRemoved(key, this.database, entry.expiresAt !== 0, this.#table, at);
     this.#table.delete(entry, hash);
     this.#parts.untrack(key);
     this.#size--;
@@ -420,7 +420,7 @@ export class Keyspace {
     this.#changing = [];
     const { database } = this;
     this.#common.undo.whenApplied(() => {
-      if (size > 0) afterFlush(this.#common.shard, this, table, size);
+      if (size > 0) this.#common.ownership.flushed(this, table, size);
       this.#common.listener?.cleared(database);
     });
   }
@@ -480,7 +480,7 @@ export class Keyspace {
     const hash = fnv1a(key);
     for (const view of this.#views) view.beforeAdopt(key, hash);
     this.restore(key, value, attributes, usage);
-    this.#common.shard.hiddenAdded(this.#table, bucketOf(hash));
+    this.#common.ownership.hiddenAdded(this.#table, bucketOf(hash));
   }
 
   /**

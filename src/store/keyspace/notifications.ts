@@ -1,5 +1,4 @@
 /** Reports key changes: immediately, or at the commit if the undo log is open. */
-import type { Shard } from '../shard/shard.ts';
 import { keySlot } from '../slots/slot.ts';
 import type { Entry } from './entry.ts';
 import { isPacked } from './key-table.ts';
@@ -8,6 +7,7 @@ import type { Notification, UndoLog } from './undo-log.ts';
 import { Bytes } from '../types/bytes.ts';
 import type { CollectionType } from '../types/collection.ts';
 import { isString, PACKED_STRING_BYTES_MAX, readCopyBytes, type StringValue } from '../types/value.ts';
+import type { SlotOwnership } from './ownership.ts';
 
 /** The receivers of change notifications. */
 export interface NotificationTargets {
@@ -15,7 +15,7 @@ export interface NotificationTargets {
   readonly listener: StoreListener | null;
   /** The blocking commands that are waiting within the log entry being applied, if there are any. */
   readonly waiting: { changed(key: string, database: number): void } | null;
-  readonly shard: Shard;
+  readonly ownership: SlotOwnership;
   readonly undo: UndoLog;
 }
 
@@ -77,28 +77,28 @@ export function reportEvent(
   database: number,
 ): void {
   if (audience.undo.isOpen) audience.undo.defer(new DeferredEvent(audience, type, event, key, database), 0);
-  else if (!audience.shard.hides(key)) audience.listener?.event(type, event, key, database);
-  else audience.shard.withhold(key, database, event);
+  else if (!audience.ownership.hides(key)) audience.listener?.event(type, event, key, database);
+  else audience.ownership.withhold(key, database, event);
 }
 
 function deliverChange(
-  { shard, waiting, listener }: NotificationTargets,
+  { ownership, waiting, listener }: NotificationTargets,
   key: string,
   entry: Changed | null | undefined,
   database: number,
 ): void {
-  if (shard.isMoving && shard.keyChanged(key, database)) return;
+  if (ownership.isMoving && ownership.keyChanged(key, database)) return;
   waiting?.changed(key, database);
   listener?.changed(key, entry, database);
 }
 
 function deliverPrevious(
-  { shard, listener }: NotificationTargets,
+  { ownership, listener }: NotificationTargets,
   key: string,
   previous: PreviousValue,
   reason: RemovalReason | null,
 ): void {
-  if (!shard.isMoving || shard.owns(keySlot(key))) listener?.replacing?.(previous, reason);
+  if (!ownership.isMoving || ownership.owns(keySlot(key))) listener?.replacing?.(previous, reason);
 }
 
 class DeferredPrevious implements Notification {

@@ -40,7 +40,7 @@ export function queueingError({ name, isRetired, arrivals }: ShardState, count: 
     : null;
 }
 
-export function open({ databases: { shard }, now }: Context, state: ShardState, move: Migration): void {
+export function open({ shard, now }: Context, state: ShardState, move: Migration): void {
   if ([...state.arrivals, ...state.history].some((each) => each.move.id === move.id)) return;
   const objection = queueingError(state, 1);
   if (objection !== null) rejectWith(objection);
@@ -68,7 +68,7 @@ export function mayBegin({ arrivals: [arrival], sweep, departure }: ShardState):
   return departure === null || shared(departure.move.slots, arrival.move.slots).length === 0;
 }
 
-export function begin({ databases: { shard }, now, format }: Context, state: ShardState): void {
+export function begin({ shard, now, format }: Context, state: ShardState): void {
   const [arrival] = state.arrivals;
   if (arrival === undefined || !mayBegin(state)) return;
   if (shared(arrival.move.slots, shard.slots).length > 0) {
@@ -88,7 +88,7 @@ export function begin({ databases: { shard }, now, format }: Context, state: Sha
  * Cancels all migrations that are not yet accepted, or only the one with this id. Returns how many were
  * cancelled.
  */
-export function cancel({ databases: { shard }, now }: Context, state: ShardState, id: string | null): number {
+export function cancel({ shard, now }: Context, state: ShardState, id: string | null): number {
   let count = 0;
   for (const arrival of state.arrivals.slice()) {
     const isOver = arrival.phase === 'accepted' || (arrival.ending?.outcome ?? 'again') !== 'again';
@@ -144,16 +144,16 @@ export function addToHistory(state: ShardState, move: EndedMigration): void {
 
 /** Applies the chunk if it is the next in sequence. Returns whether this shard now owns the slots. */
 export function applyChunk(context: Context, state: ShardState, chunk: string): boolean {
-  const { databases } = context;
-  const arrival = databases.shard.receiving;
+  const { databases, shard } = context;
+  const arrival = shard.receiving;
   const { header, items } = decodeChunk(chunk);
   if (arrival?.attempt !== header.attempt || header.next.chunks !== arrival.position.chunks + 1) return false;
   // Keep versions increasing, so that a WATCH or an ETag obtained from the source still compares correctly
   // here.
   databases.writeNumber = Math.max(databases.writeNumber, header.writeNumber + 1);
   while (items.remaining > 0) applyItem(context, state, arrival, items.bytes('an item'));
-  for (const [database, key, name] of header.events ?? []) databases.shard.withhold(key, database, name);
-  if (header.next.inside === null) databases.shard.incoming = new IncomingValue();
+  for (const [database, key, name] of header.events ?? []) shard.withhold(key, database, name);
+  if (header.next.inside === null) shard.incoming = new IncomingValue();
   arrival.position = header.next;
   arrival.bytes += chunk.length;
   if (header.handover === null) return false;
@@ -162,38 +162,38 @@ export function applyChunk(context: Context, state: ShardState, chunk: string): 
 }
 
 function applyItem(context: Context, state: ShardState, arrival: IncomingMigration, item: Uint8Array): void {
-  const { databases, once } = context;
+  const { databases, shard, once } = context;
   const reader = new ByteReader(item);
   const put = ({ head, value }: { readonly head: Head; readonly value: Value }): void => {
     const usage = databases.usage.of(head.idleSeconds, head.frequency);
     const attributes =
       context.format >= FORMAT_OF.createVersions ? head : { ...head, createVersion: 0, lease: 0 };
     databases.at(head.database).adopt(head.key, value, attributes, usage);
-    databases.shard.withheld.forget(head.database, head.key);
+    shard.withheld.forget(head.database, head.key);
     addTo(arrival.keys, head.database, 1);
     if (head.expiresAt !== 0 && arrival.expiring !== undefined) addTo(arrival.expiring, head.database, 1);
   };
   if (reader.peek() === ITEM.begin || reader.peek() === ITEM.part)
-    return databases.shard.incoming.add(reader.characters(reader.remaining, 'a part'));
+    return shard.incoming.add(reader.characters(reader.remaining, 'a part'));
   switch (reader.byte('an item')) {
     case ITEM.string:
       return put(readKey(reader));
     case ITEM.end:
-      return put(databases.shard.incoming.end());
+      return put(shard.incoming.end());
     case ITEM.removed: {
       const [database, key] = [reader.varint('a database'), reader.string('a key')];
-      databases.shard.withheld.forget(database, key);
+      shard.withheld.forget(database, key);
       return void databases.at(database).delete(key);
     }
     case ITEM.session:
       // Create a missing session only if this shard has never evicted a session. Otherwise it may be an
       // evicted one, whose writes on this shard are no longer known.
-      return databases.shard.recordChange(
+      return shard.recordChange(
         'session',
         String(once.mergeSession(reader, !state.hasForgotten && !once.hasEvicted)),
       );
     case ITEM.name:
-      return databases.shard.recordChange('name', once.addMigratedKey(reader));
+      return shard.recordChange('name', once.addMigratedKey(reader));
     case ITEM.script:
       return rememberScript(context, reader.string('a SHA-1'), reader.string('a script'));
     default:
@@ -201,24 +201,20 @@ function applyItem(context: Context, state: ShardState, arrival: IncomingMigrati
   }
 }
 
-function accept(
-  { databases, once, format }: Context,
-  state: ShardState,
-  arrival: IncomingMigration,
-  handover: Cutover,
-): void {
+function accept(context: Context, state: ShardState, arrival: IncomingMigration, handover: Cutover): void {
+  const { databases, shard, once, format } = context;
   arrival.phase = 'accepted';
   state.map = merged([...state.map, { owner: state.name, epoch: handover.epoch, slots: arrival.move.slots }]);
   state.time = Math.max(state.time, handover.time);
   if (format >= FORMAT_OF.crossShardTransactions)
-    databases.shard.transactions.advanceTime(handover.timestamp ?? handover.time);
-  addCopies(databases, handover.leases ?? []);
+    shard.transactions.advanceTime(handover.timestamp ?? handover.time);
+  addCopies(context, handover.leases ?? []);
   for (const database of handover.databases) databases.at(database).raiseRemovals();
-  const events = databases.shard.withheld.take(arrival.move.slots);
+  const events = shard.withheld.take(arrival.move.slots);
   // The source needs the number of keys that it had when it stopped serving the slots. So add the keys that
   // have expired or been evicted here since then.
   countRemoved(arrival, events, 1);
-  databases.shard.update();
+  shard.update();
   deliver(databases, events);
   if (handover.sessions === null) return;
   // Keep only the sessions that the source still has. It has evicted the others, so it is unknown which of

@@ -10,8 +10,6 @@ import { ByteWriter } from '../base/bytes.ts';
 import type { Databases } from '../keyspace/databases.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
-import type { ExactlyOnceTable } from '../replicated/exactly-once.ts';
-import type { Meta } from '../replicated/meta.ts';
 import { forkOf } from '../types/value.ts';
 import type { Change } from '../shard/changes.ts';
 import { encodeChunk, type Cutover } from './chunk.ts';
@@ -21,6 +19,7 @@ import { flagsOf } from '../slots/ranges.ts';
 import { keySlot } from '../slots/slot.ts';
 import type { Cursor, OutgoingMigration, Position } from '../slots/state.ts';
 import type { WithheldEvent } from '../shard/withheld-events.ts';
+import type { ReplicatedState, StateView } from '../replicated-state.ts';
 
 /**
  * A chunk ends at this size, or after `SCANNED_KEYS_MAX` keys have been scanned. A chunk takes a few ms to
@@ -35,10 +34,7 @@ const COPIED_KEYS_MAX = 512;
 /** Overhead that each key adds to the size of a chunk. */
 const KEY_COST_BYTES = 100;
 
-export interface Source {
-  readonly databases: Databases;
-  readonly once: ExactlyOnceTable;
-  readonly meta: Meta;
+export interface Source extends ReplicatedState {
   readonly time: number;
   /** The target has received the leases up to this id. */
   readonly leasesReceived: number;
@@ -51,9 +47,9 @@ export interface Backlog {
 }
 
 /** Stops counting once the backlog exceeds `bytesMax`. */
-export function backlogOf(databases: Databases, change: number, bytesMax: number): Backlog {
+export function backlogOf({ databases, shard }: StateView, change: number, bytesMax: number): Backlog {
   let [bytes, largest] = [0, { key: '', bytes: 0 }];
-  for (const { subject, name } of databases.shard.changes.after(change)) {
+  for (const { subject, name } of shard.changes.after(change)) {
     const size = (typeof subject === 'number' ? databases.at(subject).peek(name)?.bytes : 0) ?? 0;
     if (size > largest.bytes) largest = { key: name, bytes: size };
     if ((bytes += size + KEY_COST_BYTES) > bytesMax) break;
@@ -103,7 +99,7 @@ export class ChunkReader {
 
   read(source: Source, { move, attempt, epoch }: OutgoingMigration, position: Position): string {
     const { databases } = source;
-    const { changes } = databases.shard;
+    const { changes } = source.shard;
     this.#writer.truncate(0);
     this.#cost = 0;
     this.#events = [];
@@ -117,7 +113,7 @@ export class ChunkReader {
     const areMany = (changes.last - progress.change) * KEY_COST_BYTES >= this.#chunkBytes;
     const prefersChanges = areMany && position.chunks % 4 !== 0;
     if (cursor !== null && !prefersChanges)
-      progress = this.#scanKeys(databases, flagsOf(move.slots), cursor, progress);
+      progress = this.#scanKeys(source, flagsOf(move.slots), cursor, progress);
     // While the source still serves the slots (epoch 0), a chunk ends where a value that spans several chunks
     // ends. That way the code that drives the migration gets to see a position between two values.
     const endsValue = epoch === 0 && position.inside !== null;
@@ -141,10 +137,10 @@ export class ChunkReader {
     return this.#rest !== null || this.#writer.length + this.#cost >= this.#chunkBytes;
   }
 
-  #scanKeys(databases: Databases, moving: Uint8Array, from: Cursor, before: Progress): Progress {
+  #scanKeys(source: Source, moving: Uint8Array, from: Cursor, before: Progress): Progress {
     let progress = before;
     let [looks, keys] = [0, 0];
-    for (const { database, table, size } of databases.all) {
+    for (const { database, table, size } of source.databases.all) {
       if (database < from.database || size === 0) continue;
       for (let bucket = database === from.database ? from.bucket : 0; bucket < BUCKET_COUNT; bucket++) {
         if (table.sizeOf(bucket) === 0) continue;
@@ -158,7 +154,7 @@ export class ChunkReader {
         keys += entries.length;
         for (const entry of entries) {
           const behind = { cursor: { database, bucket, after: entry.key }, change: before.change };
-          if (this.#isFull || !this.#addKey(databases, database, entry, behind)) return progress;
+          if (this.#isFull || !this.#addKey(source, database, entry, behind)) return progress;
           progress = behind;
         }
         progress = { cursor: { database, bucket: bucket + 1, after: null }, change: before.change };
@@ -169,7 +165,7 @@ export class ChunkReader {
 
   #copyChanges(source: Source, before: Progress): Progress {
     let progress = before;
-    for (const change of source.databases.shard.changes.after(before.change)) {
+    for (const change of source.shard.changes.after(before.change)) {
       const behind = { cursor: before.cursor, change: change.number };
       if (this.#isFull || !this.#addChange(source, change, behind)) break;
       progress = behind;
@@ -178,13 +174,14 @@ export class ChunkReader {
   }
 
   /** Returns false if the value did not fit into the chunk completely. */
-  #addChange({ databases, once, meta }: Source, { subject, name }: Change, behind: Progress): boolean {
+  #addChange(source: Source, { subject, name }: Change, behind: Progress): boolean {
+    const { databases, shard, once, meta } = source;
     const item = this.#item;
     item.truncate(0);
     if (typeof subject === 'number') {
       const entry = databases.at(subject).peek(name);
-      if (entry !== undefined) return this.#addKey(databases, subject, entry, behind);
-      this.#events.push(...databases.shard.withheld.of(subject, name));
+      if (entry !== undefined) return this.#addKey(source, subject, entry, behind);
+      this.#events.push(...shard.withheld.of(subject, name));
       item.byte(ITEM.removed);
       item.varint(subject);
       item.string(name);
@@ -204,9 +201,9 @@ export class ChunkReader {
     return true;
   }
 
-  #addKey(databases: Databases, database: number, entry: Entry, behind: Progress): boolean {
+  #addKey({ databases, shard }: Source, database: number, entry: Entry, behind: Progress): boolean {
     const [head, { value }] = [headOf(databases, database, entry), entry];
-    const events = databases.shard.withheld.of(database, head.key);
+    const events = shard.withheld.of(database, head.key);
     if (typeof value !== 'string' || value.length > PART_BYTES) {
       this.#cost += KEY_COST_BYTES;
       this.#rest = { items: itemsOf(head, forkOf(value)), behind, events };
@@ -243,15 +240,16 @@ export class ChunkReader {
   }
 }
 
-function cutoverOf({ databases, once, time, leasesReceived }: Source, epoch: number): Cutover {
-  const leases = leasesAbove(databases, leasesReceived, Infinity);
-  const timestamp = databases.shard.transactions.time;
+function cutoverOf(source: Source, epoch: number): Cutover {
+  const { databases, shard, once, time, leasesReceived } = source;
+  const leases = leasesAbove(source, leasesReceived, Infinity);
+  const timestamp = shard.transactions.time;
   return {
     ...(leases.length > 0 && { leases }),
     ...(timestamp > time && { timestamp }),
     epoch,
     time,
     databases: databases.all.flatMap(({ database, removals }) => (removals.some(Boolean) ? [database] : [])),
-    sessions: databases.shard.state?.hasForgotten === true ? once.sessionIds() : null,
+    sessions: shard.state?.hasForgotten === true ? once.sessionIds() : null,
   };
 }

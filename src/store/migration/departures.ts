@@ -8,7 +8,6 @@
  */
 import type { Context } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
-import type { Databases } from '../keyspace/databases.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import { addToHistory } from './arrivals.ts';
 import { Changes } from '../shard/changes.ts';
@@ -46,8 +45,7 @@ export function departureOf(
 }
 
 export function offer(context: Context, state: ShardState, asked: Attempt, move: Migration): OfferRejection {
-  const { databases, once, meta, now, format } = context;
-  const { shard } = databases;
+  const { shard, once, meta, now, format } = context;
   if (departureOf(state, asked) !== null) return null;
   if (asked.attempt <= (state.ended[asked.to] ?? 0))
     return { outcome: 'failed', reason: 'the move has ended' };
@@ -73,7 +71,7 @@ export function offer(context: Context, state: ShardState, asked: Attempt, move:
  * transaction has locked one of the slots.
  */
 export function release(
-  { databases }: Context,
+  context: Context,
   state: ShardState,
   asked: Attempt,
   change: number,
@@ -81,9 +79,9 @@ export function release(
 ): boolean {
   const departure = departureOf(state, asked);
   if (departure === null || departure.epoch !== 0 || departure.spoiled !== null) return false;
-  if (backlogOf(databases, change, bytesMax).bytes > bytesMax) return false;
+  if (backlogOf(context, change, bytesMax).bytes > bytesMax) return false;
   const { to, slots } = departure.move;
-  for (const prepared of databases.shard.transactions.prepared.values())
+  for (const prepared of context.shard.transactions.prepared.values())
     if (shared(prepared.slots, slots).length > 0) return false;
   departure.epoch = nextEpoch(state.map, slots);
   state.map = merged([...state.map, { owner: to, epoch: departure.epoch, slots }]);
@@ -108,12 +106,7 @@ export const NOTHING_COPIED: Omit<Outcome, 'outcome'> = {
 };
 
 /** Records that the target has logged all changes up to this number. */
-export function copied(
-  { databases: { shard } }: Context,
-  state: ShardState,
-  asked: Attempt,
-  change: number,
-): void {
+export function copied({ shard }: Context, state: ShardState, asked: Attempt, change: number): void {
   const departure = departureOf(state, asked);
   if (departure === null) return;
   shard.changes.forgetUpTo(change);
@@ -138,13 +131,12 @@ export function withdraw(context: Context, state: ShardState, id: string): boole
  * of the migrated keys have an expiry time, if the target has counted them.
  */
 export function end(
-  { databases, now, format }: Context,
+  { databases, shard, now, format }: Context,
   state: ShardState,
   asked: Attempt,
   outcome: Outcome,
   expiring: readonly number[] = [],
 ): void {
-  const { shard } = databases;
   state.ended[asked.to] = Math.max(state.ended[asked.to] ?? 0, asked.attempt);
   const departure = departureOf(state, asked);
   if (departure === null) return;
@@ -170,8 +162,7 @@ export function end(
 }
 
 /** Deletes the next batch of keys whose slots this shard neither owns nor is migrating. */
-export function sweep(databases: Databases, state: ShardState, keys: number = SWEPT_KEYS): void {
-  const { shard } = databases;
+export function sweep({ databases, shard }: Context, state: ShardState, keys: number = SWEPT_KEYS): void {
   if (state.sweep === null) return;
   const from = state.sweep.cursor;
   const moving = [state.departure, shard.receiving].flatMap((each) => each?.move.slots ?? []);

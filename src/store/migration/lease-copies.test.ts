@@ -28,8 +28,8 @@ class TwoShards {
   }
 
   /** Reads the next update at a node of the first shard. Returns a function that applies it, or null. */
-  read({ databases, time }: StateMachine = this.first.store): (() => unknown) | null {
-    const update = readLeaseUpdate(databases, time, this.second.store.shard.leaseProgress);
+  read(store: StateMachine = this.first.store): (() => unknown) | null {
+    const update = readLeaseUpdate(store, store.time, this.second.store.shard.leaseProgress);
     return update && (() => change(this.second, { type: 'leases', update }));
   }
 
@@ -38,7 +38,7 @@ class TwoShards {
   }
 
   get copies(): number[] {
-    return this.second.store.databases.leases.list(0, Infinity).map(({ id }) => id);
+    return this.second.store.leases.list(0, Infinity).map(({ id }) => id);
   }
 }
 
@@ -69,14 +69,14 @@ test('a lagging node does not list a lease whose end the shard has already passe
 
 test('a copy that a migration delivers after the end of its lease does not stay', () => {
   const shards = new TwoShards();
-  const { databases } = shards.second.store;
+  const { store } = shards.second;
   const [early, late] = [shards.grant(), shards.grant()];
-  const copies = leasesAbove(shards.first.store.databases, 0, Infinity);
+  const copies = leasesAbove(shards.first.store, 0, Infinity);
   shards.revoke(early);
-  addCopies(databases, copies);
+  addCopies(store, copies);
   shards.catchUp();
   expect(shards.copies).toEqual([late]);
-  addCopies(databases, copies);
+  addCopies(store, copies);
   expect(shards.copies).toEqual([late]);
 });
 

@@ -14,10 +14,10 @@
  * point, so each deletion is reported once.
  */
 import type { Context } from '../context.ts';
-import type { Databases } from '../keyspace/databases.ts';
 import { endLease } from '../lease-effects.ts';
 import type { Lease, LeaseTerms } from '../replicated/leases.ts';
 import type { LeaseProgress, ShardState } from '../slots/state.ts';
+import type { StateView } from '../replicated-state.ts';
 
 /**
  * Limit on each list of an update, and on the keys that it deletes, although it always ends whole leases. It
@@ -45,7 +45,7 @@ function copyOf({ id, ttl, owner }: Lease): LeaseTerms {
 }
 
 /** On any shard but the first, the mark is a lower bound. */
-export function markOf({ shard, leases }: Databases): LeaseMark {
+export function markOf({ shard, leases }: StateView): LeaseMark {
   return { ends: shard.leaseProgress.ends, lastId: leases.lastId };
 }
 
@@ -57,27 +57,27 @@ export function hasReached({ ends, checked }: LeaseProgress, mark: LeaseMark): b
  * Reads the next update on a node of the first shard, between two entries. Returns null if this node has
  * nothing newer. `time`: the log's time, below which no new lease gets its id.
  */
-export function readLeaseUpdate(databases: Databases, time: number, from: LeaseProgress): LeaseUpdate | null {
-  const mark = markOf(databases);
+export function readLeaseUpdate(store: StateView, time: number, from: LeaseProgress): LeaseUpdate | null {
+  const mark = markOf(store);
   // An older state could list a lease whose end the shard has already passed.
   if (mark.ends < from.ends) return null;
   if (hasReached(from, mark) && from.checked > 0) return null;
-  const ended = databases.shard.leasesEndedAfter(from.ends, UPDATED_LEASES_MAX);
+  const ended = store.shard.leasesEndedAfter(from.ends, UPDATED_LEASES_MAX);
   const after = ended === null ? 0 : from.checked;
-  const leases = databases.leases.list(after, UPDATED_LEASES_MAX).map(copyOf);
+  const leases = store.leases.list(after, UPDATED_LEASES_MAX).map(copyOf);
   const upTo = leases[UPDATED_LEASES_MAX - 1]?.id ?? Math.max(after, mark.lastId, time - 1);
   return { from, ended: ended ?? mark.ends, leases, upTo };
 }
 
 /** Ignores an update that is delayed or duplicated. */
-export function applyLeaseUpdate({ databases, now }: Context, state: ShardState, update: LeaseUpdate): void {
-  const { shard, leases } = databases;
+export function applyLeaseUpdate(context: Context, state: ShardState, update: LeaseUpdate): void {
+  const { databases, shard, leases, now } = context;
   const { from, ended, upTo } = update;
   const own = shard.leaseProgress;
   if (shard.isFirst || from.ends !== own.ends || from.checked !== own.checked) return;
-  addCopies(databases, update.leases);
+  addCopies(context, update.leases);
   let work = 0;
-  const end = (id: number): void => void (work += 1 + endLease(databases, id, now));
+  const end = (id: number): void => void (work += 1 + endLease(context, id, now));
 
   const live = new Set(update.leases.map(({ id }) => id));
   let checked = typeof ended === 'number' ? 0 : own.checked;
@@ -103,23 +103,28 @@ export function applyLeaseUpdate({ databases, now }: Context, state: ShardState,
  * Returns the leases that the target of a migration has not received from the first shard. Its keys may need
  * them right after the cutover.
  */
-export function leasesAbove({ leases }: Databases, received: number, count: number): LeaseTerms[] {
+export function leasesAbove(
+  { leases }: Pick<StateView, 'leases'>,
+  received: number,
+  count: number,
+): LeaseTerms[] {
   return leases.list(received, count).map(copyOf);
 }
 
 /** Adds copies, except those that this shard has received before and may have ended since. */
-export function addCopies({ shard, leases }: Databases, copies: readonly LeaseTerms[]): void {
+export function addCopies({ shard, leases }: StateView, copies: readonly LeaseTerms[]): void {
   for (const copy of copies)
     if (copy.id > shard.leasesReceived && leases.get(copy.id) === undefined) leases.addCopy(copy);
 }
 
 /** Call when the shard has gained slots: their keys may belong to leases that have ended meanwhile. */
-export function endMissingLeases({ databases, now }: Context): void {
+export function endMissingLeases(context: Context): void {
+  const { databases, leases, now } = context;
   const missing = new Set<number>();
   for (const keyspace of databases.all)
     for (const ids of [keyspace.leasesInUse(), keyspace.locks.leases()])
-      for (const id of ids) if (databases.leases.get(id) === undefined) missing.add(id);
-  for (const id of [...missing].sort((one, other) => one - other)) endLease(databases, id, now);
+      for (const id of ids) if (leases.get(id) === undefined) missing.add(id);
+  for (const id of [...missing].sort((one, other) => one - other)) endLease(context, id, now);
 }
 
 /**
@@ -127,7 +132,7 @@ export function endMissingLeases({ databases, now }: Context): void {
  * is ahead of all shards. Every lease gets its full TTL, because renewals may have been lost, and the other
  * shards compare all their copies.
  */
-export function recoverLeases({ shard, leases }: Databases, state: ShardState, mark: LeaseMark): void {
+export function recoverLeases({ shard, leases }: StateView, state: ShardState, mark: LeaseMark): void {
   state.leases = { ends: mark.ends, checked: 0, received: 0 };
   shard.endedLeases = [];
   leases.raiseLastId(mark.lastId);

@@ -5,7 +5,6 @@
 import type { Context } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith } from '../errors.ts';
-import type { Databases } from '../keyspace/databases.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { MetaTable } from '../replicated/meta.ts';
 import { Changes } from '../shard/changes.ts';
@@ -31,19 +30,16 @@ export interface Common extends Pick<ShardState, 'commonVersion' | 'usersDeleted
 }
 
 /** Returns why no shard can be added; null if one can. */
-export function whyNoShardCanBeAdded({
-  databases,
-  meta,
-}: Pick<Context, 'databases' | 'meta'>): string | null {
-  if (!databases.shard.isStrict(meta))
+export function whyNoShardCanBeAdded({ shard, meta }: Pick<Context, 'shard' | 'meta'>): string | null {
+  if (!shard.isStrict(meta))
     return `requests may still use keys of several slots; see kvorum shard check, then CONFIG SET ${CROSS_SLOT_SETTING} no`;
-  const count = databases.shard.state?.shards.length ?? 1;
+  const count = shard.state?.shards.length ?? 1;
   return count < SHARDS_MAX ? null : `a cluster can have ${SHARDS_MAX} shards`;
 }
 
 /** Adds a shard to the cluster. Runs on the first shard only, whose own record is `own`. */
 export function add(context: Context, own: ShardRecord, added: ShardRecord): void {
-  const { shard } = context.databases;
+  const { shard } = context;
   const known = shard.state?.shards ?? [own];
   const same = known.find(({ name, clusterId }) => name === added.name || clusterId === added.clusterId);
   if (same?.name === added.name && same.clusterId === added.clusterId) return;
@@ -65,8 +61,8 @@ export function add(context: Context, own: ShardRecord, added: ShardRecord): voi
 }
 
 /** Turns an empty cluster into a shard that owns no slots. */
-export function join({ databases }: Context, first: ShardRecord, own: ShardRecord): void {
-  const { state } = databases.shard;
+export function join({ databases, shard, leases }: Context, first: ShardRecord, own: ShardRecord): void {
+  const { state } = shard;
   if (state?.name === own.name && state.shards[0]?.clusterId === first.clusterId && !state.isRetired) return;
   if (state !== null)
     rejectWith(`ERR these nodes are or were the shard ${state.name}; start them with new data directories`);
@@ -74,20 +70,20 @@ export function join({ databases }: Context, first: ShardRecord, own: ShardRecor
     rejectWith(
       `ERR these nodes hold ${databases.size} keys; a new shard must be empty. Export the keys, and import them later`,
     );
-  if (databases.leases.size > 0)
+  if (leases.size > 0)
     rejectWith(
-      `ERR these nodes hold ${databases.leases.size} leases; a new shard must be empty. End them with KVORUM.LEASE KILL`,
+      `ERR these nodes hold ${leases.size} leases; a new shard must be empty. End them with KVORUM.LEASE KILL`,
     );
-  databases.shard.state = newState(
+  shard.state = newState(
     own.name,
     own.clusterId,
     [first, own],
     [{ owner: first.name, epoch: 0, slots: ALL_SLOTS }],
   );
-  databases.shard.isFenced = false;
+  shard.isFenced = false;
 }
 
-export function retire({ databases: { shard } }: Context, state: ShardState): void {
+export function retire({ shard }: Context, state: ShardState): void {
   if (shard.slots.length > 0)
     rejectWith(`ERR the shard ${state.name} still owns the slots ${rangesText(shard.slots)}`);
   if (state.arrivals.length > 0 || state.departure !== null)
@@ -102,12 +98,12 @@ export function retire({ databases: { shard } }: Context, state: ShardState): vo
  * only new addresses for the first shard, from which it fetches the whole list.
  */
 export function relist(
-  { databases }: Context,
+  { shard }: Context,
   state: ShardState,
   clusterId: string,
   urls: readonly string[] | null,
 ): void {
-  const { isFirst } = databases.shard;
+  const { isFirst } = shard;
   if (!isFirst && (urls === null || clusterId !== state.shards[0]?.clusterId))
     rejectWith('ERR only the first shard keeps the list of shards');
   state.shards = state.shards.flatMap((each) =>
@@ -117,7 +113,7 @@ export function relist(
 }
 
 export function applyCommon(context: Context, state: ShardState, common: Common): void {
-  if (context.databases.shard.isFirst || common.from !== state.commonVersion) return;
+  if (context.shard.isFirst || common.from !== state.commonVersion) return;
   for (const [table, key, text] of common.texts) context.setMeta(table, key, text);
   const deleted = common.texts.flatMap(([table, key, text]) =>
     table === 'users' && text === null ? [key] : [],
@@ -163,7 +159,7 @@ export function freeze(state: ShardState, epoch: number): void {
  * That copy becomes the shard `name` in the list `shards`, which comes from another shard.
  */
 export function fence(
-  { databases: { shard }, format }: Context,
+  { shard, format }: Context,
   { name, shards, epoch }: Pick<ShardState, 'name' | 'shards'> & { readonly epoch: number },
 ): void {
   if (format < FORMAT_OF.shardRecovery) return;
@@ -177,13 +173,13 @@ export function fence(
  * Aborts all migrations, and adopts the slot ownership that the operator has specified. Prepared transactions
  * and decisions stay.
  */
-export function recover({ databases, format }: Context, recovered: Recovered): void {
+export function recover(context: Context, recovered: Recovered): void {
   const { name, shards, map, commonVersion, time, attempts } = recovered;
-  const { shard } = databases;
+  const { databases, shard, format } = context;
   const own = shards.find((each) => each.name === name) ?? rejectWith(`ERR ${name} is not among the shards`);
   if (attempts !== undefined) {
     if (highestEpoch(map) <= highestEpoch(shard.state?.map ?? [])) rejectWith(STALE_RECOVERY);
-    deleteLeftoverKeys(databases, without(slotsOf(map, name), shard.countedSlots));
+    deleteLeftoverKeys(context, without(slotsOf(map, name), shard.countedSlots));
   }
   const before = shard.state ?? newState(name, '', [], []);
   const mayHide = shard.isMoving || without(shard.slots, slotsOf(map, name)).length > 0;
@@ -211,14 +207,14 @@ export function recover({ databases, format }: Context, recovered: Recovered): v
   if (format < FORMAT_OF.shardRecovery) return;
   // An old copy of the data directory may be missing attempts that the other shards know about.
   shard.state.attempts = Math.max(before.attempts, attempts?.[own.clusterId] ?? 0);
-  recoverLeases(databases, shard.state, recovered.leases ?? { ends: 0, lastId: 0 });
-  if (mayHide) shard.restartSweep(countHidden(databases));
+  recoverLeases(context, shard.state, recovered.leases ?? { ends: 0, lastId: 0 });
+  if (mayHide) shard.restartSweep(countHidden(context));
   deliver(databases, events);
 }
 
-function countHidden({ all, shard }: Databases): KeyCounts {
+function countHidden({ databases, shard }: Context): KeyCounts {
   const counts: Required<KeyCounts> = { keys: [], expiring: [] };
-  for (const { table, database } of all)
+  for (const { table, database } of databases.all)
     for (let bucket = 0; bucket < BUCKET_COUNT; bucket++)
       for (const { key, expiresAt } of table.entriesOf(bucket)) {
         if (!shard.hides(key)) continue;
@@ -232,8 +228,8 @@ function countHidden({ all, shard }: Databases): KeyCounts {
  * Deletes the keys of slots whose data was lost. Those slots must start empty, but an unfinished migration or
  * its cleanup may have left some of their keys here, possibly stale.
  */
-function deleteLeftoverKeys(databases: Databases, lost: Ranges): void {
-  const { receiving, state } = databases.shard;
+function deleteLeftoverKeys({ databases, shard }: Context, lost: Ranges): void {
+  const { receiving, state } = shard;
   if (lost.length === 0 || (receiving === null && (state?.sweep ?? null) === null)) return;
   const isLost = flagsOf(lost);
   for (const keyspace of databases.all)

@@ -553,8 +553,9 @@ test('with arbitrary retries and reordering, each sequence number runs at most o
 test('inconsistent or duplicate session records in a snapshot are rejected', () => {
   const table = new ExactlyOnceTable();
   const twoRepliesOfOneWrite = Buffer.from([7, 1, 2, 1, 0x61, 1, 0x61]);
-  expect(() => table.restoreSession(new ByteReader(twoRepliesOfOneWrite))).toThrow(/2 replies for 1 writes/);
+  const restoreSession = (bytes: Uint8Array): void => table.restore(new ByteReader(bytes), 2);
+  expect(() => restoreSession(twoRepliesOfOneWrite)).toThrow(/2 replies for 1 writes/);
   const fine = Buffer.from([7, 1, 1, 1, 0x61]);
-  table.restoreSession(new ByteReader(fine));
-  expect(() => table.restoreSession(new ByteReader(fine))).toThrow(/duplicate session/);
+  restoreSession(fine);
+  expect(() => restoreSession(fine)).toThrow(/duplicate session/);
 });

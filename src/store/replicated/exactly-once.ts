@@ -22,6 +22,8 @@
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { LruTable } from '../base/lru-table.ts';
+import type { DigestTerm, StateKind, StateRecord } from './kind.ts';
+import { absorb, mix } from '../base/word-hash.ts';
 
 /** Maximum number of sessions. Opening another one evicts the least recently used. */
 export const SESSIONS_MAX = 10_000;
@@ -94,7 +96,11 @@ interface Keyed {
 
 const RUN: Verdict = { kind: 'run' };
 
-export class ExactlyOnceTable {
+/** The names are part of the digest. */
+const RECORD_TYPE = { session: 2, key: 3, takenKey: 13 } as const;
+
+export class ExactlyOnceTable implements StateKind {
+  readonly recordTypes: readonly number[] = Object.values(RECORD_TYPE);
   readonly #sessions = new LruTable<number, Session>(SESSIONS_MAX, ONCE_TABLE_BYTES_MAX);
   readonly #keys = new LruTable<string, Keyed>(KEYS_MAX, ONCE_TABLE_BYTES_MAX);
   readonly #migratedKeys = new LruTable<string, Keyed>(MIGRATED_KEYS_MAX, ONCE_TABLE_BYTES_MAX);
@@ -264,7 +270,7 @@ export class ExactlyOnceTable {
    * Returns all entries as snapshot records, in LRU order. The records show the table as it is now, even if
    * they are read later, because later changes are copy-on-write. Takes 3 ms for full tables.
    */
-  records(): Iterator<OnceRecord> {
+  records(): Iterable<StateRecord> {
     const sessions = Array.from(this.#sessions, ([id, session]) => {
       session.shared = true;
       return { ...session, id };
@@ -272,17 +278,28 @@ export class ExactlyOnceTable {
     return encodeRecords(sessions, { key: [...this.#keys], takenKey: [...this.#migratedKeys] });
   }
 
-  /** Restores a session as the most recently used one. Throws a `FormatError` if the bytes are malformed. */
-  restoreSession(reader: ByteReader): void {
+  get recordCount(): number {
+    return this.sessions + this.keys;
+  }
+
+  digest(): Iterable<DigestTerm> {
+    return this.recordCount === 0 ? [] : orderedDigest(this.records());
+  }
+
+  /** The restored session or key becomes the most recently used one. */
+  restore(reader: ByteReader, type: number): void {
+    if (type === RECORD_TYPE.session) this.#restoreSession(reader);
+    else this.#restoreKey(reader, type === RECORD_TYPE.key ? this.#keys : this.#migratedKeys);
+  }
+
+  #restoreSession(reader: ByteReader): void {
     const { id, owner, last, replies } = readSession(reader);
     if (this.#sessions.peek(id) !== undefined) reader.fail('corrupt snapshot: duplicate session');
     const bytes = replies.reduce((sum, reply) => sum + reply.length + REPLY_OVERHEAD_BYTES, 0);
     this.#sessions.add(id, { owner, last, replies, shared: false }, bytes);
   }
 
-  /** Restores a key as the most recently used one. Throws a `FormatError` if the bytes are malformed. */
-  restoreKey(reader: ByteReader, type: 'key' | 'takenKey' = 'key'): void {
-    const table = type === 'key' ? this.#keys : this.#migratedKeys;
+  #restoreKey(reader: ByteReader, table: LruTable<string, Keyed>): void {
     const [key, keyed, bytes] = readKey(reader);
     if (table.peek(key) !== undefined) reader.fail('corrupt snapshot: duplicate idempotency key');
     table.add(key, keyed, bytes);
@@ -330,10 +347,16 @@ function readKey(reader: ByteReader): [key: string, keyed: Keyed, bytes: number]
   return [key, { fingerprint, reply }, key.length + fingerprint.length + reply.length];
 }
 
-/** The body of a snapshot record, as a byte string. */
-export interface OnceRecord {
-  readonly type: 'session' | 'key' | 'takenKey';
-  readonly body: string;
+/** One term for all records, because their order decides which one is evicted next. */
+function* orderedDigest(records: Iterable<StateRecord>): Generator<DigestTerm, void> {
+  const names = new Map<number, string>(Object.entries(RECORD_TYPE).map(([name, type]) => [type, name]));
+  let one = 0x1b87_3593;
+  let other = 0x27d4_eb2f;
+  for (const { type, body } of records) {
+    one = absorb(mix(absorb(one, names.get(type) ?? ''), body.length), body);
+    other = mix(absorb(other, body), body.length);
+  }
+  yield [one, other];
 }
 
 const RECORD_BUFFER_BYTES = 1024;
@@ -341,11 +364,13 @@ const RECORD_BUFFER_BYTES = 1024;
 function* encodeRecords(
   sessions: readonly (Readonly<Session> & { readonly id: number })[],
   keys: Readonly<Record<'key' | 'takenKey', readonly (readonly [key: string, keyed: Keyed])[]>>,
-): Generator<OnceRecord, void, void> {
+): Generator<StateRecord, void, void> {
   const writer = new ByteWriter(RECORD_BUFFER_BYTES);
-  for (const session of sessions) yield { type: 'session', body: sessionBody(writer, session.id, session) };
+  for (const session of sessions)
+    yield { type: RECORD_TYPE.session, body: sessionBody(writer, session.id, session) };
   for (const type of ['key', 'takenKey'] as const)
-    for (const [key, keyed] of keys[type]) yield { type, body: keyBody(writer, key, keyed) };
+    for (const [key, keyed] of keys[type])
+      yield { type: RECORD_TYPE[type], body: keyBody(writer, key, keyed) };
 }
 
 function sessionBody(writer: ByteWriter, id: number, { last, replies, owner }: Readonly<Session>): string {

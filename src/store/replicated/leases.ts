@@ -10,11 +10,13 @@
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import { Tree } from '../base/tree.ts';
 import type { UndoLog } from '../keyspace/undo-log.ts';
+import { type DigestTerm, digestTermOf, type StateKind, type StateRecord } from './kind.ts';
 
 export const MICROSECONDS_PER_MS = 1000;
 
 /** Memory of a lease besides its owner's name: the object, its numbers and its places in two trees. */
 const LEASE_BYTES = 192;
+const RECORD_TYPE = { leaseCounters: 20, lease: 21 } as const;
 const RECORD_BYTES = 64;
 
 export type LeaseEvent = 'granted' | 'expired' | 'revoked' | 'lockGrants' | 'failedGuards';
@@ -31,19 +33,14 @@ export interface Lease {
 
 export type LeaseTerms = Omit<Lease, 'deadline'>;
 
-/** The body of a snapshot record. */
-export interface LeaseRecord {
-  readonly type: 'leaseCounters' | 'lease';
-  readonly body: string;
-}
-
 /** The store whose memory includes the leases. */
 interface Host {
   bytes: number;
   readonly undo: UndoLog;
 }
 
-export class Leases {
+export class Leases implements StateKind {
+  readonly recordTypes: readonly number[] = Object.values(RECORD_TYPE);
   /** What this node has seen since it started or installed a snapshot. Not replicated. */
   readonly counts: Record<LeaseEvent, number> = {
     granted: 0,
@@ -172,20 +169,26 @@ export class Leases {
 
   // --- Snapshots -------------------------------------------------------------------------------------------
 
-  /**
-   * Returns the records of the current state, in O(1). Later changes don't affect them. A store that never
-   * had a lease has none.
-   */
-  records(): Generator<LeaseRecord, void> {
+  get recordCount(): number {
+    return this.size;
+  }
+
+  /** Takes O(1). */
+  records(): Generator<StateRecord, void> {
     return recordsOf(this.#time, this.#lastId, this.#byId.fork());
   }
 
-  restoreCounters(reader: ByteReader): void {
+  digest(): Iterable<DigestTerm> {
+    return termsOf(this.records());
+  }
+
+  restore(reader: ByteReader, type: number): void {
+    if (type === RECORD_TYPE.lease) return this.#restoreLease(reader);
     this.#time = reader.varint('the lease time');
     this.#lastId = reader.varint('the last lease ID');
   }
 
-  restoreLease(reader: ByteReader): void {
+  #restoreLease(reader: ByteReader): void {
     const id = reader.varint('a lease ID');
     const ttl = reader.varint('the TTL of a lease');
     const deadline = reader.varint('the deadline of a lease') || Infinity;
@@ -200,12 +203,12 @@ function bytesOf(lease: Lease | undefined): number {
   return lease === undefined ? 0 : LEASE_BYTES + lease.owner.length;
 }
 
-function* recordsOf(time: number, lastId: number, leases: Tree<Lease>): Generator<LeaseRecord, void> {
+function* recordsOf(time: number, lastId: number, leases: Tree<Lease>): Generator<StateRecord, void> {
   if (time === 0 && lastId === 0) return;
   const writer = new ByteWriter(RECORD_BYTES);
   writer.varint(time);
   writer.varint(lastId);
-  yield { type: 'leaseCounters', body: writer.view().toString('latin1') };
+  yield { type: RECORD_TYPE.leaseCounters, body: writer.view().toString('latin1') };
   for (let at = 0; at < leases.size; at++) {
     const { id, ttl, deadline, owner } = leases.at(at) as Lease;
     writer.truncate(0);
@@ -213,6 +216,11 @@ function* recordsOf(time: number, lastId: number, leases: Tree<Lease>): Generato
     writer.varint(ttl);
     writer.varint(deadline === Infinity ? 0 : deadline);
     writer.string(owner);
-    yield { type: 'lease', body: writer.view().toString('latin1') };
+    yield { type: RECORD_TYPE.lease, body: writer.view().toString('latin1') };
   }
+}
+
+function* termsOf(records: Iterable<StateRecord>): Generator<DigestTerm, void> {
+  for (const { type, body } of records)
+    yield digestTermOf({ body: (type === RECORD_TYPE.lease ? 'lease' : 'leaseCounters') + body });
 }

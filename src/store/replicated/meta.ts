@@ -4,6 +4,7 @@
  * and of the digest.
  */
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
+import { type DigestTerm, digestTermOf, type StateKind, type StateRecord } from './kind.ts';
 
 /**
  * The keys of the tables are names, except in `scripts`, where they are SHA-1 hashes. The values of `users`
@@ -12,9 +13,11 @@ import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 export const META_TABLES = ['settings', 'scripts', 'libraries', 'users'] as const;
 export type MetaTable = (typeof META_TABLES)[number];
 
+const RECORD_TYPE = 5;
 const RECORD_BYTES = 256;
 
-export class Meta {
+export class Meta implements StateKind {
+  readonly recordTypes: readonly number[] = [RECORD_TYPE];
   readonly #tables: Map<string, Map<string, string>> = new Map(
     META_TABLES.map((table) => [table, new Map()]),
   );
@@ -80,26 +83,28 @@ export class Meta {
   }
 
   /** Number of entries in all tables. */
-  get size(): number {
+  get recordCount(): number {
     let size = 0;
     for (const table of this.#tables.values()) size += table.size;
     return size;
   }
 
-  /** Returns the body of a snapshot record for each entry. Later changes don't affect the result. */
-  records(tables: readonly MetaTable[] = META_TABLES): string[] {
-    const bodies: string[] = [];
+  records(tables: readonly MetaTable[] = META_TABLES): StateRecord[] {
+    const records: StateRecord[] = [];
     for (const table of tables) {
       for (const [key, value] of this.#table(table)) {
         const writer = new ByteWriter(RECORD_BYTES);
         for (const text of [table, key, value]) writer.string(text);
-        bodies.push(writer.view().toString('latin1'));
+        records.push({ type: RECORD_TYPE, body: writer.view().toString('latin1') });
       }
     }
-    return bodies;
+    return records;
   }
 
-  /** Restores an entry from one of the `records`. */
+  digest(tables: readonly MetaTable[] = META_TABLES): DigestTerm[] {
+    return this.records(tables).map(digestTermOf);
+  }
+
   restore(reader: ByteReader): void {
     const name = reader.string('the name of a table');
     const table = this.#tables.get(name);

@@ -29,6 +29,7 @@ import { noReply, type ReplyWriter } from '../reply.ts';
 import { isCallLocked, SLOT_LOCKED } from '../transactions/slot-locks.ts';
 import { scriptOnlyCalls } from '../commands/script-waits.ts';
 import { commandSteps } from '../base/steps.ts';
+import { StateView } from '../replicated-state.ts';
 
 /** Restrictions on one run of a script. */
 export interface ScriptLimits {
@@ -99,13 +100,10 @@ const NODE_LOCAL_SINCE_FORMAT_6: ReadonlySet<string> = new Set(
  * The context of the commands that a script calls. They never block, and publishing always reports 0
  * receivers.
  */
-class CallContext implements Context {
+class CallContext extends StateView implements Context {
   /** A script's SELECT lasts until the script ends. */
   database: number;
   readonly isInScript = true;
-  readonly databases: Context['databases'];
-  readonly once: Context['once'];
-  readonly meta: Context['meta'];
   readonly now: number;
   readonly format: number;
   readonly scripts: Context['scripts'];
@@ -115,11 +113,9 @@ class CallContext implements Context {
   readonly #outer: Context;
 
   constructor(outer: Context) {
+    super(outer.replicated);
     this.#outer = outer;
     this.database = outer.keyspace.database;
-    this.databases = outer.databases;
-    this.once = outer.once;
-    this.meta = outer.meta;
     this.now = outer.now;
     this.format = outer.format;
     this.scripts = outer.scripts;
@@ -339,24 +335,22 @@ export class ScriptCalls implements ScriptHost {
    * it accesses determines the slot.
    */
   #slotError(command: DataCommand, args: readonly string[]): string | null {
-    const { databases, meta, format } = this.#context;
+    const { databases, shard, meta, format } = this.#context;
     const { slot: before } = this.#slots;
     if (coversAllKeys(command)) {
       databases.listener?.scriptNeedsOneShard?.(command.name, 'inScript');
-      if (databases.shard.hasOthers && format >= FORMAT_OF.shardWideCalls)
-        return `'${command.name}' ${ALL_SHARDS}`;
+      if (shard.hasOthers && format >= FORMAT_OF.shardWideCalls) return `'${command.name}' ${ALL_SHARDS}`;
     }
     // The script has already accessed several slots, which was reported then. Unless this shard requires a
     // single slot per request, there is nothing more to check.
-    if (before === SEVERAL_SLOTS && !databases.shard.isStrict(meta)) return null;
+    if (before === SEVERAL_SLOTS && !shard.isStrict(meta)) return null;
     const { slot, first, other } = this.#slots.addCall(command, args);
     if (slot === SEVERAL_SLOTS) databases.listener?.crossedSlots?.(first, other);
     else if (before === NO_SLOT && slot >= 0)
       databases.listener?.scriptNeedsOneShard?.(command.name, 'undeclaredKey');
-    const refused =
-      slot === SEVERAL_SLOTS ? databases.shard.isStrict(meta) : slot >= 0 && !databases.shard.owns(slot);
+    const refused = slot === SEVERAL_SLOTS ? shard.isStrict(meta) : slot >= 0 && !shard.owns(slot);
     // Which other slots the shard owns may change between the trial and the commit of a transaction.
-    const { transactions } = databases.shard;
+    const { transactions } = shard;
     const isOutside =
       transactions.running !== null && slot !== NO_SLOT && transactions.lockOf(slot) !== transactions.running;
     if (!refused && !isOutside) return null;
@@ -366,7 +360,7 @@ export class ScriptCalls implements ScriptHost {
 
   /** Stops the script at a locked slot. The leader can't foresee this if the script has declared no keys. */
   #requireUnlocked(command: DataCommand, args: readonly string[]): void {
-    const { transactions } = this.#context.databases.shard;
+    const { transactions } = this.#context.shard;
     if (
       transactions.size > 0 &&
       transactions.running === null &&

@@ -31,6 +31,7 @@ import type { Recording } from '../recording.ts';
 import { wasm } from './webassembly.ts';
 import { meter, RequestStopped } from '../base/meter.ts';
 import { COPIED_PER_STEP } from '../base/steps.ts';
+import { type CodeCost, IMAGE_BYTES_MAX, IMAGES_MAX } from '../script-budget.ts';
 
 /** Step limit of one script in entries before log format 8. Later entries use `script-step-limit`. */
 export const OLD_STEP_LIMIT = 100_000_000;
@@ -38,9 +39,6 @@ export const OLD_STEP_LIMIT = 100_000_000;
 const LOAD_STEPS_MAX = 25_000_000;
 /** Steps that a request is charged for starting a script, besides copying its image. */
 const RUN_STEPS = 3000;
-/** Limits of the image cache: the number of images, and their total size. */
-export const IMAGES_MAX = 256;
-export const IMAGE_BYTES_MAX: number = 32 * 1024 * 1024;
 const MEGABYTE: number = 1024 * 1024;
 
 interface FailedCode {
@@ -58,16 +56,8 @@ export type LoadedLibrary =
  * Compiled or loaded code with its costs, which are the same on every node whether or not the code was
  * cached.
  */
-export interface Prepared<Code> {
+export interface Prepared<Code> extends CodeCost {
   readonly code: Code;
-  readonly steps: number;
-  /** Whether preparing the code exceeded the step limit. */
-  readonly stopped: boolean;
-  /**
-   * Memory that the code counts in the cache, including the interpreter's constants. It decides when a log
-   * entry is charged for the code again (see `budget.ts`), so change it only with a new entry format.
-   */
-  readonly bytes: number;
   /** Peak memory for preparing the code, beyond that of a new interpreter. */
   readonly peakBytes: number;
 }

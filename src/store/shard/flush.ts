@@ -3,15 +3,15 @@
  * source must record the removed keys as changes, and the target must put back the keys that it has copied.
  */
 import { meter } from '../base/meter.ts';
-import type { Entry, KeyAttributes } from '../keyspace/entry.ts';
+import type { Entry } from '../keyspace/entry.ts';
 import { BUCKET_COUNT } from '../keyspace/entry-table.ts';
 import type { KeyTable } from '../keyspace/key-table.ts';
 import { PLAIN } from '../keyspace/usage.ts';
-import { forkOf, type Value } from '../types/value.ts';
+import { forkOf } from '../types/value.ts';
 import { flagsOf, type Ranges } from '../slots/ranges.ts';
-import type { Shard } from './shard.ts';
 import { keySlot } from '../slots/slot.ts';
-import { addTo, type IncomingMigration } from '../slots/state.ts';
+import { addTo, type IncomingMigration, type ShardState } from '../slots/state.ts';
+import type { FlushedKeyspace } from '../keyspace/ownership.ts';
 
 /**
  * Largest flush that a migration survives. Recording the keys on the source and putting them back on the
@@ -21,16 +21,20 @@ import { addTo, type IncomingMigration } from '../slots/state.ts';
 export const FLUSHED_KEYS_MAX = 100_000;
 const FLUSHED = 'keys were flushed during the copy';
 
-interface FlushedKeyspace {
-  readonly database: number;
-  adopt(key: string, value: Value, attributes: KeyAttributes, usage: number): void;
+/** The part of `Shard` that a flush changes. */
+interface Migrations {
+  readonly state: ShardState | null;
+  readonly receiving: IncomingMigration | null;
+  invalidateCopy(reason: string): void;
+  recordKeyChange(database: number, key: string): void;
+  drop(ending: NonNullable<IncomingMigration['ending']>): void;
 }
 
 /**
  * Updates the migrations in progress after a database was flushed. `old`: the key table before the flush,
  * which held `size` keys.
  */
-export function afterFlush(shard: Shard, keyspace: FlushedKeyspace, old: KeyTable, size: number): void {
+export function afterFlush(shard: Migrations, keyspace: FlushedKeyspace, old: KeyTable, size: number): void {
   const { state, receiving: arrival } = shard;
   if (state === null) return;
   // Turn off the request's memory budget, because the flush can no longer be aborted.

@@ -27,17 +27,25 @@ import {
   type ShardState,
 } from '../slots/state.ts';
 import { WithheldEvents } from './withheld-events.ts';
+import { type DigestTerm, digestTermOf, type StateKind, type StateRecord } from '../replicated/kind.ts';
+import type { FlushedKeyspace, SlotOwnership } from '../keyspace/ownership.ts';
+import type { KeyTable } from '../keyspace/key-table.ts';
+import { afterFlush } from './flush.ts';
 
 /** The tables that are identical on all shards. */
 export const COMMON_TABLES: readonly MetaTable[] = ['settings', 'libraries', 'users'];
 export const CROSS_SLOT_SETTING = 'cross-slot-requests';
 
+const RECORD_TYPE = 12;
+/** The first byte of a record. */
 const RECORD = { state: 0, changes: 1, item: 2, events: 3 } as const;
 const RECORD_BYTES = 64 * 1024;
 /** A node of the first shard remembers at least this many ends of leases, and at most twice as many. */
 const LEASE_ENDS_KEPT = 65_536;
 
-export class Shard {
+export class Shard implements SlotOwnership, StateKind {
+  readonly recordTypes: readonly number[] = [RECORD_TYPE];
+  readonly recordCount = 0;
   /** Null in a cluster that never had a second shard. Call {@link update} after a change. */
   state: ShardState | null = null;
   /**
@@ -217,6 +225,10 @@ export class Shard {
     if (this.#sideOf(key)?.format !== undefined) this.withheld.add(database, key, event);
   }
 
+  flushed(keyspace: FlushedKeyspace, old: KeyTable, size: number): void {
+    afterFlush(this, keyspace, old, size);
+  }
+
   /** Returns the migration that a key of an unowned slot belongs to, if any. */
   #sideOf(key: string): IncomingMigration | OutgoingMigration | null {
     const slot = keySlot(key);
@@ -304,8 +316,7 @@ export class Shard {
 
   // --- Snapshots -------------------------------------------------------------------------------------------
 
-  /** Returns the bodies of snapshot records. Later changes don't affect the result. */
-  records(): string[] {
+  records(): StateRecord[] {
     if (this.state === null) return [];
     const writer = new ByteWriter(RECORD_BYTES);
     const bodies: string[] = [];
@@ -329,10 +340,14 @@ export class Shard {
     list(RECORD.changes, this.changes);
     if (this.withheld.list.bytes > 0) list(RECORD.events, this.withheld.list);
     begin(RECORD.item);
-    return [...bodies, ...this.incoming.items.map((item) => String.fromCharCode(RECORD.item) + item)];
+    const items = this.incoming.items.map((item) => String.fromCharCode(RECORD.item) + item);
+    return [...bodies, ...items].map((body) => ({ type: RECORD_TYPE, body }));
   }
 
-  /** Restores one of the `records`. */
+  digest(): DigestTerm[] {
+    return this.records().map(digestTermOf);
+  }
+
   restore(reader: ByteReader): void {
     const type = reader.byte('a record of the shard');
     if (type === RECORD.state) {

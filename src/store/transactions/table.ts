@@ -14,23 +14,20 @@ import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { keySlot, SLOTS } from '../slots/slot.ts';
 import type { Decision } from './messages.ts';
 import { decodePrepared, encodePrepared, type Input, type Prepared, reservedBytes } from './prepared.ts';
+import type { DigestTerm, StateKind, StateRecord, Memory } from '../replicated/kind.ts';
+import { absorb, mix } from '../base/word-hash.ts';
 
+const RECORD_TYPE = 22;
 const RECORD = { counters: 0, decision: 1, string: 2, header: 3 } as const;
-
-type TransactionRecord = readonly [type: string, body: string];
 
 interface SuspendedKey {
   readonly database: number;
   readonly key: string;
 }
 
-/** The counters of a store that include reserved memory. */
-interface Memory {
-  bytes: number;
-  copiedBytes: number;
-}
-
-export class TransactionTable {
+export class TransactionTable implements StateKind {
+  readonly recordTypes: readonly number[] = [RECORD_TYPE];
+  readonly recordCount = 0;
   /** The number of prepared transactions. While it is 0, no slot is locked. */
   size = 0;
   /** As a coordinator, the shard rejects prepares with a lower epoch. */
@@ -133,14 +130,14 @@ export class TransactionTable {
 
   // --- Snapshots -------------------------------------------------------------------------------------------
 
-  /** Later changes don't affect the result. A body may be too long to be joined with its type. */
-  records(): TransactionRecord[] {
+  records(): Required<StateRecord>[] {
     if (this.time === 0 && this.epoch === 0 && this.size === 0) return [];
     const counters = new ByteWriter(2 * VARINT_BYTES_MAX);
     counters.varint(this.epoch);
     counters.varint(this.time);
-    const records: TransactionRecord[] = [];
-    const add = (type: number, body: string): void => void records.push([String.fromCharCode(type), body]);
+    const records: Required<StateRecord>[] = [];
+    const add = (type: number, body: string): void =>
+      void records.push({ type: RECORD_TYPE, prefix: String.fromCharCode(type), body });
     add(RECORD.counters, counters.view().toString('latin1'));
     for (const decision of this.decisions) add(RECORD.decision, jsonArgument(decision));
     for (const prepared of this.#prepared.values()) {
@@ -151,8 +148,14 @@ export class TransactionTable {
     return records;
   }
 
-  /** Restores one of the `records`. */
-  restore(reader: ByteReader, memory: Memory): void {
+  digest(): DigestTerm[] {
+    return this.records().map(({ prefix, body }, at) => {
+      const seed = mix(at, prefix.charCodeAt(0));
+      return [absorb(seed, body), absorb(~seed, body)];
+    });
+  }
+
+  restore(reader: ByteReader, _type: number, memory: Memory): void {
     const type = reader.byte('a record of transactions');
     if (type === RECORD.counters) {
       this.epoch = reader.varint('the epoch of transactions');

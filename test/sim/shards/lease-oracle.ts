@@ -119,10 +119,10 @@ export class LeaseOracle {
   /** Call after each entry. */
   committed({ name, witness }: Group): void {
     const world = this.#world;
-    const { shard, databases } = witness;
+    const { shard, databases, leases } = witness;
     const keyspace = databases.at(0);
     for (const id of [...keyspace.leasesInUse(), ...keyspace.locks.leases()]) {
-      if (databases.leases.get(id) !== undefined) continue;
+      if (leases.get(id) !== undefined) continue;
       // Requests for a locked slot wait, and the transaction deletes such keys before it unlocks the slot.
       const isServed = (key: string): boolean =>
         !shard.hides(key) && shard.transactions.lockOfKey(key)?.leases.has(id) !== true;
@@ -130,7 +130,7 @@ export class LeaseOracle {
       world.check(key === undefined, () => `LK: ${name} serves ${key} without its lease ${id}`);
       world.count('hidden key without its lease');
     }
-    if (databases.leases.lastId > shard.leasesReceived && !world.oracle.hasLostShard)
+    if (leases.lastId > shard.leasesReceived && !world.oracle.hasLostShard)
       world.count('lease carried by a migration');
     if (shard.state === null && name !== 'main') return;
     for (const { key } of this.locks)
@@ -157,7 +157,7 @@ export class LeaseOracle {
   #checkCopiesEnded(id: number, when: string): void {
     for (const { name, witness } of this.#world.knownGroups())
       this.#world.check(
-        witness.databases.leases.get(id) === undefined || witness.shard.slots.length === 0,
+        witness.leases.get(id) === undefined || witness.shard.slots.length === 0,
         () => `LK: ${name} still has the lease ${id} ${when}`,
       );
   }
@@ -166,7 +166,7 @@ export class LeaseOracle {
 
   /** Once all clients have stopped, every lease must end everywhere, and with it every wait for a lock. */
   pendingWork(): string | null {
-    const group = this.#world.knownGroups().find(({ witness }) => witness.databases.leases.size > 0);
+    const group = this.#world.knownGroups().find(({ witness }) => witness.leases.size > 0);
     if (group !== undefined) return `${group.name} still has leases`;
     return this.requests === 0 ? null : 'a lock client has no reply';
   }

@@ -19,7 +19,7 @@ async function grant(story: Story, shard: string, ttl = 60_000): Promise<number>
 function leasesIn(story: Story, shard: string): number[] {
   return story
     .group(shard)
-    .witness.databases.leases.list(0, Infinity)
+    .witness.leases.list(0, Infinity)
     .map(({ id }) => id);
 }
 

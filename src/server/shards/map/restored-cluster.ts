@@ -113,11 +113,11 @@ export class RestoredCluster {
   async #connect(shards: readonly ShardRecord[]): Promise<void> {
     const state = this.#waiting;
     if (state === null) return;
-    const { databases, time, writeNumber } = this.#node.store;
+    const { time, writeNumber } = this.#node.store;
     const { name, commonVersion } = state;
     // The higher epoch makes the shard reject a duplicate of this entry.
     const map = state.map.map((claim) => ({ ...claim, epoch: claim.epoch + 1 }));
-    const leases = markOf(databases);
+    const leases = markOf(this.#node.store);
     const recovered = { name, shards, map, commonVersion, time, writeNumber, leases, attempts: {} };
     await change(this.#node, { type: 'recover', recovered });
     this.#node.logger.info(`the restored shards ${shards.map((each) => each.name).join(', ')} are connected`);

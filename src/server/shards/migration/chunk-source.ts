@@ -42,14 +42,14 @@ export class ChunkSource {
     if (objection !== null) return without(objection);
     if (releaseBytes !== null && this.#lacksManyLeases(rpc))
       return without({ outcome: 'wait', reason: 'the newest leases' });
-    const backlog = backlogOf(store.databases, position.change, Math.max(releaseBytes ?? 0, CHUNK_BYTES));
+    const backlog = backlogOf(store, position.change, Math.max(releaseBytes ?? 0, CHUNK_BYTES));
     if (releaseBytes !== null && backlog.bytes <= releaseBytes && this.#mayRelease(this.#departure(rpc)))
       await change(node, { type: 'release', of, change: position.change, bytesMax: releaseBytes });
     const departure = this.#departure(rpc);
     const behind = without({ outcome: 'wait', reason: `a node of ${move.from} to catch up` });
     if (departure === null || store.isEmptied || !this.#canContinue(rpc)) return behind;
     if (departure.spoiled !== null) return without({ outcome: 'again', reason: departure.spoiled });
-    if (leasesReceived === undefined && store.databases.leases.lastId > 0) {
+    if (leasesReceived === undefined && store.leases.lastId > 0) {
       const reason = `${move.to} does not support leases; upgrade it, run kvorum cluster finalize there, and retry`;
       return without({ outcome: 'failed', reason });
     }
@@ -74,8 +74,8 @@ export class ChunkSource {
 
   /** Whether the last chunk would have to carry more leases than an update does. */
   #lacksManyLeases({ leasesReceived = Infinity }: RpcRequest<'chunk'>): boolean {
-    const { databases } = this.#node.store;
-    return leasesAbove(databases, leasesReceived, UPDATED_LEASES_MAX + 1).length > UPDATED_LEASES_MAX;
+    const { store } = this.#node;
+    return leasesAbove(store, leasesReceived, UPDATED_LEASES_MAX + 1).length > UPDATED_LEASES_MAX;
   }
 
   /**

@@ -79,14 +79,14 @@ export class LeaseSync {
       const { shard } = store;
       if (!shard.hasOthers || !shard.isFirst || store.isEmptied || mayBeStale(shard, clusterId))
         throw new ShardError('CLUSTERDOWN this node does not have the lease table', false);
-      return store.format < FORMAT_OF.leases ? null : readLeaseUpdate(store.databases, store.time, from);
+      return store.format < FORMAT_OF.leases ? null : readLeaseUpdate(store, store.time, from);
     });
   }
 
   /** Returns a mark that covers every acknowledged change. Runs in the first shard. */
   async currentMark(): Promise<LeaseMark> {
     await readIndexRound(this.#node);
-    return markOf(this.#node.store.databases);
+    return markOf(this.#node.store);
   }
 
   /** Resolves when this shard has applied the changes up to the mark, or after a timeout. */
