@@ -19,7 +19,7 @@ import { typed } from './errors.ts';
 import { Session } from './session.ts';
 
 const TIMEOUT_MS_DEFAULT = 10_000;
-/** A URL, or a list that starts with `host:port`: opened as a directory, its locks would exclude nobody. */
+/** A URL, or a list that starts with `host:port`: opened as a directory, its locks would have no effect. */
 const ADDRESS = /^\s*(?:[a-z][\w+]+:\/\/|(?:[\w.-]*|\[[\da-f:.]+\]):\d{2,5}\/?\s*(?:,|$))/i;
 
 /** Options of `connect()`. A directory ignores `user`, `password` and `tls`. */
@@ -28,7 +28,7 @@ export interface ConnectOptions {
   user?: string | undefined;
   /** The password of the user. Default: none. */
   password?: string | undefined;
-  /** For `https:` URLs, as for `tls.connect`. Default: the system's authorities, no client certificate. */
+  /** For `https:` URLs, as for `tls.connect`. Default: Node's authorities, no client certificate. */
   tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'servername'> | undefined;
   /** The number of the database. A directory has only database 0. Default: 0. */
   database?: number | undefined;

@@ -21,5 +21,5 @@ export type { RangeOptions } from '../common/range.ts';
 export type { Argument, Value } from '../common/value.ts';
 export { CommandError, StoreError, type StoreErrorCode } from '../files/errors.ts';
 
-export { type ClusterOptions, WatchError } from './connection.ts';
-export { type Bytes, type Change, type Target, watch, type WatchOptions } from './watch.ts';
+export type { ClusterOptions } from './cluster/http.ts';
+export { type Bytes, type Change, type Target, watch, WatchError, type WatchOptions } from './watch.ts';

@@ -1,9 +1,13 @@
 /** Watches a cluster for changes, and resumes on another node when one fails. */
 import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { percentEncoded } from './cluster/wire.ts';
-import { type ClusterOptions, eventsAt, type ServerEvent, WatchError } from './connection.ts';
+import type { ClusterOptions } from './cluster/http.ts';
+import { Nodes, type Problem } from './cluster/nodes.ts';
+import { type ServerEvent, serverEvents } from './cluster/server-events.ts';
+import { type JsonBytes, percentEncoded } from './cluster/wire.ts';
 
+/** A node sends data every second. A node that is silent for this long is frozen or unreachable. */
+const SILENT_MS_MAX = 6000;
 const UNREACHABLE_TIMEOUT_MS = 60_000;
 /**
  * Once all nodes have failed, the watcher pauses before each retry. This is the maximum total pause in one
@@ -15,6 +19,20 @@ const FINAL: ReadonlySet<number> = new Set([400, 401, 403, 431]);
 const GONE = 410;
 /** The event id that requests the full current state. */
 const NO_POSITION = 'none';
+
+export class WatchError extends Error {
+  override readonly name = 'WatchError';
+  /** The error code from the node, such as `NOAUTH`; or `UNREACHABLE`, `INVALID_ARGUMENT`. */
+  readonly code: string;
+  /** The HTTP status of the node's response; 0 if there was no response. */
+  readonly status: number;
+
+  constructor(code: string, message: string, status = 0) {
+    super(message);
+    this.code = code;
+    this.status = status;
+  }
+}
 
 /** A string if the bytes are valid UTF-8, otherwise the bytes. */
 export type Bytes = string | Uint8Array;
@@ -32,8 +50,7 @@ export type Target = { readonly key: Bytes } | { readonly prefix: Bytes };
  *
  * `id`: pass it as `after` to resume after this change. `previous`, with that option: the value before the
  * change; null unless that was a string of up to 4 KiB. Nodes of releases before 0.5 send no `reason`,
- * `previous`,
- * `createVersion` or `lease`.
+ * `previous`, `createVersion` or `lease`.
  */
 export type Change = { readonly id: string } & (
   | {
@@ -83,11 +100,8 @@ export async function watch(
 ): Promise<AsyncIterableIterator<Change>> {
   const end = new AbortController();
   const signal = AbortSignal.any(options.signal === undefined ? [end.signal] : [end.signal, options.signal]);
-  const events = follow(
-    urlsOf(typeof target === 'string' ? { key: target } : target, options),
-    options,
-    signal,
-  );
+  const path = pathOf(typeof target === 'string' ? { key: target } : target, options);
+  const events = follow(nodesOf(options), path, options, signal);
   const changes = changesOf(await events.next(), events, signal);
   const iterator: AsyncIterableIterator<Change> = {
     next: () => changes.next(),
@@ -102,69 +116,75 @@ export async function watch(
   return iterator;
 }
 
-function urlsOf(target: Target, { urls, database = 0, previous = false }: WatchOptions): string[] {
-  const [name, bytes] = 'key' in target ? ['key', target.key] : ['prefix', target.prefix];
-  if (typeof bytes !== 'string' && !(bytes instanceof Uint8Array))
-    throw new WatchError(
-      'INVALID_ARGUMENT',
-      'watch: expected a key, { key } or { prefix }, as text or bytes',
-    );
+/** Each watch starts at a random node, which spreads the watchers over the cluster. */
+function nodesOf(options: ClusterOptions): Nodes {
+  const { urls } = options;
   const isUrl = (url: string): boolean => /^https?:\/\/[^@?#]+$/.test(url) && URL.canParse(url);
   if (!Array.isArray(urls) || urls.length === 0 || !urls.every(isUrl))
     throw new WatchError(
       'INVALID_ARGUMENT',
       "urls: expected a list such as ['http://127.0.0.1:7380'], without passwords",
     );
+  return new Nodes(options, Math.floor(Math.random() * urls.length));
+}
+
+function pathOf(target: Target, { database = 0, previous = false }: WatchOptions): string {
+  const [name, bytes] = 'key' in target ? ['key', target.key] : ['prefix', target.prefix];
+  if (typeof bytes !== 'string' && !(bytes instanceof Uint8Array))
+    throw new WatchError(
+      'INVALID_ARGUMENT',
+      'watch: expected a key, { key } or { prefix }, as text or bytes',
+    );
   const encoded = percentEncoded(Buffer.from(bytes).toString('latin1'));
   const db = database === 0 ? '' : `&db=${encodeURIComponent(database)}`;
-  return urls.map(
-    (url: string) =>
-      `${url.replace(/\/$/, '')}/v1/watch?${name}=${encoded}${db}${previous ? '&previous=true' : ''}`,
-  );
+  return `/v1/watch?${name}=${encoded}${db}${previous ? '&previous=true' : ''}`;
 }
 
 /** Yields events from one node at a time. Each new connection resumes after the last event received. */
 async function* follow(
-  urls: readonly string[],
+  nodes: Nodes,
+  path: string,
   options: WatchOptions,
   signal: AbortSignal,
 ): AsyncGenerator<ServerEvent, undefined> {
   const { after, state = false, patienceMs = UNREACHABLE_TIMEOUT_MS } = options;
   let id = after ?? (state ? NO_POSITION : '');
   let lastEventAt = performance.now();
-  /** Why each node has failed since the last event. */
-  const failures = new Map<string, Error>();
-  for (let turn = Math.floor(Math.random() * urls.length); !signal.aborted; turn++) {
-    const url = urls[turn % urls.length] ?? '';
-    const before = failures.get(url);
+  while (!signal.aborted) {
+    const { node, failure } = nodes.current;
     // A node responds with 410 if it no longer has the changes after `id`. A restarted node retains fewer
     // changes than the others, so try all nodes before accepting a reset, which sends the full state again.
-    const reset = before instanceof WatchError && before.status === GONE;
+    const reset = failure?.cause instanceof WatchError && failure.cause.status === GONE;
     try {
-      if (before !== undefined && !reset)
-        await sleep((Math.random() * PAUSE_MS) / urls.length, null, { signal });
-      for await (const event of eventsAt(
-        new URL(`${url}&reset=${reset}&after=${encodeURIComponent(id)}`),
-        options,
-        signal,
-      )) {
+      if (failure !== undefined && !reset)
+        await sleep((Math.random() * PAUSE_MS) / nodes.size, null, { signal });
+      const resumed = `${path}&reset=${reset}&after=${encodeURIComponent(id)}`;
+      for await (const event of serverEvents(node.stream(resumed, SILENT_MS_MAX, signal, errorOf))) {
         id = event.id;
-        failures.clear();
+        nodes.recordSuccess();
         yield event;
         lastEventAt = performance.now();
       }
-      failures.set(url, new Error('the node closed the stream'));
-    } catch (error) {
-      if (error instanceof WatchError && isFinal(error)) throw error;
-      failures.set(url, error as Error);
+      throw new Error('the node closed the stream');
+    } catch (cause) {
+      if (cause instanceof WatchError && isFinal(cause)) throw cause;
+      nodes.recordFailure(node, new Error(`${node.host}: ${(cause as Error).message}`, { cause }));
     }
-    if (before !== undefined && !signal.aborted && performance.now() - lastEventAt > patienceMs) {
-      const reasons = Array.from(failures, ([each, { message }]) => `${new URL(each).host}: ${message}`);
+    if (failure !== undefined && !signal.aborted && performance.now() - lastEventAt > patienceMs)
       throw new WatchError(
         'UNREACHABLE',
-        `no node has been available for ${patienceMs} ms: ${reasons.join('; ')}`,
+        `no node has been available for ${patienceMs} ms: ${nodes.failures}`,
       );
-    }
+  }
+}
+
+function errorOf(status: number, body: string): WatchError {
+  const fallback = `the node responded with status ${status}`;
+  try {
+    const { code = 'failed', detail = fallback } = JSON.parse(body) as Partial<Problem>;
+    return new WatchError(code, detail, status);
+  } catch {
+    return new WatchError('failed', fallback, status);
   }
 }
 
@@ -172,8 +192,6 @@ async function* follow(
 function isFinal({ status, message }: WatchError): boolean {
   return FINAL.has(status) && !(status === 400 && /\bprevious\b/.test(message));
 }
-
-type JsonBytes = string | { readonly base64: string };
 
 interface EventData {
   readonly key: JsonBytes;

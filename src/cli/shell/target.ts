@@ -1,5 +1,5 @@
 /** Turns the address, user and TLS options of the command line into those of `kvorum/client`. */
-import type { ClusterOptions } from '../../client/connection.ts';
+import type { ClusterOptions } from '../../client/cluster/http.ts';
 import { readOne } from '../../server/read-config.ts';
 import { tlsOptionsOf } from '../../server/tls/client.ts';
 import { DEFAULT_URLS } from '../options.ts';

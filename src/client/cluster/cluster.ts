@@ -3,8 +3,8 @@
  *
  * ```
  * commands, transactions, listing ─▶ requests.ts (retries) ─┐
- * lease-service.ts (single attempts) ───────────────────────┴─▶ nodes.ts (failover) ─▶ http.ts
- * events.ts ─▶ ../watch.ts
+ * lease-service.ts (single attempts) ───────────────────────┼─▶ nodes.ts (failover) ─▶ http.ts
+ * events.ts ─▶ ../watch.ts (resumes) ───────────────────────┘
  * ```
  */
 import type { Range } from '../../common/range.ts';
@@ -22,11 +22,11 @@ import type {
   WatchRequest,
 } from '../backend.ts';
 import { mayWrite } from '../command-keys.ts';
-import type { ClusterOptions } from '../connection.ts';
 import type { LeaseService } from '../coordination/service.ts';
 import { hasCode, UNREACHABLE_ADVICE } from '../errors.ts';
 import { systemClock } from '../system-clock.ts';
 import { watchEvents } from './events.ts';
+import type { ClusterOptions } from './http.ts';
 import { HttpLeaseService } from './lease-service.ts';
 import { Nodes } from './nodes.ts';
 import { PROBLEMS, Requests, unknownOutcome } from './requests.ts';

@@ -3,11 +3,11 @@ import { toBuffer, toStored } from '../../common/text.ts';
 import type { Target } from '../../common/watch.ts';
 import { CommandError, StoreError } from '../../files/errors.ts';
 import type { WatchEvent, WatchRequest } from '../backend.ts';
-import { type ClusterOptions, WatchError } from '../connection.ts';
 import { retry } from '../coordination/retry.ts';
 import { onAbort } from '../signals.ts';
 import { systemClock } from '../system-clock.ts';
-import { type Change, watch } from '../watch.ts';
+import { type Change, watch, WatchError } from '../watch.ts';
+import type { ClusterOptions } from './http.ts';
 
 /** `read`: returns the current value of a string that is too long for an event. */
 export async function watchEvents(

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
+import { watch } from '../watch.ts';
 import { Endpoint, type HttpRequest } from './http.ts';
 import { HEAD_BYTES_MAX, ResponseParser } from './response-parser.ts';
 
@@ -23,7 +24,7 @@ test.for([
     const parser = new ResponseParser();
     for (let at = 0; at < text.length; at += size)
       expect(parser.push(Buffer.from(text.slice(at, at + size)))).toBe(at + size >= text.length);
-    expect([parser.body.toString(), parser.isReusable]).toEqual([body, true]);
+    expect([parser.takeBody().toString(), parser.isReusable]).toEqual([body, true]);
   }
 });
 
@@ -99,4 +100,26 @@ test('a request has an unknown outcome only if it had a connection', async () =>
   await expect(send()).rejects.toMatchObject({ code: 'UNKNOWN' });
   await once(server.close(), 'close');
   await expect(send()).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+});
+
+test('a stream fails when the node is silent', async () => {
+  const { endpoint } = await serve(() => {});
+  const stream = endpoint.stream('/', 1, new AbortController().signal, () => new Error());
+  await expect(stream.next()).rejects.toThrow('no data for 1 ms');
+});
+
+test('a watch resumes after its last complete event, and tries every node before a reset', async () => {
+  const gone = 'HTTP/1.1 410\r\n\r\n';
+  const events = `${OK}\r\nevent: clear\nid: 7\ndata: {}\n\nid: 8\ndata: {}\n`;
+  const texts = [events, gone, gone, 'HTTP/1.1 403\r\nTransfer-Encoding: chunked\r\n\r\n<html>\r\n'];
+  const queries: unknown[] = [];
+  const respond = (socket: Socket, text: string) => {
+    queries.push(/reset=(\S+)/.exec(text)?.[1]);
+    socket.end(texts.shift()!);
+  };
+  const urls = [await serve(respond), await serve(respond)].map(({ endpoint }) => `http://${endpoint.host}`);
+  const changes = await watch('k', { urls });
+  expect((await changes.next()).value).toEqual({ type: 'clear', id: '7' });
+  await expect(changes.next()).rejects.toMatchObject({ name: 'WatchError', code: 'failed', status: 403 });
+  expect(queries).toEqual(['false&after=', 'false&after=7', 'false&after=7', 'true&after=7']);
 });

@@ -3,11 +3,20 @@
  * client's CPU time for a small request.
  */
 import { StoreError } from '../../files/errors.ts';
-import { type ClusterOptions, credentialsOf } from '../connection.ts';
 import { onAbort } from '../signals.ts';
 import { systemClock } from '../system-clock.ts';
 import { ResponseParser } from './response-parser.ts';
-import { SocketPool } from './socket-pool.ts';
+import { SocketPool, type TlsOptions } from './socket-pool.ts';
+
+export interface ClusterOptions {
+  /** The HTTP addresses of the nodes, such as `http://127.0.0.1:7380`. */
+  readonly urls: readonly string[];
+  /** The ACL user. Default: the user named `default`. */
+  readonly user?: string;
+  readonly password?: string;
+  /** `ca`, `cert` and `key`, as for `tls.connect`. */
+  readonly tls?: TlsOptions;
+}
 
 export interface HttpRequest {
   readonly method: 'GET' | 'POST' | 'DELETE';
@@ -98,6 +107,43 @@ export class Endpoint {
     });
   }
 
+  /**
+   * Yields the body of a GET request as it arrives, on a connection of its own, and reads only as fast as the
+   * caller consumes it. Fails if the node is silent for `silentMs`, not counting the caller's time. For any
+   * status but 200, throws the result of `errorOf`.
+   */
+  async *stream(
+    path: string,
+    silentMs: number,
+    signal: AbortSignal,
+    errorOf: (status: number, body: string) => Error,
+  ): AsyncGenerator<Buffer> {
+    const parser = new ResponseParser();
+    const socket = this.#pool.connect();
+    socket.write(this.#encode({ method: 'GET', path }));
+    const expire = (): void => void socket.destroy(new Error(`no data for ${silentMs} ms`));
+    let cancelTimer = systemClock.after(silentMs, expire);
+    const unlisten = onAbort(signal, () => socket.destroy(new Error('aborted')));
+    try {
+      for await (const data of socket as AsyncIterable<Buffer>) {
+        const isComplete = parser.push(data);
+        if (parser.status === 200) {
+          cancelTimer();
+          yield parser.takeBody();
+          cancelTimer = systemClock.after(silentMs, expire);
+        }
+        if (isComplete) break;
+      }
+    } catch (error) {
+      // An error status counts even if its body is cut off.
+      if (parser.status <= 200) throw error;
+    } finally {
+      cancelTimer();
+      unlisten();
+    }
+    if (parser.status > 200) throw errorOf(parser.status, parser.takeBody().toString());
+  }
+
   close(): void {
     this.#pool.close();
   }
@@ -109,14 +155,22 @@ export class Endpoint {
   }
 }
 
+function credentialsOf({ user, password }: Omit<ClusterOptions, 'urls'>): Record<string, string> {
+  if ((user ?? password) === undefined) return {};
+  return {
+    authorization: `Basic ${Buffer.from(`${user ?? 'default'}:${password ?? ''}`).toString('base64')}`,
+  };
+}
+
 function linesOf(headers: Readonly<Record<string, string>>): string {
   let lines = '';
   for (const name in headers) lines += `${name}: ${headers[name]}\r\n`;
   return lines;
 }
 
-function responseOf({ status, headers, body }: ResponseParser): HttpResponse {
+function responseOf(parser: ResponseParser): HttpResponse {
+  const { status, headers } = parser;
   const isJson = headers.get('content-type')?.includes('json') === true;
-  const json: unknown = isJson ? JSON.parse(body.toString()) : undefined;
+  const json: unknown = isJson ? JSON.parse(parser.takeBody().toString()) : undefined;
   return { status, isReplayed: headers.get('idempotency-replayed') === 'true', json };
 }

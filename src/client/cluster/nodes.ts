@@ -3,9 +3,8 @@
  * it fails. Any node can serve them, but a leader saves a hop, so the client looks for one in the background.
  */
 import { CommandError, StoreError } from '../../files/errors.ts';
-import type { ClusterOptions } from '../connection.ts';
 import { onAbort } from '../signals.ts';
-import { Endpoint, type HttpRequest, type HttpResponse } from './http.ts';
+import { type ClusterOptions, Endpoint, type HttpRequest, type HttpResponse } from './http.ts';
 
 /** Further requests wait in the client. Renewals and waits for locks are not counted. */
 const REQUESTS_IN_FLIGHT_MAX = 64;
@@ -25,18 +24,20 @@ export class Nodes {
   readonly #all: readonly Endpoint[];
   /** When the first request failed since the last success; null if none has. */
   failingSince: number | null = null;
-  #current = 0;
+  #current: number;
   #successes = 0;
   #probeAt = Infinity;
   /** Why each node has last failed. */
-  readonly #failures = new Map<Endpoint, string>();
+  readonly #failures = new Map<Endpoint, Error>();
   /** Long polls at the current node. */
   readonly #polls = new Set<AbortController>();
   #inFlight = 0;
   readonly #waiting = new Set<() => void>();
   #isClosed = false;
 
-  constructor(options: ClusterOptions) {
+  /** `first`: the index of the node to start with. */
+  constructor(options: ClusterOptions, first = 0) {
+    this.#current = first;
     this.#all = options.urls.map((url) => new Endpoint(url, options));
   }
 
@@ -46,7 +47,25 @@ export class Nodes {
 
   /** The last failure of each node since the last success, for error messages. */
   get failures(): string {
-    return Array.from(this.#failures.values()).join('; ');
+    return Array.from(this.#failures.values(), ({ message }) => message).join('; ');
+  }
+
+  /** The node for the next request, and its last failure since the last success of any node. */
+  get current(): { readonly node: Endpoint; readonly failure: Error | undefined } {
+    const node = this.#all[this.#current] as Endpoint;
+    return { node, failure: this.#failures.get(node) };
+  }
+
+  recordSuccess(): void {
+    this.#failures.clear();
+    this.failingSince = null;
+  }
+
+  /** If the node is the current one, fails over to the next, unless it is only congested. */
+  recordFailure(node: Endpoint, error: Error, isCongested = false): void {
+    this.failingSince ??= performance.now();
+    this.#failures.set(node, error);
+    if (node === this.#all[this.#current] && !isCongested) this.#moveTo((this.#current + 1) % this.size);
   }
 
   /** Runs `work` when few enough other requests are in flight. Until then, the signal cancels it. */
@@ -86,17 +105,13 @@ export class Nodes {
             `${node.host}: ${problem === undefined ? `status ${status}` : `${problem.code} ${problem.detail}`}`,
           );
       }
-      this.#failures.clear();
-      this.failingSince = null;
+      this.recordSuccess();
       // Another node takes over if it is the first to respond.
       if (this.#successes++ === successes && skip > 0) this.#moveTo(at);
       if (performance.now() >= this.#probeAt) void this.findLeader();
       return response;
     } catch (error) {
-      if (signal?.aborted === true) throw error;
-      this.failingSince ??= performance.now();
-      this.#failures.set(node, (error as Error).message);
-      if (this.#current === at && !isCongested) this.#moveTo((at + 1) % this.size);
+      if (signal?.aborted !== true) this.recordFailure(node, error as Error, isCongested);
       throw error;
     }
   }

@@ -18,8 +18,9 @@ export class ResponseParser {
   #missing = 0;
   #unparsed = EMPTY;
 
-  get body(): Buffer {
-    return Buffer.concat(this.#body);
+  /** Returns the part of the body that has arrived since the last call. */
+  takeBody(): Buffer {
+    return Buffer.concat(this.#body.splice(0));
   }
 
   /** Whether the end of the connection would complete the response. */
@@ -39,7 +40,7 @@ export class ResponseParser {
   #step(): boolean {
     const state = this.#state;
     if (state === 'body' || state === 'chunk') {
-      this.#missing -= this.#takeBody();
+      this.#missing -= this.#readBody();
       if (this.#missing === 0) this.#state = state === 'body' ? 'done' : 'chunkEnd';
       return this.#missing === 0;
     }
@@ -59,7 +60,7 @@ export class ResponseParser {
   }
 
   /** Returns the number of bytes. */
-  #takeBody(): number {
+  #readBody(): number {
     const part = this.#unparsed.subarray(0, this.#missing);
     this.#unparsed = this.#unparsed.subarray(part.length);
     this.#body.push(part);

@@ -1,7 +1,6 @@
 /** The connections to one node. Each carries one request at a time, and is kept for the next. */
 import * as net from 'node:net';
 import * as tls from 'node:tls';
-import type { ClusterOptions } from '../connection.ts';
 
 /** Idle connections are closed after this time, before a node or a proxy closes them. */
 const IDLE_MS = 30_000;
@@ -9,6 +8,8 @@ const IDLE_MS = 30_000;
 const IDLE_MARGIN_MS = 1000;
 const IDLE_SOCKETS_MAX = 256;
 const TCP_KEEP_ALIVE_MS = 1000;
+
+export type TlsOptions = Pick<tls.ConnectionOptions, 'ca' | 'cert' | 'key' | 'servername'>;
 
 /** The request that uses a connection. */
 export interface SocketUser {
@@ -26,19 +27,20 @@ export interface PooledSocket {
 }
 
 export class SocketPool {
-  readonly #connect: () => net.Socket;
+  /** Opens a connection that is not in the pool. */
+  readonly connect: () => net.Socket;
   readonly #connectEvent: string;
   readonly #all = new Set<PooledSocket>();
   /** The most recently used one is last. */
   readonly #idle: PooledSocket[] = [];
 
-  constructor(url: URL, tlsOptions: ClusterOptions['tls']) {
+  constructor(url: URL, tlsOptions: TlsOptions | undefined) {
     const isTls = url.protocol === 'https:';
     const host = url.hostname.replace(/^\[|\]$/g, '');
     const port = Number(url.port || (isTls ? 443 : 80));
     const servername = tlsOptions?.servername ?? (net.isIP(host) === 0 ? host : undefined);
     this.#connectEvent = isTls ? 'secureConnect' : 'connect';
-    this.#connect = isTls
+    this.connect = isTls
       ? () => tls.connect({ ...tlsOptions, host, port, ...(servername !== undefined && { servername }) })
       : () => net.connect({ host, port });
   }
@@ -81,7 +83,7 @@ export class SocketPool {
   }
 
   #open(): PooledSocket {
-    const socket = this.#connect();
+    const socket = this.connect();
     const pooled: PooledSocket = { socket, isConnected: false, user: null, reusableUntil: 0 };
     this.#all.add(pooled);
     socket.setNoDelay(true).setKeepAlive(true, TCP_KEEP_ALIVE_MS).setTimeout(IDLE_MS);
