@@ -33,7 +33,7 @@ This page lists every export of the \`kvorum\` package. [The library](../library
 
 const CLIENT_HEAD = `# API reference of the client
 
-<!-- Written by scripts/api-docs.ts from the comments in src/client: change them there, then run npm run docs. -->
+<!-- Written by scripts/api-docs.ts from the comments in src/client and src/common: change them there, then run npm run docs. -->
 
 This page lists the exports of \`kvorum/client\` for [\`connect()\`](../guides/connect.md). The errors, \`Encoding\`, \`RangeOptions\` and the other
 types are [those of the library](api.md). The function \`watch\` is described with [the HTTP API](../guides/http.md#from-nodejs).
@@ -51,6 +51,9 @@ const PAGES = [
   },
 ] as const;
 
+/** The base classes of the collections. Their members are shown as those of the exported subclasses. */
+const BASES = { index: 'src/common/collections.ts', sources: /./ } as const;
+
 type Page = (typeof PAGES)[number];
 
 /** What the package exports, by name, in the order of the index. */
@@ -59,12 +62,13 @@ type Exports = ReadonlyMap<string, Node>;
 /** The whole text of the page. Throws when a comment is missing. */
 function textOf(api: API, page: Page): string {
   const exported = exportsOf(api, page);
-  const sections = [...exported].map(([name, node]) => section(name, node));
+  const bases = exportsOf(api, BASES);
+  const sections = [...exported].map(([name, node]) => `\n## ${name}\n\n${body(name, node, bases)}`);
   const contents = [...exported.keys()].map((name) => `[${name}](#${name.toLowerCase()})`).join(' · ');
   return linked(`${page.head}${contents}\n${sections.join('')}`, exported);
 }
 
-function exportsOf(api: API, page: Page): Exports {
+function exportsOf(api: API, page: Page | typeof BASES): Exports {
   const config = join(ROOT, 'tsconfig.json');
   const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
   const index = project?.program.getSourceFile(join(ROOT, page.index));
@@ -73,18 +77,15 @@ function exportsOf(api: API, page: Page): Exports {
   const { checker } = project;
   return new Map(
     checker.getExportsOfModule(module).flatMap((symbol) => {
-      const node = checker.getAliasedSymbol(symbol).declarations[0]?.resolve();
+      const declared = page === BASES ? symbol : checker.getAliasedSymbol(symbol);
+      const node = declared.declarations[0]?.resolve();
       if (node === undefined) throw new Error(`${symbol.name} is exported but has no declaration`);
       return page.sources.test(node.getSourceFile().fileName) ? [[symbol.name, node]] : [];
     }),
   );
 }
 
-function section(name: string, node: Node): string {
-  return `\n## ${name}\n\n${body(name, node)}`;
-}
-
-function body(name: string, node: Node): string {
+function body(name: string, node: Node, bases: Exports): string {
   const text = commentOf(node, name);
   if (isFunctionDeclaration(node)) return `${code(`${name}${signature(node)}`)}${text}\n`;
   if (isTypeAliasDeclaration(node)) {
@@ -94,20 +95,21 @@ function body(name: string, node: Node): string {
   if (isInterfaceDeclaration(node))
     return `${text}\n\n| | type | |\n|---|---|---|\n${node.members.map((member) => row(name, member)).join('')}`;
   if (!isClassDeclaration(node)) throw new Error(`${name}: this kind of export is not supported`);
-  const inherited = (node.heritageClauses ?? []).map((clause) => clause.getText());
-  const heritage = inherited
-    .filter((clause) => !isHidden(clause, node))
-    .map((clause) => ` ${clause}`)
-    .join('');
-  return `${code(`class ${name}${generics(node)}${heritage}`)}${text}\n${items(name, node.members)}`;
+  const clauses = (node.heritageClauses ?? []).map((clause) => ` ${clause.getText()}`);
+  const [, baseName = '', mode] = /^ extends (\w+)<'(a?sync)'/.exec(clauses[0] ?? '') ?? [];
+  const base = bases.get(baseName);
+  const inherited = base && isClassDeclaration(base) ? inMode(items(name, base.members), mode) : '';
+  const heritage = clauses.slice(base === undefined ? 0 : 1).join('');
+  return `${code(`class ${name}${generics(node)}${heritage}`)}${text}\n${inherited}${items(name, node.members)}`;
 }
 
-/** Whether an `extends` clause names a class that is declared in the same file and not exported. */
-function isHidden(clause: string, node: Node): boolean {
-  const base = /^extends (\w+)/.exec(clause)?.[1];
-  return (
-    base !== undefined && new RegExp(`^(?:abstract )?class ${base}\\b`, 'm').test(node.getSourceFile().text)
-  );
+/** Replaces `Read<M, T>` in the rendered members of a collection with the type that the caller gets. */
+function inMode(members: string, mode: string | undefined): string {
+  if (mode === 'sync') return members.replaceAll(/Read<M, (.*)>`/g, '$1`');
+  return members
+    .replaceAll('Read<M, ', 'Promise<')
+    .replaceAll('  Returns ', '  Resolves to ')
+    .replaceAll('  Whether ', '  Resolves to whether ');
 }
 
 /** Renders the public members of a class, under the section headings in its source. */

@@ -1,4 +1,5 @@
 /** Converts the arguments and replies of the commands behind the methods of collections. */
+import { CommandError } from '../files/errors.ts';
 import { invalidArgument, isRecord } from './arguments.ts';
 import type { Bytes } from './text.ts';
 import type { Value } from './value.ts';
@@ -33,6 +34,14 @@ export function whole(reply: Value): number | bigint {
 /** Returns a number; `undefined` for a null reply. */
 export function number(reply: Value): number | undefined {
   return reply === null ? undefined : count(reply);
+}
+
+/** Parses the value of a counter. A missing key counts as 0. */
+export function integer(reply: Value): number | bigint {
+  const digits = text(reply ?? '0');
+  if (!/^-?\d{1,19}$/.test(digits) || String(BigInt.asIntN(64, BigInt(digits))) !== digits)
+    throw new CommandError('get', 'ERR value is not an integer or out of range');
+  return Number.isSafeInteger(Number(digits)) ? Number(digits) : BigInt(digits);
 }
 
 export function count(reply: Value): number {

@@ -1,6 +1,27 @@
 /** The prefix and the encoding that a view shares with its batches, transactions and collections. */
-import { invalidArgument } from './arguments.ts';
-import type { Codec } from './encoding.ts';
+import { checked, invalidArgument } from './arguments.ts';
+import { BYTES, type Codec, codecOf, type Encoding } from './encoding.ts';
+import { type Bytes, toBuffer, toStored, toText } from './text.ts';
+import type { Decoders } from './watch.ts';
+
+/** Options of `view()`. */
+export interface ViewOptions<E> {
+  /**
+   * Prepended to every key. End it with a separator: `user` would include the keys of `users`. Default: none.
+   */
+  prefix?: Bytes;
+  /**
+   * `text`, `bytes`, `json`, `v8` or an `Encoding`. `v8` is Node's serializer, which keeps dates, maps,
+   * sets, bigints and buffers. Default: that of the parent.
+   */
+  encoding: E;
+}
+
+/** Makes a call return keys, fields and values as the bytes that are stored, without any encoding. */
+export interface AsBuffers {
+  /** Selects buffers instead of text. */
+  readonly buffers: true;
+}
 
 export interface Scope<V, In> {
   /** The same object for all scopes of one store. */
@@ -19,4 +40,37 @@ export interface Scoped<V, In> {
 export function scopeOf<V, In>(view: Scoped<V, In>, owner: object): Scope<V, In> {
   if (view?.scope?.owner !== owner) throw invalidArgument('in', view, 'this store or one of its views');
   return view.scope;
+}
+
+/** Returns the scope of a view inside another. */
+export function innerScope(
+  outer: Scope<unknown, unknown>,
+  options: Partial<ViewOptions<string | Encoding<unknown> | undefined>>,
+): Scope<unknown, unknown> {
+  const { encoding } = checked('view', options, ['prefix', 'encoding']);
+  const prefix = outer.prefix + prefixOf(options, 'a view without a prefix has all keys');
+  return { ...outer, prefix, codec: encoding === undefined ? outer.codec : codecOf(encoding) };
+}
+
+/** Returns the prefix of the keys that `clear()` deletes. */
+export function prefixToClear({ prefix }: Scope<unknown, never>, options: { prefix?: Bytes }): string {
+  return prefix + prefixOf(checked('clear', options, ['prefix']), 'clear() without options deletes all keys');
+}
+
+/** Rejects an explicit `undefined`, which would select all keys by mistake. */
+function prefixOf(options: { prefix?: Bytes }, remedy: string): string {
+  if (!('prefix' in options)) return '';
+  if (options.prefix === undefined) throw invalidArgument('prefix', undefined, `text or bytes; ${remedy}`);
+  return toStored(options.prefix, 'prefix');
+}
+
+export function decodersOf(
+  { prefix, codec }: Scope<unknown, never>,
+  { buffers }: Partial<AsBuffers>,
+): Decoders {
+  const decode = buffers ? toBuffer : toText;
+  return {
+    name: prefix === '' ? decode : (key) => decode(key.slice(prefix.length)),
+    codec: buffers ? BYTES : codec,
+  };
 }

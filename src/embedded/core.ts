@@ -11,13 +11,14 @@ import { chosen, scanUnordered, type Visited } from './scan.ts';
 import { stringOf } from './strings.ts';
 import type { Strings, Value } from '../common/value.ts';
 import { ValueReply } from './value-reply.ts';
-import type { Runner } from './views/collections.ts';
+import type { Runner } from '../common/collections.ts';
 import { type Range, type RangeOptions, rangeOf } from '../common/range.ts';
 import type { Writer } from './writer.ts';
 import { allowanceOf, readTooLarge } from './capacity.ts';
 import { requestBytes } from '../store/budget.ts';
 
-export class Core implements Runner {
+export class Core implements Runner<'sync'> {
+  readonly mode = 'sync';
   readonly parts: Parts;
   readonly writer: Writer;
   readonly transactions: Transactions;

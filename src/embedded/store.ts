@@ -48,10 +48,9 @@ import { stringOf, textOrNull } from './strings.ts';
 import type { Argument, ExecuteOptions, Value } from '../common/value.ts';
 import type { Counter, Hash, List, MemberSet, SortedSet } from './views/collections.ts';
 import { type Encoding, TEXT } from '../common/encoding.ts';
-import type { AsBuffers } from './views/keyed.ts';
+import type { AsBuffers, Scope, ViewOptions } from '../common/scope.ts';
 import type { RangeOptions } from '../common/range.ts';
-import type { Scope } from '../common/scope.ts';
-import { SET_OPTIONS, type SetOptions, View, type ViewOptions } from './views/view.ts';
+import { SET_OPTIONS, type SetOptions, View } from './views/view.ts';
 import type { Change, Target, WatchOptions } from '../common/watch.ts';
 import { Writer } from './writer.ts';
 

@@ -11,7 +11,7 @@ import { TEXT } from '../../common/encoding.ts';
 import type { RangeOptions } from '../../common/range.ts';
 import { type Bytes, toStored, toText } from '../../common/text.ts';
 import type { Argument, Value } from '../../common/value.ts';
-import type { AsBuffers } from '../../embedded/views/keyed.ts';
+import type { AsBuffers } from '../../common/scope.ts';
 import { lockNameOf } from '../coordination/coordinator.ts';
 import { retry } from '../coordination/retry.ts';
 import type { Grant, Leader, Lease, LeaseOptions, LockOptions } from '../coordination/types.ts';

@@ -1,19 +1,17 @@
 /** The collections of a view or a transaction. */
-import { checked, toArgument } from '../../common/arguments.ts';
-import { BYTES, TEXT } from '../../common/encoding.ts';
-import type { Scope } from '../../common/scope.ts';
+import { placeOf, type Runner } from '../../common/collections.ts';
+import type { AsBuffers, Scope } from '../../common/scope.ts';
 import type { Bytes } from '../../common/text.ts';
-import type { AsBuffers } from '../../embedded/views/keyed.ts';
-import { Counter, Hash, List, MemberSet, type Place, type Runner, SortedSet } from './collections.ts';
+import { Counter, Hash, List, MemberSet, SortedSet } from './collections.ts';
 
 /** The methods for collections that `View` and `Transaction` share. The key need not exist yet. */
 export abstract class Keyed<V, In> {
   /** @internal */
   readonly scope: Scope<V, In>;
-  readonly #runner: Runner;
+  readonly #runner: Runner<'async'>;
 
   /** @internal */
-  constructor(scope: Scope<V, In>, runner: Runner) {
+  constructor(scope: Scope<V, In>, runner: Runner<'async'>) {
     this.scope = scope;
     this.#runner = runner;
   }
@@ -23,7 +21,7 @@ export abstract class Keyed<V, In> {
   /** Returns the list at the key. */
   list(key: Bytes): List<V, In>;
   list(key: Bytes, options?: AsBuffers): List<unknown, unknown> {
-    return new List(this.#place('list', key, options));
+    return new List(this.#runner, placeOf('list', this.scope, key, options));
   }
 
   /** Returns the hash at the key, with buffers for its contents. */
@@ -31,7 +29,7 @@ export abstract class Keyed<V, In> {
   /** Returns the hash at the key. */
   hash(key: Bytes): Hash<V, In>;
   hash(key: Bytes, options?: AsBuffers): Hash<unknown, unknown, unknown> {
-    return new Hash(this.#place('hash', key, options));
+    return new Hash(this.#runner, placeOf('hash', this.scope, key, options));
   }
 
   /** Returns the set at the key, with buffers for its contents. */
@@ -39,7 +37,7 @@ export abstract class Keyed<V, In> {
   /** Returns the set at the key. */
   memberSet(key: Bytes): MemberSet<V, In>;
   memberSet(key: Bytes, options?: AsBuffers): MemberSet<unknown, unknown> {
-    return new MemberSet(this.#place('memberSet', key, options));
+    return new MemberSet(this.#runner, placeOf('memberSet', this.scope, key, options));
   }
 
   /** Returns the sorted set at the key, with buffers for its contents. */
@@ -47,22 +45,11 @@ export abstract class Keyed<V, In> {
   /** Returns the sorted set at the key. */
   sortedSet(key: Bytes): SortedSet<V, In>;
   sortedSet(key: Bytes, options?: AsBuffers): SortedSet<unknown, unknown> {
-    return new SortedSet(this.#place('sortedSet', key, options));
+    return new SortedSet(this.#runner, placeOf('sortedSet', this.scope, key, options));
   }
 
   /** Returns the counter at the key. Counters are decimal text in every encoding. */
   counter(key: Bytes): Counter {
-    return new Counter(this.#place('counter', key, undefined));
-  }
-
-  #place(call: string, key: Bytes, options: AsBuffers | undefined): Place<unknown, unknown, unknown> {
-    const buffers = options !== undefined && checked(call, options, ['buffers']).buffers;
-    const { prefix, codec } = this.scope;
-    return {
-      runner: this.#runner,
-      key: prefix + toArgument(key),
-      values: buffers ? BYTES : codec,
-      fields: buffers ? BYTES : TEXT,
-    };
+    return new Counter(this.#runner, placeOf('counter', this.scope, key));
   }
 }

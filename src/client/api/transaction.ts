@@ -39,6 +39,7 @@ export class Transaction<V = string, In = Bytes> extends Keyed<V, In> {
   /** @internal Use `transaction()`. */
   constructor(attempt: Attempt, scope: Scope<V, In>) {
     super(scope, {
+      mode: 'async',
       run: (args) => attempt.run(storedCommand(args)),
       write: (work) => attempt.track(work(), true),
     });

@@ -9,15 +9,20 @@ import {
   wholeMs,
 } from '../../common/arguments.ts';
 import { count } from '../../common/collection-values.ts';
-import { BYTES, type Codec, codecOf, type Encoding, isEqual } from '../../common/encoding.ts';
+import { type Encoding, isEqual } from '../../common/encoding.ts';
 import { RANGE_OPTIONS, type RangeOptions, rangeOf } from '../../common/range.ts';
-import type { Scope } from '../../common/scope.ts';
+import {
+  type AsBuffers,
+  decodersOf,
+  innerScope,
+  prefixToClear,
+  type Scope,
+  type ViewOptions,
+} from '../../common/scope.ts';
 import { showAs } from '../../common/shown.ts';
 import { type Bytes, toBuffer, toStored, toText } from '../../common/text.ts';
 import type { Argument, Value } from '../../common/value.ts';
 import { type Change, decoded, storedTarget, type Target, type WatchOptions } from '../../common/watch.ts';
-import type { AsBuffers } from '../../embedded/views/keyed.ts';
-import type { ViewOptions } from '../../embedded/views/view.ts';
 import { StoreError } from '../../files/errors.ts';
 import type { ListItem } from '../backend.ts';
 import { keyedCommand } from '../command-keys.ts';
@@ -57,7 +62,7 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   /** @internal Use `view()`. */
   constructor(session: Session, scope: Scope<V, In>) {
-    super(scope, { run: (args) => session.command(args), write: (work) => work() });
+    super(scope, { mode: 'async', run: (args) => session.command(args), write: (work) => work() });
     this.#session = session;
   }
 
@@ -70,10 +75,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   /** The same with the encoding of this view. */
   view(options: Partial<ViewOptions<undefined>>): View<V, In>;
   view(options: Partial<ViewOptions<string | Encoding<unknown> | undefined>>): unknown {
-    const { encoding } = checked('view', options, ['prefix', 'encoding']);
-    const prefix = this.#prefix(options, 'a view without a prefix has all keys');
-    const codec = encoding === undefined ? this.scope.codec : codecOf(encoding);
-    return new View(this.#session, { ...this.scope, prefix, codec });
+    return new View(this.#session, innerScope(this.scope, options));
   }
 
   // --- Reading ---------------------------------------------------------------------------------------------
@@ -113,7 +115,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   /** Iterates over the keys. A key that exists throughout the iteration is returned exactly once. */
   keys(options?: RangeOptions): AsyncIterableIterator<string>;
   keys(options: Scan = {}): AsyncIterableIterator<unknown> {
-    const { name } = this.#decoders(checked('keys', options, RANGE_OPTIONS));
+    const { name } = decodersOf(this.scope, checked('keys', options, RANGE_OPTIONS));
     return this.#scan(options, false, ({ key }) => name(key));
   }
 
@@ -122,7 +124,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   /** Iterates over the values of strings. */
   values(options?: RangeOptions): AsyncIterableIterator<V>;
   values(options: Scan = {}): AsyncIterableIterator<unknown> {
-    const { codec } = this.#decoders(checked('values', options, RANGE_OPTIONS));
+    const { codec } = decodersOf(this.scope, checked('values', options, RANGE_OPTIONS));
     return this.#scan(options, true, ({ key, value }) => codec.decode(value ?? '', key));
   }
 
@@ -131,7 +133,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   /** Iterates over keys and values of strings. */
   entries(options?: RangeOptions): AsyncIterableIterator<[key: string, value: V]>;
   entries(options: Scan = {}): AsyncIterableIterator<unknown> {
-    const { name, codec } = this.#decoders(checked('entries', options, RANGE_OPTIONS));
+    const { name, codec } = decodersOf(this.scope, checked('entries', options, RANGE_OPTIONS));
     return this.#scan(options, true, ({ key, value }) => [name(key), codec.decode(value ?? '', key)]);
   }
 
@@ -236,10 +238,7 @@ export class View<V, In = V> extends Keyed<V, In> {
    * `undefined` is rejected with `INVALID_ARGUMENT`.
    */
   async clear(options: { prefix?: Bytes } = {}): Promise<void> {
-    const prefix = this.#prefix(
-      checked('clear', options, ['prefix']),
-      'clear() without options deletes all keys',
-    );
+    const prefix = prefixToClear(this.scope, options);
     const { loading } = this.#session;
     for (const key of loading.keys()) if (key.startsWith(prefix)) loading.delete(key);
     await this.#session.use((backend) => backend.clear(prefix));
@@ -306,7 +305,8 @@ export class View<V, In = V> extends Keyed<V, In> {
     target: string | Target<Bytes>,
     options: WatchOptions & Partial<AsBuffers> = {},
   ): Promise<AsyncIterableIterator<Change<unknown, unknown>>> {
-    const decoders = this.#decoders(
+    const decoders = decodersOf(
+      this.scope,
       checked('watch', options, ['signal', 'buffer', 'buffers', 'reason', 'previous']),
     );
     const { buffer = WATCH_BUFFER_DEFAULT, reason, previous, signal } = options;
@@ -361,22 +361,6 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   #key(key: Bytes): string {
     return this.scope.prefix + toStored(key);
-  }
-
-  #prefix(options: { prefix?: Bytes }, without: string): string {
-    if ('prefix' in options && options.prefix === undefined)
-      throw invalidArgument('prefix', undefined, `text or bytes; ${without}`);
-    const { prefix = '' } = options;
-    return this.scope.prefix + toStored(prefix, 'prefix');
-  }
-
-  #decoders({ buffers }: Partial<AsBuffers>): {
-    name: (key: string) => unknown;
-    codec: Codec<unknown, never>;
-  } {
-    const { prefix, codec } = this.scope;
-    const decode = buffers ? toBuffer : toText;
-    return { name: (key) => decode(key.slice(prefix.length)), codec: buffers ? BYTES : codec };
   }
 
   async *#scan(

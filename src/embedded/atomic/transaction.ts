@@ -33,6 +33,7 @@ export class Transaction<V = string, In = Bytes> extends Keyed<V, In> {
   /** @internal Use `store.transaction()`. */
   constructor(all: Transactions, attempt: Attempt, scope: Scope<V, In>) {
     super(scope, {
+      mode: 'sync',
       run: (args) => all.operate(attempt, callOf(args)),
       write: (work) => writeIn(attempt, work),
     });

@@ -1,5 +1,5 @@
 /** The methods that operate on keys. A store itself is the view without a prefix, with text for values. */
-import { toBuffer, toText } from '../../store/base/bytes.ts';
+import { toText } from '../../store/base/bytes.ts';
 import { isString, textOf } from '../../store/types/value.ts';
 import { callOf } from '../calls.ts';
 import {
@@ -7,7 +7,6 @@ import {
   checkFunction,
   checkNoMore,
   checkNoSurplus,
-  invalidArgument,
   rejectSurplus,
   wholeMs,
 } from '../../common/arguments.ts';
@@ -20,10 +19,17 @@ import { showAs } from '../../common/shown.ts';
 import { type Bytes, toStored } from '../../common/text.ts';
 import { stringOf } from '../strings.ts';
 import type { Argument, ExecuteOptions, Value } from '../../common/value.ts';
-import { BYTES, type Codec, codecOf, type Encoding, isEqual, TEXT } from '../../common/encoding.ts';
-import { type AsBuffers, Keyed } from './keyed.ts';
+import { type Codec, type Encoding, isEqual, TEXT } from '../../common/encoding.ts';
+import { Keyed } from './keyed.ts';
 import { RANGE_OPTIONS, type RangeOptions } from '../../common/range.ts';
-import type { Scope } from '../../common/scope.ts';
+import {
+  type AsBuffers,
+  decodersOf,
+  innerScope,
+  prefixToClear,
+  type Scope,
+  type ViewOptions,
+} from '../../common/scope.ts';
 import { type Change, storedTarget, type Target, type WatchOptions } from '../../common/watch.ts';
 
 /** Options for setting a key. */
@@ -36,19 +42,6 @@ export interface SetOptions {
   xx?: boolean | undefined;
 }
 export const SET_OPTIONS = ['ttl', 'nx', 'xx'] as const;
-
-/** Options of `view()`. */
-export interface ViewOptions<E> {
-  /**
-   * Prepended to every key. End it with a separator: `user` would include the keys of `users`. Default: none.
-   */
-  prefix?: Bytes;
-  /**
-   * `text`, `bytes`, `json`, `v8` or an `Encoding`. `v8` is Node's serializer, which keeps dates, maps,
-   * sets, bigints and buffers. Default: that of the parent.
-   */
-  encoding: E;
-}
 
 type Scan = RangeOptions & Partial<AsBuffers>;
 
@@ -80,15 +73,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   /** The same with the encoding of this view. */
   view(options: Partial<ViewOptions<undefined>>): View<V, In>;
   view(options: Partial<ViewOptions<string | Encoding<unknown> | undefined>>): unknown {
-    const { prefix = '', encoding } = checked('view', options, ['prefix', 'encoding']);
-    if ('prefix' in options && options.prefix === undefined)
-      throw invalidArgument('prefix', undefined, 'text or bytes; a view without a prefix has all keys');
-    const codec = encoding === undefined ? this.scope.codec : codecOf(encoding);
-    return new View(this.#core, {
-      ...this.scope,
-      prefix: this.scope.prefix + toStored(prefix, 'prefix'),
-      codec,
-    });
+    return new View(this.#core, innerScope(this.scope, options));
   }
 
   /** Returns the value, newly decoded; `undefined` if the key does not exist. */
@@ -120,7 +105,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   /** Returns the keys. */
   keys(options?: RangeOptions): IterableIterator<string>;
   keys(options: Scan = {}): IterableIterator<unknown> {
-    const { name } = this.#decoders(checked('keys', options, RANGE_OPTIONS));
+    const { name } = decodersOf(this.scope, checked('keys', options, RANGE_OPTIONS));
     return this.#scan(options, false, ({ key }) => name(key));
   }
 
@@ -129,7 +114,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   /** Returns the values of strings. */
   values(options?: RangeOptions): IterableIterator<V>;
   values(options: Scan = {}): IterableIterator<unknown> {
-    const { codec } = this.#decoders(checked('values', options, RANGE_OPTIONS));
+    const { codec } = decodersOf(this.scope, checked('values', options, RANGE_OPTIONS));
     return this.#scan(options, true, (found) => valueOf(found, codec));
   }
 
@@ -138,7 +123,7 @@ export class View<V, In = V> extends Keyed<V, In> {
   /** Returns keys and values of strings. */
   entries(options?: RangeOptions): IterableIterator<[key: string, value: V]>;
   entries(options: Scan = {}): IterableIterator<unknown> {
-    const { name, codec } = this.#decoders(checked('entries', options, RANGE_OPTIONS));
+    const { name, codec } = decodersOf(this.scope, checked('entries', options, RANGE_OPTIONS));
     return this.#scan(options, true, (found) => [name(found.key), valueOf(found, codec)]);
   }
 
@@ -218,10 +203,7 @@ export class View<V, In = V> extends Keyed<V, In> {
    */
   async clear(options: { prefix?: Bytes } = {}): Promise<void> {
     const core = this.#core;
-    if ('prefix' in checked('clear', options, ['prefix']) && options.prefix === undefined)
-      throw invalidArgument('prefix', undefined, 'text or bytes; clear() without options deletes all keys');
-    const { prefix: own = '' } = options;
-    const prefix = this.scope.prefix + toStored(own, 'prefix');
+    const prefix = prefixToClear(this.scope, options);
     const { loading } = core.parts;
     for (const key of loading.keys()) if (key.startsWith(prefix)) loading.delete(key);
     if (prefix === '') await core.write(() => core.execute(callOf(['FLUSHALL']), false));
@@ -278,7 +260,8 @@ export class View<V, In = V> extends Keyed<V, In> {
     target: string | Target<Bytes>,
     options: WatchOptions & Partial<AsBuffers> = {},
   ): AsyncIterableIterator<Change<unknown, unknown>> {
-    const { name, codec } = this.#decoders(
+    const { name, codec } = decodersOf(
+      this.scope,
       checked('watch', options, ['signal', 'buffer', 'buffers', 'reason', 'previous']),
     );
     const { writer, parts } = this.#core;
@@ -293,18 +276,6 @@ export class View<V, In = V> extends Keyed<V, In> {
 
   #key(key: Bytes): string {
     return this.scope.prefix + toStored(key);
-  }
-
-  #decoders({ buffers }: Partial<AsBuffers>): {
-    name: (key: string) => unknown;
-    codec: Codec<unknown, never>;
-  } {
-    const { prefix, codec } = this.scope;
-    const decode = buffers ? toBuffer : toText;
-    return {
-      name: prefix === '' ? decode : (key) => decode(key.slice(prefix.length)),
-      codec: buffers ? BYTES : codec,
-    };
   }
 
   /** Iterates over the entries of this view. With `strings`, leaves out entries that are not strings. */
