@@ -1,7 +1,8 @@
 /**
  * Checks the imports in `src/` against the layer table of ARCHITECTURE.md: each folder may import only what
- * the table allows, and the pure folders may not use I/O, clocks or randomness. Also checks the order of
- * the folders in `src/server`, and that no files import each other in a cycle. Type imports count everywhere.
+ * the table allows, and the pure folders may not use I/O, clocks or randomness. Also checks the order of the
+ * folders in `src/store` and `src/server`, and that no files import each other in a cycle. Type imports count
+ * everywhere.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
@@ -77,6 +78,19 @@ const SERVER_ORDER: readonly string[] = [
   'server.ts testing',
 ].flatMap((group) => group.split(' '));
 
+/** The same for `src/store`. Each file at its root has a place of its own. */
+const STORE_ORDER: readonly string[] = [
+  'base errors.ts entry-format.ts reply.ts tree-reply.ts recording.ts key-specs.ts script-budget.ts',
+  'slots json types rdb keyspace replicated transactions shard',
+  'replicated-state.ts context.ts command.ts',
+  'arity.ts scope.ts estimate.ts budget.ts lease-effects.ts slot-locks.ts waiting-calls.ts',
+  'acl scripts migration commands table.ts encoding',
+  'census.ts preconditions.ts skipping.ts apply-batch.ts participant.ts store-state.ts state-machine.ts',
+  'testing',
+].flatMap((group) => group.split(' '));
+
+const ORDERS: Readonly<Record<string, readonly string[]>> = { server: SERVER_ORDER, store: STORE_ORDER };
+
 /**
  * Additional imports that individual files may use. The Lua interpreter is code in a package file, so reading
  * it is equivalent to an import.
@@ -119,9 +133,9 @@ export function violations(root: string): string[] {
       found.push(`${path}: the folder "${folder}" is not in the layer table; add it there first`);
       continue;
     }
-    const rank = SERVER_ORDER.indexOf(serverFolderOf(path));
-    if (folder === 'server' && rank === -1) {
-      found.push(`${path}: the folder "${serverFolderOf(path)}" is not in SERVER_ORDER; add it there first`);
+    const order = ORDERS[folder];
+    if (order !== undefined && !order.includes(placeOf(path))) {
+      found.push(`${path}: "${placeOf(path)}" is not in ${folder.toUpperCase()}_ORDER; add it there first`);
       continue;
     }
     const text = readFileSync(file, 'utf8');
@@ -143,11 +157,11 @@ export function violations(root: string): string[] {
       const targetFolder = target.slice(0, Math.max(0, target.indexOf('/')));
       targets.push(target);
       if (
-        folder === 'server' &&
+        order !== undefined &&
         targetFolder === folder &&
-        SERVER_ORDER.indexOf(serverFolderOf(target)) > rank
+        order.indexOf(placeOf(target)) > order.indexOf(placeOf(path))
       )
-        found.push(`${path}: imports "${target}", which comes later in the order of src/server`);
+        found.push(`${path}: imports "${target}", which comes later in the order of src/${folder}`);
       if (targetFolder === folder || layer.imports.includes(targetFolder)) continue;
       if (layer.modules?.includes(target) === true) continue;
       const typesAllowed =
@@ -169,9 +183,14 @@ export function violations(root: string): string[] {
   return [...found, ...cycles(graph)];
 }
 
-function serverFolderOf(path: string): string {
-  const inServer = path.slice('server/'.length);
-  return SERVER_ORDER.includes(inServer) ? inServer : dirname(inServer);
+/**
+ * Returns the name that stands for a file in its layer's order. Subfolders in the store have their parent's.
+ */
+function placeOf(path: string): string {
+  const [layer, ...parts] = path.split('/');
+  if (layer === 'store') return parts[0] ?? '';
+  const inLayer = parts.join('/');
+  return SERVER_ORDER.includes(inLayer) ? inLayer : dirname(inLayer);
 }
 
 /** Returns one line for each import that closes a cycle in a depth-first search. */

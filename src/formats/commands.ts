@@ -2,7 +2,7 @@
  * Commands that rebuild a value, whatever the key held before. Used for command files, and for snapshot
  * values that are too large for one request. Small streams and Bloom filters use RESTORE.
  */
-import { doubleText, parseDouble } from '../store/base/double.ts';
+import { doubleText } from '../store/base/double.ts';
 import { valueOf } from '../store/rdb/restore.ts';
 import { BloomFilter } from '../store/types/bloom.ts';
 import { Hash } from '../store/types/hash.ts';
@@ -12,6 +12,8 @@ import { SortedSet } from '../store/types/sorted-set.ts';
 import { Stream } from '../store/types/stream.ts';
 import { formatId, MAX_ID, type StreamId } from '../store/types/stream-id.ts';
 import { isString, textOf, type Value } from '../store/types/value.ts';
+import { dataCommandOf } from '../store/table.ts';
+import { isSeparable } from '../store/slots/split.ts';
 
 export type Command = readonly string[];
 
@@ -127,17 +129,6 @@ function* bloomCommands(key: string, filter: BloomFilter): Generator<Command> {
   }
 }
 
-/**
- * Commands that can be split into smaller ones: the number of fixed leading arguments, and of arguments per
- * element.
- */
-const DIVISIBLE = new Map<string, readonly [head: number, each: number]>([
-  ...['DEL', 'UNLINK'].map((name) => [name, [1, 1]] as const),
-  ...['SADD', 'SREM', 'LPUSH', 'RPUSH', 'HDEL', 'ZREM', 'PFADD'].map((name) => [name, [2, 1]] as const),
-  ...['HSET', 'HMSET', 'ZADD'].map((name) => [name, [2, 2]] as const),
-  ['MSET', [1, 2]],
-]);
-
 /** Returns the size of a command in RESP, in bytes. */
 export function requestBytes(args: Command): number {
   let bytes = 3 + String(args.length).length;
@@ -153,9 +144,12 @@ export function splitCommand(args: Command): Iterable<Command> {
   if (name === 'SET' && args.length === 3) return stringCommands(key, first, null);
   if (name === 'SET' && args.length === 5 && option === 'PXAT')
     return stringCommands(key, first, Number(deadline));
-  const [head = 0, each = 1] = DIVISIBLE.get(name) ?? [];
-  const hasOptions = name === 'ZADD' && parseDouble(first) === undefined;
-  if (head === 0 || hasOptions || (args.length - head) % each !== 0) return [args];
+  const command = dataCommandOf(args);
+  const [head, each] =
+    command?.write === true && isSeparable(command.split)
+      ? [command.keys.first, command.keys.step]
+      : [2, command?.elementWidth?.(args) ?? 0];
+  if (each === 0 || (args.length - head) % each !== 0) return [args];
   return inChunks(args.slice(0, head), args.slice(head), each);
 }
 

@@ -4,9 +4,10 @@
  */
 import type { Context } from './context.ts';
 import { CommandRejection } from './errors.ts';
-import { type KeyReference, forEachKey, type KeySpec } from './key-specs.ts';
+import { forEachKey, type KeyDeclaration } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import type { ReplyWriter } from './reply.ts';
+import type { Split } from './slots/split.ts';
 
 /** No command or subcommand has a longer name, so a longer name is unknown. */
 export const NAME_MAX = 64;
@@ -37,7 +38,7 @@ export type CommandFlag =
   | 'allow_busy';
 
 /** Declaration of a command. Most fields come from a row of a command table, see `commands/rows.ts`. */
-export interface CommandSpec {
+export interface CommandSpec extends KeyDeclaration {
   /** Lower case, as COMMAND reports it; a subcommand is `container|name`. */
   readonly name: string;
   /** Number of arguments, the name included. Negative: at least that many. */
@@ -45,27 +46,13 @@ export interface CommandSpec {
   readonly flags: readonly CommandFlag[];
   /** Whether `flags` has `fast`, which is checked for every read. */
   readonly fast?: boolean;
+  /** Which arguments are channels, for ACL rules: the first, all of them, or all as patterns. */
+  readonly channels?: 'first' | 'all' | 'patterns';
   /**
-   * Positions of the first key (0: no keys; the name is at 0) and of the last key (negative: counted from the
-   * end), and the distance between keys.
+   * The databases that ACL rules must allow, besides the selected one for commands on keys. A function
+   * returns whether the argument at a position is a database number.
    */
-  readonly keys: { readonly first: number; readonly last: number; readonly step: number };
-  /**
-   * What the command uses besides the keys that it names.
-   * - `allKeys`: the whole keyspace. A proxy runs it in all shards, which a transaction or script can't.
-   * - `databases`: it exchanges whole databases, which is impossible with several shards.
-   * - `cursor`: the slots that its cursor names. The cursor is where cluster clients expect a key.
-   * - `unnamedKeys`: it may read any key of the shard that runs it.
-   * - `everyShard`: a table of which every shard has its own copy.
-   */
-  readonly scope?: 'allKeys' | 'databases' | 'cursor' | 'unnamedKeys' | 'everyShard';
-  /** Where all keys are, and how each is used. */
-  readonly keySpecs: readonly KeySpec[];
-  /**
-   * Finds the keys of a command whose `keySpecs` miss some keys or are sometimes wrong. The arguments may be
-   * malformed.
-   */
-  readonly findKeys?: (args: readonly string[]) => readonly KeyReference[];
+  readonly databases?: 'all' | 'selected' | ((position: number, args: readonly string[]) => boolean);
   /**
    * Overrides for calls from scripts in entries of older formats, which must behave the same in every
    * release.
@@ -130,13 +117,51 @@ export interface DataCommand extends CommandSpec {
    * `commands/on-behalf.ts`. The arguments may be malformed.
    */
   readonly userAt?: (args: readonly string[]) => number;
+  /** The argument at `userAt` is the TTL of a new lease, and not the ID of one. */
+  readonly grantsLease?: true;
+  /** For a prefix whose arguments are a user and another call: returns the command of that call. */
+  readonly wrappedCommand?: (args: readonly string[]) => DataCommand | undefined;
   /**
    * Rejects a call that must not fail alone in a transaction. It is checked for all calls before any of them
    * runs, and its error is then the transaction's reply. It must change nothing.
    */
   readonly precondition?: (context: Context, args: readonly string[]) => void;
-  /** May read keys whose names it builds from a pattern. */
-  readonly readsPatterns?: true;
+  /** Lets the keys of a call be in several slots of a sharded cluster. */
+  readonly split?: Split;
+  /**
+   * If the arguments after the key are elements that an import may send in several calls, returns the number
+   * of arguments per element; otherwise 0.
+   */
+  readonly elementWidth?: (args: readonly string[]) => number;
+  /**
+   * Whether a transaction across shards may contain this write. By default it may if the write takes keys or
+   * runs a script.
+   */
+  readonly isPreparable?: boolean;
+  /** With the scope `everyShard`: running it in only one shard, as a transaction would, is not enough. */
+  readonly needsEveryShard?: true;
+  /** Interpreted by its transaction, and changes nothing itself: see `commands/conditions.ts`. */
+  readonly controlsTransaction?: true;
+  /** A stream read that does not see consumer groups, which change without a new key version. */
+  readonly ignoresGroups?: true;
+  /** For a `blocking` command that blocks only with an option. The arguments may be malformed. */
+  readonly blocksIf?: (args: readonly string[]) => boolean;
+  /** For a command that can block on several keys: see {@link forOneKey}. */
+  readonly withOnlyKey?: (args: readonly string[], key: string) => readonly string[];
+  /** Returns the consumer group for which a blocked call waits. */
+  readonly consumerGroup?: (args: readonly string[]) => string | null;
+  /** Replaces `run` in scripts, which have a selected database of their own. */
+  readonly inScript?: {
+    readonly run: (
+      context: Context & { database: number },
+      args: readonly string[],
+      reply: ReplyWriter,
+    ) => void;
+  };
+  /**
+   * How the arguments after the name identify scripts. Only the first does if the command runs the script.
+   */
+  readonly scriptBy?: 'body' | 'sha' | 'function';
   /** Runs code written by a client. */
   readonly runsScripts?: true;
   /** Missing if the command's time depends only on the size of its arguments. */
@@ -201,6 +226,8 @@ export interface DataCommand extends CommandSpec {
   readonly newOption?: (args: readonly string[]) => string | null;
   /** As `newOption`, for options that need log format 8. */
   readonly optionOfFormat8?: (args: readonly string[]) => string | null;
+  /** For a command that changes settings: returns the log format that their names and values need. */
+  readonly formatOfSettings?: (args: readonly string[]) => number;
 }
 
 /** Whether all members of a cluster of this version support the command. */
@@ -211,6 +238,19 @@ export function isKnownAt({ clusterVersion }: Pick<DataCommand, 'clusterVersion'
 /** Whether the call must be rejected when memory is full. */
 export function mayGrow(command: DataCommand, args: readonly string[], keyspace: Keyspace): boolean {
   return command.flags.includes('denyoom') && command.addsNothing?.(args, keyspace) !== true;
+}
+
+/** Whether the command may block with these arguments. */
+export function mayWait({ flags, blocksIf }: DataCommand, args: readonly string[]): boolean {
+  return flags.includes('blocking') && (blocksIf?.(args) ?? true);
+}
+
+/**
+ * Restricts the valid arguments of a blocked command to the key that now has data. As in Redis, the client is
+ * served from that key, even if keys earlier in its list have data by then.
+ */
+export function forOneKey(command: DataCommand, args: readonly string[], key: string): readonly string[] {
+  return command.withOnlyKey?.(args, key) ?? args;
 }
 
 /** A queued command of a transaction. */
@@ -256,7 +296,7 @@ function pushKey(keys: string[], args: readonly string[], position: number): voi
 
 /**
  * Runs a keyspace command, or one that a node handles locally. If the handler rejects the command with {@link
- * refuse}, writes that error as the reply.
+ * rejectWith}, writes that error as the reply.
  */
 export function runCommand<Context>(
   command: { readonly run: (context: Context, args: readonly string[], reply: ReplyWriter) => void },
@@ -285,6 +325,6 @@ export function consumesSequence({ flags }: Pick<CommandSpec, 'flags'>): boolean
  * Whether the command changes users, settings, functions or leases, which the first shard manages for all
  * shards.
  */
-export function changesCommon({ anywhere, flags, name }: DataCommand): boolean {
-  return anywhere === true && flags.includes('write') && name !== 'kvorum.advance';
+export function changesCommon({ anywhere, flags, scope }: DataCommand): boolean {
+  return anywhere === true && flags.includes('write') && scope !== 'everyShard';
 }

@@ -71,11 +71,34 @@ export type KeyUse =
   | 'RM delete'
   | 'not_key';
 
-/** The fields of a command that this file needs. */
-interface Declaration {
+/** The part of a command's row that says which keys it uses. */
+export interface KeyDeclaration {
+  /**
+   * Positions of the first key (0: no keys; the name is at 0) and of the last key (negative: counted from the
+   * end), and the distance between keys.
+   */
+  readonly keys: { readonly first: number; readonly last: number; readonly step: number };
+  /**
+   * What the command uses besides the keys that it names.
+   * - `allKeys`: the whole keyspace. A proxy runs it in all shards, which a transaction or script can't.
+   * - `databases`: it exchanges whole databases, which is impossible with several shards.
+   * - `cursor`: the slots that its cursor names. The cursor is where cluster clients expect a key.
+   * - `unnamedKeys`: it may read any key of the shard that runs it.
+   * - `everyShard`: state of which every shard has its own copy.
+   */
+  readonly scope?: 'allKeys' | 'databases' | 'cursor' | 'unnamedKeys' | 'everyShard';
+  /** Where all keys are, and how each is used. */
   readonly keySpecs: readonly KeySpec[];
+  /**
+   * Finds the keys of a command whose `keySpecs` miss some keys or are sometimes wrong. The arguments may be
+   * malformed.
+   */
   readonly findKeys?: (args: readonly string[]) => readonly KeyReference[];
+  /** May read keys whose names it builds from a pattern, as SORT does with BY and GET. */
+  readonly readsPatterns?: true;
 }
+
+type Declaration = Pick<KeyDeclaration, 'keySpecs' | 'findKeys'>;
 
 function flagsOf(use: KeyUse): KeyFlag[] {
   return use.split(' ') as KeyFlag[];
@@ -126,6 +149,11 @@ export function keyReference(position: number, use: KeyUse): KeyReference {
 /** Whether any argument of the command is a key. */
 export function hasKeys({ keySpecs }: Declaration): boolean {
   return keySpecs.some(({ flags }) => !flags.includes('not_key'));
+}
+
+/** Whether the command may read or change the keys of any slot. */
+export function coversAllKeys({ scope }: KeyDeclaration): boolean {
+  return scope === 'allKeys' || scope === 'databases';
 }
 
 /** Called for the key at `position`. `target` carries the caller's state, to avoid allocating a closure. */

@@ -18,9 +18,7 @@ import { ByteReader } from './base/bytes.ts';
 import { invariant } from './base/invariant.ts';
 import { jsonArgument } from './base/json-argument.ts';
 import { type Call, decidesOutcome, type Watch } from './command.ts';
-import { conditionCalls } from './commands/conditions.ts';
-import { FOR_USER, runsWritingScript } from './commands/on-behalf.ts';
-import { prefixDeletionCalls } from './commands/prefix-deletion.ts';
+import { runsWritingScript } from './commands/on-behalf.ts';
 import type { Context } from './context.ts';
 import { writeEncodedReply } from './encoding/encoded-reply.ts';
 import { loggedCommand } from './encoding/logged.ts';
@@ -32,7 +30,7 @@ import { contains, without } from './slots/ranges.ts';
 import { keySlot } from './slots/slot.ts';
 import type { Commit, Decide, Message, Prepare, Resolve, Results, Vote } from './transactions/messages.ts';
 import type { Environment, Prepared, PreparedWrite } from './transactions/prepared.ts';
-import { slotsOfCall } from './transactions/slot-locks.ts';
+import { slotsOfCall } from './slot-locks.ts';
 import type { TransactionTable } from './transactions/table.ts';
 
 /** A transaction as `StateMachine.executeTransaction` receives it, without its `kvorum.prepare`. */
@@ -56,9 +54,6 @@ export interface Runner {
   replay(environment: Environment, position: number, call: Call, database: number): void;
   recordOnce(once: Once, reply: string | null): void;
 }
-
-/** The writes without keys that a transaction across shards may contain, besides scripts and conditions. */
-const KEYLESS_WRITES: ReadonlySet<string> = new Set(['publish', 'script|load', 'script|flush']);
 
 export class Participant {
   readonly #runner: Runner;
@@ -298,11 +293,11 @@ function requestError({ slots }: Prepare, { calls, watches }: TrialRequest): str
 }
 
 function isConfined(call: Call, slots: Prepare['slots']): boolean {
-  const { name } = call.command;
+  const { isPreparable, keySpecs, wrappedCommand } = call.command;
   const used = slotsOfCall(call);
-  if (used === null || prefixDeletionCalls.has(name)) return false;
+  if (used === null || isPreparable === false) return false;
   if (used.length > 0) return used.every((slot) => contains(slots, slot));
   // A command whose arguments are malformed may name no key, and only replies with an error.
-  const takesKeys = call.command.keySpecs.length > 0 && name !== FOR_USER.writing;
-  return takesKeys || KEYLESS_WRITES.has(name) || conditionCalls.has(name) || runsWritingScript(call);
+  const takesKeys = keySpecs.length > 0 && wrappedCommand === undefined;
+  return takesKeys || isPreparable === true || runsWritingScript(call);
 }

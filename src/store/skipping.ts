@@ -1,6 +1,5 @@
 /** Skipping a request that crashes the process: see `server/rescue/rescue.ts`. */
 import { keysOf } from './command.ts';
-import { FOR_USER } from './commands/on-behalf.ts';
 import type { Operation } from './encoding/batch.ts';
 import { loggedCommand } from './encoding/logged.ts';
 
@@ -73,8 +72,8 @@ function descriptionOf(request: LoggedRequest): Description {
 
 function describeCall(args: readonly string[]): Description {
   const [name = '', user = null] = args;
-  if (name === FOR_USER.writing || name === FOR_USER.reading) return { ...describeCall(args.slice(2)), user };
   const command = loggedCommand(args, true);
+  if (command?.wrappedCommand !== undefined) return { ...describeCall(args.slice(2)), user };
   return {
     command: printable((command?.name ?? name).replace('|', ' ').toUpperCase()),
     key: command === undefined ? null : (keysOf(command, args)[0] ?? null),

@@ -57,7 +57,7 @@ import { messageCommand, messageOf, prepareOf } from './commands/two-phase-commi
 import type { Message } from './transactions/messages.ts';
 import { Participant } from './participant.ts';
 import type { Environment } from './transactions/prepared.ts';
-import { isCallLocked, isTransactionLocked, SLOT_LOCKED, timeOfRead } from './transactions/slot-locks.ts';
+import { isCallLocked, isTransactionLocked, SLOT_LOCKED, timeOfRead } from './slot-locks.ts';
 import { commandSteps } from './base/steps.ts';
 
 /**

@@ -4,13 +4,13 @@
  */
 import { ScriptPermissions } from './acl/script-permissions.ts';
 import { invariant } from './base/invariant.ts';
-import { type Call, type CommandSpec, type DataCommand, NAME_MAX } from './command.ts';
+import { type Call, type CommandSpec, type DataCommand, NAME_MAX, isKnownAt } from './command.ts';
 import { FORMAT_OF } from './entry-format.ts';
 import { bitFieldCommands } from './commands/bitfields.ts';
 import { bitmapCommands } from './commands/bitmaps.ts';
 import { bloomCommands } from './commands/bloom.ts';
 import { commonSubsequenceCommands } from './commands/common-subsequence.ts';
-import { databaseCommands } from './commands/databases.ts';
+import { databaseCommands, withOneDatabase } from './commands/databases.ts';
 import { dumpCommands } from './commands/dump.ts';
 import { expiryCommands } from './commands/expiry.ts';
 import { hashExpiryCommands } from './commands/hash-expiry.ts';
@@ -59,7 +59,12 @@ import { scriptOnlyCalls } from './commands/script-waits.ts';
 
 /** Finds commands that scripts may call. Used only while a script runs: the tables below exist by then. */
 const finder: CommandFinder = {
-  find: (args) => dataCommandOf(args) ?? pureCalls.get((args[0] ?? '').toLowerCase()),
+  find(args, format) {
+    const command = dataCommandOf(args) ?? pureCalls.get((args[0] ?? '').toLowerCase());
+    if (command !== undefined)
+      return isKnownAt(command, format) ? command : withOneDatabase.get(command.name);
+    return format >= FORMAT_OF.redis8 ? scriptOnlyCalls.get((args[0] ?? '').toLowerCase()) : undefined;
+  },
   isContainer: (name, format) => format >= (containers.get(name) ?? Infinity),
   permissionsOf: (user, rules) => permissions.of(user, rules),
 };

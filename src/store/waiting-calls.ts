@@ -3,9 +3,8 @@
  * it waits for, so no other command sees the element in between. The wait ends with the entry: only the
  * leader knows which clients stay blocked for longer, and they are not part of the replicated state.
  */
-import type { Call, DataCommand } from './command.ts';
-import { forOneKey, groupOf } from './commands/one-key.ts';
-import { isCallLocked } from './transactions/slot-locks.ts';
+import { type Call, type DataCommand, forOneKey } from './command.ts';
+import { isCallLocked } from './slot-locks.ts';
 import type { CollectionType } from './types/collection.ts';
 import { Stream } from './types/stream.ts';
 import { typeOf, type Value } from './types/value.ts';
@@ -70,10 +69,10 @@ export class WaitingCalls {
       for (const call of queue.calls) {
         const value = databases.at(queue.database).find(queue.key, now)?.value;
         if (value === undefined) break;
-        const group = groupOf(call.args);
+        const group = call.command.consumerGroup?.(call.args) ?? null;
         if (group === null ? typeOf(value) !== awaitedBy(call.command) : !hasUnreadEntries(value, group))
           continue;
-        const args = forOneKey(call.args, queue.key);
+        const args = forOneKey(call.command, call.args, queue.key);
         if (isCallLocked(shard.transactions, { command: call.command, args })) continue;
         for (const key of call.keys) this.#queues[queue.database]?.get(key)?.calls.delete(call);
         call.run(args);

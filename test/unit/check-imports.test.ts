@@ -29,9 +29,9 @@ test.each([
   'size.toLocaleString()',
   'new Intl.Collator()',
 ])('the store may not use %s, whose result differs between engines', (expression) => {
-  expect(breachesOf('store', `export const value = ${expression};`)).toEqual([
+  expect(breachesOf('store/base', `export const value = ${expression};`)).toEqual([
     expect.stringMatching(
-      /^store\/file\.ts:2: ".+" differs between engines and processors.*: use logarithm\.ts/,
+      /^store\/base\/file\.ts:2: ".+" differs between engines and processors.*: use logarithm\.ts/,
     ),
   ]);
 });
@@ -39,7 +39,7 @@ test.each([
 test.each(['2 ** bits', '2n ** 64n', 'base ** BigInt(scale)', 'Math.sqrt(x)', 'Math.log1(x)'])(
   'the store may use %s',
   (expression) => {
-    expect(breachesOf('store', `export const value = ${expression};`)).toEqual([]);
+    expect(breachesOf('store/base', `export const value = ${expression};`)).toEqual([]);
   },
 );
 
@@ -51,9 +51,12 @@ test.each([
   ['server/engine', '../clients/a.ts'],
   ['server', './engine/a.ts'],
   ['server/console', '../server.ts'],
+  ['store/keyspace', '../shard/a.ts'],
+  ['store/replicated', '../context.ts'],
+  ['store/scripts/libraries', '../../commands/a.ts'],
 ])('rejects a type import in %s of %s, which comes later in the folder order', (folder, target) => {
   expect(breachesOf(folder, `import type { A } from '${target}';`)).toEqual([
-    expect.stringContaining('comes later in the order of src/server'),
+    expect.stringContaining('comes later in the order of src/'),
   ]);
 });
 
@@ -63,6 +66,10 @@ test('accepts an import of a server folder that comes earlier in the folder orde
 
 test('rejects a server folder that is missing from the folder order', () => {
   expect(breachesOf('server/new', '')).toEqual([expect.stringContaining('"new" is not in SERVER_ORDER')]);
+});
+
+test('rejects a file at the root of the store that is missing from the order', () => {
+  expect(breachesOf('store', '')).toEqual([expect.stringContaining('"file.ts" is not in STORE_ORDER')]);
 });
 
 test('reports a cycle of type imports with its files', () => {

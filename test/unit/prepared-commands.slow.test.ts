@@ -9,7 +9,7 @@ import { ALL_SLOTS } from '../../src/store/slots/ranges.ts';
 import { dataCommandOf } from '../../src/store/table.ts';
 import { type Harness, restored, snapshotOf } from '../../src/store/testing/harness.ts';
 import { commit, newShard, prepare } from '../../src/store/testing/participating.ts';
-import { slotsOfCall } from '../../src/store/transactions/slot-locks.ts';
+import { slotsOfCall } from '../../src/store/slot-locks.ts';
 import { Source } from '../differential/group.ts';
 import { replicatedGroups } from '../replicas/commands.ts';
 import { SEED } from '../support/seed.ts';

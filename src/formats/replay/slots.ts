@@ -1,16 +1,14 @@
 /** Adapts the commands of a file to a target that requires all keys of a request to be in one slot. */
 import { hasArity } from '../../store/arity.ts';
 import { changesCommon, consumesSequence } from '../../store/command.ts';
-import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
+import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import type { Command } from '../commands.ts';
 import type { CommandCheck } from './checks.ts';
+import { positionsOf, isSeparable, type Item } from '../../store/slots/split.ts';
+import { coversAllKeys } from '../../store/key-specs.ts';
 
 export { NO_SLOT };
-
-/** Commands that can be split by key, with the number of arguments for each key. */
-const BY_KEY: ReadonlyMap<string, number> = new Map(Object.entries({ DEL: 1, UNLINK: 1, TOUCH: 1, MSET: 2 }));
-const OVER_ALL_SHARDS: ReadonlySet<string> = new Set(['FLUSHALL', 'FLUSHDB', 'SWAPDB']);
 
 const finder = new SlotFinder();
 
@@ -46,18 +44,13 @@ export function mayWrite(args: Command): boolean {
 
 /** Splits a command into single-slot commands with the same effect; otherwise returns the command itself. */
 export function bySlot(args: Command): Command[] {
-  const [name = '', ...words] = args;
-  const each = BY_KEY.get(name.toUpperCase());
-  if (each === undefined || words.length % each !== 0 || slotOf(args) !== SEVERAL_SLOTS) return [args];
-  const commands = new Map<number, string[]>();
-  for (let at = 0; at < words.length; at += each) {
-    const some = words.slice(at, at + each);
-    const slot = slotOf([name, ...some]);
-    const command = commands.get(slot) ?? [name];
-    command.push(...some);
-    commands.set(slot, command);
-  }
-  return [...commands.values()];
+  const split = dataCommandOf(args)?.split;
+  const layout = isSeparable(split) && slotOf(args) === SEVERAL_SLOTS ? split.layout(args) : null;
+  if (layout === null) return [args];
+  return positionsOf(layout, false).map((positions) => [
+    args[0] ?? '',
+    ...layout.argsOf(positions.map((at) => layout.items[at] as Item)),
+  ]);
 }
 
 export const crossesSlots: CommandCheck = (args) =>
@@ -70,9 +63,10 @@ export const crossesSlots: CommandCheck = (args) =>
  * shard.
  */
 export const needsAllShards: CommandCheck = (args) => {
-  if (OVER_ALL_SHARDS.has((args[0] ?? '').toUpperCase()))
+  const command = dataCommandOf(args);
+  if (command?.write === true && coversAllKeys(command))
     return 'affects the keys of all shards (a snapshot of the same data has no such commands)';
-  return dataCommandOf(args)?.runsScripts === true && slotOf(args) === NO_SLOT
+  return command?.runsScripts === true && slotOf(args) === NO_SLOT
     ? 'names no key to choose its shard by'
     : null;
 };

@@ -2,8 +2,7 @@
  * Decides what happens to a parsed request: it is postponed, rejected, queued in a transaction, run locally,
  * or added to the pipeline to the engine.
  */
-import { type Call, type DataCommand, keysOf, consumesSequence } from '../../store/command.ts';
-import { mayWait } from '../../store/commands/one-key.ts';
+import { type Call, type DataCommand, keysOf, consumesSequence, mayWait } from '../../store/command.ts';
 import type { Command, LocalCommand, PureCommand } from '../commands/context.ts';
 import type { Meta } from '../../store/replicated/meta.ts';
 import { declaresNoWrites } from '../../store/scripts/no-writes.ts';
@@ -15,7 +14,7 @@ import type { DispatchContext } from './dispatch-context.ts';
 import { worksEarly } from './early.ts';
 import { abort, fail, queue, queueForNode, runTransactionCommand } from './multi.ts';
 import { awaitsSlot, channelRejection, commandRejection, countUnsupported, isInOtherShard } from './slots.ts';
-import { hasOneKey } from '../../store/slots/keys.ts';
+import { hasOneKey } from '../../store/slots/footprint.ts';
 import { select } from './select.ts';
 
 /** Commands that a RESP2 client may send while it is subscribed. */

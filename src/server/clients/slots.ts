@@ -5,7 +5,7 @@
  * `engine/gate.ts` makes the final decision.
  */
 import type { CommandSpec, DataCommand } from '../../store/command.ts';
-import { SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
+import { SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import type { Command, PortContext } from '../commands/context.ts';
 import { slotsOf } from '../engine/gate.ts';

@@ -5,6 +5,7 @@ import { localCommands } from './container.ts';
 export const monitorCommands: readonly LocalCommand[] = localCommands('server', [
   {
     name: 'monitor',
+    databases: 'all',
     arity: 1,
     flags: ['admin', 'noscript', 'loading', 'stale'],
     summary: 'Shows every command that this node receives, until RESET or QUIT',

@@ -38,7 +38,7 @@ export const notApplicableCommands: readonly LocalCommand[] = [
     'psync',
     '2.8.0',
     `PSYNC is not supported: ${REPLICATION}; to copy data, use redis-cli --rdb, kvorum backup or kvorum export`,
-  ),
+  ).map((command): LocalCommand => ({ ...command, databases: 'all' })),
   absentCommand('server', 'replicaof', '5.0.0', NO_REPLICAOF),
   absentCommand('server', 'slaveof', '1.0.0', NO_REPLICAOF),
   absentCommand(

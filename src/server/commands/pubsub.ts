@@ -74,6 +74,7 @@ function pair(
     {
       ...shared,
       name: `${prefix}subscribe`,
+      channels: space === 'patterns' ? 'patterns' : 'all',
       arity: -2,
       usage: `<${word}> [<${word}> ...]`,
       summary: `Subscribes to ${what}`,

@@ -40,6 +40,7 @@ export const syncCommands: readonly LocalCommand[] = localCommands('server', [
   },
   {
     name: 'sync',
+    databases: 'all',
     arity: 1,
     flags: ['admin', 'noscript', 'no_async_loading', 'no_multi'],
     summary: 'Sends a point-in-time copy of the keys and functions as an RDB file, and closes the connection',

@@ -36,8 +36,8 @@
  * forwarded stays blocked. Retries in flight have an unknown outcome.
  */
 import type { CollectionType } from '../../store/types/collection.ts';
-import { type DataCommand, keysOf, type Watch } from '../../store/command.ts';
-import { forOneKey, groupOf, streamsOf } from '../../store/commands/one-key.ts';
+import { type DataCommand, keysOf, type Watch, forOneKey } from '../../store/command.ts';
+import { streamsOf } from '../../store/commands/stream-options.ts';
 import type { Wait } from '../../store/context.ts';
 import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
@@ -356,7 +356,7 @@ class WaitQueues {
   /** Runs a read on the applied state. Returns false if it still finds nothing. */
   readHere(waiter: Waiter, key: string): boolean {
     const { command } = waiter;
-    const args = forOneKey(waiter.retry, key);
+    const args = forOneKey(command, waiter.retry, key);
     const { database } = this;
     const request = waiter.permitted({
       kind: 'command',
@@ -506,7 +506,7 @@ export class Waiter extends ClientDelegate implements Client, Waits {
     this.command = command;
     this.keys = wait.keys;
     this.retry = wait.retry;
-    const group = groupOf(wait.retry);
+    const group = command.consumerGroup?.(wait.retry) ?? null;
     this.claimMs = group === null ? Infinity : streamsOf(wait.retry).claimMs;
     this.line = group === null ? command.group : `${command.group} ${group}`;
     this.bytes = waiterBytes(wait);
@@ -526,7 +526,7 @@ export class Waiter extends ClientDelegate implements Client, Waits {
     }
     this.#state = 'called';
     this.inEntry = undefined;
-    submit(this.#runFor(key, forOneKey(this.retry, key)));
+    submit(this.#runFor(key, forOneKey(this.command, this.retry, key)));
     return true;
   }
 
@@ -657,7 +657,7 @@ function holdsAnother(value: Value | undefined, command: DataCommand): boolean {
 function emptyLine({ command, retry }: Waiter): WaitQueue {
   const type = awaitedBy(command);
   if (type === undefined) throw new Error(`${command.name} is not a blocking command`);
-  const group = groupOf(retry);
+  const group = command.consumerGroup?.(retry) ?? null;
   const takes = group !== null ? 'news' : command.write ? 'elements' : 'nothing';
   return { type, takes, group: group ?? '', waiters: new Set(), called: 0 };
 }

@@ -7,7 +7,7 @@
 import { type Allowance, isBounded } from '../../store/budget.ts';
 import type { Call } from '../../store/command.ts';
 import { selectedCommand } from '../../store/commands/databases.ts';
-import { FOR_USER, runsWritingScript } from '../../store/commands/on-behalf.ts';
+import { runsWritingScript } from '../../store/commands/on-behalf.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import { noReply } from '../../store/reply.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
@@ -50,6 +50,7 @@ function isRisky(call: Call, room: number): boolean {
   const { command, args } = call;
   if (runsWritingScript(call)) return true;
   // Commands without keys use little memory, and some change state that can't be rolled back.
-  if (!command.write || !hasKeys(command) || command.name === FOR_USER.writing) return false;
+  if (!command.write || !hasKeys(command) || command.wrappedCommand !== undefined) return false;
+  if (command.controlsTransaction === true) return false;
   return command.direct === 'checked' || !isBounded(command, args, room);
 }

@@ -5,7 +5,7 @@
  */
 import { type Call, changesCommon } from '../../store/command.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
-import { CROSS_SLOT, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
+import { CROSS_SLOT, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
 import type { Shard } from '../../store/shard/shard.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { messageCommand, prepareCommand } from '../../store/commands/two-phase-commit.ts';

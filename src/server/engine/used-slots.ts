@@ -3,7 +3,7 @@ import type { Call } from '../../store/command.ts';
 import { FOR_USER } from '../../store/commands/on-behalf.ts';
 import { deleteListedCommand, listedKeysOf } from '../../store/commands/prefix-deletion.ts';
 import { releasesSlots } from '../../store/commands/shards.ts';
-import { SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
+import { SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
 import { ALL_SLOTS, joined, type Ranges } from '../../store/slots/ranges.ts';
 import type { Shard } from '../../store/shard/shard.ts';
 import { keySlot } from '../../store/slots/slot.ts';

@@ -19,7 +19,7 @@ import type { Command } from '../commands/context.ts';
 import { GONE } from '../engine/blocked-clients.ts';
 import { type Client, isWrite, type Request, unknownToLeader, type Waits } from '../engine/request.ts';
 import { slotsOf } from '../engine/gate.ts';
-import { SEVERAL_SLOTS } from '../../store/slots/keys.ts';
+import { SEVERAL_SLOTS } from '../../store/slots/footprint.ts';
 import { clusterDown } from '../errors.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { isRemote, PROXY_MODE, type Route } from '../routing/router.ts';

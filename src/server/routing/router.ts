@@ -4,7 +4,7 @@
  */
 import type { Call } from '../../store/command.ts';
 import { noReply } from '../../store/reply.ts';
-import { isKeylessLeaseCommand } from '../../store/slots/all-keys.ts';
+import { isKeylessLeaseCommand } from '../../store/scope.ts';
 import type { Engine } from '../engine/engine.ts';
 import { type Client, type Lane, NODE_CLIENT, type Request } from '../engine/request.ts';
 import { clusterDown } from '../errors.ts';

@@ -3,7 +3,7 @@
  * slots. This shows an operator which clients would break before a shard is added.
  */
 import { FORMAT_OF } from '../../store/entry-format.ts';
-import { CROSS_SLOT, type SlotFinder } from '../../store/slots/keys.ts';
+import { CROSS_SLOT, type SlotFinder } from '../../store/slots/footprint.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { startOf } from '../resp/start-of.ts';

@@ -3,7 +3,7 @@
  * reports them.
  */
 import { type Call, changesCommon } from '../../store/command.ts';
-import { needsAllShards } from '../../store/slots/all-keys.ts';
+import { needsAllShards } from '../../store/scope.ts';
 
 export type Unsupported =
   | 'undeclaredKey'

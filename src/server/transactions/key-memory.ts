@@ -7,13 +7,14 @@ import { heapBytes } from '../../memory/heap.ts';
 import { callsOf, type Request } from '../engine/request.ts';
 import { busy, ERRORS, errorText } from '../errors.ts';
 
-/** Estimated memory for each key, and for each call without keys. */
+/** Estimated memory for each key, and for each condition or call without keys. */
 export const KEY_BYTES = 512;
 export const KEY_MEMORY_BYTES_MAX: number = Math.floor(heapBytes() / 6);
 
 export function keyBytesOf(request: Request): number {
   let keys = request.kind === 'transaction' ? request.watches.length : 0;
-  for (const { command, args } of callsOf(request)) keys += Math.max(1, keysOf(command, args).length);
+  for (const { command, args } of callsOf(request))
+    keys += command.controlsTransaction === true ? 1 : Math.max(1, keysOf(command, args).length);
   return keys * KEY_BYTES;
 }
 

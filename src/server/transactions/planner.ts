@@ -3,7 +3,7 @@
  * request that works today still works after a migration.
  */
 import { invariant } from '../../store/base/invariant.ts';
-import { type Call, changesCommon, keysOf } from '../../store/command.ts';
+import { type Call, changesCommon, keysOf, mayWait } from '../../store/command.ts';
 import {
   callOfCondition,
   elseCommand,
@@ -12,10 +12,9 @@ import {
   versionsCommand,
 } from '../../store/commands/conditions.ts';
 import { databaseAfter, NO_SWAP_IN_SHARDS, selectedCommand } from '../../store/commands/databases.ts';
-import { mayWait } from '../../store/commands/one-key.ts';
 import { hasKeys } from '../../store/key-specs.ts';
-import { needsAllShards } from '../../store/slots/all-keys.ts';
-import { CROSS_SLOT, hasOneKey, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/keys.ts';
+import { needsAllShards } from '../../store/scope.ts';
+import { CROSS_SLOT, hasOneKey, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { hasPrecondition } from '../access/permission.ts';
 import { callsOf, type Request } from '../engine/request.ts';
@@ -108,10 +107,7 @@ export function allSlotsOf(request: Request): number[] {
   const keys =
     request.kind === 'watch'
       ? [...request.keys]
-      : callsOf(request).flatMap(({ command, args }) => {
-          if (command === ifCommand) return args.slice(1, 2);
-          return command === versionsCommand ? args.slice(1) : keysOf(command, args);
-        });
+      : callsOf(request).flatMap(({ command, args }) => keysOf(command, args));
   if (request.kind === 'transaction') for (const { key } of request.watches) keys.push(key);
   return [...new Set(keys.map((key) => keySlot(key)))];
 }
@@ -119,8 +115,8 @@ export function allSlotsOf(request: Request): number[] {
 /** Whether the call is a read whose reply can only change if the version of one of its keys changes. */
 export function isVersionedCall({ command }: Call): boolean {
   if (command.write || command.runsScripts === true || command.precondition !== undefined) return false;
-  // SORT can read other keys too. A stream's consumer groups change without a new key version.
-  if (command.name === 'sort_ro' || (command.group === 'stream' && command.name !== 'xread')) return false;
+  if (command.readsPatterns === true || (command.group === 'stream' && command.ignoresGroups !== true))
+    return false;
   return hasKeys(command);
 }
 

@@ -1,13 +1,11 @@
 /**
- * The commands whose keys may be in several slots, and how each is split into pieces of one slot.
+ * Runs a call whose keys are in several slots as pieces of one slot, as the `split` of its row declares.
  *
  * An *unconditional* split runs all its pieces, whatever they find, so it can be part of a transaction. A
  * *conditional* split decides from their replies whether to commit them, or to try other pieces.
  */
 import type { Call } from '../../store/command.ts';
-import { versionsCommand } from '../../store/commands/conditions.ts';
 import { parseEnd } from '../../store/commands/list-pops.ts';
-import { streamsOf } from '../../store/commands/one-key.ts';
 import { permitCommand } from '../../store/commands/pure.ts';
 import { keyReferences } from '../../store/key-specs.ts';
 import { keySlot } from '../../store/slots/slot.ts';
@@ -25,6 +23,7 @@ import {
   scalarOf,
   ZERO,
 } from './split-replies.ts';
+import { positionsOf, type Item, type Items, type Split } from '../../store/slots/split.ts';
 
 /** Limit for the arguments that every piece repeats, such as options or a JSON path. */
 export const REPEATED_BYTES_MAX = 1024;
@@ -40,86 +39,15 @@ export interface Division {
   combine(replies: readonly Uint8Array[]): Uint8Array;
 }
 
-/** A key with the arguments that belong to it, such as its value. */
-type Item = readonly [key: string, ...rest: string[]];
-
-/** The arguments of a command that treats all its keys alike. */
-interface Items {
-  readonly items: readonly Item[];
-  readonly repeated: readonly string[];
-  /** Returns the arguments that follow the command's name in a call for only these items. */
-  readonly argsOf: (items: readonly Item[]) => readonly string[];
-}
-
-/** Returns null if the arguments are malformed, so that the command fails whatever its keys hold. */
-type Layout = (args: readonly string[]) => Items | null;
-
 /** `positions`: for each piece, the positions of its items among those of the command. */
 type Combine = (replies: readonly Uint8Array[], positions: readonly (readonly number[])[]) => Uint8Array;
 
-/** `repeats`: every piece repeats some arguments. `byKey`: one piece for each key, instead of each slot. */
-type Split = { readonly layout: Layout; readonly repeats?: true } & (
+/** `byKey`: one piece for each key, instead of each slot. */
+type Strategy =
   | { readonly combine: Combine; readonly byKey?: true }
-  | { readonly steps: (call: PlacedCall, items: Items) => Steps }
-);
-
-// --- Layouts -----------------------------------------------------------------------------------------------
-
-function itemsOf(args: readonly string[], width: number): Item[] {
-  return Array.from({ length: args.length / width }, (_, at) => [
-    args[at * width] ?? '',
-    ...args.slice(at * width + 1, (at + 1) * width),
-  ]);
-}
-
-/** Items of `width` arguments, followed by `trailing` others. */
-function listed(width: number, trailing = 0): Layout {
-  return (args) => {
-    const end = args.length - trailing;
-    if ((end - 1) % width !== 0) return null;
-    const repeated = args.slice(end);
-    const items = itemsOf(args.slice(1, end), width);
-    return { items, repeated, argsOf: (some) => [...some.flat(), ...repeated] };
-  };
-}
-
-/** A count, that many items of `width` arguments, and at least `trailing` others. */
-function counted(width: number, trailing: number): Layout {
-  return (args) => {
-    const end = 2 + width * Number(args[1]);
-    if (end + trailing > args.length) return null;
-    const repeated = args.slice(end);
-    const items = itemsOf(args.slice(2, end), width);
-    return { items, repeated, argsOf: (some) => [String(some.length), ...some.flat(), ...repeated] };
-  };
-}
-
-/** Options, STREAMS, all keys, and all IDs. */
-const streams: Layout = (args) => {
-  const { first } = streamsOf(args);
-  const count = (args.length - first) / 2;
-  if (!Number.isInteger(count)) return null;
-  const repeated = args.slice(1, first);
-  return {
-    items: args.slice(first, first + count).map((key, at) => [key, args[first + count + at] ?? '']),
-    repeated,
-    argsOf: (some) => [...repeated, ...some.map(([key]) => key), ...some.map(([, id = '']) => id)],
-  };
-};
-
-/** For the commands that move an element, which are not divided by their keys. */
-const NO_ITEMS: Items = { items: [], repeated: [], argsOf: () => [] };
-
-const withEnds: Layout = (args) =>
-  args.slice(3).every((end) => parseEnd(end) !== undefined) ? NO_ITEMS : null;
+  | { readonly steps: (call: PlacedCall, items: Items) => Steps };
 
 // --- Pieces ------------------------------------------------------------------------------------------------
-
-/** Returns the positions of the items, grouped by slot or one by one. */
-function positionsOf({ items }: Items, byKey: boolean): number[][] {
-  if (byKey) return items.map((_, at) => [at]);
-  return [...Map.groupBy(items.keys(), (at) => keySlot(items[at]?.[0] ?? '')).values()];
-}
 
 function piecesOf(
   { command, args, database }: PlacedCall,
@@ -213,35 +141,27 @@ function* moveMember(call: PlacedCall): Steps {
 
 // --- The table ---------------------------------------------------------------------------------------------
 
-const SPLITS: ReadonlyMap<string, Split> = new Map<string, Split>([
-  ['mget', { layout: listed(1), combine: inKeyOrder }],
-  ['json.mget', { layout: listed(1, 1), repeats: true, combine: inKeyOrder }],
-  [versionsCommand.name, { layout: listed(1), combine: inKeyOrder }],
-  ['exists', { layout: listed(1), combine: summed }],
-  ['touch', { layout: listed(1), combine: summed }],
-  ['del', { layout: listed(1), combine: summed }],
-  ['unlink', { layout: listed(1), combine: summed }],
-  ['mset', { layout: listed(2), combine: () => OK }],
-  ['xread', { layout: streams, repeats: true, combine: streamsWithEntries, byKey: true }],
-  ['msetnx', { layout: listed(2), steps: allOrNothing(ONE) }],
-  ['msetex', { layout: counted(2, 0), repeats: true, steps: allOrNothing(ONE) }],
-  ['json.mset', { layout: listed(3), steps: allOrNothing(OK) }],
-  ['lmpop', { layout: counted(1, 1), repeats: true, steps: popFirst }],
-  ['zmpop', { layout: counted(1, 1), repeats: true, steps: popFirst }],
-  ['lmove', { layout: withEnds, steps: moveElement }],
-  ['rpoplpush', { layout: withEnds, steps: moveElement }],
-  ['smove', { layout: () => NO_ITEMS, steps: moveMember }],
-]);
+const STRATEGIES: Readonly<Record<Split['strategy'], Strategy>> = {
+  inKeyOrder: { combine: inKeyOrder },
+  sum: { combine: summed },
+  ok: { combine: () => OK },
+  streams: { combine: streamsWithEntries, byKey: true },
+  ifAllOne: { steps: allOrNothing(ONE) },
+  ifAllOk: { steps: allOrNothing(OK) },
+  popFirst: { steps: popFirst },
+  moveElement: { steps: moveElement },
+  moveMember: { steps: moveMember },
+};
 
 /** Returns how a command with keys in several slots is split, or null if it can't be. */
 export function kindOfSplit({ command }: Call): 'unconditional' | 'conditional' | null {
-  const split = SPLITS.get(command.name);
-  return split === undefined ? null : 'combine' in split ? 'unconditional' : 'conditional';
+  if (command.split === undefined) return null;
+  return 'combine' in STRATEGIES[command.split.strategy] ? 'unconditional' : 'conditional';
 }
 
 /** Whether the pieces of the call would repeat more than {@link REPEATED_BYTES_MAX} each. */
 export function repeatsTooMuch({ command, args }: Call): boolean {
-  const rule = SPLITS.get(command.name);
+  const rule = command.split;
   if (rule?.repeats !== true) return false;
   const repeated = rule.layout(args)?.repeated ?? [];
   return repeated.reduce((sum, { length }) => sum + length + 1, 0) > REPEATED_BYTES_MAX;
@@ -254,13 +174,14 @@ export function whole(piece: Piece): Division {
 
 /** Splits a call whose keys are in several slots. A conditional split is returned as its steps. */
 export function split(call: PlacedCall): Division | (() => Steps) {
-  const rule = SPLITS.get(call.command.name);
+  const rule = call.command.split;
   const items = rule?.layout(call.args) ?? null;
   if (rule === undefined || items === null) return whole(inOneSlot(call));
-  if ('steps' in rule) return () => rule.steps(call, items);
-  const positions = positionsOf(items, rule.byKey === true);
+  const strategy = STRATEGIES[rule.strategy];
+  if ('steps' in strategy) return () => strategy.steps(call, items);
+  const positions = positionsOf(items, strategy.byKey === true);
   return {
     pieces: piecesOf(call, items, positions),
-    combine: (replies) => replies.find(isError) ?? rule.combine(replies, positions),
+    combine: (replies) => replies.find(isError) ?? strategy.combine(replies, positions),
   };
 }

@@ -27,27 +27,6 @@ export function describeDenial(reason: DenialReason, user: string, command: stri
 }
 
 /**
- * Commands that name channels. `all`: every argument is a channel, not only the first. `pattern`: the
- * channels are patterns.
- */
-const CHANNELS: ReadonlyMap<string, { readonly all: boolean; readonly pattern: boolean }> = new Map([
-  ['publish', { all: false, pattern: false }],
-  ['spublish', { all: false, pattern: false }],
-  ['subscribe', { all: true, pattern: false }],
-  ['ssubscribe', { all: true, pattern: false }],
-  ['psubscribe', { all: true, pattern: true }],
-]);
-
-/** For each command that takes a database number: whether the argument at a position is such a number. */
-const DATABASE_ARGUMENTS = new Map<string, (position: number, args: readonly string[]) => boolean>([
-  ['select', (at) => at === 1],
-  ['swapdb', (at) => at > 0],
-  ['move', (at) => at === 2],
-  ['copy', (at, args) => at > 3 && args[at - 1]?.toLowerCase() === 'db'],
-]);
-const SEE_ALL_DATABASES: ReadonlySet<string> = new Set(['flushall', 'monitor', 'sync', 'psync']);
-
-/**
  * If a user's selectors deny a request for different reasons, the reason that comes last in this list is
  * reported.
  */
@@ -110,10 +89,10 @@ class SelectorPermissions {
     if (this.#keys !== null)
       for (const { position, flags } of references())
         if (!this.#allowsKey(args[position] ?? '', flags)) return { reason: 'key', position };
-    const channels = this.#channels === null ? undefined : CHANNELS.get(command.name);
-    const end = channels === undefined ? 0 : channels.all ? args.length : 2;
+    const channels = this.#channels === null ? undefined : command.channels;
+    const end = channels === undefined ? 0 : channels === 'first' ? 2 : args.length;
     for (let position = 1; position < end; position++)
-      if (!this.mayListen(args[position] ?? '', channels?.pattern === true))
+      if (!this.mayListen(args[position] ?? '', channels === 'patterns'))
         return { reason: 'channel', position };
     return null;
   }
@@ -152,17 +131,16 @@ function forbiddenDatabase(
   args: readonly string[],
   selected: number,
 ): number {
-  const { name, categories } = command;
-  if (SEE_ALL_DATABASES.has(name)) return 0;
+  const { categories, databases, scope } = command;
+  if (databases === 'all') return 0;
   const usesSelected = hasKeys(command)
     ? !categories.includes('pubsub')
-    : (categories.includes('keyspace') && name !== 'swapdb') || name.endsWith('keysinslot');
+    : (categories.includes('keyspace') && scope !== 'databases') || databases === 'selected';
   if (usesSelected && !allowed.includes(selected)) return 0;
-  const namesOne = DATABASE_ARGUMENTS.get(name);
-  if (namesOne === undefined) return -1;
+  if (typeof databases !== 'function') return -1;
   // The command itself rejects arguments that are not numbers.
   return args.findIndex(
-    (arg, at) => namesOne(at, args) && /^\d+$/.test(arg) && !allowed.includes(Number(arg)),
+    (arg, at) => databases(at, args) && /^\d+$/.test(arg) && !allowed.includes(Number(arg)),
   );
 }
 
@@ -203,7 +181,7 @@ export class Permissions {
    * the user needs permission to read all keys. The request must have passed `check`.
    */
   deniedOptionOfSort(command: CommandSpec, args: readonly string[], database: number): 'BY' | 'GET' | null {
-    if (command.name !== 'sort' && command.name !== 'sort_ro') return null;
+    if (command.readsPatterns !== true) return null;
     const option = optionOfSort(args);
     if (option === null) return null;
     const references = (): readonly KeyReference[] => keyReferences(command, args);

@@ -18,6 +18,8 @@ import { FORMAT_OF } from '../entry-format.ts';
 import { isString } from '../types/value.ts';
 import { isHeld } from './locks.ts';
 import { internalCommand } from './rows.ts';
+import { listed } from '../slots/split.ts';
+import { ALL_KEYS, ONE_KEY } from './positions.ts';
 
 export type Comparison = '=' | '!=' | '<' | '>';
 
@@ -37,6 +39,8 @@ export interface Condition {
 // MONITOR omits commands with the `admin` flag.
 const shared = {
   write: true,
+  controlsTransaction: true,
+  isPreparable: true,
   clusterVersion: FORMAT_OF.conditions,
   flags: ['may_replicate', 'admin'],
 } as const;
@@ -44,6 +48,7 @@ const shared = {
 export const ifCommand: DataCommand = internalCommand({
   ...shared,
   name: 'kvorum.if',
+  keys: ONE_KEY,
   arity: -4,
   optionOfFormat8: ([, , of]) => (of === 'createVersion' || of === 'token' ? of : null),
   run: (context, args, reply) => reply.boolean(isMet(context, args)),
@@ -59,6 +64,8 @@ export const elseCommand: DataCommand = internalCommand({
 export const versionsCommand: DataCommand = internalCommand({
   ...shared,
   name: 'kvorum.versions',
+  keys: ALL_KEYS,
+  split: { layout: listed(1), strategy: 'inKeyOrder' },
   arity: -1,
   run(context, args, reply) {
     reply.array(args.length - 1);

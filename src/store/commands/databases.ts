@@ -59,6 +59,7 @@ const rows: readonly DataCommand[] = [
     {
       ...shared,
       name: 'move',
+      databases: (at) => at === 2,
       estimate: movedValue,
       feeds: 'any',
       usage: '<key> <db>',
@@ -71,6 +72,7 @@ const rows: readonly DataCommand[] = [
     {
       ...shared,
       name: 'swapdb',
+      databases: (at) => at > 0,
       scope: 'databases',
       keys: NO_KEYS,
       categories: ['keyspace', 'write', 'fast', 'dangerous'],

@@ -301,6 +301,7 @@ export function functionCommands(finder: CommandFinder): readonly DataCommand[] 
     {
       ...WRITING,
       name: 'fcall',
+      scriptBy: 'function',
       usage: '<function> <numkeys> [<key> ...] [<arg> ...]',
       summary: 'Calls a function of a library',
       since: '7.0.0',
@@ -310,6 +311,7 @@ export function functionCommands(finder: CommandFinder): readonly DataCommand[] 
     {
       ...READING,
       name: 'fcall_ro',
+      scriptBy: 'function',
       usage: '<function> <numkeys> [<key> ...] [<arg> ...]',
       summary: 'Calls a function that only reads',
       since: '7.0.0',

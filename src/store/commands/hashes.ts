@@ -284,6 +284,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hset',
+    elementWidth: () => 2,
     direct: 'bounded',
     arity: -4,
     flags: ['write', 'denyoom', 'fast'],
@@ -296,6 +297,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hmset',
+    elementWidth: () => 2,
     direct: 'bounded',
     arity: -4,
     flags: ['write', 'denyoom', 'fast'],
@@ -342,6 +344,7 @@ export const hashCommands: readonly DataCommand[] = commandsOf('hash', [
   },
   {
     name: 'hdel',
+    elementWidth: () => 1,
     direct: 'bounded',
     arity: -3,
     flags: ['write', 'fast'],

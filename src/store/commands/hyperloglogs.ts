@@ -144,6 +144,7 @@ const runPfMerge: Run = (context, args, reply) => {
 export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperloglog', [
   {
     name: 'pfadd',
+    elementWidth: () => 1,
     direct: 'bounded',
     estimate: perArgument(5000),
     // Each element may take a pass over a sparse sketch.

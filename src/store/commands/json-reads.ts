@@ -40,6 +40,7 @@ import { formatted, parseReplyFormat, type ReplyFormat, writeFormatted } from '.
 import { optionAmong } from './option-reader.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { withPattern } from '../estimate.ts';
+import { listed } from '../slots/split.ts';
 
 /** Memory used per match when only its value is kept. */
 const KEPT_BYTES = 16;
@@ -224,6 +225,7 @@ export const jsonReadCommands: readonly DataCommand[] = jsonCommandsOf([
   },
   {
     name: 'json.mget',
+    split: { layout: listed(1, 1), repeats: true, strategy: 'inKeyOrder' },
     flags,
     arity: -3,
     keys: { first: 1, last: -2, step: 1 },

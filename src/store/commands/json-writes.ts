@@ -18,6 +18,7 @@ import {
 } from '../json/value.ts';
 import { GROWS, type JsonCall, jsonCommandsOf, type JsonRun, NO_DOCUMENT } from './json-call.ts';
 import { optionAmong, OptionReader } from './option-reader.ts';
+import { listed } from '../slots/split.ts';
 
 type Mode = 'set' | 'nx' | 'xx' | 'merge';
 
@@ -176,6 +177,7 @@ export const jsonWriteCommands: readonly DataCommand[] = jsonCommandsOf([
   {
     ...GROWS,
     name: 'json.mset',
+    split: { layout: listed(3), strategy: 'ifAllOk' },
     arity: -4,
     keys: { first: 1, last: -1, step: 3 },
     usage: '<key> <path> <value> [<key> <path> <value> ...]',

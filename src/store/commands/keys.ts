@@ -31,6 +31,7 @@ import { FORMAT_OF } from '../entry-format.ts';
 import { meter, SLOT_BYTES } from '../base/meter.ts';
 import { movedValue, times, wholeKeyspace, withPattern } from '../estimate.ts';
 import { sortSteps, VISIT_STEPS } from '../base/steps.ts';
+import { listed } from '../slots/split.ts';
 
 /** SCAN and RANDOMKEY read a bucket with at most this many keys as a whole. */
 const SMALL_BUCKET_KEYS = 4;
@@ -282,6 +283,7 @@ const runCopy: Run = ({ keyspace, databases, now }, args, reply) => {
 
 const del: DataRow = {
   name: 'del',
+  split: { layout: listed(1), strategy: 'sum' },
   direct: 'bounded',
   arity: -2,
   flags: ['write'],
@@ -307,6 +309,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'exists',
+    split: { layout: listed(1), strategy: 'sum' },
     arity: -2,
     flags: ['readonly', 'fast'],
     keys: ALL_KEYS,
@@ -319,6 +322,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'touch',
+    split: { layout: listed(1), strategy: 'sum' },
     arity: -2,
     flags: ['readonly', 'fast'],
     keys: ALL_KEYS,
@@ -396,6 +400,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'flushall',
+    databases: 'all',
     scope: 'allKeys',
     direct: 'bounded',
     arity: -1,
@@ -456,6 +461,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'copy',
+    databases: (at, args) => at > 3 && args[at - 1]?.toLowerCase() === 'db',
     feeds: 'any',
     arity: -3,
     flags: ['write', 'denyoom'],

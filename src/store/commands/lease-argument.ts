@@ -29,7 +29,7 @@ function idIn(text: string): number | undefined {
 
 /** The lease that a call names, or 0 if it names none or is malformed. */
 export function leaseOf({ command, args }: Call): number {
-  const at = command.name === 'kvorum.lease|grant' ? 0 : (command.userAt?.(args) ?? 0);
+  const at = command.grantsLease === true ? 0 : (command.userAt?.(args) ?? 0);
   return at === 0 ? 0 : Math.max(0, idIn(args[at] ?? '') ?? 0);
 }
 

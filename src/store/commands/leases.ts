@@ -197,6 +197,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|grant',
+    grantsLease: true,
     flags: ['write', 'denyoom', 'noscript', 'fast'],
     anywhere: true,
     usage: '<milliseconds>',

@@ -11,6 +11,7 @@ import { type End, List } from '../types/list.ts';
 import { parseEnd } from './list-pops.ts';
 import { TWO_KEYS } from './positions.ts';
 import { commandsOf, blockingFlags } from './rows.ts';
+import { NO_ITEMS, type Layout } from '../slots/split.ts';
 
 type Ends = readonly [from: End, to: End];
 
@@ -53,10 +54,14 @@ const shared = {
 } as const;
 const BLOCKING_FLAGS = blockingFlags('write', 'denyoom', 'blocking');
 
+const withEnds: Layout = (args) =>
+  args.slice(3).every((end) => parseEnd(end) !== undefined) ? NO_ITEMS : null;
+
 export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'lmove',
+    split: { layout: withEnds, strategy: 'moveElement' },
     direct: 'bounded',
     arity: 5,
     flags: ['write', 'denyoom'],
@@ -68,6 +73,7 @@ export const listMoveCommands: readonly DataCommand[] = commandsOf('list', [
   {
     ...shared,
     name: 'rpoplpush',
+    split: { layout: withEnds, strategy: 'moveElement' },
     direct: 'bounded',
     arity: 3,
     flags: ['write', 'denyoom'],

@@ -190,10 +190,11 @@ const push: DataRow = {
 };
 
 export const listCommands: readonly DataCommand[] = commandsOf('list', [
-  { ...push, feeds: 'first' },
+  { ...push, feeds: 'first', elementWidth: () => 1 },
   {
     ...push,
     name: 'rpush',
+    elementWidth: () => 1,
     direct: 'bounded',
     feeds: 'first',
     summary: 'Adds elements at the tail of a list; creates a missing list',

@@ -11,7 +11,7 @@ import { replyFields, replyIntegerOrNull, replyStrings } from '../reply.ts';
 import { payForElements } from '../scripts/costs.ts';
 import { type Claim, Lock } from '../types/lock.ts';
 import { leaseArgument } from './lease-argument.ts';
-import { type LockRequest, parseLock } from './lock-arguments.ts';
+import { type LockRequest, parseLock, hasLockOption } from './lock-arguments.ts';
 import { clampedArgument, OptionReader } from './option-reader.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
@@ -175,6 +175,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.lock',
+    blocksIf: (args) => hasLockOption(args, 'wait'),
     estimate: null,
     arity: -3,
     flags: ['write', 'denyoom', 'blocking'],
@@ -237,6 +238,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.advance',
+    scope: 'everyShard',
     estimate: null,
     arity: 2,
     flags: ['write', 'admin', 'noscript'],

@@ -86,6 +86,7 @@ export function onBehalfCommands(
     arity: -4,
     categories: ['slow', 'scripting'],
     estimate: earlierRuns(3),
+    wrappedCommand: (args: readonly string[]) => find(args.slice(2, 4)),
     run,
   };
   return {
@@ -106,8 +107,11 @@ export function onBehalfCommands(
   };
 }
 
-/** Whether the call runs a script or a function that may write, with or without a user prefix. */
-export function runsWritingScript({ command, args }: Call): boolean {
-  if (command.name === FOR_USER.writing) return /^(?:eval|fcall)/i.test(args[2] ?? '');
-  return command.runsScripts === true && command.write;
+/** Whether the call runs a script or a function, with or without a user prefix. */
+export function runsScript({ command, args }: Call): boolean {
+  return (command.wrappedCommand?.(args) ?? command).runsScripts === true;
+}
+
+export function runsWritingScript(call: Call): boolean {
+  return call.command.write && runsScript(call);
 }

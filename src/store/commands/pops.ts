@@ -10,6 +10,7 @@ import { NO_KEYS } from './positions.ts';
 import type { DataRow } from './rows.ts';
 import { parseTimeout } from './timeout.ts';
 import { limitedBy } from '../estimate.ts';
+import { counted } from '../slots/split.ts';
 
 /** A key with the collection that it holds. */
 export interface KeyedEntry<C extends Collection> {
@@ -69,12 +70,13 @@ export function parsePopCount(text: string | undefined): number {
 export function blockingPop<C extends Collection>(
   type: CollectionClass<C>,
   pop: (context: Context, first: KeyedEntry<C>, reply: ReplyWriter) => void,
-): Pick<DataRow, 'arity' | 'keys' | 'keyUse' | 'usage' | 'run'> {
+): Pick<DataRow, 'arity' | 'keys' | 'keyUse' | 'usage' | 'withOnlyKey' | 'run'> {
   return {
     arity: -3,
     keys: { first: 1, last: -2, step: 1 },
     keyUse: 'RW access delete',
     usage: '<key> [<key> ...] <timeout>',
+    withOnlyKey: (args, key) => args.toSpliced(1, args.length - 2, key),
     run(context, args, reply) {
       const timeoutMs = parseTimeout(context, args.at(-1) ?? '');
       const keys = args.slice(1, -1);
@@ -102,6 +104,9 @@ export function multiPop<C extends Collection, End>(
     keys: NO_KEYS,
     estimate: limitedBy('count', 1, () => 0),
     keySpecs: [keysCountedAt(at, 'RW access delete')],
+    ...(blocks
+      ? { withOnlyKey: (args, key) => args.toSpliced(at, 1 + Number(args[at]), '1', key) }
+      : { split: { layout: counted(1, 1), repeats: true, strategy: 'popFirst' } }),
     since: '7.0.0',
     run(context, args, reply) {
       const { keys, end, count } = parsePops(args, at, endOf);

@@ -10,7 +10,6 @@
 import type { Call, DataCommand } from '../command.ts';
 import { removeKey } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
-import { keysFrom } from '../key-specs.ts';
 import { keySlot } from '../slots/slot.ts';
 import { ONE_KEY } from './positions.ts';
 import { internalCommand } from './rows.ts';
@@ -22,7 +21,8 @@ const shared = {
   flags: ['write', 'admin'],
   direct: 'bounded',
   keys: ONE_KEY,
-  keySpecs: [keysFrom(1, 1, 1, 'RM delete')],
+  keyUse: 'RM delete',
+  isPreparable: false,
 } as const;
 
 /**

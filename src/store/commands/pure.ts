@@ -15,7 +15,7 @@ import { REDIS_VERSION, REDIS_VERSION_BEFORE_FORMAT_8 } from '../base/redis-vers
 /**
  * `now` is Unix time in milliseconds. `format` is the format of the log entry, if the command runs in one.
  */
-export interface PureSpec extends CommandSpec {
+export interface PureSpec extends CommandSpec, Pick<DataCommand, 'inScript'> {
   readonly writeReply: (args: readonly string[], now: number, reply: ReplyWriter, format?: number) => void;
 }
 
@@ -65,13 +65,20 @@ const rows: readonly (Row<PureSpec> & Pick<PureSpec, 'group'>)[] = [
   {
     ...shared,
     name: 'select',
+    databases: (at) => at === 1,
+    inScript: {
+      run(context, args, reply) {
+        context.database = parseDatabase(args[1], context.databases.count);
+        reply.ok();
+      },
+    },
     arity: 2,
     flags: ['loading', 'stale', 'fast'],
     usage: '<index>',
     summary: 'Selects the database of this connection',
     since: '1.0.0',
     group: 'connection',
-    // For callers that have only one database. Connections and scripts implement SELECT themselves.
+    // For callers that have only one database. Connections implement SELECT themselves.
     writeReply(args, _now, reply) {
       const error = rejectionOf(() => parseDatabase(args[1], 1));
       if (error === null) reply.ok();

@@ -106,12 +106,15 @@ function estimateOf({ direct, flags, estimate, scriptSteps }: DataRow): Estimate
   return flags.includes('fast') || direct !== undefined ? undefined : wholeValues;
 }
 
-type InternalRow = Pick<DataCommand, 'name' | 'arity' | 'write' | 'run'> & Partial<DataCommand>;
+type InternalRow = Pick<DataCommand, 'name' | 'arity' | 'write' | 'run'> &
+  Partial<DataCommand> &
+  Pick<Facts, 'keyUse'>;
 
 /** Builds a command that COMMAND and the documentation do not list, so it needs no description. */
 export function internalCommand(row: InternalRow): DataCommand {
   const description = { summary: '', since: '', group: '', complexity: '', categories: [] };
-  return { kind: 'data', flags: [], keys: NO_KEYS, keySpecs: [], ...description, ...row };
+  const command = { kind: 'data' as const, flags: [], keys: NO_KEYS, ...description, ...row };
+  return { ...command, keySpecs: row.keySpecs ?? keySpecsOf(command) };
 }
 
 /** Returns the flags of a blocking command that scripts may call only from log format 8 on. */

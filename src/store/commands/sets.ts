@@ -11,6 +11,7 @@ import { TWO_KEYS } from './positions.ts';
 import { randomOf, scanOf } from './elements.ts';
 import { commandsOf } from './rows.ts';
 import { countedElements, scannedElements } from '../estimate.ts';
+import { NO_ITEMS } from '../slots/split.ts';
 
 // --- Reading -----------------------------------------------------------------------------------------------
 
@@ -194,6 +195,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'sadd',
+    elementWidth: () => 1,
     direct: 'bounded',
     arity: -3,
     flags: ['write', 'denyoom', 'fast'],
@@ -206,6 +208,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'srem',
+    elementWidth: () => 1,
     direct: 'bounded',
     arity: -3,
     flags: ['write', 'fast'],
@@ -218,6 +221,7 @@ export const setCommands: readonly DataCommand[] = commandsOf('set', [
   },
   {
     name: 'smove',
+    split: { layout: () => NO_ITEMS, strategy: 'moveMember' },
     arity: 4,
     flags: ['write', 'fast'],
     keys: TWO_KEYS,

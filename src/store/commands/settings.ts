@@ -54,7 +54,7 @@ function formatOfSetting(name: string, text: string): number {
 }
 
 /** Returns the highest format that any parameter of a CONFIG SET requires; see {@link formatOfSetting}. */
-export function formatOfSettings(args: readonly string[]): number {
+function formatOfSettings(args: readonly string[]): number {
   let format = 0;
   for (let at = 2; at < args.length; at += 2)
     format = Math.max(format, formatOfSetting((args[at] ?? '').toLowerCase(), args[at + 1] ?? ''));
@@ -119,6 +119,7 @@ export function settingError(name: string, problem: string): string {
 export const settingCommands: readonly DataCommand[] = commandsOf('server', [
   {
     name: 'config|set',
+    formatOfSettings,
     arity: -4,
     anywhere: true,
     flags: ['write', 'admin', 'noscript', 'no_multi', 'loading', 'stale'],

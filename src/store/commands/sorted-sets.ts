@@ -243,6 +243,8 @@ const ranking = {
 export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set', [
   {
     name: 'zadd',
+    // Options would have to be repeated.
+    elementWidth: (args) => (parseDouble(args[2] ?? '') === undefined ? 0 : 2),
     direct: 'bounded',
     feeds: 'first',
     arity: -4,
@@ -268,6 +270,7 @@ export const sortedSetCommands: readonly DataCommand[] = commandsOf('sorted-set'
   },
   {
     name: 'zrem',
+    elementWidth: () => 1,
     direct: 'bounded',
     arity: -3,
     flags: ['write', 'fast'],

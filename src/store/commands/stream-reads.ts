@@ -20,7 +20,7 @@ import type { StreamEntry } from '../types/stream-entries.ts';
 import { EMPTY_RANGE, type StreamRange } from '../types/stream-range.ts';
 import { Stream } from '../types/stream.ts';
 import { integerArgument, OptionReader } from './option-reader.ts';
-import { streamsOf } from './one-key.ts';
+import { streamsOf, streamLayout, withOnlyStream } from './stream-options.ts';
 import { NO_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
 import { INVALID_ID, noKeyOrGroup } from './stream-arguments.ts';
@@ -407,6 +407,8 @@ function keysOfRead(args: readonly string[]): readonly KeyReference[] {
 
 const shared = {
   keys: NO_KEYS,
+  blocksIf: (args: readonly string[]) => streamsOf(args).blocks,
+  withOnlyKey: withOnlyStream,
   since: '5.0.0',
   complexity: 'O(log N + M) per stream, where M is the number of entries returned',
 } as const;
@@ -415,6 +417,8 @@ export const streamReadCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     ...shared,
     name: 'xread',
+    ignoresGroups: true,
+    split: { layout: streamLayout, repeats: true, strategy: 'streams' },
     estimate: limitedBy('count'),
     arity: -4,
     flags: ['readonly', 'blocking', 'movablekeys'],
@@ -429,6 +433,7 @@ export const streamReadCommands: readonly DataCommand[] = commandsOf('stream', [
   {
     ...shared,
     name: 'xreadgroup',
+    consumerGroup: (args) => streamsOf(args).group,
     estimate: limitedBy('count'),
     arity: -7,
     flags: ['write', 'blocking', 'movablekeys'],

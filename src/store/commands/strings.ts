@@ -30,6 +30,7 @@ import { integerArgument, optionAmong } from './option-reader.ts';
 import { growsTo, indexRange, wholeValues } from '../estimate.ts';
 import { keySteps } from '../base/steps.ts';
 import { meter } from '../base/meter.ts';
+import { listed, counted } from '../slots/split.ts';
 
 /** Replies with the value or the null bulk; for another type replies WRONGTYPE and returns false. */
 function replyValue(entry: Entry | undefined, reply: ReplyWriter): boolean {
@@ -559,6 +560,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'mget',
+    split: { layout: listed(1), strategy: 'inKeyOrder' },
     arity: -2,
     flags: ['readonly', 'fast'],
     keys: ALL_KEYS,
@@ -570,6 +572,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'mset',
+    split: { layout: listed(2), strategy: 'ok' },
     direct: 'bounded',
     arity: -3,
     flags: ['write', 'denyoom'],
@@ -583,6 +586,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'msetnx',
+    split: { layout: listed(2), strategy: 'ifAllOne' },
     direct: 'bounded',
     arity: -3,
     flags: ['write', 'denyoom'],
@@ -596,6 +600,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'msetex',
+    split: { layout: counted(2, 0), repeats: true, strategy: 'ifAllOne' },
     estimate: null,
     arity: -4,
     flags: ['write', 'denyoom', 'movablekeys'],

@@ -6,11 +6,9 @@ import { hasArity } from '../arity.ts';
 import { type Call, type DataCommand, decidesOutcome, isKnownAt } from '../command.ts';
 import { conditionCalls } from '../commands/conditions.ts';
 import { tickCommand } from '../commands/leases.ts';
-import { FOR_USER } from '../commands/on-behalf.ts';
 import { prefixDeletionCalls } from '../commands/prefix-deletion.ts';
 import { keylessCalls, rejectedCommand } from '../commands/pure.ts';
 import { shardCalls, slotsCommand } from '../commands/shards.ts';
-import { formatOfSettings } from '../commands/settings.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { hasKeys } from '../key-specs.ts';
 import type { Once } from '../replicated/exactly-once.ts';
@@ -52,7 +50,7 @@ export function tooNew(call: Call, version: number): string | null {
 
 /** Like {@link tooNew}, but checks only the call's options, not the command itself. */
 export function optionTooNew({ command, args }: Call, version: number): string | null {
-  const needed = command.name === 'config|set' ? formatOfSettings(args) : 0;
+  const needed = command.formatOfSettings?.(args) ?? 0;
   if (version < needed) return needs(`${command.name} of this parameter`, needed, version);
   const newest = version < FORMAT_OF.redis8 ? (command.optionOfFormat8?.(args) ?? null) : null;
   if (newest !== null) return needs(`${command.name} with ${newest}`, FORMAT_OF.redis8, version);
@@ -95,5 +93,5 @@ function isSameEverywhere(command: DataCommand, format: number): boolean {
   // Older releases can't run commands without keys, and found keys only by their position.
   if (format < FORMAT_OF.replyOnlyCalls) return command.keys.first > 0 && !keyless;
   if (command === slotsCommand) return format >= FORMAT_OF.shardWideCalls;
-  return keyless || hasKeys(command) || command.name === FOR_USER.reading;
+  return keyless || hasKeys(command);
 }

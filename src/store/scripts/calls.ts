@@ -4,7 +4,7 @@
  */
 import { type Permissions, sortDenialText, describeDenial } from '../acl/permissions.ts';
 import { hasArity } from '../arity.ts';
-import { type DataCommand, isKnownAt, NAME_MAX, runCommand } from '../command.ts';
+import { type DataCommand, NAME_MAX, runCommand } from '../command.ts';
 import { type Context, inputOf, type Wait } from '../context.ts';
 import { followsRedis8, FORMAT_OF, hasNewOptions } from '../entry-format.ts';
 import { meter, RequestStopped, stringBytes } from '../base/meter.ts';
@@ -17,19 +17,17 @@ import { OLD_STEP_LIMIT } from './engine.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
-import { coversAllKeys } from '../slots/all-keys.ts';
-import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
+import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../slots/footprint.ts';
 import { stepsOf, workSteps } from './costs.ts';
 import { replySteps } from './reply-steps.ts';
 import type { ScriptHost } from './host.ts';
 import { RedisRandom } from './random.ts';
 import type { Recording } from '../recording.ts';
-import { parseDatabase, withOneDatabase } from '../commands/databases.ts';
 import { noReply, type ReplyWriter } from '../reply.ts';
-import { isCallLocked, SLOT_LOCKED } from '../transactions/slot-locks.ts';
-import { scriptOnlyCalls } from '../commands/script-waits.ts';
+import { isCallLocked, SLOT_LOCKED } from '../slot-locks.ts';
 import { commandSteps } from '../base/steps.ts';
 import { StateView } from '../replicated-state.ts';
+import { coversAllKeys } from '../key-specs.ts';
 
 /** Restrictions on one run of a script. */
 export interface ScriptLimits {
@@ -41,8 +39,8 @@ export interface ScriptLimits {
 
 /** Finds commands for scripts. */
 export interface CommandFinder {
-  /** Returns the command or subcommand that `args` refer to. */
-  find(args: readonly string[]): DataCommand | undefined;
+  /** Returns the command or subcommand that `args` refer to in entries of this format. */
+  find(args: readonly string[], format: number): DataCommand | undefined;
   /** Whether the command has subcommands in entries of this format. */
   isContainer(name: string, format: number): boolean;
   permissionsOf(user: string, rules: string | null): Permissions;
@@ -157,13 +155,6 @@ class CallContext extends StateView implements Context {
   }
 }
 
-const SELECT = {
-  run(context: CallContext, args: readonly string[], reply: ReplyWriter): void {
-    context.database = parseDatabase(args[1], context.databases.count);
-    reply.ok();
-  },
-};
-
 /**
  * Whether scripts may call the command, which requires the same reply on all nodes. For PUBLISH, see {@link
  * CallContext}.
@@ -259,7 +250,7 @@ export class ScriptCalls implements ScriptHost {
     meter.work(commandSteps(args));
     // The store may retain the arguments, which are copies made from the interpreter's memory.
     for (let at = 1; at < args.length; at++) meter.charge(stringBytes((args[at] ?? '').length));
-    runCommand(command.name === 'select' ? SELECT : command, this.#context, args, reply);
+    runCommand(command.inScript ?? command, this.#context, args, reply);
     databases.listener?.called?.(command.name, args, keyspace.database, reply.isError());
     if (this.#paysForWork) {
       const common = this.#callSteps + (reply.isError() ? 0 : replySteps(reply));
@@ -302,12 +293,9 @@ export class ScriptCalls implements ScriptHost {
    * Returns the command as it is defined for the entry's format, so that it behaves the same on every node.
    */
   #find(args: readonly string[]): DataCommand | undefined {
-    const command = this.#finder.find(args);
     const { format } = this.#context;
-    if (command === undefined)
-      return this.followsRedis8 ? scriptOnlyCalls.get((args[0] ?? '').toLowerCase()) : undefined;
-    if (!isKnownAt(command, format)) return withOneDatabase.get(command.name);
-    if (this.followsRedis8) return command;
+    const command = this.#finder.find(args, format);
+    if (command === undefined || this.followsRedis8) return command;
     const before5 = format < FORMAT_OF.replyOnlyCalls ? command.beforeFormat5 : undefined;
     const before6 = hasNewOptions(this.#context) ? undefined : command.beforeFormat6;
     const before8 = command.beforeFormat8;

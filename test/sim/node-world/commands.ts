@@ -6,9 +6,8 @@
  * The replies are not checked. Instead, every node must reach the same state, whether it applied the entries
  * live, restored a snapshot or replayed its log.
  */
-import { mayWait } from '../../../src/store/commands/one-key.ts';
 import { hasArity } from '../../../src/store/arity.ts';
-import { type Call, keysOf } from '../../../src/store/command.ts';
+import { type Call, keysOf, mayWait } from '../../../src/store/command.ts';
 import { EVICTION_POLICIES } from '../../../src/store/replicated/settings.ts';
 import { dataCommandOf } from '../../../src/store/table.ts';
 import { commandOf, type Group, Source } from '../../differential/group.ts';

@@ -4,7 +4,7 @@ import { fnv1a } from '../../../store/base/fnv.ts';
 import type { ReplyEncoder } from '../../../store/encoding/encoded-reply.ts';
 import { cursorAt, END_POSITION, positionAt, positionOf } from '../../../store/keyspace/scan-order.ts';
 import type { ReplyWriter } from '../../../store/reply.ts';
-import { isKeylessLeaseCommand } from '../../../store/slots/all-keys.ts';
+import { isKeylessLeaseCommand } from '../../../store/scope.ts';
 import { ALL_SLOTS, joined, without } from '../../../store/slots/ranges.ts';
 import { mayBeStale } from '../../engine/gate.ts';
 import type { CommandRequest } from '../../engine/request.ts';

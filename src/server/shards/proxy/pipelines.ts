@@ -3,13 +3,13 @@
  * would take a commit or a round trip at every change of shard. Combined, they take effect at one point in
  * time, so no other client can see them out of order.
  */
-import { mayWait } from '../../../store/commands/one-key.ts';
 import { mayBeSlow } from '../../../store/estimate.ts';
 import { hasPrecondition } from '../../access/permission.ts';
 import { slotsOf } from '../../engine/gate.ts';
 import { type CommandRequest, type Request, sizeOf } from '../../engine/request.ts';
 import type { Piece, Plan } from '../../transactions/plan.ts';
 import { isVersionedCall } from '../../transactions/planner.ts';
+import { mayWait } from '../../../store/command.ts';
 
 /** Limits the number of slots that a group locks. */
 const COMMANDS_MAX = 256;

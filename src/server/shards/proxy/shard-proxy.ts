@@ -10,8 +10,8 @@
  */
 import { ByteReader } from '../../../store/base/bytes.ts';
 import { writeEncodedReply } from '../../../store/encoding/encoded-reply.ts';
-import { isKeylessLeaseCommand, needsAllShards } from '../../../store/slots/all-keys.ts';
-import { CROSS_SLOT, SEVERAL_SLOTS } from '../../../store/slots/keys.ts';
+import { isKeylessLeaseCommand, needsAllShards } from '../../../store/scope.ts';
+import { CROSS_SLOT, SEVERAL_SLOTS } from '../../../store/slots/footprint.ts';
 import { mayBeStale, slotsOf } from '../../engine/gate.ts';
 import { type Client, replyUnknown, type Request } from '../../engine/request.ts';
 import { ERRORS, errorText } from '../../errors.ts';

@@ -2,12 +2,11 @@
  * Checks calls against slot locks. The leader holds back requests for locked slots before it proposes them,
  * so in the state machine these checks only catch what the leader cannot foresee.
  */
-import { type Call, decidesOutcome, keysOf, type Watch } from '../command.ts';
-import { versionsCommand } from '../commands/conditions.ts';
-import { coversAllKeys } from '../slots/all-keys.ts';
-import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../slots/keys.ts';
-import { keySlot } from '../slots/slot.ts';
-import type { TransactionTable } from './table.ts';
+import { type Call, decidesOutcome, keysOf, type Watch } from './command.ts';
+import { coversAllKeys } from './key-specs.ts';
+import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from './slots/footprint.ts';
+import { keySlot } from './slots/slot.ts';
+import type { TransactionTable } from './transactions/table.ts';
 
 export const SLOT_LOCKED = 'TRYAGAIN a transaction across shards has locked the slot; not applied';
 
@@ -19,7 +18,7 @@ export function slotsOfCall({ command, args }: Call): readonly number[] | null {
   const { slot } = finder.reset().addCall(command, args);
   if (slot !== SEVERAL_SLOTS) return slot === NO_SLOT ? [] : [slot];
   if (command.readsPatterns === true) return null;
-  return (command === versionsCommand ? args.slice(1) : keysOf(command, args)).map(keySlot);
+  return keysOf(command, args).map(keySlot);
 }
 
 export function isCallLocked(transactions: TransactionTable, call: Call): boolean {

@@ -1,7 +1,5 @@
 /** Determines the slot of a request. In a sharded cluster all of its keys must hash to the same slot. */
-import type { Call, CommandSpec } from '../command.ts';
-import { ifCommand, versionsCommand } from '../commands/conditions.ts';
-import { forEachKey } from '../key-specs.ts';
+import { forEachKey, type KeyDeclaration } from '../key-specs.ts';
 import { keySlot, tagEnd } from './slot.ts';
 
 export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
@@ -10,7 +8,7 @@ export const NO_SLOT = -1;
 export const SEVERAL_SLOTS = -2;
 
 /** Whether the first argument is the only key, as with most commands. */
-export function hasOneKey({ keys, keySpecs }: CommandSpec): boolean {
+export function hasOneKey({ keys, keySpecs }: KeyDeclaration): boolean {
   return keys.last === 1 && keySpecs.length === 1;
 }
 
@@ -38,10 +36,9 @@ export class SlotFinder {
     this.slot = this.slot === NO_SLOT ? slot : SEVERAL_SLOTS;
   }
 
-  addCall(command: Call['command'], args: Call['args']): this {
+  addCall(command: KeyDeclaration, args: readonly string[]): this {
     if (command.scope === 'cursor') return this;
-    if (hasOneKey(command) || command === ifCommand) this.add(args[1] ?? '');
-    else if (command === versionsCommand) for (let at = 1; at < args.length; at++) addKey(this, args, at);
+    if (hasOneKey(command)) this.add(args[1] ?? '');
     else forEachKey(command, args, addKey, this);
     if (command.readsPatterns === true) this.#addPatterns(args);
     return this;

@@ -1,5 +1,8 @@
 import { expect, test } from 'vitest';
-import { forOneKey, groupOf, mayWait } from './one-key.ts';
+import { callOf } from '../table.ts';
+import { type DataCommand, forOneKey, mayWait } from '../command.ts';
+
+const commandOf = (line: string): DataCommand => callOf(line.split(' ')).command;
 
 test.each([
   ['BLPOP a b c 1.5', 'b', 'BLPOP b 1.5'],
@@ -15,19 +18,20 @@ test.each([
   ],
   ['XREAD BLOCK 0 STREAMS streams x streams 1-1', 'streams', 'XREAD BLOCK 0 STREAMS streams streams'],
 ])('rewrites the blocking command %s to use only the key %s', (line, key, expected) => {
-  expect(forOneKey(line.split(' '), key).join(' ')).toBe(expected);
+  expect(forOneKey(commandOf(line), line.split(' '), key).join(' ')).toBe(expected);
 });
 
 test('only commands flagged as blocking may block, and stream reads only with BLOCK', () => {
-  const waits = (line: string, flags = ['blocking']): boolean => mayWait({ flags }, line.split(' '));
+  const waits = (line: string): boolean => mayWait(commandOf(line), line.split(' '));
   expect(waits('BLPOP a 0')).toBe(true);
-  expect(waits('GET a', [])).toBe(false);
+  expect(waits('GET a')).toBe(false);
   expect(waits('XREAD STREAMS block 0')).toBe(false);
   expect(waits('XREAD COUNT 1 block 0 STREAMS a $')).toBe(true);
   expect(waits('XREADGROUP GROUP block block STREAMS a >')).toBe(false);
 });
 
 test('finds the consumer group of XREADGROUP, and none for XREAD', () => {
-  expect(groupOf('XREADGROUP COUNT 1 GROUP g c STREAMS a >'.split(' '))).toBe('g');
-  expect(groupOf('XREAD STREAMS group g'.split(' '))).toBeNull();
+  const groupOf = (line: string): unknown => commandOf(line).consumerGroup?.(line.split(' '));
+  expect(groupOf('XREADGROUP COUNT 1 GROUP g c STREAMS a >')).toBe('g');
+  expect(groupOf('XREAD STREAMS group g')).toBeUndefined();
 });

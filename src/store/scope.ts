@@ -2,12 +2,7 @@
  * Commands that cover the whole keyspace. Each call of a transaction or script runs in one shard, so there
  * they would miss the keys of the other shards.
  */
-import type { CommandSpec } from '../command.ts';
-
-/** Whether the command may read or change the keys of any slot. */
-export function coversAllKeys({ scope }: Pick<CommandSpec, 'scope'>): boolean {
-  return scope === 'allKeys' || scope === 'databases';
-}
+import type { CommandSpec, DataCommand } from './command.ts';
 
 /**
  * Whether the command is about leases or locks and names no key, so that it is not for the shard of a slot.
@@ -17,9 +12,9 @@ export function isKeylessLeaseCommand({ group, keys }: Pick<CommandSpec, 'group'
 }
 
 /** Whether a proxy runs the command in all shards, which it can't do inside a transaction. */
-export function needsAllShards(command: Pick<CommandSpec, 'name' | 'group' | 'keys' | 'scope'>): boolean {
-  const { name, scope } = command;
+export function needsAllShards(command: DataCommand): boolean {
+  const { needsEveryShard, scope } = command;
   return (
-    scope === 'allKeys' || scope === 'cursor' || name === 'script|flush' || isKeylessLeaseCommand(command)
+    scope === 'allKeys' || scope === 'cursor' || needsEveryShard === true || isKeylessLeaseCommand(command)
   );
 }

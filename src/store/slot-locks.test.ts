@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest';
-import { deleteListedCommand } from '../commands/prefix-deletion.ts';
-import { tickCall } from '../commands/leases.ts';
-import { bucketOf } from '../keyspace/entry-table.ts';
-import { fnv1a } from '../base/fnv.ts';
-import { noReply } from '../reply.ts';
-import { keySlot } from '../slots/slot.ts';
-import { call, eventsOf, type Harness, Recorder, restored, snapshotOf } from '../testing/harness.ts';
+import { deleteListedCommand } from './commands/prefix-deletion.ts';
+import { tickCall } from './commands/leases.ts';
+import { bucketOf } from './keyspace/entry-table.ts';
+import { fnv1a } from './base/fnv.ts';
+import { noReply } from './reply.ts';
+import { keySlot } from './slots/slot.ts';
+import { call, eventsOf, type Harness, Recorder, restored, snapshotOf } from './testing/harness.ts';
 import {
   commit,
   newShard,
@@ -14,8 +14,8 @@ import {
   prepareCall,
   send,
   slotsOfKeys,
-} from '../testing/participating.ts';
-import { callOfMessage } from '../commands/two-phase-commit.ts';
+} from './testing/participating.ts';
+import { callOfMessage } from './commands/two-phase-commit.ts';
 import { SLOT_LOCKED } from './slot-locks.ts';
 
 const LOCKED = new Error(SLOT_LOCKED);
