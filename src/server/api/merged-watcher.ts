@@ -119,7 +119,7 @@ export class MergedWatcher {
     const { shard, place, isCaughtUp } = source;
     const waits = isCaughtUp || this.#mark !== 'ready';
     return this.#owners
-      .ask(shard, { type: 'events', ...this.#owners.read, prefix, exact, previous, place, waits })
+      .query(shard, { type: 'events', ...this.#owners.read, prefix, exact, previous, place, waits })
       .then(
         (response) => [source, response],
         (error: unknown) => [source, error as Error],

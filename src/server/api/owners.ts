@@ -3,10 +3,8 @@
  * shard owned at that time. During a cutover, the responses show no owner or two owners for a slot, and the
  * query is retried.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { contains, coversOnce } from '../../store/slots/ranges.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import type { Caller } from '../http/admission.ts';
 import { HttpError } from '../http/errors.ts';
@@ -25,8 +23,7 @@ import { allowsStale } from './route.ts';
 
 /** A node that takes longer is considered frozen, and another one is tried. */
 const RESPONSE_MS_MAX = 3000;
-/** Delay before a retry. It doubles from the minimum to the maximum. */
-const RETRY_MS_MIN = 2;
+/** The longest pause before a retry. */
 const RETRY_MS_MAX = 100;
 /** The share of the free memory for clients that a query reserves before it knows its size, and its limit. */
 const UNKNOWN_SIZE_SHARE = 1 / 4;
@@ -34,10 +31,10 @@ const UNKNOWN_SIZE_BYTES_MAX: number = 8 * 2 ** 20;
 const CUTOVER_ERROR =
   'TRYAGAIN slots are being migrated between two shards; retry in a moment, or see kvorum shard status';
 
-type Shared = Exclude<keyof KeyRpcs, 'events'>;
-type Found<Type extends Shared> = Exclude<KeyRpcs[Type][1], 'sorting'>['found'];
+type OwnerRpc = Exclude<keyof KeyRpcs, 'events'>;
+type Found<Type extends OwnerRpc> = Exclude<KeyRpcs[Type][1], 'sorting'>['found'];
 
-export interface Owned<Type extends Shared> {
+export interface Owned<Type extends OwnerRpc> {
   readonly shard: string;
   readonly found: Found<Type>;
   readonly bytes: Uint8Array;
@@ -71,7 +68,7 @@ export class KeyOwners {
   }
 
   /** Queries one shard, and retries while it has no leader. Rejects with an {@link HttpError}. */
-  ask<Type extends keyof KeyRpcs>(
+  query<Type extends keyof KeyRpcs>(
     shard: string,
     rpc: KeyRpcRequest<Type> & { readonly type: Type },
   ): Promise<KeyRpcResponse<Type>> {
@@ -82,7 +79,7 @@ export class KeyOwners {
    * Resolves to the response of the key's owner or, if `key` is null, to responses that cover each slot
    * exactly once.
    */
-  async queryOwners<Type extends Shared>(
+  async queryOwners<Type extends OwnerRpc>(
     key: string | null,
     rpc: KeyRpcRequest<Type> & { readonly type: Type },
   ): Promise<Owned<Type>[]> {
@@ -128,9 +125,8 @@ export class KeyOwners {
   }
 
   #namesFor(key: string | null): string[] {
-    const { remoteShards } = this.#shards;
-    if (key !== null) return [remoteShards.ownerOf(keySlot(key))];
-    return [...new Set(remoteShards.map.map(({ owner }) => owner))].toSorted();
+    const { owners, remoteShards } = this.#shards;
+    return key === null ? owners.names.toSorted() : [remoteShards.ownerOf(keySlot(key))];
   }
 
   async #queryOnce<Type extends keyof KeyRpcs>(
@@ -157,19 +153,17 @@ export class KeyOwners {
   }
 
   async #withRetries<Result>(work: () => Promise<Result>): Promise<Result> {
-    const until = performance.now() + LEADER_WAIT_MS;
-    for (let ms = RETRY_MS_MIN; ; ms = Math.min(2 * ms, RETRY_MS_MAX)) {
+    const attempt = async (): Promise<Result | HttpError> => {
       if (this.#shards.mayBeStale) throw HttpError.of(errorText(ERRORS.shardRestored));
       if (this.#caller.request.socket.destroyed)
         throw new HttpError(503, 'failed', 'the client has disconnected');
-      try {
-        return await work();
-      } catch (error) {
-        if (!(error instanceof ShardError)) throw error;
-        const rejection = HttpError.of(error.message);
-        if (rejection.statusCode !== 503 || performance.now() > until) throw rejection;
-      }
-      await sleep(ms);
-    }
+      return work().catch((error: unknown) =>
+        error instanceof ShardError ? HttpError.of(error.message) : Promise.reject(error),
+      );
+    };
+    const isFinal = (each: unknown): boolean => !(each instanceof HttpError && each.statusCode === 503);
+    const result = await this.#shards.owners.retry(attempt, isFinal, RETRY_MS_MAX);
+    if (result instanceof HttpError) throw result;
+    return result;
   }
 }

@@ -79,6 +79,7 @@ export class Shards {
   readonly fence: Fence;
   readonly common: CommonTables;
   readonly shardClient: ShardClient;
+  readonly owners: SlotOwners;
   readonly proxy: ShardProxy;
   readonly transactions: Transactions;
   readonly remoteKeys: RemoteKeys;
@@ -113,7 +114,7 @@ export class Shards {
     const outages = (this.#outages = new Outages(node, remoteShards));
     const common = (this.common = new CommonTables(node, remoteShards, outages));
     const shardClient = (this.shardClient = new ShardClient(node, remoteShards, outages));
-    const owners = new SlotOwners(node, remoteShards, shardClient, outages);
+    const owners = (this.owners = new SlotOwners(node, remoteShards, shardClient, outages));
     const scripts = new ScriptCopier(node, shardClient, owners);
     this.transactions = new Transactions(node, { remoteShards, outages, shardClient, scripts });
     const sessions = (this.#sessions = new Sessions(node, remoteShards, shardClient, outages, owners));

@@ -138,21 +138,31 @@ export class SlotOwners {
     );
   }
 
-  /**
-   * Repeats `attempt` until its result satisfies `isFinal`. Resolves to null if a shard is unavailable or the
-   * timeout expires.
-   */
+  /** Like {@link retry}, but resolves to null if a shard is unavailable or the timeout expires. */
   async repeat(
     attempt: () => Promise<OwnerReplies>,
     isFinal: (result: OwnerReplies) => boolean,
   ): Promise<OwnerReplies | null> {
+    const result = await this.retry(attempt, (each) => each.isIncomplete || isFinal(each));
+    return !result.isIncomplete && isFinal(result) ? result : null;
+  }
+
+  /**
+   * Resolves to the first result that satisfies `isFinal` or, after the timeout, to the last one. The pause
+   * between attempts doubles up to `pauseMsMax`, and ends early if the slot map changes.
+   */
+  async retry<Result>(
+    attempt: () => Promise<Result>,
+    isFinal: (result: Result) => boolean,
+    pauseMsMax: number = CUTOVER_CHECK_MS,
+  ): Promise<Result> {
     const { clock } = this.#node;
-    for (const until = clock.monotonic() + LEADER_WAIT_MS; clock.monotonic() < until; ) {
+    const until = clock.monotonic() + LEADER_WAIT_MS;
+    for (let ms = CUTOVER_CHECK_MS; ; ms = Math.min(2 * ms, pauseMsMax)) {
       const result = await attempt();
-      if (result.isIncomplete) break;
       if (isFinal(result)) return result;
-      await this.#remoteShards.changed.next(CUTOVER_CHECK_MS);
+      await this.#remoteShards.changed.next(ms);
+      if (clock.monotonic() >= until) return result;
     }
-    return null;
   }
 }
