@@ -23,6 +23,7 @@ import {
 import { FORMAT_MAX } from '../../../src/store/entry-format.ts';
 import type { Driver } from '../../../src/server/engine/driver.ts';
 import type { LockWaits } from '../../../src/server/locks/lock-waits.ts';
+import type { CrashHistory } from '../../../src/server/rescue/rescue.ts';
 import type { StateMachine } from '../../../src/store/state-machine.ts';
 import type { Reply } from '../../../src/store/testing/harness.ts';
 import { type Wal, WalError } from '../../../src/wal/wal.ts';
@@ -53,6 +54,16 @@ const EVENTS: Readonly<Record<string, NodeScenario>> = {
   evicted: 'keys evicted',
 };
 
+/** Makes requests crash the processes of a machine. */
+export interface CrashSource {
+  /** Called for each process, before it applies any entry. */
+  attach(store: StateMachine, skipRecords: readonly Entry[]): CrashHistory;
+  /** Returns false unless the error is one of its own. Otherwise it kills the process. */
+  handle(error: unknown): boolean;
+  /** Called when a health report arrives. `applied` is 0 if its sender has diverged. */
+  onReport(from: NodeId, applied: number): void;
+}
+
 export class Machine implements Subject, Process {
   readonly id: NodeId;
   readonly storage: Disk;
@@ -79,6 +90,9 @@ export class Machine implements Subject, Process {
   /** Whether a disk error was injected into the current process. */
   diskFailed = false;
   corruptBeforeStart = false;
+  /** Whether the process has had a fatal error, and is about to exit. */
+  isExiting = false;
+  crashSource: CrashSource | null = null;
   /**
    * The instance of the server's modules that this process runs (see `copies.ts`). For speed, only one
    * process in {@link FRESH_EVERY} gets a fresh instance. The others behave like a long-running process whose
@@ -153,13 +167,14 @@ export class Machine implements Subject, Process {
     const world = this.#world;
     const clock = this.clock.of(this);
     const { program } = this;
-    const { wal, recovered, notes } = await program.Wal.open({
+    const { wal, recovered, notes, selected } = await program.Wal.open({
       directory: DIRECTORY,
       storage: this.storage.mount(this, (ms, task) => clock.every(ms, task)),
       fsync: 'always',
       segmentBytes: world.options.segmentBytes,
       identity: { clusterId: 'c1', nodeId: this.id, group: GROUP },
       bootstrap: this.#bootstrap,
+      select: program.isSkipRecord,
       onFailure: (error) => this.ended(error),
     });
     this.storage.opened();
@@ -182,6 +197,7 @@ export class Machine implements Subject, Process {
         group: GROUP,
         clusterId: wal.identity.clusterId,
         recovered,
+        ...(this.crashSource && { crashes: this.crashSource.attach(store, selected) }),
         wal,
         store,
         clock,
@@ -224,7 +240,12 @@ export class Machine implements Subject, Process {
     const { schedule, network } = this.#world;
     if (this.driver === null || network.isCut(this.id, other.id)) return;
     const condition = this.driver.condition();
-    schedule.after(delayMs, other, () => other.driver?.onCondition(this.id, condition));
+    const applied = this.driver.stuck?.reason === 'diverged' ? 0 : this.driver.store.appliedIndex;
+    schedule.after(delayMs, other, () => {
+      if (other.driver === null) return;
+      other.crashSource?.onReport(this.id, applied);
+      other.driver.onCondition(this.id, condition);
+    });
   }
 
   #stepped(node: Node, event: Event, effects: readonly Effect[]): void {
@@ -242,8 +263,10 @@ export class Machine implements Subject, Process {
   /** Reports a fatal error of the process. */
   ended(error: unknown): void {
     const { life } = this;
+    this.isExiting = true;
     this.#world.schedule.after(0, null, () => {
-      if (life === this.life) this.#world.processEnded(this, error);
+      if (life === this.life && this.crashSource?.handle(error) !== true)
+        this.#world.processEnded(this, error);
     });
   }
 
@@ -252,6 +275,7 @@ export class Machine implements Subject, Process {
     this.life += 1;
     this.appliedBefore = Math.max(this.appliedBefore, this.applied);
     this.isUp = false;
+    this.isExiting = false;
     this.driver = null;
     this.lockWaits = null;
     this.wal = null;

@@ -110,8 +110,9 @@ export class PeersOf implements Peers {
     sink: SnapshotSink,
     signal: AbortSignal,
   ): Promise<void> {
-    const { coverage } = this.#world;
+    const { coverage, random, snapshotDelayMsMax } = this.#world;
     coverage.count('snapshot transfers begun');
+    if (snapshotDelayMsMax > 0) await this.#sleep(random.spread(5, snapshotDelayMsMax));
     try {
       if (sink.offset > 0 && sink.offset < snapshot.bytes) coverage.count('snapshot transfers gone on with');
       for (let failures = 0; sink.offset < snapshot.bytes; ) {

@@ -136,12 +136,14 @@ export class NodeWorld {
   /** Fraction of snapshot chunks that break their connection, and fraction that are silently corrupted. */
   chunkTroubleRate = 0;
   chunkCorruptionRate = 0;
+  /** The longest delay before a snapshot transfer starts. */
+  snapshotDelayMsMax = 0;
   clientsActive = true;
   /** Whether the faults have stopped. Every node that goes down is then restarted. */
   faultsStopped = false;
   failure: Failure | null = null;
   /** Called after every step, before its effects are executed, for faults that target specific events. */
-  onStepped: ((machine: Machine, effects: readonly Effect[]) => void) | null = null;
+  onStepped: ((machine: Machine, effects: readonly Effect[], event: Event) => void) | null = null;
   /** Called after every scheduled action, when all code that it unblocked has run. */
   onSettled: (() => void) | null = null;
   /** Called when a node has refused to start because its disk is corrupt. */
@@ -280,15 +282,16 @@ export class NodeWorld {
 
   /** Summarizes the state of every node, for failure messages. */
   summary(): string {
-    const lines = this.machines.map(({ id, isUp, node, store, restoring, pausedUntil, disk }) => {
+    const lines = this.machines.map(({ id, isUp, driver, node, store, restoring, pausedUntil, disk }) => {
       if (node === null || store === null) {
         return `${id} ${isUp ? 'starting' : 'down'}${disk.corrupted ? ', corrupt' : ''}`;
       }
       const { term, commitIndex, log, role, leader } = node;
+      const stuck = driver?.isStuck === true ? `, stuck: ${JSON.stringify(driver.stuck)}` : '';
       const paused = pausedUntil > this.now ? ', paused' : '';
       return (
         `${id} ${role.name} of term ${term} led by ${leader ?? 'no node'}, log ${log.firstIndex} to ${log.lastIndex}, ` +
-        `commit ${commitIndex}, store ${store.appliedIndex}${restoring ? ', restoring' : ''}${paused}`
+        `commit ${commitIndex}, store ${store.appliedIndex}${restoring ? ', restoring' : ''}${paused}${stuck}`
       );
     });
     return lines.join('; ');
@@ -488,6 +491,8 @@ export class NodeWorld {
 
   /** Hooks into the store to check it after every entry and at the start of every snapshot. */
   watchStore(machine: Machine, store: StateMachine): void {
+    // A node that has applied a request differs from those that skip it, until it has healed.
+    if (machine.crashSource !== null) return;
     const end = store.endEntry.bind(store);
     store.endEntry = () => {
       end();
@@ -585,7 +590,7 @@ export class NodeWorld {
   #compareStore(machine: Machine): void {
     this.#changed = null;
     const { store, node, applied } = machine;
-    if (store === null || node === null || machine.restoring) return;
+    if (store === null || node === null || machine.restoring || machine.isExiting) return;
     check(
       store.appliedIndex === applied,
       'EO',
@@ -611,7 +616,7 @@ export class NodeWorld {
     this.checks.stepped(machine, node);
     for (const effect of effects) this.#checkEffect(machine, node, effect);
     if (this.trace.steps % INSPECTION_STEPS === 0) this.checks.inspect(machine, node);
-    this.onStepped?.(machine, effects);
+    this.onStepped?.(machine, effects, event);
   }
 
   #checkEvent(machine: Machine, event: Event, effects: readonly Effect[]): void {

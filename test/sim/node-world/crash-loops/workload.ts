@@ -6,12 +6,10 @@ import type { Client, Request } from '../../../../src/server/engine/request.ts';
 import type { Stuck } from '../../../../src/server/status.ts';
 import type { Once } from '../../../../src/store/replicated/exactly-once.ts';
 import { SKIPPED } from '../../../../src/store/skipping.ts';
-import type { StateMachine } from '../../../../src/store/state-machine.ts';
 import { Recorder, type Reply } from '../../../../src/store/testing/harness.ts';
 import { check } from '../../failure.ts';
-import { callOf } from '../calls.ts';
-import { ask } from '../portrait.ts';
-import type { Host } from './host.ts';
+import type { Machine } from '../machine.ts';
+import type { CrashingNode } from './crashing-node.ts';
 import type { CrashWorld } from './world.ts';
 
 const NOT_RUN = 'NOTRUN';
@@ -22,7 +20,7 @@ interface Write {
   readonly needs: number;
   /** Each node is killed this many times while it runs the write, as if by an external cause. */
   readonly kills: number;
-  readonly crashed: Map<Host, number>;
+  readonly crashed: Map<CrashingNode, number>;
   /** Some node has run it, so it is committed. */
   hasRun: boolean;
   isAcknowledged: boolean;
@@ -35,7 +33,7 @@ export class Workload {
   readonly #world: CrashWorld;
   readonly #writes = new Map<string, Write>();
   /** Pending requests, each with the process that received it. */
-  readonly #open = new Set<{ readonly host: Host; readonly life: number }>();
+  readonly #open = new Set<{ readonly machine: Machine; readonly life: number }>();
   #session: number | null = null;
   #sequence = 1;
   /** The session's current write, which is retried until it gets a reply. */
@@ -54,32 +52,32 @@ export class Workload {
    * replies.
    */
   get isIdle(): boolean {
-    return this.#sessionWrite === null && [...this.#open].every(({ host, life }) => host.life !== life);
+    return this.#sessionWrite === null && [...this.#open].every(({ machine, life }) => machine.life !== life);
   }
 
-  openSession(host: Host): void {
-    this.#submit(host, ['KVORUM.SESSION', 'OPEN'], null, (reply) => {
+  openSession(machine: Machine): void {
+    this.#submit(machine, ['KVORUM.SESSION', 'OPEN'], null, (reply) => {
       if (typeof reply === 'number') this.#session ??= reply;
     });
   }
 
   /** Sends a read and a few writes that share an entry. */
-  send(host: Host): void {
+  send(machine: Machine): void {
     const { random } = this.#world;
     const badRate = random.chance(0.5) ? 0.5 : 0;
-    this.#submit(host, ['GET', 'k0'], null, () => {});
+    this.#submit(machine, ['GET', 'k0'], null, () => {});
     for (let left = random.below(4); left > 0; left--) {
       const write = this.#newWrite(badRate);
-      this.#submit(host, ['INCR', write.key], null, (reply) => (write.isAcknowledged = reply === 1));
+      this.#submit(machine, ['INCR', write.key], null, (reply) => (write.isAcknowledged = reply === 1));
     }
     this.#sessionWrite ??= this.#newWrite(badRate);
-    this.retrySession(host);
+    this.retrySession(machine);
   }
 
-  retrySession(host: Host): void {
+  retrySession(machine: Machine): void {
     const [write, session, sequence] = [this.#sessionWrite, this.#session, this.#sequence];
     if (write === null || session === null) return;
-    this.#submit(host, ['INCR', write.key], { kind: 'session', session, sequence }, (reply) => {
+    this.#submit(machine, ['INCR', write.key], { kind: 'session', session, sequence }, (reply) => {
       const error = reply instanceof Error ? reply.message : null;
       if (error === NOT_RUN || error?.startsWith('UNKNOWN') === true || sequence !== this.#sequence) return;
       if (reply !== 1 && error !== SKIPPED)
@@ -92,26 +90,26 @@ export class Workload {
   }
 
   /** Called when a node runs a write. Returns whether the node crashes. */
-  crashes(key: string, host: Host): boolean {
+  crashes(key: string, node: CrashingNode): boolean {
     const write = this.#write(key);
-    const crashed = write.crashed.get(host) ?? 0;
+    const crashed = write.crashed.get(node) ?? 0;
     write.hasRun = true;
-    if (write.needs <= host.memory && crashed >= write.kills) {
-      if (write.needs > 0) this.#world.survived(host);
+    if (write.needs <= node.memory && crashed >= write.kills) {
+      if (write.needs > 0) this.#world.survived(node);
       return false;
     }
-    write.crashed.set(host, crashed + 1);
+    write.crashed.set(node, crashed + 1);
     return true;
   }
 
   /** Whether no attempt can succeed on this node. */
-  alwaysCrashes(key: string, host: Host): boolean {
-    return this.#write(key).needs > host.memory;
+  alwaysCrashes(key: string, node: CrashingNode): boolean {
+    return this.#write(key).needs > node.memory;
   }
 
-  checkCulprit({ entry, request }: Stuck, host: Host): void {
-    if (request?.command !== 'INCR' || !this.#writes.get(request.key ?? '')?.crashed.has(host))
-      this.#world.fail('DC', `${host.id} blames ${JSON.stringify(request)} in entry ${entry}`);
+  checkCulprit({ entry, request }: Stuck, node: CrashingNode): void {
+    if (request?.command !== 'INCR' || !this.#writes.get(request.key ?? '')?.crashed.has(node))
+      this.#world.fail('DC', `${node.machine.id} blames ${JSON.stringify(request)} in entry ${entry}`);
   }
 
   skipped(key: string, outcome: 'unknown' | 'committed'): void {
@@ -120,9 +118,9 @@ export class Workload {
   }
 
   /** Every committed write has run exactly once, except those that the operator has skipped. */
-  checkState(store: StateMachine): void {
+  checkState(machine: Machine): void {
     for (const { key, hasRun, isAcknowledged, skip } of this.#writes.values()) {
-      const value = ask(store, 'GET', key);
+      const value = machine.ask('GET', key);
       const found = (): string => `${key} is ${JSON.stringify(value)}; skip: ${skip}`;
       if (skip === 'committed') check(value === null, 'SM', found);
       else if (skip === 'unknown') check(value === null || value === '1', 'EO', found);
@@ -152,10 +150,15 @@ export class Workload {
     return write;
   }
 
-  #submit(host: Host, args: readonly string[], once: Once | null, replied: (reply: Reply) => void): void {
-    const { driver, life } = host;
+  #submit(
+    machine: Machine,
+    args: readonly string[],
+    once: Once | null,
+    replied: (reply: Reply) => void,
+  ): void {
+    const { driver, life } = machine;
     if (driver === null) return;
-    const open = { host, life };
+    const open = { machine, life };
     const reply = new Recorder();
     const client: Client = {
       reply,
@@ -170,7 +173,7 @@ export class Workload {
         replied(reply.replies[0] ?? null);
       },
     };
-    const request: Request = { kind: 'command', client, once, ...callOf(args) };
+    const request: Request = { kind: 'command', client, once, ...machine.program.callOf(args) };
     this.#open.add(open);
     driver.submit(request.command.write ? 'log' : 'read', request);
     this.#world.disturb();
