@@ -256,6 +256,18 @@ export function errorCodeOf(text: string): string {
   return end === -1 ? text : text.slice(0, end);
 }
 
+const TEMPORARY_CODES: ReadonlySet<string> = new Set(
+  [ERRORS.busy, ERRORS.slotLocked, ERRORS.clusterDown, ERRORS.outOfMemory].map(({ code }) => code),
+);
+
+/**
+ * Whether the code of an error reply says that the request changed nothing, and may succeed later. Between
+ * nodes, such a rejection travels only as a reply.
+ */
+export function isTemporary(error: string): boolean {
+  return TEMPORARY_CODES.has(errorCodeOf(error));
+}
+
 /** `slot`: that of the request's first key; 0 for a request without keys. */
 export function moved(slot: number, leader: Pick<NodeAddress, 'host' | 'port'>): string {
   return errorText(ERRORS.moved, { slot, host: leader.host, port: leader.port });

@@ -59,6 +59,10 @@ export class ReplyReservation implements ReplyLimit {
     return this.#isGranted;
   }
 
+  protected get holdsMemory(): boolean {
+    return this.#bytes > 0;
+  }
+
   get bytesMax(): number {
     return this.isGranted ? Infinity : this.#memory.fetchBytesMax;
   }

@@ -481,8 +481,8 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'unknown-outcome',
     fault: 'a write with an unknown outcome is reported as not executed',
     file: 'server/engine/executor.ts',
-    find: 'if (isWrite(request)) replyUnknown(request.client);',
-    replace: 'if (isWrite(request)) replyNotRun(request);',
+    find: '? UNKNOWN : NOT_LEADER',
+    replace: '? NOT_LEADER : NOT_LEADER',
     world: 'node',
   },
   {

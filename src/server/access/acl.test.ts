@@ -9,7 +9,8 @@ import { ByteReader } from '../../store/base/bytes.ts';
 import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import { Recorder } from '../../store/testing/harness.ts';
-import { permitted, type Request } from '../engine/request.ts';
+import { REPLIED } from '../engine/outcome.ts';
+import { NODE_CLIENT, permitted, type Request } from '../engine/request.ts';
 import { decodeOutcomes, encodeRequests, type ForwardableRequest } from '../routing/codec.ts';
 import { runForwarded } from '../routing/leader.ts';
 import { UNDELAYED_FAILURES } from './denial-logger.ts';
@@ -491,7 +492,7 @@ describe('a follower', () => {
     // The leader has run the command, and this node has not applied it yet.
     request!.client.reply.ok();
     engine.holding = true;
-    request!.client.settled(1);
+    request!.client.complete(request!, REPLIED);
     await admin.expect('+OK');
     client.request('AUTH ann pw');
     await engine.whenOpen(2);
@@ -527,7 +528,7 @@ describe('a follower', () => {
     engine.settle();
     await client.expect(WRONG);
     request!.client.reply.ok();
-    request!.client.settled(1);
+    request!.client.complete(request!, REPLIED);
     await admin.expect('+OK');
   });
 
@@ -555,7 +556,7 @@ describe('a follower', () => {
       );
       for (const [at, outcome] of decodeOutcomes(outcomes).entries()) {
         if (outcome.kind === 'reply') writeEncodedReply(new ByteReader(outcome.reply), replies);
-        open[at]?.client.settled(1);
+        open[at]?.client.complete(open[at]!, REPLIED);
       }
     }
     const noScript = new Error('ERR ACL failure in script: No permissions to access a key');
@@ -577,7 +578,7 @@ describe('a follower', () => {
     );
     if (outcome?.kind === 'reply') writeEncodedReply(new ByteReader(outcome.reply), replies);
     expect(replies.replies.at(-1)).toEqual(new Error('NOAUTH Authentication required.'));
-    request.client.settled(1);
+    request.client.complete(request, REPLIED);
   });
 
   test('does not forward a request as `default` when its user was deleted in the meantime', async () => {
@@ -597,7 +598,7 @@ describe('a follower', () => {
     expect(await replyOf(leader, today, request, leader.store.appliedIndex)).toEqual(
       new Error('NOAUTH Authentication required.'),
     );
-    request.client.settled(1);
+    request.client.complete(request, REPLIED);
   });
 
   test('does not forward requests of a deleted user as a new user of the same name', async () => {
@@ -617,10 +618,10 @@ describe('a follower', () => {
     for (const change of changes) run(leader, `ACL ${change}`.split(' '));
     const ask = (appliedIndex: number): Promise<unknown> => replyOf(leader, today, request, appliedIndex);
     // The forwarding node has not applied the changes yet, and has to retry once it has.
-    expect(await ask(1)).toBe('refused');
+    expect(await ask(1)).toBe('notRun');
     for (const change of changes.slice(1)) run(engine, `ACL ${change}`.split(' '));
     expect(await ask(3)).toEqual(new Error('NOAUTH Authentication required.'));
-    request.client.settled(1);
+    request.client.complete(request, REPLIED);
   });
 
   test('that lags logs out only the clients that connected after a password became required', async () => {
@@ -656,7 +657,7 @@ describe('a follower', () => {
     run(engine, ['ACL', 'SETUSER', 'default', 'off']);
     for (const run of engine.whenFreshCalls.splice(0)) run();
     expect(await ask()).toEqual(new Error('NOAUTH Authentication required.'));
-    request.client.settled(1);
+    request.client.complete(request, REPLIED);
   });
 
   test('sends no more replies to a user that is deleted while the node catches up', async () => {
@@ -682,7 +683,7 @@ describe('a follower', () => {
     const args = ['SET', 'a', '1'];
     const request = {
       kind: 'command',
-      client: { userName: 'ann' },
+      client: { ...NODE_CLIENT, identity: { ...NODE_CLIENT.identity, userName: 'ann' } },
       command: dataCommandOf(args)!,
       args,
       once: null,

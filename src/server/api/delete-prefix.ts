@@ -127,7 +127,7 @@ class PrefixDeletion {
       if (owners !== null) return (await owners.queryOwners(null, rpc)).map(({ found }) => found);
       const part = await services.longResponses.turns.run(() => {
         requireReadableStore(services);
-        return this.#caller.shards?.isSharded === true ? null : partOfPage(services, rpc);
+        return this.#caller.router.readsLocally(null) ? partOfPage(services, rpc) : null;
       });
       if (part !== null) return [part];
       await services.orderOf(database).build({ from: gte, count: STEP_KEYS });

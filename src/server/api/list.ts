@@ -93,7 +93,7 @@ const listRoute: Route = {
       const owners = KeyOwners.of(caller);
       if (owners !== null) return sendMergedPage(caller, owners, longResponses);
       await longResponses.whenMemoryAvailable(() => {
-        if (caller.shards?.isSharded === true) return null;
+        if (!caller.router.readsLocally(null)) return null;
         const page = pageOf(caller, services);
         return page === null
           ? order.build(wantedBy(caller))

@@ -46,9 +46,10 @@ export class KeyOwners {
   readonly #caller: Caller;
   readonly #handleLocally: KeyRpcHandler;
 
-  /** Returns null with one shard. */
-  static of(caller: Caller): KeyOwners | null {
-    return caller.shards?.isSharded === true ? new KeyOwners(caller.shards, caller) : null;
+  /** Returns null if this node reads its own store. `slot`: null for a read of all slots. */
+  static of(caller: Caller, slot: number | null = null): KeyOwners | null {
+    const { router, shards = null } = caller;
+    return shards === null || router.readsLocally(slot) ? null : new KeyOwners(shards, caller);
   }
 
   private constructor(shards: Shards, caller: Caller) {

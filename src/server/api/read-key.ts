@@ -123,7 +123,7 @@ async function serve(caller: Caller, services: ApiServices): Promise<unknown> {
   const { request, engine, database } = caller;
   const { store, longResponses } = services;
   const key = keyOf(request);
-  if (!isElsewhere(caller, key)) await awaitExpiry(store, engine.now(), key, database);
+  if (caller.router.readsLocally(keySlot(key))) await awaitExpiry(store, engine.now(), key, database);
   if (store.shard.transactions.lockOfKey(key) !== undefined && !allowsStale(caller)) {
     requirePermission(caller, 'get', key);
     const error = await services.awaitUnlocked(keySlot(key));
@@ -151,17 +151,13 @@ export async function awaitExpiry(
     await sleep(EXPIRY_CHECK_MS);
 }
 
-function isElsewhere({ shards }: Caller, key: string): boolean {
-  return shards?.isSharded === true && (shards.mayBeStale || !shards.own.owns(keySlot(key)));
-}
-
 function respond(caller: Caller, services: ApiServices, key: string): unknown {
   const { request, engine, database } = caller;
   const { store } = services;
   requireReadableStore(services);
   // Checked first, so that a denial reveals nothing about the key.
   requirePermission(caller, 'get', key);
-  const owners = isElsewhere(caller, key) ? KeyOwners.of(caller) : null;
+  const owners = KeyOwners.of(caller, keySlot(key));
   if (owners !== null) return respondFromOwner(caller, services, owners, key);
   const client = { remoteAddress: addressOf(request), userName: caller.user.name };
   return send(caller, services, key, find(store, engine.activity, key, database, client));

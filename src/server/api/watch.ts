@@ -135,7 +135,7 @@ export const watchRoute: Route = {
     const watcher = new Watcher(services, interest, position);
     // When a second shard is added, the client has to reconnect to get a merged stream.
     const shouldContinue = (): boolean =>
-      isAdmitted() && caller.shards?.isSharded !== true && (reset || !watcher.isLost || watcher.position < 0);
+      isAdmitted() && caller.router.readsLocally(null) && (reset || !watcher.isLost || watcher.position < 0);
     await streams.serve({ watcher, prefix, response: beginStream(reply), shouldContinue: shouldContinue });
     return reply;
   },

@@ -1,6 +1,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { ClientMemory, type MemoryHolder } from '../client-memory.ts';
-import { type Request, writeCopiedReply } from '../engine/request.ts';
+import { writeCopiedReply } from '../engine/outcome.ts';
+import type { Request } from '../engine/request.ts';
 import { encode as encodeReply } from '../transactions/split-replies.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
@@ -171,12 +172,9 @@ test('large forwarded values count immediately, as they are not shared with the 
   const engine = new FakeEngine();
   engine.leading = false;
   let replied = 0;
-  const submit = ({ client }: Request): void => {
-    writeCopiedReply(
-      client,
-      encodeReply((reply) => reply.bulk('p'.repeat(20 * MAX))),
-    );
-    client.settled(1);
+  const submit = (request: Request): void => {
+    const encoded = encodeReply((reply) => reply.bulk('p'.repeat(20 * MAX)));
+    request.client.complete(request, writeCopiedReply(request.client.reply, encoded, false));
     replied += 1;
   };
   const port = await openPort(engine, { memory, proxy: true, forwarder: { submit } });

@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } fro
 import { catalogue } from '../commands/table.ts';
 import { Users } from '../access/users.ts';
 import type { ClientPort } from './client-port.ts';
+import { BACKPRESSURE, NOT_LEADER, REPLIED } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
 import { connectTo, openPort, type TestPortOptions } from '../testing/port.ts';
 import { encode, type RawClient } from '../testing/socket.ts';
@@ -555,7 +556,7 @@ describe('a follower that forwards', () => {
       else if (request.kind === 'watch') request.client.reply.ok();
       else request.client.reply.simple(request.kind === 'command' ? request.args.join(' ') : 'EXEC');
     }
-    for (const request of requests) request.client.settled(1);
+    for (const request of requests) request.client.complete(request, REPLIED);
   }
 
   async function whenForwarded(count: number): Promise<void> {
@@ -567,8 +568,8 @@ describe('a follower that forwards', () => {
     await whenForwarded(6);
     const [first, ...rest] = forwarded.splice(0) as [Request, ...Request[]];
     first.client.reply.simple('GET a');
-    first.client.takeBack?.(rest);
-    first.client.settled(6);
+    first.client.complete(first, REPLIED);
+    for (const request of rest) request.client.complete(request, BACKPRESSURE);
     await redis.expect('+GET a');
     for (let replied = 0; replied < rest.length; ) {
       await whenForwarded(1);
@@ -654,8 +655,7 @@ describe('a follower that forwards', () => {
     redis.request('SET a 1', 'GET a');
     await whenForwarded(2);
     for (const request of forwarded.splice(0)) {
-      request.client.refused(request);
-      request.client.settled(1);
+      request.client.complete(request, NOT_LEADER);
     }
     const down = '-CLUSTERDOWN The cluster is down: no leader known';
     await redis.expect(down, down);

@@ -44,6 +44,8 @@ export interface ConnectionCore extends ClientConnection, MemoryHolder, Omit<Cli
   readonly inputEnded: boolean;
   readonly closed: boolean;
   heldUntil: number;
-  lost(): void;
+  /** Counts the oldest pending request as completed. */
+  endPending(): void;
+  disconnect(): void;
   countMemory(): void;
 }

@@ -24,13 +24,12 @@
  */
 import type { Socket } from 'node:net';
 import { heapBytes } from '../../memory/heap.ts';
-import type { Denial } from '../../store/acl/permissions.ts';
-import { type CommandSpec, type DataCommand, type Watch, runCommand } from '../../store/command.ts';
+import { type DataCommand, runCommand } from '../../store/command.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { type Requester, permittedTo } from '../access/permission.ts';
 import type { Command, LocalCommand, ClientConnection } from '../commands/context.ts';
 import { type Ending, GONE, LEADER_LOST } from '../engine/blocked-clients.ts';
-import type { Client, Request } from '../engine/request.ts';
+import type { Outcome } from '../engine/outcome.ts';
+import type { Client, FlowControl, Request } from '../engine/request.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
 import type { Space } from '../pubsub/subscriptions.ts';
 import type { Tracker } from '../pubsub/tracking.ts';
@@ -74,7 +73,7 @@ const OWN_STATE_BYTES = 4 * 1024;
 /** How long a closing connection still discards input, so that the client gets the last reply. */
 const LINGER_MS = 1_000;
 
-export class Connection implements Client, ClientConnection, Requester, MemoryHolder {
+export class Connection implements Client, FlowControl, ClientConnection, MemoryHolder {
   readonly id: number;
   readonly port: ConnectionOwner<Connection>;
   readonly remoteAddress: string;
@@ -111,6 +110,8 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
   readonly backPressure: BackPressure;
   readonly pipeline: Pipeline = new Pipeline(this);
   readonly identity: Identity;
+  readonly flowControl: FlowControl = this;
+  readonly order = null;
   readonly transaction: Transaction;
   readonly writeNumbers: WriteNumbers = new WriteNumbers();
   readonly keyWait: KeyWait = new KeyWait(this);
@@ -188,60 +189,58 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
   }
 
   get userName(): string {
-    return this.port.users.nameOf(this.identity.user);
+    return this.identity.userName;
   }
 
-  get mayNeedPassword(): boolean {
-    return this.identity.mayNeedPassword;
+  complete(request: Request, outcome: Outcome): void {
+    switch (outcome.kind) {
+      case 'replied':
+        if (outcome.allocatedBytes > 0) this.#countAllocated(outcome.allocatedBytes);
+        break;
+      case 'watched':
+        // No request after a WATCH is parsed until the WATCH has its reply.
+        this.transaction.watch(outcome.watches, this.database);
+        break;
+      case 'blocked':
+        return this.keyWait.block(outcome);
+      case 'notRun':
+        this.pipeline.notRun(request, outcome);
+        break;
+      case 'unknown':
+        if (this.port.settings.unknownOutcome === 'error') this.reply.error(outcomeUnknown());
+        else this.disconnect();
+        break;
+      case 'lost':
+        this.disconnect();
+        break;
+      case 'cancelled':
+        break;
+      default:
+        outcome satisfies never;
+    }
+    this.endPending();
   }
 
-  permitted(request: Request): Request {
-    if (this.pipeline.defers(request)) return { kind: 'text', client: this, write: NOTHING };
-    return permittedTo(this.identity.known ? this.identity.user : undefined, request, this);
-  }
-
-  postpones(request: Request): boolean {
-    return this.pipeline.postpones(request);
-  }
-
-  noteDenial(denial: Denial, command: CommandSpec, args: readonly string[], inTransaction: boolean): void {
-    this.identity.noteDenial(denial, command, args, inTransaction);
-  }
-
-  follow(command: DataCommand): DataCommand {
-    return this.tracker === null ? command : this.tracker.following(command);
-  }
-
-  settled(count: number): void {
-    this.pipeline.settled(count);
+  endPending(): void {
+    this.pipeline.countCompleted();
     this.#fetched?.release();
     this.port.touch(this);
   }
 
-  watched(watches: readonly Watch[]): void {
-    // No request after a WATCH is parsed until the WATCH has its reply.
-    this.transaction.watch(watches, this.database);
+  isCongested(read: Request | null): boolean {
+    return read === null ? this.backPressure.congested : this.pipeline.mustDefer(read);
   }
 
-  refused(request: Request): void {
-    this.pipeline.refused(request);
+  defers(read: Request): boolean {
+    return this.pipeline.defers(read);
   }
 
-  takeBack(requests: readonly Request[]): void {
-    this.pipeline.takeBack(requests);
-  }
-
-  isCongested(read?: Request): boolean {
-    return read === undefined ? this.backPressure.congested : this.pipeline.mustDefer(read);
+  willDefer(): boolean {
+    return this.pipeline.isDeferring;
   }
 
   get replyLimit(): FetchedReplies {
     return (this.#fetched ??= new FetchedReplies(this));
-  }
-
-  unknown(): void {
-    if (this.port.settings.unknownOutcome === 'error') this.reply.error(outcomeUnknown());
-    else this.lost();
   }
 
   /**
@@ -249,7 +248,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
    * are sent, and later ones are not. Clients then know that they have to reconnect, whereas they would treat
    * an error as the command's result.
    */
-  lost(): void {
+  disconnect(): void {
     if (this.#finished) return;
     this.#flush(true);
     this.#finished = true;
@@ -385,7 +384,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
     this.pipeline.expectReply();
     void reply.then((write) => {
       write(this.reply);
-      this.settled(1);
+      this.endPending();
     });
   }
 
@@ -522,7 +521,7 @@ export class Connection implements Client, ClientConnection, Requester, MemoryHo
     return this.outputBytes - this.sharedBytes + this.#pushBytes + this.inputBytes + this.queuedBytes;
   }
 
-  allocated(bytes: number): void {
+  #countAllocated(bytes: number): void {
     this.writer.markOwn(bytes);
     this.port.memory.count(this);
   }

@@ -1,5 +1,4 @@
 /** The view of a connection that `dispatch.ts`, `multi.ts` and `select.ts` have. */
-import type { DataCommand } from '../../store/command.ts';
 import type { Command, LocalCommand } from '../commands/context.ts';
 import type { Identity } from './identity.ts';
 import type { KeyWait } from './key-wait.ts';
@@ -14,7 +13,6 @@ export interface DispatchContext extends PipelinedConnection {
   database: number;
   lastCommand: string;
   closing: boolean;
-  follow(command: DataCommand): DataCommand;
   show(command: Command, args: readonly string[]): void;
   runLocal(command: LocalCommand, args: readonly string[], inTransaction?: boolean): void;
 }

@@ -136,7 +136,7 @@ function rejectionText(
 
 /** Rejects a request that was neither queued nor submitted. Rejecting EXEC also discards the transaction. */
 function reject(connection: DispatchContext, command: Command, text: string): void {
-  connection.writeNumbers.refused(command, connection.transaction);
+  connection.writeNumbers.rejected(command, connection.transaction);
   connection.port.engine.activity.rejected(command);
   if (command.name === 'exec') abort(connection, text);
   else fail(connection, text);
@@ -165,7 +165,7 @@ export function rejectUnresolved(connection: DispatchContext, args: readonly str
     return;
   }
   const write = writeNamed(args);
-  if (write !== null) connection.writeNumbers.refused(write, transaction);
+  if (write !== null) connection.writeNumbers.rejected(write, transaction);
   if (transaction.open && name === 'exec') abort(connection, text);
   else fail(connection, text);
 }
@@ -186,7 +186,7 @@ function isServed(connection: DispatchContext, command: DataCommand, args: reado
 function data(connection: DispatchContext, named: DataCommand, args: readonly string[]): void {
   const { write } = named;
   const { port, transaction, pipeline, writeNumbers } = connection;
-  const command = connection.follow(named);
+  const command = connection.identity.follow(named);
   if (transaction.open) {
     if (command.flags.includes('no_multi')) return rejectQueued(connection, command);
     if (write) transaction.recordWrite();

@@ -1,13 +1,14 @@
 /** The ACL user of a connection: authentication and permission checks. */
-import type { CommandSpec } from '../../store/command.ts';
+import type { CommandSpec, DataCommand } from '../../store/command.ts';
 import type { Denial } from '../../store/acl/permissions.ts';
 import { type DeniedRequest, deniedRequestOf } from '../access/acl-log.ts';
-import { denialText } from '../access/permission.ts';
+import { denialText, permittedTo, type Requester } from '../access/permission.ts';
 import type { User } from '../access/users.ts';
 import { describeSession } from '../commands/client.ts';
+import type { ClientIdentity, Request } from '../engine/request.ts';
 import type { PipelinedConnection } from './pipeline.ts';
 
-export class Identity {
+export class Identity implements ClientIdentity, Requester {
   /** The user whose permissions the connection has. Only `#setUser` changes it. */
   user: User;
   /** Whether the client has authenticated, or was admitted without a password. */
@@ -26,13 +27,25 @@ export class Identity {
     this.#admitAsDefault();
   }
 
+  get remoteAddress(): string {
+    return this.#connection.remoteAddress;
+  }
+
+  get name(): string {
+    return this.#connection.name;
+  }
+
+  get userName(): string {
+    return this.#connection.port.users.nameOf(this.user);
+  }
+
   /** Whether the authentication is confirmed, or the user needs no password. */
   get known(): boolean {
     const { users } = this.#connection.port;
     return !this.mayNeedPassword || (users.open && this.user === users.default);
   }
 
-  /** Whether it is unconfirmed that the client may go without a password: see `Client.mayNeedPassword`. */
+  /** Whether it is unconfirmed that the client may go without a password. */
   get mayNeedPassword(): boolean {
     return this.#pendingCheck !== null || !this.authenticated;
   }
@@ -127,6 +140,14 @@ export class Identity {
   }
 
   // --- Permissions -----------------------------------------------------------------------------------------
+
+  permitted(request: Request): Request {
+    return permittedTo(this.known ? this.user : undefined, request, this);
+  }
+
+  follow(command: DataCommand): DataCommand {
+    return this.#connection.tracker?.following(command) ?? command;
+  }
 
   /**
    * Returns `null` if the user may run the command, otherwise the error. A denial is also recorded in ACL

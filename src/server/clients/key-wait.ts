@@ -7,7 +7,8 @@ import type { DataCommand, Watch } from '../../store/command.ts';
 import { queuedLock } from '../../store/commands/lock-arguments.ts';
 import type { Wait } from '../../store/context.ts';
 import { type Ending, type Waiter, waiterBytes } from '../engine/blocked-clients.ts';
-import type { Request, Waits } from '../engine/request.ts';
+import type { Blocked } from '../engine/outcome.ts';
+import type { CommandRequest, Request, Waits } from '../engine/request.ts';
 import { busy } from '../errors.ts';
 import { lockWaiterBytes } from '../locks/lock-waiter.ts';
 import { routeInShard, servesOnFollower } from '../routing/router.ts';
@@ -27,6 +28,8 @@ export class KeyWait {
    * `held`: the command is not submitted yet. `away`: the command is submitted, and may be blocked by now.
    */
   #state: 'none' | 'held' | 'away' = 'none';
+  /** The command in progress, as the client sent it. */
+  #request: CommandRequest | null = null;
   /** The pending request, while it is blocked on a key. */
   waiter: Pick<Waiter, 'end' | 'bytes'> | null = null;
   /** How to end the wait, if it was cancelled before it started. */
@@ -60,42 +63,52 @@ export class KeyWait {
         again: false,
         inEntry: command.write && !isLock ? [] : undefined,
         mayLinger: isLock,
-        starts: () => port.monotonic() < delayedAt || !this.#endIfClosing(),
-        nothingYet: (wait, seen) => {
-          if (wait === null || this.#endIfClosing()) return;
-          if (isLock) this.#waitForLock(command, args, seen);
-          else this.#wait(command, wait, seen);
-        },
+        starts: () => port.monotonic() < delayedAt || !this.#disconnectIfClosing(),
+      };
+      const request: CommandRequest = {
+        kind: 'command',
+        client: this.#connection,
+        database,
+        command,
+        args,
+        once: null,
+        waits,
       };
       this.#state = 'away';
-      const submitted = isLock ? queuedLock(args) : args;
-      pipeline.add(
-        { kind: 'command', client: this.#connection, database, command, args: submitted, once: null, waits },
-        command.write,
-      );
+      this.#request = request;
+      pipeline.add(isLock ? { ...request, args: queuedLock(args) } : request, command.write);
       backPressure.hold();
     });
   }
 
-  /** Completes the request without a reply if its client can't wait. Returns whether it did. */
-  #endIfClosing(): boolean {
+  /** Called when the command has nothing to return yet. */
+  block({ wait, seen }: Blocked): void {
+    const request = this.#request;
+    if (request === null || wait === null) throw new Error('a request was blocked that cannot wait');
+    if (this.#disconnectIfClosing()) this.#connection.endPending();
+    else if (request.command.group === 'lock') this.#waitForLock(request, seen);
+    else this.#wait(request, wait, seen);
+  }
+
+  /** Disconnects a client that can't wait. Returns whether it did. */
+  #disconnectIfClosing(): boolean {
     const client = this.#connection;
     if (client.inputEnded) client.destroy();
     if (!client.closed && !client.closing && !client.inputEnded) return false;
-    client.lost();
-    client.settled(1);
+    client.disconnect();
     return true;
   }
 
-  #waitForLock(command: DataCommand, args: readonly string[], [seen]: readonly Watch[]): void {
+  #waitForLock(request: CommandRequest, [seen]: readonly Watch[]): void {
     const client = this.#connection;
     const { database, port } = client;
-    this.waiter = port.lockWaits.add({ client, database, command, args, version: seen?.version ?? 0 });
+    this.waiter = port.lockWaits.add({ ...request, database, version: seen?.version ?? 0 });
     client.countMemory();
     if (this.#ending !== null) this.waiter.end(this.#ending);
   }
 
-  #wait(command: DataCommand, wait: Wait, seen: readonly Watch[]): void {
+  #wait(request: CommandRequest, wait: Wait, seen: readonly Watch[]): void {
+    const { command } = request;
     const client = this.#connection;
     const { engine, router } = client.port;
     const error = client.stateRejection(waiterBytes(wait), WHAT);
@@ -103,12 +116,10 @@ export class KeyWait {
     const submit =
       client.pipeline.route === 'read'
         ? null
-        : (request: Request): void => router.submit(routeInShard(engine, true, client), request);
+        : (retry: Request): void => router.submit(routeInShard(engine, true, client), retry);
     const anyLeader = servesOnFollower(command.write, client);
     this.waiter = engine.blocked.add({
-      client,
-      database: client.database,
-      command,
+      request,
       wait,
       submit,
       seen,
@@ -123,7 +134,7 @@ export class KeyWait {
 
   #reject(error: string): void {
     this.#connection.reply.error(error);
-    this.#connection.settled(1);
+    this.#connection.endPending();
   }
 
   /** Ends the wait, even if it has not started yet. */
@@ -135,7 +146,9 @@ export class KeyWait {
   /** Called when all pending requests have their replies. */
   onReplied(): void {
     this.waiter = null;
-    if (this.#state !== 'away') return;
+    // A command that was deferred is buffered again.
+    if (this.#state !== 'away' || this.#connection.pipeline.hasBuffered) return;
+    this.#request = null;
     this.#state = 'none';
     this.#ending = null;
   }

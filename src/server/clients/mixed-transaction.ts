@@ -14,26 +14,21 @@
 import { ByteReader } from '../../store/base/bytes.ts';
 import { ReplyEncoder, writeEncodedElement, writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import { type Client, type Request, replyUnknown } from '../engine/request.ts';
+import { type Outcome, replied } from '../engine/outcome.ts';
+import type { Client, Request } from '../engine/request.ts';
 import { replyTooLong } from '../errors.ts';
 import { OUTPUT_BYTES_MAX } from '../resp/writer.ts';
-import { ClientDelegate, type ClientWrapper } from '../engine/client-delegate.ts';
+import { ClientWrapper } from '../engine/client-wrapper.ts';
 import type { NodeCall } from './transaction.ts';
 
-export class MixedTransaction extends ClientDelegate implements ClientWrapper {
-  // A transaction neither watches nor blocks, and runs alone, so no backpressure applies to it.
-  readonly watched = undefined;
-  readonly lost = undefined;
-  readonly elsewhere = undefined;
-  readonly order = undefined;
-  readonly takeBack = undefined;
-  readonly isCongested = undefined;
-  readonly postpones = undefined;
-  readonly replyLimit = undefined;
+export class MixedTransaction extends ClientWrapper {
+  /** The transaction runs alone, so no backpressure applies to it. */
+  readonly flowControl = null;
+  readonly order = null;
+  readonly reply: ReplyEncoder = new ReplyEncoder(noReply, OUTPUT_BYTES_MAX);
   readonly #calls: readonly NodeCall[];
   readonly #run: (call: NodeCall) => void;
   readonly #ran: () => void;
-  #replies: ReplyEncoder | null = null;
 
   /**
    * `run` runs a local command and writes its reply to the client. `ran` is called before that, if the
@@ -46,24 +41,16 @@ export class MixedTransaction extends ClientDelegate implements ClientWrapper {
     this.#ran = ran;
   }
 
-  get reply(): ReplyWriter {
-    return (this.#replies ??= new ReplyEncoder(noReply, OUTPUT_BYTES_MAX));
-  }
-
-  /**
-   * The log entry is still being applied here. Local commands run later, because they may request a snapshot.
-   */
-  settled(): void {
-    if (this.#replies === null) this.client.settled(1);
-    else process.nextTick(() => this.#writeReply());
-  }
-
-  #writeReply(): void {
-    const { reply } = this.client;
-    if (this.#replies?.overflowed === true) reply.error(replyTooLong(OUTPUT_BYTES_MAX));
-    else if (this.#replies !== null) this.#merge(new ByteReader(this.#replies.view()), reply);
-    this.client.allocated?.(this.#replies?.length ?? 0);
-    this.client.settled(1);
+  complete(request: Request, outcome: Outcome): void {
+    if (outcome.kind !== 'replied') return this.client.complete(request, outcome);
+    // The log entry is still being applied here. Local commands run later, because they may request a
+    // snapshot.
+    process.nextTick(() => {
+      const { reply } = this.client;
+      if (this.reply.overflowed) reply.error(replyTooLong(OUTPUT_BYTES_MAX));
+      else this.#merge(new ByteReader(this.reply.view()), reply);
+      this.client.complete(request, replied(outcome.repeated, this.reply.length));
+    });
   }
 
   #merge(reader: ByteReader, reply: ReplyWriter): void {
@@ -87,20 +74,5 @@ export class MixedTransaction extends ClientDelegate implements ClientWrapper {
       }
       if (at < count) writeEncodedReply(reader, reply);
     }
-  }
-
-  // --- Delegated to the client -----------------------------------------------------------------------------
-
-  refused(request: Request): void {
-    this.client.refused(request);
-  }
-
-  repeated(): void {
-    this.client.repeated?.();
-  }
-
-  unknown(): void {
-    this.#replies = null;
-    replyUnknown(this.client);
   }
 }

@@ -9,6 +9,7 @@ import type { TransactionCommand } from '../../store/commands/transaction.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { LocalCommand } from '../commands/context.ts';
 import { keySlot } from '../../store/slots/slot.ts';
+import { REPLIED } from '../engine/outcome.ts';
 import { isWrite, keysRead, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import type { DispatchContext } from './dispatch-context.ts';
@@ -175,7 +176,7 @@ function execMixed(
     }
     pipeline.expectReply();
     client.reply.array(0);
-    client.settled();
+    client.complete(request, REPLIED);
   };
   if (nodeCalls.some(({ command, args }) => command.fresh?.(args) === true)) pipeline.whenFresh(run);
   else pipeline.whenIdle(run);

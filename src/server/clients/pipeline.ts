@@ -13,9 +13,11 @@
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { LEADER_CHECK_MS, LEADER_WAIT_MS } from '../engine/engine.ts';
+import { submitNoop } from '../engine/read-round.ts';
+import type { NotRun } from '../engine/outcome.ts';
 import { isWrite, keysRead, type Request } from '../engine/request.ts';
 import { isRemote, type Route } from '../routing/router.ts';
-import { NOTHING, PIPELINE_BYTES_MAX, PENDING_REQUESTS_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
+import { PIPELINE_BYTES_MAX, PENDING_REQUESTS_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
 import type { ConnectionCore } from './connection-core.ts';
 
 /**
@@ -55,8 +57,8 @@ export class Pipeline {
   /** The first request after the last pending write. Reads from there on may be deferred. */
   #firstAfterWrites: Request | null = null;
   #isPastWrites = false;
-  /** Requests that were settled since none was pending. */
-  #settled = 0;
+  /** Requests that were completed since none was pending. */
+  #completed = 0;
 
   constructor(connection: PipelinedConnection) {
     this.#connection = connection;
@@ -147,7 +149,9 @@ export class Pipeline {
     this.respond((reply) => reply.error(text));
   }
 
-  /** Stops parsing until the caller has written a reply and called `settled`. The pipeline must be idle. */
+  /**
+   * Stops parsing until the caller has written a reply and called `endPending`. The pipeline must be idle.
+   */
   expectReply(then?: () => void): void {
     this.#pending = 1;
     this.#route = 'read';
@@ -173,14 +177,10 @@ export class Pipeline {
 
   #refresh(until: number): void {
     const client = this.#connection;
-    const refused = (): void => {
-      if (client.closed || client.closing || client.port.monotonic() >= until) return;
-      // Count the request as pending once more until the retry, because the engine is about to count this
-      // rejection as its reply.
-      this.#pending += 1;
-      setTimeout(() => this.#refresh(until), LEADER_CHECK_MS).unref();
-    };
-    client.port.engine.submit('read', { kind: 'text', client, write: NOTHING, refused });
+    submitNoop(client.port.engine, 'read', (isFresh) => {
+      if (isFresh || client.closed || client.closing || client.port.monotonic() >= until) client.endPending();
+      else setTimeout(() => this.#refresh(until), LEADER_CHECK_MS).unref();
+    });
   }
 
   /** If the pipeline is idle, lets parsing continue, and runs the callback that was waiting for that. */
@@ -233,13 +233,14 @@ export class Pipeline {
 
   // --- Completed, deferred and returned requests -----------------------------------------------------------
 
-  /** See `Client.settled`. */
-  settled(count: number): void {
-    this.#pending -= count;
-    this.#settled += count;
-    if (this.#pending !== 0) return;
-    const settled = this.#settled;
-    this.#settled = 0;
+  countCompleted(): void {
+    this.#completed++;
+    if (--this.#pending === 0) this.#allCompleted();
+  }
+
+  #allCompleted(): void {
+    const completed = this.#completed;
+    this.#completed = 0;
     const { port, keyWait, tracker } = this.#connection;
     this.#isPastWrites = false;
     if (this.#returned.length > 0) {
@@ -248,7 +249,7 @@ export class Pipeline {
     }
     this.#firstAfterWrites = null;
     if (this.#deferred.length > 0) {
-      this.#readsMax = Math.max(1, 2 * (settled - this.#deferred.length));
+      this.#readsMax = Math.max(1, 2 * (completed - this.#deferred.length));
       this.#buffered = this.#deferred.splice(0).concat(this.#buffered);
     } else this.#readsMax = this.#buffered.length === 0 ? Infinity : 2 * this.#readsMax;
     keyWait.onReplied();
@@ -256,19 +257,16 @@ export class Pipeline {
     tracker?.onReplied();
   }
 
-  /** Called just before a request runs. Returns true if it is a read that is deferred instead. */
+  /** See `FlowControl.defers`. */
   defers(request: Request): boolean {
     if (request === this.#firstAfterWrites) this.#isPastWrites = true;
     // Reads before a write of the same connection cannot wait.
-    if (!this.#isPastWrites || request.client !== this.#connection || !this.mustDefer(request)) return false;
-    this.#deferred.push(request);
-    this.#connection.port.engine.activity.passedOn();
-    return true;
+    return this.#isPastWrites && this.mustDefer(request);
   }
 
-  /** See `Client.postpones`. */
-  postpones(request: Request): boolean {
-    return this.#deferred.length > 0 && this.#isPastWrites && request.client === this.#connection;
+  /** Whether all pending requests are going to be deferred. */
+  get isDeferring(): boolean {
+    return this.#isPastWrites && this.#deferred.length > 0;
   }
 
   /** Whether this client or all clients have too many unsent replies. */
@@ -289,12 +287,6 @@ export class Pipeline {
     this.#hasWaited ||= waited;
   }
 
-  /** Takes back requests that the leader has not run, to retry them later: see `Client.takeBack`. */
-  takeBack(requests: readonly Request[]): void {
-    for (const request of requests) this.#deferred.push(request);
-    if (requests.some(isWrite)) this.#hasBufferedWrites = true;
-  }
-
   /**
    * The writer for replies that follow deferred reads. It queues an error after those reads, to keep the
    * replies in order. The engine writes nothing but errors at that point.
@@ -308,9 +300,13 @@ export class Pipeline {
     });
   }
 
-  /** Called for a request that was not run because this node is not the leader: see `Client.refused`. */
-  refused(request: Request): void {
-    if (this.#deferred.length > 0) return void this.#deferred.push(request);
+  /** Keeps a request that was not run for a retry, or tells the client where to send it. */
+  notRun(request: Request, { reason }: NotRun): void {
+    if (reason === 'backpressure' || this.#deferred.length > 0) {
+      this.#deferred.push(request);
+      this.#hasBufferedWrites ||= isWrite(request);
+      return;
+    }
     const { port } = this.#connection;
     const forwarded = isRemote(this.#route);
     const [key] = keysRead(request);

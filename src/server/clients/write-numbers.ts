@@ -36,7 +36,7 @@ export class WriteNumbers {
    * number, because the client counts the writes it sends regardless of the replies. The session then has a
    * gap at this number, and later writes are rejected until the client resumes from it.
    */
-  refused(command: Command, transaction: Transaction): void {
+  rejected(command: Command, transaction: Transaction): void {
     if (this.#session === null) return;
     if (!transaction.open) {
       if (consumesSequence(command)) this.#session.next++;

@@ -16,7 +16,8 @@ import type { Clock } from '../clock.ts';
 import { busy, versionError } from '../errors.ts';
 import { type Batch, BATCH_BYTES_MAX, isBarrier, type WriteBatch } from './batch.ts';
 import { Eviction, type HeapLimits } from './eviction.ts';
-import { WRONG_SHARD, checkOwnership, isMessage, isPrepare, mayBeStale } from './gate.ts';
+import { checkOwnership, isMessage, isPrepare, mayBeStale } from './gate.ts';
+import { BACKPRESSURE, NOT_LEADER, type NotRun, WRONG_SHARD } from './outcome.ts';
 import {
   isRetry,
   isWrite,
@@ -161,7 +162,7 @@ export class Admission {
         const at = this.#add(batch, request, verdict);
         this.#checkPermissions(batch, at);
         const accepted = requests[at] as Request;
-        if (batch.isWrongShard(accepted)) return;
+        if (batch.skips(accepted)) return;
         batch.isBarrier ||= isBarrier(accepted);
         locks.record(accepted);
       },
@@ -198,8 +199,8 @@ export class Admission {
     const at = batch.requests.length;
     batch.add(request);
     if (verdict === null) this.#checkOwnership(batch, at, this.#checksOwnership);
-    else if (verdict === WRONG_SHARD || request.client.order?.isCut === true)
-      markNotRun(batch, request, true);
+    else if (verdict.kind === 'notRun' || request.client.order?.isCut === true)
+      markNotRun(batch, request, WRONG_SHARD);
     else this.#replace(batch, at, verdict);
     return at;
   }
@@ -213,14 +214,16 @@ export class Admission {
   #checkOwnership(batch: Batch, at: number, isStrict: boolean): void {
     const request = batch.requests[at] as Request;
     const verdict = isStrict ? checkOwnership(this.#store, this.#clusterId, request) : null;
-    if (verdict === WRONG_SHARD || request.client.order?.isCut === true)
-      markNotRun(batch, request, verdict === WRONG_SHARD);
-    else if (verdict !== null) this.#replace(batch, at, rejectedWith(verdict, request));
+    if (verdict === WRONG_SHARD) markNotRun(batch, request, WRONG_SHARD);
+    else if (request.client.order?.isCut === true) markNotRun(batch, request, NOT_LEADER);
+    else if (typeof verdict === 'string') this.#replace(batch, at, rejectedWith(verdict, request));
   }
 
   #checkPermissions(batch: Batch, at: number): void {
     const request = batch.requests[at] as Request;
-    if (!isWrite(request) || batch.isWrongShard(request)) return;
+    if (!isWrite(request) || batch.skips(request)) return;
+    if (request.client.flowControl?.willDefer(request) === true)
+      return markNotRun(batch, request, BACKPRESSURE);
     const allowed = permitted(request);
     if (allowed !== request) this.#replace(batch, at, allowed);
   }
@@ -230,7 +233,7 @@ export class Admission {
     const expected = inFlight.reduce((sum, { growth }) => sum + growth, 0);
     const { errors, growth } = dryRunRequests(
       this.#store,
-      batch.requests.filter((request) => !batch.isWrongShard(request) && !isRetry(request)),
+      batch.requests.filter((request) => !batch.skips(request) && !isRetry(request)),
       batch.time,
       (grown) => this.eviction.allowance(expected + grown) ?? UNLIMITED,
     );
@@ -250,9 +253,9 @@ export class Admission {
   }
 }
 
-/** See {@link Batch.wrongShard}. */
-function markNotRun(batch: Batch, request: Request, isOwnSlot: boolean): void {
-  (batch.wrongShard ??= new Map()).set(request, isOwnSlot);
+/** See {@link Batch.notRun}. */
+function markNotRun(batch: Batch, request: Request, outcome: NotRun): void {
+  (batch.notRun ??= new Map()).set(request, outcome);
   const { order } = request.client;
-  if (order !== undefined) order.isCut = true;
+  if (order !== null) order.isCut = true;
 }

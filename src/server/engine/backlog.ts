@@ -16,7 +16,7 @@ export function weightOf(steps: number): Weight {
 
 /** Whether the request has to wait for a slice. */
 export function needsSlice(request: Request): boolean {
-  return slowCallsOf(request) > 0 && request.client.postpones?.(request) !== true;
+  return slowCallsOf(request) > 0 && request.client.flowControl?.willDefer(request) !== true;
 }
 
 /** The slice that is being filled from a {@link Backlog}. */

@@ -5,6 +5,7 @@ import { changesShard } from '../../store/commands/shards.ts';
 import { userCommands } from '../../store/commands/users.ts';
 import { FORMAT_OF_ALL } from '../../store/entry-format.ts';
 import type { EntryWaits } from './entry-waits.ts';
+import type { NotRun } from './outcome.ts';
 import { type Request, sizeOf } from './request.ts';
 import type { LockChanges } from './slot-locks.ts';
 import type { Upkeep } from './upkeep.ts';
@@ -19,11 +20,8 @@ export class Batch {
   bytes = 0;
   /** Monotonic time at which the batch was proposed, or its ReadIndex round was requested. */
   sentAt = 0;
-  /**
-   * Requests that this shard must not run. The value is true if the request's own slot is elsewhere or
-   * locked, and false if it only follows such a request.
-   */
-  wrongShard: Map<Request, boolean> | null = null;
+  /** Requests that must not run, with their outcomes. */
+  notRun: Map<Request, NotRun> | null = null;
   /** Set when Raft has rejected the batch. Its clients get their errors after earlier batches complete. */
   rejection: Rejection | null = null;
 
@@ -38,8 +36,8 @@ export class Batch {
     return this.requests.splice(0);
   }
 
-  isWrongShard(request: Request): boolean {
-    return this.wrongShard?.has(request) === true;
+  skips(request: Request): boolean {
+    return this.notRun?.has(request) === true;
   }
 }
 

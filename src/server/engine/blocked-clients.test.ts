@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { dataCommandOf, dataCommands } from '../../store/table.ts';
 import { BlockedClients, GONE, LEADER_LOST, TIMED_OUT, UNBLOCKED } from './blocked-clients.ts';
+import { replyWithError } from './outcome.ts';
 import type { Request } from './request.ts';
 import { SLICE_MS } from './time-budget.ts';
 import { ManualClock } from '../testing/clock.ts';
@@ -69,7 +69,7 @@ describe('wait queues', () => {
       ['k', 'd'],
       ['k', 'b'],
     ]);
-    expect(clients.map(({ settledCount }) => settledCount)).toEqual([1, 1, 1]);
+    expect(clients.map(({ completed }) => completed)).toEqual([1, 1, 1]);
     expect(engine.blocked.size).toBe(0);
     expect(engine.blocked.bytes).toBe(0);
   });
@@ -247,7 +247,7 @@ describe('streams', () => {
       ['s', '1-1', 'f', 'v'],
       [],
     ]);
-    expect(clients.map(({ settledCount }) => settledCount)).toEqual([1, 1, 0]);
+    expect(clients.map(({ completed }) => completed)).toEqual([1, 1, 0]);
     apply('SET t text', 'DEL t', 'XADD t 1-1 f v');
     expect(clients[2]?.replies).toEqual(['t', '1-1', 'f', 'v']);
   });
@@ -375,7 +375,7 @@ describe('timing out or cancelling a blocked client', () => {
     engine.beforeRun = () => client?.waiter?.end(TIMED_OUT);
     settle();
     expect(client?.replies).toEqual(['k', 'v']);
-    expect(client?.settledCount).toBe(1);
+    expect(client?.completed).toBe(1);
   });
 
   test('takes effect if the retry in flight finds nothing', () => {
@@ -411,7 +411,7 @@ describe('timing out or cancelling a blocked client', () => {
   test('all blocked clients are notified immediately, however many there are', () => {
     const clients = waiting(...Array.from({ length: 10_000 }, (_, at) => `BLPOP a b${at % 10} 100`));
     engine.depose(null);
-    for (const { replies, settledCount } of clients) expect([replies.length, settledCount]).toEqual([1, 1]);
+    for (const { replies, completed } of clients) expect([replies.length, completed]).toEqual([1, 1]);
     expect(engine.blocked.bytes).toBe(0);
     expect(clock.alarms).toBe(0);
   });
@@ -438,8 +438,7 @@ test.each(['nothing', 'another type'])(
     const wait = { keys: ['k'], timeoutMs: 0, retry };
     const submit = (request: Request): void => void sent.push(request);
     const waiter = blocked.add({
-      client: new RecordingClient(),
-      command: dataCommandOf(retry)!,
+      request: requestOf(retry),
       wait,
       submit,
       seen: [],
@@ -449,17 +448,32 @@ test.each(['nothing', 'another type'])(
     apply(found === 'nothing' ? 'LPOP k' : 'SET k text');
     const seen = [{ key: 'k', version: store.version('k', store.time, 0) }];
     apply('DEL k', 'RPUSH k b');
-    if (found === 'nothing') waiter.nothingYet(wait, seen);
-    else waiter.nothingYet(null, []);
+    if (found === 'nothing') waiter.complete(sent[0]!, { kind: 'blocked', wait, seen });
+    else waiter.complete(sent[0]!, { kind: 'blocked', wait: null, seen: [] });
     clock.turn();
     expect(sent).toHaveLength(2);
   },
 );
 
+test.each([
+  ['is its reply', false, ['-TRYAGAIN']],
+  ['is dropped once the wait has ended', true, ['nil array']],
+])('an error in place of a queued retry %s', (_, timesOut, replies) => {
+  const client = new RecordingClient();
+  const request = requestOf('BLPOP k 0', client);
+  const wait = { keys: ['k'], timeoutMs: 0, retry: request.args };
+  const sent: Request[] = [];
+  const waiter = engine.blocked.add({ request, wait, submit: (retry) => void sent.push(retry), seen: [] })!;
+  apply('RPUSH k a');
+  if (timesOut) waiter.end({ kind: 'timeout' });
+  waiter.complete(sent[0]!, replyWithError(waiter.reply, 'TRYAGAIN later'));
+  expect([client.replies, client.completed, engine.blocked.size]).toEqual([replies, 1, 0]);
+});
+
 test('limits the memory of blocked clients, but always admits one client of any size', () => {
   const keys = Array.from({ length: 60_000 }, (_, at) => `${at}`.padStart(800, 'k'));
   const blocked = new BlockedClients({ store: engine.store, clock, events: engine.events });
-  const ask = { command: dataCommands.get('blpop')!, client: new RecordingClient(), submit: null, seen: [] };
+  const ask = { request: requestOf('BLPOP k 0'), submit: null, seen: [] };
   const wait = { keys, timeoutMs: 0, retry: ['BLPOP', ...keys, '0'] };
   const one = blocked.add({ ...ask, wait });
   expect(one).not.toBeNull();
@@ -542,7 +556,7 @@ test('with random operations, no element is lost, no client stays blocked on ava
       const served = new Set(clients.flatMap(({ replies }) => (replies.length === 2 ? [replies[1]] : [])));
       expect(served.size).toBe(clients.filter(({ replies }) => replies.length === 2).length);
       for (const client of clients)
-        expect([client.settledCount, client.waiter === null].join()).toMatch(/^(0,false|[01],true)$/);
+        expect([client.completed, client.waiter === null].join()).toMatch(/^(0,false|[01],true)$/);
       expect(engine.blocked.size).toBe(clients.filter(({ waiter }) => waiter !== null).length);
     }),
   );

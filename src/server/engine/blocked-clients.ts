@@ -48,12 +48,13 @@ import { Stream } from '../../store/types/stream.ts';
 import { typeOf, type Value } from '../../store/types/value.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { type Clock, coalesced } from '../clock.ts';
-import { type Client, type CommandRequest, type Request, replyUnknown, type Waits } from './request.ts';
+import { type Blocked, CANCELLED, LOST, type Outcome, REPLIED } from './outcome.ts';
+import type { CommandRequest, Request, Waits } from './request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { awaitedBy, hasUnreadEntries } from '../../store/waiting-calls.ts';
 import { type FeedVisitor, visitFeeds } from './feeds.ts';
 import { argumentHeapBytes } from '../resp/parser.ts';
-import { ClientDelegate } from './client-delegate.ts';
+import { ClientWrapper } from './client-wrapper.ts';
 import type { StoreEvents } from './store-events.ts';
 import { TimeBudget } from './time-budget.ts';
 import { WRONG_TYPE } from '../../store/errors.ts';
@@ -76,7 +77,7 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 
 const UNBLOCKED_BY_CLIENT = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
 
-/** How a wait ends without a result: with a null reply, an error or no reply. `lost`: see `Client.lost`. */
+/** How a wait ends without a result: with a null reply, an error, or the outcome `cancelled` or `lost`. */
 export type Ending =
   | { readonly kind: 'timeout' | 'gone' }
   | { readonly kind: 'error' | 'lost'; readonly text: string };
@@ -91,11 +92,9 @@ export const LEADER_LOST: Ending & { readonly kind: 'lost' } = {
   text: errorText(ERRORS.unblocked),
 };
 
-/** A command that has nothing to return yet, and its client. */
+/** A command that has nothing to return yet. */
 export interface Waiting {
-  readonly client: Client;
-  readonly command: DataCommand;
-  readonly database?: number;
+  readonly request: CommandRequest;
   readonly wait: Wait;
   /** Submits retries. `null`: they run synchronously on the locally applied state. */
   readonly submit: Submit | null;
@@ -167,7 +166,7 @@ export class BlockedClients {
 
   /** Adds a blocked client. Returns `null` if that would exceed {@link BLOCKED_BYTES_MAX}. */
   add(waiting: Waiting): Waiter | null {
-    const { database = 0 } = waiting;
+    const { database = 0 } = waiting.request;
     const lines =
       this.#byDatabase.get(database) ?? new WaitQueues(this.#store, this.#clock, database, this.#left);
     this.#byDatabase.set(database, lines);
@@ -358,7 +357,7 @@ class WaitQueues {
     const { command } = waiter;
     const args = forOneKey(command, waiter.retry, key);
     const { database } = this;
-    const request = waiter.permitted({
+    const request = waiter.identity.permitted({
       kind: 'command',
       client: waiter,
       database,
@@ -459,7 +458,9 @@ class WaitQueues {
 }
 
 /** A blocked client. Submits retries on behalf of the client, and forwards their reply. */
-export class Waiter extends ClientDelegate implements Client, Waits {
+export class Waiter extends ClientWrapper implements Waits {
+  readonly flowControl = null;
+  readonly order = null;
   readonly again = true;
   inEntry: readonly string[] | undefined;
   /** Arrival sequence number: higher for later clients. */
@@ -476,6 +477,7 @@ export class Waiter extends ClientDelegate implements Client, Waits {
   readonly wayElsewhere: Waiting['elsewhere'];
   /** Cancels the timeout. */
   cancelTimer: (() => void) | null = null;
+  readonly #request: CommandRequest;
   readonly #table: WaitQueues;
   readonly #ended: Waiting['ended'];
   readonly #submit: Waiting['submit'];
@@ -487,16 +489,16 @@ export class Waiter extends ClientDelegate implements Client, Waits {
   #missed: Set<string> | null = null;
   /** Forwards the reply of the retry, and records whether it was an error. */
   #replyEncoder: ReplyEncoder | null = null;
-  /** The outcome of the retry is unknown. */
-  #unknown = false;
   #ending: Ending | null = null;
 
   constructor(
     table: WaitQueues,
-    { client, command, wait, submit, anyLeader = false, elsewhere, ended }: Waiting,
+    { request, wait, submit, anyLeader = false, elsewhere, ended }: Waiting,
     arrival: number,
   ) {
-    super(client);
+    super(request.client);
+    const { command } = request;
+    this.#request = request;
     this.arrival = arrival;
     this.anyLeader = anyLeader;
     this.wayElsewhere = elsewhere;
@@ -521,7 +523,7 @@ export class Waiter extends ClientDelegate implements Client, Waits {
     if (submit === null) {
       if (!this.#table.readHere(this, key)) return true;
       this.#ended?.();
-      this.#done();
+      this.#done(REPLIED);
       return true;
     }
     this.#state = 'called';
@@ -558,14 +560,14 @@ export class Waiter extends ClientDelegate implements Client, Waits {
     if (this.#state === 'called') this.#resetToWaiting();
     this.#ended?.();
     if (ending.kind === 'timeout') this.client.reply.nullArray();
-    else if (ending.kind === 'lost' && this.client.lost !== undefined) this.client.lost();
-    else if (ending.kind === 'lost' || ending.kind === 'error') this.client.reply.error(ending.text);
-    this.#done();
+    else if (ending.kind === 'error') this.client.reply.error(ending.text);
+    this.#done(ending.kind === 'gone' ? CANCELLED : ending.kind === 'lost' ? LOST : REPLIED);
   }
 
   // --- Called by the engine during a retry -----------------------------------------------------------------
 
   get reply(): ReplyWriter {
+    if (this.#state === 'done') return noReply;
     return (this.#replyEncoder ??= new ReplyEncoder(this.client.reply, 0));
   }
 
@@ -576,7 +578,32 @@ export class Waiter extends ClientDelegate implements Client, Waits {
     return this.#state === 'away';
   }
 
-  nothingYet(wait: unknown, seen: Waiting['seen']): void {
+  complete(_retry: Request, outcome: Outcome): void {
+    // The wait has ended while the retry was queued.
+    if (this.#state === 'done') return;
+    switch (outcome.kind) {
+      case 'blocked':
+        return this.#foundNothing(outcome);
+      case 'notRun':
+        this.#table.retryLater(this.#wokenFor);
+        return this.#resumeWaiting();
+      case 'replied':
+      case 'watched':
+      case 'unknown':
+      case 'lost':
+      case 'cancelled':
+        this.#table.counted(this, this.#wokenFor, -1);
+        this.#done(outcome);
+        // Unless the retry has certainly consumed data, there may be some for the next client.
+        if (outcome.kind !== 'replied' || this.#replyEncoder?.failed === true)
+          this.#table.look(this.#wokenFor);
+        return;
+      default:
+        outcome satisfies never;
+    }
+  }
+
+  #foundNothing({ wait, seen }: Blocked): void {
     // No other client was woken for an element that arrived during this retry, because this client was
     // expected to take it.
     this.#table.recheckNewer(seen);
@@ -586,25 +613,6 @@ export class Waiter extends ClientDelegate implements Client, Waits {
     // An earlier entry may have added data while this client's retry was in flight.
     for (const key of this.inEntry ?? this.#missed ?? []) this.#table.look(key);
     this.#resumeWaiting();
-  }
-
-  refused(): void {
-    this.#table.retryLater(this.#wokenFor);
-    this.#resumeWaiting();
-  }
-
-  /** Also called after a rejected retry, when the client is already blocked again. */
-  settled(): void {
-    if (this.#state !== 'away') return;
-    this.#table.counted(this, this.#wokenFor, -1);
-    this.#done();
-    // The retry consumed nothing, or its outcome is unknown, so there may be data for the next client.
-    if (this.#unknown || this.#replyEncoder?.failed === true) this.#table.look(this.#wokenFor);
-  }
-
-  unknown(): void {
-    this.#unknown = true;
-    replyUnknown(this.client);
   }
 
   /** Waits again, unless the wait has ended. */
@@ -620,33 +628,29 @@ export class Waiter extends ClientDelegate implements Client, Waits {
     this.#missed = null;
   }
 
-  #done(): void {
+  #done(outcome: Outcome): void {
     this.#state = 'done';
     this.#table.remove(this);
-    this.client.settled(1);
+    this.client.complete(this.#request, outcome);
   }
 }
 
-/**
- * Runs a blocking command: a write in the open entry, a read at `now` (ms since 1970). Returns false if the
- * client blocks and has no reply yet.
- */
+/** Runs a blocking command: a write in the open entry, a read at `now` (ms since 1970). */
 export function runOrWait(
   store: StateMachine,
   { command, args, client, database }: CommandRequest,
   waits: Waits,
   now: number,
-): boolean {
+): Outcome {
   // As in Redis, a client that waits for a list is not told that the key now holds something else.
   const muted = waits.again && holdsAnother(store.peek(keysOf(command, args)[0] ?? '', database), command);
   const reply = muted ? noReply : client.reply;
   const wait = command.write
     ? store.executeOrWait(command, args, reply, database)
     : store.readOrWait(command, args, reply, now, database);
-  if (wait === null && !muted) return true;
+  if (wait === null && !muted) return REPLIED;
   const seen = (wait?.keys ?? []).map((key) => ({ key, version: store.version(key, store.time, database) }));
-  waits.nothingYet(wait, seen);
-  return false;
+  return { kind: 'blocked', wait, seen };
 }
 
 /** Whether the key holds another type than the command waits for. */

@@ -99,7 +99,7 @@ function run(driver: Driver, line: string): Promise<string> {
   const client = new RecordingClient({ errorTexts: true });
   const request = requestOf(line, client);
   return new Promise((resolve) => {
-    client.settled = () => resolve(client.replies.join());
+    client.complete = () => resolve(client.replies.join());
     driver.submit(request.command.write ? 'log' : 'read', request);
   });
 }

@@ -4,6 +4,7 @@ import type { Wait } from '../../store/context.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
 import { visitFeeds } from './feeds.ts';
+import { type Outcome, REPLIED } from './outcome.ts';
 import type { CommandRequest, Request } from './request.ts';
 
 export class EntryWaits {
@@ -36,8 +37,8 @@ export class EntryWaits {
     return isFed;
   }
 
-  /** Runs the request in the open entry. Returns false if its client waits. */
-  run(request: CommandRequest, keys: readonly string[]): boolean {
+  /** Runs the request in the open entry. Returns null if it waits: {@link end} then completes it. */
+  run(request: CommandRequest, keys: readonly string[]): Outcome | null {
     const { command, client, database = 0 } = request;
     const store = this.#store;
     const activity = this.#activity;
@@ -45,23 +46,22 @@ export class EntryWaits {
       activity.starts(command);
       const wait = store.executeOrWait(command, args, client.reply, database);
       if (wait !== null) return wait;
-      activity.ran(args, client);
+      activity.ran(args, client.identity);
       if (this.#waiting.delete(request)) this.#served.push(request);
       return null;
     };
     const wait = store.waitInEntry({ command, args: request.args, database, keys }, run);
     if (wait !== null) this.#waiting.set(request, wait);
-    return wait === null;
+    return wait === null ? REPLIED : null;
   }
 
   /** Called at the end of the entry. */
   end(): void {
     // Version -1 forces a recheck of the keys: a stream may have lost its group meanwhile.
-    for (const [{ waits }, wait] of this.#waiting)
-      waits?.nothingYet(
-        wait,
-        wait.keys.map((key) => ({ key, version: -1 })),
-      );
-    for (const { client } of this.#served) client.settled(1);
+    for (const [request, wait] of this.#waiting) {
+      const seen = wait.keys.map((key) => ({ key, version: -1 }));
+      request.client.complete(request, { kind: 'blocked', wait, seen });
+    }
+    for (const request of this.#served) request.client.complete(request, REPLIED);
   }
 }

@@ -12,27 +12,19 @@ import type { Admission } from './admission.ts';
 import type { Batch, Slice, WriteBatch } from './batch.ts';
 import { runOrWait } from './blocked-clients.ts';
 import type { EntryWaits } from './entry-waits.ts';
-import {
-  type Client,
-  isRetry,
-  isWrite,
-  permitted,
-  replyNotRun,
-  replyUnknown,
-  type Request,
-  slowCallsOf,
-} from './request.ts';
+import { BACKPRESSURE, NOT_LEADER, type Outcome, REPLIED, replied, UNKNOWN } from './outcome.ts';
+import { type Client, isRetry, isWrite, permitted, type Request, slowCallsOf } from './request.ts';
 import { recordRun } from './write-costs.ts';
 
-/** Handles the request at a position of its batch. */
-type RunAt = (request: Request, at: number) => boolean;
+/** Handles the request at a position of its batch. Returns null if `EntryWaits` completes it later. */
+type RunAt = (request: Request, at: number) => Outcome | null;
 
 export class Executor {
   readonly #store: StateMachine;
   readonly #activity: Activity;
   readonly #admission: Admission;
   readonly #clock: Pick<Clock, 'monotonic'>;
-  /** The last read that was denied or postponed instead of being run. */
+  /** The last read that was denied or deferred instead of being run. */
   #skipped: Request | null = null;
 
   constructor(
@@ -61,8 +53,7 @@ export class Executor {
         return runOrWait(store, request, request.waits, store.time);
       const { client, database = 0 } = request;
       const observer = request.kind === 'transaction' ? this.#observer(client) : undefined;
-      if (applyWrite(store, request, client.reply, database, batch.format, observer)) client.repeated?.();
-      return true;
+      return replied(applyWrite(store, request, client.reply, database, batch.format, observer));
     });
     batch.waits?.end();
     store.endEntry();
@@ -77,24 +68,23 @@ export class Executor {
   reject(batch: Batch, reason: Rejection): void {
     const isRedirected = reason === 'notLeader' || reason === 'transferring';
     this.#complete(batch, (request) => {
-      if (request.kind === 'text' || isRedirected || isRetry(request)) replyNotRun(request);
-      else request.client.reply.error(reason === 'busy' ? busy(this.#admission.pendingBytes) : diskFull());
-      return true;
+      if (request.kind === 'text' || isRedirected || isRetry(request)) return NOT_LEADER;
+      request.client.reply.error(reason === 'busy' ? busy(this.#admission.pendingBytes) : diskFull());
+      return REPLIED;
     });
   }
 
   /** Gives up a proposed batch. The next leader may still commit it, so the outcome of writes is unknown. */
   abandon(batch: WriteBatch): void {
-    this.#complete(batch, (request) => {
-      if (batch.isWrongShard(request)) replyNotRun(request);
-      else if (isWrite(request)) replyUnknown(request.client);
-      else replyNotRun(request);
-      return true;
-    });
+    this.#complete(batch, (request) => (isWrite(request) && !batch.skips(request) ? UNKNOWN : NOT_LEADER));
   }
 
-  /** Returns false if the client blocks. */
-  #read(submitted: Request, now: number): boolean {
+  #read(submitted: Request, now: number): Outcome {
+    if (submitted.client.flowControl?.defers(submitted) === true) {
+      this.#skipped = submitted;
+      this.#activity.passedOn();
+      return BACKPRESSURE;
+    }
     const store = this.#store;
     const request = permitted(submitted);
     const { client, database } = request;
@@ -109,27 +99,27 @@ export class Executor {
         break;
       }
       case 'watch':
-        this.#watch(request);
-        break;
+        return this.#watch(request);
       case 'text':
         this.#skipped = submitted;
         request.write(client.reply);
         break;
     }
-    return true;
+    return REPLIED;
   }
 
-  #watch({ client, keys, database }: Extract<Request, { kind: 'watch' }>): void {
+  #watch({ client, keys, database }: Extract<Request, { kind: 'watch' }>): Outcome {
     const store = this.#store;
-    client.watched?.(keys.map((key) => ({ key, version: store.version(key, store.time, database) })));
+    const watches = keys.map((key) => ({ key, version: store.version(key, store.time, database) }));
     client.reply.ok();
+    return { kind: 'watched', watches };
   }
 
   #observer(client: Client): CallObserver {
     const activity = this.#activity;
     return {
       starts: (command) => activity.starts(command),
-      ran: (args, failed) => activity.ran(args, client, failed),
+      ran: (args, failed) => activity.ran(args, client.identity, failed),
     };
   }
 
@@ -138,30 +128,31 @@ export class Executor {
     batch: Batch,
     waits: EntryWaits | null,
     slice: Slice | null,
-    run: (request: Request) => boolean,
+    run: (request: Request) => Outcome,
   ): void {
     const store = this.#store;
     const activity = this.#activity;
-    const { requests, wrongShard } = batch;
+    const { requests, notRun } = batch;
     store.readBytes = this.#admission.eviction.readBytes;
     activity.begin();
-    const runOne = (request: Request, at: number): boolean => {
+    const runOne: RunAt = (request, at) => {
       if (at % PREFETCHED_MAX === 0)
         prefetch(store.databases.at(request.database ?? 0), requests, at, likelyKey);
-      if (wrongShard?.has(request) === true) return redirect(request, wrongShard.get(request) === true);
+      const skipped = notRun?.get(request);
+      if (skipped !== undefined) return skipped;
       if (request.kind === 'transaction') {
         activity.transactionStarts();
-        run(request);
-        activity.transactionRan(request.calls, request.client);
-        return true;
+        const outcome = run(request);
+        activity.transactionRan(request.calls, request.client.identity);
+        return outcome;
       }
       if (request.kind !== 'command') return run(request);
       if (waits !== null && request.waits?.inEntry !== undefined)
         return waits.run(request, request.waits.inEntry);
       activity.starts(request.command);
-      const replied = run(request);
-      if (replied) activity.ran(request.args, request.client);
-      return replied;
+      const outcome = run(request);
+      if (outcome.kind !== 'blocked') activity.ran(request.args, request.client.identity);
+      return outcome;
     };
     this.#complete(batch, slice === null ? runOne : this.#timed(batch, slice, runOne), waits !== null);
     this.#skipped = null;
@@ -171,45 +162,31 @@ export class Executor {
   /** Returns a function like `run` that records the time of slow requests in the slice. */
   #timed(batch: Batch, slice: Slice, run: RunAt): RunAt {
     return (request, at) => {
-      if (slowCallsOf(request) === 0 || batch.isWrongShard(request)) return run(request, at);
+      if (slowCallsOf(request) === 0 || batch.skips(request)) return run(request, at);
       const startedAt = this.#clock.monotonic();
-      const replied = run(request, at);
+      const outcome = run(request, at);
       if (this.#skipped !== request) recordRun(slice, request, this.#clock.monotonic() - startedAt);
-      return replied;
+      return outcome;
     };
   }
 
-  /**
-   * `reply`: returns false if the client blocks instead of getting a reply. `servesBlocked`: whether clients
-   * that block inside the entry are served after each request.
-   */
-  #complete(batch: Batch, reply: RunAt, servesBlocked = false): void {
+  /** `servesBlocked`: whether clients that block inside the entry are served after each request. */
+  #complete(batch: Batch, run: RunAt, servesBlocked = false): void {
     this.#admission.release(batch.bytes);
-    const counts = new Map<Client, number>();
     const { requests } = batch;
-    for (let at = 0, replied = 0; at < requests.length; at++) {
+    for (let at = 0; at < requests.length; at++) {
       const request = requests[at] as Request;
       meter.largeBytes = 0;
-      if (reply(request, at)) replied++;
-      if (meter.largeBytes > 0) request.client.allocated?.(meter.largeBytes);
+      let outcome = run(request, at);
+      if (meter.largeBytes > 0 && outcome?.kind === 'replied')
+        outcome = replied(outcome.repeated, meter.largeBytes);
+      if (outcome !== null) request.client.complete(request, outcome);
       if (servesBlocked) this.#store.serveWaiting();
-      // The requests of a pipeline are counted together.
-      if (replied === 0 || (at + 1 < requests.length && requests[at + 1]?.client === request.client))
-        continue;
-      counts.set(request.client, (counts.get(request.client) ?? 0) + replied);
-      replied = 0;
     }
-    for (const [client, count] of counts) client.settled(count);
   }
 }
 
 function readFormsOf(calls: readonly Call[]): readonly Call[] {
   if (!calls.some(({ command }) => command.write)) return calls;
   return calls.map(({ command, args }) => ({ command: readFormOf(command), args }));
-}
-
-function redirect(request: Request, isOwnSlot: boolean): true {
-  if (isOwnSlot && request.client.elsewhere !== undefined) request.client.elsewhere();
-  else replyNotRun(request);
-  return true;
 }

@@ -10,11 +10,9 @@ import type { Shard } from '../../store/shard/shard.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { messageCommand, prepareCommand } from '../../store/commands/two-phase-commit.ts';
 import { ERRORS, errorText } from '../errors.ts';
+import { type NotRun, WRONG_SHARD } from './outcome.ts';
 import { callsOf, type Request } from './request.ts';
 import { SlotList } from './used-slots.ts';
-
-/** The request belongs to another shard. */
-export const WRONG_SHARD: unique symbol = Symbol('elsewhere');
 
 const sharedFinder = new SlotFinder();
 
@@ -63,7 +61,7 @@ export function checkOwnership(
   { shard, format }: StateMachine,
   clusterId: string,
   request: Request,
-): string | typeof WRONG_SHARD | null {
+): string | NotRun | null {
   if (request.kind === 'text') return null;
   const { slot } = slotsOf(request);
   if (mayBeStale(shard, clusterId) && (slot !== NO_SLOT || callsOf(request).some(needsCurrentState)))
@@ -83,11 +81,7 @@ export function checkOwnership(
 }
 
 /** A request with several slots runs like any other if this shard owns them all, unless it may block. */
-function checkSeveralSlots(
-  shard: Shard,
-  format: number,
-  request: Request,
-): string | typeof WRONG_SHARD | null {
+function checkSeveralSlots(shard: Shard, format: number, request: Request): string | NotRun | null {
   const mayBlock = request.kind === 'command' && request.waits !== undefined;
   if (format < FORMAT_OF.crossShardTransactions || mayBlock) return CROSS_SLOT;
   const { slots } = addKeys(new SlotList(), request);

@@ -1,19 +1,15 @@
 /** ReadIndex rounds and log entries for callers that have no request of their own. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Engine, LEADER_CHECK_MS, LEADER_WAIT_MS } from './engine.ts';
-import { type Lane, NODE_CLIENT } from './request.ts';
+import { type Client, type Lane, NODE_CLIENT } from './request.ts';
 
 /**
  * Sends a request without a command through a lane. `done` is called in its turn, or with false if it was
  * rejected. In the `read` lane, this node has then applied everything acknowledged before the call.
  */
 export function submitNoop(engine: Pick<Engine, 'submit'>, lane: Lane, done: (ok: boolean) => void): void {
-  engine.submit(lane, {
-    kind: 'text',
-    client: NODE_CLIENT,
-    write: () => done(true),
-    refused: () => done(false),
-  });
+  const client: Client = { ...NODE_CLIENT, complete: (_request, { kind }) => done(kind === 'replied') };
+  engine.submit(lane, { kind: 'text', client, write() {} });
 }
 
 /** Resolves to true when this node has applied everything acknowledged so far; false without a leader. */

@@ -6,7 +6,7 @@
 import { Backlog, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
 import { Batch, type ReadBatch } from './batch.ts';
 import type { QueueContext } from './queue-context.ts';
-import { estimatedStepsOf, isCancelled, type Request, sizeOf } from './request.ts';
+import { dropIfCancelled, estimatedStepsOf, type Request, sizeOf } from './request.ts';
 import type { SliceLimit } from './slot-waits.ts';
 import { SLICE_STEPS } from './time-budget.ts';
 
@@ -75,7 +75,7 @@ export class ReadSlices implements SliceIntake {
   }
 
   add(request: Request): void {
-    if (isCancelled(request)) this.#context.admission.release(sizeOf(request));
+    if (dropIfCancelled(request)) this.#context.admission.release(sizeOf(request));
     else this.#group.add(request);
   }
 

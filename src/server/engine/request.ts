@@ -2,8 +2,6 @@
  * Client requests to the engine: how replies are delivered, which keys a request uses, and how much memory it
  * takes.
  */
-import { ByteReader } from '../../store/base/bytes.ts';
-import { writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import {
   type Call,
   type DataCommand,
@@ -12,118 +10,99 @@ import {
   mayWrite,
   type Watch,
 } from '../../store/command.ts';
-import type { Wait } from '../../store/context.ts';
 import { tooNew, unloggable, optionTooNew } from '../../store/encoding/logged.ts';
 import { estimatedSteps, mayBeSlow } from '../../store/estimate.ts';
 import type { Databases } from '../../store/keyspace/databases.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import { noDatabasesAt, outcomeUnknown } from '../errors.ts';
-import { type ReplyLimit, SHORT_REPLY_BYTES } from '../reply-limit.ts';
+import { noDatabasesAt } from '../errors.ts';
+import type { ReplyLimit } from '../reply-limit.ts';
 import { selectedCommand, withOneDatabase } from '../../store/commands/databases.ts';
 import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
+import { CANCELLED, type Outcome } from './outcome.ts';
 
 /** Memory that a request takes besides the bytes of its arguments. */
 const REQUEST_OVERHEAD_BYTES = 96;
 /** Memory of an argument besides its bytes: the header of its string, and its place in the array. */
 const ARGUMENT_OVERHEAD_BYTES = 32;
 
-/** The engine's view of a connection (or of any other caller). */
+/** The engine's view of a connection, or of any other caller. */
 export interface Client {
+  readonly identity: ClientIdentity;
   /** Takes the replies to the client's requests, in the order in which the client submitted them. */
   readonly reply: ReplyWriter;
-  /** For SLOWLOG and MONITOR, if it is known. */
-  readonly remoteAddress?: string;
-  readonly name?: string;
+  /** Null if the client takes every reply at once. Its requests are never returned for backpressure. */
+  readonly flowControl: FlowControl | null;
+  readonly order: RequestOrder | null;
   /**
-   * The user whose permissions apply to the requests. Without a user they have the node's own permissions.
+   * Called exactly once for each submitted request, in order, and possibly while an entry is being applied.
+   * `request` may be a replacement, such as one that only replies with an error. Switch over the outcome, and
+   * end with `outcome satisfies never`, so that a missing case does not compile.
    */
-  readonly userName?: string | undefined;
+  complete(request: Request, outcome: Outcome): void;
+}
+
+/** Who sends a request. Wrappers of a client share its identity. */
+export interface ClientIdentity {
+  /** For SLOWLOG and the log. Empty if unknown. */
+  readonly remoteAddress: string;
+  readonly name: string;
+  /** The user whose permissions apply. Without a user, requests have the node's own permissions. */
+  readonly userName: string | undefined;
   /**
    * Whether the client is the `default` user and has sent no password, although one may be required,
    * according to what this node knows now or knew when the client connected.
    */
-  readonly mayNeedPassword?: boolean;
+  readonly mayNeedPassword: boolean;
   /**
-   * Checks the request against its user's current permissions and returns the request to run; see
-   * `permission.ts`. Called when a read runs, or before a write is proposed. Without this method the request
-   * runs unchanged.
+   * Checks the request against the user's current permissions and returns the request to run; see
+   * `permission.ts`. Called when a read runs, or before a write is proposed.
    */
-  permitted?(request: Request): Request;
-  /** Whether `permitted` is certain to postpone this read, which then takes no time. */
-  postpones?: ((request: Request) => boolean) | undefined;
-  /** `count` requests have completed. Called after their replies, at most once per client and batch. */
-  settled(count: number): void;
-  /** Called with the result of a `watch` request, just before its `+OK` is written. */
-  watched?: ((watches: readonly Watch[]) => void) | undefined;
-  /**
-   * Called after a reply whose long strings, up to `bytes`, may have been built for it and are not stored.
-   */
-  allocated?(bytes: number): void;
-  /**
-   * Called when the reply just written is the cached reply of an earlier attempt of the same request. In
-   * RESP, the two look the same.
-   */
-  repeated?: (() => void) | undefined;
-  /**
-   * Called instead of a reply: this node is not the leader, has not run the request and never will. The
-   * client writes a reply that tells its peer what to do. `settled` counts the request as completed.
-   */
-  refused(request: Request): void;
-  /**
-   * Called instead of `refused` for a request whose slot belongs to another shard, or stays locked. Only a
-   * forwarded request has this method, and it never waits long for a locked slot.
-   */
-  elsewhere?: (() => void) | undefined;
-  /**
-   * Shared by requests that must stay in order: once one of them belongs to another shard, no later one is
-   * run.
-   */
-  readonly order?: { isCut: boolean } | undefined;
-  /**
-   * Called instead of replies: the leader has run none of these requests, because the preceding replies were
-   * large. They are retried once the peer has read its replies. `settled` counts them as completed. Without
-   * this method they are retried immediately.
-   */
-  takeBack?: ((requests: readonly Request[]) => void) | undefined;
-  /**
-   * Whether further requests should be taken back, because the peer has yet to read its replies. `read`: the
-   * read that would run next on this node, which may also have to wait for memory or for its turn.
-   */
-  isCongested?: ((read?: Request) => boolean) | undefined;
-  /** Limits the replies that other nodes send. Only for a client that has `takeBack`. */
-  readonly replyLimit?: ReplyLimit | undefined;
-  /**
-   * Called instead of a reply: the write may or may not have been applied. The default is the reply
-   * `-UNKNOWN`.
-   */
-  unknown?: (() => void) | undefined;
-  /**
-   * Called instead of a reply when a blocked request can no longer wait on this node. Without this method the
-   * reply is `-UNBLOCKED`.
-   */
-  lost?: (() => void) | undefined;
+  permitted(request: Request): Request;
 }
 
-/** The client of this node's own requests. It has all permissions. */
-export const NODE_CLIENT: Client = { reply: noReply, settled() {}, refused() {} };
+/** Keeps the unread replies of a client within bounds. */
+export interface FlowControl {
+  /** Limits the replies that other nodes send. */
+  readonly replyLimit: ReplyLimit | null;
+  /**
+   * Whether the peer has to read its replies before more requests run. `read`: the read that would run next
+   * on this node, which may also have to wait for memory.
+   */
+  isCongested(read: Request | null): boolean;
+  /** Called once, just before a read runs on this node. If true, it is returned for backpressure instead. */
+  defers(read: Request): boolean;
+  /** Whether the request is already certain not to run in its turn. */
+  willDefer(request: Request): boolean;
+}
+
+/** Shared by requests that must stay in order, although they may have different clients. */
+export interface RequestOrder {
+  /** Whether they share an RPC of another node, and so must not wait long for a locked slot. */
+  readonly isForwarded: boolean;
+  /** Set once one of them was not run in its turn. No later one runs then. */
+  isCut: boolean;
+}
+
+/** The client of this node's own requests. It has all permissions, and ignores replies and outcomes. */
+export const NODE_CLIENT: Client = {
+  identity: {
+    remoteAddress: '',
+    name: '',
+    userName: undefined,
+    mayNeedPassword: false,
+    permitted: (request) => request,
+  },
+  reply: noReply,
+  flowControl: null,
+  order: null,
+  complete() {},
+};
 
 /** Applies the client's current permissions and returns the request to run. */
 export function permitted(request: Request): Request {
-  return request.client.permitted?.(request) ?? request;
-}
-
-/** Tells a client that its write may or may not have been applied. */
-export function replyUnknown(client: Pick<Client, 'reply' | 'unknown'>): void {
-  if (client.unknown === undefined) client.reply.error(outcomeUnknown());
-  else client.unknown();
-}
-
-/** Writes an encoded reply, whose strings are copies that only this client holds. */
-export function writeCopiedReply(client: Pick<Client, 'reply' | 'allocated'>, reply: Uint8Array): void {
-  writeEncodedReply(new ByteReader(reply), client.reply);
-  if (reply.length >= SHORT_REPLY_BYTES) client.allocated?.(reply.length);
+  return request.client.identity.permitted(request);
 }
 
 /** One request of a client. */
@@ -149,18 +128,12 @@ export type Request = {
     }
   | { readonly kind: 'watch'; readonly client: Client; readonly keys: readonly string[] }
   /** A reply already known (`+QUEUED`, an arity error) that has to wait for the ones before it. */
-  | {
-      readonly kind: 'text';
-      readonly client: Client;
-      readonly write: (reply: ReplyWriter) => void;
-      /** Called instead of `write` if there is no leader. Without it the reply is written anyway. */
-      readonly refused?: () => void;
-    }
+  | { readonly kind: 'text'; readonly client: Client; readonly write: (reply: ReplyWriter) => void }
 );
 
 export type CommandRequest = Extract<Request, { kind: 'command' }>;
 
-/** Callbacks of a blocking command that may have nothing to return yet; see `blocked-clients.ts`. */
+/** How a blocking command waits if it has nothing to return yet; see `blocked-clients.ts`. */
 export interface Waits {
   /**
    * Whether the client is already blocked, so that this is a retry. If the retry can't run, the client stays
@@ -179,15 +152,9 @@ export interface Waits {
   readonly mayLinger?: boolean;
   /**
    * Called when the request is dispatched, also after a wait for a slice or a slot. Returns false if it was
-   * cancelled: it is then dropped without a reply or a call of `settled`.
+   * cancelled: see {@link dropIfCancelled}.
    */
   starts(): boolean;
-  /**
-   * Called instead of a reply: the command ran, changed nothing and has nothing to return. `settled` does not
-   * count it. `wait` is null if the key holds a different type than the command waits for. `seen`: the
-   * versions of the keys.
-   */
-  nothingYet(wait: Wait | null, seen: readonly Watch[]): void;
 }
 
 /**
@@ -208,18 +175,18 @@ export function senderOf(request: Request): object {
   return client === NODE_CLIENT ? request : (client.order ?? client);
 }
 
-/**
- * Call when a request has been delayed. Returns true if it is a blocking command whose client has left
- * meanwhile, and so must not pop an element: see {@link Waits.starts}.
- */
-export function isCancelled(request: Request): boolean {
-  return request.kind === 'command' && request.waits?.starts() === false;
+export function isBlocking(request: Request): boolean {
+  return request.kind === 'command' && request.waits !== undefined;
 }
 
-/** Completes a request that was not run and never will be. */
-export function replyNotRun(request: Request): void {
-  if (request.kind === 'text' && request.refused !== undefined) request.refused();
-  else request.client.refused(request);
+/**
+ * Call when a request has been delayed. Completes it and returns true if it is a blocking command whose
+ * client has left meanwhile, and so must not pop an element.
+ */
+export function dropIfCancelled(request: Request): boolean {
+  if (request.kind !== 'command' || request.waits?.starts() !== false) return false;
+  request.client.complete(request, CANCELLED);
+  return true;
 }
 
 /** Returns a replacement for the request that only replies with the error. */

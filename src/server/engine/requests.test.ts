@@ -167,10 +167,10 @@ test.each(['confirmed', 'failed'])(
     expect(ids).toHaveLength(1);
     if (outcome === 'confirmed') requests.readsReady(ids);
     else requests.readsFailed(ids, 'busy');
-    expect(client.settledCounts).toEqual([1]);
+    expect(client.completed).toBe(1);
     timers.turn();
     confirmReads();
-    expect(client.settledCounts).toEqual([1, 2]);
+    expect(client.completed).toBe(3);
   },
 );
 
@@ -182,12 +182,12 @@ describe('requests that go through the log', () => {
     expect(client.replies).toEqual([]);
     commit();
     expect(client.replies).toEqual(['OK', '1', ':2', '2']);
-    expect(client.settledCounts).toEqual([4]);
+    expect(client.completed).toBe(4);
   });
 
   test('requests after an ACL change are checked and proposed only once that change is applied', () => {
     const permissions = new RecordingClient();
-    Object.assign(permissions, {
+    Object.assign(permissions.identity, {
       permitted: (request: Request): Request =>
         store.meta.get('users', 'ann') === undefined
           ? request
@@ -256,7 +256,7 @@ describe('requests that go through the log', () => {
   });
 
   describe('a request that joins the queue of a lock behind a waiter', () => {
-    const waits = { again: false, mayLinger: true, starts: () => true, nothingYet: () => {} };
+    const waits = { again: false, mayLinger: true, starts: () => true };
     let leases: string[];
     const join = (mayLinger = true): void => {
       const request = command(`KVORUM.LOCK l ${leases[2]} QUEUE WAIT 0`, new RecordingClient());
@@ -412,7 +412,7 @@ describe('reads that bypass the log', () => {
   test('checks a read against the permissions in effect when it runs', () => {
     const reader = new RecordingClient();
     let allowed = true;
-    Object.assign(reader, {
+    Object.assign(reader.identity, {
       permitted: (request: Request): Request =>
         allowed ? request : { kind: 'text', client: reader, write: (reply) => reply.error('NOPERM') },
     });
@@ -675,7 +675,7 @@ describe('blocked clients', () => {
         '',
         ':2 :0',
       ]);
-      expect([old, young, left].map(({ settledCounts }) => settledCounts)).toEqual([[1], [1], []]);
+      expect([old, young, left].map(({ completed }) => completed)).toEqual([1, 1, 0]);
       expect(blocked.size).toBe(1);
     });
 
@@ -746,7 +746,7 @@ describe('blocked clients', () => {
   test('are retried before the queued requests, in the same entry', () => {
     const [first, second] = [waits('BLPOP k 0'), waits('BLPOP k 0')];
     propose();
-    expect(first.settledCounts).toEqual([]);
+    expect(first.completed).toBe(0);
     expect(requests.pendingBytes).toBe(0);
     send('RPUSH k a b');
     flush();
@@ -759,7 +759,7 @@ describe('blocked clients', () => {
     commit();
     expect([first.replies, second.replies, late.replies]).toEqual([['*2', 'k', 'a'], ['*2', 'k', 'b'], []]);
     expect(client.replies).toEqual([':2', 'nil']);
-    expect(first.settledCounts).toEqual([1]);
+    expect(first.completed).toBe(1);
     expect(requests.pendingBytes).toBe(0);
     expect(blocked.size).toBe(1);
   });
@@ -839,7 +839,7 @@ describe('blocked clients', () => {
       ['-UNBLOCKED'],
       ['-UNBLOCKED'],
     ]);
-    expect([away, called, waiting].map(({ settledCounts }) => settledCounts)).toEqual([[1], [1], [1]]);
+    expect([away, called, waiting].map(({ completed }) => completed)).toEqual([1, 1, 1]);
     expect(requests.pendingBytes).toBe(0);
     expect(blocked.size).toBe(0);
   });

@@ -6,7 +6,14 @@ import { EngineNode } from '../testing/engine-node.ts';
 import { RecordingClient, requestOf } from '../testing/requests.ts';
 import { PENDING_BYTES_MAX } from './admission.ts';
 import { HEAVY_STEPS } from './backlog.ts';
-import { type Client, type CommandRequest, type Lane, rejectedWith, type Request } from './request.ts';
+import {
+  type Client,
+  type CommandRequest,
+  type Lane,
+  NODE_CLIENT,
+  rejectedWith,
+  type Request,
+} from './request.ts';
 import { PAUSE_SHARE, SLICE_MS, SLICE_STEPS } from './time-budget.ts';
 import { CALLS, kindOf, STEPS } from './write-costs.ts';
 
@@ -82,7 +89,7 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
   test('run one slice at a time', () => {
     submit(lane, 5, () => costing(SLOW[lane], LONG));
     expect(slices()).toEqual([1, 1, 1, 1, 1]);
-    expect(client.settledCount).toBe(5);
+    expect(client.completed).toBe(5);
   });
 
   test('run one slice at a time if each comes from another client', () => {
@@ -111,7 +118,7 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
     node.requests.submit(lane, requestOf(FAST, other));
     node.requests.submit(lane, costing(SLOW[lane], { ms: 0, steps: HEAVY_STEPS - 1 }, other, 'light'));
     slice();
-    expect([ran, other.settledCount]).toEqual([['heavy', 'light'], 2]);
+    expect([ran, other.completed]).toEqual([['heavy', 'light'], 2]);
   });
 
   test('take turns with those of other clients', () => {
@@ -124,8 +131,8 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
   });
 
   test('are not overtaken by later requests of their sender', () => {
-    const order = { isCut: false };
-    const sameRpc = (): Client => ({ reply: client.reply, order, settled() {}, refused() {} });
+    const order = { isForwarded: true, isCut: false };
+    const sameRpc = (): Client => ({ ...NODE_CLIENT, reply: client.reply, order });
     submit(lane, 3, () => costing(SLOW[lane], LONG, sameRpc()));
     slice();
     node.requests.submit(lane, rejectedWith('LAST', requestOf(FAST, sameRpc())));
@@ -141,10 +148,8 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
 
   test('are checked against the permissions at the time of their slice', () => {
     let isDenied = false;
-    const user = Object.assign(client, {
-      permitted: (request: Request) => (isDenied ? rejectedWith('NOPERM', request) : request),
-    });
-    submit(lane, 3, () => costing(SLOW[lane], LONG, user));
+    client.identity.permitted = (request: Request) => (isDenied ? rejectedWith('NOPERM', request) : request);
+    submit(lane, 3, () => costing(SLOW[lane], LONG));
     slice();
     isDenied = true;
     slices();
@@ -154,7 +159,7 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
   test('are dropped if they would block, and their client has left meanwhile', () => {
     submit(lane, 2, () => costing(SLOW[lane], LONG));
     const line = lane === 'log' ? 'BLMPOP 0 1 list LEFT' : 'XREAD BLOCK 0 STREAMS s 0';
-    const waits = { again: false, starts: () => false, nothingYet() {} };
+    const waits = { again: false, starts: () => false };
     node.requests.submit(lane, { ...costing(line, LONG, new RecordingClient(), 'left'), waits });
     slices();
     expect(ran).not.toContain('left');
@@ -173,9 +178,16 @@ describe.each(LANES)('slow requests in the %s lane', (lane) => {
   });
 
   test('need no slice if their client is going to postpone them', () => {
-    const congested = Object.assign(client, { postpones: () => true });
-    submit(lane, 5, () => costing(SLOW[lane], LONG, congested));
-    expect(slices()).toEqual([5]);
+    client.flowControl = {
+      replyLimit: null,
+      isCongested: () => true,
+      defers: () => true,
+      willDefer: () => true,
+    };
+    submit(lane, 5, () => costing(SLOW[lane], LONG));
+    expect(node.requests.heldRequests).toBe(0);
+    slice();
+    expect([ran, client.notRun.length]).toEqual([[], 5]);
   });
 });
 
@@ -183,7 +195,7 @@ describe('slices of writes', () => {
   test('leave a pipeline of fast commands in one entry', () => {
     submit('log', 2000, (at) => requestOf(at % 2 === 0 ? 'SET k v' : 'GET k', client));
     node.run();
-    expect([client.settledCounts, node.requests.heldRequests]).toEqual([[2000], 0]);
+    expect([client.completed, node.requests.heldRequests]).toEqual([2000, 0]);
   });
 
   test('include the reads between the writes', () => {
@@ -227,9 +239,8 @@ describe('slices of writes', () => {
   });
 
   test('do not grow from reads that were not run', () => {
-    const denied = Object.assign(new RecordingClient(), {
-      permitted: (request: Request) => rejectedWith('NOPERM', request),
-    });
+    const denied = new RecordingClient();
+    denied.identity.permitted = (request: Request) => rejectedWith('NOPERM', request);
     submit('log', 30, () => costing(READ, SHORT, denied));
     slices();
     submit('log', 3, () => costing(READ, { ...SHORT, ms: SLICE_MS }));
@@ -295,10 +306,11 @@ describe('slices of reads', () => {
   test('are rejected before a later read of their client whose round has failed', () => {
     submit('read', 3, () => costing(READ, LONG));
     slice();
-    node.requests.submit('read', { kind: 'text', client, write() {}, refused: () => client.reply.ok() });
+    node.requests.submit('read', { kind: 'text', client, write() {} });
     node.requests.flush();
     node.requests.readsFailed(node.rounds.splice(0), 'notLeader');
-    expect(client.replies).toEqual([':0', 'refused', 'refused', 'OK']);
+    expect(client.replies).toEqual([':0', 'refused', 'refused', 'refused']);
+    expect(client.notRun.map(({ kind }) => kind)).toEqual(['command', 'command', 'text']);
   });
 });
 

@@ -15,21 +15,15 @@ import { PENDING_BYTES_MAX } from './admission.ts';
 import { BATCH_BYTES_MAX } from './batch.ts';
 import { viewOfLock } from './lock-view.ts';
 import { submitNoop } from './read-round.ts';
-import type { Client, Lane } from './request.ts';
+import type { Lane } from './request.ts';
 import type { Requests } from './requests.ts';
 import { RETRY_RESERVATION_MS, RETURN_MS, STALLED_MS, TIMEOUT_MS } from './slot-waits.ts';
 import { SLICE_MS, SLICE_STEPS } from './time-budget.ts';
 
 class ForwardedClient extends RecordingClient {
-  readonly order: { isCut: boolean };
-
-  constructor(order = { isCut: false }) {
+  constructor(order = { isForwarded: true, isCut: false }) {
     super();
     this.order = order;
-  }
-
-  elsewhere(): void {
-    this.replies.push('returned');
   }
 }
 
@@ -141,7 +135,7 @@ describe('a request for a locked slot', () => {
     commit('T');
     node.run();
     expect(waiter.replies).toEqual(['nil', 'T', ':0', ':0']);
-    expect(waiter.settledCount).toBe(4);
+    expect(waiter.completed).toBe(4);
     expect(node.requests.slotWaits).toMatchObject({ total: 3, timedOut: 0 });
   });
 
@@ -244,8 +238,9 @@ describe('a request for a locked slot', () => {
   test('is checked against the permissions when it runs', () => {
     lock('T', 'a');
     let checks = 0;
-    const permitted: Client['permitted'] = (request) => (checks++, request);
-    through('log', Object.assign(new RecordingClient(), { permitted }), 'SET a 1');
+    const client = new RecordingClient();
+    client.identity.permitted = (request) => (checks++, request);
+    through('log', client, 'SET a 1');
     node.run();
     expect(checks).toBe(0);
     commit('T');
@@ -332,7 +327,7 @@ describe('fairness', () => {
     expect([voteOf(patient), voteOf(impatient)]).toEqual([undefined, 'conflict']);
     commit('1');
     node.run();
-    expect(waiter.settledCount).toBe(1);
+    expect(waiter.completed).toBe(1);
     send({ type: 'abort', id: 'all' });
     node.run();
     expect(voteOf(patient)).toBe('prepared');
@@ -398,7 +393,7 @@ describe('a lock that stays', () => {
 
   test('returns a forwarded request with the rest of its RPC, and keeps the slot for its retry', () => {
     lock('1', 'a');
-    const order = { isCut: false };
+    const order = { isForwarded: true, isCut: false };
     const clients = ['SET b 1', 'SET a 1', 'SET c 1', 'GET a'].map((line) =>
       through('log', new ForwardedClient(order), line),
     );
@@ -455,12 +450,11 @@ describe('replies stay in order', () => {
     lock('T', 'a');
     const client = write('SET b 1', 'SET a 1');
     node.propose();
-    const refused: string[] = [];
-    client.refused = ((request: Call) => void refused.push(request.args[1]!)) as () => void;
     through('log', client, 'SET c 1');
     node.requests.leadershipLost();
     node.proposals.length = 0;
-    expect([client.replies, refused, client.settledCount]).toEqual([['-UNKNOWN'], ['a', 'c'], 3]);
+    expect(client.replies).toEqual(['-UNKNOWN', 'refused', 'refused']);
+    expect(client.notRun).toMatchObject([{ args: ['SET', 'a', '1'] }, { args: ['SET', 'c', '1'] }]);
   });
 
   test('when a later ReadIndex round fails', () => {
@@ -480,6 +474,14 @@ describe('replies stay in order', () => {
     const key = () => 'abcd'[below(4)]!;
     const { prepared } = node.store.shard.transactions;
     const clients = Array.from({ length: 4 }, () => new RecordingClient({ errorTexts: true }));
+    for (const client of clients) {
+      const complete = client.complete.bind(client);
+      // As a connection does, write a known reply even if there is no leader.
+      client.complete = (request, outcome) =>
+        request.kind === 'text' && outcome.kind === 'notRun'
+          ? request.write(client.reply)
+          : complete(request, outcome);
+    }
     const sent = clients.map(() => 0);
     const marks = clients.map((): [number, number][] => []);
     for (let step = 0; step < 1500; step++) {
@@ -490,7 +492,7 @@ describe('replies stay in order', () => {
         through(lane, client, `${lane === 'read' ? 'EXISTS' : 'DEL'} ${key()} ${key()}`);
         const count = ++sent[at]!;
         const mark = () => void marks[at]!.push([count, client.replies.length]);
-        node.requests.submit(lane, { kind: 'text', client, write: mark, refused: mark });
+        node.requests.submit(lane, { kind: 'text', client, write: mark });
       } else if (choice < 8) prepare(`T${step}`, [key(), key()], { waits: below(2) === 0 });
       else if (choice < 11 && prepared.size > 0) commit([...prepared.keys()][below(prepared.size)]!);
       else if (choice < 15) node.commitOne();

@@ -22,8 +22,8 @@ import type { Prepare, Vote } from '../../store/transactions/messages.ts';
 import { type Clock, coalesced } from '../clock.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { LEADER_WAIT_MS } from './engine.ts';
-import { WRONG_SHARD } from './gate.ts';
-import { isCancelled, isRetry, type Lane, rejectedWith, type Request, senderOf } from './request.ts';
+import { type NotRun, WRONG_SHARD } from './outcome.ts';
+import { dropIfCancelled, isRetry, type Lane, rejectedWith, type Request, senderOf } from './request.ts';
 import { onlySlotOf, overlap, prepareIn, type SlotLock, SlotLocks } from './slot-locks.ts';
 import { isRelease, slotsUsedBy, type UsedSlots } from './used-slots.ts';
 
@@ -38,7 +38,7 @@ const CHECK_MS = 20;
 const CONFLICT = JSON.stringify({ kind: 'conflict' } satisfies Vote);
 
 /** Null: the request may run. {@link WRONG_SHARD}: its sender must retry it. Otherwise its replacement. */
-export type Verdict = Request | typeof WRONG_SHARD | null;
+export type Verdict = Request | NotRun | null;
 
 /** Keeps the slow requests that have gathered behind a lock from running together. */
 export interface SliceLimit {
@@ -224,7 +224,7 @@ export class SlotWaits {
     if (wait !== null && verdict === null) return wait;
     if (earlier !== null && verdict === null) {
       if (earlier.prepare === null) this.#endReservation(earlier);
-      if (isCancelled(request)) {
+      if (dropIfCancelled(request)) {
         this.#options.release(request);
         return null;
       }
@@ -316,7 +316,7 @@ export class SlotWaits {
     if (error !== null) return rejectedWith(error, request);
     if (prepare !== null) return prepare.waits && !isStalled(wait, now) ? null : conflictOf(request);
     if (client.order?.isCut !== true) {
-      if (client.elsewhere === undefined && !isRetry(request)) return null;
+      if (client.order?.isForwarded !== true && !isRetry(request)) return null;
       // The retry of a scan would have to wait for other transactions again.
       if (waitedMs(wait, now) < (access === 'scan' ? STALLED_MS : RETURN_MS)) return null;
     }

@@ -22,7 +22,15 @@ import { EntryWaits } from './entry-waits.ts';
 import { LeaseClock } from './lease-clock.ts';
 import { lingers } from './lock-view.ts';
 import type { QueueContext } from './queue-context.ts';
-import { type CommandRequest, inOneDatabase, isRetry, isWrite, type Request, sizeOf } from './request.ts';
+import {
+  type CommandRequest,
+  dropIfCancelled,
+  inOneDatabase,
+  isRetry,
+  isWrite,
+  type Request,
+  sizeOf,
+} from './request.ts';
 import type { LockChanges } from './slot-locks.ts';
 import { encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
 import { WriteSlices } from './write-slices.ts';
@@ -213,7 +221,7 @@ export class WriteBatcher {
       const bytes = sizeOf(request);
       if (batch.bytes > 0 && batch.bytes + bytes > BATCH_BYTES_MAX) break;
       taken += 1;
-      if (request.waits?.starts() === false) this.#context.admission.release(bytes);
+      if (dropIfCancelled(request)) this.#context.admission.release(bytes);
       else batch.add(request, bytes);
     }
     this.#retries.splice(0, taken);
@@ -271,7 +279,7 @@ export class WriteBatcher {
     allocating(2 * batch.bytes);
     for (const operation of upkeep) encodeUpkeep(encoder, operation);
     for (const request of requests) {
-      if (!isWrite(request) || batch.isWrongShard(request)) continue;
+      if (!isWrite(request) || batch.skips(request)) continue;
       encoder.select(request.database ?? 0);
       if (request.kind === 'transaction')
         encoder.addTransaction(request.calls, request.watches, request.once);

@@ -12,7 +12,7 @@
 import { Backlog, HEAVY_STEPS, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
 import type { Slice, SliceUsage, WriteBatch } from './batch.ts';
 import type { QueueContext } from './queue-context.ts';
-import { estimatedStepsOf, isCancelled, isWrite, type Request, sizeOf, slowCallsOf } from './request.ts';
+import { dropIfCancelled, estimatedStepsOf, isWrite, type Request, sizeOf, slowCallsOf } from './request.ts';
 import type { SliceLimit } from './slot-waits.ts';
 import { kindOf, SLICE_SHARES, WriteCosts } from './write-costs.ts';
 
@@ -112,7 +112,7 @@ export class WriteSlices implements SliceIntake {
   add(request: Request): void {
     const { pool } = this.#weighed;
     this.#weighed.pool = null;
-    if (isCancelled(request)) return this.#context.admission.release(sizeOf(request));
+    if (dropIfCancelled(request)) return this.#context.admission.release(sizeOf(request));
     const batch = this.#enqueue(request, sizeOf(request));
     if (pool !== null) this.#count(batch, pool);
   }

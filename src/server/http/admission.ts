@@ -7,7 +7,7 @@ import { TOO_MANY_LOGINS } from '../access/login-queue.ts';
 import { denialText } from '../access/permission.ts';
 import { credentialsOf, type User, type Users } from '../access/users.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
-import type { Router } from '../routing/router.ts';
+import { PROXY_MODE, type Router } from '../routing/router.ts';
 import type { Shards } from '../shards/shards.ts';
 import type { Engine } from '../engine/engine.ts';
 import { upToDate } from '../engine/read-round.ts';
@@ -133,7 +133,7 @@ export async function serveInEngine(
   serve: (caller: Caller) => Promise<unknown>,
 ): Promise<unknown> {
   const node = options.target();
-  if (node?.engine.leading === true && node.shards?.isSharded !== true) {
+  if (node?.router.route([], false, PROXY_MODE) === 'read') {
     const provisionalAt = options.users.changes;
     const caller = await callerOf(options, request, reply, false);
     try {

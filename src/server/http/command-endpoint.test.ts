@@ -7,6 +7,7 @@ import type { CommandTarget } from './admission.ts';
 import { addErrorHandlers } from './errors.ts';
 import { addJsonParser } from './json-body.ts';
 import { addCommandEndpoint } from './command-endpoint.ts';
+import { NOT_LEADER, replied } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
 import { JsonReply } from '../json-reply.ts';
 import { catalogue } from '../commands/table.ts';
@@ -230,8 +231,7 @@ describe('on a follower', () => {
     const [request] = forwarded;
     expect(request).toMatchObject({ kind: 'command', args: ['INCR', 'n'], once: { kind: 'key', key: 'k' } });
     request!.client.reply.integer(7);
-    request!.client.repeated?.();
-    request!.client.settled(1);
+    request!.client.complete(request!, replied(true));
     expect(await response).toMatchObject({
       body: { result: 7 },
       headers: { 'idempotency-replayed': 'true' },
@@ -245,8 +245,7 @@ describe('on a follower', () => {
     engine.depose(null);
     engine.holding = false;
     await until(() => forwarded.length === 1);
-    forwarded[0]!.client.refused(forwarded[0]!);
-    forwarded[0]!.client.settled(1);
+    forwarded[0]!.client.complete(forwarded[0]!, NOT_LEADER);
     expect(await response).toMatchObject({ status: 503, body: { error: { code: 'CLUSTERDOWN' } } });
   });
 

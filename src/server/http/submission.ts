@@ -17,10 +17,19 @@ import { deniedRequestOf } from '../access/acl-log.ts';
 import { type Requester, permittedTo } from '../access/permission.ts';
 import type { Command } from '../commands/context.ts';
 import { GONE } from '../engine/blocked-clients.ts';
-import { type Client, isWrite, type Request, unknownToLeader, type Waits } from '../engine/request.ts';
+import type { Outcome } from '../engine/outcome.ts';
+import {
+  type Client,
+  type ClientIdentity,
+  type FlowControl,
+  isWrite,
+  type Request,
+  unknownToLeader,
+  type Waits,
+} from '../engine/request.ts';
 import { slotsOf } from '../engine/gate.ts';
 import { SEVERAL_SLOTS } from '../../store/slots/footprint.ts';
-import { clusterDown } from '../errors.ts';
+import { clusterDown, outcomeUnknown } from '../errors.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { isRemote, PROXY_MODE, type Route } from '../routing/router.ts';
 import { crossSlotError } from '../shards/cross-slot.ts';
@@ -65,15 +74,16 @@ export function submitTransaction(caller: Caller, calls: readonly Call[]): Promi
  */
 export function submitWaiting(caller: Caller, call: Call): Promise<Json> {
   const args = queuedLock(call.args);
-  return new Submission(caller, (client) => {
-    const waits: Waits = {
-      again: false,
-      mayLinger: true,
-      starts: () => true,
-      nothingYet: (_wait, [seen]) => client.waitForLock(call, seen?.version ?? 0),
-    };
-    return { kind: 'command', client, command: call.command, args, once: null, waits };
-  }).run();
+  const waits: Waits = { again: false, mayLinger: true, starts: () => true };
+  const requestOf = (client: Client): Request => ({
+    kind: 'command',
+    client,
+    ...call,
+    args,
+    once: null,
+    waits,
+  });
+  return new Submission(caller, requestOf, call).run();
 }
 
 /** Shows a command to the clients that use MONITOR. */
@@ -137,19 +147,21 @@ function hasSameCalls(one: Request, other: Request): boolean {
 }
 
 /** A request on its way to the leader, which may be this node. */
-class Submission implements Client, Requester {
+class Submission implements Client, ClientIdentity, FlowControl, Requester {
+  readonly identity: ClientIdentity = this;
+  readonly flowControl: FlowControl = this;
+  readonly order = null;
+  readonly name = '';
+  readonly mayNeedPassword = false;
   reply: JsonReply;
-  readonly replyLimit: RepeatableReply | undefined;
+  readonly replyLimit: RepeatableReply | null;
   readonly remoteAddress: string;
   readonly #caller: Caller;
   readonly #request: Request;
+  /** A KVORUM.LOCK with WAIT, as the client sent it. No other HTTP request blocks. */
+  readonly #lock: Call | null;
   /** Whether the request was forwarded, either directly or after this node's engine rejected it. */
   #forwarded = false;
-  /**
-   * Number of `settled` calls to ignore, because they report a request that was forwarded rather than
-   * completed.
-   */
-  #passedOn = 0;
   /** Whether the request of a provisional caller was kept from running. */
   #isUnconfirmed = false;
   /** Whether the request has run, so that its caller is no longer provisional. */
@@ -158,12 +170,13 @@ class Submission implements Client, Requester {
   #isTakenBack = false;
   #replied = Promise.withResolvers<void>();
 
-  constructor(caller: Caller, requestOf: (client: Submission) => Request) {
+  constructor(caller: Caller, requestOf: (client: Client) => Request, lock: Call | null = null) {
+    this.#lock = lock;
     this.reply = replyFor(caller);
     this.remoteAddress = addressOf(caller.request);
     this.#caller = caller;
     this.#request = { ...requestOf(this), database: caller.database };
-    this.replyLimit = isRepeatable(this.#request) ? new RepeatableReply(caller.memory) : undefined;
+    this.replyLimit = isRepeatable(this.#request) ? new RepeatableReply(caller.memory) : null;
   }
 
   get userName(): string {
@@ -198,7 +211,7 @@ class Submission implements Client, Requester {
 
   /** The size of a reply that did not fit into the memory for clients, if the request can run again. */
   get #withheldBytes(): number {
-    return this.replyLimit === undefined ? 0 : this.replyLimit.withheldBytes + this.reply.withheldBytes;
+    return this.replyLimit === null ? 0 : this.replyLimit.withheldBytes + this.reply.withheldBytes;
   }
 
   /** Prepares the next attempt. */
@@ -212,8 +225,17 @@ class Submission implements Client, Requester {
       throw new HttpError(503, 'failed', 'the client has disconnected');
   }
 
-  takeBack(): void {
-    this.#isTakenBack = true;
+  // A response has one reply, so only `replyLimit` applies backpressure.
+  isCongested(): boolean {
+    return false;
+  }
+
+  defers(): boolean {
+    return false;
+  }
+
+  willDefer(): boolean {
+    return false;
   }
 
   #crossSlotError(): string | null {
@@ -237,7 +259,7 @@ class Submission implements Client, Requester {
 
   permitted(request: Request): Request {
     // A reply that was fetched, or joined from several shards, has already passed the limit.
-    if (hasSameCalls(request, this.#request)) this.reply.limit = this.replyLimit ?? null;
+    if (hasSameCalls(request, this.#request)) this.reply.limit = this.replyLimit;
     const { users, user, provisionalAt = users.changes } = this.#caller;
     if (provisionalAt === users.changes || this.#hasRun)
       return permittedTo(users.current(user), request, this);
@@ -255,40 +277,46 @@ class Submission implements Client, Requester {
     this.#caller.router.submit(route, this.#request, PROXY_MODE);
   }
 
-  /** Called instead of a reply when the lease has joined the queue. */
-  waitForLock(call: Call, version: number): void {
+  complete(_request: Request, outcome: Outcome): void {
+    switch (outcome.kind) {
+      case 'replied':
+        if (outcome.repeated) this.#caller.reply.header('idempotency-replayed', 'true');
+        break;
+      case 'blocked':
+        return this.#waitForLock(outcome.seen[0]?.version ?? 0);
+      case 'notRun':
+        if (outcome.reason === 'backpressure') this.#isTakenBack = true;
+        else if (this.#caller.provisionalAt !== undefined) this.#isUnconfirmed = true;
+        else if (this.#forwarded) this.reply.error(this.#unavailableError());
+        else return this.#submit(this.#caller.router.fallback);
+        break;
+      case 'unknown':
+        this.reply.error(outcomeUnknown());
+        break;
+      case 'lost':
+        this.reply.error(WAIT_ENDED);
+        break;
+      case 'watched':
+      case 'cancelled':
+        break;
+      default:
+        outcome satisfies never;
+    }
+    this.#replied.resolve();
+  }
+
+  /** Called when the lease has joined the queue. */
+  #waitForLock(version: number): void {
     const { lockWaits, database, reply } = this.#caller;
     this.#hasRun = true;
-    const waiter = lockWaits?.add({ ...call, client: this, database, version });
+    const waiter = this.#lock && lockWaits?.add({ ...this.#lock, client: this, database, version });
     if (reply.raw.closed) waiter?.end(GONE);
     else reply.raw.once('close', () => waiter?.end(GONE));
   }
 
-  lost(): void {
-    this.reply.error(WAIT_ENDED);
-  }
-
-  settled(): void {
-    if (this.#passedOn > 0) this.#passedOn -= 1;
-    else this.#replied.resolve();
-  }
-
-  repeated(): void {
-    this.#caller.reply.header('idempotency-replayed', 'true');
-  }
-
-  refused(): void {
-    if (this.#caller.provisionalAt !== undefined) {
-      this.#isUnconfirmed = true;
-      return;
-    }
-    if (this.#forwarded) {
-      const { engine, shards } = this.#caller;
-      const { slot } = slotsOf(this.#request);
-      this.reply.error(shards?.unavailableError(slot < 0 ? undefined : slot) ?? clusterDown(engine.status()));
-      return;
-    }
-    this.#passedOn += 1;
-    this.#submit(this.#caller.router.fallback);
+  #unavailableError(): string {
+    const { engine, shards } = this.#caller;
+    const { slot } = slotsOf(this.#request);
+    return shards?.unavailableError(slot < 0 ? undefined : slot) ?? clusterDown(engine.status());
   }
 }

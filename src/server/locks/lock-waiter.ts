@@ -16,16 +16,16 @@ import type { Call, Watch } from '../../store/command.ts';
 import { leavingLock, parseLock, queuedLock } from '../../store/commands/lock-arguments.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { type Ending, TIMED_OUT, waiterBytes } from '../engine/blocked-clients.ts';
-import { ClientDelegate } from '../engine/client-delegate.ts';
+import { ClientWrapper } from '../engine/client-wrapper.ts';
 import type { LockView, Standing } from '../engine/lock-view.ts';
-import { type Client, replyUnknown, type Request, type Waits } from '../engine/request.ts';
+import { CANCELLED, LOST, type Outcome, REPLIED, UNKNOWN } from '../engine/outcome.ts';
+import type { Client, CommandRequest, Request, Waits } from '../engine/request.ts';
 import type { Clock } from '../clock.ts';
+import { isTemporary } from '../errors.ts';
 import { isRemote, PROXY_MODE, type Route, type Router } from '../routing/router.ts';
 
 /** The longest time that a timer can be set to. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
-/** Errors of a write that did not run. */
-const NOT_RUN = /^(?:BUSY|TRYAGAIN|CLUSTERDOWN|OOM) /;
 
 /** A KVORUM.LOCK, as its client sent it, whose lease has joined the queue. */
 export interface QueuedLock extends Call {
@@ -55,10 +55,12 @@ function writeNumberOf(version: number): number {
   return version / 2;
 }
 
-export class LockWaiter extends ClientDelegate implements Client, Waits {
+export class LockWaiter extends ClientWrapper implements Waits {
+  readonly flowControl = null;
+  readonly order = null;
   /** Its writes are admitted even if memory is full. */
   readonly again = true;
-  readonly call: Call;
+  readonly call: CommandRequest;
   readonly key: string;
   readonly database: number;
   readonly lease: number;
@@ -72,15 +74,13 @@ export class LockWaiter extends ClientDelegate implements Client, Waits {
   #ending: Ending | null = null;
   #cancelTimer: (() => void) | null = null;
   #route: Route = 'log';
-  /**
-   * The result of the write in flight: its reply, or the write itself if it was not run. Undefined: unknown.
-   */
-  #result: number | string | null | Request | undefined;
+  /** The reply to the last write. */
+  #result: number | string | null = null;
 
   constructor(owner: WaiterOwner, { client, command, args, database, version }: QueuedLock) {
     super(client);
     const { key, lease, waitMs, queues } = parseLock(args);
-    this.call = { command, args };
+    this.call = { kind: 'command', client, database, command, args, once: null };
     this.key = key;
     this.database = database;
     this.lease = lease;
@@ -113,12 +113,9 @@ export class LockWaiter extends ClientDelegate implements Client, Waits {
     if (this.#state === 'done') return;
     this.#ending ??= ending;
     if (this.#state === 'writing') return;
-    if (ending.kind === 'gone') this.#done(false);
-    else if (ending.kind === 'lost') {
-      if (this.client.lost === undefined) replyUnknown(this.client);
-      else this.client.lost();
-      this.#done(false);
-    } else if (this.#keepsPlace) this.#reply(null, false);
+    if (ending.kind === 'gone') this.#done(CANCELLED, false);
+    else if (ending.kind === 'lost') this.#done(LOST, false);
+    else if (this.#keepsPlace) this.#reply(null, false);
     else this.#write(leavingLock(this.call.args));
   }
 
@@ -128,38 +125,27 @@ export class LockWaiter extends ClientDelegate implements Client, Waits {
     else if (result !== null) reply.error(result);
     else if (this.#ending?.kind === 'error') reply.error(this.#ending.text);
     else reply.bulk(null);
-    this.#done(ran);
+    this.#done(REPLIED, ran);
   }
 
-  #done(ran: boolean): void {
+  #done(outcome: Outcome, ran: boolean): void {
     this.#state = 'done';
     this.#cancelTimer?.();
     this.#owner.remove(this, ran);
-    this.client.settled(1);
+    this.client.complete(this.call, outcome);
   }
 
   // --- Writes ----------------------------------------------------------------------------------------------
 
   /** The write goes to whichever node leads the lock's shard by now. */
   #write(args: readonly string[]): void {
-    const { database, call } = this;
-    const { command } = call;
-    const request: Request = {
-      kind: 'command',
-      client: this,
-      database,
-      command,
-      args,
-      once: null,
-      waits: this,
-    };
+    const request: Request = { ...this.call, client: this, args, waits: this };
     this.#state = 'writing';
     this.#submit(this.#owner.router.route([request], true, PROXY_MODE), request);
   }
 
   #submit(route: Route, request: Request): void {
     this.#route = route;
-    this.#result = undefined;
     this.#owner.router.submit(route, request, PROXY_MODE);
   }
 
@@ -169,7 +155,7 @@ export class LockWaiter extends ClientDelegate implements Client, Waits {
       unread: false,
       integer: (token) => void (this.#result = Number(token)),
       bulk: () => void (this.#result = null),
-      error: (text) => void (this.#result = NOT_RUN.test(text) ? undefined : text),
+      error: (text) => void (this.#result = text),
     };
   }
 
@@ -177,26 +163,31 @@ export class LockWaiter extends ClientDelegate implements Client, Waits {
     return true;
   }
 
-  nothingYet(_wait: unknown, [seen]: readonly Watch[]): void {
+  complete(request: Request, outcome: Outcome): void {
+    switch (outcome.kind) {
+      case 'replied':
+        if (typeof this.#result === 'string' && isTemporary(this.#result)) break;
+        return this.#reply(this.#result, true);
+      case 'blocked':
+        return this.#queuedAgain(outcome.seen);
+      case 'notRun':
+        if (isRemote(this.#route)) break;
+        return this.#submit(this.#owner.router.fallback, request);
+      case 'watched':
+      case 'unknown':
+      case 'lost':
+      case 'cancelled':
+        break;
+      default:
+        outcome satisfies never;
+    }
+    this.#done(UNKNOWN, true);
+  }
+
+  #queuedAgain([seen]: readonly Watch[]): void {
     if (seen !== undefined) this.#queuedAt = writeNumberOf(seen.version);
     this.#state = 'queued';
     if (this.#ending === null) this.#owner.look(this.key, this.database);
     else this.end(this.#ending);
-  }
-
-  refused(request: Request): void {
-    if (!isRemote(this.#route)) this.#result = request;
-  }
-
-  unknown(): void {}
-
-  settled(): void {
-    const result = this.#result;
-    if (result === undefined) {
-      replyUnknown(this.client);
-      this.#done(true);
-    } else if (typeof result === 'object' && result !== null)
-      this.#submit(this.#owner.router.fallback, result);
-    else this.#reply(result, true);
   }
 }

@@ -3,6 +3,7 @@ import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { call } from '../../store/testing/harness.ts';
 import type { ClientPort } from '../clients/client-port.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
+import { NOT_LEADER } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
 import { ManualClock } from '../testing/clock.ts';
 import { FakeEngine, OTHER } from '../testing/engine.ts';
@@ -122,8 +123,7 @@ test('a wait continues on a former leader, which forwards the write of its timeo
   engine.depose(OTHER);
   clock.pass(100);
   const [request] = forward.mock.calls[0]!;
-  request.client.refused(request);
-  request.client.settled(1);
+  request.client.complete(request, NOT_LEADER);
   expect(await client.through('\r\n')).toMatch(/^-UNKNOWN/);
 });
 

@@ -37,8 +37,15 @@ import {
 import type { Watch } from '../../store/command.ts';
 import { withoutOwner } from '../../store/commands/on-behalf.ts';
 import { FORMAT_OF_ALL, FORMAT_OF } from '../../store/entry-format.ts';
-import type { Wait } from '../../store/context.ts';
 import type { Once } from '../../store/replicated/exactly-once.ts';
+import {
+  BACKPRESSURE,
+  NOT_LEADER,
+  type NotRun,
+  type Outcome,
+  UNKNOWN,
+  WRONG_SHARD,
+} from '../engine/outcome.ts';
 import { type Request, slowCallsOf } from '../engine/request.ts';
 import { type ClientLimits, LimitWriter, readLimits } from './reply-limits.ts';
 
@@ -53,13 +60,13 @@ const KIND = { command: 1, transaction: 2, watch: 3, waiting: 4 } as const;
 const OUTCOME = {
   reply: 0,
   repeated: 1,
-  refused: 2,
+  notRun: 2,
   tooLong: 3,
   watches: 4,
   waitsAgain: 5,
   waits: 6,
   unknown: 7,
-  elsewhere: 8,
+  wrongShard: 8,
   postponed: 9,
   measured: 10,
 } as const;
@@ -77,7 +84,7 @@ export type ForwardableRequest = Exclude<Request, { kind: 'text' }>;
 export interface Sender {
   readonly user: string;
   readonly appliedIndex: number;
-  /** See {@link Client.mayNeedPassword}. */
+  /** See {@link ClientIdentity.mayNeedPassword}. */
   readonly mayNeedPassword: boolean;
 }
 
@@ -108,24 +115,15 @@ export type DecodedRequest = {
   | { readonly kind: 'watch'; readonly keys: readonly string[] }
 );
 
-/** The outcome of a request. */
-export type Outcome =
+/** An {@link Outcome} on its way between nodes, where it includes the reply. */
+export type ForwardedOutcome =
   /** `reply`: encoded, see the store's `encoded-reply.ts`. */
   | { readonly kind: 'reply'; readonly reply: Uint8Array; readonly repeated: boolean }
-  /**
-   * Certainly not run: the target node is not the leader. `withheldBytes`: set if a client's limit has
-   * postponed the read; the size of its reply, or 0.
-   */
-  | { readonly kind: 'refused'; readonly withheldBytes?: number }
-  /** Certainly not run: the slot belongs to another shard. */
-  | { readonly kind: 'elsewhere' }
   /** Run, but the reply is too long to be forwarded. */
   | { readonly kind: 'tooLong'; readonly bytes?: number }
-  /** May have run: the response is missing, or the target node does not know the outcome either. */
-  | { readonly kind: 'unknown' }
-  | { readonly kind: 'watches'; readonly watches: readonly Watch[] }
-  /** Run, but without a result yet, so the client is blocked; see {@link Waits.nothingYet}. */
-  | { readonly kind: 'waits'; readonly wait: Wait | null; readonly seen: readonly Watch[] };
+  /** `withheldBytes`: set if a client's limit has postponed the read; the size of its reply, or 0. */
+  | (NotRun & { readonly withheldBytes?: number })
+  | Extract<Outcome, { kind: 'unknown' | 'watched' | 'blocked' }>;
 
 /**
  * Whether the leader checks the user's permissions. A leader of an older release runs everything it receives.
@@ -149,9 +147,9 @@ export function encodeRequests(
   const writeSender = (request: ForwardableRequest): void => {
     const { client, database = 0 } = request;
     if (!owned) return;
-    writeUser(writer, client.userName);
+    writeUser(writer, client.identity.userName);
     writer.varint(appliedIndex);
-    writer.byte(client.mayNeedPassword === true ? 1 : 0);
+    writer.byte(client.identity.mayNeedPassword ? 1 : 0);
     if (format >= FORMAT_OF.databases) writer.varint(database);
     if (limits === null) return;
     limits.write(writer, request);
@@ -232,11 +230,10 @@ export function decodeRequests(bytes: Uint8Array): DecodedRequest[] {
 }
 
 function writeOrigin(writer: ByteWriter, request: Request): void {
-  const { client } = request;
+  const { identity } = request.client;
   const mayStall = request.kind === 'transaction' || slowCallsOf(request) > 0;
   writer.byte(mayStall ? 1 : 0);
-  if (mayStall)
-    writeArguments(writer, [client.remoteAddress ?? '', (client.name ?? '').slice(0, NAME_BYTES_MAX)]);
+  if (mayStall) writeArguments(writer, [identity.remoteAddress, identity.name.slice(0, NAME_BYTES_MAX)]);
 }
 
 function readOrigin(reader: ByteReader): readonly string[] {
@@ -250,7 +247,7 @@ function readSender(reader: ByteReader): Sender | null {
   return user === undefined ? null : { user, appliedIndex, mayNeedPassword };
 }
 
-export function encodeOutcomes(outcomes: readonly Outcome[]): Uint8Array {
+export function encodeOutcomes(outcomes: readonly ForwardedOutcome[]): Uint8Array {
   const writer = new ByteWriter(BUFFER_BYTES);
   writer.byte(FORMAT_VERSION);
   writer.varint(outcomes.length);
@@ -261,23 +258,23 @@ export function encodeOutcomes(outcomes: readonly Outcome[]): Uint8Array {
         writer.varint(outcome.reply.length);
         writer.bytes(outcome.reply);
         break;
-      case 'refused':
-        writer.byte(outcome.withheldBytes === undefined ? OUTCOME.refused : OUTCOME.postponed);
+      case 'notRun':
+        if (outcome.reason === 'wrongShard') writer.byte(OUTCOME.wrongShard);
+        else writer.byte(outcome.withheldBytes === undefined ? OUTCOME.notRun : OUTCOME.postponed);
         if (outcome.withheldBytes !== undefined) writer.varint(outcome.withheldBytes);
         break;
       case 'tooLong':
         writer.byte(outcome.bytes === undefined ? OUTCOME.tooLong : OUTCOME.measured);
         if (outcome.bytes !== undefined) writer.varint(outcome.bytes);
         break;
-      case 'elsewhere':
       case 'unknown':
-        writer.byte(OUTCOME[outcome.kind]);
+        writer.byte(OUTCOME.unknown);
         break;
-      case 'watches':
+      case 'watched':
         writer.byte(OUTCOME.watches);
         writeWatches(writer, outcome.watches, FORMAT_OF_ALL);
         break;
-      case 'waits':
+      case 'blocked':
         writer.byte(outcome.wait === null ? OUTCOME.waitsAgain : OUTCOME.waits);
         if (outcome.wait === null) break;
         writeWatches(writer, outcome.seen, FORMAT_OF_ALL);
@@ -289,34 +286,34 @@ export function encodeOutcomes(outcomes: readonly Outcome[]): Uint8Array {
 }
 
 /** Throws a {@link FormatError} if the bytes are not valid outcomes. */
-export function decodeOutcomes(bytes: Uint8Array): Outcome[] {
-  return decode(bytes, FORMAT_VERSION, 1, (reader): Outcome => {
+export function decodeOutcomes(bytes: Uint8Array): ForwardedOutcome[] {
+  return decode(bytes, FORMAT_VERSION, 1, (reader): ForwardedOutcome => {
     const tag = reader.byte('an outcome');
     switch (tag) {
       case OUTCOME.reply:
       case OUTCOME.repeated:
         return { kind: 'reply', reply: reader.bytes('a reply'), repeated: tag === OUTCOME.repeated };
-      case OUTCOME.refused:
-        return { kind: 'refused' };
+      case OUTCOME.notRun:
+        return NOT_LEADER;
       case OUTCOME.postponed:
-        return { kind: 'refused', withheldBytes: reader.varint('a size') };
+        return { ...BACKPRESSURE, withheldBytes: reader.varint('a size') };
       case OUTCOME.measured:
         return { kind: 'tooLong', bytes: reader.varint('a size') };
-      case OUTCOME.elsewhere:
-        return { kind: 'elsewhere' };
+      case OUTCOME.wrongShard:
+        return WRONG_SHARD;
       case OUTCOME.tooLong:
         return { kind: 'tooLong' };
       case OUTCOME.unknown:
-        return { kind: 'unknown' };
+        return UNKNOWN;
       case OUTCOME.watches:
-        return { kind: 'watches', watches: readWatches(reader, FORMAT_OF_ALL) };
+        return { kind: 'watched', watches: readWatches(reader, FORMAT_OF_ALL) };
       case OUTCOME.waitsAgain:
-        return { kind: 'waits', wait: null, seen: [] };
+        return { kind: 'blocked', wait: null, seen: [] };
       case OUTCOME.waits: {
         const seen = readWatches(reader, FORMAT_OF_ALL);
         const timeoutMs = reader.double('a timeout');
         const wait = { keys: seen.map(({ key }) => key), timeoutMs, retry: readArguments(reader) };
-        return { kind: 'waits', wait, seen };
+        return { kind: 'blocked', wait, seen };
       }
       default:
         return reader.fail(`corrupt forwarded outcome: unknown tag ${tag}`);

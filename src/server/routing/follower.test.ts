@@ -8,14 +8,15 @@ import { RpcError } from '../../transport/rpc.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { PENDING_BYTES_MAX } from '../engine/admission.ts';
 import type { NodeAddress } from '../status.ts';
-import type { Client, Request } from '../engine/request.ts';
+import { BACKPRESSURE, NOT_LEADER, UNKNOWN, WRONG_SHARD } from '../engine/outcome.ts';
+import { type Client, NODE_CLIENT, type Request } from '../engine/request.ts';
 import {
   decodeOutcomes,
   decodeRequests,
   encodeOutcomes,
   encodeRequests,
   type Sender,
-  type Outcome,
+  type ForwardedOutcome,
 } from './codec.ts';
 import { runForwarded } from './leader.ts';
 import { Forwarder, type ForwarderOptions } from './follower.ts';
@@ -235,7 +236,7 @@ test('requests of all clients share one RPC, and those that arrive meanwhile sha
   expect(client.replies).toEqual(['OK', ':2']);
   // Reads that follow the writes of their client run last.
   expect(other.replies).toEqual(['2']);
-  expect(client.settledCount).toBe(2);
+  expect(client.completed).toBe(2);
   await run();
   expect(other.replies).toEqual(['2', ':3']);
   expect(forwarder.pendingBytes).toBe(0);
@@ -289,7 +290,7 @@ test('after a corrupt response, writes have an unknown outcome, reads are retrie
     [2, [10, 2, 5]],
     [1, [99]],
   ] as const) {
-    const outcome: Outcome = { kind: 'reply', reply: Buffer.from(reply), repeated: false };
+    const outcome: ForwardedOutcome = { kind: 'reply', reply: Buffer.from(reply), repeated: false };
     rpcs.shift()!.respond(encodeOutcomes(Array.from({ length: count }, () => outcome)));
     await turn();
     await pass(50);
@@ -428,7 +429,7 @@ describe('when the leader changes', () => {
     expect(client.replies).toEqual(['refused']);
     await pass(3_000);
     expect(client.replies).toEqual(['refused', 'refused']);
-    expect(client.settledCount).toBe(2);
+    expect(client.completed).toBe(2);
   });
 });
 
@@ -470,19 +471,21 @@ test('stopping completes all requests', async () => {
 describe('the codec', () => {
   const text = fc.uint8Array({ maxLength: 20 }).map((bytes) => Buffer.from(bytes).toString('latin1'));
   const watches = fc.array(fc.record({ key: text, version: fc.maxSafeNat() }), { maxLength: 3 });
-  const outcome: fc.Arbitrary<Outcome> = fc.oneof(
+  const outcome: fc.Arbitrary<ForwardedOutcome> = fc.oneof(
     fc.record({
       kind: fc.constant('reply' as const),
       reply: fc.uint8Array({ maxLength: 20 }).map((bytes) => Buffer.from(bytes)),
       repeated: fc.boolean(),
     }),
-    fc.record({ kind: fc.constantFrom('refused' as const, 'tooLong' as const, 'unknown' as const) }),
-    fc.record({ kind: fc.constant('watches' as const), watches }),
-    fc.constant({ kind: 'waits' as const, wait: null, seen: [] }),
+    fc.constantFrom(NOT_LEADER, WRONG_SHARD, { ...BACKPRESSURE, withheldBytes: 7 }, UNKNOWN, {
+      kind: 'tooLong' as const,
+    }),
+    fc.record({ kind: fc.constant('watched' as const), watches }),
+    fc.constant({ kind: 'blocked' as const, wait: null, seen: [] }),
     fc
       .record({ seen: watches, timeoutMs: fc.nat(), retry: fc.array(text, { minLength: 1, maxLength: 3 }) })
       .map(({ seen, timeoutMs, retry }) => ({
-        kind: 'waits' as const,
+        kind: 'blocked' as const,
         wait: { keys: seen.map(({ key }) => key), timeoutMs, retry },
         seen,
       })),
@@ -508,7 +511,7 @@ describe('the codec', () => {
     const waits = (again: boolean): Request =>
       ({
         ...command('BLPOP a 0'),
-        waits: { again, starts: () => true, nothingYet: () => undefined },
+        waits: { again, starts: () => true },
       }) as Request;
     const watch = { kind: 'watch', client, keys: ['a', 'b'] };
     const requests = [command('SET a 1'), exec, watch, waits(false), waits(true)] as const;
@@ -521,14 +524,17 @@ describe('the codec', () => {
         { kind: 'command', sender, once: null, args: ['BLPOP', 'a', '0'], waits: 'again' },
       ].map((request) => ({ ...request, database: 0 }));
     expect(decodeRequests(encodeRequests(requests as never, FORMAT_MAX, 300))).toMatchObject(come(null));
-    const anns = requests.map((request) => ({ ...request, client: { userName: 'ann' } }));
+    const anns = requests.map((request) => ({
+      ...request,
+      client: { identity: { ...NODE_CLIENT.identity, userName: 'ann' } },
+    }));
     expect(decodeRequests(encodeRequests(anns as never, FORMAT_MAX, 300))).toMatchObject(
       come({ user: 'ann', appliedIndex: 300, mayNeedPassword: false }),
     );
     // The empty string is also a valid user name.
     const nameless = requests.map((request) => ({
       ...request,
-      client: { userName: '', mayNeedPassword: true },
+      client: { identity: { ...NODE_CLIENT.identity, userName: '', mayNeedPassword: true } },
     }));
     expect(decodeRequests(encodeRequests(nameless as never, FORMAT_MAX, 300))).toMatchObject(
       come({ user: '', appliedIndex: 300, mayNeedPassword: true }),
@@ -583,19 +589,22 @@ describe('large replies', () => {
     expect(forwarder.pendingBytes).toBe(0);
   });
 
-  test('cause the requests that did not run, and later ones, to be returned to their connection through takeBack()', async () => {
-    const back: Request[] = [];
-    const slow = Object.assign(new RecordingClient(), {
-      takeBack: (requests: readonly Request[]) => void back.push(...requests),
-    });
+  test('cause the requests that did not run, and later ones, to be returned to their connection for backpressure', async () => {
+    const slow = new RecordingClient();
+    slow.flowControl = {
+      replyLimit: null,
+      isCongested: () => false,
+      defers: () => false,
+      willDefer: () => false,
+    };
     const reads = Array.from({ length: 4 }, () => command('GET big', slow));
     await submit(...reads);
     const late = [command('SET a 1', slow), command('GET a', slow)];
     await submit(...late);
     await run();
     expect(slow.replies).toHaveLength(1);
-    expect(back).toEqual([...reads.slice(1), ...late]);
-    expect(slow.settledCount).toBe(6);
+    expect(slow.notRun).toEqual([...reads.slice(1), ...late]);
+    expect(slow.completed).toBe(6);
     expect(rpcs).toEqual([]);
     expect(forwarder.pendingBytes).toBe(0);
   });

@@ -35,7 +35,19 @@ import { exceedsPendingBytes } from '../engine/admission.ts';
 import { BATCH_BYTES_MAX } from '../engine/batch.ts';
 import { type Engine, LEADER_WAIT_MS } from '../engine/engine.ts';
 import {
+  BACKPRESSURE,
+  NOT_LEADER,
+  type Outcome,
+  REPLIED,
+  replyWithError,
+  UNKNOWN,
+  writeCopiedReply,
+  WRONG_SHARD,
+} from '../engine/outcome.ts';
+import {
   type Client,
+  dropIfCancelled,
+  isBlocking,
   isRetry,
   isWrite,
   permitted,
@@ -43,9 +55,7 @@ import {
   type Request,
   sizeOf,
   slowCallsOf,
-  replyUnknown,
   unknownToLeader,
-  writeCopiedReply,
 } from '../engine/request.ts';
 import { busy, replyTooLong, versionError } from '../errors.ts';
 import { RpcError } from '../../transport/rpc.ts';
@@ -53,7 +63,7 @@ import {
   decodeOutcomes,
   encodeRequests,
   leaderChecksPermissions,
-  type Outcome,
+  type ForwardedOutcome,
   type ForwardableRequest,
 } from './codec.ts';
 import { FORWARDED_REPLY_BYTES_MAX, LARGE_RESPONSE_BYTES } from './leader.ts';
@@ -221,7 +231,7 @@ export class Forwarder {
 
   /** Returns false, and drops the request, if it is a retry for a client that is no longer blocked. */
   #starts({ request, bytes }: QueuedRequest): boolean {
-    if (request.kind !== 'command' || request.waits === undefined || request.waits.starts()) return true;
+    if (!dropIfCancelled(request)) return true;
     this.#pendingBytes -= bytes;
     return false;
   }
@@ -249,7 +259,7 @@ export class Forwarder {
       this.#waiting = this.#slow.ended(slowRpc, slowCallsRun(forwarded, outcomes), now).concat(this.#waiting);
     const isLong = reportSizes(forwarded, outcomes) || bytesOf(outcomes) > LARGE_RESPONSE_BYTES;
     const moved = new Set(
-      forwarded.filter((_, at) => outcomes[at]?.kind === 'elsewhere').map(({ client }) => client),
+      forwarded.filter((_, at) => outcomes[at] === WRONG_SHARD).map(({ client }) => client),
     );
     const again = this.#settle(batch, outcomes, isLong, moved);
     this.#waiting.unshift(...again);
@@ -269,7 +279,7 @@ export class Forwarder {
    */
   #settle(
     batch: readonly QueuedRequest[],
-    outcomes: readonly Outcome[],
+    outcomes: readonly ForwardedOutcome[],
     isLong: boolean,
     moved: ReadonlySet<Client>,
   ): QueuedRequest[] {
@@ -277,71 +287,53 @@ export class Forwarder {
     const lastRun = new Map<Client, number>();
     results.forEach((outcome, at) => {
       const client = batch[at]?.request.client;
-      if (client !== undefined && outcome !== null && outcome.kind !== 'refused') lastRun.set(client, at);
+      if (client !== undefined && outcome !== null && outcome.kind !== 'notRun') lastRun.set(client, at);
     });
     const now = this.#options.clock.monotonic();
-    let again: QueuedRequest[] = [];
+    const again: QueuedRequest[] = [];
     const held = new Set<Client>();
-    const replied = new Map<Client, number>();
+    const served = new Set<Client>();
     batch.forEach((waiting, at) => {
       const { request } = waiting;
       const { client } = request;
       const outcome = results[at] ?? null;
-      const behindAll = outcome?.kind === 'refused' && at > (lastRun.get(client) ?? -1);
+      const behindAll = outcome?.kind === 'notRun' && at > (lastRun.get(client) ?? -1);
       if (behindAll && (isLong || waiting.until > now) && !moved.has(client)) held.add(client);
       if (held.has(client)) {
         again.push(waiting);
         return;
       }
       this.#pendingBytes -= waiting.bytes;
-      if (deliver(request, outcome)) replied.set(client, (replied.get(client) ?? 0) + 1);
+      served.add(client);
+      client.complete(request, deliver(request, outcome ?? NOT_LEADER));
     });
     if (!isLong) held.clear();
     if (this.#waiting.length > 0)
-      for (const client of replied.keys()) if (client.isCongested?.() === true) held.add(client);
-    if (held.size > 0) again = this.#giveBack(again, held, replied);
-    for (const [client, count] of replied) client.settled(count);
-    return again;
+      for (const client of served) if (client.flowControl?.isCongested(null) === true) held.add(client);
+    return held.size > 0 ? this.#giveBack(again, held) : again;
   }
 
   /**
-   * Returns `again`, and the queued requests of the same clients, to the clients that support `takeBack`, and
-   * counts those requests as settled. The result is the requests that no client takes back.
+   * Returns the requests of `clients` in `again` and in the queue to those that have flow control. The result
+   * is the rest of `again`.
    */
-  #giveBack(
-    again: readonly QueuedRequest[],
-    clients: ReadonlySet<Client>,
-    replied: Map<Client, number>,
-  ): QueuedRequest[] {
+  #giveBack(again: readonly QueuedRequest[], clients: ReadonlySet<Client>): QueuedRequest[] {
     const takes = ({ request }: QueuedRequest): boolean =>
-      clients.has(request.client) &&
-      request.client.takeBack !== undefined &&
-      !(request.kind === 'command' && request.waits !== undefined);
-    const back = new Map<Client, Request[]>();
-    for (const waiting of [...again, ...this.#waiting]) {
-      if (!takes(waiting)) continue;
-      const { request, bytes } = waiting;
-      const requests = back.get(request.client);
-      if (requests === undefined) back.set(request.client, [request]);
-      else requests.push(request);
-      this.#pendingBytes -= bytes;
-    }
+      clients.has(request.client) && request.client.flowControl !== null && !isBlocking(request);
+    const back = [...again, ...this.#waiting].filter(takes);
     this.#waiting = this.#waiting.filter((waiting) => !takes(waiting));
-    for (const [client, requests] of back) {
-      client.takeBack?.(requests);
-      replied.set(client, (replied.get(client) ?? 0) + requests.length);
+    for (const { request, bytes } of back) {
+      this.#pendingBytes -= bytes;
+      request.client.complete(request, BACKPRESSURE);
     }
     return again.filter((waiting) => !takes(waiting));
   }
 
   #reject(waiting: readonly QueuedRequest[]): void {
-    const counts = new Map<Client, number>();
     for (const { request, bytes } of waiting) {
       this.#pendingBytes -= bytes;
-      deliver(request, { kind: 'refused' });
-      counts.set(request.client, (counts.get(request.client) ?? 0) + 1);
+      request.client.complete(request, deliver(request, NOT_LEADER));
     }
-    for (const [client, count] of counts) client.settled(count);
   }
 
   #check(): void {
@@ -397,11 +389,11 @@ function readsLast(batch: readonly QueuedRequest[]): readonly QueuedRequest[] {
   ];
 }
 
-function hasRun({ kind }: Outcome): boolean {
-  return kind !== 'refused' && kind !== 'elsewhere' && kind !== 'unknown';
+function hasRun({ kind }: ForwardedOutcome): boolean {
+  return kind !== 'notRun' && kind !== 'unknown';
 }
 
-function slowCallsRun(requests: readonly Request[], outcomes: readonly Outcome[]): number {
+function slowCallsRun(requests: readonly Request[], outcomes: readonly ForwardedOutcome[]): number {
   return outcomes.reduce(
     (sum, outcome, at) => sum + (hasRun(outcome) ? slowCallsOf(requests[at] as Request) : 0),
     0,
@@ -409,24 +401,25 @@ function slowCallsRun(requests: readonly Request[], outcomes: readonly Outcome[]
 }
 
 /** Tells clients the sizes of replies that exceeded their limits. Returns whether a read was postponed. */
-function reportSizes(requests: readonly Request[], outcomes: readonly Outcome[]): boolean {
+function reportSizes(requests: readonly Request[], outcomes: readonly ForwardedOutcome[]): boolean {
   let isPostponed = false;
   outcomes.forEach((outcome, at) => {
     if (outcome.kind === 'tooLong' && outcome.bytes !== undefined)
-      requests[at]?.client.replyLimit?.tooLong(outcome.bytes);
-    if (outcome.kind !== 'refused' || outcome.withheldBytes === undefined) return;
+      requests[at]?.client.flowControl?.replyLimit?.tooLong(outcome.bytes);
+    if (outcome.kind !== 'notRun' || outcome.withheldBytes === undefined) return;
     isPostponed = true;
-    if (outcome.withheldBytes > 0) requests[at]?.client.replyLimit?.withheld(outcome.withheldBytes);
+    if (outcome.withheldBytes > 0)
+      requests[at]?.client.flowControl?.replyLimit?.withheld(outcome.withheldBytes);
   });
   return isPostponed;
 }
 
-function bytesOf(outcomes: readonly Outcome[]): number {
+function bytesOf(outcomes: readonly ForwardedOutcome[]): number {
   return outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'reply' ? outcome.reply.length : 0), 0);
 }
 
 /** Throws if the response can't be decoded or does not match the requests. */
-function outcomesOf(requests: readonly ForwardableRequest[], response: Uint8Array): Outcome[] {
+function outcomesOf(requests: readonly ForwardableRequest[], response: Uint8Array): ForwardedOutcome[] {
   const outcomes = decodeOutcomes(response);
   // Validates all replies before the first is written to a client, because a partly written reply can't be
   // undone.
@@ -436,7 +429,7 @@ function outcomesOf(requests: readonly ForwardableRequest[], response: Uint8Arra
     throw new Error(`got ${outcomes.length} outcomes for ${requests.length} forwarded requests`);
   requests.forEach((request, at) => {
     const outcome = outcomes[at];
-    if (outcome?.kind === 'waits' && !couldWait(request, outcome.wait))
+    if (outcome?.kind === 'blocked' && !couldWait(request, outcome.wait))
       throw new Error(`unexpected blocked outcome for a forwarded ${request.kind}`);
   });
   return outcomes;
@@ -455,49 +448,46 @@ function couldWait(request: ForwardableRequest, wait: Wait | null): boolean {
  * Returns the outcomes for an RPC that got no response. Reads can be retried; writes only if the RPC never
  * arrived.
  */
-function outcomesWithoutResponse(requests: readonly ForwardableRequest[], error: unknown): Outcome[] {
+function outcomesWithoutResponse(
+  requests: readonly ForwardableRequest[],
+  error: unknown,
+): ForwardedOutcome[] {
   const sent = !(error instanceof RpcError) || error.sent;
-  return requests.map((request) => (sent && isWrite(request) ? { kind: 'unknown' } : { kind: 'refused' }));
+  return requests.map((request) => (sent && isWrite(request) ? UNKNOWN : NOT_LEADER));
 }
 
 /**
  * Returns an outcome for each forwarded request, and `null` for each locally known reply that was queued
  * among them.
  */
-function alignOutcomes(batch: readonly QueuedRequest[], outcomes: readonly Outcome[]): (Outcome | null)[] {
+function alignOutcomes(
+  batch: readonly QueuedRequest[],
+  outcomes: readonly ForwardedOutcome[],
+): (ForwardedOutcome | null)[] {
   let next = 0;
   return batch.map(({ request }) => (request.kind === 'text' ? null : (outcomes[next++] ?? null)));
 }
 
-/** Replies to a request. Returns false if its client is blocked instead. */
-function deliver(request: Request, outcome: Outcome | null): boolean {
+/** Writes the reply to a request, if it has one, and returns the outcome for its client. */
+function deliver(request: Request, outcome: ForwardedOutcome): Outcome {
   const { client } = request;
   if (request.kind === 'text') {
     request.write(client.reply);
-    return true;
+    return REPLIED;
   }
-  switch (outcome?.kind) {
+  switch (outcome.kind) {
     case 'reply':
-      writeCopiedReply(client, outcome.reply);
-      if (outcome.repeated) client.repeated?.();
-      break;
-    case 'watches':
-      client.watched?.(outcome.watches);
-      client.reply.ok();
-      break;
+      return writeCopiedReply(client.reply, outcome.reply, outcome.repeated);
     case 'tooLong':
-      client.reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX));
-      break;
+      return replyWithError(client.reply, replyTooLong(FORWARDED_REPLY_BYTES_MAX));
+    case 'watched':
+      client.reply.ok();
+      return outcome;
+    case 'notRun':
+      // A postponed read gets here only if it can't be retried in order.
+      return outcome.reason === 'backpressure' ? NOT_LEADER : outcome;
     case 'unknown':
-      replyUnknown(client);
-      break;
-    case 'waits':
-      if (request.kind === 'command') request.waits?.nothingYet(outcome.wait, outcome.seen);
-      return false;
-    case 'refused':
-    case 'elsewhere':
-    case undefined:
-      client.refused(request);
+    case 'blocked':
+      return outcome;
   }
-  return true;
 }

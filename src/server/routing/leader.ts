@@ -1,22 +1,30 @@
 /** Runs forwarded requests on the leader as if their clients were here, and returns the outcomes. */
 import type { Denial } from '../../store/acl/permissions.ts';
-import type { Call, CommandSpec, Watch } from '../../store/command.ts';
+import type { Call, CommandSpec } from '../../store/command.ts';
 import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
-import type { ReplyWriter } from '../../store/reply.ts';
 import { loggedCommand } from '../../store/encoding/logged.ts';
-import type { Activity } from '../activity/activity.ts';
 import { BATCH_BYTES_MAX } from '../engine/batch.ts';
 import type { Engine } from '../engine/engine.ts';
+import { BACKPRESSURE, NOT_LEADER, type Outcome, UNKNOWN } from '../engine/outcome.ts';
 import {
   callsOf,
   type Client,
+  type ClientIdentity,
+  type FlowControl,
+  isBlocking,
   isWrite,
   type Request,
+  type RequestOrder,
   slowCallsOf,
   unknownToLeader,
-  type Waits,
 } from '../engine/request.ts';
-import { type DecodedRequest, decodeRequests, encodeOutcomes, type Outcome, type Sender } from './codec.ts';
+import {
+  type DecodedRequest,
+  decodeRequests,
+  encodeOutcomes,
+  type ForwardedOutcome,
+  type Sender,
+} from './codec.ts';
 import { MeasuringEncoder, SHORT_REPLY_BYTES } from '../reply-limit.ts';
 import { CLIENT_REPLY_BYTES } from './reply-limits.ts';
 import { PROXY_MODE, routeInShard } from './router.ts';
@@ -57,13 +65,11 @@ export async function runForwarded(
 ): Promise<Uint8Array> {
   const arrived = decodeRequests(body);
   const { promise, resolve: done } = Promise.withResolvers<void>();
-  const { activity } = engine;
   const rpc: RpcState = {
     bytes: 0,
     last: null,
     open: arrived.length,
-    order: { isCut: false },
-    activity,
+    order: { isForwarded: true, isCut: false },
     deletedAt,
     isAbandoned: null,
     done,
@@ -93,10 +99,7 @@ export async function runForwarded(
     if (route !== 'leader' && !isBehind && !isEarly) {
       show(engine, request);
       engine.submit(route, request);
-    } else {
-      request.client.refused(request);
-      request.client.settled(1);
-    }
+    } else request.client.complete(request, NOT_LEADER);
   }
   if (arrived.length > 0) await promise;
   return encodeOutcomes(clients.map((client) => client.outcome));
@@ -122,9 +125,8 @@ interface RpcState {
   last: ReplyEncoder | null;
   /** Number of requests that have no outcome yet. */
   open: number;
-  readonly activity: Pick<Activity, 'passedOn'>;
   /** Shared by all requests, because any two of them may come from the same client. */
-  readonly order: { isCut: boolean };
+  readonly order: RequestOrder;
   readonly deletedAt: () => number;
   /**
    * Set if the requests may be held back. Those of an abandoned RPC must not run, because their clients'
@@ -135,7 +137,9 @@ interface RpcState {
 }
 
 /** Stands in for the client of one request. */
-class ForwardedClient implements Client, Requester {
+class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester {
+  readonly replyLimit = null;
+  outcome: ForwardedOutcome = NOT_LEADER;
   readonly #rpc: RpcState;
   readonly #users: KnownUsers;
   readonly #sender: Sender | null;
@@ -149,9 +153,6 @@ class ForwardedClient implements Client, Requester {
   /** See `ClientLimits`. */
   replyBytesMax = 0;
   #encoder: ReplyEncoder | null = null;
-  #repeated = false;
-  /** The outcome if it is not a reply. */
-  #outcome: Outcome | null = null;
 
   constructor(rpc: RpcState, users: KnownUsers, { sender, origin }: DecodedRequest) {
     this.#origin = origin;
@@ -159,6 +160,18 @@ class ForwardedClient implements Client, Requester {
     this.#users = users;
     this.#sender = sender;
     this.#user = sender === null ? undefined : users.get(sender.user);
+  }
+
+  get identity(): ClientIdentity {
+    return this;
+  }
+
+  get flowControl(): FlowControl {
+    return this;
+  }
+
+  get order(): RequestOrder {
+    return this.#rpc.order;
   }
 
   get remoteAddress(): string {
@@ -173,23 +186,27 @@ class ForwardedClient implements Client, Requester {
     return this.#sender?.user;
   }
 
-  postpones(request: Request): boolean {
+  get mayNeedPassword(): boolean {
+    return this.#sender?.mayNeedPassword === true;
+  }
+
+  isCongested(): boolean {
+    return false;
+  }
+
+  defers(read: Request): boolean {
+    return this.willDefer(read);
+  }
+
+  willDefer(request: Request): boolean {
     const { bytes, last, isAbandoned } = this.#rpc;
     if (isAbandoned?.() === true) return true;
-    const mayWait = this.afterWrites && !(request.kind === 'command' && request.waits !== undefined);
-    if (!mayWait) return false;
+    if (!this.afterWrites || isBlocking(request)) return false;
     if (this.previous !== undefined) this.#bytesBefore = this.previous.#clientBytes;
     return this.#bytesBefore > CLIENT_REPLY_BYTES || bytes + (last?.length ?? 0) > LARGE_RESPONSE_BYTES;
   }
 
   permitted(request: Request): Request {
-    if (this.postpones(request)) {
-      // Only a node that has sent limits knows the first of these outcomes.
-      this.#outcome =
-        this.#bytesBefore > CLIENT_REPLY_BYTES ? { kind: 'refused', withheldBytes: 0 } : { kind: 'refused' };
-      this.#rpc.activity.passedOn();
-      return { kind: 'text', client: this, write: () => {} };
-    }
     const sender = this.#sender;
     if (sender === null) return request;
     // A leader that was just elected may learn of the user only now.
@@ -209,7 +226,7 @@ class ForwardedClient implements Client, Requester {
     this.#users.aclLog.add({ ...denied, client: 'addr=forwarded' }, performance.now());
   }
 
-  get reply(): ReplyWriter {
+  get reply(): ReplyEncoder {
     if (this.#encoder === null) {
       const rpc = this.#rpc;
       // Replies are written sequentially, so the previous one is complete.
@@ -223,55 +240,37 @@ class ForwardedClient implements Client, Requester {
     return this.#encoder;
   }
 
-  get outcome(): Outcome {
-    const encoder = this.#encoder;
-    if (this.#outcome !== null || encoder === null) return this.#outcome ?? { kind: 'refused' };
-    if (!encoder.overflowed) return { kind: 'reply', reply: encoder.view(), repeated: this.#repeated };
+  complete(_request: Request, outcome: Outcome): void {
+    this.outcome = this.#toForwarded(outcome);
+    if (--this.#rpc.open === 0) this.#rpc.done();
+  }
+
+  #toForwarded(outcome: Outcome): ForwardedOutcome {
+    switch (outcome.kind) {
+      case 'replied':
+        return this.#withReply(outcome.repeated);
+      case 'notRun':
+        // Only a node that has sent limits can decode `withheldBytes`.
+        return outcome.reason === 'backpressure' && this.#bytesBefore > CLIENT_REPLY_BYTES
+          ? { ...outcome, withheldBytes: 0 }
+          : outcome;
+      case 'watched':
+      case 'blocked':
+      case 'unknown':
+        return outcome;
+      case 'lost':
+      case 'cancelled':
+        return UNKNOWN;
+    }
+  }
+
+  #withReply(repeated: boolean): ForwardedOutcome {
+    const encoder = this.reply;
+    if (!encoder.overflowed) return { kind: 'reply', reply: encoder.view(), repeated };
     if (this.replyBytesMax === 0) return { kind: 'tooLong' };
     const bytes = encoder.size;
     const mayFitLater = this.afterWrites && bytes <= FORWARDED_REPLY_BYTES_MAX;
-    return mayFitLater ? { kind: 'refused', withheldBytes: bytes } : { kind: 'tooLong', bytes };
-  }
-
-  settled(): void {
-    this.#rpc.open -= 1;
-    if (this.#rpc.open === 0) this.#rpc.done();
-  }
-
-  watched(watches: readonly Watch[]): void {
-    this.#outcome = { kind: 'watches', watches };
-  }
-
-  repeated(): void {
-    this.#repeated = true;
-  }
-
-  refused(): void {
-    this.#outcome = { kind: 'refused' };
-  }
-
-  elsewhere(): void {
-    this.#outcome = { kind: 'elsewhere' };
-  }
-
-  get order(): RpcState['order'] {
-    return this.#rpc.order;
-  }
-
-  unknown(): void {
-    this.#outcome = { kind: 'unknown' };
-  }
-
-  /** The client blocks on the forwarding node, which retries when it sees a change. */
-  waits(again: boolean): Waits {
-    return {
-      again,
-      starts: () => true,
-      nothingYet: (wait, seen) => {
-        this.#outcome = { kind: 'waits', wait, seen };
-        this.settled();
-      },
-    };
+    return mayFitLater ? { ...BACKPRESSURE, withheldBytes: bytes } : { kind: 'tooLong', bytes };
   }
 }
 
@@ -284,9 +283,10 @@ function requestOf(arrived: DecodedRequest, client: ForwardedClient): Request {
     case 'command': {
       const { command, args } = callOf(arrived.args);
       const request: Request = { kind: 'command', client, database, command, args, once: arrived.once };
+      // The client blocks on the forwarding node, which retries when it sees a change.
       return arrived.waits === 'no'
         ? request
-        : { ...request, waits: client.waits(arrived.waits === 'again') };
+        : { ...request, waits: { again: arrived.waits === 'again', starts: () => true } };
     }
     case 'transaction': {
       const { watches, once } = arrived;

@@ -4,6 +4,7 @@ import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import { BlockedClients, LEADER_LOST, TIMED_OUT } from '../engine/blocked-clients.ts';
+import { REPLIED } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
 import { encodeOutcomes } from './codec.ts';
 import { runForwarded } from './leader.ts';
@@ -105,7 +106,7 @@ async function waiting(line: string): Promise<RecordingClient> {
   await turn();
   await respond();
   await replicate();
-  expect([client.replies, client.settledCount]).toEqual([[], 0]);
+  expect([client.replies, client.completed]).toEqual([[], 0]);
   return client;
 }
 
@@ -118,7 +119,7 @@ test('a client blocks on the follower it is connected to, which retries the comm
   await replicate();
   await respond();
   expect(client.replies).toEqual(['l', 'v']);
-  expect(client.settledCount).toBe(1);
+  expect(client.completed).toBe(1);
   expect([blocked.size, forwarder.pendingBytes]).toEqual([0, 0]);
 });
 
@@ -250,16 +251,16 @@ test('the retry goes to the local log when this node becomes the leader', async 
   expect(own).toHaveLength(1);
   const [request] = own;
   expect(request?.kind === 'command' && request.waits?.starts()).toBe(true);
-  request?.client.settled(1);
-  expect(client.settledCount).toBe(1);
+  request?.client.complete(request, REPLIED);
+  expect(client.completed).toBe(1);
 });
 
 test('a "blocked" result for a request that cannot block is treated as a missing response', async () => {
   const client = new RecordingClient();
   forwarder.submit(requestOf('RPUSH k v', client));
   await turn();
-  rpcs.shift()!.respond(encodeOutcomes([{ kind: 'waits', wait: null, seen: [] }]));
+  rpcs.shift()!.respond(encodeOutcomes([{ kind: 'blocked', wait: null, seen: [] }]));
   await turn();
   expect(client.replies).toEqual(['-UNKNOWN']);
-  expect(client.settledCount).toBe(1);
+  expect(client.completed).toBe(1);
 });

@@ -3,7 +3,7 @@
  * the forwarding node as little as it would cost the leader. See `../reply-limit.ts`.
  */
 import type { ByteReader, ByteWriter } from '../../store/base/bytes.ts';
-import { type Client, isWrite, type Request } from '../engine/request.ts';
+import { type Client, isBlocking, isWrite, type Request } from '../engine/request.ts';
 
 /** Once a client's replies exceed this size, its reads after the last write of the RPC are postponed. */
 export const CLIENT_REPLY_BYTES: number = 1024 * 1024;
@@ -41,7 +41,7 @@ export class LimitWriter {
 }
 
 function replyBytesMaxOf(request: Request): number {
-  const limit = request.client.replyLimit;
-  if (limit === undefined || (request.kind === 'command' && request.waits !== undefined)) return Infinity;
+  const limit = request.client.flowControl?.replyLimit ?? null;
+  if (limit === null || isBlocking(request)) return Infinity;
   return limit.coversWrites || !isWrite(request) ? limit.bytesMax : Infinity;
 }

@@ -7,7 +7,7 @@ import { noReply } from '../../store/reply.ts';
 import { isKeylessLeaseCommand } from '../../store/scope.ts';
 import type { Engine } from '../engine/engine.ts';
 import { type Client, type Lane, NODE_CLIENT, type Request } from '../engine/request.ts';
-import { clusterDown } from '../errors.ts';
+import { clusterDown, outcomeUnknown } from '../errors.ts';
 
 /** A lane of this node's engine, the forwarder to the leader, or the proxy to the shards. */
 export type Route = Lane | 'leader' | 'shard';
@@ -72,6 +72,15 @@ export class Router {
     return this.#shards?.isSharded === true ? 'shard' : 'leader';
   }
 
+  /**
+   * Whether a read that needs no engine, as those of the HTTP API, may use this node's store. Otherwise it
+   * goes to the shards that own the keys. `slot`: null for a read of all slots.
+   */
+  readsLocally(slot: number | null): boolean {
+    const shards = this.#shards;
+    return shards?.isSharded !== true || (slot !== null && !shards.mayBeStale && shards.own.owns(slot));
+  }
+
   /** Whether a request for keys of this shard is served. Otherwise its client is redirected to the leader. */
   serves(write: boolean, mode: RoutingMode): boolean {
     return this.#engine.leading || servesOnFollower(write, mode);
@@ -112,8 +121,10 @@ export class Router {
       const client: Client = {
         ...NODE_CLIENT,
         reply: { ...noReply, unread: false, bulk: (text) => void (result.text = text), error },
-        refused: () => error(clusterDown()),
-        settled: () => resolve(result),
+        complete(_request, { kind }) {
+          if (kind !== 'replied') error(kind === 'notRun' ? clusterDown() : outcomeUnknown());
+          resolve(result);
+        },
       };
       this.submit(route, { kind: 'command', client, command, args, once: null });
     });

@@ -14,7 +14,8 @@ import { Executor } from '../engine/executor.ts';
 import { type Clock, coalesced, systemClock } from '../clock.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { NodeAddress, NodeStatus, SnapshotStatus } from '../status.ts';
-import { isRetry, isWrite, type Lane, replyUnknown, type Request } from '../engine/request.ts';
+import { NOT_LEADER, type Outcome, UNKNOWN } from '../engine/outcome.ts';
+import { dropIfCancelled, isRetry, isWrite, type Lane, type Request } from '../engine/request.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { databasesOf } from '../engine/status-view.ts';
 
@@ -124,7 +125,7 @@ export class FakeEngine implements Engine {
 
   /** Rejects the retries of clients that are already blocked. */
   rejectRetries(): void {
-    this.#endRetries((request) => request.client.refused(request));
+    this.#endRetries(NOT_LEADER);
   }
 
   /**
@@ -132,17 +133,13 @@ export class FakeEngine implements Engine {
    * leader.
    */
   loseRetries(): void {
-    this.#endRetries(({ client }) => replyUnknown(client));
+    this.#endRetries(UNKNOWN);
   }
 
-  #endRetries(end: (request: Request) => void): void {
+  #endRetries(outcome: Outcome): void {
     const tries = this.#queues.log.filter(isRetry);
     this.#queues.log = this.#queues.log.filter((request) => !isRetry(request));
-    for (const request of tries) {
-      if (request.waits?.starts() !== true) continue;
-      end(request);
-      request.client.settled(1);
-    }
+    for (const request of tries) if (!dropIfCancelled(request)) request.client.complete(request, outcome);
   }
 
   /** Catches up with the state that the cluster had when this node started. */
@@ -281,5 +278,5 @@ export class FakeEngine implements Engine {
 
 /** Whether the request should still run: false for a retry whose client is no longer blocked. */
 function starts(request: Request): boolean {
-  return request.kind !== 'command' || request.waits === undefined || request.waits.starts();
+  return !dropIfCancelled(request);
 }

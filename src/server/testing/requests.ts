@@ -2,8 +2,19 @@
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { call } from '../../store/testing/harness.ts';
-import type { BlockedClients, Waiter } from '../engine/blocked-clients.ts';
-import type { Client, CommandRequest, Request, Waits } from '../engine/request.ts';
+import { type BlockedClients, LEADER_LOST, type Waiter } from '../engine/blocked-clients.ts';
+import type { Blocked, Outcome } from '../engine/outcome.ts';
+import { outcomeUnknown } from '../errors.ts';
+import {
+  type Client,
+  type ClientIdentity,
+  type CommandRequest,
+  type FlowControl,
+  NODE_CLIENT,
+  type Request,
+  type RequestOrder,
+  type Waits,
+} from '../engine/request.ts';
 
 /** A command, either as its arguments or as one line with spaces between them. */
 type Command = string | readonly string[];
@@ -24,12 +35,24 @@ export function applyEntry(store: StateMachine, time: number, command: Command):
   store.endEntry();
 }
 
+/** Writes an error for the outcomes `unknown` and `lost`, as a client would that can't disconnect. */
+export function writeOutcome(request: Request, { kind }: Outcome): void {
+  if (kind !== 'unknown' && kind !== 'lost') return;
+  const isUnknown = kind === 'unknown' || (request.kind === 'command' && request.command.group === 'lock');
+  request.client.reply.error(isUnknown ? outcomeUnknown() : LEADER_LOST.text);
+}
+
 /** A client that records its replies as readable strings. */
 export class RecordingClient implements Client {
   readonly replies: string[] = [];
   readonly reply: ReplyWriter;
-  /** The argument of each call of `settled`. */
-  readonly settledCounts: number[] = [];
+  readonly identity: ClientIdentity = { ...NODE_CLIENT.identity };
+  flowControl: FlowControl | null = null;
+  order: RequestOrder | null = null;
+  /** The number of requests that have their final outcome. */
+  completed = 0;
+  readonly notRun: Request[] = [];
+  #block: ((outcome: Blocked) => void) | null = null;
   watches: readonly { key: string; version: number }[] = [];
   /** Set while the client is blocked. */
   waiter: Waiter | null = null;
@@ -51,25 +74,18 @@ export class RecordingClient implements Client {
     };
   }
 
-  get settledCount(): number {
-    return this.settledCounts.reduce((sum, count) => sum + count, 0);
-  }
-
-  settled(count: number): void {
-    this.settledCounts.push(count);
+  complete(request: Request, outcome: Outcome): void {
+    if (outcome.kind === 'blocked') return this.#block?.(outcome);
+    if (outcome.kind === 'replied' && outcome.repeated) this.replies.push('(again)');
+    if (outcome.kind === 'watched') this.watches = outcome.watches;
+    if (outcome.kind === 'notRun') {
+      this.notRun.push(request);
+      if (outcome.reason === 'wrongShard' && this.order?.isForwarded === true) this.replies.push('returned');
+      else if (outcome.reason !== 'backpressure') this.replies.push('refused');
+    }
+    writeOutcome(request, outcome);
+    this.completed++;
     this.waiter = null;
-  }
-
-  watched(watches: RecordingClient['watches']): void {
-    this.watches = watches;
-  }
-
-  repeated(): void {
-    this.replies.push('(again)');
-  }
-
-  refused(): void {
-    this.replies.push('refused');
   }
 
   /**
@@ -82,10 +98,9 @@ export class RecordingClient implements Client {
     retry: ((request: Request) => void) | null,
   ): CommandRequest & { waits: Waits } {
     const request = requestOf(line, this);
-    const { command } = request;
-    const nothingYet: Waits['nothingYet'] = (wait, seen) => {
-      this.waiter = blocked.add({ client: this, command, wait: wait!, submit: retry, seen });
+    this.#block = ({ wait, seen }) => {
+      this.waiter = blocked.add({ request, wait: wait!, submit: retry, seen });
     };
-    return { ...request, waits: { again: false, starts: () => true, nothingYet } };
+    return { ...request, waits: { again: false, starts: () => true } };
   }
 }

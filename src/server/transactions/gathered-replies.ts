@@ -3,6 +3,7 @@
  * long reply, so the request can wait for memory, or be rejected, before such replies are fetched.
  */
 import type { ClientMemory } from '../client-memory.ts';
+import type { Clock } from '../clock.ts';
 import type { Client } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { ReplyReservation } from '../reply-limit.ts';
@@ -30,7 +31,7 @@ export class GatheredReplies extends ReplyReservation {
   /** `shardBytesMax`: a longer reply of a shard is not fetched without a reservation. */
   constructor(memory: ClientMemory, client: Client, shardBytesMax: number = LARGE_RESPONSE_BYTES) {
     super(memory);
-    this.#isReservedByClient = client.replyLimit?.isGranted === true;
+    this.#isReservedByClient = client.flowControl?.replyLimit?.isGranted === true;
     this.#shardBytesMax = shardBytesMax;
   }
 
@@ -73,6 +74,11 @@ export class GatheredReplies extends ReplyReservation {
     const size = this.totalBytes - PIECE_OVERHEAD_BYTES * pieces;
     const isTooLong = Math.max(size, this.largestBytes) > FORWARDED_REPLY_BYTES_MAX;
     return isTooLong ? crossShardReplyTooLong(Math.max(size, this.largestBytes)) : null;
+  }
+
+  /** Keeps the memory until the request is complete, when its client counts the joined reply. */
+  releaseSoon(clock: Pick<Clock, 'soon'>): void {
+    if (this.holdsMemory) clock.soon(() => this.release());
   }
 
   /** Waits for memory for all replies of this round, so that the next round can fetch them. */

@@ -1,6 +1,7 @@
 /** Assembles what a node needs for clients that wait for a lock. */
 import type { Clock } from '../../../src/server/clock.ts';
 import type { Driver } from '../../../src/server/engine/driver.ts';
+import { NOT_LEADER } from '../../../src/server/engine/outcome.ts';
 import type { Request } from '../../../src/server/engine/request.ts';
 import { LockWaits } from '../../../src/server/locks/lock-waits.ts';
 import { Router } from '../../../src/server/routing/router.ts';
@@ -11,8 +12,7 @@ export { queuedLock } from '../../../src/store/commands/lock-arguments.ts';
 export function lockWaitsOf(engine: Driver, clock: Clock): LockWaits {
   const submit = (request: Request): void =>
     clock.soon(() => {
-      request.client.refused(request);
-      request.client.settled(1);
+      request.client.complete(request, NOT_LEADER);
     });
   const router = new Router(engine, { submit });
   return new LockWaits({ engine, router, clock, announceCommit: () => engine.announceCommit() });

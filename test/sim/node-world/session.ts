@@ -2,10 +2,18 @@
  * A client's connection to one process of a machine. It implements only the parts of the client port that the
  * simulated clients need.
  */
-import { GONE, LEADER_LOST, type Waiter } from '../../../src/server/engine/blocked-clients.ts';
-import type { Client, CommandRequest, Request, Waits } from '../../../src/server/engine/request.ts';
+import { GONE, type Waiter } from '../../../src/server/engine/blocked-clients.ts';
+import { type Blocked, LOST, type Outcome, REPLIED } from '../../../src/server/engine/outcome.ts';
+import { writeOutcome } from '../../../src/server/testing/requests.ts';
+import {
+  type Client,
+  type ClientIdentity,
+  type CommandRequest,
+  NODE_CLIENT,
+  type Request,
+} from '../../../src/server/engine/request.ts';
 import { busy, clusterDown, redirection } from '../../../src/server/errors.ts';
-import type { DataCommand, Watch } from '../../../src/store/command.ts';
+import type { Watch } from '../../../src/store/command.ts';
 import type { Wait } from '../../../src/store/context.ts';
 import type { Once } from '../../../src/store/replicated/exactly-once.ts';
 import { Recorder, type Reply } from '../../../src/store/testing/harness.ts';
@@ -23,7 +31,11 @@ export type Words = readonly string[];
 export class Session implements Client {
   readonly machine: Machine;
   readonly reply: Recorder = new Recorder();
+  readonly identity: ClientIdentity = NODE_CLIENT.identity;
+  readonly flowControl = null;
+  readonly order = null;
   watches: readonly Watch[] = [];
+  #block: ((outcome: Blocked) => void) | null = null;
   readonly #listener: SessionListener;
   #waiter: Waiter | null = null;
   #lockWaiter: Pick<Waiter, 'end'> | null = null;
@@ -39,23 +51,16 @@ export class Session implements Client {
     return this.#waiter?.keys ?? [];
   }
 
-  settled(count: number): void {
-    this.#waiter = null;
-    this.#listener.settled(this.reply.replies.splice(0, count));
-  }
-
-  watched(watches: readonly Watch[]): void {
-    this.watches = watches;
-  }
-
-  repeated(): void {
-    this.#listener.repeated();
-  }
-
-  /** Replies with a redirect or CLUSTERDOWN, as a connection on a follower does. */
-  refused(_request: Request): void {
+  complete(request: Request, outcome: Outcome): void {
+    if (outcome.kind === 'blocked') return this.#block?.(outcome);
+    if (outcome.kind === 'watched') this.watches = outcome.watches;
+    if (outcome.kind === 'replied' && outcome.repeated) this.#listener.repeated();
     const { driver, id } = this.machine;
-    this.reply.error(redirection(0, driver?.leaderAddress() ?? null, id) ?? clusterDown());
+    if (outcome.kind === 'notRun')
+      this.reply.error(redirection(0, driver?.leaderAddress() ?? null, id) ?? clusterDown());
+    writeOutcome(request, outcome);
+    this.#waiter = null;
+    this.#listener.settled(this.reply.replies.splice(0, 1));
   }
 
   command(args: Words, once: Once | null = null): CommandRequest {
@@ -78,14 +83,8 @@ export class Session implements Client {
    * on the connection.
    */
   mayWait(args: Words): CommandRequest {
-    const waits: Waits = {
-      again: false,
-      starts: () => true,
-      nothingYet: (wait, seen) => {
-        if (wait !== null) this.#wait(request.command, wait, seen);
-      },
-    };
-    const request: CommandRequest = { ...this.command(args), waits };
+    const request: CommandRequest = { ...this.command(args), waits: { again: false, starts: () => true } };
+    this.#block = ({ wait, seen }) => this.#wait(request, wait!, seen);
     return request;
   }
 
@@ -93,7 +92,7 @@ export class Session implements Client {
   mayWaitForLock(args: Words): CommandRequest {
     const { program, lockWaits } = this.machine;
     const request = this.command(program.queuedLock(args));
-    const nothingYet: Waits['nothingYet'] = (wait, [seen]) => {
+    this.#block = ({ wait, seen: [seen] }) => {
       if (wait === null || this.#closed) return;
       const queued = {
         client: this,
@@ -104,7 +103,7 @@ export class Session implements Client {
       };
       this.#lockWaiter = lockWaits?.add(queued) ?? null;
     };
-    return { ...request, waits: { again: false, mayLinger: true, starts: () => true, nothingYet } };
+    return { ...request, waits: { again: false, mayLinger: true, starts: () => true } };
   }
 
   /** Closes the connection. Later replies are dropped. */
@@ -114,17 +113,13 @@ export class Session implements Client {
     this.#lockWaiter?.end(GONE);
   }
 
-  #wait(command: DataCommand, wait: Wait, seen: readonly Watch[]): void {
+  #wait(request: CommandRequest, wait: Wait, seen: readonly Watch[]): void {
     const { driver } = this.machine;
-    if (this.#closed || driver === null) {
-      this.reply.error(LEADER_LOST.text);
-      this.settled(1);
-      return;
-    }
-    const submit = command.write ? (request: Request): void => driver.submit('log', request) : null;
-    this.#waiter = driver.blocked.add({ client: this, command, wait, submit, seen });
+    if (this.#closed || driver === null) return this.complete(request, LOST);
+    const submit = request.command.write ? (retry: Request): void => driver.submit('log', retry) : null;
+    this.#waiter = driver.blocked.add({ request, wait, submit, seen });
     if (this.#waiter !== null) return;
     this.reply.error(busy(driver.blocked.bytes));
-    this.settled(1);
+    this.complete(request, REPLIED);
   }
 }

@@ -2,7 +2,13 @@
  * Tests that a proxy fetches only the replies that its clients and its memory can take. Times are virtual.
  */
 import { describe, expect, test } from 'vitest';
-import type { Client, Request } from '../../../src/server/engine/request.ts';
+import { BACKPRESSURE, type Outcome } from '../../../src/server/engine/outcome.ts';
+import {
+  type Client,
+  type FlowControl,
+  NODE_CLIENT,
+  type Request,
+} from '../../../src/server/engine/request.ts';
 import { ReplyReservation } from '../../../src/server/reply-limit.ts';
 import { Recorder } from '../../../src/store/testing/harness.ts';
 import { callOf } from '../../../src/store/table.ts';
@@ -26,7 +32,11 @@ const multi = (...lines: string[]) =>
 /** Applies backpressure like a connection, and reads only when it is told to. */
 class SlowClient implements Client {
   readonly reply = new Recorder();
-  readonly userName = 'default';
+  readonly identity = { ...NODE_CLIENT.identity, userName: 'default' };
+  readonly flowControl: FlowControl = this;
+  readonly order = null;
+  readonly defers = (): boolean => false;
+  readonly willDefer = this.defers;
   readonly replyLimit: ReplyReservation;
   readonly #node: SimNode;
   #waiting: Request[];
@@ -61,16 +71,10 @@ class SlowClient implements Client {
     return this.reply.replies.slice(this.#read).join('').length > MIB;
   }
 
-  takeBack(requests: readonly Request[]): void {
-    this.#waiting = [...requests];
-  }
-
-  settled(count: number): void {
-    if ((this.#pending -= count) === 0) this.#idle();
-  }
-
-  refused(): void {
-    this.reply.error('refused');
+  complete(request: Request, outcome: Outcome): void {
+    if (outcome === BACKPRESSURE) this.#waiting.push(request);
+    else if (outcome.kind !== 'replied') this.reply.error(outcome.kind);
+    if (--this.#pending === 0) this.#idle();
   }
 }
 

@@ -2,7 +2,15 @@
 import { permittedTo } from '../../../src/server/access/permission.ts';
 import type { Connection } from '../../../src/server/clients/connection.ts';
 import { awaitsSlot, shardRedirection } from '../../../src/server/clients/slots.ts';
-import { type Client, isWrite, type Request, type Waits } from '../../../src/server/engine/request.ts';
+import { BACKPRESSURE, type Blocked } from '../../../src/server/engine/outcome.ts';
+import { writeOutcome } from '../../../src/server/testing/requests.ts';
+import {
+  type Client,
+  isWrite,
+  NODE_CLIENT,
+  type Request,
+  type Waits,
+} from '../../../src/server/engine/request.ts';
 import { slotsOf } from '../../../src/server/engine/gate.ts';
 import { PROXY_MODE, routeInShard } from '../../../src/server/routing/router.ts';
 import type { Call, Watch } from '../../../src/store/command.ts';
@@ -61,49 +69,29 @@ export function transaction(
 }
 
 /** BLPOP through a proxy, as `key-wait.ts` submits it. */
-export function blockingPop(world: World, key: string): RequestFactory {
-  return (client, node) => {
-    const call = callOf(['blpop', key, '0']);
-    const submit = (request: Request): void => node.shards.proxy.submit(request, true);
-    const elsewhere = (): typeof submit => {
-      world.count('client waits for a key of another shard');
-      node.shards.remoteKeys.follow(key, 0);
-      return submit;
-    };
-    const here = (request: Request): void =>
-      node.router.submit(routeInShard(node, true, PROXY_MODE), request);
-    const waits: Waits = {
-      again: false,
-      inEntry: [],
-      starts: () => true,
-      nothingYet: (wait, seen) =>
-        wait !== null &&
-        node.blocked.add({
-          client,
-          command: call.command,
-          wait,
-          submit: here,
-          seen,
-          anyLeader: true,
-          elsewhere,
-        }),
-    };
-    return { kind: 'command', client, ...call, once: null, waits };
-  };
+export function blockingPop(key: string): RequestFactory {
+  const waits: Waits = { again: false, inEntry: [], starts: () => true };
+  return (client) => ({ kind: 'command', client, ...callOf(['blpop', key, '0']), once: null, waits });
 }
 
 /** KVORUM.LOCK with QUEUE and WAIT, as `key-wait.ts` submits it. */
 export function waitingLock(args: readonly string[]): RequestFactory {
-  return (client, node) => {
-    const call = callOf(args);
-    const waits: Waits = {
-      again: false,
-      starts: () => true,
-      nothingYet: (_wait, [seen]) =>
-        node.lockWaits.add({ client, database: 0, ...call, version: seen!.version }),
-    };
-    return { kind: 'command', client, ...call, once: null, waits };
+  const waits: Waits = { again: false, starts: () => true };
+  return (client) => ({ kind: 'command', client, ...callOf(args), once: null, waits });
+}
+
+/** Lets one of these two requests wait. */
+export function block(world: World, node: SimNode, request: Request, { wait, seen }: Blocked): void {
+  if (request.kind !== 'command' || wait === null) throw new Error('this request cannot wait');
+  if (request.command.group === 'lock')
+    return void node.lockWaits.add({ ...request, database: 0, version: seen[0]!.version });
+  const elsewhere = (key: string) => {
+    world.count('client waits for a key of another shard');
+    node.shards.remoteKeys.follow(key, 0);
+    return (retry: Request) => node.shards.proxy.submit(retry, true);
   };
+  const submit = (retry: Request): void => node.router.submit(routeInShard(node, true, PROXY_MODE), retry);
+  node.blocked.add({ request, wait, submit, seen, anyLeader: true, elsewhere });
 }
 
 export async function call(
@@ -179,10 +167,7 @@ export function callAt(
     };
     // Checks how long the node held a request, counted from when all earlier requests of the pipeline had
     // their replies.
-    const settled = (all: number): void => {
-      const count = all - takenBack.length;
-      if (takenBack.length > 0) world.time.after(READING_MS, resubmit);
-      if (count === 0) return;
+    const completed = (): void => {
       const [request, ms] = [requests[asks.length - open]!, Math.round(world.time.now - since)];
       const msMax = heldMsMax(way, request, world.slotLocks.wasLockedSince(node.group, since));
       world.check(ms <= msMax, () => `GO: ${node.url} holds a request for ${ms} ms, beyond ${msMax}`);
@@ -190,7 +175,7 @@ export function callAt(
         world.count('request held for 2 s or more by a locked slot');
       if (ms >= 5000 && msMax < Infinity) world.count('request held for 5 s or more');
       since = world.time.now;
-      if ((open -= count) === 0) end();
+      if (--open === 0) end();
     };
     const end = (): void => {
       node.exitListeners.delete(end);
@@ -206,16 +191,40 @@ export function callAt(
     };
     const client: Client = {
       reply: recorder,
-      userName: 'default',
-      permitted: (request) => permittedTo(node.accounts.default, request, { noteDenial() {} }),
-      settled,
-      takeBack: readsSlowly ? (rest) => void takenBack.push(...rest) : undefined,
-      isCongested: () => readsSlowly && recorder.replies.length > readReplies,
-      watched: (seen) => (watches = seen),
-      repeated: () => repeated.add(recorder.replies.length - 1),
-      refused: () => {
-        refused.add(recorder.replies.length);
-        recorder.nullArray();
+      identity: {
+        ...NODE_CLIENT.identity,
+        userName: 'default',
+        permitted: (request) => permittedTo(node.accounts.default, request, { noteDenial() {} }),
+      },
+      order: null,
+      flowControl: readsSlowly
+        ? {
+            replyLimit: null,
+            isCongested: () => recorder.replies.length > readReplies,
+            defers: () => false,
+            willDefer: () => false,
+          }
+        : null,
+      complete(request, outcome) {
+        const at = asks.length - open;
+        world.check(open > 0, () => `${node.url} has completed a request twice`);
+        if (outcome.kind === 'blocked') return block(world, node, requests[at]!, outcome);
+        if (outcome === BACKPRESSURE) {
+          if (takenBack.push(request) === 1) world.time.after(READING_MS, resubmit);
+          return;
+        }
+        if (outcome.kind === 'watched') ({ watches } = outcome);
+        if (outcome.kind === 'replied' && outcome.repeated) repeated.add(at);
+        if (outcome.kind === 'notRun') {
+          refused.add(at);
+          recorder.nullArray();
+        }
+        writeOutcome(request, outcome);
+        world.check(
+          recorder.replies.length === at + 1,
+          () => `${node.url} has not given each request one reply`,
+        );
+        completed();
       },
     };
     const requests = asks.map((ask) => ask(client, node));

@@ -175,7 +175,7 @@ export class Clients {
   async consume(): Promise<void> {
     const world = this.#world;
     for (;;) {
-      const outcome = await call(world, 'proxy', blockingPop(world, this.#queue));
+      const outcome = await call(world, 'proxy', blockingPop(this.#queue));
       if (outcome.kind === 'unknown') this.#unknownPops++;
       if (outcome.kind === 'reply') {
         const [, token] = outcome.reply as [string, string];

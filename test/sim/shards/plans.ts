@@ -1,6 +1,7 @@
 /** Plans written by hand, for the scripted tests of two-phase commit. */
 import { expect } from 'vitest';
-import type { Client, Request } from '../../../src/server/engine/request.ts';
+import { writeOutcome } from '../../../src/server/testing/requests.ts';
+import { type Client, NODE_CLIENT, type Request } from '../../../src/server/engine/request.ts';
 import type { Piece, Plan } from '../../../src/server/transactions/plan.ts';
 import { encode } from '../../../src/server/transactions/split-replies.ts';
 import { keysOf, type Watch } from '../../../src/store/command.ts';
@@ -50,10 +51,16 @@ export async function run(
   repeated: () => void = () => {},
 ): Promise<unknown> {
   const recorder = new Recorder();
-  const client: Client = { reply: recorder, userName: 'default', settled() {}, refused() {}, repeated };
+  const client: Client = {
+    ...NODE_CLIENT,
+    reply: recorder,
+    identity: { ...NODE_CLIENT.identity, userName: 'default' },
+  };
   const request: Request = { kind: 'transaction', client, calls: [], watches: [], once };
-  const wasRun = await node.unlessCrashed(node.shards.transactions.run(plan, request));
-  if (wasRun !== true) return wasRun === null ? '-crashed' : '-refused';
+  const outcome = await node.unlessCrashed(node.shards.transactions.run(plan, request));
+  if (outcome === null || outcome.kind === 'notRun') return outcome === null ? '-crashed' : '-refused';
+  if (outcome.kind === 'replied' && outcome.repeated) repeated();
+  writeOutcome(request, outcome);
   expect(recorder.replies).toHaveLength(1);
   const [reply] = recorder.replies;
   return reply instanceof Error ? `-${reply.message}` : reply;

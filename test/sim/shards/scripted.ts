@@ -2,8 +2,9 @@
 import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import type { Ranges } from '../../../src/store/slots/ranges.ts';
 import { Recorder } from '../../../src/store/testing/harness.ts';
-import type { Client } from '../../../src/server/engine/request.ts';
-import { type RequestFactory, command } from './caller.ts';
+import { writeOutcome } from '../../../src/server/testing/requests.ts';
+import { type Client, NODE_CLIENT } from '../../../src/server/engine/request.ts';
+import { block, type RequestFactory, command } from './caller.ts';
 import type { Group } from './group.ts';
 import type { SimNode } from './node.ts';
 import { World } from './world.ts';
@@ -45,15 +46,16 @@ export class Story {
     let open = requests.length;
     return new Promise((resolve) => {
       const client: Client = {
+        ...NODE_CLIENT,
         reply: recorder,
-        userName: 'default',
-        settled: (count) => {
-          if ((open -= count) > 0) return;
+        identity: { ...NODE_CLIENT.identity, userName: 'default' },
+        complete: (request, outcome) => {
+          if (outcome.kind === 'blocked') return block(this.world, node, request, outcome);
+          if (outcome.kind === 'notRun') recorder.error('refused');
+          writeOutcome(request, outcome);
+          if (--open > 0) return;
           resolve(recorder.replies.map((reply) => (reply instanceof Error ? `-${reply.message}` : reply)));
         },
-        watched() {},
-        repeated() {},
-        refused: () => recorder.error('refused'),
       };
       for (const request of requests) {
         const ask =

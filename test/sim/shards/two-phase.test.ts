@@ -9,7 +9,6 @@ import { readHead } from '../../../src/server/transactions/participants.ts';
 import type { Plan } from '../../../src/server/transactions/plan.ts';
 import { encode } from '../../../src/server/transactions/split-replies.ts';
 import { ByteReader } from '../../../src/store/base/bytes.ts';
-import type { Watch } from '../../../src/store/command.ts';
 import { callOfMessage, messageOf, prepareOf } from '../../../src/store/commands/two-phase-commit.ts';
 import type { Message } from '../../../src/store/transactions/messages.ts';
 import type { RequestFactory } from './caller.ts';
@@ -17,7 +16,7 @@ import { A, B, counters, finished, INCREMENT, KEYED, multi, piece, planOf, READ,
 import { runSharded, type Story, UPPER_HALF } from './scripted.ts';
 
 /** A type of request and its destination, such as `commit s2`. */
-type Step = `${Message['type'] | 'prepare' | 'read' | 'watch'} ${string}`;
+type Step = `${Message['type'] | 'prepare' | 'read'} ${string}`;
 /** Null if the request was not run. */
 type Reply = Uint8Array | null;
 type Handler = (send: () => Promise<Reply>, message: Message | null) => Reply | Promise<Reply>;
@@ -29,7 +28,7 @@ function intercept(story: Story, name: string, handlers: Handlers): () => void {
   const original = shardClient.send.bind(shardClient);
   shardClient.send = async (shard, request, channel, limit) => {
     const message = request.kind === 'command' ? messageOf(request) : null;
-    const other = request.kind === 'watch' ? 'watch' : prepareOf(callsOf(request)) ? 'prepare' : 'read';
+    const other = prepareOf(callsOf(request)) ? 'prepare' : 'read';
     const send = (): Promise<Reply> => original(shard, request, channel, limit);
     const handler = handlers[`${message?.type ?? other} ${shard}`];
     return handler === undefined ? send() : handler(send, message);
@@ -313,24 +312,34 @@ describe('a read without locks', () => {
 });
 
 describe('a WATCH across shards', () => {
-  async function watch(story: Story, handler: Handler): Promise<unknown[]> {
+  /** `failure`: the result of the first attempt at the shard s2. */
+  async function watch(story: Story, failure: string | null): Promise<unknown[]> {
     const keys: string[] = [];
-    const watched = (watches: readonly Watch[]): void => void keys.push(...watches.map(({ key }) => key));
     const request: RequestFactory = (client) => ({
       kind: 'watch',
-      client: { ...client, watched },
+      client: {
+        ...client,
+        complete(completed, outcome) {
+          if (outcome.kind === 'watched') keys.push(...outcome.watches.map(({ key }) => key));
+          client.complete(completed, outcome);
+        },
+      },
       keys: [A, B],
     });
-    intercept(story, 's3', { 'watch s2': once(handler) });
+    const { shardClient } = story.node('s3').shards;
+    const versions = shardClient.versions.bind(shardClient);
+    let attempts = 0;
+    shardClient.versions = async (shard, ...rest) =>
+      shard === 's2' && attempts++ === 0 ? failure : versions(shard, ...rest);
     return [...(await story.send('s3', request)), ...keys.sort()];
   }
 
   test('gets the versions of a shard that has not run it at first', () =>
-    runSharded(3, async (story) => expect(await watch(story, notRun)).toEqual(['OK', B, A])));
+    runSharded(3, async (story) => expect(await watch(story, null)).toEqual(['OK', B, A])));
 
   test('fails as a whole if one shard rejects it', () =>
     runSharded(3, async (story) =>
-      expect(await watch(story, () => error('NOPERM'))).toEqual(['-NOPERM from the test']),
+      expect(await watch(story, 'NOPERM from the test')).toEqual(['-NOPERM from the test']),
     ));
 });
 

@@ -6,7 +6,7 @@ import { StateMachine } from '../../../store/state-machine.ts';
 import { call, Recorder } from '../../../store/testing/harness.ts';
 import { successorId } from '../../../wal/cluster-id.ts';
 import { checkOwnership } from '../../engine/gate.ts';
-import type { Request } from '../../engine/request.ts';
+import { NODE_CLIENT, type Request } from '../../engine/request.ts';
 import type { ShardReport } from '../rpc.ts';
 import { type SpecifiedShard, recoveryObstacle, recoveryOf } from './recovery.ts';
 
@@ -105,7 +105,7 @@ test('a shard restored into a different Raft group rejects requests for keys', (
   const shards = ['main', 's2'].map((name) => ({ name, clusterId: name, urls: [] }));
   store.shard.state = newState('main', 'main', shards, BEFORE);
   store.shard.update();
-  const client = { reply: new Recorder(), settled() {}, watched() {}, repeated() {}, refused() {} };
+  const client = { ...NODE_CLIENT, reply: new Recorder() };
   const request = { kind: 'command', client, ...call('get', 'key'), once: null } as const;
   expect(checkOwnership(store, 'main', request)).toBeNull();
   expect(checkOwnership(store, 'restored', request)).toEqual(expect.stringContaining('recover'));

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import type { StateMachine } from '../../../store/state-machine.ts';
 import { ATTEMPT, change, MOVE, Moving } from '../../../store/testing/moving.ts';
-import type { CommandRequest, Lane } from '../../engine/request.ts';
+import { REPLIED } from '../../engine/outcome.ts';
+import type { CommandRequest, Lane, Request } from '../../engine/request.ts';
 import { StoreEvents } from '../../engine/store-events.ts';
 import { Router } from '../../routing/router.ts';
 import { ChunkSource } from './chunk-source.ts';
@@ -12,7 +13,7 @@ const CHUNK_BYTES = 200;
 /** Returns a source whose node treats its store as fully up to date. */
 function sourceOf(store: StateMachine): ChunkSource {
   // The only requests are ReadIndex rounds, which complete immediately.
-  const submit = (_lane: Lane, { write }: { readonly write: () => void }): void => write();
+  const submit = (_lane: Lane, request: Request): void => request.client.complete(request, REPLIED);
   const engine = { events: new StoreEvents(store), pendingBytes: 0, now: () => 0, submit };
   const node = { store, engine, clusterId: 'a', newId: () => 'node', chunkBytes: CHUNK_BYTES };
   return new ChunkSource(node as unknown as ShardNode, () => false);
@@ -60,7 +61,7 @@ test.each([
     const submit = (_lane: Lane, request: CommandRequest): void => {
       now.proposed.push(JSON.parse(request.args[1]!).type);
       request.client.reply.bulk('false');
-      request.client.settled(1);
+      request.client.complete(request, REPLIED);
     };
     const engine = { events: new StoreEvents(store), now: () => 0, leading: true, successor: null, submit };
     const router = new Router(engine, { submit() {} });

@@ -1,8 +1,9 @@
 /** Holds a shard's reply that this node processes before it replies to its client. */
-import type { ReplyEncoder } from '../../../store/encoding/encoded-reply.ts';
 import { MeasuringEncoder, SHORT_REPLY_BYTES } from '../../reply-limit.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
 import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
+import type { Outcome } from '../../engine/outcome.ts';
+import { outcomeUnknown } from '../../errors.ts';
 
 /** What the buffers of one node share. */
 export interface ReplyBuffers {
@@ -10,10 +11,15 @@ export interface ReplyBuffers {
   latest: BufferedReply | null;
 }
 
+export class ShardReply extends MeasuringEncoder {
+  /** Whether this is the cached reply of an earlier attempt. */
+  isRepeated = false;
+}
+
 export class BufferedReply {
   readonly limit: GatheredReplies | undefined;
   readonly #buffers: ReplyBuffers;
-  #encoder: ReplyEncoder | null = null;
+  #encoder: ShardReply | null = null;
 
   constructor(buffers: ReplyBuffers, limit?: GatheredReplies) {
     this.#buffers = buffers;
@@ -21,7 +27,7 @@ export class BufferedReply {
   }
 
   /** Created when the reply arrives, so that its limit allows for the replies that have arrived before. */
-  get encoder(): ReplyEncoder {
+  get encoder(): ShardReply {
     if (this.#encoder !== null) return this.#encoder;
     let bytesMax = FORWARDED_REPLY_BYTES_MAX;
     if (this.limit !== undefined) {
@@ -29,7 +35,13 @@ export class BufferedReply {
       this.#buffers.latest = this;
       bytesMax = Math.min(bytesMax, Math.max(SHORT_REPLY_BYTES, this.limit.bytesMax));
     }
-    return (this.#encoder = new MeasuringEncoder(bytesMax));
+    return (this.#encoder = new ShardReply(bytesMax));
+  }
+
+  /** Called for a request that has run, or may have. Such requests neither watch nor block. */
+  complete(outcome: Outcome): void {
+    if (outcome.kind === 'replied') this.encoder.isRepeated = outcome.repeated;
+    else this.encoder.error(outcomeUnknown());
   }
 
   /** Reports the complete reply to the limit, once. */

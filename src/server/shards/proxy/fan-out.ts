@@ -1,18 +1,19 @@
 /** Fan-out commands: those that run in more than one shard, or whose effect must reach all shards. */
 import { changesCommon } from '../../../store/command.ts';
 import { fnv1a } from '../../../store/base/fnv.ts';
-import type { ReplyEncoder } from '../../../store/encoding/encoded-reply.ts';
 import { cursorAt, END_POSITION, positionAt, positionOf } from '../../../store/keyspace/scan-order.ts';
 import type { ReplyWriter } from '../../../store/reply.ts';
 import { isKeylessLeaseCommand } from '../../../store/scope.ts';
 import { ALL_SLOTS, joined, without } from '../../../store/slots/ranges.ts';
 import { mayBeStale } from '../../engine/gate.ts';
+import { NOT_LEADER, type Outcome, replied, replyWithError } from '../../engine/outcome.ts';
 import type { CommandRequest } from '../../engine/request.ts';
 import { ERRORS, errorText, errorCodeOf } from '../../errors.ts';
 import { existingLibraryOf, LIBRARY_NOT_FOUND } from '../../../store/commands/functions.ts';
 import { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import { elementsOf, scalarOf, ZERO } from '../../transactions/split-replies.ts';
 import type { CommonTables } from '../map/common.ts';
+import type { ShardReply } from './buffered-reply.ts';
 import type { LeaseCommands } from './lease-commands.ts';
 import type { ShardClient } from './shard-client.ts';
 import { orNull, readIndexRound, type ShardNode } from '../node.ts';
@@ -22,8 +23,8 @@ import type { ScriptCopier } from './script-copier.ts';
 import type { Sessions } from './sessions.ts';
 import type { OwnerReplies, SlotOwners } from './slot-owners.ts';
 
-/** Runs a fan-out command and writes its reply. Resolves to false if it was not run. */
-export type FanOutHandler = (request: CommandRequest) => Promise<boolean>;
+/** Runs a fan-out command and writes its reply, unless a shard is unavailable. */
+export type FanOutHandler = (request: CommandRequest) => Promise<Outcome>;
 
 /** This is not an -UNKNOWN error, because clients would retry that forever with the same idempotency key. */
 const FLUSH_INCOMPLETE =
@@ -126,10 +127,10 @@ export class FanOutCommands {
    * Changes the common tables in the first shard, and replies once all shards have the change. After the
    * reply, a removed password is therefore rejected everywhere.
    */
-  async #changeCommon(request: CommandRequest, isProxied: boolean): Promise<boolean> {
+  async #changeCommon(request: CommandRequest, isProxied: boolean): Promise<Outcome> {
     const { shardClient, owners, common } = this.#parts;
     const kept = await shardClient.fetch(request, () => owners.first);
-    if (kept === null) return false;
+    if (kept === null) return NOT_LEADER;
     const { reply } = request.client;
     // A cluster client sends FUNCTION LOAD and DELETE to every shard. All but the first of those requests
     // find the change already made, which must not be reported as an error.
@@ -142,23 +143,23 @@ export class FanOutCommands {
     else if (isDeleted) reply.ok();
     else if (loaded !== undefined && this.#node.store.meta.get('libraries', loaded) === request.args.at(-1))
       reply.bulk(loaded);
-    else writeBufferedReply(kept, request.client);
-    return true;
+    else return writeBufferedReply(kept, request.client);
+    return replied(kept.isRepeated);
   }
 
   /** Runs the command in every shard, except for shards that are down and own no slots. */
-  async #broadcast(request: CommandRequest, isProxied: boolean): Promise<boolean> {
+  async #broadcast(request: CommandRequest, isProxied: boolean): Promise<Outcome> {
     const { shardClient, owners, outages, scripts } = this.#parts;
     const { client, command } = request;
     const names = owners.namesWithSpares;
     // A proxy copies the script to the shards that have missed it.
     const isOneEnough = isProxied && command.name === 'script|load';
-    if (!isOneEnough && names.some((name) => outages.isDownPastTimeout(name))) return false;
+    if (!isOneEnough && names.some((name) => outages.isDownPastTimeout(name))) return NOT_LEADER;
     const kept = await Promise.all(names.map((name) => shardClient.fetch(request, () => name)));
     if (command.name === 'script|flush') scripts.reset();
     const replies = kept.filter((each) => each !== null);
     const missing = owners.names.filter((name) => kept[names.indexOf(name)] === null);
-    if (replies.length === 0 || (missing.length > 0 && !command.write)) return false;
+    if (replies.length === 0 || (missing.length > 0 && !command.write)) return NOT_LEADER;
     const all = replies.map(scalarsOf);
     const failed = replies.find((each) => each.failed);
     if (missing.length > 0 && !isOneEnough && failed === undefined)
@@ -170,26 +171,24 @@ export class FanOutCommands {
         .forEach((_sha, at) => client.reply.integer(all.every((each) => each[at] === 1) ? 1 : 0));
     } else {
       // For KVORUM.SESSION INFO, use the reply of the shard that has seen the highest sequence number.
-      const nextOf = (each: ReplyEncoder): number => Number(all[replies.indexOf(each)]?.[3] ?? 0);
-      writeBufferedReply(
+      const nextOf = (each: ShardReply): number => Number(all[replies.indexOf(each)]?.[3] ?? 0);
+      return writeBufferedReply(
         failed ?? replies.reduce((best, each) => (nextOf(each) > nextOf(best) ? each : best)),
         client,
       );
     }
-    return true;
+    return replied(replies.some(({ isRepeated }) => isRepeated));
   }
 
   readonly #readAllKeys: FanOutHandler = async (request) => {
     const { client, command, args } = request;
     const limit = new GatheredReplies(this.#node.memory, client);
     const result = await this.#parts.owners.read([{ command, args }], request, limit);
-    if (result?.errors[0] !== undefined) client.reply.error(result.errors[0]);
-    else if (result !== null) {
-      COMBINE_READS[command.name]?.(result, client.reply);
-      client.allocated?.(limit.totalBytes);
-    }
-    limit.release();
-    return result !== null;
+    limit.releaseSoon(this.#node.clock);
+    if (result === null) return NOT_LEADER;
+    if (result.errors[0] !== undefined) return replyWithError(client.reply, result.errors[0]);
+    COMBINE_READS[command.name]?.(result, client.reply);
+    return replied(false, limit.totalBytes);
   };
 
   /**
@@ -200,7 +199,7 @@ export class FanOutCommands {
   readonly #flush: FanOutHandler = async (request) => {
     const { owners } = this.#parts;
     const { client, command, args, once } = request;
-    if ((await owners.read([])) === null) return false;
+    if ((await owners.read([])) === null) return NOT_LEADER;
     const result = await owners.repeat(
       () => owners.run([{ command, args }], request),
       (each) => once !== null || each.errors.length > 0 || coversAllSlots(each),
@@ -216,6 +215,6 @@ export class FanOutCommands {
     )
       client.reply.error(error);
     else client.reply.error(errorText(ERRORS.shardsUnflushed));
-    return true;
+    return replied(result?.isRepeated === true);
   };
 }

@@ -2,14 +2,15 @@
 import type { Call } from '../../../store/command.ts';
 import { leaseCountsCommand } from '../../../store/commands/shards.ts';
 import { replyStrings } from '../../../store/reply.ts';
+import { NOT_LEADER, type Outcome, REPLIED, replyWithError } from '../../engine/outcome.ts';
 import type { CommandRequest } from '../../engine/request.ts';
 import type { LeaseSync } from './lease-sync.ts';
 import { type Scalars, scalarsOf, writeBufferedReply } from './replies.ts';
 import type { ShardClient } from './shard-client.ts';
 import type { SlotOwners } from './slot-owners.ts';
 
-/** Runs a command and writes its reply. Resolves to false if it was not run. */
-type Handler = (request: CommandRequest) => Promise<boolean>;
+/** Runs a command and writes its reply, unless a shard is unavailable. */
+type Handler = (request: CommandRequest) => Promise<Outcome>;
 
 /** The number of fields in the description of a lease. The first is its id, and the last two are counts. */
 const LEASE_FIELDS = 6;
@@ -54,29 +55,28 @@ export class LeaseCommands {
     }
   }
 
-  async #change(request: CommandRequest): Promise<boolean> {
+  async #change(request: CommandRequest): Promise<Outcome> {
     const kept = await this.#shardClient.fetch(request, () => this.#owners.first);
-    if (kept === null) return false;
+    if (kept === null) return NOT_LEADER;
     if (!kept.failed) await this.#sync.awaitAllShards();
-    writeBufferedReply(kept, request.client);
-    return true;
+    return writeBufferedReply(kept, request.client);
   }
 
   /** Replies with the first shard's description of the leases, and the keys and locks of all shards. */
-  async #describe(request: CommandRequest): Promise<boolean> {
+  async #describe(request: CommandRequest): Promise<Outcome> {
     const { client, command } = request;
     const kept = await this.#shardClient.fetch(request, () => this.#owners.first);
-    if (kept === null) return false;
+    if (kept === null) return NOT_LEADER;
     const fields = scalarsOf(kept);
-    if (typeof fields === 'string' || fields.length === 0) return (writeBufferedReply(kept, client), true);
+    if (typeof fields === 'string' || fields.length === 0) return writeBufferedReply(kept, client);
     const leases: Scalars[] = [];
     for (let at = 0; at < fields.length; at += 2 * LEASE_FIELDS)
       leases.push(fields.slice(at, at + 2 * LEASE_FIELDS));
     const args = [leaseCountsCommand.name, ...leases.map(([, id]) => String(id))];
     const counts = await this.#owners.read([{ command: leaseCountsCommand, args }]);
-    if (counts === null) return false;
+    if (counts === null) return NOT_LEADER;
     const { reply } = client;
-    if (counts.errors[0] !== undefined) return (reply.error(counts.errors[0]), true);
+    if (counts.errors[0] !== undefined) return replyWithError(reply, counts.errors[0]);
     const total = (at: number): number => counts.replies.reduce((sum, each) => sum + Number(each[at]), 0);
     if (command.name === 'kvorum.lease|list') reply.array(leases.length);
     for (const [at, lease] of leases.entries()) {
@@ -86,33 +86,33 @@ export class LeaseCommands {
         else reply.bulk(scalar);
       }
     }
-    return true;
+    return REPLIED;
   }
 
   /** Merges the sorted names from all shards. `optionsAt`: the position of the first option. */
-  async #listNames(request: CommandRequest, optionsAt: number): Promise<boolean> {
+  async #listNames(request: CommandRequest, optionsAt: number): Promise<Outcome> {
     const { client, command, args } = request;
     const result = await this.#owners.read([{ command, args }], request);
-    if (result === null) return false;
+    if (result === null) return NOT_LEADER;
     if (result.errors[0] !== undefined) client.reply.error(result.errors[0]);
     else
       replyStrings(
         client.reply,
         result.replies.flat().map(String).sort().slice(0, countIn(request, optionsAt)),
       );
-    return true;
+    return REPLIED;
   }
 
   /**
    * Succeeds once the replies cover all slots. From then on, migrations carry the write number along with the
    * slots. The command can safely run again, so it is sent without its idempotency key.
    */
-  async #advance(request: CommandRequest): Promise<boolean> {
+  async #advance(request: CommandRequest): Promise<Outcome> {
     const { client, command, args } = request;
     const result = await this.#owners.read([{ command, args }], { client, once: null });
-    if (result === null) return false;
+    if (result === null) return NOT_LEADER;
     if (result.errors[0] !== undefined) client.reply.error(result.errors[0]);
     else client.reply.integer(Math.max(...result.replies.flat().map(Number)));
-    return true;
+    return REPLIED;
   }
 }

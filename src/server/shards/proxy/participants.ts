@@ -91,10 +91,8 @@ export class ShardParticipants implements Participants {
       ([database, group]) => ({ database, keys: group.map(({ key }) => key) }),
     );
     const found = await this.#parts.shardClient.versions(shard, groups);
-    return (
-      found &&
-      groups.flatMap(({ database }, at) => (found[at] ?? []).map((watch) => ({ ...watch, database })))
-    );
+    if (found === null || typeof found === 'string') return null;
+    return groups.flatMap(({ database }, at) => (found[at] ?? []).map((watch) => ({ ...watch, database })));
   }
 
   async provideScripts(shard: string, request: Request): Promise<string | null> {

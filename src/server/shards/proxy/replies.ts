@@ -2,9 +2,11 @@
 import { ByteReader } from '../../../store/base/bytes.ts';
 import { type ReplyEncoder, writeEncodedReply } from '../../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../../store/reply.ts';
-import { type Client, writeCopiedReply } from '../../engine/request.ts';
+import { type Outcome, replyWithError, writeCopiedReply } from '../../engine/outcome.ts';
+import type { Client } from '../../engine/request.ts';
 import { replyTooLong } from '../../errors.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../../routing/leader.ts';
+import type { ShardReply } from './buffered-reply.ts';
 
 type Scalar = string | number | null;
 /** The strings and numbers of a reply, with its arrays flattened. */
@@ -32,7 +34,7 @@ export function forEachScalar(replies: Uint8Array, visit: (scalar: Scalar) => vo
 }
 
 /** Writes a buffered reply to its client. */
-export function writeBufferedReply(kept: ReplyEncoder, client: Client): void {
-  if (kept.overflowed) client.reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX));
-  else writeCopiedReply(client, kept.view());
+export function writeBufferedReply(kept: ShardReply, { reply }: Client): Outcome {
+  if (kept.overflowed) return replyWithError(reply, replyTooLong(FORWARDED_REPLY_BYTES_MAX));
+  return writeCopiedReply(reply, kept.view(), kept.isRepeated);
 }

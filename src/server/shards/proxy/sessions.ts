@@ -8,6 +8,7 @@ import type { ShardChange } from '../../../store/commands/shards.ts';
 import { FORMAT_OF } from '../../../store/entry-format.ts';
 import { coversOnce } from '../../../store/slots/ranges.ts';
 import { callOf } from '../../../store/table.ts';
+import { NOT_LEADER, type Outcome } from '../../engine/outcome.ts';
 import type { CommandRequest } from '../../engine/request.ts';
 import type { ShardClient } from './shard-client.ts';
 import type { RemoteShards } from '../map/remote-shards.ts';
@@ -50,24 +51,26 @@ export class Sessions {
     else store.takeUsedSessions();
   }
 
-  /** Runs KVORUM.SESSION OPEN. Resolves to false if no session was opened. */
-  async open(request: CommandRequest): Promise<boolean> {
+  /** Runs KVORUM.SESSION OPEN. It counts as not run if no session was opened. */
+  async open(request: CommandRequest): Promise<Outcome> {
     const owners = this.#owners;
     // Fail early if slots are unavailable: opening a session can evict another, even if it is then rolled
     // back.
     if (owners.names.some((name) => this.#outages.isDown(name)) && (await owners.read([])) === null)
-      return false;
+      return NOT_LEADER;
     await this.#reportUse();
     const kept = await this.#shardClient.fetch(request, () => owners.first);
-    if (kept === null) return false;
+    if (kept === null) return NOT_LEADER;
     const [id] = kept.failed ? [] : scalarsOf(kept);
-    if (typeof id === 'number' && !(await this.#replicate(id, request.client.userName ?? 'default'))) {
+    if (
+      typeof id === 'number' &&
+      !(await this.#replicate(id, request.client.identity.userName ?? 'default'))
+    ) {
       for (const name of owners.namesWithSpares)
         this.#shardClient.call(name, ['kvorum.session', 'close', String(id)]).catch(this.#node.onFatal);
-      return false;
+      return NOT_LEADER;
     }
-    writeBufferedReply(kept, request.client);
-    return true;
+    return writeBufferedReply(kept, request.client);
   }
 
   /**

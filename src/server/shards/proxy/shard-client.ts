@@ -3,8 +3,8 @@
  */
 import { asNodeId } from '../../../raft/types.ts';
 import type { Watch } from '../../../store/command.ts';
-import type { ReplyEncoder } from '../../../store/encoding/encoded-reply.ts';
 import { FORMAT_OF } from '../../../store/entry-format.ts';
+import { noReply } from '../../../store/reply.ts';
 import { callOf } from '../../../store/table.ts';
 import { type Client, isWrite, NODE_CLIENT, type Request } from '../../engine/request.ts';
 import { replyTooLong } from '../../errors.ts';
@@ -14,7 +14,7 @@ import { routeInternal, type ToLeader } from '../../routing/router.ts';
 import type { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import type { Channel } from '../../transactions/participants.ts';
 import { encode } from '../../transactions/split-replies.ts';
-import { BufferedReply, type ReplyBuffers } from './buffered-reply.ts';
+import { BufferedReply, type ReplyBuffers, type ShardReply } from './buffered-reply.ts';
 import type { RemoteShard, RemoteShards } from '../map/remote-shards.ts';
 import { ShardError, type ShardNode } from '../node.ts';
 import type { Outages } from '../map/outages.ts';
@@ -71,30 +71,22 @@ export class ShardClient {
       const target = this.#targetOf(shard, tried.some(isWrite), 'shared');
       const client = requests[0]?.client;
       if (target !== null && client !== undefined) {
-        const { replied, left, isTakenBack } = await this.#relay(client, buffer, target).run(tried);
+        const { left, isTakenBack } = await new Relay(client, buffer, target).run(tried);
         if (left < tried.length || isTakenBack)
-          return { replied, left: left + requests.length - tried.length, isTakenBack };
+          return { left: left + requests.length - tried.length, isTakenBack };
       }
       const next = shardOf();
       if (next === null || this.#stopped || !this.#outages.allowsRetry(next, since)) break;
       if (next === shard) await this.#remoteShards.changed.next(ms);
     }
-    return { replied: 0, left: requests.length, isTakenBack: false };
-  }
-
-  #relay(client: Client, buffer: BufferedReply | null, target: ToLeader): Relay {
-    return new Relay(client, buffer, target, this.#node.engine.activity);
+    return { left: requests.length, isTakenBack: false };
   }
 
   /**
    * Runs one request. Resolves to its buffered reply, or to null if it was not run. With a `limit`, check
    * afterwards whether it was exceeded.
    */
-  async fetch(
-    request: Request,
-    shardOf: () => string,
-    limit?: GatheredReplies,
-  ): Promise<ReplyEncoder | null> {
+  async fetch(request: Request, shardOf: () => string, limit?: GatheredReplies): Promise<ShardReply | null> {
     const buffer = new BufferedReply(this.#buffers, limit);
     const { left } = await this.run([request], shardOf, buffer);
     const encoder = left === 0 ? buffer.encoder : null;
@@ -123,7 +115,7 @@ export class ShardClient {
     if (target === null) return null;
     if (channel === 'dedicated') this.#dedicated.add(target);
     const buffer = new BufferedReply(this.#buffers, limit);
-    const { left } = await this.#relay(request.client, buffer, target).run([request]);
+    const { left } = await new Relay(request.client, buffer, target).run([request]);
     this.#dedicated.delete(target);
     if (left > 0) return null;
     const { encoder } = buffer;
@@ -132,19 +124,31 @@ export class ShardClient {
     return encode((reply) => reply.error(replyTooLong(FORWARDED_REPLY_BYTES_MAX)));
   }
 
-  /** Fetches the versions of each group of keys, in one attempt. Resolves to null unless it gets them all. */
+  /**
+   * Fetches the versions of each group of keys, in one attempt. Resolves to an error, or to null, unless it
+   * gets them all.
+   */
   async versions(
     shard: string,
     groups: readonly { readonly database: number; readonly keys: readonly string[] }[],
-  ): Promise<(readonly Watch[])[] | null> {
+    { identity }: Client = NODE_CLIENT,
+  ): Promise<(readonly Watch[])[] | string | null> {
     if (groups.length === 0) return [];
     const target = this.#targetOf(shard, false, 'shared');
     if (target === null) return null;
     const found: (readonly Watch[])[] = [];
-    const client = { ...NODE_CLIENT, watched: (watches: readonly Watch[]) => void found.push(watches) };
+    let error: string | null = null;
+    const client: Client = {
+      ...NODE_CLIENT,
+      identity,
+      reply: { ...noReply, error: (text) => void (error = text) },
+      complete(_request, outcome) {
+        if (outcome.kind === 'watched') found.push(outcome.watches);
+      },
+    };
     const requests = groups.map((group): Request => ({ kind: 'watch', client, ...group }));
-    await this.#relay(client, null, target).run(requests);
-    return found.length === groups.length ? found : null;
+    await new Relay(client, null, target).run(requests);
+    return found.length === groups.length ? found : error;
   }
 
   /**

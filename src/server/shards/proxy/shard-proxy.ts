@@ -13,7 +13,16 @@ import { writeEncodedReply } from '../../../store/encoding/encoded-reply.ts';
 import { isKeylessLeaseCommand, needsAllShards } from '../../../store/scope.ts';
 import { CROSS_SLOT, SEVERAL_SLOTS } from '../../../store/slots/footprint.ts';
 import { mayBeStale, slotsOf } from '../../engine/gate.ts';
-import { type Client, replyUnknown, type Request } from '../../engine/request.ts';
+import {
+  BACKPRESSURE,
+  NOT_LEADER,
+  type Outcome,
+  REPLIED,
+  replied,
+  replyWithError,
+  UNKNOWN,
+} from '../../engine/outcome.ts';
+import { type Client, isBlocking, type Request } from '../../engine/request.ts';
 import { ERRORS, errorText } from '../../errors.ts';
 import { SHORT_REPLY_BYTES } from '../../reply-limit.ts';
 import { allSlotsOf, planOf } from '../../transactions/planner.ts';
@@ -49,7 +58,7 @@ export interface ShardProxyParts {
 export class ShardProxy {
   readonly #node: ShardNode;
   readonly #parts: ShardProxyParts;
-  readonly #lines = new Map<Client, ClientQueue>();
+  readonly #queues = new Map<Client, ClientQueue>();
   /**
    * Whether a group with writes is running. Concurrent groups would mostly conflict, and the batches of
    * concurrent clients share their commits anyway.
@@ -64,36 +73,24 @@ export class ShardProxy {
   /** Queues a request. The reply is always delivered asynchronously, never during this call. */
   submit(request: Request, isProxied: boolean): void {
     const { client } = request;
-    const known = this.#lines.get(client);
+    const known = this.#queues.get(client);
     if (known !== undefined) return void known.requests.push(request);
-    const line = { requests: [request], isProxied, serial: 0, isTakenBack: false };
-    this.#lines.set(client, line);
-    this.#serve(client, line).catch(this.#node.onFatal);
+    const queue = { requests: [request], isProxied, serial: 0, isTakenBack: false };
+    this.#queues.set(client, queue);
+    this.#serve(client, queue).catch(this.#node.onFatal);
   }
 
-  async #serve(client: Client, line: ClientQueue): Promise<void> {
+  async #serve(client: Client, queue: ClientQueue): Promise<void> {
     await sleep(this.#node, 0);
-    while (line.requests.length > 0) {
-      const replied = await this.#next(client, line);
-      line.serial -= replied;
-      const settled = replied + this.#applyBackpressure(client, line, replied);
-      if (settled > 0) client.settled(settled);
+    while (queue.requests.length > 0) {
+      const completed = await this.#next(client, queue);
+      queue.serial -= completed;
+      const isCongested =
+        queue.isTakenBack || (completed > 0 && client.flowControl?.isCongested(null) === true);
+      queue.isTakenBack = false;
+      if (isCongested && !queue.requests.some(isBlocking)) complete(queue, Infinity, BACKPRESSURE);
     }
-    this.#lines.delete(client);
-  }
-
-  /**
-   * Returns the queued requests to a client that can't take their replies now. The result is their number.
-   */
-  #applyBackpressure(client: Client, line: ClientQueue, replied: number): number {
-    if (line.requests.length === 0 || client.takeBack === undefined) return 0;
-    // A blocking command is submitted only when nothing is pending, so it is never taken back.
-    const isCongested = line.isTakenBack || (replied > 0 && client.isCongested?.() === true);
-    line.isTakenBack = false;
-    if (!isCongested) return 0;
-    const rest = line.requests.splice(0);
-    client.takeBack(rest);
-    return rest.length;
+    this.#queues.delete(client);
   }
 
   /** Returns null if the request has slots in several shards. */
@@ -103,7 +100,7 @@ export class ShardProxy {
     const isServing = shard.hasOthers && !mayBeStale(shard, this.#node.clusterId);
     if (slot >= 0 && isServing) return this.#parts.remoteShards.ownerOf(slot);
     // A client that blocked before the second shard was added gets its error from this shard's gate.
-    if (slot === SEVERAL_SLOTS && isServing && !(request.kind === 'command' && request.waits !== undefined)) {
+    if (slot === SEVERAL_SLOTS && isServing && !isBlocking(request)) {
       const [owner = null, other] = this.#ownersOf(request);
       return other === undefined ? owner : null;
     }
@@ -121,66 +118,60 @@ export class ShardProxy {
   }
 
   /** Runs requests from the head of the client's queue and removes them. Resolves to the number completed. */
-  async #next(client: Client, line: ClientQueue): Promise<number> {
+  async #next(client: Client, queue: ClientQueue): Promise<number> {
     const { shardClient, fanOut, scripts } = this.#parts;
-    const { requests, isProxied } = line;
+    const { requests, isProxied } = queue;
     const first = requests[0] as Request;
     const fanOutHandler = first.kind === 'command' ? fanOut.of(first, isProxied) : undefined;
-    if (first.kind === 'text' || (fanOutHandler !== undefined && first.kind === 'command')) {
-      if (first.kind === 'text') first.write(client.reply);
-      else if ((await fanOutHandler?.(first)) === false) client.refused(first);
-      return requests.splice(0, 1).length;
+    if (first.kind === 'text') {
+      first.write(client.reply);
+      return complete(queue, 1, REPLIED);
     }
-    const group = this.#groupOf(line);
-    if (group !== null) return this.#runGroup(client, line, group);
+    if (fanOutHandler !== undefined && first.kind === 'command')
+      return complete(queue, 1, await fanOutHandler(first));
+    const group = this.#groupOf(queue);
+    if (group !== null) return this.#runGroup(client, queue, group);
     const shard = this.#shardOf(first);
-    if (shard === null) {
-      await this.#runAcrossShards(first, isProxied);
-      return requests.splice(0, 1).length;
-    }
+    if (shard === null) return complete(queue, 1, await this.#runAcrossShards(first, isProxied));
     const needsScripts = (request: Request): boolean =>
       isProxied && scripts.unchecked(request, shard).length > 0;
     const error =
       this.#rejection(first, isProxied) ?? (needsScripts(first) ? await scripts.provide(first, shard) : null);
-    if (error !== null) {
-      client.reply.error(error);
-      return requests.splice(0, 1).length;
-    }
+    if (error !== null) return complete(queue, 1, replyWithError(client.reply, error));
     const together = this.#prefix(
-      line,
+      queue,
       (request, at) =>
         at === 0 ||
         (this.#shardOf(request) === shard && !needsScripts(request) && !this.#rejection(request, isProxied)),
     );
-    const { replied, left, isTakenBack } = await shardClient.run(together, () => this.#shardOf(first));
-    line.isTakenBack = isTakenBack;
-    if (left < together.length || isTakenBack) {
-      requests.splice(0, together.length - left);
-      return replied;
-    }
+    const { left, isTakenBack } = await shardClient.run(together, () => this.#shardOf(first));
+    queue.isTakenBack = isTakenBack;
+    if (left < together.length || isTakenBack) return requests.splice(0, together.length - left).length;
     // A migration has divided the slots of the first request among several shards.
     if (this.#shardOf(first) === null) return 0;
-    for (const request of requests.splice(0, left)) client.refused(request);
-    return left;
+    return complete(queue, left, NOT_LEADER);
   }
 
   /** Runs a request with slots in several shards, and writes its reply. */
-  async #runAcrossShards(request: Request, isProxied: boolean): Promise<void> {
+  async #runAcrossShards(request: Request, isProxied: boolean): Promise<Outcome> {
     const { outages, scripts, transactions } = this.#parts;
     const { client } = request;
-    if (!isProxied) return client.reply.error(CROSS_SLOT);
-    if (request.kind === 'watch') {
-      if (await watchAcrossShards(this.#parts, request, this.#node.clock.monotonic())) return;
-    } else {
+    if (!isProxied) return replyWithError(client.reply, CROSS_SLOT);
+    let outcome: Outcome;
+    if (request.kind === 'watch')
+      outcome = await watchAcrossShards(this.#parts, request, this.#node.clock.monotonic());
+    else {
       const plan = planOf(request);
-      if (typeof plan === 'string') return client.reply.error(plan);
+      if (typeof plan === 'string') return replyWithError(client.reply, plan);
       const error = await scripts.loadOwnScripts(request, this.#ownersOf(request)[0] ?? '');
-      if (error !== null) return client.reply.error(error);
-      if (await transactions.run(plan, request)) return;
+      if (error !== null) return replyWithError(client.reply, error);
+      outcome = await transactions.run(plan, request);
     }
+    if (outcome.kind !== 'notRun') return outcome;
     const shard = this.#ownersOf(request).find((owner) => outages.isDown(owner));
-    if (shard === undefined) client.refused(request);
-    else client.reply.error(errorText(ERRORS.shardDown, { shard }));
+    return shard === undefined
+      ? outcome
+      : replyWithError(client.reply, errorText(ERRORS.shardDown, { shard }));
   }
 
   /** Returns the error for a transaction with a command that needs all shards, or null for other requests. */
@@ -211,23 +202,29 @@ export class ShardProxy {
   }
 
   /** Runs the group at the head of the client's queue. If that fails, its requests run one after another. */
-  async #runGroup(client: Client, line: ClientQueue, { plan, requests }: Group): Promise<number> {
+  async #runGroup(client: Client, queue: ClientQueue, { plan, requests }: Group): Promise<number> {
     const locks = !plan.isVersionedRead;
     if (locks) this.#isLocking = true;
     const replies = await this.#parts.transactions.attempt(plan, client, GROUP_REPLY_BYTES_MAX);
     if (locks) this.#isLocking = false;
     if (replies === null) {
-      line.serial = requests.length;
+      queue.serial = requests.length;
       return 0;
     }
-    line.requests.splice(0, requests.length);
-    if (replies === 'unknown') {
-      for (const request of requests) replyUnknown(request.client);
-      return requests.length;
-    }
+    if (replies === 'unknown') return complete(queue, requests.length, UNKNOWN);
     const reader = new ByteReader(replies);
-    for (const request of requests) writeEncodedReply(reader, request.client.reply);
-    if (replies.length >= SHORT_REPLY_BYTES) client.allocated?.(replies.length);
+    for (const request of queue.requests.splice(0, requests.length)) {
+      writeEncodedReply(reader, client.reply);
+      const countsAll = reader.remaining === 0 && replies.length >= SHORT_REPLY_BYTES;
+      client.complete(request, replied(false, countsAll ? replies.length : 0));
+    }
     return requests.length;
   }
+}
+
+/** Removes up to `count` requests from the head of the queue, and completes them. Returns their number. */
+function complete(queue: ClientQueue, count: number, outcome: Outcome): number {
+  const requests = queue.requests.splice(0, count);
+  for (const request of requests) request.client.complete(request, outcome);
+  return requests.length;
 }

@@ -31,6 +31,8 @@ export interface OwnerReplies {
   readonly errors: readonly string[];
   /** Whether a shard has not accepted the request. */
   readonly isIncomplete: boolean;
+  /** Whether a shard has sent the cached reply of an earlier attempt. */
+  readonly isRepeated: boolean;
 }
 
 type Origin = Pick<CommandRequest, 'client' | 'database' | 'once'>;
@@ -88,6 +90,7 @@ export class SlotOwners {
           slots: [],
           errors: [replyTooLong(FORWARDED_REPLY_BYTES_MAX)],
           isIncomplete: false,
+          isRepeated: false,
         };
       // The replies that have arrived are dropped, so that a waiting request holds no memory.
       kept.length = 0;
@@ -120,6 +123,7 @@ export class SlotOwners {
       slots: slots.flat(),
       errors,
       isIncomplete: results.length < kept.length,
+      isRepeated: results.some(({ isRepeated }) => isRepeated),
     };
   }
 

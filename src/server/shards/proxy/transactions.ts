@@ -1,12 +1,7 @@
 /** A node's part in transactions across shards: it assembles the manager and the resolver. */
 import { mayBeStale } from '../../engine/gate.ts';
-import {
-  type Client,
-  NODE_CLIENT,
-  replyUnknown,
-  type Request,
-  writeCopiedReply,
-} from '../../engine/request.ts';
+import { NOT_LEADER, type Outcome, replyWithError, UNKNOWN, writeCopiedReply } from '../../engine/outcome.ts';
+import { type Client, NODE_CLIENT, type Request } from '../../engine/request.ts';
 import { ERRORS, errorText } from '../../errors.ts';
 import { GatheredReplies } from '../../transactions/gathered-replies.ts';
 import { KeyMemory, keyBytesOf } from '../../transactions/key-memory.ts';
@@ -76,32 +71,21 @@ export class Transactions {
     return this.#participants.isFinalized(shard);
   }
 
-  /**
-   * Runs a request and writes its reply, but does not call `settled`. Resolves to false if a shard was
-   * unavailable: then nothing was applied or written.
-   */
-  async run(plan: Plan, request: Request): Promise<boolean> {
+  /** Runs a request and writes its reply, unless a shard is unavailable. The caller completes it. */
+  async run(plan: Plan, request: Request): Promise<Outcome> {
     const { client } = request;
-    if (this.#mayBeStale) {
-      client.reply.error(errorText(ERRORS.shardRestored));
-      return true;
-    }
     const keyBytes = keyBytesOf(request);
-    const error = this.#keyMemory.reserve(keyBytes);
-    if (error !== null) {
-      client.reply.error(error);
-      return true;
-    }
+    const error = this.#mayBeStale ? errorText(ERRORS.shardRestored) : this.#keyMemory.reserve(keyBytes);
+    if (error !== null) return replyWithError(client.reply, error);
     const once = 'once' in request ? request.once : null;
     const replies = new GatheredReplies(this.#node.memory, client);
-    const outcome = await this.#manager.run(plan, client, once, replies);
+    const result = await this.#manager.run(plan, client, once, replies);
     this.#keyMemory.release(keyBytes);
-    if (outcome.reason === 'unknown') replyUnknown(client);
-    else if (outcome.reason === 'rejected') client.reply.error(outcome.error);
-    else if (outcome.reason !== 'unavailable') writeCopiedReply(client, outcome.reply);
-    replies.release();
-    if (outcome.reason === 'finished' && outcome.isRepeated) client.repeated?.();
-    return outcome.reason !== 'unavailable';
+    replies.releaseSoon(this.#node.clock);
+    if (result.reason === 'unknown') return UNKNOWN;
+    if (result.reason === 'unavailable') return NOT_LEADER;
+    if (result.reason === 'rejected') return replyWithError(client.reply, result.error);
+    return writeCopiedReply(client.reply, result.reply, result.reason === 'finished' && result.isRepeated);
   }
 
   /**

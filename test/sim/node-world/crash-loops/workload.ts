@@ -2,7 +2,8 @@
  * The clients of the crash loop simulator. Each write increments its own key, so the final state shows how
  * many times it ran. Some writes crash every node that has too little memory.
  */
-import type { Client, Request } from '../../../../src/server/engine/request.ts';
+import { writeOutcome } from '../../../../src/server/testing/requests.ts';
+import { type Client, NODE_CLIENT, type Request } from '../../../../src/server/engine/request.ts';
 import type { Stuck } from '../../../../src/server/status.ts';
 import type { Once } from '../../../../src/store/replicated/exactly-once.ts';
 import { SKIPPED } from '../../../../src/store/skipping.ts';
@@ -161,14 +162,14 @@ export class Workload {
     const open = { machine, life };
     const reply = new Recorder();
     const client: Client = {
+      ...NODE_CLIENT,
       reply,
-      watched: () => {},
-      repeated: () => {},
-      refused: () => {
-        if (driver.isStuck) this.#world.reach('request rejected by a stuck node');
-        reply.error(NOT_RUN);
-      },
-      settled: () => {
+      complete: (completed, outcome) => {
+        if (outcome.kind === 'notRun') {
+          if (driver.isStuck) this.#world.reach('request rejected by a stuck node');
+          reply.error(NOT_RUN);
+        }
+        writeOutcome(completed, outcome);
         this.#open.delete(open);
         replied(reply.replies[0] ?? null);
       },
