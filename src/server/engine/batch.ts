@@ -73,8 +73,8 @@ export class WriteBatch extends Batch {
   /** Null if no client blocks inside the entry. */
   waits: EntryWaits | null = null;
   /**
-   * The last request changes a user or the shard, so later requests run by other rules. The batch accepts no
-   * more requests, and nothing else is proposed until it is applied.
+   * The batch accepts no more requests, and nothing else is proposed until it is applied. Either its last
+   * request changes a user or the shard, so that later requests run by other rules, or a heavy slice follows.
    */
   isBarrier = false;
   /**

@@ -22,12 +22,14 @@ type Pool = keyof Slice['shares'];
 /** Steps to visit what one byte of a request adds to a value. */
 const STEPS_PER_BYTE = 8;
 
+type Unapplied = readonly [queued: readonly WriteBatch[], inFlight: readonly WriteBatch[]];
+
 export class WriteSlices implements SliceIntake {
   readonly backlog: Backlog = new Backlog();
   readonly #context: QueueContext;
   readonly #enqueue: (request: Request, bytes: number) => WriteBatch;
   /** The lists of the batches that are not applied yet. */
-  readonly #unapplied: readonly (readonly WriteBatch[])[];
+  readonly #unapplied: Unapplied;
   readonly #costs = new WriteCosts();
   /** The shares of the requests that are admitted and not complete. */
   readonly #shares: Slice['shares'] = { light: 0, heavy: 0, unlocked: 0 };
@@ -47,7 +49,7 @@ export class WriteSlices implements SliceIntake {
   constructor(
     context: QueueContext,
     enqueue: (request: Request, bytes: number) => WriteBatch,
-    unapplied: readonly (readonly WriteBatch[])[],
+    unapplied: Unapplied,
   ) {
     this.#unapplied = unapplied;
     this.#context = context;
@@ -113,6 +115,9 @@ export class WriteSlices implements SliceIntake {
     const { pool } = this.#weighed;
     this.#weighed.pool = null;
     if (dropIfCancelled(request)) return this.#context.admission.release(sizeOf(request));
+    // Requests that have waited through the last slice get their replies before the next one starts.
+    const open = this.#unapplied[0].at(-1);
+    if (pool === 'heavy' && this.#shares.heavy === 0 && open !== undefined) open.isBarrier = true;
     const batch = this.#enqueue(request, sizeOf(request));
     if (pool !== null) this.#count(batch, pool);
   }

@@ -30,6 +30,7 @@ export class EngineNode {
   readonly log: Uint8Array[] = [];
   readonly rounds: number[] = [];
   isLeading = true;
+  isDiskBusy = false;
   rejection: Rejection | null = null;
 
   constructor() {
@@ -44,7 +45,7 @@ export class EngineNode {
         time: () => 1_000_000 + clock.now,
         isLeading: () => this.isLeading,
         asksForReads: () => false,
-        isDiskBusy: () => false,
+        isDiskBusy: () => this.isDiskBusy,
         isDiskFull: () => this.rejection === 'diskFull',
         entryFormat: () => FORMAT_MAX,
         propose: (id, payload) => {
