@@ -4,7 +4,7 @@ import { TEXT } from '../common/encoding.ts';
 import type { Value } from '../common/value.ts';
 import type { Change, Target, WatchOptions } from '../common/watch.ts';
 import type { Core } from '../embedded/core.ts';
-import { CommandError } from '../files/errors.ts';
+import { replyCodeOf } from './errors.ts';
 import { Lock } from '../store/types/lock.ts';
 import type { Command } from './backend.ts';
 import type { Guard, LeaseService, LockRequest } from './coordination/service.ts';
@@ -83,7 +83,7 @@ export class DirectoryLeases implements LeaseService {
       await this.#run(['KVORUM.GUARD', lock, String(token)]);
       return true;
     } catch (error) {
-      if (error instanceof CommandError && error.reply.startsWith('NOTHELD')) return false;
+      if (replyCodeOf(error) === 'NOTHELD') return false;
       throw error;
     }
   }

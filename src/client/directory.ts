@@ -11,6 +11,7 @@ import { checkHeapReserve } from '../embedded/capacity.ts';
 import type { Core } from '../embedded/core.ts';
 import type { Visited } from '../embedded/scan.ts';
 import { open, type Store } from '../embedded/store.ts';
+import { replyCodeOf } from './errors.ts';
 import { CommandError, StoreError } from '../files/errors.ts';
 import { toBuffer } from '../store/base/bytes.ts';
 import { FORMAT_OF } from '../store/entry-format.ts';
@@ -101,7 +102,7 @@ class DirectoryBackend implements Backend {
       const reply = replyOf(() => draft.run(callOf(args), strings));
       replies.push(reply);
       if (!(reply instanceof CommandError)) continue;
-      if (reply.reply.startsWith('NOLEASE')) throw reply;
+      if (replyCodeOf(reply) === 'NOLEASE') throw reply;
       if (mode === 'commit') return replies;
     }
     // The caller waits for the same durability, and reports its failure.

@@ -5,19 +5,25 @@ import { CommandError, StoreError, type StoreErrorCode } from '../files/errors.t
 export const UNREACHABLE_ADVICE =
   'check that a majority of the nodes is running, and that these are their HTTP ports (by default the client port plus 1000)';
 
-const CODES: readonly (readonly [reply: RegExp, code: StoreErrorCode])[] = [
-  [/^NOLEASE\b/, 'NOLEASE'],
-  [/^NOTHELD\b/, 'NOTHELD'],
-  [/^NOAUTH\b/, 'NOAUTH'],
-  [/^NOPERM\b/, 'NOPERM'],
-  [/^OOM\b/, 'MEMORY'],
-  [/^ERR (?:unknown command|'.*' needs a client connection)/, 'INVALID_ARGUMENT'],
-];
+const CODES: ReadonlyMap<string | null, StoreErrorCode> = new Map([
+  ['NOLEASE', 'NOLEASE'],
+  ['NOTHELD', 'NOTHELD'],
+  ['NOAUTH', 'NOAUTH'],
+  ['NOPERM', 'NOPERM'],
+  ['OOM', 'MEMORY'],
+]);
+/** Nodes have no code of their own for these errors. */
+const UNSUPPORTED_COMMAND = /^ERR (?:unknown command|'.*' needs a client connection)/;
+
+/** Returns the code of an error reply, such as `WRONGTYPE`; null for anything else. */
+export function replyCodeOf(error: unknown): string | null {
+  return error instanceof CommandError ? (error.reply.split(/\W/, 1)[0] ?? null) : null;
+}
 
 /** Returns the error with its own code, if it is an error reply that has one. */
 export function typed(error: unknown): unknown {
   if (!(error instanceof CommandError)) return error;
-  const code = CODES.find(([reply]) => reply.test(error.reply))?.[1];
+  const code = UNSUPPORTED_COMMAND.test(error.reply) ? 'INVALID_ARGUMENT' : CODES.get(replyCodeOf(error));
   return code === undefined ? error : new StoreError(code, error.message, error);
 }
 

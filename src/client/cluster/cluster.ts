@@ -10,7 +10,7 @@
 import type { Range } from '../../common/range.ts';
 import type { Value } from '../../common/value.ts';
 import type { Target } from '../../common/watch.ts';
-import { CommandError, StoreError } from '../../files/errors.ts';
+import { StoreError } from '../../files/errors.ts';
 import type {
   Backend,
   Command,
@@ -23,7 +23,7 @@ import type {
 } from '../backend.ts';
 import { mayWrite } from '../command-keys.ts';
 import type { LeaseService } from '../coordination/service.ts';
-import { hasCode, UNREACHABLE_ADVICE } from '../errors.ts';
+import { hasCode, replyCodeOf, UNREACHABLE_ADVICE } from '../errors.ts';
 import { systemClock } from '../system-clock.ts';
 import { watchEvents } from './events.ts';
 import type { ClusterOptions } from './http.ts';
@@ -58,7 +58,7 @@ export async function openCluster(
     await nodes.findLeader();
     await backend.command(['PING'], { signal });
   } catch (error) {
-    if (error instanceof CommandError && error.reply.startsWith('NOPERM')) return backend;
+    if (replyCodeOf(error) === 'NOPERM') return backend;
     nodes.close();
     throw withAdvice(error, nodes);
   } finally {
@@ -77,7 +77,7 @@ function withAdvice(error: unknown, nodes: Nodes): unknown {
       `connect: no node is available (${nodes.failures}); ${UNREACHABLE_ADVICE}`,
       error,
     );
-  if (error instanceof CommandError && error.reply.startsWith('notFound'))
+  if (replyCodeOf(error) === 'notFound')
     return new StoreError(
       'INVALID_OPTION',
       'connect: the URL has no API; give the address of a node, without /v1',
@@ -178,7 +178,7 @@ class ClusterBackend implements Backend {
     try {
       return (await this.command(['GET', key], { signal })) as string | null;
     } catch (error) {
-      if (error instanceof CommandError && error.reply.startsWith('WRONGTYPE')) return null;
+      if (replyCodeOf(error) === 'WRONGTYPE') return null;
       throw error;
     }
   }
