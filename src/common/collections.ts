@@ -52,7 +52,9 @@ export function placeOf(
   return { key: prefix + toArgument(key), values: buffers ? BYTES : codec, fields: buffers ? BYTES : TEXT };
 }
 
-/** A function, so that an invalid argument can reject a promise. Null: nothing runs, and the reply is null. */
+/**
+ * A function, so that an invalid argument can reject a promise. Null: nothing runs, and the reply is null.
+ */
 type Command = () => readonly string[] | null;
 type Convert<V, F, T> = (reply: Value, place: Place<V, never, F>) => T;
 
@@ -325,7 +327,9 @@ export abstract class BaseSortedSet<M extends Mode, V, In> extends Collection<M,
 }
 
 export abstract class BaseCounter<M extends Mode> extends Collection<M, unknown, unknown> {
-  /** The number; a bigint beyond 2^53. Fails with `COMMAND`, a `CommandError`, if the key holds anything else. */
+  /**
+   * The number; a bigint beyond 2^53. Fails with `COMMAND`, a `CommandError`, if the key holds anything else.
+   */
   get value(): Read<M, number | bigint> {
     return this.run(() => ['GET', this.key], integer);
   }

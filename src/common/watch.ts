@@ -54,7 +54,7 @@ type Decoded = Change<unknown, unknown>;
 
 const BUFFER_DEFAULT = 1024;
 
-/** The optional fields of a change that a watcher has asked for. */
+/** The optional fields of a change that a watcher has requested. */
 type Details = Pick<WatchOptions, 'reason' | 'previous'>;
 
 export function decoded<V, K>(

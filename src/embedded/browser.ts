@@ -10,7 +10,7 @@ function unavailable(): never {
   throw new StoreError(
     'INVALID_OPTION',
     "kvorum's store needs the files, buffers and zlib of Node, Bun or Deno, and this bundle is for browsers; " +
-      "bundle for the platform node, or use a server's HTTP API and kvorum/client",
+      "bundle for the platform node, or use a server's HTTP API",
   );
 }
 

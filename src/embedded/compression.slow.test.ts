@@ -86,7 +86,7 @@ describe.each(ALGORITHMS)('snapshots with %s', (snapshotCompression) => {
     const bytes = await readFile(file);
     expect(bytes.includes('KVZ')).toBe(true);
     await store.set('mine', 'kept');
-    const refused = async (what: string): Promise<void> => {
+    const expectRejection = async (what: string): Promise<void> => {
       const error: unknown = await store.restore(file).then(
         () => null,
         (reason: unknown) => reason,
@@ -98,10 +98,10 @@ describe.each(ALGORITHMS)('snapshots with %s', (snapshotCompression) => {
       const corrupted = Buffer.from(bytes);
       corrupted.writeUInt8(corrupted.readUInt8(at) ^ (1 << (at % 8)), at);
       await writeFile(file, corrupted);
-      await refused(`byte ${at}`);
+      await expectRejection(`byte ${at}`);
       if (at % 16 !== 0) continue;
       await writeFile(file, bytes.subarray(0, at));
-      await refused(`the first ${at} bytes`);
+      await expectRejection(`the first ${at} bytes`);
     }
     await writeFile(file, bytes);
     await store.restore(file);

@@ -17,7 +17,7 @@ beforeEach(async () => {
   onTestFinished(() => store.close());
 });
 
-const refused = (message: string, code = 'INVALID_ARGUMENT'): object =>
+const rejection = (message: string, code = 'INVALID_ARGUMENT'): object =>
   expect.objectContaining({ code, message: expect.stringContaining(message) as string });
 
 test('rejects command arguments that are not text, bytes or numbers', async () => {
@@ -45,10 +45,10 @@ test('rejects a buffer above the maximum string length with VALUE_TOO_LARGE', as
   // Never touched, so the buffer takes no memory.
   const huge = Buffer.alloc(512 * 1024 * 1024);
   await expect(store.set('a', huge)).rejects.toThrow(
-    refused('bytes is too large; the maximum in any store is', 'VALUE_TOO_LARGE'),
+    rejection('bytes is too large; the maximum in any store is', 'VALUE_TOO_LARGE'),
   );
   expect(() => store.get(huge)).toThrow(
-    refused('bytes is too large; the maximum in any store is', 'VALUE_TOO_LARGE'),
+    rejection('bytes is too large; the maximum in any store is', 'VALUE_TOO_LARGE'),
   );
 });
 
@@ -96,8 +96,8 @@ test('a limit counts only returned entries, so pagination misses nothing', async
 test('a closed store rejects even an empty batch or transaction', async () => {
   const other = await open();
   await other.close();
-  await expect(other.batch().write()).rejects.toEqual(refused('closed', 'CLOSED'));
-  await expect(other.transaction(() => 1)).rejects.toEqual(refused('closed', 'CLOSED'));
+  await expect(other.batch().write()).rejects.toEqual(rejection('closed', 'CLOSED'));
+  await expect(other.transaction(() => 1)).rejects.toEqual(rejection('closed', 'CLOSED'));
 });
 
 test('removes all expired entries even if they exceed one cleanup batch', async () => {
@@ -120,7 +120,7 @@ test('open explains that the path is a file or the data directory of a server', 
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const file = join(folder, 'file');
   writeFileSync(file, '');
-  await expect(open(file)).rejects.toEqual(refused(`${file} can't be opened: `, 'DISK'));
+  await expect(open(file)).rejects.toEqual(rejection(`${file} can't be opened: `, 'DISK'));
   const server = join(folder, 'server');
   mkdirSync(server);
   const { wal } = await Wal.open({
@@ -131,7 +131,7 @@ test('open explains that the path is a file or the data directory of a server', 
   });
   await wal.close();
   await expect(open(server)).rejects.toEqual(
-    refused(`${server} is the data directory of a server`, 'INVALID_OPTION'),
+    rejection(`${server} is the data directory of a server`, 'INVALID_OPTION'),
   );
 });
 
@@ -146,7 +146,7 @@ test.each([
 ])(
   'open(%j) is rejected as a likely mistake instead of creating a directory of that name',
   async (directory, cause) => {
-    await expect(open(directory)).rejects.toEqual(refused(cause, 'INVALID_OPTION'));
+    await expect(open(directory)).rejects.toEqual(rejection(cause, 'INVALID_OPTION'));
   },
 );
 

@@ -39,7 +39,7 @@ beforeEach(async () => {
 });
 
 const path = (name: string): string => join(folder, name);
-const refused = (message: string): object =>
+const rejection = (message: string): object =>
   expect.objectContaining({ code: 'INVALID_ARGUMENT', message: expect.stringContaining(message) as string });
 
 const written: Readonly<Record<string, (file: string) => Promise<unknown>>> = {
@@ -51,8 +51,8 @@ describe.each(Object.entries(written))('writing a file with %s()', (_name, write
   test('does not replace a directory or a pipe, and leaves no temporary file', async () => {
     mkdirSync(path('directory'));
     execFileSync('mkfifo', [path('pipe')]);
-    await expect(write(path('directory'))).rejects.toEqual(refused('directory: a directory; expected'));
-    await expect(write(path('pipe'))).rejects.toEqual(refused('pipe: a device or a pipe; expected'));
+    await expect(write(path('directory'))).rejects.toEqual(rejection('directory: a directory; expected'));
+    await expect(write(path('pipe'))).rejects.toEqual(rejection('pipe: a device or a pipe; expected'));
     expect(lstatSync(path('pipe')).isFIFO()).toBe(true);
     expect(readdirSync(folder).sort()).toEqual(['directory', 'pipe']);
   });
@@ -133,21 +133,21 @@ test('export and load yield to the event loop regularly', async () => {
 test('rejects an unknown format before creating or reading a file', async () => {
   const none = 'xml' as Format;
   await expect(store.export(path('file'), none)).rejects.toEqual(
-    refused('format: xml; expected one of json,'),
+    rejection('format: xml; expected one of json,'),
   );
   expect(readdirSync(folder)).toEqual([]);
   writeFileSync(path('file'), '{"version":1,"data":{"b":"2"}}');
-  await expect(store.load(path('file'), none)).rejects.toEqual(refused('format: xml'));
+  await expect(store.load(path('file'), none)).rejects.toEqual(rejection('format: xml'));
   expect([...store.keys()]).toEqual(['a']);
 });
 
 test('load rejects snapshots, and restore rejects files of other programs', async () => {
   await store.snapshot(path('snapshot'));
-  await expect(store.load(path('snapshot'))).rejects.toEqual(refused('restore() to read it'));
+  await expect(store.load(path('snapshot'))).rejects.toEqual(rejection('restore() to read it'));
   for (const format of ['json', 'rdb', 'binary'] as const) {
     await store.export(path('file'), format);
     await expect(store.restore(path('file'))).rejects.toEqual(
-      refused(`format ${format} and is not a kvorum snapshot; read it with load()`),
+      rejection(`format ${format} and is not a kvorum snapshot; read it with load()`),
     );
   }
   expect([...store.keys()]).toEqual(['a']);
@@ -155,17 +155,17 @@ test('load rejects snapshots, and restore rejects files of other programs', asyn
 
 test('load rejects pipes and directories, which cannot be read twice', async () => {
   execFileSync('mkfifo', [path('pipe')]);
-  await expect(store.load(path('pipe'), 'resp')).rejects.toEqual(refused('pipe: a device or a pipe'));
-  await expect(store.load(folder)).rejects.toEqual(refused(`${folder}: a directory`));
+  await expect(store.load(path('pipe'), 'resp')).rejects.toEqual(rejection('pipe: a device or a pipe'));
+  await expect(store.load(folder)).rejects.toEqual(rejection(`${folder}: a directory`));
 });
 
 test('closes the file after a failed load', async () => {
   const openFiles = (): string[] => readdirSync('/dev/fd');
   // The files are larger than the read-ahead buffer, so they are still open when the load fails.
-  writeFileSync(path('damaged'), `{"version":1,"data":{,"a":"${'x'.repeat(4 * 1024 * 1024)}"}}`);
-  writeFileSync(path('refused'), `LPUSH a x\n${'SET b 1\n'.repeat(512 * 1024)}`);
+  writeFileSync(path('corrupt'), `{"version":1,"data":{,"a":"${'x'.repeat(4 * 1024 * 1024)}"}}`);
+  writeFileSync(path('rejection'), `LPUSH a x\n${'SET b 1\n'.repeat(512 * 1024)}`);
   const before = openFiles().length;
-  await expect(store.load(path('damaged'))).rejects.toMatchObject({ code: 'DAMAGED' });
-  await expect(store.load(path('refused'))).rejects.toMatchObject({ code: 'COMMAND' });
+  await expect(store.load(path('corrupt'))).rejects.toMatchObject({ code: 'DAMAGED' });
+  await expect(store.load(path('rejection'))).rejects.toMatchObject({ code: 'COMMAND' });
   await expect.poll(() => openFiles().length, { timeout: 10_000 }).toBeLessThanOrEqual(before);
 });

@@ -718,8 +718,8 @@ describe('limits', () => {
     await Promise.all(written);
     await store.batch().put('d', long).put('e', long).put('f', long).write();
     void store.batch().put('d', long).put('e', long).write();
-    const refused = store.batch().put('g', '1').put('h', '1').write();
-    expect(await codeOf(() => refused)).toBe('BUSY');
+    const rejection = store.batch().put('g', '1').put('h', '1').write();
+    expect(await codeOf(() => rejection)).toBe('BUSY');
     expect([...store.keys({ sorted: true })]).toEqual(['a', 'b', 'd', 'e', 'f']);
     check.mockRestore();
     const huge = 'x'.repeat(100 * 1024 * 1024);
@@ -1241,16 +1241,16 @@ describe('on disk', () => {
     }
     const bytes = await readFile(file);
     bytes[600] = (bytes[600] ?? 0) ^ 1;
-    const corrupted = join(root, 'damaged.snap');
+    const corrupted = join(root, 'corrupt.snap');
     await writeFile(corrupted, bytes);
     await using store = await open({ directory });
     expect([...store.entries({ sorted: true })]).toEqual([
       ['after', '2'],
       ['from', 'the file'],
     ]);
-    const refused = store.restore(corrupted);
-    await expect(refused).rejects.toMatchObject({ code: 'DAMAGED' });
-    await expect(refused).rejects.toThrow(`${corrupted} is corrupt`);
+    const rejection = store.restore(corrupted);
+    await expect(rejection).rejects.toMatchObject({ code: 'DAMAGED' });
+    await expect(rejection).rejects.toThrow(`${corrupted} is corrupt`);
     expect(store.size).toBe(2);
     await store.set('still', 'works');
   });

@@ -1,6 +1,6 @@
 /**
  * Retries a request until `timeout`. All attempts of a write carry the same idempotency key, so it runs at
- * most once. Once an attempt has an unknown outcome, only an outcome from the log ends that doubt.
+ * most once. Once an attempt has an unknown outcome, only an outcome from the log settles it.
  */
 import { randomUUID } from 'node:crypto';
 import { StoreError } from '../../files/errors.ts';
@@ -71,7 +71,7 @@ export class Requests {
       ? { ...given, headers: { ...given.headers, 'idempotency-key': randomUUID() } }
       : given;
     let attemptMs = isSlow === true ? timeoutMs : this.attemptMs;
-    let isInDoubt = false;
+    let hasUnknownOutcome = false;
     let response: HttpResponse;
     try {
       response = await this.#queued(signal, (until) =>
@@ -81,7 +81,7 @@ export class Requests {
           try {
             return await nodes.send(request, Math.min(attemptMs, until - start), signal);
           } catch (error) {
-            isInDoubt ||= isWrite && hasCode(error, 'UNKNOWN');
+            hasUnknownOutcome ||= isWrite && hasCode(error, 'UNKNOWN');
             if (performance.now() - start >= attemptMs - 1) attemptMs *= 2;
             throw error;
           }
@@ -90,13 +90,13 @@ export class Requests {
     } catch (error) {
       const isAborted = signal?.aborted === true;
       const why = isAborted ? 'aborted' : `no node served it within ${timeoutMs} ms (${nodes.failures})`;
-      if (isInDoubt) throw unknownOutcome(name, why, error);
+      if (hasUnknownOutcome) throw unknownOutcome(name, why, error);
       throw isAborted ? error : new StoreError('UNAVAILABLE', `${name}: ${why}`, error);
     }
     const problem = response.status < 300 ? undefined : problemOf(response);
     if (isWrite && (problem?.code === 'APPLIED' || problem?.code === 'TOOLONG'))
       throw new StoreError('APPLIED', `${name}: ${problem.detail}`);
-    if (isInDoubt && !isOutcome(response))
+    if (hasUnknownOutcome && !isOutcome(response))
       throw unknownOutcome(name, `a retry got ${problem?.code ?? response.status}`);
     return bodyOf(response, name);
   }

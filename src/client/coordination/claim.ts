@@ -3,8 +3,8 @@
  *
  * Each claim has a lease to itself, because the cluster tells holders apart by their leases. That also makes
  * a retry harmless: it finds the place or the grant of the first attempt. A request with an unknown outcome
- * may still arrive much later, and would then take the lock for nobody. So the lease is revoked after any
- * such request, which makes the cluster reject it. Only a lease without doubts serves another claim.
+ * may still arrive much later, and would then take a lock that no caller wants. So the lease is revoked after
+ * any such request, which makes the cluster reject it. Any other lease can serve another claim.
  */
 import { shown } from '../../common/shown.ts';
 import { toText } from '../../common/text.ts';
@@ -46,7 +46,7 @@ export class Claim {
   #lease: LeaseState | undefined;
   #token: number | null = null;
   /** Whether a request of the lease may still be run. */
-  #isInDoubt = false;
+  #hasUnknownOutcome = false;
   #mayBeQueued = false;
   #cancelVerification: (() => void) | undefined;
   #acquisition: Promise<Grant> | undefined;
@@ -134,7 +134,7 @@ export class Claim {
       this.#mayBeQueued ||= token !== null;
       return token;
     } catch (error) {
-      this.#isInDoubt = true;
+      this.#hasUnknownOutcome = true;
       if (!hasCode(error, 'NOLEASE')) throw error;
       lease.end('has ended');
       return null;
@@ -152,7 +152,7 @@ export class Claim {
     }
     if (!lease.hasEnded) return;
     this.#lease = undefined;
-    this.#isInDoubt = this.#mayBeQueued = false;
+    this.#hasUnknownOutcome = this.#mayBeQueued = false;
   }
 
   #grant(lease: LeaseState, token: number): Grant {
@@ -211,7 +211,7 @@ export class Claim {
         : await this.#leases.service
             .unlock({ lock: this.#request.name, token }, lease.id, new AbortController().signal)
             .catch(() => false);
-    if (isEmpty && !this.#isInDoubt) this.#leases.putIdle(lease);
+    if (isEmpty && !this.#hasUnknownOutcome) this.#leases.putIdle(lease);
     else await this.#leases.revoke(lease);
   }
 

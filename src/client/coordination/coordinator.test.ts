@@ -198,7 +198,7 @@ test('two calls in one process exclude each other, also with the same lease', as
   expect([second.grant?.signal.aborted, world.queue]).toEqual([true, []]);
 });
 
-test('a lease without doubts serves the next lock, and is revoked when idle', async () => {
+test('a lease with only known outcomes serves the next lock, and is revoked when idle', async () => {
   const world = new World();
   for (let count = 0; count < 2; count++) await (await world.client.lock('a')).release();
   expect([world.calls, world.keptAlive]).toEqual([['grant', 'lock', 'unlock', 'lock', 'unlock'], 0]);

@@ -107,11 +107,11 @@ function writeIn<T>(attempt: Attempt, work: () => T): Promise<T> {
   try {
     return Promise.resolve(work());
   } catch (error) {
-    const refused = Promise.reject(error);
-    if (attempt.over) return refused;
+    const rejection = Promise.reject(error);
+    if (attempt.over) return rejection;
     // The promise of the transaction reports the error.
     attempt.failures.push(error);
-    refused.catch(() => undefined);
-    return refused;
+    rejection.catch(() => undefined);
+    return rejection;
   }
 }

@@ -14,7 +14,7 @@ import type { NodeWorld } from './world.ts';
 export type RequestOutcome =
   | { readonly kind: 'reply'; readonly reply: Reply }
   /** The command was rejected: it was not executed and never will be. */
-  | { readonly kind: 'refused' }
+  | { readonly kind: 'rejected' }
   /** The command may have been executed, or may still be executed. */
   | { readonly kind: 'unknown' };
 
@@ -79,9 +79,9 @@ export abstract class Caller {
   machineDied(machine: Machine): void {
     if (this.#session?.machine !== machine) return;
     this.#session = null;
-    const asked = this.#requestNumber;
+    const requestNumber = this.#requestNumber;
     this.world.schedule.after(NOTICE_MS, null, () => {
-      if (asked === this.#requestNumber) this.leave();
+      if (requestNumber === this.#requestNumber) this.leave();
     });
   }
 
@@ -109,8 +109,8 @@ export abstract class Caller {
     const { schedule } = this.world;
     this.#pending = request;
     this.#requestNumber += 1;
-    const asked = this.#requestNumber;
-    const isOpen = (): boolean => asked === this.#requestNumber && this.#pending !== null;
+    const requestNumber = this.#requestNumber;
+    const isOpen = (): boolean => requestNumber === this.#requestNumber && this.#pending !== null;
     schedule.after(random.between(LATENCY_MS.min, LATENCY_MS.max), this.#target, () => {
       if (isOpen()) this.#arrive(request);
     });
@@ -124,7 +124,7 @@ export abstract class Caller {
     const { driver } = this.#target;
     if (driver === null) {
       this.#switchToRandomNode();
-      this.#end({ kind: 'refused' });
+      this.#end({ kind: 'rejected' });
       return;
     }
     const session = this.#session ?? this.#connect();
@@ -156,7 +156,7 @@ export abstract class Caller {
     if (code === 'UNKNOWN') this.#end({ kind: 'unknown' });
     else if (REJECTION_CODES.has(code)) {
       this.#onRejected(code, address);
-      this.#end({ kind: 'refused' });
+      this.#end({ kind: 'rejected' });
     } else this.#end({ kind: 'reply', reply });
   }
 
@@ -175,7 +175,7 @@ export abstract class Caller {
     const request = this.#pending;
     this.#pending = null;
     request?.onOutcome(reply);
-    this.#scheduleNext(reply.kind === 'refused' ? BACKOFF_FACTOR : 1);
+    this.#scheduleNext(reply.kind === 'rejected' ? BACKOFF_FACTOR : 1);
   }
 
   #switchToRandomNode(): void {

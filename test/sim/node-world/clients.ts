@@ -106,9 +106,9 @@ export class SimulatedClient {
     if (session?.machine !== machine) return;
     this.#session = null;
     this.#optimistic = null;
-    const asked = this.#requestNumber;
+    const requestNumber = this.#requestNumber;
     this.#world.schedule.after(NOTICE_MS, null, () => {
-      if (asked === this.#requestNumber && this.#waiting.length > 0) this.#giveUp();
+      if (requestNumber === this.#requestNumber && this.#waiting.length > 0) this.#giveUp();
     });
   }
 
@@ -202,12 +202,12 @@ export class SimulatedClient {
     const invoked = schedule.now;
     this.#waiting = requests.map((request) => ({ request, invoked }));
     this.#requestNumber += 1;
-    const asked = this.#requestNumber;
+    const requestNumber = this.#requestNumber;
     schedule.after(random.between(LATENCY_MS.min, LATENCY_MS.max), this.#target, () => {
-      if (asked === this.#requestNumber) this.#arrive(lane);
+      if (requestNumber === this.#requestNumber) this.#arrive(lane);
     });
     schedule.after(this.#options.timeoutMs, null, () => {
-      if (asked === this.#requestNumber && this.#waiting.length > 0) this.#giveUp();
+      if (requestNumber === this.#requestNumber && this.#waiting.length > 0) this.#giveUp();
     });
   }
 
@@ -288,7 +288,7 @@ export class SimulatedClient {
   #recordRejected({ writes }: ClientRequest): void {
     for (const token of writes) {
       this.#world.coverage.count('writes turned away');
-      if (token !== null) this.#world.oracle.refused(token);
+      if (token !== null) this.#world.oracle.rejected(token);
     }
   }
 

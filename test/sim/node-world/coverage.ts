@@ -46,7 +46,7 @@ export const NODE_SCENARIOS = [
   'snapshot transfers done',
   'snapshot transfers failed',
   'snapshot connections broken',
-  'snapshot transfers gone on with',
+  'snapshot transfers resumed',
   'snapshot chunks corrupted',
   'snapshots installed',
   'starts from a snapshot',

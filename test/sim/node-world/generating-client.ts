@@ -33,11 +33,11 @@ export class GeneratingClient extends Caller {
   protected override next(): ClientRequest | null {
     const { world } = this;
     if (!world.clientsActive) return null;
-    const asked = this.#commands.next();
-    const calls = asked.kind === 'command' ? [asked.call] : asked.calls;
+    const request = this.#commands.next();
+    const calls = request.kind === 'command' ? [request.call] : request.calls;
     const writes = calls.some(({ command }) => command.write);
     const once: Once | null =
-      writes && this.random.chance(IDEMPOTENT_RATE[asked.kind])
+      writes && this.random.chance(IDEMPOTENT_RATE[request.kind])
         ? { kind: 'key', key: `g${world.oracle.token()}`, fingerprint: 'the same' }
         : null;
     const database = this.random.chance(0.25) ? 1 : 0;
@@ -45,21 +45,21 @@ export class GeneratingClient extends Caller {
     return {
       lane: writes ? 'log' : 'read',
       make: (session) => {
-        if (asked.kind === 'transaction') {
-          const lines = asked.calls.flatMap(({ args }, at) =>
+        if (request.kind === 'transaction') {
+          const lines = request.calls.flatMap(({ args }, at) =>
             at === 1 && selects ? [['kvorum.selected', '2'], args] : [args],
           );
           return { ...session.transaction(lines, [], once), database };
         }
-        const { args } = asked.call;
-        return asked.waits ? session.mayWait(args) : { ...session.command(args, once), database };
+        const { args } = request.call;
+        return request.waits ? session.mayWait(args) : { ...session.command(args, once), database };
       },
       timeoutMs: this.#timeoutMs,
-      onOutcome: (reply) => this.#onReply(asked, reply),
+      onOutcome: (reply) => this.#onReply(request, reply),
     };
   }
 
-  #onReply(asked: GeneratedRequest, reply: RequestOutcome): void {
+  #onReply(request: GeneratedRequest, reply: RequestOutcome): void {
     if (reply.kind !== 'reply') return;
     const { coverage } = this.world;
     coverage.count('generated commands completed');
@@ -67,8 +67,8 @@ export class GeneratingClient extends Caller {
       coverage.count('generated commands completed with an error');
       return;
     }
-    if (asked.kind === 'transaction') coverage.count('generated transactions done');
-    for (const { command } of asked.kind === 'command' ? [asked.call] : asked.calls) {
+    if (request.kind === 'transaction') coverage.count('generated transactions done');
+    for (const { command } of request.kind === 'command' ? [request.call] : request.calls) {
       const scenario = scenarioOf(command.group);
       if (command.write && scenario !== null) coverage.count(scenario);
     }

@@ -142,8 +142,8 @@ export class Machine implements Subject, Process {
   }
 
   /** Runs a command on the current store and returns its reply. */
-  ask(...args: readonly string[]): Reply {
-    return this.store === null ? null : this.program.ask(this.store, ...args);
+  query(...args: readonly string[]): Reply {
+    return this.store === null ? null : this.program.query(this.store, ...args);
   }
 
   /** Starts the process. */
@@ -290,10 +290,10 @@ export class Machine implements Subject, Process {
   async stop(): Promise<boolean> {
     const { driver, wal } = this;
     if (driver === null || wal === null) return false;
-    const handed = await driver.transferLeadership();
+    const isTransferred = await driver.transferLeadership();
     await driver.stop();
     await wal.close();
-    return handed;
+    return isTransferred;
   }
 }
 

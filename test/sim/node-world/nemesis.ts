@@ -8,7 +8,7 @@ import { HEALTHY_NETWORK } from '../network.ts';
 import { Random } from '../random.ts';
 import type { TraceRecord } from '../trace.ts';
 import type { Machine } from './machine.ts';
-import { DAMAGES, FAST, type Operation, type Speed } from './storage.ts';
+import { CORRUPTIONS, FAST, type Operation, type Speed } from './storage.ts';
 import { ELECTION_HEARTBEATS, type NodeWorld, type NodeWorldOptions } from './world.ts';
 import { kernelError } from '../file-system.ts';
 
@@ -29,7 +29,7 @@ const FAULTS = [
   'stall',
   'diskError',
   'diskFull',
-  'damage',
+  'corruption',
   'clock',
   'wire',
   'lull',
@@ -108,10 +108,10 @@ export class NodeNemesis {
   /** Functions that repair the corrupt disks. */
   readonly #undo = new Map<Machine, () => void>();
   /**
-   * Machines that refused to start because of a corrupt disk, each with the `life` number of its next
+   * Machines that failed to start because of a corrupt disk, each with the `life` number of its next
    * process, which has not started yet.
    */
-  readonly #refused = new Map<Machine, number>();
+  readonly #failedStarts = new Map<Machine, number>();
 
   constructor(world: NodeWorld, profile: NodeProfile) {
     this.#world = world;
@@ -134,9 +134,9 @@ export class NodeNemesis {
         machine.storage.onDone = (operation) => this.#crashAfterOperation(machine, operation);
       }
     }
-    // When a node refuses to start, an operator eventually restores the corrupt files from a copy.
-    world.onRefused = (machine) => {
-      this.#refused.set(machine, machine.life);
+    // When a node fails to start, an operator eventually restores the corrupt files from a copy.
+    world.onStartFailed = (machine) => {
+      this.#failedStarts.set(machine, machine.life);
       this.#later(this.#random.spread(1, this.#profile.downMs), () => this.#restore(machine));
     };
   }
@@ -147,8 +147,8 @@ export class NodeNemesis {
     this.#active = false;
     world.faultsStopped = true;
     world.onStepped = null;
-    world.onRefused = (machine) => {
-      this.#refused.set(machine, machine.life);
+    world.onStartFailed = (machine) => {
+      this.#failedStarts.set(machine, machine.life);
       this.#restore(machine);
     };
     world.network.heal();
@@ -242,7 +242,7 @@ export class NodeNemesis {
         });
         break;
       }
-      case 'damage':
+      case 'corruption':
         this.#corruptDisk(this.#victim());
         break;
       case 'clock':
@@ -398,7 +398,7 @@ export class NodeNemesis {
     // node's vote.
     if (this.#world.options.voters === 2) return;
     if (this.#world.machines.some(({ disk: other }) => other.corrupted || other.hardState.recovering)) return;
-    const corruption = this.#random.pick(DAMAGES);
+    const corruption = this.#random.pick(CORRUPTIONS);
     // A misdirected write corrupts two places. A startup in progress may repair one of them, and restoring
     // the copy would then undo that repair along with the corruption.
     if (corruption === 'misdirected write' && machine.isUp && machine.driver === null) return;
@@ -413,14 +413,14 @@ export class NodeNemesis {
   }
 
   /**
-   * Restores the corrupt files from a copy, if the machine has stayed down since it refused to start. Only
+   * Restores the corrupt files from a copy, if the machine has stayed down since it failed to start. Only
    * then is the injected corruption the only problem: a later start may be repairing it, or may have died
    * while doing so, after changing other files. Also, no operator replaces files under a running process.
    */
   #restore(machine: Machine): void {
     const undo = this.#undo.get(machine);
     if (undo === undefined || !machine.disk.corrupted) return;
-    if (machine.isUp || machine.life !== this.#refused.get(machine)) return;
+    if (machine.isUp || machine.life !== this.#failedStarts.get(machine)) return;
     this.#undo.delete(machine);
     this.#world.coverage.count('disks restored from a copy');
     this.#world.note(machine, 'gets its files back from a copy');

@@ -23,7 +23,7 @@ import { check } from '../failure.ts';
 /** Length of a token, in characters. */
 export const TOKEN_LENGTH = 8;
 
-type Fate = 'open' | 'done' | 'refused';
+type Fate = 'open' | 'done' | 'rejected';
 
 interface Token {
   readonly text: string;
@@ -69,10 +69,10 @@ export class Oracle {
   }
 
   /** Records that the node rejected the write with this token, so it was not applied and never will be. */
-  refused(token: string): void {
+  rejected(token: string): void {
     const found = this.#token(token, 'a rejected write');
     check(!found.seen, 'UN', () => `${token} was rejected but has been read`);
-    found.fate = 'refused';
+    found.fate = 'rejected';
   }
 
   // --- Lists -----------------------------------------------------------------------------------------------
@@ -124,7 +124,7 @@ export class Oracle {
       () => `position ${place} of ${key} holds ${token}, but earlier held ${other}`,
     );
     const found = this.#token(token, key);
-    check(found.fate !== 'refused', 'UN', () => `${token} was rejected but is in ${key} at ${place}`);
+    check(found.fate !== 'rejected', 'UN', () => `${token} was rejected but is in ${key} at ${place}`);
     const elsewhere = known.indexOf(token);
     check(elsewhere < 0, 'EO', () => `${token} is in ${key} at ${elsewhere} and at ${place}`);
     known[place] = token;
@@ -240,7 +240,7 @@ export class Oracle {
 
   #seen(key: string, reply: Reply): Token {
     const token = this.#token(this.#text(key, reply), key);
-    check(token.fate !== 'refused', 'UN', () => `${token.text} was rejected but is in ${key}`);
+    check(token.fate !== 'rejected', 'UN', () => `${token.text} was rejected but is in ${key}`);
     token.seen = true;
     return token;
   }

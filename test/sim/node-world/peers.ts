@@ -114,7 +114,7 @@ export class PeersOf implements Peers {
     coverage.count('snapshot transfers begun');
     if (snapshotDelayMsMax > 0) await this.#sleep(random.spread(5, snapshotDelayMsMax));
     try {
-      if (sink.offset > 0 && sink.offset < snapshot.bytes) coverage.count('snapshot transfers gone on with');
+      if (sink.offset > 0 && sink.offset < snapshot.bytes) coverage.count('snapshot transfers resumed');
       for (let failures = 0; sink.offset < snapshot.bytes; ) {
         signal.throwIfAborted();
         const before = sink.offset;
@@ -125,7 +125,7 @@ export class PeersOf implements Peers {
         failures = sink.offset > before ? 0 : failures + 1;
         if (failures >= FAILURES_MAX) throw new Error(`snapshot ${snapshot.index}: ${broken}`);
         await this.#sleep(REDIAL_MS * (1 + failures));
-        if (sink.offset > 0) coverage.count('snapshot transfers gone on with');
+        if (sink.offset > 0) coverage.count('snapshot transfers resumed');
       }
       coverage.count('snapshot transfers done');
     } catch (error) {

@@ -23,7 +23,7 @@ const READS_BY_TYPE: Readonly<
   'ReJSON-RL': (_store, key) => [['JSON.GET', key]],
   'MBbloom--': (_store, key) => [['BF.INFO', key]],
   hash: (store, key) => {
-    const fields = texts(ask(store, 'HKEYS', key));
+    const fields = texts(query(store, 'HKEYS', key));
     const deadlines = ['HPEXPIRETIME', key, 'FIELDS', String(fields.length), ...fields];
     return [['HGETALL', key], ...(fields.length > 0 ? [deadlines] : [])];
   },
@@ -33,15 +33,15 @@ const READS_BY_TYPE: Readonly<
 export function portraitOf(store: StateMachine): ReadonlyMap<string, string> {
   const { size, expiring, bytes } = store;
   const portrait = new Map([['the whole', show([size, expiring, bytes])]]);
-  for (const key of texts(ask(store, 'KEYS', '*'))) {
-    const type = String(ask(store, 'TYPE', key));
+  for (const key of texts(query(store, 'KEYS', '*'))) {
+    const type = String(query(store, 'TYPE', key));
     const looks = READS_BY_TYPE[type]?.(store, key) ?? [];
     const common = [
       ['PEXPIRETIME', key],
       ['OBJECT', 'ENCODING', key],
       ['MEMORY', 'USAGE', key],
     ];
-    portrait.set(`key ${key}`, show([type, ...[...common, ...looks].map((args) => ask(store, ...args))]));
+    portrait.set(`key ${key}`, show([type, ...[...common, ...looks].map((args) => query(store, ...args))]));
   }
   return portrait;
 }
@@ -97,7 +97,7 @@ function readBack(blocks: readonly Uint8Array[], where: string): StateMachine {
 }
 
 /** Runs a read command at the store's log time, as for any client. */
-export function ask(store: StateMachine, ...args: readonly string[]): Reply {
+export function query(store: StateMachine, ...args: readonly string[]): Reply {
   const { command } = call(...args);
   const recorder = new Recorder();
   store.read(command, args, recorder, store.time);

@@ -9,4 +9,4 @@ export { lockWaitsOf, queuedLock } from './lock-waits.ts';
 export { StateMachine } from '../../../src/store/state-machine.ts';
 export { Wal } from '../../../src/wal/wal.ts';
 export { callOf } from './calls.ts';
-export { ask, checkRoundTrip, portraitOf } from './portrait.ts';
+export { query, checkRoundTrip, portraitOf } from './portrait.ts';

@@ -17,7 +17,7 @@ import { check } from '../failure.ts';
 
 interface Element {
   readonly text: string;
-  fate: 'open' | 'there' | 'refused' | 'taken';
+  fate: 'open' | 'there' | 'rejected' | 'taken';
   /** When the write of the element was sent and acknowledged. */
   readonly invoked: number;
   returned: number;
@@ -64,11 +64,11 @@ export class Queues {
     }
   }
 
-  refused(name: string, texts: readonly string[]): void {
+  rejected(name: string, texts: readonly string[]): void {
     for (const text of texts) {
       const element = this.#element(name, text);
       check(element.fate === 'open', 'UN', () => `${text} was rejected by ${name} but taken from it`);
-      element.fate = 'refused';
+      element.fate = 'rejected';
     }
   }
 
@@ -83,7 +83,7 @@ export class Queues {
    */
   taken(name: string, text: string, floor: number | null): void {
     const element = this.#element(name, text);
-    check(element.fate !== 'refused', 'UN', () => `${text} was rejected by ${name} but taken from it`);
+    check(element.fate !== 'rejected', 'UN', () => `${text} was rejected by ${name} but taken from it`);
     check(element.fate !== 'taken', 'EO', () => `${text} was taken from ${name} twice`);
     check(
       floor === null || element.returned >= floor,
@@ -103,7 +103,7 @@ export class Queues {
   /** Checks an element of a ring that was moved. */
   moved(name: string, text: string): void {
     const { fate } = this.#element(name, text);
-    check(fate !== 'refused', 'UN', () => `${text} was rejected by ${name} but is in it`);
+    check(fate !== 'rejected', 'UN', () => `${text} was rejected by ${name} but is in it`);
   }
 
   /** Checks the elements that are left at the end of the run. */
@@ -113,7 +113,7 @@ export class Queues {
     check(found.size === left.length, 'EO', () => `${name} holds an element twice: ${left.join(' ')}`);
     for (const text of left) {
       const { fate } = this.#element(name, text);
-      check(fate !== 'refused', 'UN', () => `${text} was rejected by ${name} but is in it`);
+      check(fate !== 'rejected', 'UN', () => `${text} was rejected by ${name} but is in it`);
       check(fate !== 'taken', 'EO', () => `${text} was taken from ${name} but is still in it`);
     }
     const lost = [...elements.values()].filter(({ text, fate }) => fate === 'there' && !found.has(text));

@@ -144,7 +144,7 @@ function judge({ history, coverage }: NodeWorld): void {
  */
 async function again(
   world: NodeWorld,
-  ask: (client: number) => void,
+  query: (client: number) => void,
   count: number,
   what: 'writes acknowledged',
   limitMs: number,
@@ -152,7 +152,7 @@ async function again(
   const end = world.now + limitMs;
   while (world.coverage.of(what) < count) {
     check(world.now <= end, 'LV', () => `${what}: none within ${limitMs} ms. ${world.summary()}`);
-    ask(0);
+    query(0);
     await world.runUntil('a reply', () => world.clients[0]?.isIdle === true, limitMs);
   }
 }

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { DATA_START } from '../../../src/wal/segment.ts';
-import { DAMAGES, type Corruption } from './storage.ts';
+import { CORRUPTIONS, type Corruption } from './storage.ts';
 import type { Machine } from './machine.ts';
 import { LAST_QUEUE } from './waiting-client.ts';
 import { NodeWorld, type NodeWorldOptions } from './world.ts';
@@ -126,10 +126,10 @@ test('47: a running node exits when it reads a corrupt log entry, and then refus
   await moreWrites(world);
   leader.disk.corrupted = true;
   leader.storage.flip(needed, DATA_START + 600);
-  const refused: Machine[] = [];
-  world.onRefused = (machine) => void refused.push(machine);
+  const failed: Machine[] = [];
+  world.onStartFailed = (machine) => void failed.push(machine);
   away.start();
-  await world.runUntil('a failed start', () => refused.includes(leader), 20_000);
+  await world.runUntil('a failed start', () => failed.includes(leader), 20_000);
   expect(world.coverage.of('corruption found while running')).toBe(1);
   leader.storage.flip(needed, DATA_START + 600);
   leader.disk.corrupted = false;
@@ -193,7 +193,7 @@ test('all nodes evict the same keys when the memory limit is reached', async () 
 });
 
 test('49: with any one corrupt file, a node either starts with valid data or refuses to start', async () => {
-  for (const kind of DAMAGES) {
+  for (const kind of CORRUPTIONS) {
     for (let seed = 1; seed <= 2; seed += 1) await corrupted(kind, seed);
   }
 });
@@ -206,12 +206,12 @@ async function corrupted(kind: Corruption, seed: number): Promise<void> {
   const done = machine.storage.corrupt(kind);
   if (done === null) return;
   machine.disk.corrupted = true;
-  const refused: Machine[] = [];
-  world.onRefused = (one) => void refused.push(one);
+  const failed: Machine[] = [];
+  world.onStartFailed = (one) => void failed.push(one);
   world.crash(machine, world.random.chance(0.5));
   machine.start();
-  await world.runUntil('the end of the start', () => machine.driver !== null || refused.length > 0, 20_000);
-  if (refused.length > 0) {
+  await world.runUntil('the end of the start', () => machine.driver !== null || failed.length > 0, 20_000);
+  if (failed.length > 0) {
     done.undo();
     machine.disk.corrupted = false;
     machine.start();

@@ -48,7 +48,7 @@ export class Shadow implements DurableState {
   readonly #owed = new Map<number, Term>();
   #appending: Appended | null = null;
   #resetting: SnapshotMeta | null = null;
-  /** The disk is corrupt. The node may refuse to start, but must not start with an invalid log. */
+  /** The disk is corrupt. The node may fail to start, but must not start with an invalid log. */
   corrupted = false;
 
   constructor(name: string, hardState: HardState, entries: readonly Entry[]) {

@@ -7,7 +7,7 @@
  * - After a failed sync, the kernel considers pages clean that never reached the disk.
  *
  * Beyond these rules a disk can also be *corrupted*: bits flip, a synced write turns out to be lost or
- * misdirected, or a removed file reappears. The log must detect the corruption and refuse to open.
+ * misdirected, or a removed file reappears. The log must detect the corruption and fail to open.
  */
 import { DATA_START } from '../../../src/wal/segment.ts';
 import { SECTOR_BYTES, type Storage, type StorageFile } from '../../../src/wal/storage.ts';
@@ -77,8 +77,14 @@ interface WrittenSector {
 }
 
 /** Kinds of corruption, which go beyond what a crash or power loss can cause. */
-export const DAMAGES = ['flipped bit', 'lost write', 'misdirected write', 'file back', 'file gone'] as const;
-export type Corruption = (typeof DAMAGES)[number];
+export const CORRUPTIONS = [
+  'flipped bit',
+  'lost write',
+  'misdirected write',
+  'file back',
+  'file gone',
+] as const;
+export type Corruption = (typeof CORRUPTIONS)[number];
 
 export class Disk {
   speed: Speed = FAST;

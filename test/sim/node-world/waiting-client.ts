@@ -114,7 +114,7 @@ export class WaitingClient extends Caller {
     const count = kind === 'stream' ? 1 : 1 + this.random.below(3);
     const texts = Array.from({ length: count }, () => queues.element(key, schedule.now));
     return this.#request(['log', putting(kind, key, texts)], this.#options.timeoutMs, (reply) => {
-      if (reply.kind === 'refused') queues.refused(key, texts);
+      if (reply.kind === 'rejected') queues.rejected(key, texts);
       if (reply.kind !== 'reply') return;
       if (reply.reply instanceof Error) {
         this.world.fail('DC', `a client received the unexpected error ${reply.reply.message}`);
@@ -250,7 +250,7 @@ function popped(args: readonly string[], from: readonly string[]): Taking {
 
 /** Whether a key holds an element to take. */
 export function holds(on: Machine, key: string): boolean {
-  return key.startsWith(LETTERS.stream) ? undelivered(on, key).length > 0 : on.ask('EXISTS', key) !== 0;
+  return key.startsWith(LETTERS.stream) ? undelivered(on, key).length > 0 : on.query('EXISTS', key) !== 0;
 }
 
 /** Parses a reply of the form `[[key, [[id, [field, element]]]]]`. */
@@ -265,15 +265,15 @@ function at(reply: Reply, place: number): Reply {
 }
 
 function elements(on: Machine, ...args: string[]): string[] {
-  const reply = on.ask(...args);
+  const reply = on.query(...args);
   return Array.isArray(reply) ? reply.map(String) : [];
 }
 
 /** Returns the elements of a stream after the last entry delivered to its group. */
 function undelivered(on: Machine, key: string): string[] {
-  const groups = on.ask('XINFO', 'GROUPS', key);
+  const groups = on.query('XINFO', 'GROUPS', key);
   const group = at(groups, 0);
   const last = Array.isArray(group) ? String(group[group.indexOf('last-delivered-id') + 1]) : '0-0';
-  const entries = on.ask('XRANGE', key, `(${last}`, '+');
+  const entries = on.query('XRANGE', key, `(${last}`, '+');
   return Array.isArray(entries) ? entries.map((entry) => String(at(at(entry, 1), 1))) : [];
 }

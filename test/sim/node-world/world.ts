@@ -146,8 +146,8 @@ export class NodeWorld {
   onStepped: ((machine: Machine, effects: readonly Effect[], event: Event) => void) | null = null;
   /** Called after every scheduled action, when all code that it unblocked has run. */
   onSettled: (() => void) | null = null;
-  /** Called when a node has refused to start because its disk is corrupt. */
-  onRefused: ((machine: Machine) => void) | null = null;
+  /** Called when a node has failed to start because its disk is corrupt. */
+  onStartFailed: ((machine: Machine) => void) | null = null;
   readonly #byId = new Map<NodeId, Machine>();
   /** By index: a hash over all entries up to there, and the digest of the store. */
   readonly #states: number[] = [0];
@@ -352,10 +352,10 @@ export class NodeWorld {
     this.note(machine, 'is told to stop');
     this.disturb();
     machine.stop().then(
-      (handed) => {
+      (isTransferred) => {
         if (life !== machine.life) return;
         this.coverage.count('orderly stops');
-        if (handed) this.coverage.count('leadership transferred');
+        if (isTransferred) this.coverage.count('leadership transferred');
         this.schedule.after(0, null, () => {
           if (life !== machine.life) return;
           this.note(machine, 'has stopped');
@@ -373,8 +373,8 @@ export class NodeWorld {
     if (driver === null) return;
     this.disturb();
     driver.transferLeadership().then(
-      (handed) => {
-        if (handed) this.coverage.count('leadership transferred');
+      (isTransferred) => {
+        if (isTransferred) this.coverage.count('leadership transferred');
       },
       // The node has exited. The reason is reported elsewhere.
       () => undefined,
@@ -421,7 +421,7 @@ export class NodeWorld {
     if (corrupt) {
       this.coverage.count(starting ? 'corruption that prevented startup' : 'corruption found while running');
       if (starting) {
-        this.onRefused?.(machine);
+        this.onStartFailed?.(machine);
         return;
       }
     } else this.coverage.count('nodes ended by a disk error');

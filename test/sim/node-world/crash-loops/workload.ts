@@ -121,7 +121,7 @@ export class Workload {
   /** Every committed write has run exactly once, except those that the operator has skipped. */
   checkState(machine: Machine): void {
     for (const { key, hasRun, isAcknowledged, skip } of this.#writes.values()) {
-      const value = machine.ask('GET', key);
+      const value = machine.query('GET', key);
       const found = (): string => `${key} is ${JSON.stringify(value)}; skip: ${skip}`;
       if (skip === 'committed') check(value === null, 'SM', found);
       else if (skip === 'unknown') check(value === null || value === '1', 'EO', found);

@@ -1,7 +1,7 @@
 /**
- * Crash loops and recovery from them (`src/server/rescue`) in the node world. Some writes crash the nodes that have
- * too little memory. Meanwhile nodes are killed, lose power and are partitioned, and an operator skips,
- * retries and adds memory at random. Then the faults stop, and the operator follows the manual.
+ * Crash loops and recovery from them (`src/server/rescue`) in the node world. Some writes crash the nodes
+ * that have too little memory. Meanwhile nodes are killed, lose power and are partitioned, and an operator
+ * skips, retries and adds memory at random. Then the faults stop, and the operator follows the manual.
  *
  * At the end, and again after restarting every node, all digests must be equal, and every committed write
  * must have run exactly once, unless the operator has skipped it.

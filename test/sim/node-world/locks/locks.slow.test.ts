@@ -33,7 +33,7 @@ async function registered(seed: number) {
   await world.runUntil('a registration', () => key !== '', 30_000);
   await world.run(world.random.between(1000, TTL_MS));
   const isGone = (): boolean =>
-    world.leader()?.driver?.caughtUp === true && world.leader()?.ask('GET', key) === null;
+    world.leader()?.driver?.caughtUp === true && world.leader()?.query('GET', key) === null;
   return { world, process, key, isGone };
 }
 
@@ -62,7 +62,7 @@ const OUTAGES: Readonly<Record<string, (world: NodeWorld) => () => void>> = {
 test.each(Object.keys(OUTAGES))('a live client keeps its key, unchanged, if %s for 30 s', async (outage) => {
   for (const seed of SEEDS) {
     const { world, key } = await registered(seed);
-    const version = world.leader()!.ask('KVORUM.VERSION', key);
+    const version = world.leader()!.query('KVORUM.VERSION', key);
     const changed: string[] = [];
     for (const { driver } of world.machines)
       driver!.events.watch({ changed: (name) => void changed.push(name) });
@@ -71,7 +71,7 @@ test.each(Object.keys(OUTAGES))('a live client keeps its key, unchanged, if %s f
     end();
     await world.run(3 * TTL_MS);
     expect(version).not.toBeNull();
-    for (const machine of world.machines) expect(machine.ask('KVORUM.VERSION', key)).toEqual(version);
+    for (const machine of world.machines) expect(machine.query('KVORUM.VERSION', key)).toEqual(version);
     expect(changed).toEqual([]);
   }
 });

@@ -32,7 +32,7 @@ const DRIFT = 0.001;
 const EARLY_MS_MAX = TTL_MS.max * DRIFT;
 const YEAR_MS = 365 * 24 * 3_600_000;
 /** Faults of `nemesis.ts` that are left out. Its clocks can run twice as fast, which no lease survives. */
-const OMITTED: readonly NodeProfile['faults'][number][] = ['clock', 'lull', 'damage'];
+const OMITTED: readonly NodeProfile['faults'][number][] = ['clock', 'lull', 'corruption'];
 const OWN_FAULTS = [
   'client pauses',
   'client kills',
@@ -233,11 +233,11 @@ export class LockWorld implements Stage {
     const isIdle = (): boolean => this.#leases.size === 0 && world.hasConverged();
     await world.runUntil('all abandoned leases end', isIdle, CONVERGENCE_MS);
     world.compareAll();
-    const keys = Number(world.leader()?.ask('DBSIZE'));
-    const counters = Number(world.leader()?.ask('EXISTS', ...this.#locks.map(counterOf)));
+    const keys = Number(world.leader()?.query('DBSIZE'));
+    const counters = Number(world.leader()?.query('EXISTS', ...this.#locks.map(counterOf)));
     check(keys === counters, 'LK', () => `${keys - counters} keys have outlived their leases`);
     for (const lock of this.#locks) {
-      const written = Number(world.leader()?.ask('GET', counterOf(lock)));
+      const written = Number(world.leader()?.query('GET', counterOf(lock)));
       const attempts = new Set(
         this.history.flatMap((one) => (one.type === 'request' && one.lock === lock.name ? one.attempt : [])),
       );
@@ -269,13 +269,13 @@ export class LockWorld implements Stage {
 
   #observeLeases(machine: Machine): void {
     const { now } = this.world;
-    const listed = machine.ask('KVORUM.LEASE', 'LIST', 'COUNT', '1000');
+    const listed = machine.query('KVORUM.LEASE', 'LIST', 'COUNT', '1000');
     const leases = new Set(Array.isArray(listed) ? listed.map((one) => Number(fieldOf(one, 'id'))) : []);
     for (const lease of this.#leases) {
       if (leases.has(lease)) continue;
       if (this.#promises.get(lease) !== 0) this.#count('leases expired');
       const key = registrationOf(lease);
-      check(machine.ask('EXISTS', key) === 0, 'LK', () => `${key} has outlived its lease`);
+      check(machine.query('EXISTS', key) === 0, 'LK', () => `${key} has outlived its lease`);
     }
     this.#leases = leases;
     for (const [lease, until] of this.#promises)
@@ -288,7 +288,7 @@ export class LockWorld implements Stage {
 
   #observeLock(machine: Machine, lock: string): void {
     const { now } = this.world;
-    const { holders, waiters } = stateOf(machine.ask('KVORUM.LOCKINFO', lock));
+    const { holders, waiters } = stateOf(machine.query('KVORUM.LOCKINFO', lock));
     this.history.push({ type: 'state', sentAt: now, at: now, lock, holders, waiters });
     for (const lease of [...holders.map((holder) => holder.lease), ...waiters])
       check(this.#leases.has(lease), 'LK', () => `lease ${lease} has ended, but still claims ${lock}`);
