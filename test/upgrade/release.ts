@@ -8,12 +8,38 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { run } from '../support/processes.ts';
 
-/** The commit of each release. */
-const RELEASES = {
-  '0.1.0': 'bde0d11d82bca559c90088055011a62823f195da',
-  '0.4.0': '9dbfbaa3523af27f8e6b8391072523f122e39dd9',
-  '0.5.0': 'f3ea7845048f722e48ed22a35dd6fbdd259e0dde',
-} as const;
+interface Release {
+  readonly version: string;
+  readonly commit: string;
+  /** Its newest log format, which is also the version of its clusters. */
+  readonly format: number;
+  /** Where it has the modules that tests load, if not at their current path. */
+  readonly paths?: Readonly<Record<string, string>>;
+}
+
+/** The tests of this folder start from each of these. Add a new release at the end. */
+export const RELEASES: readonly Release[] = [
+  {
+    version: '0.1.0',
+    commit: 'bde0d11d82bca559c90088055011a62823f195da',
+    format: 3,
+    paths: {
+      'server/commands/table.ts': 'server/table.ts',
+      'server/read-config.ts': 'server/config.ts',
+      'store/replicated/settings.ts': 'store/settings.ts',
+      'store/state-machine.ts': 'store/store.ts',
+    },
+  },
+  {
+    version: '0.4.0',
+    commit: '9dbfbaa3523af27f8e6b8391072523f122e39dd9',
+    format: 7,
+    paths: { 'server/read-config.ts': 'server/config.ts' },
+  },
+  { version: '0.5.0', commit: 'f3ea7845048f722e48ed22a35dd6fbdd259e0dde', format: 8 },
+];
+export const LATEST: string = RELEASES.at(-1)!.version;
+
 const ROOT = resolve(import.meta.dirname, '../..');
 
 /** Accepts a clone of any owner: in a container the owner is often another user. */
@@ -22,17 +48,22 @@ const git = (args: readonly string[]): Promise<unknown> =>
 
 export class PreviousRelease {
   readonly directory: string;
+  readonly format: number;
+  readonly #paths: Release['paths'];
 
-  private constructor(directory: string) {
+  private constructor(directory: string, { format, paths }: Release) {
+    this.format = format;
+    this.#paths = paths;
     this.directory = directory;
   }
 
   /** Rejects if the commit is missing in git. */
-  static async checkOut(release: keyof typeof RELEASES = '0.1.0'): Promise<PreviousRelease> {
+  static async checkOut(version = '0.1.0'): Promise<PreviousRelease> {
+    const release = RELEASES.find((each) => each.version === version)!;
     const directory = await mkdtemp(join(tmpdir(), 'kvorum-release-'));
     const archive = join(directory, 'release.tar');
     try {
-      const take = ['archive', '--output', archive, RELEASES[release], 'src', 'package.json'];
+      const take = ['archive', '--output', archive, release.commit, 'src', 'package.json'];
       // The clone may be shallow.
       await git(take).catch(() => git(['fetch', '--quiet', '--unshallow']).then(() => git(take)));
       await run('tar', ['-xf', archive, '-C', directory]);
@@ -45,7 +76,7 @@ export class PreviousRelease {
       );
     }
     await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'));
-    return new PreviousRelease(directory);
+    return new PreviousRelease(directory, release);
   }
 
   /** The entry script that starts a node. */
@@ -58,7 +89,7 @@ export class PreviousRelease {
    * release if nothing has changed.
    */
   async load<Module>(path: string): Promise<Module> {
-    return (await import(join(this.directory, 'src', path))) as Module;
+    return (await import(join(this.directory, 'src', this.#paths?.[path] ?? path))) as Module;
   }
 
   remove(): Promise<void> {
