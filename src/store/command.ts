@@ -46,6 +46,8 @@ export interface CommandSpec extends KeyDeclaration {
   readonly flags: readonly CommandFlag[];
   /** Whether `flags` has `fast`, which is checked for every read. */
   readonly fast?: boolean;
+  /** Takes a short time whatever the key holds, although Redis does not flag it as `fast`. */
+  readonly quick?: true;
   /** Which arguments are channels, for ACL rules: the first, all of them, or all as patterns. */
   readonly channels?: 'first' | 'all' | 'patterns';
   /**
@@ -128,6 +130,10 @@ export interface DataCommand extends CommandSpec {
   readonly precondition?: (context: Context, args: readonly string[]) => void;
   /** Lets the keys of a call be in several slots of a sharded cluster. */
   readonly split?: Split;
+  /** For a read over all keys: how a proxy merges the replies of all shards. */
+  readonly merge?: 'count' | 'keys' | 'scan' | 'anyKey';
+  /** Returns the keys for whose slot locks the leader holds a call back, if not the declared ones. */
+  readonly lockedKeys?: (args: readonly string[]) => readonly string[];
   /**
    * If the arguments after the key are elements that an import may send in several calls, returns the number
    * of arguments per element; otherwise 0.

@@ -30,8 +30,9 @@ import { contains, without } from './slots/ranges.ts';
 import { keySlot } from './slots/slot.ts';
 import type { Commit, Decide, Message, Prepare, Resolve, Results, Vote } from './transactions/messages.ts';
 import type { Environment, Prepared, PreparedWrite } from './transactions/prepared.ts';
-import { slotsOfCall } from './slot-locks.ts';
+import { mayUseAnySlot } from './slot-locks.ts';
 import type { TransactionTable } from './transactions/table.ts';
+import { footprintOf, KeyList } from './slots/footprint.ts';
 
 /** A transaction as `StateMachine.executeTransaction` receives it, without its `kvorum.prepare`. */
 export interface TrialRequest {
@@ -269,7 +270,7 @@ export class Participant {
         invariant(false, `unknown command ${write.args[0]} in a prepared transaction`);
       const call = { command, args: write.args };
       // A recovery may have given a locked slot to another shard.
-      if (hasLostSlots && slotsOfCall(call)?.every((slot) => shard.owns(slot)) !== true) continue;
+      if (hasLostSlots && !footprintOf(call, new KeyList()).slots.every((slot) => shard.owns(slot))) continue;
       databases.writeNumber = write.writeNumber;
       table.useInputs(write.inputs);
       this.#runner.replay(prepared, position, call, write.database);
@@ -294,8 +295,8 @@ function requestError({ slots }: Prepare, { calls, watches }: TrialRequest): str
 
 function isConfined(call: Call, slots: Prepare['slots']): boolean {
   const { isPreparable, keySpecs, wrappedCommand } = call.command;
-  const used = slotsOfCall(call);
-  if (used === null || isPreparable === false) return false;
+  if (isPreparable === false || mayUseAnySlot(call)) return false;
+  const used = footprintOf(call, new KeyList()).slots;
   if (used.length > 0) return used.every((slot) => contains(slots, slot));
   // A command whose arguments are malformed may name no key, and only replies with an error.
   const takesKeys = keySpecs.length > 0 && wrappedCommand === undefined;

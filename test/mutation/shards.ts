@@ -293,7 +293,7 @@ export const SHARD_GUARDS: readonly Edit[] = [
     name: 'shard-publish-first',
     fault: 'PUBLISH messages have no global order',
     file: 'server/shards/proxy/shard-proxy.ts',
-    find: "request.command.name === 'publish'",
+    find: 'request.command.channels !== undefined',
     replace: 'false',
   },
   {

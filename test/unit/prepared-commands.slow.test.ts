@@ -9,10 +9,11 @@ import { ALL_SLOTS } from '../../src/store/slots/ranges.ts';
 import { dataCommandOf } from '../../src/store/table.ts';
 import { type Harness, restored, snapshotOf } from '../../src/store/testing/harness.ts';
 import { commit, newShard, prepare } from '../../src/store/testing/participating.ts';
-import { slotsOfCall } from '../../src/store/slot-locks.ts';
+import { mayUseAnySlot } from '../../src/store/slot-locks.ts';
 import { Source } from '../differential/group.ts';
 import { replicatedGroups } from '../replicas/commands.ts';
 import { SEED } from '../support/seed.ts';
+import { footprintOf, KeyList } from '../../src/store/slots/footprint.ts';
 
 const ROUNDS = 60;
 const CALLS = 12;
@@ -20,7 +21,8 @@ const CALLS = 12;
 function callWithKeys(args: readonly string[]): Call[] {
   const command = dataCommandOf(args);
   if (command === undefined || !hasArity(command, args) || command.replyVaries === true) return [];
-  return (slotsOfCall({ command, args })?.length ?? 0) > 0 ? [{ command, args }] : [];
+  const call = { command, args };
+  return mayUseAnySlot(call) || footprintOf(call, new KeyList()).keys.length === 0 ? [] : [call];
 }
 
 function keysOf({ store }: Harness): unknown {

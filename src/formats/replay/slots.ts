@@ -1,7 +1,7 @@
 /** Adapts the commands of a file to a target that requires all keys of a request to be in one slot. */
 import { hasArity } from '../../store/arity.ts';
 import { changesCommon, consumesSequence } from '../../store/command.ts';
-import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
+import { NO_SLOT, SEVERAL_SLOTS, Footprint, footprintOf } from '../../store/slots/footprint.ts';
 import { dataCommandOf } from '../../store/table.ts';
 import type { Command } from '../commands.ts';
 import type { CommandCheck } from './checks.ts';
@@ -10,14 +10,14 @@ import { coversAllKeys } from '../../store/key-specs.ts';
 
 export { NO_SLOT };
 
-const finder = new SlotFinder();
+const footprint = new Footprint();
 
 /** Returns the hash slot of a command's keys; negative if it has no keys, or keys in several slots. */
 export function slotOf(args: Command): number {
   const command = dataCommandOf(args);
   return command === undefined || !hasArity(command, args)
     ? NO_SLOT
-    : finder.reset().addCall(command, args).slot;
+    : footprintOf({ command, args }, footprint).slot;
 }
 
 /**

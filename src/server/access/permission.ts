@@ -14,7 +14,7 @@
 import type { Denial } from '../../store/acl/permissions.ts';
 import { sortDenialText, describeDenial } from '../../store/acl/permissions.ts';
 import type { Call, CommandSpec, DataCommand } from '../../store/command.ts';
-import { conditionCalls, ifCommand, readOfCondition } from '../../store/commands/conditions.ts';
+import { ifCommand, readOfCondition } from '../../store/commands/conditions.ts';
 import { FOR_USER, needsUser, withUser } from '../../store/commands/on-behalf.ts';
 import {
   deleteListedCommand,
@@ -114,9 +114,9 @@ export function hasPrecondition(call: Call): boolean {
 
 /** Whether the call decides if other calls of its transaction run. */
 function isCondition(call: Call): boolean {
-  const { name } = call.command;
+  const { name, controlsTransaction } = call.command;
   return (
-    conditionCalls.has(name) ||
+    controlsTransaction === true ||
     name === prepareCommand.name ||
     name === permitCommand.name ||
     hasPrecondition(call)
@@ -157,7 +157,7 @@ export function permissionNeededFor(call: Call): Call | null {
   if (command === ifCommand) return callOf(readOfCondition(args));
   if (command === permitCommand) return callOf(args.slice(1));
   if (command === deleteListedCommand) return callOf(['del', ...listedKeysOf(args)]);
-  return conditionCalls.has(command.name) || ALREADY_CHECKED.has(command.name) ? null : call;
+  return command.controlsTransaction === true || ALREADY_CHECKED.has(command.name) ? null : call;
 }
 
 /** Returns a call of a transaction, or its error. The other calls still run. */

@@ -36,9 +36,6 @@ const ERROR_NAME_BYTES_MAX = 128;
 /** Number of distinct commands that are named for a slow transaction. */
 const SUMMARY_COMMANDS_MAX = 5;
 
-/** Writes that replace a value are short whatever the old value is, like commands with the flag `fast`. */
-const QUICK: ReadonlySet<string> = new Set(['set', 'setex', 'psetex', 'getset']);
-
 const NO_FLAGS = { flags: [] };
 /** The command under which the statistics count a transaction. */
 const EXEC: Pick<CommandSpec, 'name' | 'flags'> = { name: 'exec', flags: [] };
@@ -59,10 +56,10 @@ export class CommandStatistics {
   readonly logged: boolean;
   histogram: Histogram | null = null;
 
-  constructor({ name, flags }: Pick<CommandSpec, 'name' | 'flags'>) {
+  constructor({ name, flags, quick }: Pick<CommandSpec, 'name' | 'flags' | 'quick'>) {
     this.name = name;
     this.fast = flags.includes('fast');
-    this.quick = this.fast || QUICK.has(name);
+    this.quick = this.fast || quick === true;
     this.logged = !flags.includes('skip_slowlog');
   }
 
@@ -291,7 +288,7 @@ export class Activity {
     this.#run.length = 0;
   }
 
-  #of(command: Pick<CommandSpec, 'name' | 'flags'>): CommandStatistics {
+  #of(command: Pick<CommandSpec, 'name' | 'flags' | 'quick'>): CommandStatistics {
     let found = this.#commands.get(command.name);
     if (found === undefined) {
       found = new CommandStatistics(command);

@@ -10,12 +10,13 @@ import type { ReplyWriter } from '../../store/reply.ts';
 import type { LocalCommand } from '../commands/context.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import { REPLIED } from '../engine/outcome.ts';
-import { isWrite, keysRead, type Request } from '../engine/request.ts';
+import { isWrite, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import type { DispatchContext } from './dispatch-context.ts';
 import { slotRejection } from './slots.ts';
 import { MixedTransaction } from './mixed-transaction.ts';
 import { type NodeCall, watchHeapBytes } from './transaction.ts';
+import { footprintOf, KeyList } from '../../store/slots/footprint.ts';
 
 const OK = (reply: ReplyWriter): void => reply.ok();
 const STEPS_PER_MS = 1_000_000;
@@ -125,7 +126,9 @@ function exec(connection: DispatchContext): void {
   if (failed) return pipeline.respondWithError(error ?? errorText(ERRORS.execAbort));
   const rejection = slotRejection(connection, 'exec', request);
   if (rejection !== null) return pipeline.respondWithError(rejection);
-  const [key] = port.router.serves(writes, connection) ? [] : keysRead(request);
+  const key = port.router.serves(writes, connection)
+    ? undefined
+    : footprintOf(request, new KeyList()).redirectKey;
   if (key !== undefined) pipeline.respondWithError(port.redirection(keySlot(key), connection));
   else if (nodeCalls.length > 0 || nextDatabase !== database)
     execMixed(connection, request, nodeCalls, writes, nextDatabase);

@@ -15,10 +15,11 @@ import { keySlot } from '../../store/slots/slot.ts';
 import { LEADER_CHECK_MS, LEADER_WAIT_MS } from '../engine/engine.ts';
 import { submitNoop } from '../engine/read-round.ts';
 import type { NotRun } from '../engine/outcome.ts';
-import { isWrite, keysRead, type Request } from '../engine/request.ts';
+import { isWrite, type Request } from '../engine/request.ts';
 import { isRemote, type Route } from '../routing/router.ts';
 import { PIPELINE_BYTES_MAX, PENDING_REQUESTS_MAX, UNSENT_BYTES_SOFT } from './back-pressure.ts';
 import type { ConnectionCore } from './connection-core.ts';
+import { footprintOf, KeyList } from '../../store/slots/footprint.ts';
 
 /**
  * A write after this many consecutive reads is submitted separately, because reads that share a log entry
@@ -309,7 +310,7 @@ export class Pipeline {
     }
     const { port } = this.#connection;
     const forwarded = isRemote(this.#route);
-    const [key] = keysRead(request);
+    const key = footprintOf(request, new KeyList()).redirectKey;
     // Retry instead of redirecting if this node is a proxy, if earlier requests await a retry, or if there is
     // no key to redirect by.
     const retries = port.proxy || this.#returned.length > 0 || (key === undefined && request.kind !== 'text');

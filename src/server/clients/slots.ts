@@ -5,10 +5,9 @@
  * `engine/gate.ts` makes the final decision.
  */
 import type { CommandSpec, DataCommand } from '../../store/command.ts';
-import { SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
+import { SEVERAL_SLOTS, Footprint, footprintOf } from '../../store/slots/footprint.ts';
 import { keySlot } from '../../store/slots/slot.ts';
 import type { Command, PortContext } from '../commands/context.ts';
-import { slotsOf } from '../engine/gate.ts';
 import type { Request } from '../engine/request.ts';
 import { moved } from '../errors.ts';
 import { crossSlotError } from '../shards/cross-slot.ts';
@@ -30,12 +29,14 @@ const READER_DELAY_MS = 50;
  */
 const UNSUBSCRIBE_DELAY_MS = 250;
 
-const finder = new SlotFinder();
+const footprint = new Footprint();
 
 /** Whether the client is redirected to another shard. */
 export function isInOtherShard(port: PortContext, command: DataCommand, args: readonly string[]): boolean {
   const { router } = port;
-  return router.redirectsToShards(port) && router.isForeign(finder.reset().addCall(command, args).slot, port);
+  return (
+    router.redirectsToShards(port) && router.isForeign(footprint.reset().addCall(command, args).slot, port)
+  );
 }
 
 /** Returns the error if the command is rejected because its keys are in several slots, otherwise `null`. */
@@ -50,7 +51,7 @@ export function commandRejection(
   if (shards === null || (open && !shards.isStrict)) return null;
   if (command.scope === 'databases' && !open)
     shards.crossSlot.countUnsupported(command.name, 'swap', connection, engine.now());
-  const slots = finder.reset().addCall(command, args);
+  const slots = footprint.reset().addCall(command, args);
   if (slots.slot !== SEVERAL_SLOTS) return null;
   const rejection = splitRejection({ command, args }, open);
   if (open && proxy && rejection === null) return null;
@@ -80,7 +81,7 @@ export function slotRejection(
 ): string | null {
   const { port } = connection;
   port.shards?.crossSlot.inspect(request, connection, port.proxy, port.engine);
-  const slots = slotsOf(request);
+  const slots = footprintOf(request, footprint);
   if (slots.slot === SEVERAL_SLOTS && port.shards !== null) {
     const rejection = crossSlotRejection(request);
     return crossSlotError(port.shards, {
@@ -117,10 +118,10 @@ function holdMs({ port, readsHere }: ConnectionCore, slot: number): number {
 export function awaitsSlot(connection: ConnectionCore, command: Command, args: readonly string[]): boolean {
   const { port } = connection;
   if (!port.router.redirectsToShards(port)) return false;
-  finder.reset();
-  if (command.kind === 'data') finder.addCall(command, args);
-  else if (command.name === 'watch' || command.name === 'ssubscribe') finder.add(args[1] ?? '');
-  const ms = holdMs(connection, finder.slot);
+  footprint.reset();
+  if (command.kind === 'data') footprint.addCall(command, args);
+  else if (command.name === 'watch' || command.name === 'ssubscribe') footprint.add(args[1] ?? '');
+  const ms = holdMs(connection, footprint.slot);
   if (connection.heldUntil === 0) {
     if (ms === 0) return false;
     connection.heldUntil = port.monotonic() + ms;

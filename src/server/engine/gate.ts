@@ -5,31 +5,22 @@
  */
 import { type Call, changesCommon } from '../../store/command.ts';
 import { FORMAT_OF } from '../../store/entry-format.ts';
-import { CROSS_SLOT, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
+import {
+  CROSS_SLOT,
+  NO_SLOT,
+  SEVERAL_SLOTS,
+  Footprint,
+  footprintOf,
+  KeyList,
+} from '../../store/slots/footprint.ts';
 import type { Shard } from '../../store/shard/shard.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { messageCommand, prepareCommand } from '../../store/commands/two-phase-commit.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { type NotRun, WRONG_SHARD } from './outcome.ts';
 import { callsOf, type Request } from './request.ts';
-import { SlotList } from './used-slots.ts';
 
-const sharedFinder = new SlotFinder();
-
-/** The result is valid until the next call. */
-export function slotsOf(request: Request): SlotFinder {
-  return addKeys(sharedFinder.reset(), request);
-}
-
-function addKeys<Finder extends SlotFinder>(finder: Finder, request: Request): Finder {
-  if (request.kind === 'command') finder.addCall(request.command, request.args);
-  else if (request.kind === 'watch') for (const key of request.keys) finder.add(key);
-  else if (request.kind === 'transaction') {
-    for (const { command, args } of request.calls) finder.addCall(command, args);
-    for (const { key } of request.watches) finder.add(key);
-  }
-  return finder;
-}
+const footprint = new Footprint();
 
 export function isPrepare(request: Request): boolean {
   return request.kind === 'transaction' && request.calls[0]?.command === prepareCommand;
@@ -63,7 +54,7 @@ export function checkOwnership(
   request: Request,
 ): string | NotRun | null {
   if (request.kind === 'text') return null;
-  const { slot } = slotsOf(request);
+  const { slot } = footprintOf(request, footprint);
   if (mayBeStale(shard, clusterId) && (slot !== NO_SLOT || callsOf(request).some(needsCurrentState)))
     return errorText(ERRORS.shardRestored);
   // A prepare for slots of another shard gets the vote `conflict` from the state machine.
@@ -84,7 +75,7 @@ export function checkOwnership(
 function checkSeveralSlots(shard: Shard, format: number, request: Request): string | NotRun | null {
   const mayBlock = request.kind === 'command' && request.waits !== undefined;
   if (format < FORMAT_OF.crossShardTransactions || mayBlock) return CROSS_SLOT;
-  const { slots } = addKeys(new SlotList(), request);
+  const { slots } = footprintOf(request, new KeyList());
   if (slots.includes(SEVERAL_SLOTS)) return CROSS_SLOT;
   return slots.every((slot) => shard.owns(slot)) ? null : WRONG_SHARD;
 }
@@ -92,5 +83,5 @@ function checkSeveralSlots(shard: Shard, format: number, request: Request): stri
 /** KVORUM.ADVANCE is meant for a restored shard, before it serves clients. */
 function needsCurrentState({ command }: Call): boolean {
   if (command === prepareCommand || command === messageCommand) return true;
-  return command.runsScripts === true || (command.group === 'lock' && command.name !== 'kvorum.advance');
+  return command.runsScripts === true || (command.group === 'lock' && command.scope !== 'everyShard');
 }

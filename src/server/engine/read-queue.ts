@@ -13,8 +13,9 @@ import { Batch, PendingBatches, ReadBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import type { QueueContext } from './queue-context.ts';
 import { ReadSlices } from './read-slices.ts';
-import { keysRead, mayReadAnyKey, type Request, slowCallsOf } from './request.ts';
+import { mayReadAnyKey, type Request, slowCallsOf } from './request.ts';
 import type { WriteBatcher } from './write-batcher.ts';
+import { footprintOf, KeyList } from '../../store/slots/footprint.ts';
 
 export class ReadQueue {
   readonly #context: QueueContext;
@@ -145,7 +146,7 @@ export class ReadQueue {
     if (this.#writes.isDiskFull || !this.#context.proposer.isLeading()) return false;
     const until = (batch.until ||= now);
     return batch.requests.some((request) =>
-      keysRead(request).some((key) => this.#expiryOf(request, key) <= until),
+      footprintOf(request, new KeyList()).keys.some((key) => this.#expiryOf(request, key) <= until),
     );
   }
 
@@ -162,7 +163,8 @@ export class ReadQueue {
     // A command over all keys cannot wait for each expiry time, so it sees the keys as the log does.
     if (mayReadAnyKey(request)) return this.#context.store.time;
     let time = now;
-    for (const key of keysRead(request)) time = Math.min(time, this.#expiryOf(request, key) - 1);
+    for (const key of footprintOf(request, new KeyList()).keys)
+      time = Math.min(time, this.#expiryOf(request, key) - 1);
     return time;
   }
 }

@@ -2,14 +2,7 @@
  * Client requests to the engine: how replies are delivered, which keys a request uses, and how much memory it
  * takes.
  */
-import {
-  type Call,
-  type DataCommand,
-  decidesOutcome,
-  keysOf,
-  mayWrite,
-  type Watch,
-} from '../../store/command.ts';
+import { type Call, type DataCommand, decidesOutcome, mayWrite, type Watch } from '../../store/command.ts';
 import { tooNew, unloggable, optionTooNew } from '../../store/encoding/logged.ts';
 import { estimatedSteps, mayBeSlow } from '../../store/estimate.ts';
 import type { Databases } from '../../store/keyspace/databases.ts';
@@ -288,23 +281,6 @@ export function estimatedStepsOf(request: Request, databases: Databases): number
   let steps = 0;
   for (const { command, args } of callsOf(request)) steps += estimatedSteps(command, args, keyspace);
   return steps;
-}
-
-/** The keys that the request names. */
-export function keysRead(request: Request): readonly string[] {
-  switch (request.kind) {
-    case 'command':
-      return keysOf(request.command, request.args);
-    case 'transaction':
-      return [
-        ...request.calls.flatMap(({ command, args }) => keysOf(command, args)),
-        ...request.watches.map(({ key }) => key),
-      ];
-    case 'watch':
-      return request.keys;
-    case 'text':
-      return [];
-  }
 }
 
 /** Whether the request may depend on keys that it does not name. */

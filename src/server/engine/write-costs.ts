@@ -8,7 +8,6 @@
  */
 import { copyOf } from '../../store/base/latin1.ts';
 import type { Call } from '../../store/command.ts';
-import { FOR_USER } from '../../store/commands/on-behalf.ts';
 import { mayBeSlow } from '../../store/estimate.ts';
 import { AdaptiveLimit, type AdaptiveLimitOptions } from './adaptive-limit.ts';
 import type { Slice } from './batch.ts';
@@ -94,7 +93,7 @@ function isSlowCall({ command }: Call): boolean {
 }
 
 function kindOfCall({ command, args }: Call): string {
-  const hasUser = command.name === FOR_USER.writing || command.name === FOR_USER.reading;
+  const hasUser = command.wrappedCommand !== undefined;
   if (!hasUser && command.runsScripts !== true) return command.name;
   const script = args[hasUser ? 3 : 1] ?? '';
   return script.length > KIND_LENGTH_MAX ? String(script.length) : script;

@@ -9,7 +9,6 @@ import { createHash } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
 import type { Denial } from '../../store/acl/permissions.ts';
 import { type Call, type CommandSpec, mayWrite } from '../../store/command.ts';
-import { conditionCalls } from '../../store/commands/conditions.ts';
 import { queuedLock } from '../../store/commands/lock-arguments.ts';
 import { FOR_USER } from '../../store/commands/on-behalf.ts';
 import { KEY_BYTES_MAX, type Once } from '../../store/replicated/exactly-once.ts';
@@ -27,8 +26,7 @@ import {
   unknownToLeader,
   type Waits,
 } from '../engine/request.ts';
-import { slotsOf } from '../engine/gate.ts';
-import { SEVERAL_SLOTS } from '../../store/slots/footprint.ts';
+import { SEVERAL_SLOTS, Footprint, footprintOf } from '../../store/slots/footprint.ts';
 import { clusterDown, outcomeUnknown } from '../errors.ts';
 import { FORWARDED_REPLY_BYTES_MAX } from '../routing/leader.ts';
 import { isRemote, PROXY_MODE, type Route } from '../routing/router.ts';
@@ -39,6 +37,8 @@ import { HttpError } from './errors.ts';
 import { type Json, JsonReply } from '../json-reply.ts';
 import { ReplyReservation } from '../reply-limit.ts';
 import { awaitVersion } from '../health/upgrade.ts';
+
+const footprint = new Footprint();
 
 /** Bytes kept of a command's SHA-256: half of it is plenty against accidental collisions. */
 const FINGERPRINT_BYTES = 16;
@@ -129,7 +129,7 @@ function onceFor({ request, user, database }: Caller, calls: readonly Call[]): O
 /** Whether the request changes nothing, although it may go through the log. */
 function isRepeatable(request: Request): boolean {
   if (request.kind !== 'transaction' || request.once !== null) return !isWrite(request);
-  return request.calls.every((call) => !mayWrite(call) || conditionCalls.has(call.command.name));
+  return request.calls.every((call) => !mayWrite(call) || call.command.controlsTransaction === true);
 }
 
 /** The limit of a request that {@link isRepeatable}. */
@@ -240,7 +240,7 @@ class Submission implements Client, ClientIdentity, FlowControl, Requester {
 
   #crossSlotError(): string | null {
     const [{ shards }, request] = [this.#caller, this.#request];
-    const slots = slotsOf(request);
+    const slots = footprintOf(request, footprint);
     if (shards === undefined || shards === null || slots.slot !== SEVERAL_SLOTS) return null;
     const command = request.kind === 'command' ? request.command.name : 'exec';
     return crossSlotError(shards, {
@@ -316,7 +316,7 @@ class Submission implements Client, ClientIdentity, FlowControl, Requester {
 
   #unavailableError(): string {
     const { engine, shards } = this.#caller;
-    const { slot } = slotsOf(this.#request);
+    const { slot } = footprintOf(this.#request, footprint);
     return shards?.unavailableError(slot < 0 ? undefined : slot) ?? clusterDown(engine.status());
   }
 }

@@ -161,8 +161,6 @@ export function isRemote(route: Route): boolean {
 /** Whether a request involves several shards, in any routing mode. */
 function isClusterWide(request: Request): boolean {
   if (request.kind !== 'command') return false;
-  const { anywhere, ofUser, name } = request.command;
-  return (
-    anywhere === true || ofUser === true || name === 'clusterscan' || isKeylessLeaseCommand(request.command)
-  );
+  const { anywhere, ofUser, scope } = request.command;
+  return anywhere === true || ofUser === true || scope === 'cursor' || isKeylessLeaseCommand(request.command);
 }

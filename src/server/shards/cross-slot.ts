@@ -3,7 +3,7 @@
  * slots. This shows an operator which clients would break before a shard is added.
  */
 import { FORMAT_OF } from '../../store/entry-format.ts';
-import { CROSS_SLOT, type SlotFinder } from '../../store/slots/footprint.ts';
+import { CROSS_SLOT, type Footprint } from '../../store/slots/footprint.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { startOf } from '../resp/start-of.ts';
@@ -67,7 +67,7 @@ export interface CrossSlotReport {
 export interface Crossing {
   readonly command: string;
   readonly sender: Sender;
-  readonly slots: Pick<SlotFinder, 'first' | 'other'>;
+  readonly slots: Pick<Footprint, 'first' | 'other'>;
   /** Whether the client treats the cluster as a single server. */
   readonly isProxied: boolean;
   /** The error that the request gets at a proxy, or null if a proxy can run it across shards. */
@@ -108,7 +108,7 @@ export class CrossSlotCounts {
   count(
     command: string,
     sender: Sender,
-    { first, other }: Pick<SlotFinder, 'first' | 'other'>,
+    { first, other }: Pick<Footprint, 'first' | 'other'>,
     now: number,
     worksAtProxy = false,
   ): void {

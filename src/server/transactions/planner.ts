@@ -14,8 +14,15 @@ import {
 import { databaseAfter, NO_SWAP_IN_SHARDS, selectedCommand } from '../../store/commands/databases.ts';
 import { hasKeys } from '../../store/key-specs.ts';
 import { needsAllShards } from '../../store/scope.ts';
-import { CROSS_SLOT, hasOneKey, NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../../store/slots/footprint.ts';
-import { keySlot } from '../../store/slots/slot.ts';
+import {
+  CROSS_SLOT,
+  hasOneKey,
+  NO_SLOT,
+  SEVERAL_SLOTS,
+  Footprint,
+  footprintOf,
+  KeyList,
+} from '../../store/slots/footprint.ts';
 import { hasPrecondition } from '../access/permission.ts';
 import { callsOf, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
@@ -37,11 +44,7 @@ const NOT_PLANNED = 'ERR only requests that have keys and do not block can run a
 const USE_HASH_TAG = 'give its keys the same hash tag, as in {user1}:a and {user1}:b';
 const NO_SWAP = encode((reply) => reply.error(NO_SWAP_IN_SHARDS));
 
-const finder = new SlotFinder();
-
-function slotOf({ command, args }: Call): number {
-  return finder.reset().addCall(command, args).slot;
-}
+const footprint = new Footprint();
 
 /** Returns the error for a call with keys in several slots that can't be split, or null if it can. */
 export function splitRejection(call: Call, inTransaction: boolean): string | null {
@@ -62,7 +65,7 @@ function whyNotSplit(call: Call, inTransaction: boolean): string | null {
 export function crossSlotRejection(request: Request): string | null {
   for (const call of callsOf(request)) {
     const error = hasOneKey(call.command) ? null : splitRejection(call, request.kind === 'transaction');
-    if (error !== null && slotOf(call) === SEVERAL_SLOTS) return error;
+    if (error !== null && footprintOf(call, footprint).slot === SEVERAL_SLOTS) return error;
   }
   return null;
 }
@@ -73,7 +76,7 @@ export function planOf(request: Request): Plan | string {
   const calls = callsOf(request);
   const rejection = crossSlotRejection(request) ?? allShardsRejection(calls);
   if (rejection !== null) return rejection;
-  const slots = allSlotsOf(request);
+  const { slots } = footprintOf(request, new KeyList());
   const [first] = slots;
   if (first === undefined || (request.kind === 'command' && mayWait(request.command, request.args)))
     return NOT_PLANNED;
@@ -102,16 +105,6 @@ function allShardsRejection(calls: readonly Call[]): string | null {
   return common === undefined ? null : errorText(ERRORS.commonInTransaction, { command: common });
 }
 
-/** Returns each slot of the request once, in the order of its keys, with the watched keys last. */
-export function allSlotsOf(request: Request): number[] {
-  const keys =
-    request.kind === 'watch'
-      ? [...request.keys]
-      : callsOf(request).flatMap(({ command, args }) => keysOf(command, args));
-  if (request.kind === 'transaction') for (const { key } of request.watches) keys.push(key);
-  return [...new Set(keys.map((key) => keySlot(key)))];
-}
-
 /** Whether the call is a read whose reply can only change if the version of one of its keys changes. */
 export function isVersionedCall({ command }: Call): boolean {
   if (command.write || command.runsScripts === true || command.precondition !== undefined) return false;
@@ -127,7 +120,7 @@ function isVersionedPart(call: Call): boolean {
 // --- Steps -------------------------------------------------------------------------------------------------
 
 function* commandSteps(call: PlacedCall): Steps {
-  const slot = slotOf(call);
+  const { slot } = footprintOf(call, footprint);
   const division = slot === SEVERAL_SLOTS ? split(call) : whole({ ...call, slot });
   if (typeof division === 'function') return yield* division();
   return { reply: division.combine(yield division.pieces), applies: call.command.write };
@@ -149,7 +142,7 @@ function partsOf(calls: readonly PlacedCall[], keylessSlot: number): Part[] {
       return { call, branch: 'both', pieces: [], combine: () => OK };
     // As in a transaction of one shard, only this call fails.
     if (command.scope === 'databases') return { call, branch, pieces: [], combine: () => NO_SWAP };
-    const slot = slotOf(call);
+    const { slot } = footprintOf(call, footprint);
     const division =
       slot === SEVERAL_SLOTS ? split(call) : whole({ ...call, slot: slot === NO_SLOT ? keylessSlot : slot });
     invariant(typeof division !== 'function', `${command.name} can't be split in a transaction`);

@@ -77,6 +77,7 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
 export const clusterScanCommands: readonly DataCommand[] = commandsOf('cluster', [
   {
     name: 'clusterscan',
+    merge: 'scan',
     scope: 'cursor',
     estimate: withPattern(2, times(5, someKeys)),
     arity: -2,

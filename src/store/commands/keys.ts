@@ -346,6 +346,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'keys',
+    merge: 'keys',
     scope: 'allKeys',
     estimate: withPattern(1, wholeKeyspace),
     arity: 2,
@@ -361,6 +362,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'scan',
+    merge: 'scan',
     scope: 'allKeys',
     estimate: withPattern(2, times(5, someKeys)),
     arity: -2,
@@ -377,6 +379,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'randomkey',
+    merge: 'anyKey',
     scope: 'allKeys',
     arity: 1,
     flags: ['readonly'],
@@ -389,6 +392,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'dbsize',
+    merge: 'count',
     scope: 'allKeys',
     arity: 1,
     flags: ['readonly', 'fast'],

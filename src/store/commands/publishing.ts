@@ -15,7 +15,7 @@ function publish(name: string, since: string, sharded: boolean, differs: string)
     // The time depends on the node's subscribers and patterns, so only a measurement can tell it.
     estimate: perArgument(100),
     replyVaries: true,
-    ...(sharded ? {} : { anywhere: true, isPreparable: true }),
+    ...(sharded ? { lockedKeys: () => [] } : { anywhere: true, isPreparable: true }),
     channels: 'first',
     flags: ['pubsub', 'loading', 'stale', 'fast', 'may_replicate'],
     keys: sharded ? ONE_KEY : NO_KEYS,

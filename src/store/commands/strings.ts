@@ -464,6 +464,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'set',
+    quick: true,
     direct: 'bounded',
     arity: -3,
     flags: ['write', 'denyoom'],
@@ -498,6 +499,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'setex',
+    quick: true,
     direct: 'bounded',
     arity: 4,
     flags: ['write', 'denyoom'],
@@ -510,6 +512,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'psetex',
+    quick: true,
     direct: 'bounded',
     arity: 4,
     flags: ['write', 'denyoom'],
@@ -522,6 +525,7 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'getset',
+    quick: true,
     direct: 'bounded',
     arity: 3,
     flags: ['write', 'denyoom', 'fast'],

@@ -17,7 +17,7 @@ import { OLD_STEP_LIMIT } from './engine.ts';
 import type { DenialReason, EventClass } from '../keyspace/listener.ts';
 import type { MetaTable } from '../replicated/meta.ts';
 import { OUT_OF_MEMORY } from '../errors.ts';
-import { NO_SLOT, SEVERAL_SLOTS, SlotFinder } from '../slots/footprint.ts';
+import { NO_SLOT, SEVERAL_SLOTS, Footprint } from '../slots/footprint.ts';
 import { stepsOf, workSteps } from './costs.ts';
 import { replySteps } from './reply-steps.ts';
 import type { ScriptHost } from './host.ts';
@@ -182,7 +182,7 @@ export class ScriptCalls implements ScriptHost {
   readonly #full: boolean;
   /** Permissions of the user who runs the script; null if unrestricted. */
   readonly #permissions: Permissions | null;
-  readonly #slots = new SlotFinder();
+  readonly #slots = new Footprint();
   /** Whether calls cost what they charge to the meter, rather than the prices of older log formats. */
   readonly #paysForWork: boolean;
   #wrote = false;

@@ -11,7 +11,6 @@ import {
   type Request,
   type Waits,
 } from '../../../src/server/engine/request.ts';
-import { slotsOf } from '../../../src/server/engine/gate.ts';
 import { PROXY_MODE, routeInShard } from '../../../src/server/routing/router.ts';
 import type { Call, Watch } from '../../../src/store/command.ts';
 import type { Once } from '../../../src/store/replicated/exactly-once.ts';
@@ -19,6 +18,9 @@ import { callOf } from '../../../src/store/table.ts';
 import { Recorder, type Reply } from '../../../src/store/testing/harness.ts';
 import type { SimNode } from './node.ts';
 import type { World } from './world.ts';
+import { Footprint, footprintOf } from '../../../src/store/slots/footprint.ts';
+
+const footprint = new Footprint();
 
 const REDIRECTS_MAX = 4;
 /** How long a slow client takes to read its replies. */
@@ -141,7 +143,7 @@ function heldMsMax(way: Routing, request: Request, wasLocked: boolean): number {
   if (request.kind === 'command' && request.waits !== undefined) return Infinity;
   if (way !== 'proxy') return HELD_MS_MAX.leader + (wasLocked ? HELD_MS_MAX.lock : 0);
   const { proxy, spread } = HELD_MS_MAX;
-  return proxy + (slotsOf(request).slot < 0 ? spread : 0);
+  return proxy + (footprintOf(request, footprint).slot < 0 ? spread : 0);
 }
 
 /** Submits requests as one pipeline. The returned `slot` is that of the last request. */
@@ -228,7 +230,7 @@ export function callAt(
       },
     };
     const requests = asks.map((ask) => ask(client, node));
-    const { slot } = slotsOf(requests.at(-1)!);
+    const { slot } = footprintOf(requests.at(-1)!, footprint);
     if (!node.isAlive || node.store.appliedIndex < node.servesFrom)
       return resolve({ outcomes: asks.map(() => ({ kind: 'refused' })), slot });
     node.exitListeners.add(end);

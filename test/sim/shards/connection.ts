@@ -1,5 +1,4 @@
 /** Sends the requests of the transaction workload (`test/transactions`) to simulated nodes. */
-import { slotsOf } from '../../../src/server/engine/gate.ts';
 import type { Client } from '../../../src/server/engine/request.ts';
 import type { Call, Watch } from '../../../src/store/command.ts';
 import { callOfCondition, elseCommand, versionsCommand } from '../../../src/store/commands/conditions.ts';
@@ -9,6 +8,7 @@ import type { Args, Condition, Connection, Outcome, Request } from '../../transa
 import { call, callAt, command, type Outcome as Raw, type RequestFactory, transaction } from './caller.ts';
 import type { SimNode } from './node.ts';
 import type { World } from './world.ts';
+import { Footprint, footprintOf } from '../../../src/store/slots/footprint.ts';
 
 export class SimConnection implements Connection {
   readonly #world: World;
@@ -67,7 +67,7 @@ export class SimConnection implements Connection {
 }
 
 function hasOneSlot(ask: RequestFactory, node: SimNode): boolean {
-  return slotsOf(ask(null as unknown as Client, node)).slot >= 0;
+  return footprintOf(ask(null as unknown as Client, node), new Footprint()).slot >= 0;
 }
 
 function isTransaction({ commands, conditions }: Request, watches: readonly Watch[]): boolean {

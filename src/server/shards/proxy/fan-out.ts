@@ -1,5 +1,5 @@
 /** Fan-out commands: those that run in more than one shard, or whose effect must reach all shards. */
-import { changesCommon } from '../../../store/command.ts';
+import { changesCommon, type DataCommand } from '../../../store/command.ts';
 import { fnv1a } from '../../../store/base/fnv.ts';
 import { cursorAt, END_POSITION, positionAt, positionOf } from '../../../store/keyspace/scan-order.ts';
 import type { ReplyWriter } from '../../../store/reply.ts';
@@ -22,6 +22,7 @@ import { forEachScalar, writeBufferedReply, scalarsOf } from './replies.ts';
 import type { ScriptCopier } from './script-copier.ts';
 import type { Sessions } from './sessions.ts';
 import type { OwnerReplies, SlotOwners } from './slot-owners.ts';
+import { invariant } from '../../../store/base/invariant.ts';
 
 /** Runs a fan-out command and writes its reply, unless a shard is unavailable. */
 export type FanOutHandler = (request: CommandRequest) => Promise<Outcome>;
@@ -69,12 +70,11 @@ const combineScans: Combine = ({ encoded }, reply) => {
   );
 };
 
-const COMBINE_READS: Readonly<Record<string, Combine>> = {
-  dbsize: ({ replies }, reply) => reply.integer(replies.reduce((sum, [size]) => sum + Number(size), 0)),
+const COMBINE_READS: Readonly<Record<NonNullable<DataCommand['merge']>, Combine>> = {
+  count: ({ replies }, reply) => reply.integer(replies.reduce((sum, [size]) => sum + Number(size), 0)),
   keys: ({ encoded }, reply) => replyKeys(encoded, reply, () => true),
   scan: combineScans,
-  clusterscan: combineScans,
-  randomkey: ({ replies }, reply) => {
+  anyKey: ({ replies }, reply) => {
     const keys = replies.flat().filter((key) => typeof key === 'string');
     reply.bulk(keys[Math.floor(Math.random() * keys.length)] ?? null);
   },
@@ -119,7 +119,7 @@ export class FanOutCommands {
     if (changesCommon(command)) return (request) => this.#changeCommon(request, isProxied);
     if (name === 'kvorum.session|open') return (request) => this.#parts.sessions.open(request);
     // For a proxied client, one shard's reply is enough: the proxy copies scripts between shards on demand.
-    if (isProxied && name === 'script|exists') return undefined;
+    if (isProxied && command.scriptBy === 'sha') return undefined;
     return scope === 'everyShard' ? (request) => this.#broadcast(request, isProxied) : undefined;
   }
 
@@ -153,7 +153,7 @@ export class FanOutCommands {
     const { client, command } = request;
     const names = owners.namesWithSpares;
     // A proxy copies the script to the shards that have missed it.
-    const isOneEnough = isProxied && command.name === 'script|load';
+    const isOneEnough = isProxied && command.scriptBy === 'body';
     if (!isOneEnough && names.some((name) => outages.isDownPastTimeout(name))) return NOT_LEADER;
     const kept = await Promise.all(names.map((name) => shardClient.fetch(request, () => name)));
     if (command.name === 'script|flush') scripts.reset();
@@ -164,7 +164,7 @@ export class FanOutCommands {
     const failed = replies.find((each) => each.failed);
     if (missing.length > 0 && !isOneEnough && failed === undefined)
       client.reply.error(errorText(ERRORS.shardsMissed, { shards: missing.join(', ') }));
-    else if (command.name === 'script|exists' && failed === undefined) {
+    else if (command.scriptBy === 'sha' && failed === undefined) {
       client.reply.array(request.args.length - 2);
       request.args
         .slice(2)
@@ -187,7 +187,8 @@ export class FanOutCommands {
     limit.releaseSoon(this.#node.clock);
     if (result === null) return NOT_LEADER;
     if (result.errors[0] !== undefined) return replyWithError(client.reply, result.errors[0]);
-    COMBINE_READS[command.name]?.(result, client.reply);
+    invariant(command.merge !== undefined, `the row of ${command.name} has no merge`);
+    COMBINE_READS[command.merge](result, client.reply);
     return replied(false, limit.totalBytes);
   };
 

@@ -5,11 +5,13 @@
  */
 import { mayBeSlow } from '../../../store/estimate.ts';
 import { hasPrecondition } from '../../access/permission.ts';
-import { slotsOf } from '../../engine/gate.ts';
 import { type CommandRequest, type Request, sizeOf } from '../../engine/request.ts';
 import type { Piece, Plan } from '../../transactions/plan.ts';
 import { isVersionedCall } from '../../transactions/planner.ts';
 import { mayWait } from '../../../store/command.ts';
+import { Footprint, footprintOf } from '../../../store/slots/footprint.ts';
+
+const footprint = new Footprint();
 
 /** Limits the number of slots that a group locks. */
 const COMMANDS_MAX = 256;
@@ -65,7 +67,7 @@ function piecesOf(queue: readonly Request[], mayLock: boolean): Piece[] {
   for (const request of queue) {
     if (request.kind !== 'command' || !(mayLock ? isCombinable(request) : isLockFree(request))) break;
     const { command, args, database = 0 } = request;
-    const { slot } = slotsOf(request);
+    const { slot } = footprintOf(request, footprint);
     if (slot < 0 || pieces.length === COMMANDS_MAX || (bytes += sizeOf(request)) > BYTES_MAX) break;
     if (!command.write && ++reads > READS_MAX) break;
     pieces.push({ command, args, slot, database });

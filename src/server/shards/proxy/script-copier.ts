@@ -17,14 +17,15 @@ const CHECK_VALID_MS = 1000;
 const SHA1_CHARACTERS = 40;
 const NONE: readonly string[] = [];
 
-function shasOf({ command: { name }, args }: Call): readonly string[] {
-  if (name === 'evalsha' || name === 'evalsha_ro') return args.slice(1, 2);
-  return name === 'script|exists' || name === 'script|show' ? args.slice(2) : NONE;
+function shasOf({ command, args }: Call): readonly string[] {
+  if (command.scriptBy !== 'sha') return NONE;
+  return command.runsScripts === true ? args.slice(1, 2) : args.slice(2);
 }
 
 /** Returns the script that the call itself caches. */
-function bodyOf({ command: { name }, args }: Call): string | undefined {
-  return name === 'eval' ? args[1] : name === 'script|load' ? args[2] : undefined;
+function bodyOf({ command, args }: Call): string | undefined {
+  if (command.scriptBy !== 'body' || !command.write) return undefined;
+  return args[command.runsScripts === true ? 1 : 2];
 }
 
 function caches(call: Call, sha: string): boolean {

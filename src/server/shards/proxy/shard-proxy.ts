@@ -11,8 +11,15 @@
 import { ByteReader } from '../../../store/base/bytes.ts';
 import { writeEncodedReply } from '../../../store/encoding/encoded-reply.ts';
 import { isKeylessLeaseCommand, needsAllShards } from '../../../store/scope.ts';
-import { CROSS_SLOT, SEVERAL_SLOTS } from '../../../store/slots/footprint.ts';
-import { mayBeStale, slotsOf } from '../../engine/gate.ts';
+import {
+  CROSS_SLOT,
+  SEVERAL_SLOTS,
+  Footprint,
+  footprintOf,
+  KeyList,
+  NO_SLOT,
+} from '../../../store/slots/footprint.ts';
+import { mayBeStale } from '../../engine/gate.ts';
 import {
   BACKPRESSURE,
   NOT_LEADER,
@@ -25,7 +32,7 @@ import {
 import { type Client, isBlocking, type Request } from '../../engine/request.ts';
 import { ERRORS, errorText } from '../../errors.ts';
 import { SHORT_REPLY_BYTES } from '../../reply-limit.ts';
-import { allSlotsOf, planOf } from '../../transactions/planner.ts';
+import { planOf } from '../../transactions/planner.ts';
 import type { ShardClient } from './shard-client.ts';
 import type { RemoteShards } from '../map/remote-shards.ts';
 import { type ShardNode, sleep } from '../node.ts';
@@ -35,6 +42,9 @@ import type { ScriptCopier } from './script-copier.ts';
 import type { FanOutCommands } from './fan-out.ts';
 import type { Transactions } from './transactions.ts';
 import { watchAcrossShards } from './watch-across.ts';
+import { keySlot } from '../../../store/slots/slot.ts';
+
+const footprint = new Footprint();
 
 interface ClientQueue {
   readonly requests: Request[];
@@ -96,7 +106,7 @@ export class ShardProxy {
   /** Returns null if the request has slots in several shards. */
   readonly #shardOf = (request: Request): string | null => {
     const { shard } = this.#node.store;
-    const { slot } = slotsOf(request);
+    const { slot } = footprintOf(request, footprint);
     const isServing = shard.hasOthers && !mayBeStale(shard, this.#node.clusterId);
     if (slot >= 0 && isServing) return this.#parts.remoteShards.ownerOf(slot);
     // A client that blocked before the second shard was added gets its error from this shard's gate.
@@ -107,14 +117,16 @@ export class ShardProxy {
     if (request.kind !== 'command') return shard.name;
     // PUBLISH goes through the first shard's log, so that all subscribers see messages in the same order.
     const isForFirst =
-      request.command.name === 'publish' || (isServing && isKeylessLeaseCommand(request.command));
+      (request.command.channels !== undefined && slot === NO_SLOT) ||
+      (isServing && isKeylessLeaseCommand(request.command));
     return (isForFirst ? shard.state?.shards[0]?.name : undefined) ?? shard.name;
   };
 
   readonly #ownerOf = (slot: number): string => this.#parts.remoteShards.ownerOf(slot);
 
   #ownersOf(request: Request): string[] {
-    return [...new Set(allSlotsOf(request).map(this.#ownerOf))];
+    const { keys } = footprintOf(request, new KeyList());
+    return [...new Set(keys.map((key) => this.#ownerOf(keySlot(key))))];
   }
 
   /** Runs requests from the head of the client's queue and removes them. Resolves to the number completed. */

@@ -75,7 +75,7 @@ export class SlotOwners {
     limit?: GatheredReplies,
   ): Promise<OwnerReplies> {
     const { client, database = 0, once } = origin;
-    const args = [slotsCommand.name, ...(calls[0]?.command.name === 'dbsize' ? ['counted'] : [])];
+    const args = [slotsCommand.name, ...(calls[0]?.command.merge === 'count' ? ['counted'] : [])];
     const all = [{ command: slotsCommand, args }, ...calls];
     const request: Request = { kind: 'transaction', client, database, calls: all, watches: [], once };
     limit?.beginRound();
