@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { pino } from 'pino';
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { BUSY_MS } from '../../raft/busy.ts';
 import { encodeConfiguration } from '../../raft/configuration.ts';
 import {
@@ -250,6 +250,39 @@ test('a leader sends the commit of a slow entry a turn before it applies it, and
   expect(sent.slice(-2)).toEqual(['heartbeat', 'flush']);
   await driver.stop();
 });
+
+test.each([false, true])(
+  'after a stall, a member is silent only if no reply is waiting: %s',
+  async (isSilent) => {
+    const every = vi.spyOn(systemClock, 'every').mockReturnValue(() => {});
+    onTestFinished(() => every.mockRestore());
+    const [second, third] = [asNodeId('n2'), asNodeId('n3')];
+    const send = (to: NodeId, message: Message): void => {
+      const { type, term } = message;
+      if (type === 'append') {
+        const match = asIndex(message.prevIndex + message.entries.length);
+        driver.onMessage(to, { type: 'appendReply', term, result: { ok: true, match } });
+      }
+      if (type === 'voteRequest') driver.onMessage(to, { type: 'voteReply', term, granted: true });
+    };
+    let lines = '';
+    const driver = open(undefined, (line) => (lines += line), { ...peers, connected: () => true, send }, [
+      second,
+      third,
+    ]);
+    driver.start();
+    driver.onMessage(second, { type: 'timeoutNow', term });
+    await written(driver, () => driver.status().role === 'leader');
+    const reply = { type: 'heartbeatReply', term: asTerm(2), round: 0, recovering: false } as const;
+    passedMs += 5000;
+    driver.onMessage(second, reply);
+    for (const [, fire] of every.mock.calls) fire();
+    if (!isSilent) driver.onMessage(third, reply);
+    await setImmediate();
+    expect(lines.includes('n3 has not responded')).toBe(isSilent);
+    await driver.stop();
+  },
+);
 
 test('a single node has caught up once it leads and has applied its own first entry, and reports that once', async () => {
   const driver = open();

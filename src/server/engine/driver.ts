@@ -267,7 +267,8 @@ export class Driver implements Engine {
         this.#version.log();
         if (this.leading && this.replicaCheck.waits(this.#requests.now())) this.#requests.advanceTime();
       }),
-      clock.every(ALARMS_EVERY_MS, () => this.#logAlarms()),
+      // After a slow request, timers fire before the members' replies are read.
+      clock.every(ALARMS_EVERY_MS, () => clock.soon(() => this.#logAlarms())),
     ];
     this.diskSpace.start();
     if (this.onlyVoter) this.#step({ type: 'campaign' });
