@@ -118,7 +118,7 @@ export function standingOf(configuration: Configuration, id: NodeId, incarnation
   return configuration.removed.includes(id) ? 'removed' : 'stranger';
 }
 
-function has(members: readonly Member[], id: NodeId): boolean {
+export function has(members: readonly Member[], id: NodeId): boolean {
   return members.some((member) => member.id === id);
 }
 

@@ -20,7 +20,7 @@
  *   as an outgoing voter, and is more useful in that role without the entry. Afterwards every member's
  *   transport notifies the follower that it was removed.
  */
-import { encodeConfiguration, isValidId, membersOf } from './configuration.ts';
+import { encodeConfiguration, isValidId, membersOf, has } from './configuration.ts';
 import { freshProgress, isResponsive, leave } from './leadership.ts';
 import { entryBytes } from './log.ts';
 import { appendOwn, broadcastAppends } from './replication.ts';
@@ -386,8 +386,4 @@ function reject(reason: MembershipRejection, message: string): Plan {
 
 function memberOf(configuration: Configuration, id: NodeId): Member | undefined {
   return membersOf(configuration).find((member) => member.id === id);
-}
-
-function has(members: readonly Member[], id: NodeId): boolean {
-  return members.some((member) => member.id === id);
 }

@@ -19,6 +19,7 @@ export interface Clock {
   nap?(ms: number): void;
 }
 
+export const TIMER_MS_MAX: number = 2 ** 31 - 1;
 const NEVER_NOTIFIED = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
 
 /** Waking up is most of an idle node's CPU time, so intervals that are multiples of this share one timer. */
@@ -42,6 +43,13 @@ export const systemClock: Clock = {
   soon: (callback) => void setImmediate(callback),
   nap: (ms) => void Atomics.wait(NEVER_NOTIFIED, 0, 0, ms),
 };
+
+/** Like `Clock.after`, also for longer than a timer can be set to. */
+export function afterAnyTime(clock: Clock, ms: number, callback: () => void): () => void {
+  if (ms <= TIMER_MS_MAX) return clock.after(ms, callback);
+  let cancel = clock.after(TIMER_MS_MAX, () => (cancel = afterAnyTime(clock, ms - TIMER_MS_MAX, callback)));
+  return () => cancel();
+}
 
 function everyOnSharedTimer(ms: number, callback: () => void): () => void {
   let last = performance.now();

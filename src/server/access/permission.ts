@@ -26,7 +26,7 @@ import { slotsCommand } from '../../store/commands/shards.ts';
 import { callOf, onBehalf } from '../../store/table.ts';
 import { watchCommand } from '../../store/commands/transaction.ts';
 import { messageCommand, prepareCommand } from '../../store/commands/two-phase-commit.ts';
-import type { Request } from '../engine/request.ts';
+import { rejectedWith, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import type { User } from './users.ts';
 import { databaseAfter, selectedCommand } from '../../store/commands/databases.ts';
@@ -55,7 +55,7 @@ const ALREADY_CHECKED: ReadonlySet<string> = new Set([
  */
 export function permittedTo(user: User | undefined, request: Request, requester: Requester): Request {
   if (request.kind === 'text') return request;
-  if (user === undefined) return denied(request, errorText(ERRORS.noAuth));
+  if (user === undefined) return rejectedWith(errorText(ERRORS.noAuth), request);
   if (!user.restricted && (request.kind !== 'command' || request.command.ofUser !== true))
     return withLeaseUser(user, request);
   let { database = 0 } = request;
@@ -67,10 +67,10 @@ export function permittedTo(user: User | undefined, request: Request, requester:
       const denial = user.permissions.check(command, args, database);
       if (denial !== null) {
         requester.noteDenial(denial, command, args, false);
-        return denied(request, denialText(user, command, denial));
+        return rejectedWith(denialText(user, command, denial), request);
       }
       const option = deniedOptionOfSort(user, request, database);
-      if (option !== null) return denied(request, option);
+      if (option !== null) return rejectedWith(option, request);
       const call = onBehalfOf(user, request, requester);
       return call === request ? request : { ...request, ...call };
     }
@@ -87,7 +87,7 @@ export function permittedTo(user: User | undefined, request: Request, requester:
       const denial = user.permissions.check(watchCommand, args, database);
       if (denial === null) return request;
       requester.noteDenial(denial, watchCommand, args, false);
-      return denied(request, denialText(user, watchCommand, denial));
+      return rejectedWith(denialText(user, watchCommand, denial), request);
     }
   }
 }
@@ -141,10 +141,10 @@ function permittedAsWhole(
     const denial = needed === null ? null : user.permissions.check(needed.command, needed.args, database);
     if (needed !== null && denial !== null) {
       requester.noteDenial(denial, needed.command, needed.args, true);
-      return denied(request, denialText(user, needed.command, denial));
+      return rejectedWith(denialText(user, needed.command, denial), request);
     }
     const option = deniedOptionOfSort(user, call, database);
-    if (option !== null) return denied(request, option);
+    if (option !== null) return rejectedWith(option, request);
   }
   return { ...request, calls: request.calls.map((call) => onBehalfOf(user, call, requester)) };
 }
@@ -171,10 +171,6 @@ function permittedCall(user: User, call: Call, requester: Requester, database: n
   }
   const option = deniedOptionOfSort(user, call, database);
   return option === null ? onBehalfOf(user, call, requester) : rejectedCall(option);
-}
-
-function denied({ client }: Request, error: string): Request {
-  return { kind: 'text', client, write: (reply) => reply.error(error) };
 }
 
 /** Returns the error of a SORT that would read keys which the user may not read. */

@@ -12,6 +12,7 @@ import type { NodeId } from '../../raft/types.ts';
 import { NOTIFY_SETTING, TIMEOUT_SETTING } from '../../store/replicated/settings.ts';
 import { ACL_LOG_SETTING, AclLog } from '../access/acl-log.ts';
 import { ClientMemory } from '../client-memory.ts';
+import { TIMER_MS_MAX } from '../clock.ts';
 import { KEEPALIVE_SECONDS } from '../commands/config.ts';
 import type { UnknownOutcome } from '../config.ts';
 import { usedMemory } from '../commands/memory.ts';
@@ -47,8 +48,6 @@ import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 const POLL_MS = 5;
 /** How often rates and memory usage are sampled. */
 const SAMPLE_MS = 1_000;
-/** The longest delay that `setTimeout` supports. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
 /** How long `close` waits for pending replies. */
 const CLOSE_MS = 5_000;
 const TLS_REQUIRED_ERROR =

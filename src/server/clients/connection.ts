@@ -27,8 +27,8 @@ import { heapBytes } from '../../memory/heap.ts';
 import { type DataCommand, runCommand } from '../../store/command.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { Command, LocalCommand, ClientConnection } from '../commands/context.ts';
-import { type Ending, GONE, LEADER_LOST } from '../engine/blocked-clients.ts';
-import type { Outcome } from '../engine/outcome.ts';
+import type { Ending } from '../engine/blocked-clients.ts';
+import { CANCELLED, LOST, type Outcome } from '../engine/outcome.ts';
 import type { Client, FlowControl, Request } from '../engine/request.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
 import type { Space } from '../pubsub/subscriptions.ts';
@@ -172,10 +172,10 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     socket.on('close', () => {
       this.closed = true;
       this.countMemory();
-      this.keyWait.end(GONE);
+      this.keyWait.end(CANCELLED);
     });
     // A broken socket closes itself, and there is no client left to report the error to.
-    socket.on('error', () => this.keyWait.end(GONE));
+    socket.on('error', () => this.keyWait.end(CANCELLED));
   }
 
   // --- For the engine --------------------------------------------------------------------------------------
@@ -368,7 +368,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   quit(): void {
     this.closing = true;
-    this.keyWait.end(LEADER_LOST);
+    this.keyWait.end(LOST);
     this.port.touch(this);
   }
 
@@ -450,7 +450,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
     this.#socket.destroy();
     // The `close` event would come too late: the next log entry would already be proposed, and would serve
     // this blocked client.
-    this.keyWait.end(GONE);
+    this.keyWait.end(CANCELLED);
   }
 
   /**

@@ -1,9 +1,10 @@
 /** WAIT: replies once enough other nodes have the connection's writes on disk. */
 import type { ReplyWriter } from '../../store/reply.ts';
-import { type Ending, LEADER_LOST, TIMED_OUT } from '../engine/blocked-clients.ts';
+import { type Ending, TIMED_OUT } from '../engine/blocked-clients.ts';
 import type { NodeStatus } from '../status.ts';
 import type { ReplicaWait } from './back-pressure.ts';
 import type { PipelinedConnection } from './pipeline.ts';
+import { LOST } from '../engine/outcome.ts';
 
 const countAlone: ReplicaWait['writeReply'] = (have, reply) => reply.integer(have);
 
@@ -49,7 +50,7 @@ export function pollReplicas(connection: PipelinedConnection): boolean {
   const have = engine.replicasAt(wait.index);
   if (engine.leading && have < wait.count && port.monotonic() < wait.deadline && !connection.closing)
     return true;
-  endReplicaWait(connection, wait, engine.leading ? TIMED_OUT : LEADER_LOST);
+  endReplicaWait(connection, wait, engine.leading ? TIMED_OUT : LOST);
   return false;
 }
 

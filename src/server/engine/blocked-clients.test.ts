@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { BlockedClients, GONE, LEADER_LOST, TIMED_OUT, UNBLOCKED } from './blocked-clients.ts';
-import { replyWithError } from './outcome.ts';
+import { BlockedClients, TIMED_OUT, UNBLOCKED } from './blocked-clients.ts';
+import { CANCELLED, LOST, replyWithError } from './outcome.ts';
 import type { Request } from './request.ts';
 import { SLICE_MS } from './time-budget.ts';
 import { ManualClock } from '../testing/clock.ts';
@@ -356,7 +356,7 @@ describe('timing out or cancelling a blocked client', () => {
     ['a word', UNBLOCKED, '-UNBLOCKED client unblocked via CLIENT UNBLOCK'],
     [
       'a lost leader',
-      LEADER_LOST,
+      LOST,
       '-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)',
     ],
   ])('wakes the next client when the wait of a woken client ends (%s)', (_what, ending, reply) => {
@@ -390,7 +390,7 @@ describe('timing out or cancelling a blocked client', () => {
 
   test('a disconnected client consumes nothing', () => {
     const [first, second] = waiting('BLPOP k 0', 'BLPOP k 0');
-    first?.waiter?.end(GONE);
+    first?.waiter?.end(CANCELLED);
     apply('RPUSH k v');
     settle();
     expect(first?.replies).toEqual([]);
@@ -478,7 +478,7 @@ test('limits the memory of blocked clients, but always admits one client of any 
   const one = blocked.add({ ...ask, wait });
   expect(one).not.toBeNull();
   expect(blocked.add({ ...ask, wait: { keys: ['k'], timeoutMs: 0, retry: ['BLPOP', 'k', '0'] } })).toBeNull();
-  one?.end(GONE);
+  one?.end(CANCELLED);
   expect(blocked.bytes).toBe(0);
 });
 
@@ -534,7 +534,7 @@ test('with random operations, no element is lost, no client stays blocked on ava
             break;
           case 'end': {
             const waiters = clients.flatMap(({ waiter }) => waiter ?? []);
-            waiters[each.which % waiters.length]?.end(each.gone ? GONE : TIMED_OUT);
+            waiters[each.which % waiters.length]?.end(each.gone ? CANCELLED : TIMED_OUT);
             break;
           }
           case 'entry':

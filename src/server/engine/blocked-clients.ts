@@ -47,9 +47,9 @@ import { SortedSet } from '../../store/types/sorted-set.ts';
 import { Stream } from '../../store/types/stream.ts';
 import { typeOf, type Value } from '../../store/types/value.ts';
 import { keySlot } from '../../store/slots/slot.ts';
-import { type Clock, coalesced } from '../clock.ts';
-import { type Blocked, CANCELLED, LOST, type Outcome, REPLIED } from './outcome.ts';
-import type { CommandRequest, Request, Waits } from './request.ts';
+import { afterAnyTime, type Clock, coalesced } from '../clock.ts';
+import { type Blocked, LOST, type Outcome, REPLIED } from './outcome.ts';
+import { type CommandRequest, permitted, type Request, type Waits } from './request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { awaitedBy, hasUnreadEntries } from '../../store/waiting-calls.ts';
 import { type FeedVisitor, visitFeeds } from './feeds.ts';
@@ -72,25 +72,17 @@ const KEY_OVERHEAD_BYTES = 512;
 const RETRY_DELAY_MS = 100;
 /** Longest time between two checks for idle entries: XCLAIM can make one idle without changing the key. */
 const IDLE_CHECK_MS_MAX = 1000;
-/** The longest time that a timer can be set to. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
 
 const UNBLOCKED_BY_CLIENT = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
 
-/** How a wait ends without a result: with a null reply, an error, or the outcome `cancelled` or `lost`. */
+/** How a wait ends without a result: with a null reply, an error, or no reply. */
 export type Ending =
-  | { readonly kind: 'timeout' | 'gone' }
-  | { readonly kind: 'error' | 'lost'; readonly text: string };
+  | Extract<Outcome, { kind: 'cancelled' | 'lost' }>
+  | { readonly kind: 'timeout' }
+  | { readonly kind: 'error'; readonly text: string };
 
 export const TIMED_OUT: Ending = { kind: 'timeout' };
-/** The client has closed its connection. */
-export const GONE: Ending = { kind: 'gone' };
 export const UNBLOCKED: Ending = { kind: 'error', text: UNBLOCKED_BY_CLIENT };
-/** This node is no longer the leader, or is shutting down. */
-export const LEADER_LOST: Ending & { readonly kind: 'lost' } = {
-  kind: 'lost',
-  text: errorText(ERRORS.unblocked),
-};
 
 /** A command that has nothing to return yet. */
 export interface Waiting {
@@ -227,7 +219,7 @@ export class BlockedClients {
 
   /** Ends the waits that only a leader can serve. */
   leadershipLost(): void {
-    for (const waiter of this.#waiters) if (!waiter.anyLeader) waiter.end(LEADER_LOST);
+    for (const waiter of this.#waiters) if (!waiter.anyLeader) waiter.end(LOST);
   }
 
   readonly #left = (waiter: Waiter): void => {
@@ -269,7 +261,8 @@ class WaitQueues {
       line.waiters.add(waiter);
       if (waiter.claimMs !== Infinity) this.#checkIdleIn(0, key, line);
     }
-    this.#setTimer(waiter, wait.timeoutMs);
+    if (wait.timeoutMs !== 0)
+      waiter.cancelTimer = afterAnyTime(this.#clock, wait.timeoutMs, () => waiter.end(TIMED_OUT));
     for (const { key } of seen) if (this.#isElsewhere(key)) this.look(key);
     this.recheckNewer(seen);
   }
@@ -357,14 +350,7 @@ class WaitQueues {
     const { command } = waiter;
     const args = forOneKey(command, waiter.retry, key);
     const { database } = this;
-    const request = waiter.identity.permitted({
-      kind: 'command',
-      client: waiter,
-      database,
-      command,
-      args,
-      once: null,
-    });
+    const request = permitted({ kind: 'command', client: waiter, database, command, args, once: null });
     if (request.kind === 'text') request.write(waiter.reply);
     else return this.#store.readOrWait(command, args, waiter.reply, this.#store.time, database) === null;
     return true;
@@ -392,7 +378,7 @@ class WaitQueues {
   #wakeForRemoteKey(key: string): void {
     for (const line of this.of(key))
       for (const waiter of line.waiters) {
-        const way = waiter.wayElsewhere?.(key) ?? LEADER_LOST.text;
+        const way = waiter.wayElsewhere?.(key) ?? errorText(ERRORS.unblocked);
         if (typeof way === 'string') waiter.end({ kind: 'error', text: way });
         else waiter.call(key, way);
         if (typeof way !== 'string' && line.takes !== 'nothing') break;
@@ -445,15 +431,6 @@ class WaitQueues {
     let line = lines.get(waiter.line);
     if (line === undefined) lines.set(waiter.line, (line = emptyLine(waiter)));
     return line;
-  }
-
-  #setTimer(waiter: Waiter, timeoutMs: number): void {
-    if (timeoutMs === 0) return;
-    const ms = Math.min(timeoutMs, TIMER_MS_MAX);
-    waiter.cancelTimer = this.#clock.after(ms, () => {
-      if (timeoutMs > ms) this.#setTimer(waiter, timeoutMs - ms);
-      else waiter.end(TIMED_OUT);
-    });
   }
 }
 
@@ -561,7 +538,7 @@ export class Waiter extends ClientWrapper implements Waits {
     this.#ended?.();
     if (ending.kind === 'timeout') this.client.reply.nullArray();
     else if (ending.kind === 'error') this.client.reply.error(ending.text);
-    this.#done(ending.kind === 'gone' ? CANCELLED : ending.kind === 'lost' ? LOST : REPLIED);
+    this.#done(ending.kind === 'cancelled' || ending.kind === 'lost' ? ending : REPLIED);
   }
 
   // --- Called by the engine during a retry -----------------------------------------------------------------

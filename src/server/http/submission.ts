@@ -15,8 +15,7 @@ import { KEY_BYTES_MAX, type Once } from '../../store/replicated/exactly-once.ts
 import { deniedRequestOf } from '../access/acl-log.ts';
 import { type Requester, permittedTo } from '../access/permission.ts';
 import type { Command } from '../commands/context.ts';
-import { GONE } from '../engine/blocked-clients.ts';
-import type { Outcome } from '../engine/outcome.ts';
+import { CANCELLED, type Outcome } from '../engine/outcome.ts';
 import {
   type Client,
   type ClientIdentity,
@@ -146,10 +145,12 @@ function hasSameCalls(one: Request, other: Request): boolean {
   return one.kind === 'transaction' && other.kind === 'transaction' && one.calls === other.calls;
 }
 
+const never = (): boolean => false;
+
 /** A request on its way to the leader, which may be this node. */
-class Submission implements Client, ClientIdentity, FlowControl, Requester {
+class Submission implements Client, ClientIdentity, Requester {
   readonly identity: ClientIdentity = this;
-  readonly flowControl: FlowControl = this;
+  readonly flowControl: FlowControl;
   readonly order = null;
   readonly name = '';
   readonly mayNeedPassword = false;
@@ -177,6 +178,8 @@ class Submission implements Client, ClientIdentity, FlowControl, Requester {
     this.#caller = caller;
     this.#request = { ...requestOf(this), database: caller.database };
     this.replyLimit = isRepeatable(this.#request) ? new RepeatableReply(caller.memory) : null;
+    // A response has one reply, so only its size can cause backpressure.
+    this.flowControl = { replyLimit: this.replyLimit, isCongested: never, defers: never, willDefer: never };
   }
 
   get userName(): string {
@@ -223,19 +226,6 @@ class Submission implements Client, ClientIdentity, FlowControl, Requester {
     if (bytes > 0) await this.replyLimit?.reserve(bytes);
     if (this.#caller.request.socket.destroyed)
       throw new HttpError(503, 'failed', 'the client has disconnected');
-  }
-
-  // A response has one reply, so only `replyLimit` applies backpressure.
-  isCongested(): boolean {
-    return false;
-  }
-
-  defers(): boolean {
-    return false;
-  }
-
-  willDefer(): boolean {
-    return false;
   }
 
   #crossSlotError(): string | null {
@@ -310,8 +300,8 @@ class Submission implements Client, ClientIdentity, FlowControl, Requester {
     const { lockWaits, database, reply } = this.#caller;
     this.#hasRun = true;
     const waiter = this.#lock && lockWaits?.add({ ...this.#lock, client: this, database, version });
-    if (reply.raw.closed) waiter?.end(GONE);
-    else reply.raw.once('close', () => waiter?.end(GONE));
+    if (reply.raw.closed) waiter?.end(CANCELLED);
+    else reply.raw.once('close', () => waiter?.end(CANCELLED));
   }
 
   #unavailableError(): string {

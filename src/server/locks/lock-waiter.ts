@@ -18,14 +18,11 @@ import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import { type Ending, TIMED_OUT, waiterBytes } from '../engine/blocked-clients.ts';
 import { ClientWrapper } from '../engine/client-wrapper.ts';
 import type { LockView, Standing } from '../engine/lock-view.ts';
-import { CANCELLED, LOST, type Outcome, REPLIED, UNKNOWN } from '../engine/outcome.ts';
+import { type Outcome, REPLIED, UNKNOWN } from '../engine/outcome.ts';
 import type { Client, CommandRequest, Request, Waits } from '../engine/request.ts';
-import type { Clock } from '../clock.ts';
+import { afterAnyTime, type Clock } from '../clock.ts';
 import { isTemporary } from '../errors.ts';
 import { isRemote, PROXY_MODE, type Route, type Router } from '../routing/router.ts';
-
-/** The longest time that a timer can be set to. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** A KVORUM.LOCK, as its client sent it, whose lease has joined the queue. */
 export interface QueuedLock extends Call {
@@ -72,7 +69,7 @@ export class LockWaiter extends ClientWrapper implements Waits {
   #state: 'queued' | 'writing' | 'done' = 'queued';
   /** The reason to end the wait. It takes effect when no write is in flight. */
   #ending: Ending | null = null;
-  #cancelTimer: (() => void) | null = null;
+  readonly #cancelTimer: (() => void) | null = null;
   #route: Route = 'log';
   /** The reply to the last write. */
   #result: number | string | null = null;
@@ -88,13 +85,8 @@ export class LockWaiter extends ClientWrapper implements Waits {
     this.#owner = owner;
     this.#keepsPlace = queues;
     this.#queuedAt = writeNumberOf(version);
-    if (waitMs !== null && waitMs > 0) this.#setTimer(waitMs);
-  }
-
-  #setTimer(ms: number): void {
-    this.#cancelTimer = this.#owner.clock.after(Math.min(ms, TIMER_MS_MAX), () =>
-      ms > TIMER_MS_MAX ? this.#setTimer(ms - TIMER_MS_MAX) : this.end(TIMED_OUT),
-    );
+    if (waitMs !== null && waitMs > 0)
+      this.#cancelTimer = afterAnyTime(owner.clock, waitMs, () => this.end(TIMED_OUT));
   }
 
   /** Returns whether the view has woken the client. */
@@ -108,13 +100,12 @@ export class LockWaiter extends ClientWrapper implements Waits {
     return true;
   }
 
-  /** After `gone` and `lost` the lease keeps its place, so that its client can continue on another node. */
+  /** Without a reply, the lease keeps its place, so that its client can continue on another node. */
   end(ending: Ending): void {
     if (this.#state === 'done') return;
     this.#ending ??= ending;
     if (this.#state === 'writing') return;
-    if (ending.kind === 'gone') this.#done(CANCELLED, false);
-    else if (ending.kind === 'lost') this.#done(LOST, false);
+    if (ending.kind === 'cancelled' || ending.kind === 'lost') this.#done(ending, false);
     else if (this.#keepsPlace) this.#reply(null, false);
     else this.#write(leavingLock(this.call.args));
   }

@@ -9,11 +9,11 @@
  * a lease has left a queue and its client does not wait here.
  */
 import { type Clock, coalesced } from '../clock.ts';
-import { LEADER_LOST } from '../engine/blocked-clients.ts';
 import { type Engine, LEADER_WAIT_MS } from '../engine/engine.ts';
 import { type LockQuery, type LockView, ownsKey, viewOfLock } from '../engine/lock-view.ts';
 import { LockWaiter, type QueuedLock, type WaiterOwner } from './lock-waiter.ts';
 import type { Router } from '../routing/router.ts';
+import { LOST } from '../engine/outcome.ts';
 
 const LEADER_CHECK_MS = 1000;
 /** Delay after another shard has failed to respond. */
@@ -151,7 +151,7 @@ export class LockWaits implements WaiterOwner {
 
   /** Ends all waits. Their leases stay queued. */
   endAll(): void {
-    for (const watched of this.#all) for (const waiter of waitersOf(watched)) waiter.end(LEADER_LOST);
+    for (const watched of this.#all) for (const waiter of waitersOf(watched)) waiter.end(LOST);
   }
 
   get #all(): Watched[] {

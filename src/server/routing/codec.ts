@@ -189,30 +189,13 @@ export function decodeRequests(bytes: Uint8Array): DecodedRequest[] {
     const database = format >= FORMAT_OF.databases ? readDatabase(reader) : 0;
     const limits = version >= FORMAT_VERSION_WITH_LIMITS ? readLimits(reader) : null;
     const origin = version >= FORMAT_VERSION_WITH_LIMITS ? readOrigin(reader) : NO_ORIGIN;
-    switch (head & ~ONCE_BITS) {
+    const kind = head & ~ONCE_BITS;
+    switch (kind) {
       case KIND.command:
-        return {
-          kind: 'command',
-          sender,
-          database,
-          limits,
-          origin,
-          once,
-          args: readArguments(reader),
-          waits: 'no',
-        };
       case KIND.waiting: {
-        const waits = reader.byte('whether a client waits') === 0 ? 'may' : 'again';
-        return {
-          kind: 'command',
-          sender,
-          database,
-          limits,
-          origin,
-          once,
-          args: readArguments(reader),
-          waits,
-        };
+        const waits = kind === KIND.command ? 'no' : reader.byte('whether a client waits') ? 'again' : 'may';
+        const args = readArguments(reader);
+        return { kind: 'command', sender, database, limits, origin, once, args, waits };
       }
       case KIND.transaction: {
         const watches = readWatches(reader, format);

@@ -138,6 +138,8 @@ interface RpcState {
 
 /** Stands in for the client of one request. */
 class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester {
+  readonly identity: ClientIdentity = this;
+  readonly flowControl: FlowControl = this;
   readonly replyLimit = null;
   outcome: ForwardedOutcome = NOT_LEADER;
   readonly #rpc: RpcState;
@@ -160,14 +162,6 @@ class ForwardedClient implements Client, ClientIdentity, FlowControl, Requester 
     this.#users = users;
     this.#sender = sender;
     this.#user = sender === null ? undefined : users.get(sender.user);
-  }
-
-  get identity(): ClientIdentity {
-    return this;
-  }
-
-  get flowControl(): FlowControl {
-    return this;
   }
 
   get order(): RequestOrder {

@@ -3,9 +3,10 @@ import { beforeEach, expect, test } from 'vitest';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { BlockedClients, LEADER_LOST, TIMED_OUT } from '../engine/blocked-clients.ts';
+import { BlockedClients, TIMED_OUT } from '../engine/blocked-clients.ts';
 import { REPLIED } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
+import { ERRORS, errorText } from '../errors.ts';
 import { encodeOutcomes } from './codec.ts';
 import { runForwarded } from './leader.ts';
 import { Forwarder } from './follower.ts';
@@ -239,7 +240,7 @@ test('a client unblocked during a retry gets its error once the retry fails, and
   clock.pass(50);
   await turn();
   expect(rpcs).toEqual([]);
-  expect(client.replies).toEqual([`-${LEADER_LOST.text.split(' ')[0]}`]);
+  expect(client.replies).toEqual([`-${errorText(ERRORS.unblocked).split(' ')[0]}`]);
   expect(forwarder.pendingBytes).toBe(0);
 });
 

@@ -2,9 +2,9 @@
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { call } from '../../store/testing/harness.ts';
-import { type BlockedClients, LEADER_LOST, type Waiter } from '../engine/blocked-clients.ts';
+import type { BlockedClients, Waiter } from '../engine/blocked-clients.ts';
 import type { Blocked, Outcome } from '../engine/outcome.ts';
-import { outcomeUnknown } from '../errors.ts';
+import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
 import {
   type Client,
   type ClientIdentity,
@@ -39,7 +39,7 @@ export function applyEntry(store: StateMachine, time: number, command: Command):
 export function writeOutcome(request: Request, { kind }: Outcome): void {
   if (kind !== 'unknown' && kind !== 'lost') return;
   const isUnknown = kind === 'unknown' || (request.kind === 'command' && request.command.group === 'lock');
-  request.client.reply.error(isUnknown ? outcomeUnknown() : LEADER_LOST.text);
+  request.client.reply.error(isUnknown ? outcomeUnknown() : errorText(ERRORS.unblocked));
 }
 
 /** A client that records its replies as readable strings. */

@@ -104,12 +104,6 @@ class Reader {
     const length = this.unsigned();
     this.at += length;
   }
-
-  skipLimits(): void {
-    const flags = this.byte();
-    this.skipNumber();
-    if ((flags & 1) !== 0) this.skipNumber();
-  }
 }
 
 /** Information about the module that is needed to parse its code. */

@@ -2,8 +2,8 @@
  * A client's connection to one process of a machine. It implements only the parts of the client port that the
  * simulated clients need.
  */
-import { GONE, type Waiter } from '../../../src/server/engine/blocked-clients.ts';
-import { type Blocked, LOST, type Outcome, REPLIED } from '../../../src/server/engine/outcome.ts';
+import type { Waiter } from '../../../src/server/engine/blocked-clients.ts';
+import { type Blocked, CANCELLED, LOST, type Outcome, REPLIED } from '../../../src/server/engine/outcome.ts';
 import { writeOutcome } from '../../../src/server/testing/requests.ts';
 import {
   type Client,
@@ -109,8 +109,8 @@ export class Session implements Client {
   /** Closes the connection. Later replies are dropped. */
   close(): void {
     this.#closed = true;
-    this.#waiter?.end(GONE);
-    this.#lockWaiter?.end(GONE);
+    this.#waiter?.end(CANCELLED);
+    this.#lockWaiter?.end(CANCELLED);
   }
 
   #wait(request: CommandRequest, wait: Wait, seen: readonly Watch[]): void {
