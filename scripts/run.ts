@@ -11,6 +11,9 @@ interface Group {
   readonly programs: Readonly<Record<string, string>>;
 }
 
+/** The programs of `soak` that accept `--faults`. */
+const WORKLOADS = ['keys', 'locks', 'transactions', 'permissions', 'watches', 'replicas'];
+
 const GROUPS: Readonly<Record<string, Group>> = {
   sim: {
     builds: false,
@@ -24,14 +27,11 @@ const GROUPS: Readonly<Record<string, Group>> = {
   soak: {
     builds: true,
     programs: {
+      ...Object.fromEntries(WORKLOADS.map((name) => [name, `test/soak/main.ts ${name}`])),
       extremes: 'test/extremes/main.ts',
       http: 'test/http/main.ts',
-      locks: 'test/locks/main.ts',
       memory: 'test/memory/main.ts',
-      permissions: 'test/permissions/main.ts',
-      replicas: 'test/replicas/main.ts',
       shards: 'test/shards/main.ts',
-      transactions: 'test/transactions/main.ts',
       upgrade: 'test/upgrade/main.ts',
     },
   },

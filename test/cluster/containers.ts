@@ -49,10 +49,6 @@ const STOP_SECONDS_MAX = 20;
 const UID = 1000;
 
 export interface ContainerOptions extends MachineOptions {
-  /** Number of clusters to bootstrap in the network, each with `size` members. Default 1. */
-  readonly clusters?: number;
-  /** Gives each node a file system of its own: see {@link Containers.diskOf}. */
-  readonly ownDisks?: boolean;
   /** Returns the host directories to mount into a node's container. */
   readonly mounts?: (id: string) => BindMounts;
   /** The URL, in the container, of a module that Node.js loads before the program. */
@@ -229,7 +225,6 @@ export class Containers implements Machines {
     if (direction !== 'in') await this.#firewall(machine, ['-A', 'OUTPUT', '-d', this.#subnet, '-j', 'DROP']);
   }
 
-  /** Silently drops the traffic between the machine and these others, until {@link heal}. */
   async cut(machine: Machine, others: readonly Machine[]): Promise<void> {
     const name = this.#network.getName();
     const inspected = await Promise.all(others.map((other) => this.#handle(other).inspect()));
@@ -240,7 +235,6 @@ export class Containers implements Machines {
     await this.#firewall(machine, ['-A', 'OUTPUT', '-d', addresses, '-j', 'DROP']);
   }
 
-  /** Returns where the machine's disk is mounted on the host. Requires `ownDisks`. */
   diskOf(machine: Machine): string {
     return this.#container(machine).disk!;
   }

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { run } from '../support/processes.ts';
 
-const DISK_MIB = 160;
+const DISK_MIB = 192;
 
 export async function asRoot(...command: string[]): Promise<void> {
   if (process.getuid?.() !== 0) command.unshift('sudo', '-n');

@@ -34,7 +34,9 @@ export class Links {
 
   /** Starts the proxy for a node's HTTP port. Returns the proxy's URL. */
   async proxy({ id, httpPort }: Machine): Promise<string> {
-    const proxy = createServer({ allowHalfOpen: true }, (caller) => this.#accept(id, httpPort, caller));
+    const proxy = createServer({ allowHalfOpen: true, noDelay: true }, (caller) =>
+      this.#accept(id, httpPort, caller),
+    );
     proxy.listen(0, '127.0.0.1');
     await once(proxy, 'listening');
     this.#proxies.push(proxy);
@@ -102,7 +104,7 @@ export class Links {
   }
 
   #join(from: string | null, to: string, caller: Socket, target: number, head: string): void {
-    const called = connect({ port: target, host: '127.0.0.1', allowHalfOpen: true });
+    const called = connect({ port: target, host: '127.0.0.1', allowHalfOpen: true, noDelay: true });
     called.pause();
     const there: Flow = { from, to, source: caller, sink: called };
     const back: Flow = { from: to, to: from, source: called, sink: caller };

@@ -24,6 +24,10 @@ export type Settings = Readonly<Record<string, string>>;
 export interface MachineOptions {
   /** Number of initial members, named `n1` to `n<size>`. */
   readonly size: number;
+  /** Number of clusters to bootstrap in the network, each with `size` members. Default 1. */
+  readonly clusters?: number;
+  /** Gives each node a file system of its own: see {@link Machines.diskOf}. */
+  readonly ownDisks?: boolean;
   /** Returns the additional settings of an initial member. */
   readonly settings?: (id: string) => Settings;
   /** A build directory to use instead of the project's own `dist`. */
@@ -58,7 +62,11 @@ export interface Machines {
    * arrives.
    */
   isolate(machine: Machine, direction: Direction): Promise<void>;
+  /** Silently drops the traffic between the machine and these others, until both sides are healed. */
+  cut(machine: Machine, others: readonly Machine[]): Promise<void>;
   heal(machine: Machine): Promise<void>;
+  /** Returns where the machine's disk is mounted on the host. Requires `ownDisks`. */
+  diskOf(machine: Machine): string;
   /**
    * Creates a machine under the next unused id without starting it. Adds `KVORUM_JOIN` with the address of
    * `via` to these settings.

@@ -5,17 +5,9 @@
 import { afterAll, afterEach, beforeAll, expect, inject, test } from 'vitest';
 import { voters } from '../integration/members.ts';
 import { Workload } from '../integration/workload.ts';
+import { disconnection, freeze, isolation } from '../soak/faults.ts';
 import { until } from '../support/wait.ts';
-import {
-  caughtUp,
-  command,
-  type Direction,
-  leaderAmong,
-  type Machine,
-  type Machines,
-  others,
-  statusOf,
-} from './machines.ts';
+import { caughtUp, command, leaderAmong, type Machine, type Machines, others, statusOf } from './machines.ts';
 import { startMachines } from './start.ts';
 
 /** Number of acknowledged writes that proves that the cluster works. */
@@ -98,33 +90,20 @@ test('kill: all nodes are killed simultaneously and restarted', async () => {
   });
 });
 
-type Action = (leader: Machine) => Promise<void>;
-const isolate = (direction: Direction): [Action, Action] => [
-  (leader) => machines.isolate(leader, direction),
-  (leader) => machines.heal(leader),
-];
-
-test.each<[string, Action, Action]>([
-  [
-    'pause: the leader is paused until another is elected, and resumes in a later term',
-    (leader) => machines.pause(leader),
-    (leader) => machines.resume(leader),
-  ],
-  [
-    'disconnect: the leader is removed from the network and reconnected',
-    (leader) => machines.disconnect(leader),
-    (leader) => machines.reconnect(leader),
-  ],
-  ['isolate: traffic between the leader and the others is dropped in both directions', ...isolate('both')],
-  ['isolate: the leader can send but not receive', ...isolate('in')],
-  ['isolate: the leader can receive but not send', ...isolate('out')],
-])('%s', async (_title, injectFault, removeFault) => {
+test.each([
+  ['pause: the leader is paused until another is elected, and resumes in a later term', freeze],
+  ['disconnect: the leader is removed from the network and reconnected', disconnection],
+  ['isolate: traffic between the leader and the others is dropped in both directions', isolation('both')],
+  ['isolate: the leader can send but not receive', isolation('in')],
+  ['isolate: the leader can receive but not send', isolation('out')],
+])('%s', async (_title, plan) => {
   await underLoad(async (load) => {
     const leader = await leaderAmong(machines.up);
-    await injectFault(leader);
+    const fault = plan({ machines, shard: machines.all, victims: [leader] });
+    await fault.begin();
     await nextLeader(leader);
     await load.progress(WRITES_PER_STEP);
-    await removeFault(leader);
+    await fault.end();
     await caughtUp(machines.up);
   });
 });

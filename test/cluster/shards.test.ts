@@ -44,7 +44,7 @@ const WRITES_PER_STEP = 10;
 let traps: string;
 let machines: Containers;
 let shards: Record<'main' | 's2', Machine[]>;
-let trials: Trials<Machine>;
+let trials: Trials;
 /** One for each of the `TAGS`. */
 let loads: Workload[] = [];
 
@@ -83,17 +83,7 @@ describe.skipIf(inject('machines') === 'processes')('slot migration between two 
     expect(await call(leader, 'MSET', ...BALLAST.flat())).toBe('OK');
     await command(machines, leader, 'shard', 'add', 's2', 'http://n4:7380');
     await machines.kvorum(leader, 'shard', 'move', '14000-16383', 's2');
-    trials = new Trials<Machine>({
-      shards,
-      trapOf: ({ id }) => join(traps, id),
-      diskOf: (node) => machines.diskOf(node),
-      kill: (node) => machines.kill(node),
-      start: (node) => machines.start(node),
-      async cut(some, others) {
-        await Promise.all(some.map((node) => machines.cut(node, others)));
-        return () => Promise.all(some.map((node) => machines.heal(node)));
-      },
-    });
+    trials = new Trials(machines, ({ id }) => join(traps, id));
     loads = Object.values(TAGS).map((tag) =>
       Workload.start({ addresses: () => machines.all, tag, clients: 4, operationsPerSecond: 100 }),
     );

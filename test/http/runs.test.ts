@@ -1,7 +1,8 @@
-/** Short versions of the runs in `main.ts`. */
+/** Short versions of `npm run soak -- http` and `npm run soak -- watches`. */
 import { expect, test } from 'vitest';
-import { watchWhileKilling } from './killed-nodes.ts';
+import { runSoak } from '../soak/run.ts';
 import { sendRandomRequests } from './random-requests.ts';
+import { watches } from './watches.ts';
 
 test('random requests get responses that match the OpenAPI document, and write at most once', async () => {
   const wanted = ['putKey 201', 'getKey 200', 'runTransaction 200', 'watchKeys 200'];
@@ -14,5 +15,5 @@ test('random requests get responses that match the OpenAPI document, and write a
 });
 
 test('watchers see every change in the log exactly once while each node is killed in turn', async () => {
-  expect((await watchWhileKilling((kills) => kills < 3)).changes).toBeGreaterThan(0);
+  await runSoak(watches, { rounds: 3, faultMs: 0 });
 });

@@ -98,15 +98,17 @@ export class Cluster {
   }
 
   /**
-   * Adds the initial members `n1` to `n<size>` without starting them. `reach` returns the URL at which the
+   * Adds the initial members from `n<first>` on, without starting them. `reach` returns the URL at which the
    * others reach a node.
    */
   async addPeers(
     size: number,
     reach: (node: NodeProcess) => string | Promise<string> = urlOf,
+    first: number = 1,
   ): Promise<NodeProcess[]> {
     const peers: string[] = [];
-    for (let at = 1; at <= size; at += 1) peers.push(`n${at}=${await reach(await this.add(`n${at}`))}`);
+    for (let at = first; at < first + size; at += 1)
+      peers.push(`n${at}=${await reach(await this.add(`n${at}`))}`);
     for (const node of this.nodes) node.entry = ['--peers', peers.join()];
     return this.nodes;
   }
@@ -267,13 +269,13 @@ export class Cluster {
   /** Stops all nodes. Rejects if running nodes at the same index hold different data. */
   async stop(): Promise<void> {
     try {
-      await this.#compareDigests();
+      await this.compareDigests();
     } finally {
       await this.destroy();
     }
   }
 
-  async #compareDigests(): Promise<void> {
+  async compareDigests(): Promise<void> {
     const deadline = performance.now() + CONVERGENCE_TIMEOUT_MS;
     while (performance.now() < deadline) {
       const all = await Promise.all(this.running.map((node) => this.digest(node, DIGEST_TIMEOUT_MS)));

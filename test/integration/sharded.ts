@@ -2,15 +2,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FORMAT_OF } from '../../src/store/entry-format.ts';
 import type { MoveStatus, ShardsStatus } from '../../src/server/shards/admin/status-types.ts';
-import { call } from '../support/resp-client.ts';
+import { type Args, send } from '../support/resp-client.ts';
 import { until, waitFor } from '../support/wait.ts';
-import { Cluster, type NodeProcess, request, urlOf } from './cluster.ts';
+import { Cluster, type NodeProcess, urlOf } from './cluster.ts';
 
 export class Sharded {
   /** By name; the first one is `main`. */
   readonly shards: Map<string, Cluster>;
   /** Delay before each poll of a migration's status, in ms. Each poll costs every shard a ReadIndex round. */
   pollDelayMs = 0;
+  /** Sent before administrative commands, if the nodes need a password. */
+  login: readonly Args[] = [];
 
   /** Names the clusters `main`, `s2`, `s3`… They are independent until they are {@link add}ed. */
   constructor(...clusters: readonly Cluster[]) {
@@ -48,7 +50,7 @@ export class Sharded {
     const set = ['CONFIG', 'SET', 'cross-slot-requests', 'no'];
     await until(
       'cross-slot requests to be disabled',
-      async () => (await call(await this.leader('main'), ...set)) === 'OK',
+      async () => (await send(await this.leader('main'), ...this.login, set)).at(-1) === 'OK',
     );
   }
 
@@ -67,8 +69,8 @@ export class Sharded {
    * an error response.
    */
   async ask<Result>(method: string, path: string, body?: object): Promise<Result> {
-    const node = this.nodes.find(({ process }) => process !== null)!;
-    const response = await request(node, `${method} /v1/shards${path}`, body);
+    const cluster = [...this.shards.values()].find(({ running }) => running.length > 0)!;
+    const response = await cluster.request(cluster.running[0]!, `${method} /v1/shards${path}`, body);
     const result = (await response.json()) as Result & { error: { message: string } };
     if (!response.ok) throw new Error(result.error.message);
     return result;

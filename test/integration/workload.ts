@@ -96,13 +96,16 @@ export class Workload {
     return new Workload(options);
   }
 
+  /** The numbers of acknowledged operations. Throws if a client has received an unexpected reply. */
+  get acknowledged(): { writes: number; reads: number } {
+    if (this.#failure !== null) throw this.#failure;
+    return { writes: this.#acknowledgedWrites, reads: this.#acknowledgedReads };
+  }
+
   /** Waits until this many more writes are acknowledged. */
   async progress(writes: number): Promise<void> {
     const goal = this.#acknowledgedWrites + writes;
-    await until(`${writes} more writes to be acknowledged`, () => {
-      if (this.#failure !== null) throw this.#failure;
-      return this.#acknowledgedWrites >= goal;
-    });
+    await until(`${writes} more writes to be acknowledged`, () => this.acknowledged.writes >= goal);
   }
 
   /** Stops the clients without checking anything, for example after a failed scenario. */

@@ -7,133 +7,69 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect, isDeepStrictEqual } from 'node:util';
-import { Random } from '../sim/random.ts';
+import type { Soak, SoakWorkload } from '../soak/run.ts';
 import { hasExited } from '../support/processes.ts';
 import { call } from '../support/resp-client.ts';
-import { SoakError } from '../support/soak.ts';
 import { until } from '../support/wait.ts';
-import { checkLocks, describeViolation, type LockCounts } from './checker.ts';
-import { CLIENT_FAULTS, type Fault, migrate, NODE_FAULTS } from './faults.ts';
+import { checkLocks, describeViolation } from './checker.ts';
+import { ClientProcesses, LOCKS } from './client-processes.ts';
 import { machineTime } from './machine.ts';
 import { REGISTRY, stateOf } from './protocol.ts';
 import { RespConnection } from './resp-connection.ts';
-import { LOCKS, Stage } from './stage.ts';
 
 const CLIENTS = ['connect', 'connect', 'connect', 'resp'] as const;
 const READ_INTERVAL_MS = 40;
 const VIOLATIONS_SHOWN = 5;
 
-export interface LockRunOptions {
-  readonly minutes: number;
-  /** Determines the sequence of faults, but not their timing relative to the clients. */
-  readonly seed: number;
-  readonly say?: (line: string) => void;
-}
-
-export interface LockRunResult {
-  readonly counts: LockCounts;
-  readonly faults: Readonly<Record<string, number>>;
-}
-
-export async function run(options: LockRunOptions): Promise<LockRunResult> {
-  const stage = new Stage();
-  const problems: string[] = [];
-  const faults: Record<string, number> = {};
-  try {
-    await stage.start();
-    for (const kind of CLIENTS) await stage.startClient(kind);
-    await disturb(stage, options, faults);
-    await finish(stage);
-  } catch (error) {
-    problems.push(inspect(error));
-    await stage.kill();
-  }
-  const { violations, counts } = checkLocks(stage.history());
-  problems.push(...violations.slice(0, VIOLATIONS_SHOWN).map(describeViolation));
-  if (problems.length === 0) {
+export const locks: SoakWorkload = {
+  defaults: { faults: 'kill,pause,partition,clock,migration' },
+  // RESP clients meet both redirects and proxies.
+  nodes: { clusters: 2, settings: (id) => ({ KVORUM_PROXY: `${id === 'n1' || id === 'n4'}` }) },
+  migratedKeys: LOCKS.map(({ name }) => name),
+  async run(soak) {
+    const clients = new ClientProcesses(soak);
+    const problems: string[] = [];
+    const killClients = () => Promise.all([...clients.all].map((client) => clients.kill(client)));
     try {
-      await stage.sharded.stop();
-    } finally {
-      await stage.kill();
+      await soak.injector.rebalance();
+      for (const kind of CLIENTS) await clients.start(kind);
+      const grants = new Set<string>();
+      const observers = LOCKS.map(({ name }) => observe(soak, clients, name, grants));
+      await soak.underFaults(() => clients.check() && grants.size, clients.disturb(), ...observers);
+      await finish(soak, clients);
+    } catch (error) {
+      problems.push(inspect(error));
+      await killClients();
     }
-    return { counts, faults };
-  }
-  await stage.kill();
-  writeFileSync(
-    join(stage.root, 'reads.jsonl'),
-    stage.events.map((one) => `${JSON.stringify(one)}\n`).join(''),
-  );
-  const kept = stage.shards.map(({ cluster }) => cluster.root).join(' and ');
-  const summary = `${violations.length} violations; histories, directories and logs are in ${kept}`;
-  throw new SoakError([...problems, summary].join('\n'));
-}
+    const { violations, counts } = checkLocks(clients.history());
+    await killClients();
+    for (const [name, count] of Object.entries(counts)) soak.count(name, count);
+    problems.push(...violations.slice(0, VIOLATIONS_SHOWN).map(describeViolation));
+    if (problems.length === 0) return counts.grants + counts.acceptedWrites;
+    const reads = clients.events.map((event) => `${JSON.stringify(event)}\n`);
+    writeFileSync(join(clients.root, 'reads.jsonl'), reads.join(''));
+    throw new Error([...problems, `${violations.length} violations`].join('\n'));
+  },
+};
 
-async function disturb(
-  stage: Stage,
-  { minutes, seed, say = () => {} }: LockRunOptions,
-  faults: Record<string, number>,
-): Promise<void> {
-  const hasGrant = (): boolean => stage.history().some(({ type }) => type === 'granted');
-  await until('the first grant', () => checkProcesses(stage) && hasGrant());
-  const began = performance.now();
-  let hasFailed = false;
-  const goesOn = (): boolean => !hasFailed && performance.now() - began < minutes * 60_000;
-  const count = (what: string): void => {
-    faults[what] = (faults[what] ?? 0) + 1;
-    say(
-      `${((performance.now() - began) / 1000).toFixed(1).padStart(7)} s (${machineTime().toFixed(0)}) ${what}`,
-    );
-  };
-  const inject = async (all: Readonly<Record<string, Fault>>, random: Random): Promise<void> => {
-    while (goesOn())
-      for (const [name, fault] of random.shuffled(Object.entries(all))) {
-        await sleep(random.between(500, 4000));
-        if (!goesOn()) return;
-        checkProcesses(stage);
-        count(name);
-        await fault(stage, random);
-      }
-  };
-  const migrateLock = async (lock: string, random: Random): Promise<void> => {
-    for (; goesOn(); await sleep(random.between(500, 4000)))
-      if (await migrate(stage, lock, random)) count('migrations');
-  };
-  const activities = [
-    inject(NODE_FAULTS, Random.of(seed, 'nodes')),
-    inject(CLIENT_FAULTS, Random.of(seed, 'clients')),
-    ...LOCKS.map(({ name }) => migrateLock(name, Random.of(seed, `migrations of ${name}`))),
-    ...LOCKS.map(({ name }) => observe(stage, name, goesOn)),
-  ];
-  await Promise.allSettled(activities.map((activity) => activity.catch(() => (hasFailed = true))));
-  await Promise.all(activities);
-}
-
-async function observe({ sharded, events }: Stage, lock: string, goesOn: () => boolean): Promise<void> {
-  const connection = new RespConnection(sharded.nodes.map(({ port }) => port));
-  for (; goesOn(); await sleep(READ_INTERVAL_MS)) {
+async function observe(soak: Soak, clients: ClientProcesses, lock: string, grants: Set<string>) {
+  const connection = new RespConnection(soak.machines.all.map(({ port }) => port));
+  for (; soak.isRunning; await sleep(READ_INTERVAL_MS)) {
     const sentAt = machineTime();
     const outcome = await connection.send([['KVORUM.LOCKINFO', lock]], 1000);
     if (outcome.kind === 'error') throw new Error(`KVORUM.LOCKINFO ${lock}: ${outcome.text}`);
-    if (outcome.kind === 'reply')
-      events.push({ type: 'state', sentAt, at: machineTime(), lock, ...stateOf(outcome.reply) });
+    if (outcome.kind !== 'reply') continue;
+    const state = stateOf(outcome.reply);
+    clients.events.push({ type: 'state', sentAt, at: machineTime(), lock, ...state });
+    for (const { token } of state.holders) grants.add(`${lock} ${token}`);
   }
   connection.close();
 }
 
-/** Throws if a process has failed. */
-function checkProcesses({ shards, clients }: Stage): true {
-  for (const { cluster } of shards) cluster.checkNoExit();
-  for (const { plan, program } of clients)
-    if (hasExited(program.child) && program.child.exitCode !== 0)
-      throw new Error(`${plan.name} has failed:\n${program.err}`);
-  return true;
-}
-
-async function finish(stage: Stage): Promise<void> {
-  const { clients, sharded } = stage;
-  for (const { program } of clients) program.child.stdin.on('error', () => {}).end('\n');
+async function finish({ machines: { sharded } }: Soak, clients: ClientProcesses): Promise<void> {
+  for (const { program } of clients.all) program.child.stdin.on('error', () => {}).end('\n');
   await until('every client to finish', () => {
-    return checkProcesses(stage) && clients.every(({ program }) => hasExited(program.child));
+    return clients.check() && clients.all.every(({ program }) => hasExited(program.child));
   });
   for (const shard of sharded.shards.keys())
     for (const command of [['KVORUM.LEASE', 'LIST'], ['KVORUM.LOCKS'], ['KEYS', `${REGISTRY}*`]])

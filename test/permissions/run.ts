@@ -2,73 +2,61 @@
  * No client may get a reply that violates the ACL rules in force, on any node in any state. `rules.ts`
  * defines "in force".
  *
- * A run consists of trials (`tries`). Each trial uses a new user and `default`, and clients of all kinds that
- * act as these users, mostly on one node. That node is frozen, lagging, partitioned, restarted or joining,
- * while an administrator changes both users on another node. Clients send requests before and after each
+ * Each round is a trial, which uses a new user and `default`, and clients of all kinds that
+ * act as these users, mostly on one node. That node has the round's fault, while an administrator
+ * changes both users on another node. Clients send requests before and after each
  * change. Then every reply with data and every completed write is checked against the rules. Finally, once
  * the node has recovered, every client that has permission must succeed on it.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Source } from '../differential/group.ts';
 import type { NodeProcess } from '../integration/cluster.ts';
-import { SoakError } from '../support/soak.ts';
+import type { PlannedFault } from '../soak/injector.ts';
+import type { SoakWorkload } from '../soak/run.ts';
+import { send } from '../support/resp-client.ts';
 import { until } from '../support/wait.ts';
+import { ADMIN, Administrator } from './administrator.ts';
 import { type Ask, KINDS, listen, type Success, type Task } from './clients.ts';
 import { type Account, admits, commandFor, type Action, History, permits, type Rules } from './rules.ts';
-import { Administrator, CONFIGURED, type Disturbance, DISTURBANCES, Stage } from './stage.ts';
 
-export interface Options {
-  readonly seed: number;
-  readonly tries: number;
-  /** Restricts the run to these disturbances. */
-  readonly disturbances?: readonly string[];
-  readonly say?: (line: string) => void;
-}
-
+/** The password from the nodes' configuration. From the first trial on, the log contains a different one. */
+const CONFIGURED = 'configured';
+/** Amount of data in MB that a node must read or receive before it knows the current rules. */
+const FILLER_MB = 20;
 const PASSWORDS = ['first', 'second'];
 const PREFIXES = ['a', 'b'];
 const CLIENTS = 12;
 /** Time between two rounds of requests, in ms, so that some are sent while a node receives the change. */
 const PAUSE_MS = 20;
 
-/**
- * Rejects with a {@link SoakError} if a client got a reply that the rules forbid, or was persistently denied
- * something that they allow.
- */
-export async function run({ seed, tries, disturbances, say = () => {} }: Options): Promise<void> {
-  const names = disturbances ?? Object.keys(DISTURBANCES);
-  const unknown = names.find((name) => !Object.hasOwn(DISTURBANCES, name));
-  if (unknown !== undefined)
-    throw new Error(`no disturbance '${unknown}': there are ${Object.keys(DISTURBANCES).join(', ')}`);
-  const stage = await Stage.start();
-  let replies = 0;
-  let [number, name] = [0, ''];
-  try {
-    for (; number < tries; number += 1) {
-      const source = new Source(seed * 100_003 + number);
-      name = source.pick(names);
-      const good = await attempt(stage, source, `u${number}`, DISTURBANCES[name]!);
-      replies += good;
-      say(`trial ${number}: ${name}, ${good} successful replies, all allowed by the rules`);
-    }
-  } catch (error) {
-    await stage.kill();
-    const text = `${error instanceof Error ? error.message : String(error)}\ndirectories and logs: ${stage.cluster.root}`;
-    throw new SoakError(`seed ${seed}, trial ${number}, ${name}: ${text}`, { cause: error });
-  }
-  await stage.stop();
-  say(`${tries} trials, ${replies} successful replies, all allowed by the rules`);
-}
+export const permissions: SoakWorkload = {
+  defaults: { faults: 'kill,pause,partition,learner,idle', victims: 'follower' },
+  nodes: {
+    // A long heartbeat, so that a busy machine causes no leader change.
+    args: `--proxy --fsync never --cluster-secret acl --password ${CONFIGURED} --heartbeat 200`.split(' '),
+    login: [['AUTH', CONFIGURED], ADMIN],
+  },
+  migratedKeys: PREFIXES.map((prefix) => `${prefix}:key`),
+  async run(soak) {
+    const leader = await soak.machines.sharded.leader('main');
+    const rules = ['on', `>${ADMIN[2]}`, 'allkeys', 'allchannels', 'allcommands'];
+    await send(leader, ['AUTH', CONFIGURED], ['ACL', 'SETUSER', ADMIN[1], ...rules]);
+    const administrator = new Administrator(leader);
+    for (let at = 0; at < FILLER_MB; at += 1)
+      await administrator.run('SET', `filling:${at}`, 'x'.repeat(1_000_000));
+    administrator.close();
+    let replies = 0;
+    await soak.inRounds(async (fault) => {
+      replies += await attempt(fault, new Source(soak.options.seed * 100_003 + soak.round), `u${soak.round}`);
+    });
+    return replies;
+  },
+};
 
 /** Runs one trial. Resolves to the number of successful replies, all of which the rules allowed. */
-async function attempt(
-  stage: Stage,
-  source: Source,
-  user: string,
-  disturbance: Disturbance,
-): Promise<number> {
-  const other = await stage.cluster.leader();
-  const victim = await disturbance.victim(stage, source);
+async function attempt(fault: PlannedFault, source: Source, user: string): Promise<number> {
+  const other = await fault.cluster.leader();
+  const victim = fault.newcomer ?? fault.victims[0]!;
   const administrator = new Administrator(other);
   const log: string[] = [];
   const note = (what: string): void => void log.push(`${performance.now().toFixed(1)} ms: ${what}`);
@@ -97,17 +85,20 @@ async function attempt(
   // Some later requests use connections from before the changes.
   crowd.ask(0.7);
   await crowd.replied();
-  if (disturbance.stopsAll === true) await change();
-  await disturbance.begin(stage, victim);
-  note(`${victim.id} has its fault injected`);
+  if (fault.blocksWrites === true) await change();
+  await fault.begin();
+  note(`${victim.id} has the fault ${fault.name}`);
   for (let left = 1 + source.below(3); left > 0; left -= 1) {
-    if (disturbance.stopsAll !== true) await change();
+    if (fault.blocksWrites !== true) await change();
     crowd.ask(0.5);
-    if (disturbance.stopsAll !== true) await crowd.publish();
+    if (fault.blocksWrites !== true) await crowd.publish();
     await sleep(PAUSE_MS);
   }
   crowd.ask(0.5);
-  await disturbance.end(stage, victim);
+  await fault.end();
+  const knowsLeader = async () => typeof (await fault.cluster.status(victim))?.leader === 'string';
+  // A resumed node must get the next requests before it has caught up.
+  if (fault.name !== 'freeze') await until(`${victim.id} to know a leader`, knowsLeader);
   note(`${victim.id} has its fault removed`);
   crowd.ask(1);
   await crowd.publish();
@@ -122,7 +113,6 @@ async function attempt(
   await waitForAccess(history.now, user, victim, log);
   await administrator.run('ACL', 'DELUSER', user);
   administrator.close();
-  await disturbance.after?.(stage, victim);
   return crowd.successes.length;
 }
 

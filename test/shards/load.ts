@@ -6,7 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ClusterClient } from '../integration/cluster-client.ts';
 import type { Sharded } from '../integration/sharded.ts';
 import { Workload } from '../integration/workload.ts';
+import type { SoakWorkload } from '../soak/run.ts';
 import { type Address, send } from '../support/resp-client.ts';
+import { until } from '../support/wait.ts';
 
 const COUNTERS = 16;
 /** The share of the requests that go into the history; the rest go to the counters. */
@@ -15,9 +17,22 @@ const TIMEOUT_MS = 10_000;
 const RESTING_BYTES = 100;
 const PIPELINE = 1000;
 
+export const keys: SoakWorkload = {
+  nodes: { args: ['--snapshot-entries', '2000'] },
+  async run(soak) {
+    const { sharded } = soak.machines;
+    // The length of a history is limited, so long runs are slower.
+    const load = await Load.start(sharded, 6000, Math.min(300, 9000 / soak.options.minutes));
+    await soak.underFaults(() => load.workload.acknowledged.writes).finally(() => void load.abandon());
+    if (soak.faults.has('migration')) await sharded.rebalance({ empty: ['s2'] });
+    soak.options.say(await load.verify());
+    return load.workload.acknowledged.writes + load.workload.acknowledged.reads;
+  },
+};
+
 export class Load {
   readonly #sharded: Sharded;
-  readonly #workload: Workload;
+  readonly workload: Workload;
   readonly #counters: Promise<string | null>[];
   readonly #resting: number;
   readonly #counterPauseMs: number;
@@ -28,7 +43,7 @@ export class Load {
     this.#sharded = sharded;
     this.#resting = resting;
     this.#counterPauseMs = (1000 * COUNTERS) / ((1 - HISTORY_SHARE) * rate);
-    this.#workload = Workload.start({
+    this.workload = Workload.start({
       addresses: this.#addresses,
       followerReaders: 2,
       operationsPerSecond: HISTORY_SHARE * rate,
@@ -42,21 +57,14 @@ export class Load {
    * number of requests per second. `main` must own all slots.
    */
   static async start(sharded: Sharded, resting: number, rate: number): Promise<Load> {
-    const leader = await sharded.leader('main');
-    for (let from = 0; from < resting; from += PIPELINE) {
-      const replies = await send(
-        leader,
-        ...restingKeys(from, resting).map((key) => ['SET', key, valueOf(key)]),
-      );
-      if (replies.some((reply) => reply !== 'OK')) from -= PIPELINE;
-    }
+    await forResting(sharded, resting, (key) => ['SET', key, valueOf(key)]);
     return new Load(sharded, resting, rate);
   }
 
   readonly #addresses = (): Address[] => this.#sharded.nodes;
 
   step(): Promise<void> {
-    return this.#workload.progress(100);
+    return this.workload.progress(100);
   }
 
   /** Returns the longest time since the last call in which a counter got no write, in ms. */
@@ -93,7 +101,7 @@ export class Load {
   /** Stops the clients after a failed run. */
   async abandon(): Promise<void> {
     this.#stopped = true;
-    await Promise.all([this.#workload.abandon(), ...this.#counters]);
+    await Promise.all([this.workload.abandon(), ...this.#counters]);
   }
 
   /**
@@ -103,20 +111,26 @@ export class Load {
   async verify(): Promise<string> {
     await this.abandon();
     const wrong = (await Promise.all(this.#counters)).filter((problem) => problem !== null);
-    const summary = await this.#workload.verify();
-    const leader = await this.#sharded.leader('main');
-    for (let from = 0; from < this.#resting; from += PIPELINE) {
-      const keys = restingKeys(from, this.#resting);
-      const values = await send(leader, ...keys.map((key) => ['GET', key]));
-      wrong.push(...keys.filter((key, at) => values[at] !== valueOf(key)));
-    }
+    const summary = await this.workload.verify();
+    const values = await forResting(this.#sharded, this.#resting, (key) => ['GET', key]);
+    for (const [key, value] of values) if (value !== valueOf(key)) wrong.push(key);
     if (wrong.length > 0) throw new Error(`lost or duplicated: ${wrong.slice(0, 20).join(', ')}`);
     return summary;
   }
 }
 
-function restingKeys(from: number, count: number): string[] {
-  return Array.from({ length: Math.min(PIPELINE, count - from) }, (_, at) => `resting:${from + at}`);
+/** Runs a command for each resting key on the current leader of `main`. Resolves to the replies by key. */
+async function forResting(sharded: Sharded, count: number, commandFor: (key: string) => string[]) {
+  const all = new Map<string, unknown>();
+  for (let from = 0; from < count; from += PIPELINE) {
+    const names = Array.from({ length: Math.min(PIPELINE, count - from) }, (_, at) => `resting:${from + at}`);
+    await until('main to serve the resting keys', async () => {
+      const replies = await send(await sharded.leader('main'), ...names.map(commandFor));
+      names.forEach((key, at) => all.set(key, replies[at]));
+      return !replies.some((reply) => typeof reply === 'string' && reply.startsWith('-'));
+    });
+  }
+  return all;
 }
 
 function valueOf(key: string): string {

@@ -6,7 +6,7 @@
  */
 import { soak } from '../support/soak.ts';
 import { PreviousRelease } from '../upgrade/release.ts';
-import { survive } from './faults.ts';
+import { survive } from './processes.ts';
 import { grow } from './growth.ts';
 import { type Fault, FAULTS, trialsOf } from './trials.ts';
 

@@ -1,7 +1,7 @@
 /** Short runs of `npm run soak -- shards`. */
 import { test } from 'vitest';
 import { canMount } from '../integration/small-disk.ts';
-import { survive } from '../shards/faults.ts';
+import { survive } from '../shards/processes.ts';
 import { grow } from '../shards/growth.ts';
 import { PreviousRelease } from '../upgrade/release.ts';
 

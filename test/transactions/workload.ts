@@ -1,6 +1,6 @@
 /**
  * The clients that test transactions across shards, in the simulator (`../sim/shards/transactions.ts`) and on
- * real processes (`main.ts`).
+ * real processes (`run.ts`).
  *
  * | invariant | | checked in |
  * |---|---|---|
