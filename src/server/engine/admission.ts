@@ -150,6 +150,7 @@ export class Admission {
       return true;
     }
     const locks = new SlotLocks(shard, pending ?? []);
+    const wasBarrier = batch.isBarrier;
     batch.isBarrier = false;
     const isComplete = this.slotWaits.admit(batch.takeAll(), {
       lane: 'log',
@@ -167,6 +168,7 @@ export class Admission {
         locks.record(accepted);
       },
     });
+    batch.isBarrier ||= wasBarrier;
     if (locks.recorded.size > 0) batch.lockChanges = locks.recorded;
     return isComplete;
   }

@@ -314,19 +314,23 @@ describe('slices of reads', () => {
   });
 });
 
-test('a fast write waits for only one slice, even if the disk stays busy through the pause', () => {
-  submit('log', 2, () => costing(WRITE, LONG));
-  slice();
-  const bystander = new RecordingClient();
-  node.isDiskBusy = true;
-  node.requests.submit('log', requestOf('SET k v', bystander));
-  node.clock.pass(SLICE_MS);
-  node.isDiskBusy = false;
-  node.requests.flush();
-  node.propose();
-  while (node.proposals.length > 0) node.commitOne();
-  expect([bystander.replies, ran.length]).toEqual([['OK'], 1]);
-});
+test.each([false, true])(
+  'with a busy disk, a fast write waits for only one slice; slot locks: %s',
+  (hasLocks) => {
+    Object.defineProperty(node.requests.slotWaits, 'isActive', { value: hasLocks });
+    submit('log', 2, () => costing(WRITE, LONG));
+    slice();
+    const bystander = new RecordingClient();
+    node.isDiskBusy = true;
+    node.requests.submit('log', requestOf('SET k v', bystander));
+    node.clock.pass(SLICE_MS);
+    node.isDiskBusy = false;
+    node.requests.flush();
+    node.propose();
+    while (node.proposals.length > 0) node.commitOne();
+    expect([bystander.replies, ran.length]).toEqual([['OK'], 1]);
+  },
+);
 
 test('a heavy write is not starved by a stream of heavy reads', () => {
   submit('read', 20, () => costing(READ, LONG, client, 'read'));
