@@ -124,6 +124,7 @@ class Requests {
     'TOUCH (K)',
     'DEL K K',
     'UNLINK K K K',
+    'DELETE K K K',
     'MSET (K V)',
     'MSET K V K V K',
     'JSON.MGET (K) $|.x|$[',
