@@ -89,6 +89,11 @@ export class ReplyReservation implements ReplyLimit {
     this.#isGranted = true;
   }
 
+  /** Restores the limit, but keeps the memory for the other replies of the same response. */
+  endGrant(): void {
+    this.#isGranted = false;
+  }
+
   /** Call when the replies are dropped, or are counted as their client's buffers. */
   release(): void {
     const bytes = this.#bytes;

@@ -1,6 +1,6 @@
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test, vi } from 'vitest';
 import { ClientMemory, type MemoryHolder } from '../client-memory.ts';
-import { writeCopiedReply } from '../engine/outcome.ts';
+import { BACKPRESSURE, REPLIED, writeCopiedReply } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
 import { encode as encodeReply } from '../transactions/split-replies.ts';
 import { FakeEngine } from '../testing/engine.ts';
@@ -185,6 +185,28 @@ test('large forwarded values count immediately, as they are not shared with the 
     await expect.poll(() => replied).toBe(at);
   }
   await expect.poll(() => memory.evicted).toBeGreaterThan(3);
+});
+
+test('a reservation lasts until all replies of its response are counted', async () => {
+  const engine = new FakeEngine();
+  engine.leading = false;
+  const sent: Request[] = [];
+  const port = await openPort(engine, {
+    memory,
+    proxy: true,
+    forwarder: { submit: (request) => void sent.push(request) },
+  });
+  (await connectTo(port)).request('GET a', 'GET b');
+  await expect.poll(() => sent.length).toBe(2);
+  const { client } = sent[0]!;
+  client.flowControl!.replyLimit!.withheld(MAX / 2);
+  for (const request of sent.splice(0)) client.complete(request, BACKPRESSURE);
+  await expect.poll(() => sent.length).toBeGreaterThan(0);
+  const counted = vi.spyOn(memory, 'countReserved');
+  client.reply.ok();
+  client.complete(sent[0]!, REPLIED);
+  expect([counted.mock.calls, client.flowControl!.replyLimit!.isGranted]).toEqual([[], false]);
+  await expect.poll(() => counted.mock.calls).toEqual([[-MAX / 2]]);
 });
 
 test('clients with stalled partial requests are disconnected, unless they set CLIENT NO-EVICT', async () => {

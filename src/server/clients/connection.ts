@@ -223,7 +223,7 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
 
   endPending(): void {
     this.pipeline.countCompleted();
-    this.#fetched?.release();
+    this.#fetched?.endGrant();
     this.port.touch(this);
   }
 

@@ -21,6 +21,7 @@ export class FetchedReplies extends ReplyReservation {
    */
   flushed(): void {
     const { backPressure, pipeline, writer } = this.#connection;
+    if (!this.isGranted) this.release();
     if (this.withheldBytes === 0 || pipeline.hasPending) return;
     if (writer.length === 0 && !backPressure.draining) void this.#resume();
   }
@@ -31,7 +32,7 @@ export class FetchedReplies extends ReplyReservation {
     connection.backPressure.awaitReservation(false);
     if (!connection.closed) connection.pipeline.submit();
     connection.port.touch(connection);
-    // Otherwise the first reply releases the reservation, and counts as a buffer instead.
+    // Otherwise the reservation lasts until the first response counts as a buffer.
     if (!connection.pipeline.hasPending) this.release();
   }
 }
