@@ -1,41 +1,37 @@
 /**
- * Compatibility with release 0.1.0: applications written for it, and data written by it, must keep working.
- * That release itself provides the expected results.
+ * Applications written for a release, and data written by it, must keep working. That release itself provides
+ * the expected results.
  */
-import { copyFileSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { copyFileSync, globSync, readFileSync, writeFileSync } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { expect } from 'vitest';
 import * as cli from '../../src/cli/program.ts';
 import { folder } from '../../src/embedded/testing/stores.ts';
 import * as commands from '../../src/server/commands/table.ts';
 import type * as settings from '../../src/server/config.ts';
 import * as config from '../../src/server/read-config.ts';
-import { request, urlOf } from '../integration/cluster.ts';
+import { jsonOf, type NodeProcess, request, urlOf } from '../integration/cluster.ts';
 import { MAIN } from '../support/build.ts';
 import { kvorum, run } from '../support/processes.ts';
 import { startCluster } from '../support/resources.ts';
-import { PreviousRelease } from './release.ts';
+import { testReleases } from './each-release.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
-let before: PreviousRelease;
-
-beforeAll(async () => {
-  before = await PreviousRelease.checkOut();
-});
-afterAll(() => before?.remove());
 
 // `npm run typecheck` compiles the program against this release.
-test('a program prints the same on both releases, and each reads the directories and exports of the other', async () => {
+testReleases('a program prints the same, and each release reads the files of the other', async (before) => {
   const [old, now] = [join(before.directory, 'program.ts'), join(import.meta.dirname, 'program.ts')];
   copyFileSync(now, old);
-  // `latin1.ts` is included because it declares the Buffer methods that the old release's sources use.
-  const project = {
-    extends: join(ROOT, 'tsconfig.json'),
-    include: ['program.ts', 'src/server/resp/latin1.ts'],
-  };
-  writeFileSync(join(before.directory, 'tsconfig.json'), JSON.stringify(project));
-  await run(join(ROOT, 'node_modules/.bin/tsc'), ['-p', before.directory]);
+  if (before.version === '0.1.0') {
+    // `latin1.ts` is included because it declares the Buffer methods that the old release's sources use.
+    const project = {
+      extends: join(ROOT, 'tsconfig.json'),
+      include: ['program.ts', 'src/server/resp/latin1.ts'],
+    };
+    writeFileSync(join(before.directory, 'tsconfig.json'), JSON.stringify(project));
+    await run(join(ROOT, 'node_modules/.bin/tsc'), ['-p', before.directory]);
+  }
   const output = (program: string, ...args: string[]) =>
     run(process.execPath, [...(program === old ? ['--conditions=kvorum-source'] : []), program, ...args]);
   const [byOld, byNow] = [folder(), folder()];
@@ -59,26 +55,46 @@ function usesOf(command: Command): string[] {
   );
 }
 
-test('every subcommand, flag and Redis command of release 0.1.0 still exists', async () => {
-  const uses = usesOf(cli.program());
+function expectAllKept(old: readonly string[], now: readonly string[]): void {
+  expect(old.filter((name) => !now.includes(name))).toEqual([]);
+}
+
+/** Returns the exported values and types, and their public members, from the generated API references. */
+function exportsOf(directory: string): string[] {
+  return globSync('docs/**/{api,client-api}.md', { cwd: directory }).flatMap((page) => {
+    const [, ...sections] = readFileSync(join(directory, page), 'utf8').split(/^## /m);
+    return sections.flatMap((section) => {
+      const members = Array.from(section.matchAll(/^- `(?:readonly )?([^`(<?:]+)/gm), ([, name]) => name);
+      return ['', ...members].map((member) => `${basename(page)} ${section.split('\n')[0]} ${member}`);
+    });
+  });
+}
+
+testReleases('every subcommand, flag, Redis command and export still exists', async (before) => {
   const old = await before.load<typeof cli>('cli/program.ts');
-  expect(usesOf(old.program()).filter((use) => !uses.includes(use))).toEqual([]);
+  expectAllKept(usesOf(old.program()), usesOf(cli.program()));
   const namesOf = ({ commandTable }: typeof commands): string[] =>
     [...commandTable].flatMap(([name, { absent, subcommands = [] }]) =>
       absent ? [] : [name, ...subcommands.filter((each) => !each.absent).map((each) => each.name)],
     );
-  const names = namesOf(commands);
-  expect(namesOf(await before.load('server/table.ts')).filter((name) => !names.includes(name))).toEqual([]);
+  expectAllKept(namesOf(await before.load('server/commands/table.ts')), namesOf(commands));
+  const exported = exportsOf(before.directory);
+  expect(exported).toContain('api.md List push');
+  expectAllKept(exported, exportsOf(ROOT));
 });
 
-test('every environment variable and every default keeps its meaning', async () => {
-  const old = await before.load<typeof config & typeof settings>('server/config.ts');
+testReleases('every environment variable and every default keeps its meaning', async (before) => {
+  const { SETTINGS, variableOf } = await before.load<typeof settings>('server/config.ts');
+  const old = await before.load<typeof config>('server/read-config.ts');
   const environments = [
     'ID=a PORT=1 HTTP_PORT=2 HOST=127.0.0.2 DATA_DIR=d PEERS=a=http://127.0.0.2:2 ANNOUNCE=a:3 INSECURE=true',
     'JOIN=http://127.0.0.1:4 LEARNER=true HTTP_URL=http://127.0.0.1:5 FSYNC=interval FSYNC_INTERVAL=60',
     'JOIN=http://127.0.0.1:4 REPLACE=b SNAPSHOT_ENTRIES=700 SNAPSHOT_BYTES=8mb HEARTBEAT=90 LOG_LEVEL=warn',
     'CLUSTER_SECRET=0123456789abcdef PASSWORD=word MAX_CLIENTS=10 MAX_REQUEST_BYTES=11mb',
-    'FOLLOWER_READS=true PROXY=1 UNKNOWN_OUTCOME=disconnect',
+    'FOLLOWER_READS=true PROXY=1 UNKNOWN_OUTCOME=disconnect RESET_DEFAULT=true LOG_FORMAT=json',
+    'REMOVE_LEARNERS_AFTER=2h REMOVE_VOTERS_AFTER=3d COMPARE_EVERY=12 MEMORY=1gb IO_THREADS=2 DATABASES=13',
+    'BACKUP_TO=backups BACKUP_EVERY=14m BACKUP_KEEP=15 BACKUP_LOG_EVERY=16s',
+    'TLS_CERT=c TLS_KEY=k TLS_CA=a TLS_PORT=17 TLS_ALLOW_PLAIN=true TLS_CERT_USERS=true',
   ].map(
     (line) =>
       Object.fromEntries(line.split(' ').map((pair) => `KVORUM_${pair}`.split(/=(.*)/))) as Record<
@@ -86,9 +102,7 @@ test('every environment variable and every default keeps its meaning', async () 
         string
       >,
   );
-  expect(new Set(environments.flatMap(Object.keys))).toEqual(
-    new Set(Object.values(old.SETTINGS).map(old.variableOf)),
-  );
+  expectAllKept(Object.values(SETTINGS).map(variableOf), environments.flatMap(Object.keys));
   for (const environment of environments)
     expect(config.readConfig({}, environment)).toMatchObject(old.readConfig({}, environment));
 });
@@ -96,10 +110,25 @@ test('every environment variable and every default keeps its meaning', async () 
 /** Returns the names and types of all fields. */
 function shapeOf(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return typeof value;
-  return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, shapeOf(field)]));
+  // `upgrade` is null before the upgrade, and an object until it is finalized.
+  const fields = Object.entries(value).filter(([name]) => name !== 'upgrade');
+  return Object.fromEntries(fields.map(([name, field]) => [name, shapeOf(field)]));
 }
 
-test("a node's directory and export remain usable after the upgrade, and every route responds as before", async () => {
+/** Returns the operations and parameters of a node's OpenAPI document, and its metrics, if it has these. */
+async function namesAt(node: NodeProcess): Promise<string[]> {
+  type Paths = Record<string, Record<string, { parameters?: { name: string }[] }>>;
+  const document = await jsonOf<{ paths: Paths }>(request(node, 'GET /v1/openapi.json'));
+  const routes = Object.entries(document?.paths ?? {}).flatMap(([path, methods]) =>
+    Object.entries(methods).flatMap(([method, { parameters = [] }]) =>
+      [{ name: '' }, ...parameters].map(({ name }) => `${method} ${path} ${name}`),
+    ),
+  );
+  const metrics = await (await request(node, 'GET /metrics')).text();
+  return [...routes, ...(metrics.match(/^# TYPE .*/gm) ?? [])];
+}
+
+testReleases("a node's directory, export, routes and metrics remain usable", async (before) => {
   const cluster = await startCluster(1, [], before.main);
   const node = await cluster.leader();
   const url = urlOf(node);
@@ -127,12 +156,13 @@ test("a node's directory and export remain usable after the upgrade, and every r
   await command('HSET', 'h', 'bytes', { base64: '/wA=' });
   const [file, address] = [join(folder(), 'export.rdb'), `127.0.0.1:${node.port}`];
   await run(process.execPath, [before.main, 'export', file, '--from', address]);
-  const expected = await askAll();
+  const [expected, names] = [await askAll(), await namesAt(node)];
   expect(JSON.stringify(expected[0])).toContain('Zoë');
   node.main = MAIN;
   await cluster.restart(node);
   await cluster.leader();
   expect(await askAll()).toMatchObject(expected);
+  expectAllKept(names, await namesAt(node));
   await command('FLUSHALL');
   await kvorum('import', file, '--to', address);
   expect(await command('HGETALL', 'h')).toEqual(expected[0]);

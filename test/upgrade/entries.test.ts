@@ -2,8 +2,9 @@
  * Until an upgrade is finalized, nodes of both releases run the same entries and read each other's snapshots.
  * Both stores run in this process.
  */
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { beforeAll, expect, test } from 'vitest';
 import * as library from '../../src/embedded/index.ts';
+import { allowanceFor } from '../../src/store/budget.ts';
 import { type Call, type DataCommand, isKnownAt } from '../../src/store/command.ts';
 import { BatchEncoder } from '../../src/store/encoding/batch.ts';
 import { loggedCommand, optionTooNew } from '../../src/store/encoding/logged.ts';
@@ -12,37 +13,88 @@ import type { Once } from '../../src/store/replicated/exactly-once.ts';
 import { settings } from '../../src/store/replicated/settings.ts';
 import { StateMachine } from '../../src/store/state-machine.ts';
 import * as table from '../../src/store/table.ts';
+import { snapshotOf } from '../../src/store/testing/harness.ts';
 import { commandOf, type Group, Source } from '../differential/group.ts';
 import { commandsFor } from '../differential/newer-recordings.ts';
 import { NEWER } from '../differential/newer.ts';
 import { replicatedGroups } from '../replicas/commands.ts';
+import { callOfSample, filled, SAMPLES } from '../steps/samples.ts';
 import { folder } from '../support/resources.ts';
-import { PreviousRelease } from './release.ts';
+import { PreviousRelease, RELEASES } from './release.ts';
 
 const SEEDS = 25;
 const ENTRIES = 60;
-/** At this entry, each store is replaced with one restored from the other's snapshot. */
 const SNAPSHOT_AT = 30;
 const START = 1_700_000_000_000;
 
-let before: PreviousRelease;
-let StoreBefore: typeof StateMachine;
-let groups: readonly Group[];
+/** Stores the reply to a command, and a memory address. */
+const SEEN = "redis.call('SET', 'seen', cmsgpack.pack(redis.pcall(unpack(ARGV)), tostring({})))";
+/** Also stores the steps that the script has been charged. */
+const TIMED = SEEN.replace('tostring', 'os.clock(), tostring');
 
-beforeAll(async () => {
-  before = await PreviousRelease.checkOut();
-  ({ Store: StoreBefore } = await before.load<{ Store: typeof StateMachine }>('store/store.ts'));
-  groups = await replicatedGroups();
-});
+const groups = await replicatedGroups();
+const loaded = new Map<string, { release: PreviousRelease; Store: typeof StateMachine }>();
+const releaseOf = (version: string): PreviousRelease => loaded.get(version)!.release;
 
-afterAll(() => before?.remove());
+for (const { version } of RELEASES)
+  beforeAll(async () => {
+    const release = await PreviousRelease.checkOut(version);
+    const module = await release.load<Record<string, typeof StateMachine>>('store/state-machine.ts');
+    loaded.set(version, { release, Store: module['StateMachine'] ?? module['Store']! });
+    return () => release.remove();
+  });
+
+/** A store of a release and one of this build, which get entries in that release's format. */
+class Pair {
+  readonly encoder = new BatchEncoder();
+  old: StateMachine;
+  now: StateMachine;
+  time = START;
+  readonly #Old: typeof StateMachine;
+
+  constructor(version: string, snapshot?: readonly Uint8Array[]) {
+    this.#Old = loaded.get(version)!.Store;
+    this.encoder.format = releaseOf(version).format;
+    [this.old, this.now] = [storeOf(this.#Old, snapshot), storeOf(StateMachine, snapshot)];
+  }
+
+  /** Applies the content of the encoder and these commands as one entry. */
+  apply(...commands: readonly (readonly string[])[]): void {
+    const { encoder, old, now } = this;
+    for (const args of commands) encoder.addCommand(args);
+    const [index, payload] = [now.appliedIndex + 1, encoder.finish(++this.time)];
+    for (const store of [old, now]) store.applyBatch(index, payload);
+    expect(now.peek('seen'), commands.join(' ').slice(0, 500)).toBe(old.peek('seen'));
+  }
+
+  /** Replaces each store with one restored from the other's snapshot. */
+  exchangeSnapshots(): void {
+    [this.old, this.now] = [
+      storeOf(this.#Old, snapshotOf(this.now)),
+      storeOf(StateMachine, snapshotOf(this.old)),
+    ];
+  }
+
+  expectSameDigest(message?: string): void {
+    expect(this.now.digest(), message).toBe(this.old.digest());
+  }
+}
+
+function storeOf(Store: typeof StateMachine, snapshot?: readonly Uint8Array[]): StateMachine {
+  const store = new Store();
+  if (snapshot === undefined) return store;
+  const decoder = store.beginRestore();
+  for (const block of snapshot) decoder.push(block);
+  decoder.finish();
+  return store;
+}
 
 function commandsOf({ dataCommands, dataSubcommands }: typeof table): Map<string, DataCommand> {
   return new Map([...dataCommands, ...dataSubcommands]);
 }
 
-test('commands of the previous release keep their metadata, and new commands declare a minimum cluster version', async () => {
-  const old = commandsOf(await before.load<typeof table>('store/table.ts'));
+test('commands of release 0.1.0 keep their metadata, and new commands declare a minimum cluster version', async () => {
+  const old = commandsOf(await releaseOf('0.1.0').load<typeof table>('store/table.ts'));
   const now = commandsOf(table);
   const facts = ({ write, arity, keys, flags, categories }: DataCommand): unknown => ({
     write,
@@ -67,8 +119,8 @@ test('commands of the previous release keep their metadata, and new commands dec
  * CONFIG SET of a new setting would change only some members, so new settings must wait for a newer cluster
  * version.
  */
-test('both releases accept the same settings', async () => {
-  const old = await before.load<{ settings: typeof settings }>('store/settings.ts');
+test('a cluster of version 3 accepts the settings of release 0.1.0', async () => {
+  const old = await releaseOf('0.1.0').load<{ settings: typeof settings }>('store/replicated/settings.ts');
   const isAccepted = (name: string): boolean => {
     const args = ['config', 'set', name, 'K'];
     return optionTooNew({ command: loggedCommand(args, false)!, args }, FORMAT_OF_ALL) === null;
@@ -104,89 +156,67 @@ function nameOf(source: Source): Once {
   return { kind: 'session', session: 1, sequence: 1 + source.below(20) };
 }
 
-function copyOf(from: StateMachine, To: typeof StateMachine): StateMachine {
-  const encoder = from.startSnapshot();
-  const copy = new To();
-  const decoder = copy.beginRestore();
-  for (let piece = encoder.next(1 << 16); piece !== null; piece = encoder.next(1 << 16)) decoder.push(piece);
-  decoder.finish();
-  return copy;
-}
-
-test("both releases reach the same state from random writes, and read each other's snapshots", () => {
+test('random writes lead to the same state as in release 0.1.0, and snapshots are interchangeable', () => {
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const source = new Source(seed);
-    const encoder = new BatchEncoder();
     const chosen = [source.pick(groups), source.pick(groups)];
-    let [old, now] = [new StoreBefore(), new StateMachine()];
-    let time = START;
-    encoder.addCommand(['KVORUM.SESSION', 'OPEN']);
-    for (let index = 1; index <= ENTRIES; index += 1) {
-      const asked = index === 1 ? [] : writeEntry(encoder, source, chosen);
-      time += source.below(60);
-      const payload = encoder.finish(time);
-      old.applyBatch(index, payload);
-      now.applyBatch(index, payload);
-      if (index === SNAPSHOT_AT) [old, now] = [copyOf(now, StoreBefore), copyOf(old, StateMachine)];
-      expect(now.digest(), `seed ${seed}, entry ${index}: ${JSON.stringify(asked)}`).toBe(old.digest());
+    const pair = new Pair('0.1.0');
+    pair.apply(['KVORUM.SESSION', 'OPEN']);
+    for (let index = 2; index <= ENTRIES; index += 1) {
+      const asked = writeEntry(pair.encoder, source, chosen);
+      pair.time += source.below(60);
+      pair.apply();
+      if (index === SNAPSHOT_AT) pair.exchangeSnapshots();
+      pair.expectSameDigest(`seed ${seed}, entry ${index}: ${JSON.stringify(asked)}`);
     }
   }
 });
 
 test.each([...NEWER.redis, ...NEWER.valkey])(
-  'scripts get the same replies to the newer $name commands in both releases',
+  'scripts get the same replies to the newer $name commands as in release 0.1.0',
   (group) => {
     const script = "redis.call('SET', 'seen', cmsgpack.pack(redis.pcall(unpack(ARGV))))";
-    const encoder = new BatchEncoder();
-    const [old, now] = [new StoreBefore(), new StateMachine()];
-    for (const [at, args] of commandsFor(group, 1).entries()) {
-      encoder.addCommand(['EVAL', script, '0', ...args]);
-      const payload = encoder.finish(START);
-      for (const store of [old, now]) store.applyBatch(at + 1, payload);
-      expect(now.peek('seen'), args.join(' ')).toBe(old.peek('seen') ?? 'a reply');
+    const pair = new Pair('0.1.0');
+    for (const args of commandsFor(group, 1)) pair.apply(['EVAL', script, '0', ...args]);
+    expect(pair.old.peek('seen')).toBeDefined();
+  },
+);
+
+test.each(RELEASES.slice(1))(
+  'random commands have the same effects and prices as in release $version, and snapshots are interchangeable',
+  ({ version, format }) => {
+    const hasBudgets = format >= FORMAT_OF.budgets;
+    for (const [seed, group] of groups.entries()) {
+      const source = new Source(seed);
+      const pair = new Pair(version);
+      for (let left = 225; left > 0; left--) {
+        const args = commandOf(group, source);
+        if (args.some((arg) => /^#?\d{7,10}$/.test(arg))) continue;
+        const command = loggedCommand(args, false);
+        const isAlone = command !== undefined && isKnownAt(command, format) && source.chance(0.5);
+        // The smallest memory budget.
+        if (hasBudgets && source.chance(0.1))
+          pair.encoder.addAllowance(allowanceFor(pair.old.bytes, 0, pair.old.bytes));
+        pair.apply(isAlone ? args : ['EVAL', hasBudgets ? TIMED : SEEN, '0', ...args]);
+      }
+      pair.expectSameDigest(group.name);
+      pair.exchangeSnapshots();
+      pair.expectSameDigest(group.name);
     }
   },
 );
 
-test('entries of format 7 behave exactly as in release 0.4.0, including the memory addresses in scripts', async () => {
-  const release = await PreviousRelease.checkOut('0.4.0');
-  onTestFinished(() => release.remove());
-  const previous = await release.load<{ StateMachine: typeof StateMachine }>('store/state-machine.ts');
-  const script = "redis.call('SET', 'seen', cmsgpack.pack(redis.pcall(unpack(ARGV)), tostring({})))";
-  for (const [seed, group] of groups.entries()) {
-    const source = new Source(seed);
-    const encoder = new BatchEncoder();
-    const [old, now] = [new previous.StateMachine(), new StateMachine()];
-    const commands = Array.from({ length: 300 }, () => commandOf(group, source));
-    for (const [at, args] of commands
-      .filter((each) => !each.some((arg) => /^#?\d{7,10}$/.test(arg)))
-      .entries()) {
-      const isScript = /^(?:eval|fcall)/i.test(args[0] ?? '') && loggedCommand(args, false) !== undefined;
-      encoder.format = FORMAT_OF.shards;
-      encoder.addCommand(isScript ? args : ['EVAL', script, '0', ...args]);
-      const payload = encoder.finish(START + at);
-      for (const store of [old, now]) store.applyBatch(at + 1, payload);
-      expect(now.peek('seen'), args.join(' ')).toBe(old.peek('seen'));
-    }
-    expect(now.digest(), group.name).toBe(old.digest());
-  }
-});
-
-test('both releases determine the same keys for a SORT in a script', () => {
-  const encoder = new BatchEncoder();
-  encoder.addCommand(['SET', 'secret', 'v']);
-  encoder.addCommand(['ACL', 'SETUSER', 'ann', 'on', '~b*', '+@all']);
+test.each(RELEASES)('a SORT in a script has the same keys as in release $version', ({ version }) => {
+  const pair = new Pair(version);
   const script = "redis.call('SET', 'b', 1) redis.call('SORT', 'b1', 'STORE', 'by', 'STORE', 'secret')";
-  encoder.addCommand(['kvorum.as', 'ann', 'EVAL', script, '0']);
-  const payload = encoder.finish(START);
-  const [old, now] = [new StoreBefore(), new StateMachine()];
-  for (const store of [old, now]) store.applyBatch(1, payload);
-  expect(now.peek('b')).toBeDefined();
-  expect(now.digest()).toBe(old.digest());
+  pair.apply(['SET', 'secret', 'v'], ['ACL', 'SETUSER', 'ann', 'on', '~b*', '+@all']);
+  pair.apply(['kvorum.as', 'ann', 'EVAL', script, '0']);
+  expect(pair.now.peek('b')).toBeDefined();
+  pair.expectSameDigest();
 });
 
-test('each release opens library stores that the other has written', async () => {
-  const { open } = await before.load<typeof library>('embedded/index.ts');
+test.each(RELEASES)('library stores are interchangeable with release $version', async ({ version }) => {
+  const { open } = await releaseOf(version).load<typeof library>('embedded/index.ts');
   const directory = folder();
   const releases = [open, library.open, open, library.open, open];
   for (const [at, openStore] of releases.entries()) {
@@ -197,4 +227,50 @@ test('each release opens library stores that the other has written', async () =>
     if (at % 2 === 1) await store.snapshot();
     await store.close();
   }
+});
+
+test('in format 8, commands that visit large values have the same effects and prices', () => {
+  const size = 140;
+  const harness = filled(FORMAT_OF.budgets, size);
+  const snapshot = snapshotOf(harness.store);
+  const unchanged = new Pair('0.5.0', snapshot);
+  for (const sample of SAMPLES) {
+    const { command, args } = callOfSample(sample, harness, size);
+    const pair = command.write ? new Pair('0.5.0', snapshot) : unchanged;
+    pair.apply(['EVAL', TIMED, '0', ...args]);
+    if (command.write) pair.expectSameDigest();
+  }
+});
+
+test('in format 8, a script is stopped at the same step', () => {
+  const pair = new Pair('0.5.0');
+  pair.apply(['CONFIG', 'SET', 'script-step-limit', '3000000']);
+  const fits = (count: number): boolean => {
+    pair.apply(['EVAL', "redis.call('SET', 'seen', ARGV[1]) for i = 1, ARGV[1] do end", '0', String(count)]);
+    return pair.old.peek('seen') === String(count);
+  };
+  let [most, tooMany] = [1, 3_000_000];
+  while (most + 1 < tooMany) {
+    const middle = (most + tooMany) >>> 1;
+    if (fits(middle)) most = middle;
+    else tooMany = middle;
+  }
+  expect(most).toBeGreaterThan(100_000);
+  pair.expectSameDigest();
+});
+
+test('in format 8, scripts keep the default limit of 500 million steps, and the budget of their entry', () => {
+  const pair = new Pair('0.5.0');
+  pair.apply(['SETBIT', 'bits', String(2 ** 30), '1']);
+  // Each call is priced at 16.8 million steps, and takes no time.
+  const script = (calls: number): string[] => [
+    'EVAL',
+    `redis.call('INCR', 'seen') for i = 1, ${calls} do redis.call('BITCOUNT', 'bits', 0, 0) end`,
+    '0',
+  ];
+  pair.apply(script(30));
+  expect(pair.now.peek('seen')).toBeUndefined();
+  pair.apply(...Array.from({ length: 7 }, () => script(29)));
+  expect(pair.now.peek('seen')).toBe('5');
+  pair.expectSameDigest();
 });

@@ -5,16 +5,15 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { type Cluster, isReady } from '../integration/cluster.ts';
 import { MAIN } from '../support/build.ts';
 import { emptyCluster } from '../support/resources.ts';
 import { until } from '../support/wait.ts';
 import { type Outcome, README_SETTINGS, Writers } from '../support/writers.ts';
-import { PreviousRelease } from './release.ts';
+import { testReleases } from './each-release.ts';
+import { LATEST } from './release.ts';
 import { restart } from './run.ts';
-
-const TIMEOUT_MS = 300_000;
 
 /**
  * Restarts every node with this release, under load. Picks the leader whenever possible, which is the worst
@@ -39,31 +38,31 @@ test('the README shows the settings that this test uses', () => {
     expect(readme).toContain(`${name}: ${inspect(value)},`);
 });
 
-test('no write fails or is lost in a rolling upgrade, a rolling restart, or while the leader hangs', {
-  timeout: TIMEOUT_MS,
-}, async () => {
-  const before = await PreviousRelease.checkOut();
-  onTestFinished(() => before.remove());
-  // A long heartbeat, so that a busy machine causes no spurious elections.
-  const cluster = emptyCluster(['--heartbeat', '300']);
-  const { entry: peers } = (await cluster.addPeers(3))[0]!;
-  // The previous release may transfer leadership with writes in flight, so it needs this flag. This release
-  // must work without it.
-  const entry = [...peers, '--unknown-outcome', 'disconnect'];
-  for (const node of cluster.nodes) Object.assign(node, { main: before.main, entry });
-  await cluster.launchAll();
-  await cluster.leader();
-  for (const node of cluster.nodes) node.entry = peers;
+testReleases(
+  'no write fails or is lost in a rolling upgrade or restart, or if the leader hangs',
+  async (before) => {
+    // A long heartbeat, so that a busy machine causes no spurious elections.
+    const cluster = emptyCluster(['--heartbeat', '300']);
+    const { entry: peers } = (await cluster.addPeers(3))[0]!;
+    // Release 0.1.0 may transfer leadership with writes in flight, so it needs this flag.
+    const entry = before.version === '0.1.0' ? [...peers, '--unknown-outcome', 'disconnect'] : peers;
+    for (const node of cluster.nodes) Object.assign(node, { main: before.main, entry });
+    await cluster.launchAll();
+    await cluster.leader();
+    for (const node of cluster.nodes) node.entry = peers;
 
-  expect(await roll(cluster), 'upgrade').toMatchObject({ failed: [], lost: [] });
-  expect(await roll(cluster), 'restart').toMatchObject({ failed: [], lost: [] });
+    expect(await roll(cluster), 'upgrade').toMatchObject({ failed: [], lost: [] });
+    // The rest involves only this build.
+    if (before.version !== LATEST) return;
+    expect(await roll(cluster), 'restart').toMatchObject({ failed: [], lost: [] });
 
-  const writers = new Writers(cluster.nodes);
-  const hanging = writers.during(async () => {
-    const leader = await cluster.leader();
-    leader.process?.kill('SIGSTOP');
-    await writers.progress();
-    await cluster.kill(leader);
-  });
-  expect(await hanging, 'hanging').toMatchObject({ failed: [], lost: [] });
-});
+    const writers = new Writers(cluster.nodes);
+    const hanging = writers.during(async () => {
+      const leader = await cluster.leader();
+      leader.process?.kill('SIGSTOP');
+      await writers.progress();
+      await cluster.kill(leader);
+    });
+    expect(await hanging, 'hanging').toMatchObject({ failed: [], lost: [] });
+  },
+);

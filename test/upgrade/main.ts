@@ -1,19 +1,19 @@
 /**
- * Upgrades from the first and the previous release and back, in each order and with each load. For work on a
+ * Upgrades from every release and back, in each order and with each load. For work on a
  * release; takes some minutes.
  *
  *   npm run soak -- upgrade [--seed 1]
  */
 import { soak } from '../support/soak.ts';
-import { PreviousRelease } from './release.ts';
+import { PreviousRelease, RELEASES } from './release.ts';
 import { upgrade } from './run.ts';
 
 await soak({ seed: 1 }, async ({ seed }) => {
-  for (const release of ['0.5.0', '0.1.0'] as const) {
-    await using before = await PreviousRelease.checkOut(release);
+  for (const { version } of RELEASES.toReversed()) {
+    await using before = await PreviousRelease.checkOut(version);
     for (const load of ['random', 'checked'] as const) {
       for (const leader of ['first', 'last'] as const) {
-        console.log(`release ${release}, the leader ${leader}, ${load} commands`);
+        console.log(`release ${version}, the leader ${leader}, ${load} commands`);
         await upgrade({ before, leader, load, seed, say: (line) => console.log(`  ${line}`) });
       }
     }

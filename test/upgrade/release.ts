@@ -3,7 +3,7 @@
  * in one cluster and open each other's directories. The previous release runs from its sources, with the
  * dependencies of this one.
  */
-import { mkdtemp, rm, symlink } from 'node:fs/promises';
+import { mkdir, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { run } from '../support/processes.ts';
@@ -48,10 +48,12 @@ const git = (args: readonly string[]): Promise<unknown> =>
 
 export class PreviousRelease {
   readonly directory: string;
+  readonly version: string;
   readonly format: number;
   readonly #paths: Release['paths'];
 
-  private constructor(directory: string, { format, paths }: Release) {
+  private constructor(directory: string, { version, format, paths }: Release) {
+    this.version = version;
     this.format = format;
     this.#paths = paths;
     this.directory = directory;
@@ -60,10 +62,14 @@ export class PreviousRelease {
   /** Rejects if the commit is missing in git. */
   static async checkOut(version = '0.1.0'): Promise<PreviousRelease> {
     const release = RELEASES.find((each) => each.version === version)!;
-    const directory = await mkdtemp(join(tmpdir(), 'kvorum-release-'));
+    // Node's compile cache goes by path, so consecutive tests of one worker use the same one.
+    const worker = `${process.ppid}-${process.env['VITEST_POOL_ID'] ?? process.pid}`;
+    const directory = join(tmpdir(), `kvorum-release-${version}-${worker}`);
+    await rm(directory, { recursive: true, force: true });
+    await mkdir(directory, { mode: 0o700 });
     const archive = join(directory, 'release.tar');
     try {
-      const take = ['archive', '--output', archive, release.commit, 'src', 'package.json'];
+      const take = ['archive', '--output', archive, release.commit, 'src', 'package.json', 'docs/*api.md'];
       // The clone may be shallow.
       await git(take).catch(() => git(['fetch', '--quiet', '--unshallow']).then(() => git(take)));
       await run('tar', ['-xf', archive, '-C', directory]);

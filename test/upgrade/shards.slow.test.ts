@@ -1,13 +1,13 @@
-/** A rolling upgrade of two shards from release 0.4.0, while clients write through every node. */
+/** A rolling upgrade of two shards, while clients write through every node. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, onTestFinished, test } from 'vitest';
-import { Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
-import { Sharded } from '../integration/sharded.ts';
+import { expect, onTestFinished } from 'vitest';
+import { FORMAT_OF } from '../../src/store/entry-format.ts';
+import { type NodeProcess, urlOf } from '../integration/cluster.ts';
 import { MAIN } from '../support/build.ts';
 import { kvorum } from '../support/processes.ts';
 import { call, lines, send, type WireReply } from '../support/resp-client.ts';
 import { until } from '../support/wait.ts';
-import { PreviousRelease } from './release.ts';
+import { testShardedReleases } from './each-release.ts';
 import { restart } from './run.ts';
 
 const LISTS = Array.from({ length: 12 }, (_, at) => `list${at}`);
@@ -66,13 +66,7 @@ class Load {
   }
 }
 
-test('two shards of release 0.4.0 are upgraded and finalized under load, and lose no write', async () => {
-  const before = await PreviousRelease.checkOut('0.4.0');
-  onTestFinished(() => before.remove());
-  const clusters = await Promise.all([3, 3].map((size) => Cluster.start(size, ['--proxy'], before.main)));
-  const sharded = new Sharded(...clusters);
-  onTestFinished(() => sharded.stop());
-  await sharded.addAll();
+testShardedReleases('an upgrade of shards under load loses no write', [3, 3], async (sharded, before) => {
   await sharded.move('8192-16383', 's2');
   const { nodes } = sharded;
   const load = new Load(nodes);
@@ -80,17 +74,18 @@ test('two shards of release 0.4.0 are upgraded and finalized under load, and los
   await load.progress(nodes);
 
   for (const at of [0, 1, 2])
-    for (const cluster of clusters) {
+    for (const cluster of sharded.shards.values()) {
       await restart(cluster, cluster.nodes[at]!, MAIN);
       await load.progress(nodes);
     }
-  expect(load.transfers.committed).toBe(0);
-  expect(load.transfers.rejected).toBeGreaterThan(0);
+  const { committed, rejected } = load.transfers;
+  expect(committed > 0).toBe(before.format >= FORMAT_OF.crossShardTransactions);
+  expect(committed + rejected).toBeGreaterThan(0);
   await until('both shards to be finalized', async () => {
     const output = await kvorum('cluster', 'finalize', '--url', urlOf(nodes[0]!)).catch(String);
     return /shard main has version 9.*shard s2 has version 9/s.test(output);
   });
-  await until('transfers across shards', () => load.transfers.committed >= 50);
+  await until('transfers across shards', () => load.transfers.committed >= committed + 50);
   await load.progress(nodes);
   await load.stop();
 
@@ -104,4 +99,4 @@ test('two shards of release 0.4.0 are upgraded and finalized under load, and los
   expect(from + to).toBe(0);
   expect(to).toBeGreaterThanOrEqual(load.transfers.committed);
   expect(to).toBeLessThanOrEqual(load.transfers.committed + load.transfers.unknown);
-}, 300_000);
+});

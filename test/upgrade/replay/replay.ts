@@ -100,7 +100,8 @@ export function testReplay(stride: number): void {
     release = await PreviousRelease.checkOut(LATEST);
     await Promise.all([start(old, release.main), start(now, MAIN)]);
   });
-  afterAll(() => Promise.all([old.stop(), now.stop()]).finally(() => release.remove()));
+  afterAll(() => release.remove());
+  afterAll(() => Promise.all([old.stop(), now.stop()]));
 
   describe.each([
     { shards: 1, ids: ['leader', 'following-proxy'] },
@@ -115,7 +116,7 @@ export function testReplay(stride: number): void {
       `the %s replies as in release ${LATEST}`,
       async (id) => {
         const route = 2 * shards + ids.indexOf(id);
-        const source = new Source(SEED * 100 + route);
+        const source = new Source(SEED * 100 + stride * 10 + route);
         let [sent, same] = [0, 0];
         const replay = async (title: string, sequence: readonly Args[]): Promise<void> => {
           const protocol = source.pick(['2', '3']);

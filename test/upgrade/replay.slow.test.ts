@@ -1,0 +1,4 @@
+/** Every group of commands with one shard and with two. */
+import { testReplay } from './replay/replay.ts';
+
+testReplay(2);
