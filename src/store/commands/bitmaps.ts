@@ -253,6 +253,7 @@ function combine(operation: BitOperation, sources: readonly PlainString[]): Byte
     let into: Int32Array | null = null;
     for (const source of sources) {
       const chunk = chunkOf(source, at);
+      meter.progress(chunk === null ? VISIT_STEPS : BYTE_STEPS * CHUNK_BYTES);
       if (chunk === null) {
         // A chunk of zeros makes an AND zero, and has no effect on an OR or XOR.
         if (operation === 'or' || operation === 'xor') continue;
@@ -273,10 +274,11 @@ function combine(operation: BitOperation, sources: readonly PlainString[]): Byte
 }
 
 function merge(operation: BitOperation, into: Int32Array, words: Int32Array): void {
-  for (let at = 0; at < into.length; at++) {
-    const [one, other] = [into[at] ?? 0, words[at] ?? 0];
-    into[at] = operation === 'and' ? one & other : operation === 'or' ? one | other : one ^ other;
-  }
+  const { length } = into;
+  if (operation === 'and') for (let at = 0; at < length; at++) into[at] = (into[at] ?? 0) & (words[at] ?? 0);
+  else if (operation === 'or')
+    for (let at = 0; at < length; at++) into[at] = (into[at] ?? 0) | (words[at] ?? 0);
+  else for (let at = 0; at < length; at++) into[at] = (into[at] ?? 0) ^ (words[at] ?? 0);
 }
 
 function wordsOf(chunk: Buffer): Int32Array {
@@ -326,6 +328,7 @@ function tally(sources: readonly PlainString[], at: number): boolean {
   let found = false;
   for (const source of sources) {
     const chunk = chunkOf(source, at);
+    meter.progress(chunk === null ? VISIT_STEPS : BYTE_STEPS * CHUNK_BYTES);
     if (chunk === null) continue;
     found = true;
     const words = wordsOf(chunk);
