@@ -170,6 +170,17 @@ test.each([
   expect(reports).toBeGreaterThanOrEqual(10_000_000 / PROGRESS_STEPS);
 });
 
+test.each(['XOR', 'ONE'])('BITOP %s reports its progress after it was charged in advance', (operation) => {
+  const harness = new Harness(FORMAT_MAX);
+  harness.run('SET', 'bits', 'x'.repeat(PROGRESS_STEPS));
+  const charged: number[] = [];
+  meter.onProgress = () => void charged.push(meter.steps);
+  harness.run('BITOP', operation, 'result', ...times(10, () => 'bits'));
+  expect(
+    Math.max(...Array.from(Map.groupBy(charged, Number).values(), ({ length }) => length)),
+  ).toBeGreaterThanOrEqual(9);
+});
+
 describe('a transaction across shards', () => {
   const pushes = times(2000, (at) => call('RPUSH', '{a}', String(at)));
   const limit = (shard: Harness): Reply => shard.run('CONFIG', 'SET', 'request-step-limit', '1000000');

@@ -123,6 +123,7 @@ const COPY: Buffer = Buffer.alloc(CHUNK_BYTES);
  * until the next call.
  */
 function chunkOf(value: PlainString, at: number): Buffer | null {
+  meter.progress(CHUNK_BYTES);
   if (typeof value !== 'string') return value.chunk(at);
   const piece = value.slice(at * CHUNK_BYTES, (at + 1) * CHUNK_BYTES);
   if (piece.length === 0) return null;
@@ -252,6 +253,7 @@ function combine(operation: BitOperation, sources: readonly PlainString[]): Byte
     let into: Int32Array | null = null;
     for (const source of sources) {
       const chunk = chunkOf(source, at);
+      meter.progress(chunk === null ? VISIT_STEPS : BYTE_STEPS * CHUNK_BYTES);
       if (chunk === null) {
         // A chunk of zeros makes an AND zero, and has no effect on an OR or XOR.
         if (operation === 'or' || operation === 'xor') continue;
@@ -326,6 +328,7 @@ function tally(sources: readonly PlainString[], at: number): boolean {
   let found = false;
   for (const source of sources) {
     const chunk = chunkOf(source, at);
+    meter.progress(chunk === null ? VISIT_STEPS : BYTE_STEPS * CHUNK_BYTES);
     if (chunk === null) continue;
     found = true;
     const words = wordsOf(chunk);
