@@ -181,6 +181,13 @@ test.each(['XOR', 'ONE'])('BITOP %s reports its progress after it was charged in
   ).toBeGreaterThanOrEqual(9);
 });
 
+test('a script pays for escapes, even if it never gets the result', () => {
+  const script = 'for i = 1, 10 do pcall(cjson.encode, {ARGV[1], pairs}) end';
+  expect(newHarness().run('EVAL', script, '0', 'x'.repeat(10_000))).toBeNull();
+  expect(String(newHarness().run('EVAL', script, '0', '\0'.repeat(10_000)))).toContain('request-step-limit');
+  expect(newHarness(FORMAT_OF.budgets).run('EVAL', script, '0', '\0'.repeat(10_000))).toBeNull();
+});
+
 describe('a transaction across shards', () => {
   const pushes = times(2000, (at) => call('RPUSH', '{a}', String(at)));
   const limit = (shard: Harness): Reply => shard.run('CONFIG', 'SET', 'request-step-limit', '1000000');

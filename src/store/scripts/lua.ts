@@ -293,6 +293,11 @@ export class Lua {
   chargeMeter(): void {
     const steps = this.#charged - this.fuel;
     this.#charged -= steps;
+    this.chargeRequest(steps);
+  }
+
+  /** Charges only `request-step-limit`, which leaves the entries of older formats as they are. */
+  chargeRequest(steps: number): void {
     // Whether code has to be compiled depends on this node's cache.
     if (this.host === null) meter.progress(steps);
     else meter.work(steps);

@@ -1,6 +1,9 @@
 /** Quotes and escapes strings for the Lua libraries. */
 import type { Lua } from '../lua.ts';
 
+/** A script pays for a result only when it gets it, which may be many strings later, or never. */
+const RESULT_BYTE_STEPS = 4;
+
 /**
  * Escapes strings with a lookup table. A regular expression with a replacer function is a hundred times
  * slower if most bytes need escaping.
@@ -26,6 +29,7 @@ export class Escapes {
     for (let at = 0; at < text.length; at++) size += this.#table[text.charCodeAt(at)]?.length ?? 1;
     // Check that there is memory for the text and the result, each as a string and as a buffer.
     lua.require(2 * (text.length + size));
+    lua.chargeRequest(RESULT_BYTE_STEPS * size);
     const from = Buffer.from(text, 'latin1');
     const to = Buffer.allocUnsafe(size);
     let length = 0;
