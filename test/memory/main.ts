@@ -2,7 +2,7 @@
  * Sends every command with arguments that maximise its memory or its time.
  *
  *   npm run soak -- memory [--minutes 5 | --rounds 1] [--round 1] [--sample 20] [--report-resident]
- *   npm run soak -- memory --time [--commands zunion,json] [--sample 20]
+ *   npm run soak -- memory --time [--commands zunion,json] [--sample 20] [--from geo]
  *
  * The first form checks that no node exits, exceeds its memory, differs from the others or fails to restart.
  * `--round` starts at the round that a failure names, and `--sample` shortens each round to that many cases.
@@ -10,6 +10,7 @@
  *
  * The second form checks that no pipeline or transaction stalls the cluster: see `time-search.ts`.
  * `--commands` selects commands by name or group, and `--sample` takes a random subset of that size.
+ * `--from` continues an interrupted run at the keys of that type.
  *
  * Both accept these options:
  *
@@ -47,6 +48,7 @@ await soak(
     'report-resident': false,
     time: false,
     commands: '',
+    from: 'string',
     sample: Infinity,
     elements: 1_000_000,
   },
@@ -61,7 +63,10 @@ await soak(
     };
     if (time) {
       const commands = selectCommands(flags.commands, flags.sample, seed);
-      return runSearch(topology, (started) => new TimeSearch(started, { seed, commands, elements, verbose }));
+      return runSearch(
+        topology,
+        (started) => new TimeSearch(started, { seed, commands, elements, verbose, from: flags.from }),
+      );
     }
     const shouldContinue = forMinutes(rounds < Infinity ? Infinity : flags.minutes);
     const options = {

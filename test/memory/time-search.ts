@@ -11,6 +11,7 @@
  */
 import type { CommandSpec } from '../../src/store/command.ts';
 import { Random } from '../sim/random.ts';
+import { call as callAt } from '../support/resp-client.ts';
 import { type Measurement, measure } from './bystander.ts';
 import { abbreviated, COMMANDS, numbered } from './cases.ts';
 import { ALL_TYPES, type Candidate, findCostliest, type Options, sourcesFor } from './costliest.ts';
@@ -65,10 +66,16 @@ interface Profile extends Candidate {
   readonly consumes: boolean;
 }
 
+interface TimeOptions extends Options {
+  readonly verbose: boolean;
+  /** The type to start with. */
+  readonly from: string;
+}
+
 export class TimeSearch implements Search {
   readonly recent: string[] = [];
   readonly #nodes: Nodes;
-  readonly #options: Options & { readonly verbose: boolean };
+  readonly #options: TimeOptions;
   readonly #failures: string[] = [];
   #stage = 'the search for arguments';
   #terms = 0;
@@ -76,7 +83,7 @@ export class TimeSearch implements Search {
   #hasRolledBack = false;
   readonly #counts = { pipelines: 0, transactions: 0, stopped: 0 };
 
-  constructor(nodes: Nodes, options: Options & { readonly verbose: boolean }) {
+  constructor(nodes: Nodes, options: TimeOptions) {
     this.#nodes = nodes;
     this.#options = options;
   }
@@ -86,10 +93,11 @@ export class TimeSearch implements Search {
   }
 
   async run(): Promise<void> {
-    const { seed, commands } = this.#options;
+    const { seed, commands, from } = this.#options;
+    if (!ALL_TYPES.includes(from)) throw new Error(`--from '${from}': choose from ${ALL_TYPES.join(', ')}`);
     const candidates = await findCostliest(this.#nodes, this.#options, (line) => this.recent.push(line));
     this.#report(`chose ${candidates.length} requests for ${commands.length} commands`);
-    for (const type of ALL_TYPES) {
+    for (const type of ALL_TYPES.slice(ALL_TYPES.indexOf(from))) {
       const ofType = candidates.filter((candidate) => candidate.type === type);
       if (ofType.length > 0) await this.#checkType(type, ofType);
     }
@@ -154,14 +162,29 @@ export class TimeSearch implements Search {
         slowestMs = Math.max(slowestMs, (await this.#measure(profile, 'alone', [request])).ms);
     });
     await fixture.restoreAfter(command);
+    await Promise.all(this.#nodes.leaders.map((leader) => callAt(leader, 'SLOWLOG', 'RESET')));
     const second = await run();
+    slowestMs = Math.max(slowestMs, second.ms * (await this.#slowestShare(profile, calls)));
     await fixture.restoreAfter(command);
     const delayMs = Math.min(first.delayMs, second.delayMs);
-    if (delayMs > Math.max(slowestMs, second.ms / calls) + MARGIN_MS)
+    if (delayMs > slowestMs + MARGIN_MS)
       this.#fail(
         profile,
         `a pipeline of ${calls} delayed a bystander by ${Math.round(delayMs)} ms; the slowest call took ${Math.round(slowestMs)} ms`,
       );
+  }
+
+  /**
+   * Returns the share of the last pipeline that its slowest call took. Long calls vary by more than the
+   * margin.
+   */
+  async #slowestShare({ args }: Profile, calls: number): Promise<number> {
+    type Entry = [id: number, at: number, microseconds: number, args: string[]];
+    const logs = await Promise.all(
+      this.#nodes.leaders.map((leader) => callAt<Entry[]>(leader, 'SLOWLOG', 'GET', '-1')),
+    );
+    const times = logs.flat().flatMap(([, , time, [name]]) => (name === args[0] ? [time] : []));
+    return times.length === calls ? Math.max(...times) / times.reduce((sum, time) => sum + time) : 1 / calls;
   }
 
   async #checkTransaction(fixture: Fixture, profile: Profile): Promise<void> {
