@@ -20,11 +20,11 @@ function estimate(...args: string[]): number {
 
 test.each(['SET', 'GET', 'INCR', 'HSET', 'LPUSH', 'SADD', 'ZADD', 'XADD', 'DEL', 'MGET'])(
   '%s is not slow',
-  (name) => expect(mayBeSlow(callOf([name]).command)).toBe(false),
+  (name) => expect(mayBeSlow(callOf([name]))).toBe(false),
 );
 
 test('PUBLISH may be slow, because a node can have any number of subscribers', () => {
-  expect(mayBeSlow(callOf(['PUBLISH']).command)).toBe(true);
+  expect(mayBeSlow(callOf(['PUBLISH']))).toBe(true);
 });
 
 test('a new command may be slow unless its row shows otherwise', () => {
@@ -34,7 +34,7 @@ test('a new command may be slow unless its row shows otherwise', () => {
     { ...row, flags: ['readonly', 'fast'] },
     { ...row, flags: ['readonly'], estimate: null },
   ]);
-  expect(commands.map(mayBeSlow)).toEqual([true, false, false]);
+  expect(commands.map((command) => mayBeSlow({ command, args: [] }))).toEqual([true, false, false]);
 });
 
 test.each([

@@ -5,7 +5,7 @@
  * A command gets {@link wholeValues} unless its row shows that its time depends only on the size of its
  * arguments, or names a closer estimate: see `commands/rows.ts`. Arguments may be malformed.
  */
-import type { DataCommand, Estimate } from './command.ts';
+import type { Call, DataCommand, Estimate } from './command.ts';
 import { forEachKey } from './key-specs.ts';
 import type { Keyspace } from './keyspace/keyspace.ts';
 import { isString } from './types/value.ts';
@@ -23,15 +23,23 @@ const PATTERN_BYTES_PER_VISIT = 16;
 /** Steps of a script that has not run on this node yet, and the least steps of any script. */
 const UNKNOWN_SCRIPT_STEPS = 10_000_000;
 const SCRIPT_STEPS_MIN = 10_000;
+const FAST_ARGUMENTS_MAX = 256;
+/** Steps to find or add the element that an argument names. */
+const ARGUMENT_STEPS = 1000;
 
-/** Whether the command's time can grow with the stored data, or with a number in its arguments. */
-export function mayBeSlow(command: DataCommand): boolean {
-  return command.estimate !== undefined;
+/** Whether the call's time can grow with the stored data or a number in its arguments, or it has many. */
+export function mayBeSlow({ command, args }: Call): boolean {
+  return command.estimate !== undefined || hasManyElements(command, args);
+}
+
+function hasManyElements(command: DataCommand, args: readonly string[]): boolean {
+  return args.length > FAST_ARGUMENTS_MAX && command.keys.first > 0;
 }
 
 /** Returns the steps that the command may take on the current data; 0 unless it {@link mayBeSlow}. */
 export function estimatedSteps(command: DataCommand, args: readonly string[], keyspace: Keyspace): number {
-  return command.estimate?.(command, args, keyspace) ?? 0;
+  if (command.estimate !== undefined) return command.estimate(command, args, keyspace);
+  return hasManyElements(command, args) ? ARGUMENT_STEPS * args.length : 0;
 }
 
 // --- Estimates for the rows of the command table -----------------------------------------------------------

@@ -264,10 +264,10 @@ export function callsOf(request: Request): readonly Call[] {
 
 /** The number of commands of the request that {@link mayBeSlow}. */
 export function slowCallsOf(request: Request): number {
-  if (request.kind === 'command') return mayBeSlow(request.command) ? 1 : 0;
+  if (request.kind === 'command') return mayBeSlow(request) ? 1 : 0;
   if (request.kind !== 'transaction') return 0;
   let count = 0;
-  for (const { command } of request.calls) if (mayBeSlow(command)) count++;
+  for (const call of request.calls) if (mayBeSlow(call)) count++;
   return count;
 }
 
@@ -275,7 +275,7 @@ export function slowCallsOf(request: Request): number {
 export function estimatedStepsOf(request: Request, databases: Databases): number {
   if (request.kind === 'command') {
     const { command, args, database = 0 } = request;
-    return mayBeSlow(command) ? estimatedSteps(command, args, databases.at(database)) : 0;
+    return mayBeSlow(request) ? estimatedSteps(command, args, databases.at(database)) : 0;
   }
   const keyspace = databases.at(request.database ?? 0);
   let steps = 0;

@@ -332,6 +332,18 @@ test.each([false, true])(
   },
 );
 
+test.each([
+  ['log', 'SADD'],
+  ['read', 'SMISMEMBER'],
+] as const)('in the %s lane, %s runs in slices if it has many arguments', (lane, name) => {
+  const line = `${name} set${' member'.repeat(10_000)}`;
+  submit(lane, 3, () => {
+    const { command, ...request } = costing(line, LONG);
+    return { ...request, command: { ...requestOf(line).command, run: command.run } };
+  });
+  expect(slices()).toEqual([1, 1, 1]);
+});
+
 test('a heavy write is not starved by a stream of heavy reads', () => {
   submit('read', 20, () => costing(READ, LONG, client, 'read'));
   slice();

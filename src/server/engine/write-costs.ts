@@ -84,12 +84,8 @@ export function recordRun({ usage }: Slice, request: Request, ms: number): void 
 /** A transaction is of the kind of its first call that may be slow. */
 export function kindOf(request: Request): string {
   if (request.kind === 'command') return kindOfCall(request);
-  const first = request.kind === 'transaction' ? request.calls.find(isSlowCall) : undefined;
+  const first = request.kind === 'transaction' ? request.calls.find(mayBeSlow) : undefined;
   return first === undefined ? '' : kindOfCall(first);
-}
-
-function isSlowCall({ command }: Call): boolean {
-  return mayBeSlow(command);
 }
 
 function kindOfCall({ command, args }: Call): string {

@@ -136,7 +136,7 @@ export class Attempt {
    */
   async prepare(pieces: readonly Piece[]): Promise<Uint8Array[] | Conclusion | Failure | Finished> {
     const parts = partsOf(pieces, this.#ownerOf);
-    this.mayBeSlow ||= pieces.some(({ command }) => mayBeSlow(command));
+    this.mayBeSlow ||= pieces.some(mayBeSlow);
     const changed = this.#participants.filter((participant) => {
       const [before, part] = [participant.part, parts.get(participant.name) ?? NO_PIECES];
       participant.part = part;

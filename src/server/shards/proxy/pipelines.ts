@@ -83,7 +83,7 @@ function isCombinable(request: CommandRequest): boolean {
   const { command, args, once, waits } = request;
   if (once !== null || waits !== undefined || mayWait(command, args) || hasPrecondition(request))
     return false;
-  return !mayBeSlow(command) && command.ofUser !== true && command.group !== 'pubsub';
+  return !mayBeSlow(request) && command.ofUser !== true && command.group !== 'pubsub';
 }
 
 function isLockFree(request: CommandRequest): boolean {
