@@ -8,7 +8,7 @@ import type { Sharded } from '../integration/sharded.ts';
 import { Workload } from '../integration/workload.ts';
 import type { SoakWorkload } from '../soak/run.ts';
 import { type Address, send } from '../support/resp-client.ts';
-import { until } from '../support/wait.ts';
+import { until, waitFor } from '../support/wait.ts';
 
 const COUNTERS = 16;
 /** The share of the requests that go into the history; the rest go to the counters. */
@@ -24,7 +24,9 @@ export const keys: SoakWorkload = {
     // The length of a history is limited, so long runs are slower.
     const load = await Load.start(sharded, 6000, Math.min(300, 9000 / soak.options.minutes));
     await soak.underFaults(() => load.workload.acknowledged.writes).finally(() => void load.abandon());
-    if (soak.faults.has('migration')) await sharded.rebalance({ empty: ['s2'] });
+    // The request fails until both shards have recovered from the last fault.
+    const moveBack = () => sharded.rebalance({ empty: ['s2'] }).catch(() => null);
+    if (soak.faults.has('migration')) await waitFor('all slots to return to main', moveBack);
     soak.options.say(await load.verify());
     return load.workload.acknowledged.writes + load.workload.acknowledged.reads;
   },
