@@ -40,7 +40,7 @@ test('every command that may be slow has a sample', () => {
     ...clusterKeyCommands,
     ...clusterScanCommands,
   ]
-    .filter(mayBeSlow)
+    .filter((command) => mayBeSlow({ command, args: [] }))
     .map(({ name }) => name)
     .filter((name) => !sampled.has(name) && !CONSTANT.has(name) && !/^(?:script|function)\|/.test(name));
   expect(missing).toEqual([]);
