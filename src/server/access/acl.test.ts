@@ -556,7 +556,7 @@ describe('a follower', () => {
       );
       for (const [at, outcome] of decodeOutcomes(outcomes).entries()) {
         if (outcome.kind === 'reply') writeEncodedReply(new ByteReader(outcome.reply), replies);
-        open[at]?.client.complete(open[at]!, REPLIED);
+        open[at]?.client.complete(open[at], REPLIED);
       }
     }
     const noScript = new Error('ERR ACL failure in script: No permissions to access a key');
