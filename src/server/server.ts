@@ -38,7 +38,7 @@ import { systemClock } from './clock.ts';
 import type { CommandTarget } from './http/admission.ts';
 import { addCommandEndpoint } from './http/command-endpoint.ts';
 import { resetDefault } from './cluster/default-user.ts';
-import { Driver } from './engine/driver.ts';
+import { Driver, ELECTION_HEARTBEATS } from './engine/driver.ts';
 import { forwardedBytesMax, runForwarded } from './routing/leader.ts';
 import { Forwarder } from './routing/follower.ts';
 import { addBootstrapRoute, type BootstrapNode, type InitialLog } from './cluster/bootstrap.ts';
@@ -364,6 +364,7 @@ class Server {
       urls: this.#peerUrls,
       heapBytes: this.#heap.bytes,
       heartbeatMs: LINK_HEARTBEAT_MS,
+      electionBeats: (2 * ELECTION_HEARTBEATS * this.#config.heartbeatMs) / LINK_HEARTBEAT_MS,
       logger: this.#logger,
       snapshots: {
         open: (index, checksum, offset) =>

@@ -122,8 +122,8 @@ export class IncomingStream {
    * Call once per link heartbeat interval. Silence is counted in these calls, not in time, so that a pause of
    * this process does not count against the peer.
    */
-  beat(): void {
-    this.#attempt?.beat();
+  beat(silentBeatsMax: number): void {
+    this.#attempt?.beat(silentBeatsMax);
   }
 
   /** Makes a scheduled attempt immediately, because the peer is known to be up. */
@@ -250,10 +250,10 @@ class Attempt implements Dispatcher.DispatchHandler {
     this.#decoder.stop();
   }
 
-  beat(): void {
+  beat(silentBeatsMax: number): void {
     if (!this.open) return;
     this.#silentBeats += 1;
-    if (this.#silentBeats > SILENT_BEATS_MAX)
+    if (this.#silentBeats > silentBeatsMax)
       this.#controller?.abort(new Error('it stopped sending data, and the stream timed out'));
   }
 

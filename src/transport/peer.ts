@@ -13,7 +13,7 @@ import {
   type PeerFacts,
   type Problem,
 } from './identity.ts';
-import { IncomingStream, type LinkFailure, type LinkProblem } from './incoming.ts';
+import { IncomingStream, type LinkFailure, type LinkProblem, SILENT_BEATS_MAX } from './incoming.ts';
 import { names } from './names.ts';
 import { OutgoingStream } from './outgoing.ts';
 
@@ -40,6 +40,11 @@ function laneOf(message: Message): Lane {
 
 /** The options of the transport through which its peers reach the rest of the node. */
 export interface PeerHooks {
+  /**
+   * The longest election timeout, in link heartbeats. A control stream may be silent for as long, because a
+   * busy leader can write to an open stream, but can't accept a new one.
+   */
+  readonly electionBeats?: number;
   readonly logger: Logger;
   /** Returns this node's health report, which link heartbeats carry to the peers. */
   readonly condition: () => Uint8Array;
@@ -154,11 +159,11 @@ export class Peer {
    * monotonic time in ms.
    */
   beat(now: number): void {
-    const { url } = this.#options.identity;
+    const { identity, electionBeats = 0 } = this.#options;
     for (const lane of LANES) {
       this.#outgoing[lane]?.beat(now);
-      this.#incoming[lane].beat();
-      if (this.#advertisedUrl[lane] !== url) this.#incoming[lane].renew();
+      this.#incoming[lane].beat(Math.max(SILENT_BEATS_MAX, lane === 'control' ? electionBeats : 0));
+      if (this.#advertisedUrl[lane] !== identity.url) this.#incoming[lane].renew();
     }
   }
 

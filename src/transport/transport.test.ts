@@ -285,6 +285,19 @@ test('does not report a peer as down when its connections break but are not refu
   expect(n1.down).toEqual([]);
 });
 
+test('keeps a silent control stream open for an election timeout', async () => {
+  const n1 = await start('n1', { heartbeatMs: 600_000 });
+  const n2 = await start('n2', { heartbeatMs: 100, electionBeats: 6000 });
+  n1.transport.setPeers([n2.member], []);
+  n2.transport.setPeers([n1.member], []);
+  const timeouts = (): string[] =>
+    n2.log
+      .filter((line) => 'lane' in line && JSON.stringify(line).includes('stopped sending'))
+      .map(({ msg }) => msg);
+  await watch.until(() => timeouts().length >= 2);
+  expect(new Set(timeouts())).toEqual(new Set(['bulk stream from n1 failed']));
+});
+
 test('sends link heartbeats on an idle stream', async () => {
   const [n1, n2] = [await start('n1', { heartbeatMs: 100 }), await start('n2', { heartbeatMs: 100 })];
   const proxy = await startProxy(Number(new URL(n1.url).port));

@@ -53,7 +53,8 @@ export interface TestNode {
   stop(): Promise<void>;
 }
 
-export interface NodeOptions extends Partial<Pick<TransportOptions, 'heartbeatMs' | 'snapshots' | 'urls'>> {
+export interface NodeOptions
+  extends Partial<Pick<TransportOptions, 'heartbeatMs' | 'electionBeats' | 'snapshots' | 'urls'>> {
   readonly port?: number;
   /** URL that the node advertises to its peers, if not that of its port. */
   readonly saidUrl?: () => string;
@@ -107,6 +108,7 @@ export async function startNode(watch: Watch, name: string, options: NodeOptions
     settings: '',
     urls: options.urls ?? new Map(),
     heartbeatMs: options.heartbeatMs ?? 500,
+    electionBeats: options.electionBeats ?? 0,
     logger: pino(
       { level: 'debug' },
       { write: noting((line: string) => node.log.push(JSON.parse(line) as { level: number; msg: string })) },
