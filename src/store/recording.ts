@@ -3,7 +3,6 @@
  * script to its client, and of a metered request. Each of these may be aborted in the middle of its reply. So
  * a reply is recorded completely before it is used, and a client gets either the whole reply or an error.
  */
-import { LargeMap } from './base/large-map.ts';
 import { MAP_ENTRY_BYTES, meter } from './base/meter.ts';
 import { byProtocol, type ProtocolReply, type ReplyWriter } from './reply.ts';
 import { COPIED_PER_STEP } from './base/steps.ts';
@@ -58,8 +57,8 @@ export class Recording implements ReplyWriter {
    * The value of each token: a string, a number or a length. A verbatim string is prefixed with its format.
    */
   #values: TokenValue[][] = [];
-  /** Digits of the few doubles that are not written in their shortest form, by token position. */
-  readonly digits: LargeMap<number, string> = new LargeMap();
+  /** Digits of the doubles that have a text of their own, in chunks like the values. */
+  #digits: (string | undefined)[][] = [];
   /** Total length of all strings. */
   bytes = 0;
 
@@ -72,6 +71,11 @@ export class Recording implements ReplyWriter {
     return this.#values[at >>> CHUNK_BITS]?.[at & CHUNK_MASK] ?? null;
   }
 
+  /** Valid only for a token that is a double. */
+  digitsAt(at: number): string | undefined {
+    return this.#digits[at >>> CHUNK_BITS]?.[at & CHUNK_MASK];
+  }
+
   clear(): void {
     this.truncate(0);
     this.bytes = 0;
@@ -82,8 +86,8 @@ export class Recording implements ReplyWriter {
     if (length === 0 && this.tokens.length > TOKENS_KEPT) {
       this.tokens = new Uint8Array(TOKENS_KEPT);
       this.#values = [];
+      this.#digits = [];
     } else for (let at = length; at < this.length; at++) this.#setValue(at, null);
-    if (this.digits.size > 0) for (let at = length; at < this.length; at++) this.digits.delete(at);
     this.length = length;
   }
 
@@ -106,9 +110,9 @@ export class Recording implements ReplyWriter {
   double(value: number, text?: string): void {
     meter.work(DOUBLE_STEPS);
     this.token(TOKEN.double, value);
-    if (text === undefined) return;
-    meter.charge(MAP_ENTRY_BYTES + text.length);
-    this.digits.set(this.length - 1, text);
+    const at = this.length - 1;
+    if (text !== undefined) meter.charge(MAP_ENTRY_BYTES + text.length);
+    if (text !== this.digitsAt(at)) (this.#digits[at >>> CHUNK_BITS] ??= [])[at & CHUNK_MASK] = text;
   }
   boolean(value: boolean): void {
     this.token(TOKEN.boolean, value);
@@ -162,7 +166,7 @@ export class Recording implements ReplyWriter {
     for (let at = 0; at < this.length; at++) {
       meter.progress(TOKEN_STEPS);
       const token = this.tokens[at] as Token;
-      if (token === TOKEN.double) reply.double(Number(this.valueAt(at)), this.digits.get(at));
+      if (token === TOKEN.double) reply.double(Number(this.valueAt(at)), this.digitsAt(at));
       else replayToken(token, this.valueAt(at), reply);
     }
   }

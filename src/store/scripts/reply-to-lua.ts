@@ -55,7 +55,7 @@ class Pusher {
         else api.lua_pushnumber(state, value === true ? 1 : 0);
         return;
       case TOKEN.double:
-        this.#double(Number(value), this.#reply.digits.get(at));
+        this.#double(Number(value), this.#reply.digitsAt(at));
         return;
       case TOKEN.bigNumber:
         if (this.#protocol === 3) this.#wrapped('big_number', String(value));
