@@ -38,6 +38,8 @@ export interface WorkloadOptions {
   readonly followerReaders?: number;
   /** Approximate number of operations that all clients together start per second. Default 1000. */
   readonly operationsPerSecond?: number;
+  /** Replaces a key after this many writes of unknown outcome, each of which can double the check's time. */
+  readonly unknownsPerKey?: number;
   /** See {@link ClusterClient}. */
   readonly keepsConnections?: boolean;
 }
@@ -71,6 +73,7 @@ export class Workload {
   readonly #prefix: string = randomUUID().slice(0, 8);
   readonly #tag: string;
   readonly #pauseMs: number;
+  readonly #usesPerUnknown: number;
   #lastWriteAt = performance.now();
   #longestGapMs = 0;
   #acknowledgedWrites = 0;
@@ -82,6 +85,7 @@ export class Workload {
     const { addresses, clients = 8, followerReaders = 0, keepsConnections } = options;
     this.#tag = options.tag ?? '';
     this.#pauseMs = ((clients + followerReaders) * 1000) / (options.operationsPerSecond ?? 1000);
+    this.#usesPerUnknown = OPERATIONS_PER_KEY / (options.unknownsPerKey ?? Infinity);
     this.#slots = SLOTS.map((kind) => ({ kind, keys: this.#freshKeys(kind), uses: 0 }));
     for (let at = 0; at < clients + followerReaders; at += 1) {
       const readonly = at >= clients;
@@ -228,7 +232,11 @@ export class Workload {
 
   #record(client: string, invoked: number, calls: readonly Call[], result: Result): void {
     const write = calls.some(([command]) => command !== 'GET');
-    if (result.kind === 'unknown' && write) this.#history.push({ client, invoked, calls, outcome: null });
+    if (result.kind === 'unknown' && write) {
+      this.#history.push({ client, invoked, calls, outcome: null });
+      const slot = this.#slots.find(({ keys }) => keys[0] === calls[0]?.[1]);
+      if (slot !== undefined) slot.uses += this.#usesPerUnknown;
+    }
     if (result.kind !== 'replied') return;
     const outcome = { returned: performance.now(), replies: result.replies.map(toHistoryReply) };
     this.#history.push({ client, invoked, calls, outcome });

@@ -50,6 +50,7 @@ export class Load {
       followerReaders: 2,
       operationsPerSecond: HISTORY_SHARE * rate,
       keepsConnections: true,
+      unknownsPerKey: 8,
     });
     this.#counters = Array.from({ length: COUNTERS }, (_, at) => this.#count(`counter:${at}`).catch(String));
   }
