@@ -199,7 +199,9 @@ function resolve(operation: Operation, format: number): Resolved {
   if (operation.kind === 'wait') return { ...operation, command: commandOf(operation.args, false, format) };
   if (operation.kind !== 'transaction') return operation;
   const { once, keepsReply, watches } = operation;
-  const calls = operation.calls.map((args) => ({ command: commandOf(args, keepsReply, format), args }));
+  // Not a closure, whose context would be allocated for every operation.
+  const calls: Call[] = [];
+  for (const args of operation.calls) calls.push({ command: commandOf(args, keepsReply, format), args });
   return { kind: 'transaction', once, keepsReply, watches, calls };
 }
 

@@ -312,6 +312,6 @@ export function sizeOf(request: Request): number {
 
 function bytesOf(args: readonly string[]): number {
   let bytes = REQUEST_OVERHEAD_BYTES + ARGUMENT_OVERHEAD_BYTES * args.length;
-  for (const arg of args) bytes += arg.length;
+  for (let at = 0; at < args.length; at++) bytes += (args[at] as string).length;
   return bytes;
 }

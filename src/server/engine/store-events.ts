@@ -76,7 +76,8 @@ export class StoreEvents implements StoreEventHandlers {
   }
 
   changed(key: string, entry: Changed | null | undefined, database: number): void {
-    for (const watcher of this.#watchers.changed) watcher.changed(key, entry, database);
+    const { changed } = this.#watchers;
+    for (let at = 0; at < changed.length; at++) changed[at]?.changed(key, entry, database);
   }
 
   cleared(database: number): void {

@@ -472,7 +472,7 @@ export function readWatches(reader: ByteReader, format: number): Watch[] {
 export function writeArguments(writer: ByteWriter, args: readonly string[]): void {
   invariant(args.length > 0, 'cannot add a command without a name to a batch');
   writer.varint(args.length);
-  for (const arg of args) writer.string(arg);
+  for (let at = 0; at < args.length; at++) writer.string(args[at] as string);
 }
 
 export function readArguments(reader: ByteReader): string[] {
