@@ -1,6 +1,7 @@
 /** WAIT: replies once enough other nodes have the connection's writes on disk. */
 import type { ReplyWriter } from '../../store/reply.ts';
 import { type Ending, TIMED_OUT } from '../engine/blocked-clients.ts';
+import { ERRORS, errorText } from '../errors.ts';
 import type { NodeStatus } from '../status.ts';
 import type { ReplicaWait } from './back-pressure.ts';
 import type { PipelinedConnection } from './pipeline.ts';
@@ -58,7 +59,8 @@ export function pollReplicas(connection: PipelinedConnection): boolean {
 export function endReplicaWait(connection: PipelinedConnection, wait: ReplicaWait, ending: Ending): void {
   const { port, pipeline, reply } = connection;
   connection.backPressure.awaitReplicas(null);
-  if ('text' in ending) reply.error(ending.text);
+  if (ending.kind === 'lost') reply.error(errorText(ERRORS.unblocked));
+  else if (ending.kind === 'error') reply.error(ending.text);
   else wait.writeReply(port.engine.replicasAt(wait.index), reply);
   pipeline.endMute();
   port.touch(connection);
