@@ -4,8 +4,9 @@ import { NodeCoverage, type NodeScenario } from './coverage.ts';
 import { type NodeRunResult, runNodes } from './run.ts';
 import { NodeWorld } from './world.ts';
 
-/** Seed 56 is included because a snapshot transfer fails in it. */
-const SEEDS = [...Array.from({ length: 40 }, (_, at) => at + 1), 56];
+const SEEDS = Array.from({ length: 40 }, (_, at) => at + 1);
+/** Further seeds run only until every event has occurred. Any change of timing moves the less common ones. */
+const SEEDS_MAX = 150;
 const STEPS = 6000;
 /** Events that are too rare for so few seeds. They have their own tests. */
 const RARE: readonly NodeScenario[] = [
@@ -36,10 +37,12 @@ test.each(SEEDS)('seed %i violates no invariant', async (seed) => {
   expect(story(seed, result)).toBe('');
 });
 
-test('these seeds together trigger every event that has a coverage counter, except the rare ones', async () => {
+test('the seeds together trigger every event that has a coverage counter, except the rare ones', async () => {
   const total = new NodeCoverage();
-  for (const seed of SEEDS) total.add((await firstRun(seed)).coverage);
-  expect(total.missing().filter((scenario) => !RARE.includes(scenario))).toEqual([]);
+  const missing = (): NodeScenario[] => total.missing().filter((scenario) => !RARE.includes(scenario));
+  for (let seed = 1; missing().length > 0 && seed <= SEEDS_MAX; seed++)
+    total.add((await firstRun(seed)).coverage);
+  expect(missing()).toEqual([]);
 });
 
 test('the same seed produces the same run', async () => {

@@ -3,7 +3,8 @@ import { expect, test } from 'vitest';
 import { SCENARIOS } from './scenarios.ts';
 import { type Plan, simulate } from './world.ts';
 
-const SEEDS_MAX = 60;
+/** The search ends when all situations are reached. The rarest occurs in about one seed of fifty. */
+const SEEDS_MAX = 300;
 const PLAIN: Partial<Plan> = {
   shards: 2,
   nodes: 2,
