@@ -188,6 +188,14 @@ test('a script pays for escapes, even if it never gets the result', () => {
   expect(newHarness(FORMAT_OF.budgets).run('EVAL', script, '0', '\0'.repeat(10_000))).toBeNull();
 });
 
+test('FUNCTION RESTORE pays for the code that it decompresses', () => {
+  const source = new Harness(FORMAT_MAX);
+  const code = `#!lua name=l\nredis.register_function('f', function() end) --${'x'.repeat(300_000)}`;
+  expect(source.run('FUNCTION', 'LOAD', code)).toBe('l');
+  const reply = newHarness().run('FUNCTION', 'RESTORE', String(source.run('FUNCTION', 'DUMP')));
+  expect(String(reply)).toContain('request-step-limit');
+});
+
 describe('a transaction across shards', () => {
   const pushes = times(2000, (at) => call('RPUSH', '{a}', String(at)));
   const limit = (shard: Harness): Reply => shard.run('CONFIG', 'SET', 'request-step-limit', '1000000');

@@ -33,6 +33,8 @@ export const LIBRARY_NOT_FOUND = 'ERR Library not found';
 
 /** Maximum total size of all libraries. */
 const LIBRARIES_BYTES_MAX: number = 64 * 1024 * 1024;
+/** Steps to decompress a byte of a library, and to look it up among the compiled code. */
+const CODE_BYTE_STEPS = 4;
 
 const load = (code: string, followsRedis8: boolean): Prepared<LoadedLibrary> =>
   engine.library(code, true, followsRedis8);
@@ -190,6 +192,7 @@ function restoredLibraries(context: Context, payload: string): FunctionIndex {
   if (typeof texts === 'string') rejectWith(texts);
   const restored = new FunctionIndex();
   for (const text of texts) {
+    meter.work(CODE_BYTE_STEPS * text.length);
     const library = loadLibraryUnless(context, text, restored.libraries);
     const duplicate = restored.taken(library);
     if (duplicate !== undefined) rejectWith(`ERR Function ${duplicate.name} already exists`);
