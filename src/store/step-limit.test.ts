@@ -190,9 +190,10 @@ test('a script pays for escapes, even if it never gets the result', () => {
 
 test('FUNCTION RESTORE pays for the code that it decompresses', () => {
   const source = new Harness(FORMAT_MAX);
-  const code = `#!lua name=l\nredis.register_function('f', function() end) --${'x'.repeat(300_000)}`;
+  const code = `#!lua name=l\nredis.register_function('f', function() end) --${'x'.repeat(30_000)}`;
   expect(source.run('FUNCTION', 'LOAD', code)).toBe('l');
-  const reply = newHarness().run('FUNCTION', 'RESTORE', String(source.run('FUNCTION', 'DUMP')));
+  const restore = call('FUNCTION', 'RESTORE', String(source.run('FUNCTION', 'DUMP')));
+  const reply = newHarness().transaction(times(10, () => restore));
   expect(String(reply)).toContain('request-step-limit');
 });
 
