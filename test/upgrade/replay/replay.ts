@@ -10,6 +10,7 @@ import { Sharded } from '../../integration/sharded.ts';
 import { MAIN } from '../../support/build.ts';
 import { type Args, call, RespClient } from '../../support/resp-client.ts';
 import { SEED } from '../../support/seed.ts';
+import { until } from '../../support/wait.ts';
 import { LATEST, PreviousRelease } from '../release.ts';
 import { fixedSequences, GROUPS, HTTP, randomRequests, TAGS } from './requests.ts';
 
@@ -31,6 +32,9 @@ async function start({ shards }: Sharded, main: string): Promise<void> {
   await launch('main', 'following-proxy', '--proxy', '--learner', '--join', urlOf(leader));
   await call(leader, ...'ACL SETUSER limited on nopass ~*[a-c1] %R~* +@all -@hash'.split(' '));
   await shards.get('main')!.converged();
+  // A node that has joined rejects commands until its first ReadIndex round has ended.
+  for (const node of shards.get('main')!.nodes)
+    await until(`${node.id} to serve commands`, async () => (await call(node, 'DBSIZE')) === 0);
 }
 
 /** Resolves to the status and the body, without the fields that hold positions in the log. */
