@@ -53,6 +53,15 @@ test('shows the shards, a migration with its progress, and the keys of both shar
   await confirm(page, { 'Type the number': '301' });
   expect(await send(s2, 'KEYS', '*')).toEqual(['{b}stays']);
 
+  await send(s2, 'PEXPIREAT', '{b}stays', '9000000000000');
+  for (const name of ['{a}renamed', '{b}stays']) {
+    await click(page, 'Rename');
+    await confirm(page, { Name: name });
+    await page.getByRole('heading', { name }).waitFor();
+    expect(await send(s2, 'KEYS', '*')).toEqual([name]);
+    expect([await send(s2, 'GET', name), await send(s2, 'PEXPIRETIME', name)]).toEqual(['near', 9e12]);
+  }
+
   await send(main, 'ACL', 'SETUSER', 'ann', 'on', '>pw', '~{a}*', '+@all');
   await send(main, 'SET', '{a}hers', '1');
   const query = { prefix: '', pattern: '', type: '', lease: 0, from: 0, to: 4096, purpose: 'read' };

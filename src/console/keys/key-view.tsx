@@ -12,6 +12,7 @@ import { ConsumerGroups } from './consumer-groups.tsx';
 import { DocumentView } from './document-view.tsx';
 import { BytesField, bytesIn, PART_BYTES } from './fields.tsx';
 import { ForcedRelease, LeaseLink, LockView } from './lock-view.tsx';
+import { renameKey } from './rename.ts';
 import { GONE, runIf } from './store.ts';
 import { StringView } from './string-view.tsx';
 import { TypeBadge } from './key-name.tsx';
@@ -148,8 +149,7 @@ export function KeyView({
       verb: 'Rename',
       async act(values) {
         const to = bytesIn(values, 'Name');
-        if ((await command(['RENAMENX', name, to])) === 0)
-          throw new Error('A key of this name exists already.');
+        await renameKey(name, to);
         setOpen(to);
         changed();
         return 'The key is renamed.';

@@ -21,14 +21,23 @@ interface Outcome {
  * Runs the commands in `calls` as a transaction if the condition holds for the key. If it does not, rejects
  * with the message `otherwise`.
  */
-export async function runIf(
+export function runIf(
   key: string,
   condition: object,
   calls: readonly Call[],
   otherwise: string = CHANGED,
 ): Promise<Outcome> {
+  return transaction({ if: [{ key: jsonOf(key), ...condition }] }, calls, otherwise);
+}
+
+/** Like {@link runIf}. `fields`: those of `/v1/transaction` other than the commands. */
+export async function transaction(
+  fields: object,
+  calls: readonly Call[],
+  otherwise: string = CHANGED,
+): Promise<Outcome> {
   // oxlint-disable-next-line unicorn/no-thenable -- the field of the API
-  const body = { if: [{ key: jsonOf(key), ...condition }], then: calls.map((call) => call.map(jsonOf)) };
+  const body = { ...fields, then: calls.map((call) => call.map(jsonOf)) };
   const outcome = await ask<Outcome & { succeeded: boolean }>('v1/transaction', { body });
   if (!outcome.succeeded) throw new Error(otherwise);
   for (const result of outcome.results) {
