@@ -63,6 +63,12 @@ export const FORMAT_OF = {
   stepLimit: 9,
   /** Forwarded requests limit the length of their replies. */
   replyLimits: 9,
+  /** Scripts and transactions may use KEYS and SCAN with a pattern whose keys are all in one slot. */
+  slotPatterns: 9,
+  /** `notify-keyspace-events` keeps its flag `n` beside `A`. */
+  newKeyEvents: 9,
+  /** A script can list locks only in the databases of its user. */
+  lockListPermissions: 9,
 } as const;
 
 /** Newest format that this release reads. */

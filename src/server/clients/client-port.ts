@@ -410,6 +410,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
         else if (type === 'e') this.statistics.evictedKeys += 1;
         subscriptions.event(type, event, key, database);
       },
+      missed: (key, database) => subscriptions.event('m', 'keymiss', key, database),
       restored: () => this.#disconnectSubscribers(),
     });
   }

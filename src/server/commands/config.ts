@@ -10,7 +10,12 @@ import type { Call } from '../../store/command.ts';
 import type { Users } from '../access/users.ts';
 import type { LocalCommand, PortContext } from './context.ts';
 import { settingCommands, settingsProblem } from '../../store/commands/settings.ts';
-import { fixedSettings, initialValue, settings as replicated } from '../../store/replicated/settings.ts';
+import {
+  displayedValue,
+  fixedSettings,
+  initialValue,
+  settings as replicated,
+} from '../../store/replicated/settings.ts';
 import { container, proposing, type SubcommandSpec } from './container.ts';
 import { aliases, constantSettings, inertSettings } from '../../store/replicated/tuning.ts';
 import { callOf } from '../../store/table.ts';
@@ -40,7 +45,10 @@ function parameters({ engine, settings, memory }: PortContext): [string, string]
     ...constantSettings,
     ...[...replicated.values(), ...inertSettings.values()].map(({ name, initial }): [string, string] => [
       name,
-      engine.store.meta.get('settings', name) ?? initialValue({ name, initial }, engine.store.format),
+      displayedValue(
+        name,
+        engine.store.meta.get('settings', name) ?? initialValue({ name, initial }, engine.store.format),
+      ),
     ]),
   ];
   const values = new Map(found);

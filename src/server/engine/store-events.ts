@@ -36,6 +36,7 @@ export class StoreEvents implements StoreEventHandlers {
     leasesAdded: [],
     message: [],
     metaChanged: [],
+    missed: [],
     denied: [],
     replacing: [],
     restored: [],
@@ -90,6 +91,11 @@ export class StoreEvents implements StoreEventHandlers {
 
   event(type: EventClass, event: string, key: string, database: number): void {
     for (const watcher of this.#watchers.event) watcher.event(type, event, key, database);
+  }
+
+  missed(key: string, database: number): void {
+    const { missed } = this.#watchers;
+    for (let at = 0; at < missed.length; at++) missed[at]?.missed(key, database);
   }
 
   message(channel: string, message: string, sharded: boolean): number {

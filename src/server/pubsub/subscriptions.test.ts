@@ -115,6 +115,24 @@ describe('keyspace notifications', () => {
     await other.exchange(['RPUSH list c', ':3'], ['PUBLISH __keyspace@0__:end x', ':1']);
     await one.expect(...head, '$18', '__keyspace@0__:end', '$1', 'x');
   });
+
+  test('include new and keymiss beside the classes of A', async () => {
+    const one = await connectTo(port);
+    const other = await connectTo(port);
+    one.request('SUBSCRIBE __keyspace@0__:n');
+    await one.expect('*3', '$9', 'subscribe', '$16', '__keyspace@0__:n', ':1');
+    other.request('CONFIG SET notify-keyspace-events KAnm', 'CONFIG GET notify*');
+    await other.expect('+OK', '*2', '$22', 'notify-keyspace-events', '$3', 'AKm');
+    await other.exchange(
+      ['GET n', '$-1'],
+      ['EXISTS n', ':0'],
+      ['GETDEL n', '$-1'],
+      ['DEL n', ':0'],
+      ['SET n 1', '+OK'],
+    );
+    for (const event of ['keymiss', 'keymiss', 'keymiss', 'new', 'set'])
+      await one.expect('*3', '$7', 'message', '$16', '__keyspace@0__:n', `$${event.length}`, event);
+  });
 });
 
 test('a follower accepts PUBLISH, and redirects SPUBLISH', async () => {

@@ -123,7 +123,7 @@ export class Subscriptions {
   }
 
   /** Sends the keyspace notifications for an event, if they are wanted. */
-  event(type: EventClass, event: string, key: string, database: number): void {
+  event(type: EventClass | 'm', event: string, key: string, database: number): void {
     if (this.#notify.size === 0 || !this.#notify.has(type)) return;
     if (this.#notify.has('K')) this.message(`__keyspace@${database}__:${key}`, event, false);
     if (this.#notify.has('E')) this.message(`__keyevent@${database}__:${event}`, key, false);

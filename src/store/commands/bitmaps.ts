@@ -354,7 +354,7 @@ const runBitOp: Run = (context, args, reply) => {
   const { keyspace, now } = context;
   const sources: PlainString[] = [];
   for (const key of keys) {
-    const value = keyspace.getForWrite(key, now)?.value ?? '';
+    const value = keyspace.readInWrite(key, now)?.value ?? '';
     if (!isString(value)) rejectWith(WRONG_TYPE);
     sources.push(plainOf(value));
   }

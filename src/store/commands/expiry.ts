@@ -86,7 +86,7 @@ const NO_EXPIRY = -1;
  */
 function runTtl(unit: TimeUnit): Run {
   return (context, args, reply) => {
-    const entry = context.keyspace.find(args[1] ?? '', context.now);
+    const entry = context.keyspace.inspect(args[1] ?? '', context.now);
     if (entry === undefined) reply.integer(NO_KEY);
     else if (entry.expiresAt === 0) reply.integer(NO_EXPIRY);
     else {

@@ -78,3 +78,12 @@ test('normalizes the flags of notify-keyspace-events, with A for all event class
   }
   expect(set(harness, 'notify-keyspace-events', 'q')).toBeInstanceOf(Error);
 });
+
+test.each([
+  [8, 'AE'],
+  [9, 'AnE'],
+])('log format %i stores the event classes EAn as %s', (format, stored) => {
+  const harness = new Harness(format);
+  set(harness, 'notify-keyspace-events', 'EAn');
+  expect(harness.store.meta.get('settings', 'notify-keyspace-events')).toBe(stored);
+});

@@ -2,6 +2,7 @@
 import type { DataCommand, Run } from '../command.ts';
 import { rejectionOf, rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import {
+  displayedValue,
   fixedSettings,
   FORMAT_8_STEP_LIMIT_MAX,
   namesOverwrites,
@@ -105,8 +106,9 @@ function valuesOf(args: readonly string[], format: number): ReadonlyMap<string, 
     }
     const parsed = setting.parse(text);
     if ('problem' in parsed) rejectWith(settingError(written, parsed.problem));
+    const value = format < FORMAT_OF.newKeyEvents ? displayedValue(name, parsed.value) : parsed.value;
     // Before log format 8, the `timeout` setting is always 0 and is not stored.
-    if (name !== TIMEOUT_SETTING || followsRedis8({ format })) values.set(name, parsed.value);
+    if (name !== TIMEOUT_SETTING || followsRedis8({ format })) values.set(name, value);
   }
   return values;
 }

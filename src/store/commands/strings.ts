@@ -181,7 +181,9 @@ const runSet: Run = (context, args, reply) => {
   const lease = leaseAt === 0 ? 0 : leaseArgument(context, args[leaseAt]);
   let expiresAt = 0;
   if (options.unit !== null) expiresAt = parsePositiveExpiry(options.time, options.unit, context.now, 'set');
-  const entry = context.keyspace.getForWrite(key, context.now);
+  const entry = options.get
+    ? context.keyspace.readInWrite(key, context.now)
+    : context.keyspace.getForWrite(key, context.now);
   const blocked = !isMet(context, entry, options);
   if (lease !== 0 && !blocked && entry?.lease !== lease) requireRoomForKeys(context, lease, 1);
   if (options.get && !replyValue(entry, reply)) return;
@@ -220,12 +222,12 @@ function runSetEx(command: string, unit: TimeUnit): Run {
 
 const runGetSet: Run = (context, args, reply) => {
   const [, key = '', value = ''] = args;
-  if (replyValue(context.keyspace.getForWrite(key, context.now), reply)) set(context, key, value);
+  if (replyValue(context.keyspace.readInWrite(key, context.now), reply)) set(context, key, value);
 };
 
 const runGetDel: Run = (context, args, reply) => {
   const [, key = ''] = args;
-  const entry = context.keyspace.getForWrite(key, context.now);
+  const entry = context.keyspace.readInWrite(key, context.now);
   if (replyValue(entry, reply) && entry !== undefined) removeKey(context, key);
 };
 
@@ -233,7 +235,7 @@ const runGetEx: Run = (context, args, reply) => {
   const [, key = ''] = args;
   const options = parseSetOptions(args, 2, false, 'persist');
   if (options.get || options.condition !== null) rejectWith(SYNTAX_ERROR);
-  const entry = context.keyspace.getForWrite(key, context.now);
+  const entry = context.keyspace.readInWrite(key, context.now);
   if (entry === undefined || !isString(entry.value)) {
     replyValue(entry, reply);
     return;

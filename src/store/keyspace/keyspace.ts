@@ -200,18 +200,22 @@ export class Keyspace {
     return this.#table.get(key, fnv1a(key));
   }
 
-  /**
-   * Returns the entry unless it has expired at `now`. For commands that inspect a key without counting as an
-   * access.
-   */
+  /** Returns the entry unless it has expired at `now`. */
   find(key: string, now: number): Entry | undefined {
     const entry = this.peek(key);
     return entry === undefined || isExpired(entry, now) ? undefined : entry;
   }
 
-  /** Like `find`, but counts as an access. For commands that read the value. */
-  get(key: string, now: number): Entry | undefined {
+  /** Like `find`, but reports a missing key. For reads that do not count as an access, such as TYPE. */
+  inspect(key: string, now: number): Entry | undefined {
     const entry = this.find(key, now);
+    if (entry === undefined) this.#common.listener?.missed?.(key, this.database);
+    return entry;
+  }
+
+  /** Like `inspect`, but counts as an access. For commands that read the value. */
+  get(key: string, now: number): Entry | undefined {
+    const entry = this.inspect(key, now);
     if (entry === undefined) this.usage.misses++;
     else {
       this.usage.hits++;
@@ -249,6 +253,11 @@ export class Keyspace {
     }
     this.#expire(key, entry, now);
     return undefined;
+  }
+
+  /** As `getForWrite`, and reports a missing key. For writes that return or copy the value, such as GETEX. */
+  readInWrite(key: string, now: number): Entry | undefined {
+    return this.getForWrite(key, now) ?? this.inspect(key, now);
   }
 
   /**

@@ -52,6 +52,8 @@ export interface StoreListener {
   swapped?(database: number, hasNext?: boolean): void;
   /** A keyspace event, as Redis names it. */
   event(type: EventClass, event: string, key: string, database: number): void;
+  /** A read has not found the key. Reported immediately, and only by the nodes that run the read. */
+  missed?(key: string, database: number): void;
   /** A message was published. Returns the number of clients of this node that receive it. */
   message(channel: string, message: string, sharded: boolean): number;
   /**

@@ -11,7 +11,7 @@ export interface Setting {
   /** The value that CONFIG GET shows until the setting is changed. */
   readonly initial: string;
   readonly summary: string;
-  /** Returns the value as CONFIG GET shows it, or a description of the problem. */
+  /** Returns the value in its normal form, or a description of the problem. */
   readonly parse: (text: string) => { readonly value: string } | { readonly problem: string };
 }
 
@@ -76,11 +76,16 @@ function events(text: string): ReturnType<Setting['parse']> {
   const all = ALL_EVENTS.every((flag) => flags.has(flag));
   const shown = all ? 'A' : ALL_EVENTS.filter((flag) => flags.has(flag)).join('');
   return {
-    value: `${shown}${[...(all ? [] : ['n']), 'o', 'c', 'K', 'E', 'm'].filter((flag) => flags.has(flag)).join('')}`,
+    value: `${shown}${['n', 'o', 'c', 'K', 'E', 'm'].filter((flag) => flags.has(flag)).join('')}`,
   };
 }
 
 export const NOTIFY_SETTING = 'notify-keyspace-events';
+
+/** Returns a value as CONFIG GET shows it. Redis omits the event class `n` beside `A`, although it is set. */
+export function displayedValue(name: string, value: string): string {
+  return name === NOTIFY_SETTING ? value.replace('An', 'A') : value;
+}
 
 /**
  * Whether the flags enable one of the event classes added in log format 8: `overwritten` and `type_changed`.
