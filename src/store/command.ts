@@ -62,6 +62,7 @@ export interface CommandSpec extends KeyDeclaration {
   readonly beforeFormat5?: Pick<CommandSpec, 'findKeys'>;
   readonly beforeFormat6?: Pick<CommandSpec, 'arity'>;
   readonly beforeFormat8?: Partial<Pick<CommandSpec, 'arity' | 'flags' | 'findKeys'>>;
+  readonly beforeFormat9?: Pick<CommandSpec, 'databases'>;
   /** ACL categories without `@`. */
   readonly categories: readonly string[];
   readonly summary: string;
@@ -146,6 +147,8 @@ export interface DataCommand extends CommandSpec {
   readonly isPreparable?: boolean;
   /** With the scope `everyShard`: running it in only one shard, as a transaction would, is not enough. */
   readonly needsEveryShard?: true;
+  /** With the scope `allKeys`: the glob pattern that selects the keys. The arguments may be malformed. */
+  readonly keyPattern?: (args: readonly string[]) => string | undefined;
   /** Interpreted by its transaction, and changes nothing itself: see `commands/conditions.ts`. */
   readonly controlsTransaction?: true;
   /** A stream read that does not see consumer groups, which change without a new key version. */
@@ -288,6 +291,9 @@ export interface Watch {
   readonly key: string;
   readonly version: number;
 }
+
+/** A watch of this version always holds. It only adds the slot of its key to the transaction. */
+export const ANY_VERSION: number = Number.MAX_SAFE_INTEGER - 1;
 
 /** The keys among `args`, which may be malformed. */
 export function keysOf(command: CommandSpec, args: readonly string[]): string[] {

@@ -59,6 +59,15 @@ describe('a locked slot', () => {
     expect(shard.store.size).toBe(0);
   });
 
+  test('stops KEYS in a script only if its pattern can match a key of the slot', () => {
+    const shard = newShard();
+    shard.run('SET', '{c}1', '1');
+    prepare(shard, []);
+    const keys = (pattern: string) =>
+      shard.run('EVAL', "return redis.call('KEYS', ARGV[1])", '1', 'c', pattern);
+    expect(['{c}*', '{a}*', '*'].map(keys)).toEqual([['{c}1'], LOCKED, LOCKED]);
+  });
+
   test('is left to a later round by a deletion by prefix', () => {
     const shard = newShard();
     shard.run('MSET', 'c', '1', 'a', '1');

@@ -34,7 +34,7 @@ import {
   WriteBudget,
 } from './budget.ts';
 import { ByteReader } from './base/bytes.ts';
-import { type Call, type DataCommand, type Watch, runCommand } from './command.ts';
+import { ANY_VERSION, type Call, type DataCommand, type Watch, runCommand } from './command.ts';
 import { elseCommand, ifCommand, isMet, rollbackCommand, versionsCommand } from './commands/conditions.ts';
 import { rejectedCommand } from './commands/pure.ts';
 import type { StoreContext, Wait } from './context.ts';
@@ -697,8 +697,10 @@ export class StateMachine extends StoreState {
   }
 
   #unchanged(watches: readonly Watch[], now: number): boolean {
-    for (const { key, version, database } of watches)
+    for (const { key, version, database } of watches) {
+      if (version === ANY_VERSION && this.format >= FORMAT_OF.slotPatterns) continue;
       if (version === UNSETTLED || this.version(key, now, database) !== version) return false;
+    }
     return true;
   }
 }

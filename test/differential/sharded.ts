@@ -31,6 +31,7 @@ interface Rejection {
 
 interface Queued {
   readonly name: string;
+  readonly args: Args;
   readonly keys: readonly string[];
 }
 
@@ -97,9 +98,17 @@ function commandRejection(args: Args, keys: readonly string[], inTransaction: bo
   };
 }
 
+function matchesOneSlot({ name, args }: Queued): boolean {
+  const option = args.findLastIndex(
+    (arg, at) => at % 2 === 0 && /^match$/i.test(arg) && at + 1 < args.length,
+  );
+  if (name !== 'keys' && (name !== 'scan' || option === -1)) return false;
+  return /^[^*?[\\]*$|^[^*?[\\{]*\{[^*?[\\}]+\}/.test(args[name === 'keys' ? 1 : option + 1] ?? '');
+}
+
 function execRejection(queue: readonly Queued[]): Rejection | null {
   const [covers, changes] = [COVERS_ALL, CHANGES_ALL].map((names) =>
-    queue.find(({ name }) => names.test(name)),
+    queue.find((call) => names.test(call.name) && !matchesOneSlot(call)),
   );
   const problem =
     covers === undefined
@@ -154,7 +163,7 @@ export class ShardRules {
       const isExec = name === 'exec' && queue !== null;
       const used = isExec ? [...watched, ...queue.flatMap((call) => call.keys)] : keys;
       const rejection = isExec ? execRejection(queue) : commandRejection(args, keys, queue !== null);
-      track(connection, { name, keys }, reply);
+      track(connection, { name, args, keys }, reply);
       if (rejection !== null && reply !== CLOSED && !EARLIER_ERROR.test(reply)) {
         const command = [...prefix, ...rejection.substitute];
         return { command, reply: `-${rejection.error}\r\n`, countsAs: ['rejected as predicted', name] };

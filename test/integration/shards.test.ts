@@ -37,7 +37,9 @@ describe('nodes that redirect', () => {
       'CONFIG SET cross-slot-requests no',
     );
     await sharded.disableCrossSlot();
-    const crossed = "-CROSSSLOT Keys in request don't hash to the same slot";
+    const crossed = expect.stringMatching(
+      /^-CROSSSLOT Keys in request don't hash to the same slot.* hash tag/,
+    );
     expect(await send(main, ...lines('MGET a b', 'MULTI', 'GET a', 'GET b', 'EXEC', 'WATCH a b'))).toEqual([
       crossed,
       'OK',

@@ -103,6 +103,8 @@ describe.each(['follower', 'leader'] as const)('on a %s', (role) => {
   test('a user can be restricted to specific databases', async () => {
     await send('SET a secret; ACL SETUSER app on >pw +@all ~* &* db=2,1,99; AUTH app pw');
     expect(await send('GET a; KEYS *; WATCH a; MOVE a 1; SELECT 3; MONITOR')).toEqual(Array(6).fill(DENIED));
+    const listings = 'KVORUM.LOCKS; KVORUM.LEASE KEYS 1; CLUSTER SLOT-STATS SLOTSRANGE 0 1';
+    expect(await send(listings)).toEqual(Array(3).fill(DENIED));
     expect(await last('MULTI; SELECT 99; GET a')).toBe(DENIED);
     expect(await last('DISCARD; MULTI; SELECT 1; SET a 1; EXEC')).toEqual(['OK', 'OK']);
     expect(await send('FLUSHALL; SWAPDB 0 1; MOVE a 0; COPY a b DB 0')).toEqual(Array(4).fill(DENIED));

@@ -197,6 +197,8 @@ describe('a request for a locked slot', () => {
   test.each([
     'FLUSHALL',
     'MSET b 1 a 1',
+    'SCRIPT FLUSH',
+    'KEYS {a}*',
     'DBSIZE',
     'SCAN 0',
     'EVAL return(1) 0',
@@ -210,7 +212,7 @@ describe('a request for a locked slot', () => {
     expect(waiter.replies).toEqual([]);
   });
 
-  test.each(['PUBLISH a 1', 'SCRIPT FLUSH', 'CONFIG SET maxmemory 0', 'KVORUM.LEASE GRANT 5000', 'MGET b c'])(
+  test.each(['PUBLISH a 1', 'CONFIG SET maxmemory 0', 'KVORUM.LEASE GRANT 5000', 'MGET b c', 'KEYS {b}*'])(
     '%s does not wait',
     (line) => {
       lock('T', 'a');

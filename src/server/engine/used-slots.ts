@@ -1,6 +1,7 @@
 /** The slots that must not be locked by a cross-shard transaction when a request runs. */
 import { runsScript } from '../../store/commands/on-behalf.ts';
 import { releasesSlots } from '../../store/commands/shards.ts';
+import { keyOfPattern } from '../../store/scope.ts';
 import { SEVERAL_SLOTS, KeyList } from '../../store/slots/footprint.ts';
 import { ALL_SLOTS, joined, type Ranges } from '../../store/slots/ranges.ts';
 import type { Shard } from '../../store/shard/shard.ts';
@@ -20,6 +21,9 @@ export interface UsedSlots {
 /** Returns null if the request uses no key. Not for the requests of two-phase commit. */
 export function slotsUsedBy(request: Request, shard: Shard): UsedSlots | null {
   if (isRelease(request)) return { slots: shard.state?.departure?.move.slots ?? [], access: 'exclusive' };
+  // A commit that came after SCRIPT FLUSH would cache the scripts of its transaction again.
+  if (request.kind === 'command' && request.command.needsEveryShard === true)
+    return { slots: ALL_SLOTS, access: 'scan' };
   const list = new KeyList();
   let [isOverAll, hasScript] = [false, false];
   if (request.kind === 'watch') for (const key of request.keys) list.add(key);
@@ -27,11 +31,13 @@ export function slotsUsedBy(request: Request, shard: Shard): UsedSlots | null {
   for (const call of callsOf(request)) {
     const { command, args } = call;
     const before = list.keys.length;
-    if (command.lockedKeys !== undefined) for (const key of command.lockedKeys(args)) list.add(key);
+    const matched = keyOfPattern(call);
+    if (matched !== null) list.add(matched);
+    else if (command.lockedKeys !== undefined) for (const key of command.lockedKeys(args)) list.add(key);
     else list.addCall(command, args);
     const isScript = runsScript(call);
     hasScript ||= isScript;
-    isOverAll ||= command.scope !== undefined && command.scope !== 'everyShard';
+    isOverAll ||= matched === null && command.scope !== undefined && command.scope !== 'everyShard';
     // A script that declares no key may access any slot.
     isOverAll ||= isScript && list.keys.length === before;
   }

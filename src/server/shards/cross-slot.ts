@@ -7,6 +7,7 @@ import { CROSS_SLOT, type Footprint } from '../../store/slots/footprint.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { startOf } from '../resp/start-of.ts';
+import { USE_HASH_TAG } from '../transactions/planner.ts';
 import { type Unsupported, unsupportedInTransaction } from './unsupported.ts';
 
 const KINDS_MAX = 128;
@@ -90,7 +91,7 @@ export function crossSlotError(
   if (isProxied && rejection === null) crossSlot.countSupported();
   else crossSlot.count(command, sender, slots, node.engine.now(), rejection === null);
   if (!isStrict) return null;
-  if (!isProxied) return CROSS_SLOT;
+  if (!isProxied) return rejection ?? `${CROSS_SLOT}; ${USE_HASH_TAG}, or send it to a node with --proxy`;
   return (
     rejection ??
     (node.store.format < FORMAT_OF.crossShardTransactions ? errorText(ERRORS.crossSlotNotFinalized) : null)

@@ -26,5 +26,5 @@ export function unsupportedAtProxy(name: string, args: readonly string[]): Unsup
 /** Returns why a sharded cluster would reject this call inside a transaction, or null if it would run it. */
 export function unsupportedInTransaction(call: Call, isProxied: boolean): Unsupported | null {
   if (call.command.scope === 'databases') return 'swap';
-  return changesCommon(call.command) || (isProxied && needsAllShards(call.command)) ? 'inTransaction' : null;
+  return changesCommon(call.command) || (isProxied && needsAllShards(call)) ? 'inTransaction' : null;
 }

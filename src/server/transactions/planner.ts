@@ -13,7 +13,7 @@ import {
 } from '../../store/commands/conditions.ts';
 import { databaseAfter, NO_SWAP_IN_SHARDS, selectedCommand } from '../../store/commands/databases.ts';
 import { hasKeys } from '../../store/key-specs.ts';
-import { needsAllShards } from '../../store/scope.ts';
+import { keyOfPattern } from '../../store/scope.ts';
 import {
   CROSS_SLOT,
   hasOneKey,
@@ -23,9 +23,11 @@ import {
   footprintOf,
   KeyList,
 } from '../../store/slots/footprint.ts';
+import { keySlot } from '../../store/slots/slot.ts';
 import { hasPrecondition } from '../access/permission.ts';
 import { callsOf, type Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';
+import { allShardsRejection } from './patterns.ts';
 import type { Conclusion, Piece, Plan } from './plan.ts';
 import {
   type Division,
@@ -41,7 +43,7 @@ import {
 import { arrayOf, encode, FALSE, isError, isSame, NULL_ARRAY, OK, TRUE } from './split-replies.ts';
 
 const NOT_PLANNED = 'ERR only requests that have keys and do not block can run across shards';
-const USE_HASH_TAG = 'give its keys the same hash tag, as in {user1}:a and {user1}:b';
+export const USE_HASH_TAG = 'give its keys the same hash tag, as in {user1}:a and {user1}:b';
 const NO_SWAP = encode((reply) => reply.error(NO_SWAP_IN_SHARDS));
 
 const footprint = new Footprint();
@@ -74,7 +76,8 @@ export function crossSlotRejection(request: Request): string | null {
 export function planOf(request: Request): Plan | string {
   if (request.kind !== 'command' && request.kind !== 'transaction') return NOT_PLANNED;
   const calls = callsOf(request);
-  const rejection = crossSlotRejection(request) ?? allShardsRejection(calls);
+  const rejection =
+    crossSlotRejection(request) ?? allShardsRejection(request) ?? commonTablesRejection(calls);
   if (rejection !== null) return rejection;
   const { slots } = footprintOf(request, new KeyList());
   const [first] = slots;
@@ -98,9 +101,7 @@ export function planOf(request: Request): Plan | string {
   };
 }
 
-function allShardsRejection(calls: readonly Call[]): string | null {
-  const covering = calls.find(({ command }) => needsAllShards(command))?.command.name;
-  if (covering !== undefined) return errorText(ERRORS.allShardsInTransaction, { command: covering });
+function commonTablesRejection(calls: readonly Call[]): string | null {
   const common = calls.find(({ command }) => changesCommon(command))?.command.name;
   return common === undefined ? null : errorText(ERRORS.commonInTransaction, { command: common });
 }
@@ -142,7 +143,8 @@ function partsOf(calls: readonly PlacedCall[], keylessSlot: number): Part[] {
       return { call, branch: 'both', pieces: [], combine: () => OK };
     // As in a transaction of one shard, only this call fails.
     if (command.scope === 'databases') return { call, branch, pieces: [], combine: () => NO_SWAP };
-    const { slot } = footprintOf(call, footprint);
+    const matched = keyOfPattern(call);
+    const slot = matched === null ? footprintOf(call, footprint).slot : keySlot(matched);
     const division =
       slot === SEVERAL_SLOTS ? split(call) : whole({ ...call, slot: slot === NO_SLOT ? keylessSlot : slot });
     invariant(typeof division !== 'function', `${command.name} can't be split in a transaction`);

@@ -25,6 +25,8 @@ const shared = {
   estimate: wholeKeyspace,
   // A leader that runs an older release cannot handle these commands when a follower forwards them.
   clusterVersion: FORMAT_OF.newerCommands,
+  databases: 'selected',
+  scope: 'unnamedKeys',
   since: '3.0.0',
   complexity: 'O(N) where N is the number of keys',
 } as const;
@@ -33,8 +35,6 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
   {
     ...shared,
     name: 'cluster|countkeysinslot',
-    databases: 'selected',
-    scope: 'unnamedKeys',
     usage: '<slot>',
     arity: 3,
     summary: 'Returns the number of keys in a slot.',
@@ -48,8 +48,6 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
   {
     ...shared,
     name: 'cluster|getkeysinslot',
-    databases: 'selected',
-    scope: 'unnamedKeys',
     usage: '<slot> <count>',
     arity: 4,
     summary: 'Returns keys in a slot, up to the given number.',
@@ -63,7 +61,6 @@ export const clusterKeyCommands: readonly DataCommand[] = commandsOf('cluster', 
   {
     ...shared,
     name: 'cluster|slot-stats',
-    scope: 'unnamedKeys',
     usage: '(SLOTSRANGE <start-slot> <end-slot>|ORDERBY <metric> [LIMIT <limit>] [ASC|DESC])',
     arity: -4,
     summary:

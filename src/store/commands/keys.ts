@@ -62,13 +62,13 @@ function runExists(uses: boolean): Run {
   return ({ keyspace, now }, args, reply) => {
     let found = 0;
     for (const key of args.slice(1))
-      if ((uses ? keyspace.get(key, now) : keyspace.find(key, now)) !== undefined) found++;
+      if ((uses ? keyspace.get(key, now) : keyspace.inspect(key, now)) !== undefined) found++;
     reply.integer(found);
   };
 }
 
 const runType: Run = (context, args, reply) => {
-  const entry = context.keyspace.find(args[1] ?? '', context.now);
+  const entry = context.keyspace.inspect(args[1] ?? '', context.now);
   reply.simple(entry === undefined ? 'none' : typeOf(entry.value));
 };
 
@@ -268,7 +268,7 @@ const runCopy: Run = ({ keyspace, databases, now }, args, reply) => {
     else rejectWith(SYNTAX_ERROR);
   }
   if (from === to && target === keyspace) rejectWith(SAME_OBJECT);
-  const entry = keyspace.getForWrite(from, now);
+  const entry = keyspace.readInWrite(from, now);
   rejectLock(entry, 'COPY');
   const taken = entry !== undefined && target.getForWrite(to, now) !== undefined;
   if (entry === undefined || (!replace && taken)) return reply.integer(0);
@@ -347,6 +347,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   {
     name: 'keys',
     merge: 'keys',
+    keyPattern: (args) => args[1],
     scope: 'allKeys',
     estimate: withPattern(1, wholeKeyspace),
     arity: 2,
@@ -363,6 +364,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   {
     name: 'scan',
     merge: 'scan',
+    keyPattern: (args) => args.findLast((_, at) => at % 2 === 1 && args[at - 1]?.toLowerCase() === 'match'),
     scope: 'allKeys',
     estimate: withPattern(2, times(5, someKeys)),
     arity: -2,

@@ -292,6 +292,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|keys',
+    databases: 'selected',
     scope: 'unnamedKeys',
     estimate: wholeKeyspace,
     arity: -3,

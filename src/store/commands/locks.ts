@@ -211,6 +211,8 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...shared,
     name: 'kvorum.locks',
+    databases: 'selected',
+    beforeFormat9: { databases: () => false },
     scope: 'allKeys',
     estimate: withPattern(1, wholeKeyspace),
     arity: -1,

@@ -27,6 +27,9 @@ import { noReply, type ReplyWriter } from '../reply.ts';
 import { isCallLocked, SLOT_LOCKED } from '../slot-locks.ts';
 import { commandSteps } from '../base/steps.ts';
 import { StateView } from '../replicated-state.ts';
+import { keyOfPattern } from '../scope.ts';
+import { ALL_SLOTS, without } from '../slots/ranges.ts';
+import { keySlot } from '../slots/slot.ts';
 import { coversAllKeys } from '../key-specs.ts';
 
 /** Restrictions on one run of a script. */
@@ -295,12 +298,12 @@ export class ScriptCalls implements ScriptHost {
   #find(args: readonly string[]): DataCommand | undefined {
     const { format } = this.#context;
     const command = this.#finder.find(args, format);
-    if (command === undefined || this.followsRedis8) return command;
+    if (command === undefined || format >= FORMAT_OF.lockListPermissions) return command;
     const before5 = format < FORMAT_OF.replyOnlyCalls ? command.beforeFormat5 : undefined;
     const before6 = hasNewOptions(this.#context) ? undefined : command.beforeFormat6;
-    const before8 = command.beforeFormat8;
-    if ((before5 ?? before6 ?? before8) === undefined) return command;
-    return { ...command, ...before8, ...before6, ...before5 };
+    const before8 = this.followsRedis8 ? undefined : command.beforeFormat8;
+    if ((before5 ?? before6 ?? before8 ?? command.beforeFormat9) === undefined) return command;
+    return { ...command, ...command.beforeFormat9, ...before8, ...before6, ...before5 };
   }
 
   /** Returns the reason why the user who runs the script may not run this command, or null. */
@@ -323,11 +326,12 @@ export class ScriptCalls implements ScriptHost {
    * it accesses determines the slot.
    */
   #slotError(command: DataCommand, args: readonly string[]): string | null {
-    const { databases, shard, meta, format } = this.#context;
+    const { databases, shard, meta } = this.#context;
     const { slot: before } = this.#slots;
     if (coversAllKeys(command)) {
-      databases.listener?.scriptNeedsOneShard?.(command.name, 'inScript');
-      if (shard.hasOthers && format >= FORMAT_OF.shardWideCalls) return `'${command.name}' ${ALL_SHARDS}`;
+      const matched = this.#slotOfPattern(command, args);
+      if (matched !== before) databases.listener?.scriptNeedsOneShard?.(command.name, 'inScript');
+      if (!this.#mayCover(matched)) return `'${command.name}' ${ALL_SHARDS}`;
     }
     // The script has already accessed several slots, which was reported then. Unless this shard requires a
     // single slot per request, there is nothing more to check.
@@ -346,13 +350,27 @@ export class ScriptCalls implements ScriptHost {
     return slot === SEVERAL_SLOTS || isOutside ? OTHER_SLOT : OTHER_SHARD;
   }
 
+  #slotOfPattern(command: DataCommand, args: readonly string[]): number | null {
+    const key = this.#context.format < FORMAT_OF.slotPatterns ? null : keyOfPattern({ command, args });
+    return key === null ? null : keySlot(key);
+  }
+
+  /** Whether a command may run that needs all keys of the slot or, for null, of the cluster. */
+  #mayCover(slot: number | null): boolean {
+    const { shard, format } = this.#context;
+    if (!shard.hasOthers || format < FORMAT_OF.shardWideCalls) return true;
+    // Its steps and cursor depend on the keys of unlocked slots, so a commit could differ from its trial.
+    if (format < FORMAT_OF.slotPatterns || shard.transactions.running !== null) return false;
+    return slot === null ? without(ALL_SLOTS, shard.slots).length === 0 : shard.owns(slot);
+  }
+
   /** Stops the script at a locked slot. The leader can't foresee this if the script has declared no keys. */
   #requireUnlocked(command: DataCommand, args: readonly string[]): void {
     const { transactions } = this.#context.shard;
+    if (transactions.size === 0 || transactions.running !== null) return;
+    const slot = this.#slotOfPattern(command, args);
     if (
-      transactions.size > 0 &&
-      transactions.running === null &&
-      isCallLocked(transactions, { command, args })
+      slot === null ? isCallLocked(transactions, { command, args }) : transactions.lockOf(slot) !== undefined
     )
       throw new RequestStopped('locked', 0, SLOT_LOCKED);
   }

@@ -168,6 +168,8 @@ test('commands over all keys are rejected in transactions and scripts', () =>
     const requests = [
       multi(`del ${LOW}a`, 'flushdb'),
       multi('keys *'),
+      multi(`keys *${LOW}`),
+      multi(`scan 0 match ${LOW}* match *`),
       multi('script flush'),
       script('flushall'),
       script('dbsize'),
@@ -176,6 +178,50 @@ test('commands over all keys are rejected in transactions and scripts', () =>
       'OK',
       ...requests.map(() => error('covers all shards')),
       '1',
+    ]);
+  }));
+
+describe('KEYS and SCAN under a hash tag', () => {
+  const listing = (key: string, pattern: string): string[] => [
+    'eval',
+    "return {redis.call('keys', ARGV[1]), redis.call('scan', 0, 'match', ARGV[1], 'count', 99)[2]}",
+    '1',
+    key,
+    pattern,
+  ];
+
+  test.for(['main', 's2'])('run in a script of the same shard, at a proxy of %s', (proxy) =>
+    runSharded(2, async (story) => {
+      await story.send(proxy, `mset ${LOW}a 1 ${HIGH}b 1`);
+      expect(await story.send(proxy, listing(HIGH, `${HIGH}*`), listing(HIGH, `${LOW}*`))).toEqual([
+        [[`${HIGH}b`], [`${HIGH}b`]],
+        error('covers all shards'),
+      ]);
+    }),
+  );
+
+  test.for(['main', 's2'])('run in the right shard in a transaction, at a proxy of %s', (proxy) =>
+    runSharded(2, async (story) => {
+      const replies = await story.send(
+        proxy,
+        multi(`set ${HIGH}b 1`, `keys ${HIGH}*`),
+        multi(`scan 0 MATCH ${HIGH}* count 99`),
+        multi(`set ${LOW}a 1`, `keys ${HIGH}*`, `keys ${LOW}*`),
+      );
+      const found = [`${HIGH}b`];
+      expect(replies).toEqual([['OK', found], [['0', found]], ['OK', found, [`${LOW}a`]]]);
+    }),
+  );
+});
+
+test('SCRIPT FLUSH removes the script of a transaction whose commit is still on its way', () =>
+  runSharded(2, async (story) => {
+    const calls = [callOf(['incr', LOW]), callOf(['eval', SCRIPT, '1', HIGH])];
+    expect(await story.send('main', transaction(calls, []))).toEqual([[1, 1]]);
+    expect(await story.send('s2', 'script flush', `get ${HIGH}`, `script exists ${SHA}`)).toEqual([
+      'OK',
+      '1',
+      [0],
     ]);
   }));
 

@@ -10,7 +10,7 @@
  */
 import { ByteReader } from '../../../store/base/bytes.ts';
 import { writeEncodedReply } from '../../../store/encoding/encoded-reply.ts';
-import { isKeylessLeaseCommand, needsAllShards } from '../../../store/scope.ts';
+import { isKeylessLeaseCommand } from '../../../store/scope.ts';
 import {
   CROSS_SLOT,
   SEVERAL_SLOTS,
@@ -32,6 +32,7 @@ import {
 import { type Client, isBlocking, type Request } from '../../engine/request.ts';
 import { ERRORS, errorText } from '../../errors.ts';
 import { SHORT_REPLY_BYTES } from '../../reply-limit.ts';
+import { allShardsRejection, withPatternSlots } from '../../transactions/patterns.ts';
 import { planOf } from '../../transactions/planner.ts';
 import type { ShardClient } from './shard-client.ts';
 import type { RemoteShards } from '../map/remote-shards.ts';
@@ -81,7 +82,8 @@ export class ShardProxy {
   }
 
   /** Queues a request. The reply is always delivered asynchronously, never during this call. */
-  submit(request: Request, isProxied: boolean): void {
+  submit(received: Request, isProxied: boolean): void {
+    const request = isProxied ? withPatternSlots(received, this.#node.store.format) : received;
     const { client } = request;
     const known = this.#queues.get(client);
     if (known !== undefined) return void known.requests.push(request);
@@ -189,8 +191,7 @@ export class ShardProxy {
   /** Returns the error for a transaction with a command that needs all shards, or null for other requests. */
   #rejection(request: Request, isProxied: boolean): string | null {
     if (request.kind !== 'transaction' || !isProxied || !this.#node.store.shard.hasOthers) return null;
-    const command = request.calls.find((call) => needsAllShards(call.command))?.command.name;
-    return command === undefined ? null : errorText(ERRORS.allShardsInTransaction, { command });
+    return allShardsRejection(request);
   }
 
   /** Returns the longest prefix of the queue whose requests each go to one shard and satisfy `belongs`. */
