@@ -14,6 +14,7 @@ import type { StateMachine } from '../store/state-machine.ts';
 import { CLUSTER_ID_BYTES, successorId } from '../wal/cluster-id.ts';
 import { nullIfMissing } from '../wal/errors.ts';
 import { Wal } from '../wal/wal.ts';
+import { writeNumberAfterLoss } from '../store/keyspace/lost-writes.ts';
 import { BackupError } from './errors.ts';
 import { passEntry } from './load.ts';
 
@@ -59,6 +60,7 @@ export async function restoreInto(
 async function writeState(wal: Wal, store: StateMachine, node: MemberAddress): Promise<void> {
   // Apply an empty entry in place of the configuration entry that would add the new member.
   passEntry(store);
+  store.databases.writeNumber = writeNumberAfterLoss(store.writeNumber, Date.now());
   const index = asIndex(store.appliedIndex);
   const voters = [{ ...node, incarnation: wal.identity.incarnation }];
   const configuration = { voters, outgoing: [], learners: [], removed: [] };

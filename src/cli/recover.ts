@@ -2,6 +2,7 @@
  * `kvorum recover --force-new-cluster`: creates a new cluster from one data directory of a cluster that has
  * lost its majority.
  */
+import { advanceEntry } from '../backup/advance-entry.ts';
 import { inspectDirectory, type Inspection } from '../wal/inspect.ts';
 import { forceNewCluster, type NewCluster } from '../wal/new-cluster.ts';
 import { WalError } from '../wal/wal.ts';
@@ -43,7 +44,7 @@ export async function recover(directory: string, options: RecoverOptions): Promi
         `nothing was changed; if you accept this, run the command again with ${ACCEPT_FLAG}`,
       );
     }
-    say(done(directory, url, await forceNewCluster({ directory, nodeId, url })));
+    say(done(directory, url, await forceNewCluster({ directory, nodeId, url, firstBatch: advanceEntry })));
   } catch (error) {
     if (error instanceof WalError) throw new CommandError(error.message, { cause: error });
     throw error;

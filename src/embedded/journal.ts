@@ -24,6 +24,7 @@ import { HeapFitCheck } from '../files/fit.ts';
 import type { Settings } from './options.ts';
 import { Replay } from './replay.ts';
 import { decodeAll, slices, snapshotStateAt, writeBlocks } from '../files/snapshot-file.ts';
+import { writeNumberAfterLoss } from '../store/keyspace/lost-writes.ts';
 
 export const IDENTITY: Omit<Identity, 'incarnation'> = {
   clusterId: 'embedded',
@@ -129,6 +130,8 @@ export class Journal {
     const replay = new Replay(this.#directory, skipRequests, range);
     await this.#replayLog(machine, replay).finally(() => replay.close());
     if (!replay.needsSnapshot) return;
+    if (replay.hasSkipped)
+      machine.databases.writeNumber = writeNumberAfterLoss(machine.writeNumber, Date.now());
     // Write a snapshot with an index beyond the end of the log. Such a snapshot replaces the log, even after
     // a crash and even for readers that have already applied a skipped request. So the skip itself need not
     // be logged.

@@ -55,6 +55,23 @@ test('open reports each logged request that throws on replay, and skipRequests d
     expect(each.execute(['MGET', ...KEYS, 'later'])).toEqual(['1', null, '1', null, '1', '1']);
 });
 
+test('write numbers are not issued again after skipRequests', async () => {
+  const directory = await written();
+  const nextNumber = async (skipRequests: string[]): Promise<number> => {
+    const store = await open({ directory, skipRequests });
+    await store.set('key', '1');
+    const { version } = store.getEntry('key')!;
+    await store.close();
+    return version;
+  };
+  const before = await nextNumber([]);
+  crashOnBadKeys(throwRangeError);
+  const first = await suggestion({ directory }, 'bad1');
+  expect(await nextNumber(await suggestion({ directory, skipRequests: first }, 'bad2'))).toBeGreaterThan(
+    before,
+  );
+});
+
 /** Returns a directory in which the request for "bad1" has killed the process twice. */
 async function killedTwice(): Promise<string> {
   const directory = await written();

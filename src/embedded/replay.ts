@@ -29,6 +29,7 @@ export class Replay {
    * was skipped, or had crashed the process twice and may only succeed with the current heap size.
    */
   needsSnapshot: boolean;
+  hasSkipped = false;
   readonly #directory: string;
   readonly #skips: readonly string[];
   readonly #marker: CrashMarker<LoggedRequest>;
@@ -80,7 +81,7 @@ export class Replay {
     try {
       machine.applyBatch(entry.index, entry.payload, (position, request) => {
         const isSkipped = this.#isSkipped(entry, position);
-        if (isSkipped) this.needsSnapshot = true;
+        if (isSkipped) this.needsSnapshot = this.hasSkipped = true;
         else marker.beginRequest(position, request);
         return !isSkipped;
       });

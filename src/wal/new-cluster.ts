@@ -13,12 +13,20 @@
  * 1. `identity` names the new cluster. Existing segments keep their old header, and their owner is recorded
  *    as a former one. From here on, the old cluster rejects this node in every case.
  * 2. A corrupt end of the log that was durable is truncated, because no other node can restore it.
- * 3. A new term begins. Its first entry is a configuration with this node as the only member. The commit
- *    index of that entry covers the whole log.
+ * 3. A new term begins. Its entries are the plan's batch, if any, and a configuration with this node as the
+ *    only member. The commit index of that entry covers the whole log.
  */
 import { join } from 'node:path';
 import { encodeConfiguration, membersOf } from '../raft/configuration.ts';
-import { asIndex, asNodeId, asTerm, type Configuration, EntryType, type NodeId } from '../raft/types.ts';
+import {
+  asIndex,
+  asNodeId,
+  asTerm,
+  type Configuration,
+  EntryType,
+  type NodeId,
+  type SnapshotMeta,
+} from '../raft/types.ts';
 import { CLUSTER_ID_BYTES, successorId } from './cluster-id.ts';
 import { ioError, WalError } from './errors.ts';
 import { examine, type Examination } from './examine.ts';
@@ -37,11 +45,13 @@ export interface NewClusterPlan {
   /** The URL at which other nodes will reach the node. */
   readonly url: string;
   readonly storage?: Storage;
+  /** Returns a batch that the new cluster must apply before any request, or `null`. */
+  readonly firstBatch?: (wal: Wal, snapshot: SnapshotMeta | null) => Promise<Uint8Array | null>;
 }
 
 export interface NewCluster {
   readonly identity: Identity;
-  /** The last entry that was kept, and the entry after it that begins the new cluster. */
+  /** The last entry that was kept, and the entry that begins the new cluster. */
   readonly keptTo: number;
   readonly configurationIndex: number;
   /** Members of the old cluster that are not in the new one. */
@@ -71,15 +81,18 @@ export async function forceNewCluster(plan: NewClusterPlan): Promise<NewCluster>
     });
     const { lastIndex: keptTo } = recovered;
     try {
-      const index = asIndex(keptTo + 1);
       const term = asTerm(recovered.hardState.term + 1);
+      const batch = (await plan.firstBatch?.(wal, recovered.snapshot)) ?? null;
+      const batches =
+        batch === null ? [] : [{ index: asIndex(keptTo + 1), term, type: EntryType.batch, payload: batch }];
+      const index = asIndex(keptTo + batches.length + 1);
       const { incarnation } = identity;
       const voters = [{ id: nodeId, url: plan.url, incarnation }];
       const removed = formerIds(configuration, nodeId);
       const payload = encodeConfiguration({ voters, outgoing: [], learners: [], removed });
       await wal.append({
         hardState: { term, vote: nodeId, recovering: false },
-        entries: [{ index, term, type: EntryType.configuration, payload }],
+        entries: [...batches, { index, term, type: EntryType.configuration, payload }],
         commit: index,
       });
       const left = membersOf(configuration).flatMap(({ id }) => (id === nodeId ? [] : [id]));

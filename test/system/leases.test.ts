@@ -68,14 +68,13 @@ test('a backup keeps leases and locks, and an export omits locks', async () => {
   await kvorum('backup', backup, '--url', urlOf(node));
   const cluster = emptyCluster(['--proxy']);
   const restored = await cluster.add('n1');
-  const [advance = '', number] =
-    /KVORUM\.ADVANCE (\d+)/.exec(await kvorum('restore', backup, ...into(restored))) ?? [];
+  await kvorum('restore', backup, ...into(restored));
   await cluster.launch(restored);
   await cluster.leader();
-  const [held, of, , fresh] = await send(
+  const [held, of, fresh] = await send(
     restored,
-    ...lines(`KVORUM.LOCK l ${lease}`, 'KVORUM.LEASE OF k', advance, `KVORUM.LOCK other ${lease}`),
+    ...lines(`KVORUM.LOCK l ${lease}`, 'KVORUM.LEASE OF k', `KVORUM.LOCK other ${lease}`),
   );
   expect([held, of]).toEqual([token, Number(lease)]);
-  expect(fresh).toBeGreaterThan(Number(number));
+  expect(fresh).toBeGreaterThan(Number(token));
 });

@@ -150,6 +150,7 @@ test.each([1, 3])('kvorum cluster skip rescues %i nodes and keeps all other writ
   expect(await call(node, 'SET', 'later', '1')).toBe('OK');
   await expectRescued(node);
   expect(await call(node, 'EXISTS', 'rejected')).toBe(0);
+  expect(await call(node, 'KVORUM.ADVANCE', '0')).toBeGreaterThan(1e12);
 
   const file = join(root, 'rescued.backup');
   expect(await tryKvorum('backup', file, ...url, ...SECRET)).toMatchObject({ code: 0 });

@@ -14,9 +14,6 @@ import { quoted } from '../recover.ts';
 import { say } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';
 
-/** More writes than a cluster makes in ten days at a million per second. */
-const TOKENS_SKIPPED = 1e12;
-
 /** The backup to read. */
 export interface Source {
   readonly locations: readonly [string, ...string[]];
@@ -66,11 +63,6 @@ export async function restore(source: Source, options: RestoreOptions): Promise<
     `  kvorum serve --id <name> --data-dir <new> --host <address> --join ${url}`,
     ...next,
   ];
-  if (loaded.store.leases.lastId !== 0)
-    lines.push(
-      'Fencing tokens that were granted after the backup will be granted again. Before clients connect, skip them:',
-      `  KVORUM.ADVANCE ${loaded.store.writeNumber + TOKENS_SKIPPED}`,
-    );
   say(lines.join('\n'));
 }
 

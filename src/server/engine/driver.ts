@@ -221,6 +221,7 @@ export class Driver implements Engine {
     });
     this.#skipCommand = new SkipCommand({
       ...shared,
+      clockTime: () => this.clockTime(),
       healing: this.#healing,
       version: this.#version,
       propose: (payload) => this.#step({ type: 'propose', id: SKIP_PROPOSAL, payload }),
@@ -458,6 +459,11 @@ export class Driver implements Engine {
 
   now(): number {
     return this.#requests.now();
+  }
+
+  /** The time of the majority's clocks in ms since 1970. {@link now} is ahead of it if they were set back. */
+  clockTime(): number {
+    return Math.floor(this.#memberHealth.time());
   }
 
   submit(lane: Lane, request: Request): void {

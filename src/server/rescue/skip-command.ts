@@ -12,6 +12,7 @@ import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { type ClusterVersion, describeUpgrade } from '../health/upgrade.ts';
 import type { MembershipOutcome } from '../membership-outcome.ts';
+import { advanceAfterLoss } from '../../store/keyspace/lost-writes.ts';
 import type { Healing, MemberReports } from './healing.ts';
 import type { Rescue } from './rescue.ts';
 
@@ -27,7 +28,9 @@ const REJECTIONS: Readonly<Record<Rejection, string>> = {
 
 export interface SkipCommandOptions {
   readonly node: Node;
-  readonly store: Pick<StateMachine, 'format' | 'time'>;
+  readonly store: Pick<StateMachine, 'format' | 'time' | 'writeNumber'>;
+  /** Returns the wall clock's time in ms since 1970. */
+  readonly clockTime: () => number;
   readonly rescue: Rescue;
   readonly healing: Pick<Healing, 'appliedBy'>;
   readonly version: Pick<ClusterVersion, 'upgrade' | 'entryFormat'>;
@@ -49,7 +52,7 @@ export class SkipCommand {
 
   /** Resolves when the record is committed. `finalize`: the operator agrees to finalize an upgrade. */
   run(entry: number, finalize: boolean): Promise<MembershipOutcome> {
-    const { store, rescue, propose } = this.#options;
+    const { store, rescue, propose, clockTime } = this.#options;
     const position = rescue.stuck?.request?.position ?? null;
     const obstacle =
       this.#leaderObstacle(entry) ?? this.#memberObstacle(entry) ?? this.#upgradeObstacle(finalize);
@@ -64,7 +67,8 @@ export class SkipCommand {
       return Promise.resolve(rejection('pending', `a skip of entry ${entry} is waiting for a majority`));
     return new Promise((resolve) => {
       this.#waiting = { target, resolve };
-      this.#payload = encodeSkip(target, store.time);
+      // A member that is down may have applied the request, and granted higher tokens after it.
+      this.#payload = encodeSkip(target, store.time, advanceAfterLoss(store.writeNumber, clockTime()));
       propose(this.#payload);
     });
   }

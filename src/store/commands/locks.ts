@@ -23,7 +23,7 @@ export const LOCK_WAITERS_MAX = 100_000;
 export const LEASE_LOCKS_MAX = 10_000;
 const WAITERS_SHOWN = 100;
 /** The highest number that ADVANCE accepts. Versions must always fit into 52 bits. */
-const ADVANCE_MAX: number = 2 ** 50;
+export const ADVANCE_MAX: number = 2 ** 50;
 
 /** Rejects a lock in a command that would copy it, move it or remove it without its holders' knowledge. */
 export function rejectLock(entry: Entry | undefined, command: string): void {
@@ -248,7 +248,7 @@ export const lockCommands: readonly DataCommand[] = commandsOf('lock', [
     keys: NO_KEYS,
     anywhere: true,
     usage: '<number>',
-    summary: 'Makes all later versions and fencing tokens greater than a number, for use after a restore',
+    summary: 'Makes all later versions and fencing tokens greater than a number',
     complexity: 'O(1)',
     run: runAdvance,
   },

@@ -297,16 +297,24 @@ export function timeOfBatch(payload: Uint8Array): number {
   return reader.double('the time');
 }
 
-/** Returns the payload of a skip record. `time`: in ms since 1970. */
-export function encodeSkip({ entry, position }: RequestId, time: number): Uint8Array {
+/** Returns the payload of a skip record. `time`: in ms since 1970. `command`: runs with the record. */
+export function encodeSkip(
+  { entry, position }: RequestId,
+  time: number,
+  command?: readonly string[],
+): Uint8Array {
   const header = Buffer.alloc(HEADER_BYTES);
   header.writeUInt8(FORMAT_OF.skips, 0);
   header.writeDoubleLE(time, 1);
-  header.writeUInt32LE(1, 9);
+  header.writeUInt32LE(command === undefined ? 1 : 2, 9);
   const operation = new ByteWriter(HEADER_BYTES);
   operation.byte(KIND.skip);
   operation.varint(entry);
   operation.varint(position);
+  if (command !== undefined) {
+    operation.byte(KIND.command);
+    writeArguments(operation, command);
+  }
   return Buffer.concat([header, operation.view()]);
 }
 

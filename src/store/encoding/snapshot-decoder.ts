@@ -69,6 +69,11 @@ export class SnapshotDecoder {
     this.#keyspace = this.#databases.at(0);
   }
 
+  /** `null` until the header has been read. */
+  get header(): (SnapshotPosition & { readonly writeNumber: number }) | null {
+    return this.#position && { ...this.#position, writeNumber: this.#databases.writeNumber };
+  }
+
   /** Approximate memory of all keys and values so far. */
   get bytes(): number {
     return this.#databases.bytes;

@@ -26,6 +26,7 @@ import { type Holding, planMoves, type PlannedMove } from './plan.ts';
 import { sendShardRpc, type ShardReport } from '../rpc.ts';
 import { type SpecifiedShard, recoveryObstacle, type Recovery, recoveryOf } from './recovery.ts';
 import type { Shards } from '../shards.ts';
+import { writeNumberAfterLoss } from '../../../store/keyspace/lost-writes.ts';
 
 const REPORT_MS_MAX = 3000;
 const REPORT_POLL_MS = 20;
@@ -346,12 +347,17 @@ export class Operator {
       shards: reports.map(recordOf),
       map: recovery.map,
       commonVersion: highest(({ view }) => view.commonVersion) + 1,
-      time: highest(({ time }) => time),
-      writeNumber: highest(({ writeNumber }) => writeNumber),
+      writeNumber: writeNumberAfterLoss(
+        highest(({ writeNumber }) => writeNumber),
+        this.#shards.node.clock.wall(),
+      ),
       attempts: Object.fromEntries(reports.map((each) => [each.clusterId, lastAttemptOf(each, reports)])),
     };
     for (const { url, report } of frozen)
-      await this.#changeAt(url, report, { type: 'recover', recovered: { ...all, name: report.view.name } });
+      await this.#changeAt(url, report, {
+        type: 'recover',
+        recovered: { ...all, name: report.view.name, time: report.time },
+      });
     return recovery;
   }
 
