@@ -6,6 +6,7 @@
  * <target>/<cluster id>/<time>-<index>.backup         the state at one index          file.ts
  *                       <time>-<first>-<last>.log     committed entries               log-file.ts
  *                       <entry>-<position>-<index>.skip   a skipped request           catalogue.ts
+ *                       <index>-<time>-<clock>.clock  a timestamp's real time         clock-readings.ts
  *                       writer.json                   the writing node and its progress
  * ```
  *
@@ -22,6 +23,7 @@ import {
   nameOfSkip,
   type Skip,
 } from './catalogue.ts';
+import { type ClockReading, isAhead, nameOfReading } from './clock-readings.ts';
 import { BackupError, ColdStorageError } from './errors.ts';
 import { fieldsOf, FileCheck, isCount, type ByteStream } from './file.ts';
 import { partIn, type ShardPart } from './shard-part.ts';
@@ -39,8 +41,19 @@ export interface WriterStatus extends Mark {
   readonly everyMs: number;
   /** The point in time of the newest backup. */
   readonly backupTime: number;
+  /** The time by the clocks up to which a restore has this shard's writes. Missing before release 0.6.0. */
+  readonly completeUntil?: number;
   /** Which shard this archive holds. Set only in a cluster of several shards. */
   readonly shard?: ShardPart | undefined;
+}
+
+/** A writer of an older release archives no readings, but its status shows if log time is ahead. */
+function impliedReadings(note: WriterStatus | null): string[] {
+  if (note === null || note.completeUntil !== undefined) return [];
+  const { last: after, time, writtenAt, everyMs } = note;
+  return isAhead({ time, clock: writtenAt })
+    ? [nameOfReading({ after, time, clock: writtenAt - everyMs })]
+    : [];
 }
 
 export class Archive {
@@ -92,7 +105,7 @@ export class Archive {
   async catalogue(): Promise<Catalogue> {
     // Read `writer.json` first, so that it does not refer to files that were written after the listing.
     const note = await this.readWriterStatus();
-    return Catalogue.of(await this.#target.list(this.#folder), note);
+    return Catalogue.of([...(await this.#target.list(this.#folder)), ...impliedReadings(note)], note);
   }
 
   async read(file: ArchiveFile): Promise<ByteStream> {
@@ -105,6 +118,10 @@ export class Archive {
     return this.#target.write(this.#folder + nameOf(file), bytes);
   }
 
+  writeReading(reading: ClockReading): Promise<void> {
+    return this.#target.write(this.#folder + nameOfReading(reading), []);
+  }
+
   writeSkip(skip: Skip): Promise<void> {
     return this.#target.write(this.#folder + nameOfSkip(skip), []);
   }
@@ -115,6 +132,8 @@ export class Archive {
    */
   async prune(catalogue: Catalogue, keep: number): Promise<void> {
     for (const file of catalogue.outdated(keep)) await this.#target.remove(this.#folder + nameOf(file));
+    for (const reading of catalogue.outdatedReadings(keep))
+      await this.#target.remove(this.#folder + nameOfReading(reading));
     await this.#target.tidy(this.#folder);
   }
 
@@ -129,11 +148,20 @@ export class Archive {
       json = Buffer.concat([json, piece]);
       if (json.length > NOTE_BYTES_MAX) return null;
     }
-    const { node, writtenAt, everyMs, backupTime, last, time, shard } = fieldsOf(json);
+    const { node, writtenAt, everyMs, backupTime, last, time, completeUntil, shard } = fieldsOf(json);
     const part = partIn(shard);
     if (typeof node !== 'string' || !isCount(writtenAt) || !isCount(everyMs)) return null;
     if (!isCount(backupTime) || !isCount(last) || !isCount(time)) return null;
-    return { node, writtenAt, everyMs, backupTime, last, time, ...(part && { shard: part }) };
+    return {
+      node,
+      writtenAt,
+      everyMs,
+      backupTime,
+      last,
+      time,
+      ...(isCount(completeUntil) && { completeUntil }),
+      ...(part && { shard: part }),
+    };
   }
 
   writeWriterStatus(note: WriterStatus): Promise<void> {

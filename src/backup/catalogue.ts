@@ -4,12 +4,13 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { RequestId } from '../store/encoding/batch.ts';
+import { type ClockReading, credible, isAhead, readingNamed } from './clock-readings.ts';
 import type { Header } from './file.ts';
 
 /** The header fields that are encoded in the name of a file. */
-export type ArchiveFile = Omit<Header, 'clusterId' | 'shard'>;
+export type ArchiveFile = Omit<Header, 'clusterId' | 'shard' | 'clock'>;
 
-/** A guarantee that every write acknowledged before `time` is among the entries up to `last`. */
+/** A guarantee that every write before the timestamp `time` is among the entries up to `last`. */
 export type Mark = Pick<Header, 'last' | 'time'>;
 
 /**
@@ -69,6 +70,8 @@ export class Catalogue {
   readonly backups: readonly ArchiveFile[];
   readonly logs: readonly ArchiveFile[];
   readonly skips: readonly Skip[];
+  /** Oldest first. */
+  readonly readings: readonly ClockReading[];
   readonly #mark: Mark | null;
 
   /**
@@ -78,19 +81,27 @@ export class Catalogue {
   static async of(names: readonly string[], mark: Mark | null): Promise<Catalogue> {
     const files: ArchiveFile[] = [];
     const skips: Skip[] = [];
+    const readings: ClockReading[] = [];
     for (let at = 0; at < names.length; at += NAMES_PER_TURN) {
       const some = names.slice(at, at + NAMES_PER_TURN);
       files.push(...some.flatMap((name) => listedAs(name) ?? []));
       skips.push(...some.flatMap((name) => skipNamed(name) ?? []));
+      readings.push(...some.flatMap((name) => readingNamed(name) ?? []));
       await nextTurn();
     }
-    return new Catalogue(files, skips, mark);
+    return new Catalogue(files, skips, readings, mark);
   }
 
-  private constructor(files: ArchiveFile[], skips: readonly Skip[], mark: Mark | null) {
+  private constructor(
+    files: ArchiveFile[],
+    skips: readonly Skip[],
+    readings: ClockReading[],
+    mark: Mark | null,
+  ) {
     // Listings are ordered by name, and so by time: the sort is nearly linear.
     files.sort((one, other) => one.first - other.first || one.last - other.last || one.time - other.time);
     this.skips = skips;
+    this.readings = readings.sort((one, other) => one.after - other.after || one.time - other.time);
     // A backup whose index lies between a skipped request and its skip record has diverged: it comes from a
     // node that had applied the request.
     const hasDiverged = (last: number): boolean =>
@@ -136,6 +147,38 @@ export class Catalogue {
     if (backup === undefined) return null;
     const chain = this.chainFrom(backup);
     return (until === null ? chain.last >= this.last : chain.time >= until) ? chain : null;
+  }
+
+  /** Returns the time before which every acknowledged write has at most this timestamp. */
+  completeUntil(timestamp: number): number {
+    const readings = credible(this.readings);
+    const at = readings.findLastIndex(({ time }) => time <= timestamp);
+    const [previous, next] = [readings[at], readings[at + 1]];
+    if (previous !== undefined && isAhead(previous)) return previous.clock;
+    if (next === undefined || !isAhead(next)) return timestamp;
+    // The timestamps jumped at some point after the last file whose time the reading does not contradict.
+    const lastGood = [...this.backups.slice(0, 1), ...this.logs].reduce(
+      (latest, { last, time }) =>
+        last <= next.after && time <= next.clock ? Math.max(latest, time) : latest,
+      previous?.clock ?? 0,
+    );
+    return lastGood > 0 ? Math.min(timestamp, lastGood) : timestamp - (next.time - next.clock);
+  }
+
+  /** Says which `--until` restores a time at which timestamps were ahead of the clocks. Otherwise empty. */
+  hintFor(until: number | null): string {
+    if (until === null) return '';
+    const readings = credible(this.readings);
+    const reading = readings[readings.findIndex(({ clock }) => clock > until) - 1];
+    if (reading === undefined || !isAhead(reading)) return '';
+    return `; for the state of about ${timeText(until)} by the clocks, pass --until ${timeText(reading.time)}`;
+  }
+
+  /** Returns the readings that the newest `keep` backups do not need. */
+  outdatedReadings(keep: number): ClockReading[] {
+    const { last = 0, time = 0 } = this.backups.slice(-keep)[0] ?? {};
+    // The last reading from before a backup still applies to it.
+    return this.readings.filter((reading) => reading.after < last || reading.time <= time).slice(0, -1);
   }
 
   /** Formats the time ranges that can be restored. */

@@ -161,6 +161,21 @@ describe('the archives of --backup-to', () => {
   });
 });
 
+test.each(NAMES)(
+  'a restore expires no keys of other shards if the log time of %s is ahead',
+  async (ahead) => {
+    const shards = new TestShards();
+    shards[ahead].now += 86_400_000;
+    for (const key of KEYS) shards.run('set', key, 'old', 'ex', '3600');
+    await withCut(await backupOf(shards), null, async (cut) => {
+      expect((await loadAll(cut)).map(({ time }) => time)).toEqual(NAMES.map((name) => shards[name].now));
+      const merged = new Harness(FORMAT_MAX);
+      merged.store.replaceWith((await merge(cut)).store);
+      expect(KEYS.map((key) => merged.run('get', key))).toEqual(allAre('old'));
+    });
+  },
+);
+
 test('a merge keeps values, versions, leases, locks, sessions, scripts and users', async () => {
   const shards = new TestShards();
   const { main, s2, s3 } = shards;

@@ -35,6 +35,8 @@ interface Summary {
   /** The coordinators of the prepares that have writes. */
   readonly coordinators: readonly string[];
   /** The Lamport timestamp up to which no part of a transaction can be missing from the archive. */
+  readonly provenUntil: number;
+  /** See {@link Loaded}. */
   readonly completeUntil: number;
 }
 
@@ -43,18 +45,20 @@ export class Cut {
   readonly id: string;
   /** The names of the shards. The first one has the users, settings and leases. */
   readonly names: readonly string[];
-  /** The point in time, as Unix time in ms. Every write that was acknowledged before it is included. */
+  /** The timestamp of the cut, as Unix time in ms. */
   readonly time: number;
   /** The same if the shards are restored from archives, otherwise `null`. */
   readonly until: number | null;
+  /** Every write that any shard has acknowledged before this time, by the clocks, is included. */
+  readonly completeUntil: number;
   readonly #shards: readonly Summary[];
-  readonly #recovered: Omit<Recovered, 'name'>;
+  readonly #recovered: Omit<Recovered, 'name' | 'time'>;
 
   /** Reads and verifies all shards. Rejects with a {@link BackupError} unless they form a whole cluster. */
   static async read(sources: ShardSources): Promise<Cut> {
     const shards: Summary[] = [];
     for (const source of sources.shards) shards.push(await summaryOf(source));
-    const complete = Math.min(...shards.map(({ completeUntil }) => completeUntil));
+    const complete = Math.min(...shards.map(({ provenUntil }) => provenUntil));
     if (sources.at !== undefined && complete < (sources.until ?? 0))
       return Cut.read(await sources.at(complete));
     return new Cut(shards, sources);
@@ -65,6 +69,7 @@ export class Cut {
     this.until = until;
     this.names = shards.map(({ state }) => state.name);
     this.time = Math.min(...shards.map(({ time }) => time));
+    this.completeUntil = Math.min(...shards.map(({ completeUntil }) => completeUntil));
     const incomplete = (problem: string, remedy: string): BackupError =>
       new BackupError(
         [`the backup of ${timeText(this.time)} is incomplete: ${problem}`, ...skipped, remedy].join('; '),
@@ -76,12 +81,9 @@ export class Cut {
     if (lost.length > 0) throw incomplete(`no shard has the slots ${rangesText(lost)}`, remedy);
     const contested = until === null ? [] : ownedTwice(shards);
     if (contested.length > 0) throw incomplete(`two shards own the slots ${rangesText(contested)}`, remedy);
-    for (const { source, completeUntil, coordinators } of shards) {
-      if (completeUntil < this.time)
-        throw incomplete(
-          `the log in ${source.path} is complete only until ${timeText(completeUntil)}`,
-          remedy,
-        );
+    for (const { source, provenUntil, coordinators } of shards) {
+      if (provenUntil < this.time)
+        throw incomplete(`the log in ${source.path} is complete only until ${timeText(provenUntil)}`, remedy);
       // A shard can't be removed while it has a decision, so only a listed shard is needed.
       const missing = shards[0]?.state.shards.find(
         ({ name }) => coordinators.includes(name) && !this.names.includes(name),
@@ -101,7 +103,6 @@ export class Cut {
       shards: shards.map(({ state, clusterId }) => ({ name: state.name, clusterId, urls: [] })),
       map,
       commonVersion: highest(({ state }) => state.commonVersion) + 1,
-      time: highest(({ logTime }) => logTime),
       writeNumber: highest(({ writeNumber }) => writeNumber),
       attempts: {},
     };
@@ -112,6 +113,11 @@ export class Cut {
   /** The newest log format of any shard. */
   get format(): number {
     return Math.max(...this.#shards.map(({ format }) => format));
+  }
+
+  /** The earliest log time of any shard. */
+  get logTime(): number {
+    return Math.min(...this.#shards.map(({ logTime }) => logTime));
   }
 
   slotsOf(name: string): Ranges {
@@ -132,10 +138,11 @@ export class Cut {
       throw new BackupError(`${shard.source.path}: has changed while it was being read; try again`);
     settle(store, new Map(this.#shards.flatMap(({ decisions }) => [...decisions])));
     if (store.shard.hasOthers || this.names.length > 1) {
-      applyChange(store, { type: 'recover', recovered: { ...this.#recovered, name } });
+      // Each shard keeps its own log time. That of another shard may be ahead, and would expire keys early.
+      applyChange(store, { type: 'recover', recovered: { ...this.#recovered, name, time: store.time } });
       sweepAll(store);
     }
-    return loaded;
+    return { ...loaded, completeUntil: this.completeUntil };
   }
 
   /**
@@ -156,7 +163,7 @@ const RECOVER =
   'to accept the loss, restore each shard from its own file or folder, and run kvorum shard recover';
 
 async function summaryOf(source: ShardSource): Promise<Summary> {
-  const { store, clusterId, time, completeUntil = Infinity } = await source.load();
+  const { store, clusterId, time, completeUntil, provenUntil = Infinity } = await source.load();
   const { shard, format, writeNumber } = store;
   const validIn = shard.state?.clusterId;
   if (shard.hasOthers && (validIn === '' || validIn !== (clusterId ?? validIn)))
@@ -168,6 +175,7 @@ async function summaryOf(source: ShardSource): Promise<Summary> {
     state: shard.state ?? newState(FIRST_SHARD, '', [], FIRST_MAP),
     clusterId: clusterId ?? validIn ?? '',
     time,
+    completeUntil,
     logTime: store.time,
     format,
     writeNumber,
@@ -177,7 +185,7 @@ async function summaryOf(source: ShardSource): Promise<Summary> {
       writes.length > 0 ? [coordinator] : [],
     ),
     // Older formats have no transactions across shards, and an idle shard writes no entries in them.
-    completeUntil: format >= FORMAT_OF.crossShardTransactions ? completeUntil : Infinity,
+    provenUntil: format >= FORMAT_OF.crossShardTransactions ? provenUntil : Infinity,
   };
 }
 

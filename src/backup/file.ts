@@ -37,8 +37,10 @@ export interface Header {
   /** The first and the last log entry whose effect is in the file. For a backup, `first` is 1. */
   readonly first: number;
   readonly last: number;
-  /** Every write acknowledged before this time is among the entries up to `last`. Unix time in ms. */
+  /** Every write before this timestamp is among the entries up to `last`. Unix time in ms. */
   readonly time: number;
+  /** The time by the clocks. Set only in a backup whose `time` is ahead of them. */
+  readonly clock?: number;
   /** Which shard the file holds. Set only in a backup of one shard among several. */
   readonly shard?: ShardPart | undefined;
 }
@@ -137,12 +139,20 @@ export class FileCheck {
   }
 
   #headerOf(body: Buffer): Header {
-    const { kind, clusterId, first, last, time, shard } = fieldsOf(body);
+    const { kind, clusterId, first, last, time, clock, shard } = fieldsOf(body);
     const part = partIn(shard);
     if (typeof clusterId !== 'string' || !isCount(first) || !isCount(last) || !isCount(time))
       throw this.#corrupt('invalid header');
     if (kind === this.#kind)
-      return { kind: this.#kind, clusterId, first, last, time, ...(part && { shard: part }) };
+      return {
+        kind: this.#kind,
+        clusterId,
+        first,
+        last,
+        time,
+        ...(isCount(clock) && { clock }),
+        ...(part && { shard: part }),
+      };
     throw new BackupError(
       `${this.name}: is a ${String(kind)}, not a ${this.#kind}; specify the --backup-to location of a node, with all file names unchanged`,
     );

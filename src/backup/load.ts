@@ -31,10 +31,16 @@ export interface Loaded {
   readonly store: StateMachine;
   /** `null` for a `.snap`, which does not name its cluster. */
   readonly clusterId: string | null;
-  /** Unix time in ms. */
+  /**
+   * The timestamp of the state, as Unix time in ms. It may be ahead of the clocks: see `clock-readings.ts`.
+   */
   readonly time: number;
+  /** Every write that was acknowledged before this time, by the clocks, is included. */
+  readonly completeUntil: number;
+  /** See `Catalogue.hintFor`. */
+  readonly hint?: string;
   /** Set if the archived log ends too early to show that no request up to `time` is missing. */
-  readonly completeUntil?: number;
+  readonly provenUntil?: number;
 }
 
 /**
@@ -89,7 +95,7 @@ async function loadFile(source: string, environment: Environment): Promise<Loade
   if (!(await isSnapshot(source))) return loadBackup(source, createReadStream(source));
   const store = new StateMachine();
   await decodeSnapshotFile(store.beginRestore(), source);
-  return { store, clusterId: null, time: store.time };
+  return { store, clusterId: null, time: store.time, completeUntil: store.time };
 }
 
 /** Loads a backup file of a target. */
@@ -111,7 +117,8 @@ async function loadBackup(name: string, file: ByteStream): Promise<Loaded & Head
   const fit = new FitCheck(0);
   const check = new FileCheck(name, 'backup');
   await loadSnapshot(decoder, decodeFile(check, file), () => checkMemory(fit, name, decoder));
-  return { ...check.finish(), store };
+  const header = check.finish();
+  return { ...header, store, completeUntil: header.clock ?? header.time };
 }
 
 async function onlyArchive(target: BackupTarget): Promise<Archive> {
@@ -154,7 +161,7 @@ export async function loadArchiveUpTo(
     limit.begin();
     const loaded = await withContext(archive.path, loadChain(archive, until, limit));
     if (!limit.accepts(loaded.store)) return null;
-    return limit.isReached ? loaded : { ...loaded, completeUntil: timestampOf(loaded.store) - 1 };
+    return limit.isReached ? loaded : { ...loaded, provenUntil: timestampOf(loaded.store) - 1 };
   };
   return (await attempt()) ?? loadArchiveUpTo(archive, until, limit);
 }
@@ -169,16 +176,19 @@ async function loadChain(
   const catalogue = await archive.catalogue();
   if (catalogue.backups.length === 0) throw archive.noBackupError();
   const chain = catalogue.chainTo(until, start);
+  const hint = catalogue.hintFor(until);
   if (chain === null && start !== until)
     throw new BackupError(
-      `${archive.path}: can't restore ${timeText(until ?? 0)}, because its backup from then has later writes of a shard with a faster clock; pass a later --until`,
+      `${archive.path}: can't restore ${timeText(until ?? 0)}, because its backup from then has later writes of a shard with a faster clock${hint || '; pass a later --until'}`,
     );
   if (chain === null) {
     const problem =
       until === null
         ? 'is missing part of the log after the newest backup'
         : `can't restore ${timeText(until)}`;
-    throw new BackupError(`${archive.path}: ${problem}; --until can be from ${catalogue.restorableRanges()}`);
+    throw new BackupError(
+      `${archive.path}: ${problem}; --until can be from ${catalogue.restorableRanges()}${hint}`,
+    );
   }
   const backup = await loadBackup(archive.pathOf(chain.backup), await archive.read(chain.backup));
   const { store, clusterId } = backup;
@@ -196,9 +206,15 @@ async function loadChain(
     checkHeader(log, header);
     replay(store, log.first, batches, until ?? Infinity, catalogue.skips, limit);
     checkMemory(fit, archive.path, store);
-    if (store.appliedIndex < log.last || (limit?.isReached ?? log.time > (until ?? Infinity))) break;
+    // A file's timestamp can be later than the log times in the next file.
+    const isPast = catalogue.readings.length === 0 && log.time > (until ?? Infinity);
+    if (store.appliedIndex < log.last || (limit?.isReached ?? isPast)) break;
   }
-  return { store, clusterId, time: until ?? chain.time };
+  const time = until ?? chain.time;
+  // A shard that is restored alone is cut by log time, so its Lamport timestamp may be later.
+  const timestamp = store.shard.hasOthers ? Math.max(time, timestampOf(store) - 1) : time;
+  const completeUntil = Math.min(time, catalogue.completeUntil(timestamp), limit?.endedAt ?? time);
+  return { store, clusterId, time, completeUntil, hint };
 }
 
 /**

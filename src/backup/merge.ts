@@ -18,10 +18,16 @@ import { applyChange, sweepAll } from './shard-changes.ts';
 
 export async function merge(cut: Cut): Promise<Loaded> {
   const [name = '', ...others] = cut.names;
-  const loaded = await cut.load(name);
+  // A migration gives its target the later log time, which would expire keys early if it is ahead.
+  const load = async (shard: string): Promise<Loaded> => {
+    const part = await cut.load(shard);
+    part.store.rewindTime(cut.logTime);
+    return part;
+  };
+  const loaded = await load(name);
   const { store } = loaded;
   for (const other of others)
-    if (cut.slotsOf(other).length > 0) migrate((await cut.load(other)).store, store, cut.format);
+    if (cut.slotsOf(other).length > 0) migrate((await load(other)).store, store, cut.format);
   const { state } = store.shard;
   if (state !== null && others.length > 0) {
     const map = [{ owner: name, epoch: highestEpoch(state.map) + RECOVERY_EPOCHS, slots: ALL_SLOTS }];

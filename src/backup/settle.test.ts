@@ -154,6 +154,15 @@ describe('the archives of --backup-to', () => {
     expect([await countAt(root, header.time), await countAt(root, header.time + 500)]).toEqual([0, 1]);
   });
 
+  test('are complete only until a transaction with a shard that is ahead, if no writer has followed it', async () => {
+    const shards = new TestShards();
+    shards.tick();
+    const time = shards.main.now;
+    shards.s3.now += 86_400_000;
+    Array.from(increment(shards, 't', 'main'));
+    expect(await withCut(await archiveOf(shards), null, async (cut) => cut.completeUntil)).toBe(time);
+  });
+
   test('are not restored beyond the last entry of a shard, which may be followed by a prepare', async () => {
     const shards = new TestShards();
     const root = temporaryDirectory();

@@ -164,7 +164,9 @@ async function archivesAt(
       shards.push(sourceOf(archive, until));
       continue;
     }
-    skipped.push(`the shard ${name} can be restored only from ${catalogue.restorableRanges()}`);
+    skipped.push(
+      `the shard ${name} can be restored only from ${catalogue.restorableRanges()}${catalogue.hintFor(wanted)}`,
+    );
     // A shard without slots may have been down for a long time.
     if ((await archive.readWriterStatus())?.shard?.slots !== '')
       latest = Math.min(latest, catalogue.chainTo(null)?.time ?? latest);

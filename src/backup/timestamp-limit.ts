@@ -11,6 +11,8 @@ import type { StateMachine } from '../store/state-machine.ts';
 export class TimestampLimit {
   /** Whether the current replay has arrived at a request with a later timestamp. */
   isReached = false;
+  /** The log time of the request that has ended the replay, if a message has raised its timestamp. */
+  endedAt: number = Infinity;
   readonly #timestamp: number;
   #lastApplied: RequestId = { entry: 0, position: 0 };
   /** The first request with a later timestamp, if an earlier replay has applied it. */
@@ -29,6 +31,7 @@ export class TimestampLimit {
   /** Call before each replay. */
   begin(): void {
     this.isReached = false;
+    this.endedAt = Infinity;
     this.#lastApplied = { entry: 0, position: 0 };
   }
 
@@ -37,7 +40,7 @@ export class TimestampLimit {
     if (this.isReached) return true;
     const last = this.#lastApplied;
     if (this.isExceededBy(store) || (entry === this.#end?.entry && position === this.#end.position))
-      this.isReached = true;
+      [this.isReached, this.endedAt] = [true, store.time];
     // A blocked command is reported again whenever it is retried.
     else if (entry > last.entry || position > last.position) this.#lastApplied = { entry, position };
     return this.isReached;

@@ -289,7 +289,15 @@ class Server {
     this.#stage = { name: 'running', driver };
     driver.connectPeers();
     driver.start();
-    this.#backups.start({ config: this.#config, driver, router, store, wal, logger: this.#logger });
+    this.#backups.start({
+      config: this.#config,
+      driver,
+      router,
+      remoteShards: shards.remoteShards,
+      store,
+      wal,
+      logger: this.#logger,
+    });
     if (this.#port !== null) this.#console.attach({ driver, store, port: this.#port });
     void this.#ownUrl.check(driver).catch(this.#onFatal);
     const dead = new DeadMembers(driver, this.#config, this.#logger);

@@ -140,7 +140,7 @@ export interface BackupStatus {
   readonly writer: string | null;
   /** `--backup-every`. */
   readonly everyMs: number;
-  /** The time of the newest backup, and the time up to which the log is archived, in ms since 1970. */
+  /** The time of the newest backup, and the time up to which a restore is complete, in ms since 1970. */
   readonly lastBackupAt: number | null;
   readonly lastArchiveAt: number | null;
   /** Describes the backup or log archive that is overdue, with its age; `null` if neither is. */

@@ -54,6 +54,13 @@ export class StoreState extends StateView {
     return this.logTime;
   }
 
+  /** Sets the time back. Only for a state that starts a new log. */
+  rewindTime(time: number): void {
+    this.logTime = Math.min(this.logTime, time);
+    const { state } = this.shard;
+    if (state !== null) state.time = Math.min(state.time, time);
+  }
+
   /** Index of the last entry that was applied completely. */
   get appliedIndex(): number {
     return this.lastIndex;

@@ -161,6 +161,11 @@ export class Processes implements Machines {
     setClock(`${directory}.clock`, this.#clockMs + ms);
   }
 
+  /** The time of the clocks without a skew, in ms since 1970. */
+  now(): number {
+    return Date.now() + this.#clockMs;
+  }
+
   /** Removes all skews, and moves all clocks forward by `ms`. */
   alignClocks(ms: number): void {
     this.#clockMs += ms;

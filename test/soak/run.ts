@@ -37,6 +37,8 @@ export interface SoakWorkload {
   readonly migratedKeys?: readonly string[];
   /** Rejects on a violation. Resolves to the number of successful operations that it has verified. */
   readonly run: (soak: Soak) => Promise<number>;
+  /** Runs after a successful run, when the nodes have stopped. */
+  readonly cleanUp?: () => Promise<void>;
 }
 
 /** Rejects with a {@link SoakError}, and then keeps the nodes' files. */
@@ -64,6 +66,7 @@ export async function runSoak(workload: SoakWorkload, given: Partial<Options>): 
     throw new SoakError([inspect(error), soak.summary('FAILED'), kept].join('\n'));
   }
   await machines.dispose();
+  await workload.cleanUp?.();
   return soak;
 }
 

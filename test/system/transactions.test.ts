@@ -8,4 +8,5 @@ test('transactions across shards stay strictly serializable while nodes are kill
   expect(counts.get('transaction on lists: committed')).toBeGreaterThan(0);
   expect(counts.get('backup restored into one shard')).toBe(1);
   expect(counts.get('backup restored into three shards')).toBe(1);
+  expect(counts.get('scheduled backups restored into three shards')).toBe(1);
 }, 600_000);

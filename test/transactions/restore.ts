@@ -5,19 +5,23 @@ import { send } from '../support/resp-client.ts';
 import { waitFor } from '../support/wait.ts';
 import type { Args } from './environment.ts';
 
-/** Resolves to the replies to the commands. If `shards` is null, everything is restored into one shard. */
+/**
+ * Resolves to the replies to the commands, and the time that the restore reports. If `shards` is null,
+ * everything is restored into one shard.
+ */
 export async function readRestored(
   backup: string,
   shards: readonly string[] | null,
   commands: readonly Args[],
-): Promise<readonly unknown[]> {
+): Promise<{ replies: readonly unknown[]; reported: number }> {
   const cluster = new Cluster(['--proxy']);
   try {
     for (const name of shards ?? ['main']) await cluster.add(name);
     const mainUrl = urlOf(cluster.nodes[0]!);
+    let output = '';
     for (const node of cluster.nodes) {
       const layout = shards === null ? ['--merge'] : ['--shard', node.id, '--main-url', mainUrl];
-      await kvorum(
+      output = await kvorum(
         'restore',
         backup,
         '--id',
@@ -29,11 +33,12 @@ export async function readRestored(
         ...layout,
       );
     }
+    const reported = Date.parse(/complete +until (\S+)/.exec(output)![1]!);
     await cluster.launchAll();
     return await waitFor(`the data of ${backup}`, async () => {
       const replies = await send(cluster.nodes[0]!, ['multi'], ...commands, ['exec']).catch(() => []);
       const last = replies.at(-1);
-      return Array.isArray(last) && last;
+      return Array.isArray(last) && { replies: last, reported };
     });
   } finally {
     await cluster.destroy();

@@ -281,7 +281,7 @@ async function fetchInto(
     await sink.finish(null);
     return {
       header,
-      summary: `as of ${timeText(header.time)}, entry ${header.last}, ${bytes} bytes, from ${url}`,
+      summary: `as of ${timeText(header.clock ?? header.time)}, entry ${header.last}, ${bytes} bytes, from ${url}`,
     };
   });
 }

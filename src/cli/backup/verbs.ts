@@ -1,6 +1,8 @@
 /** `kvorum restore`, `kvorum backup verify` and `kvorum backup list`. None of them needs a cluster. */
 import { Archive } from '../../backup/archive.ts';
-import { nameOf, timeText } from '../../backup/catalogue.ts';
+import { type Catalogue, nameOf, timeText } from '../../backup/catalogue.ts';
+import { isAhead } from '../../backup/clock-readings.ts';
+import { completeTimeOf } from '../../backup/complete-time.ts';
 import { Cut } from '../../backup/cut.ts';
 import { CHOOSE_SHARDS, load, type Loaded, withTarget } from '../../backup/load.ts';
 import { merge } from '../../backup/merge.ts';
@@ -108,16 +110,20 @@ function withCut<T>({ locations, until }: Source, use: (cut: Cut) => Promise<T>)
 export function list(location: string): Promise<void> {
   return withTarget(location, process.env, async (target) => {
     const [wanted, found] = [new Set<string>(), new Set<string>()];
+    const owners: { name: string; catalogue: Catalogue }[] = [];
     for (const archive of await Archive.allIn(target)) {
       const catalogue = await archive.catalogue();
       const shard = (await archive.readWriterStatus())?.shard;
       for (const name of shard?.all ?? []) wanted.add(name);
       if (shard !== undefined && catalogue.backups.length > 0) found.add(shard.name);
+      if (shard !== undefined && (shard.slots !== '' || shard.name === shard.all[0]))
+        owners.push({ name: shard.name, catalogue });
       const rows = [
         ...(shard === undefined ? [] : [['  shard', `${shard.name} of ${shard.all.join(', ')}`]]),
         ...catalogue.backups.map((backup) => ['  backup', nameOf(backup)]),
         ['  log files', `${catalogue.logs.length}`],
         ['  moments', catalogue.restorableRanges()],
+        ['  complete', completeText([catalogue])],
       ];
       say([archive.path, ...columns(rows)].join('\n'));
     }
@@ -126,7 +132,18 @@ export function list(location: string): Promise<void> {
       say(
         `this location has no backup of these shards: ${missing.join(', ')}; start their nodes with --backup-to, too`,
       );
+    else if (new Set(owners.map(({ name }) => name)).size < owners.length)
+      say(
+        'to see how far all shards of one cluster are complete, pass their folders to kvorum backup verify',
+      );
+    else if (owners.length > 0)
+      say(`all shards together are complete ${completeText(owners.map(({ catalogue }) => catalogue))}`);
   });
+}
+
+function completeText(catalogues: readonly Catalogue[]): string {
+  const time = completeTimeOf(catalogues);
+  return time === null ? 'until an unknown time; run kvorum backup verify' : `until ${timeText(time)}`;
 }
 
 async function describedCut(cut: Cut): Promise<string[]> {
@@ -137,18 +154,30 @@ async function describedCut(cut: Cut): Promise<string[]> {
     shards.push('', ...described(loaded));
   };
   for (const name of cut.names) add(await cut.load(name));
-  return [`  ${keys} keys in the shards ${cut.names.join(', ')}, as of ${timeText(cut.time)}`, ...shards];
+  return [
+    `  ${keys} keys in the shards ${cut.names.join(', ')}, as of ${timeText(cut.completeUntil)}`,
+    ...shards,
+  ];
 }
 
-function described({ store, clusterId, time }: Loaded): string[] {
+function described({ store, clusterId, time, completeUntil, hint = '' }: Loaded): string[] {
   const shard = partOf(store);
   const { leases } = store;
   const { visible } = store.databases;
   return columns([
+    ['  complete', `until ${timeText(completeUntil)}`],
     [
       '  moment',
       `${timeText(time)}, entry ${store.appliedIndex}${clusterId === null ? '' : ` of the cluster ${clusterId}`}`,
     ],
+    ...(isAhead({ time, clock: completeUntil })
+      ? [
+          [
+            '  warning',
+            `timestamps were ahead of the clocks, so writes after ${timeText(completeUntil)} may be missing${hint}`,
+          ],
+        ]
+      : []),
     ...(shard === undefined
       ? []
       : [

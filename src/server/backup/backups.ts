@@ -12,10 +12,27 @@ import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
 import { upToDate as readRound } from '../engine/read-round.ts';
 import { routeInternal, type Router } from '../routing/router.ts';
+import type { RemoteShards } from '../shards/map/remote-shards.ts';
+import { orNull } from '../shards/node.ts';
 import type { BackupStatus } from '../status.ts';
 import { ConfigError } from '../config-values.ts';
 import { Copies } from './copies.ts';
 import { BackupSchedule } from './schedule.ts';
+
+/** A shard that hangs must not delay a round by more than the shortest `--backup-log-every`. */
+const TIMESTAMP_WAIT_MS = 1000;
+
+/** Asks the other shards that a restore needs: the first one, and those with slots. */
+function timestampsOf(remoteShards: RemoteShards, first: string | undefined): Promise<number[]> {
+  const needed = new Set([first, ...remoteShards.map.map(({ owner }) => owner)]);
+  const ask = async (name: string): Promise<number> => {
+    const response = await orNull(remoteShards.ask(name, { type: 'report' }, { ms: TIMESTAMP_WAIT_MS }));
+    return response?.result.timestamp ?? response?.result.time ?? 0;
+  };
+  return Promise.all(
+    remoteShards.all.flatMap(({ record: { name } }) => (needed.has(name) ? [ask(name)] : [])),
+  );
+}
 
 export class Backups {
   #target: BackupTarget | null = null;
@@ -36,6 +53,7 @@ export class Backups {
     config: Config;
     driver: Driver;
     router: Router;
+    remoteShards: RemoteShards;
     store: StateMachine;
     wal: Wal;
     logger: Logger;
@@ -43,15 +61,23 @@ export class Backups {
     const { driver, router, store, wal } = parts;
     const { clusterId } = wal.identity;
     const upToDate = (): Promise<boolean> => readRound(driver);
-    this.#copies = new Copies({ store, clusterId, clock: systemClock, now: () => driver.now(), upToDate });
+    this.#copies = new Copies({
+      store,
+      clusterId,
+      clock: systemClock,
+      now: () => driver.now(),
+      clockTime: () => driver.clockTime(),
+      upToDate,
+    });
     if (this.#target === null) return;
     this.#schedule = new BackupSchedule({
       ...parts,
       logger: parts.logger.child({ topic: 'backup' }),
       target: this.#target,
       copies: this.#copies,
-      addEntry: () =>
-        router.call(routeInternal(driver, true), callOfMessage({ type: 'forget', ids: [], time: 0 })),
+      addEntry: (time) =>
+        router.call(routeInternal(driver, true), callOfMessage({ type: 'forget', ids: [], time })),
+      otherTimestamps: () => timestampsOf(parts.remoteShards, store.shard.state?.shards[0]?.name),
       upToDate,
       shard: () => partOf(store),
     });

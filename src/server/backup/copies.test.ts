@@ -31,6 +31,7 @@ function node(round: (harness: Harness) => boolean = () => true): {
       clusterId: 'c',
       clock,
       now: () => 0,
+      clockTime: () => 0,
       upToDate,
       heap: () => ({ bytes: 300_000, aliveBytes: 160_000 }),
     }),

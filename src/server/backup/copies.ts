@@ -7,6 +7,7 @@
  * retained. A copy is therefore aborted if its reader stalls, if it takes too long, or if memory runs low.
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { isAhead } from '../../backup/clock-readings.ts';
 import { BackupError } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { freezeRdb, freezeState, type Frozen } from '../../backup/frozen.ts';
@@ -71,6 +72,8 @@ export interface CopiesOptions {
   readonly heap?: () => { readonly bytes: number; readonly aliveBytes: number };
   /** Returns the cluster time in ms since the Unix epoch. */
   readonly now: () => number;
+  /** See `Driver.clockTime`. */
+  readonly clockTime: () => number;
   /** Runs a ReadIndex round. Resolves to false if there is no leader. */
   readonly upToDate: () => Promise<boolean>;
 }
@@ -128,6 +131,7 @@ export class Copies {
   async #copy<T>(freeze: (store: StateMachine) => Frozen, read: Reader<T>): Promise<T> {
     const { store, clusterId, clock, now, upToDate } = this.#options;
     const askedAt = now();
+    const clockAt = this.#options.clockTime();
     if (!(await upToDate()) || store.isEmptied)
       throw new CopyRejected(
         'CLUSTERDOWN',
@@ -141,6 +145,7 @@ export class Copies {
       first: 1,
       last: store.appliedIndex,
       time,
+      ...(isAhead({ time, clock: this.#options.clockTime() }) && { clock: clockAt }),
       ...(shard && { shard }),
     };
     const frozen = freeze(store);

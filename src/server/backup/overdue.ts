@@ -18,11 +18,13 @@ export interface BackupTimes {
   readonly startedAt: number;
   readonly backupAt: number;
   readonly archiveAt: number;
+  /** By the clocks, which `now` may be ahead of: the age of the writes that a restore may lack. */
+  readonly incompleteMs: number;
 }
 
 /** Describes what is overdue, or returns `null` if nothing is. */
 export function overdueOf(
-  { now, startedAt, backupAt, archiveAt }: BackupTimes,
+  { now, startedAt, backupAt, archiveAt, incompleteMs }: BackupTimes,
   { backupEveryMs, backupLogEveryMs }: Pick<Config, 'backupEveryMs' | 'backupLogEveryMs'>,
 ): string | null {
   const lagMsMax = LAG_ROUNDS_MAX * backupLogEveryMs + LAG_EXTRA_MS;
@@ -34,5 +36,7 @@ export function overdueOf(
     return `the newest backup is ${age(backupAt)} old, and --backup-every is ${backupEveryMs / 1000} s`;
   const restorable = Math.max(archiveAt, backupAt);
   if (now - restorable > lagMsMax) return `the writes of the last ${age(restorable)} are not archived`;
+  if (incompleteMs > lagMsMax)
+    return `a restore may lack the writes of the last ${Math.round(incompleteMs / 1000)} s; if a clock was wrong, every shard must be reachable, and run this release with --backup-to`;
   return null;
 }

@@ -28,6 +28,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32)) {
   const log: Entry[] = [];
   const [id, folder] = [asNodeId('n1'), join(root, clusterId)];
   let now = 0;
+  const clocks = { behindMs: 0, ofOtherShards: [] as number[] };
   const skipRecords: SkipRecord[] = [];
   const driver = {
     leading: true,
@@ -35,6 +36,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32)) {
     store,
     durableIndex: 0,
     now: () => now,
+    clockTime: () => now - clocks.behindMs,
     skipRecords,
   };
   const wal = {
@@ -51,10 +53,18 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32)) {
   const schedule = new BackupSchedule({
     config: { id, backupEveryMs: 100_000, backupKeep: 2, backupLogEveryMs: 1000 },
     target,
-    copies: new Copies({ store, clusterId, clock: systemClock, now: driver.now, upToDate }),
+    copies: new Copies({
+      store,
+      clusterId,
+      clock: systemClock,
+      now: driver.now,
+      clockTime: driver.clockTime,
+      upToDate,
+    }),
     logger: pino({ level: 'warn' }, { write: (line) => void warnings.push(line) }),
     driver,
     wal,
+    otherTimestamps: () => Promise.resolve(clocks.ofOtherShards),
     addEntry: () => Promise.resolve(),
     upToDate,
   });
@@ -73,6 +83,7 @@ function node(root = temporaryDirectory(), clusterId = 'a'.repeat(32)) {
   return {
     root,
     folder,
+    clocks,
     target,
     driver,
     wal,
@@ -114,6 +125,39 @@ test('any point in time between the backup and the last archiving run can be res
   for (const second of [9, 31])
     await expect(at(second)).rejects.toThrow('from 1970-01-01T00:00:10.000Z to 1970-01-01T00:00:30.000Z');
   expect(schedule.status).toMatchObject({ lastBackupAt: 10_000, lastArchiveAt: 30_000, problem: null });
+});
+
+test('while log time is ahead, restores and the status report the time of the clocks', async () => {
+  const { live, clocks, folder, files, schedule } = node();
+  const completeAt = async (until: number | null) => (await load(folder, until, {})).completeUntil;
+  // The third round runs while the clocks are wrong.
+  await live(10, 20, 1030);
+  clocks.behindMs = 1_000_000;
+  await live(1040, 1050);
+  expect(await Promise.all([15_000, 45_000, 1_045_000, null].map(completeAt))).toEqual([
+    15_000, 20_000, 40_000, 50_000,
+  ]);
+  expect((await load(folder, 45_000, {})).hint).toContain('--until 1970-01-01T00:17:20.000Z');
+  expect(schedule.status).toMatchObject({ lastArchiveAt: 50_000, overdue: null });
+  await live(1130);
+  expect((await load(files('.backup').at(-1)!, null, {})).completeUntil).toBe(130_000);
+
+  clocks.behindMs = 0;
+  await live(1140, 1150);
+  expect(await completeAt(1_145_000)).toBe(1_145_000);
+  await live(1300, 1400);
+  expect(files('.clock')).toHaveLength(1);
+});
+
+test('backups are overdue while another shard does not follow a timestamp that is ahead', async () => {
+  const { live, clocks, schedule } = node();
+  await live(10, 20);
+  Object.assign(clocks, { behindMs: 1_000_000, ofOtherShards: [30_000] });
+  await live(1030, 1100);
+  expect(schedule.status.overdue).toContain('may lack the writes of the last 80 s');
+  clocks.ofOtherShards = [1_100_001];
+  await live(1110);
+  expect(schedule.status).toMatchObject({ lastArchiveAt: 100_000, overdue: null });
 });
 
 test('a restore omits a request that an operator skipped later, even if a backup includes it', async () => {

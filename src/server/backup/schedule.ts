@@ -8,6 +8,7 @@
  *
  * With several shards, a restore cuts all logs at one Lamport timestamp. Only an entry with a later timestamp
  * proves that an archive has everything before it, so the writer of an idle shard adds one in every round.
+ * If any shard's timestamp is ahead of the clocks, that entry exceeds it, so that the cut keeps advancing.
  *
  * Client requests never wait for the target. An error raises the alarm `backup-failing`, and a missing result
  * raises `backup-overdue`.
@@ -16,6 +17,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { Archive } from '../../backup/archive.ts';
 import type { Mark } from '../../backup/catalogue.ts';
+import { isAhead } from '../../backup/clock-readings.ts';
 import { BackupError, messageOf } from '../../backup/errors.ts';
 import { encodeFile, type Header } from '../../backup/file.ts';
 import { encodeEntries, timeOfEntries } from '../../backup/log-file.ts';
@@ -29,6 +31,7 @@ import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
 import { mayBeStale } from '../engine/gate.ts';
 import type { BackupStatus } from '../status.ts';
+import { Completeness, type Observation } from './completeness.ts';
 import { type Copies, type Copy, CopyRejected } from './copies.ts';
 import { compareHistory } from './history.ts';
 import { overdueOf } from './overdue.ts';
@@ -57,13 +60,18 @@ const DISK_POLL_MS = 5;
 export interface ScheduleOptions {
   readonly config: Pick<Config, 'id' | 'backupEveryMs' | 'backupKeep' | 'backupLogEveryMs'>;
   readonly target: BackupTarget;
-  readonly driver: Pick<Driver, 'leading' | 'onlyVoter' | 'store' | 'durableIndex' | 'now' | 'skipRecords'>;
+  readonly driver: Pick<
+    Driver,
+    'leading' | 'onlyVoter' | 'store' | 'durableIndex' | 'now' | 'clockTime' | 'skipRecords'
+  >;
   readonly wal: Pick<Wal, 'identity' | 'firstIndex' | 'read' | 'hold' | 'freeBytes'>;
   readonly copies: Copies;
   /** Returns this node's shard, if there are several. */
   readonly shard?: () => ShardPart | undefined;
-  /** Commits an entry that changes no key. Does not report a failure. */
-  readonly addEntry: () => Promise<unknown>;
+  /** Commits an entry that changes no key, with at least this timestamp. Does not report a failure. */
+  readonly addEntry: (timestamp: number) => Promise<unknown>;
+  /** Resolves to the timestamps of the other shards; 0 for one that does not reply. */
+  readonly otherTimestamps: () => Promise<number[]>;
   /** Runs a ReadIndex round. Resolves to false if there is no leader. */
   readonly upToDate: () => Promise<boolean>;
   readonly logger: Logger;
@@ -73,8 +81,10 @@ export class BackupSchedule {
   readonly #options: ScheduleOptions;
   readonly #archive: Archive;
   readonly #choice: WriterChoice;
+  readonly #completeness = new Completeness();
   readonly #stopping = new AbortController();
   readonly #startedAt: number;
+  readonly #startedAtByClock: number;
   #rounds: Promise<void> = Promise.resolve();
   #writer: string | null = null;
   /** The index and time up to which the log is archived. `#backupTime` is the time of the newest backup. */
@@ -103,6 +113,7 @@ export class BackupSchedule {
   constructor(options: ScheduleOptions) {
     this.#options = options;
     this.#startedAt = options.driver.now();
+    this.#startedAtByClock = options.driver.clockTime();
     this.#archive = new Archive(options.target, options.wal.identity.clusterId);
     this.#choice = new WriterChoice(options.config.id, options.config.backupLogEveryMs);
   }
@@ -111,12 +122,17 @@ export class BackupSchedule {
     const hangs = this.#progressAt !== null && performance.now() - this.#progressAt > HANG_MS;
     const { config, driver } = this.#options;
     const [backupAt, archiveAt] = [this.#backupTime, this.#reached.time];
+    const { until } = this.#completeness;
+    const incompleteMs = archiveAt === 0 ? 0 : driver.clockTime() - (until || this.#startedAtByClock);
     return {
       writer: this.#writer,
       everyMs: config.backupEveryMs,
       lastBackupAt: backupAt || null,
-      lastArchiveAt: archiveAt || null,
-      overdue: overdueOf({ now: driver.now(), startedAt: this.#startedAt, backupAt, archiveAt }, config),
+      lastArchiveAt: until || null,
+      overdue: overdueOf(
+        { now: driver.now(), startedAt: this.#startedAt, backupAt, archiveAt, incompleteMs },
+        config,
+      ),
       problem: hangs ? `no progress for ${HANG_MS / 1000} s` : (this.#roundProblem ?? this.#backupProblem),
     };
   }
@@ -171,7 +187,7 @@ export class BackupSchedule {
 
   async #round(): Promise<void> {
     const { config, driver, upToDate } = this.#options;
-    const time = driver.now();
+    const [time, clock] = [driver.now(), driver.clockTime()];
     // A node without a leader does not renew its lease as the writer, so that a node with a leader takes
     // over.
     if (!(await upToDate())) return;
@@ -185,14 +201,14 @@ export class BackupSchedule {
     if (part !== 'write' || this.#writer !== config.id) {
       this.#writer = note?.node ?? null;
       this.#reached = { last: note?.last ?? 0, time: note?.time ?? 0 };
+      this.#completeness.until = note?.completeUntil ?? note?.time ?? 0;
       this.#backupTime = note?.backupTime ?? 0;
       this.#cursor = null;
       this.#roundsToSurvey = 0;
       this.#backupProblem = null;
     }
     if (part === 'claim') await this.#claim();
-    if (part === 'write' || (part === 'claim' && driver.onlyVoter))
-      await this.#write(await this.#proven(goal));
+    if (part === 'write' || (part === 'claim' && driver.onlyVoter)) await this.#write(goal, clock);
     this.#roundProblem = null;
   }
 
@@ -207,15 +223,43 @@ export class BackupSchedule {
     );
   }
 
-  /** Returns a goal whose last entry has a later timestamp than its time, if restores need that. */
-  async #proven(goal: Mark): Promise<Mark> {
+  /** Compares the timestamps with the clocks. `time` and `clock` were read before the ReadIndex round. */
+  async #observe(time: number, clock: number): Promise<Observation> {
+    const { driver, otherTimestamps } = this.#options;
+    const others = await otherTimestamps();
+    const timestamps = this.#usesTimestamps
+      ? [timestampOf(driver.store), ...others]
+      : [driver.store.time, this.#reached.time];
+    const [highest, clockNow] = [Math.max(time, ...timestamps), driver.clockTime()];
+    return {
+      after: Math.max(this.#cursor ?? 0, this.#reached.last),
+      time: highest,
+      // The clocks may have been set between the two times that they were read.
+      clock: Math.min(clock, clockNow),
+      isAhead: isAhead({ time: highest, clock: Math.max(clock, clockNow) }),
+      lowest: Math.min(...others),
+    };
+  }
+
+  /**
+   * Archives a reading of the clocks if one is needed. Returns a goal whose last entry has a later timestamp
+   * than its time, if restores need that.
+   */
+  async #proven(goal: Mark, clock: number): Promise<Mark> {
     const { driver, addEntry, upToDate } = this.#options;
-    if (!this.#usesTimestamps) return goal;
-    if (timestampOf(driver.store) <= goal.time) {
-      await addEntry();
+    const observed = await this.#observe(goal.time, clock);
+    const reading = this.#completeness.observe(observed);
+    if (reading !== null) {
+      await this.#archive.writeReading(reading);
+      this.#completeness.newest = reading;
+    }
+    const { time } = observed.isAhead ? observed : goal;
+    if (!this.#usesTimestamps) return { last: driver.store.appliedIndex, time };
+    if (timestampOf(driver.store) <= time) {
+      await addEntry(observed.isAhead ? time + 1 : 0);
       await upToDate();
     }
-    return { last: driver.store.appliedIndex, time: Math.min(goal.time, timestampOf(driver.store) - 1) };
+    return { last: driver.store.appliedIndex, time: Math.min(time, timestampOf(driver.store) - 1) };
   }
 
   async #claim(): Promise<void> {
@@ -226,12 +270,13 @@ export class BackupSchedule {
       );
   }
 
-  async #write(goal: Mark): Promise<void> {
+  async #write(applied: Mark, clock: number): Promise<void> {
     const { config, driver } = this.#options;
     this.#writer = config.id;
     if (this.#roundsToSurvey-- <= 0 && !(await this.#survey())) return;
+    const goal = await this.#proven(applied, clock);
     // A backup is also due if a skewed clock has dated the newest one far in the future.
-    const isOld = Math.abs(goal.time - this.#backupTime) >= config.backupEveryMs;
+    const isOld = Math.abs(applied.time - this.#backupTime) >= config.backupEveryMs;
     const due = isOld || this.#cursor === null || this.#needsBackup;
     if (this.#roundsToRetry-- <= 0 && due) this.#backup ??= this.#backUp();
     // A follower may apply entries before they are on its disk, which may still hold entries that they
@@ -259,6 +304,7 @@ export class BackupSchedule {
     }
     this.#needsBackup = history !== 'same' && !hadBackup;
     if (history !== 'same') this.#options.logger.warn(`a new backup is needed: ${history.unreadable}`);
+    this.#completeness.newest = catalogue.readings.at(-1) ?? null;
     const chains = catalogue.chains();
     const chain = chains.find(({ last }) => last + 1 >= this.#options.wal.firstIndex);
     if (hadBackup && chain === undefined) return true;
@@ -315,6 +361,7 @@ export class BackupSchedule {
 
   #reach({ last, time }: Mark): void {
     this.#reached = { last: Math.max(last, this.#reached.last), time: Math.max(time, this.#reached.time) };
+    this.#completeness.reach(this.#reached.time);
   }
 
   /**
@@ -335,6 +382,7 @@ export class BackupSchedule {
       writtenAt: Date.now(),
       backupTime: this.#backupTime,
       ...this.#reached,
+      completeUntil: this.#completeness.until,
       shard: this.#options.shard?.(),
     });
     this.#noteWrittenAt = performance.now();

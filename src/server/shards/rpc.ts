@@ -86,6 +86,8 @@ export interface ShardReport {
   readonly bytes: number;
   readonly writeNumber: number;
   readonly time: number;
+  /** The Lamport timestamp. Missing before release 0.6.0. */
+  readonly timestamp?: number;
   /** What the migration to this shard is waiting for. Only the leader reports it. */
   readonly waitsFor: string | null;
   /** Why no shard can be added to this cluster, or null if one can. */

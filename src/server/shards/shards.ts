@@ -31,6 +31,7 @@ import { mayBeStale } from '../engine/gate.ts';
 import { runForwarded } from '../routing/leader.ts';
 import { downShards } from '../health/other-shards.ts';
 import { differenceOfShards, needsGivenPassword } from '../health/shared-settings.ts';
+import { timestampOf } from '../../store/shard/timestamp.ts';
 import { ChunkSource } from './migration/chunk-source.ts';
 import { CommonTables } from './map/common.ts';
 import { ShardClient } from './proxy/shard-client.ts';
@@ -337,6 +338,7 @@ export class Shards {
       bytes: store.bytes,
       writeNumber: store.writeNumber,
       time: store.time,
+      timestamp: timestampOf(store),
       waitsFor: this.#mover.waitsFor,
       obstacle: whyNoShardCanBeAdded(store),
       isFenced: this.own.isFenced,
