@@ -2,6 +2,7 @@
 import { type Command, Option } from 'commander';
 import { type Config, type Setting, SETTINGS, variableOf } from '../server/config.ts';
 import type { ClusterTarget } from './cluster.ts';
+import { splitUrls } from './redact.ts';
 import { note } from './visible.ts';
 import { readOne } from '../server/read-config.ts';
 
@@ -19,7 +20,7 @@ export function targetOf({ url = DEFAULT_URLS, clusterSecret }: TargetOptions): 
 export function urlOption(): Option {
   const description = 'HTTP address of any node, or of several, which are tried in order until one responds';
   return new Option('--url <url,…>', `${description} (default: ${DEFAULT_URLS.join()})`).argParser(
-    (text, before: readonly string[] | undefined) => [...(before ?? []), ...text.split(',')],
+    (text, before: readonly string[] | undefined) => [...(before ?? []), ...splitUrls(text)],
   );
 }
 

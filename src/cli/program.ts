@@ -29,6 +29,7 @@ import {
   type PrepareProcess,
   prepareWith,
 } from './options.ts';
+import { redactUsageError } from './redact.ts';
 import { shardCommand } from './shard/commands.ts';
 import { lockCommand, watchCommand } from './shell/commands.ts';
 import { addTlsOptions, TLS_FILE_FLAGS } from './tls.ts';
@@ -98,7 +99,13 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   kvorum.addCommand(importCommand());
   kvorum.addCommand(exportCommand());
   addTlsOptions(kvorum);
+  redactUsageErrors(kvorum);
   return kvorum;
+}
+
+function redactUsageErrors(command: Command): void {
+  command.configureOutput({ outputError: (text, write) => write(redactUsageError(text)) });
+  for (const verb of command.commands) redactUsageErrors(verb);
 }
 
 type ShardOptions = TargetOptions & { readonly shard?: string };

@@ -5,6 +5,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { visible } from '../server/log-text.ts';
+import { redact } from './redact.ts';
 
 export { visible };
 
@@ -21,10 +22,10 @@ export function visibleBytes(bytes: string): string {
 }
 
 export function say(text: string): void {
-  console.log(visible(text));
+  console.log(visible(redact(text)));
 }
 
 /** Prints errors and notes, which are not part of the requested output. */
 export function note(text: string): void {
-  console.error(visible(text));
+  console.error(visible(redact(text)));
 }

@@ -113,6 +113,10 @@ function readPeer(text: string): MemberAddress {
 
 export function readUrl(text: string): string {
   const url = readOrigin(text);
+  if (url === null && text.includes('@'))
+    throw new InvalidValue(
+      'contains credentials; remove them, and use --user and KVORUM_PASSWORD, or KVORUM_CLUSTER_SECRET to manage a cluster',
+    );
   if (url === null)
     throw new InvalidValue(
       'is not an http:// or https:// URL without a path; use for example http://10.0.0.1:7380',

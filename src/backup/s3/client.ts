@@ -21,7 +21,7 @@ export function newClient(environment: Environment): S3 {
   const endpoint = variableOf(environment, 'AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL');
   if (endpoint !== undefined && !/^https?:$/.test(URL.parse(endpoint)?.protocol ?? ''))
     throw new BackupError(
-      `AWS_ENDPOINT_URL: ${JSON.stringify(endpoint)} is not a URL; use for example https://s3.example.com:9000`,
+      `AWS_ENDPOINT_URL: ${endpoint.includes('@') ? 'the value' : JSON.stringify(endpoint)} is not a URL; use for example https://s3.example.com:9000`,
     );
   const client = new S3({
     credentials,
