@@ -12,17 +12,30 @@ const ROOT = join(import.meta.dirname, '../..');
 const SECTIONS = readFileSync(join(ROOT, 'docs/guides/locks.md'), 'utf8').split('\n## ');
 const cluster = suiteCluster(3);
 
-function recipe(title: string, language = 'ts'): string {
+function recipe(title: string, language = 'ts', number = 1): string {
   const section = SECTIONS.find((each) => each.startsWith(`${title}\n`))!;
-  return section.split(`\`\`\`${language}\n`)[1]!.split('```')[0]!;
+  return section.split(`\`\`\`${language}\n`)[number]!.split('```')[0]!;
 }
 
-/** Starts a TypeScript recipe in an application that has the package installed. */
 function start(title: string, ...args: string[]): Program {
+  return startSource(recipe(title), ...args);
+}
+
+const SHORT_TTL_MS = 3000;
+/** Outlasts the test, so that only a release can explain a handover. */
+const LONG_TTL_MS = 3_600_000;
+
+function startWithTtl(title: string, ttl: number, argument: string): Program {
+  expect(recipe(title)).toContain('ttl: 10_000');
+  return startSource(recipe(title).replace('ttl: 10_000', `ttl: ${ttl}`), argument);
+}
+
+/** Starts a TypeScript program in an application that has the package installed. */
+function startSource(source: string, ...args: string[]): Program {
   const cwd = folder();
   mkdirSync(join(cwd, 'node_modules'));
   symlinkSync(ROOT, join(cwd, 'node_modules/kvorum'));
-  writeFileSync(join(cwd, 'recipe.mts'), recipe(title));
+  writeFileSync(join(cwd, 'recipe.mts'), source);
   const env = { KV: cluster.nodes.map(urlOf).join() };
   return stopAfterTest(new Program(process.execPath, ['recipe.mts', ...args], { cwd, env }));
 }
@@ -69,31 +82,67 @@ test.runIf(hasTool('curl') && hasTool('jq'))('so does the lock in curl, at a fol
   await expectInvoices(() => run('bash', ['-c', script]));
 });
 
-test('a waiting candidate leads after the leader is killed, with a greater token', async () => {
-  const first = start('Leader election', 'a');
+async function candidatesWait(count: number): Promise<void> {
+  await until(`${count} waiting candidates`, async () => {
+    const response = await fetch(`${urlOf(cluster.nodes[0]!)}/v1/locks/mailer`);
+    return ((await response.json()) as { waiting: number }).waiting === count;
+  });
+}
+
+async function interrupt(program: Program): Promise<void> {
+  expect(await program.stop('SIGINT')).toMatchObject({ code: 0, err: '' });
+}
+
+test('a leader that is paused beyond its TTL is replaced, and leads again after Ctrl-C on its successor', async () => {
+  const tokensOf = ({ out }: Program): number[] => (out.match(/\d+/g) ?? []).map(Number);
+  const first = startWithTtl('Leader election', SHORT_TTL_MS, 'a');
   await first.prints('leading');
-  const second = start('Leader election', 'b');
-  const waiting = async (): Promise<unknown> =>
-    ((await (await fetch(`${urlOf(cluster.nodes[0]!)}/v1/locks/mailer`)).json()) as { waiting: number })
-      .waiting;
-  await expect.poll(waiting).toBe(1);
+  const second = startWithTtl('Leader election', LONG_TTL_MS, 'b');
+  await candidatesWait(1);
   expect(second.out).toBe('');
-  await first.stop();
+  first.child.kill('SIGSTOP');
   await second.prints('leading');
-  const [earlier, later] = [first, second].map(({ out }) =>
-    Number(/^leading with token (\d+)\n$/.exec(out)![1]),
-  );
-  expect(later).toBeGreaterThan(earlier!);
+  first.child.kill('SIGCONT');
+  await candidatesWait(1);
+  await interrupt(second);
+  await until('the second term', () => tokensOf(first).length === 2);
+  expect(tokensOf(second)[0]).toBeGreaterThan(tokensOf(first)[0]!);
+  expect(tokensOf(first)[1]).toBeGreaterThan(tokensOf(second)[0]!);
+  await interrupt(first);
 });
 
-test('an instance sees another one register, and disappear after it is killed', async () => {
-  const first = start('Service discovery', 'a:1');
-  await first.prints('a:1\n');
-  const second = start('Service discovery', 'b:2');
-  await Promise.all([first.prints('a:1 b:2\n'), second.prints('a:1 b:2\n')]);
-  await second.stop();
-  await until('the registration ends', () => first.out.endsWith('\na:1\n'));
-  expect(first.out).toBe('a:1\na:1 b:2\na:1\n');
+test('a waiting candidate survives a pause beyond its TTL, leaves on Ctrl-C, and replaces a killed leader', async () => {
+  const leader = start('Leader election', 'a');
+  await leader.prints('leading');
+  const paused = startWithTtl('Leader election', SHORT_TTL_MS, 'b');
+  const interrupted = startWithTtl('Leader election', LONG_TTL_MS, 'c');
+  await candidatesWait(2);
+  paused.child.kill('SIGSTOP');
+  await interrupt(interrupted);
+  await candidatesWait(0);
+  await leader.stop();
+  paused.child.kill('SIGCONT');
+  await paused.prints('leading');
+});
+
+test('an instance registers again after a pause beyond its TTL, and disappears on Ctrl-C or when killed', async () => {
+  const client = startSource(recipe('Service discovery', 'ts', 2));
+  const sees = (line: string) =>
+    until(`the instances "${line}"`, () => client.out.split('\n').at(-2) === line);
+  await sees('');
+  const first = startWithTtl('Service discovery', SHORT_TTL_MS, 'a:1');
+  await sees('a:1');
+  const second = startWithTtl('Service discovery', LONG_TTL_MS, 'b:2');
+  await sees('a:1 b:2');
+  first.child.kill('SIGSTOP');
+  await sees('b:2');
+  first.child.kill('SIGCONT');
+  await sees('a:1 b:2');
+  await interrupt(second);
+  await sees('a:1');
+  await first.stop();
+  await sees('');
+  expect(client.out).toBe('\na:1\na:1 b:2\nb:2\na:1 b:2\na:1\n\n');
 });
 
 test('the configuration watch follows changes across a failover', async () => {
