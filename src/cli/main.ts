@@ -3,12 +3,15 @@
  * The `kvorum` command. This file only checks that the runtime is new enough, before any other code is
  * loaded. The subcommands are defined in `program.ts`, and each is implemented in its own file.
  */
+import { access } from 'node:fs';
 import module from 'node:module';
 import { tooOld } from '../embedded/runtime.ts';
 import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { installSignalHandlers } from './process-one.ts';
 
 installSignalHandlers();
+// Without a listener, this signal opens Node's debugger, which gives every local user the passwords.
+process.on('SIGUSR1', () => {});
 
 /**
  * Size of the thread pool for file operations and DNS lookups; Node's default is 4. Lookups get half of the
@@ -17,6 +20,16 @@ installSignalHandlers();
  */
 const POOL_THREADS = 16;
 
+/** Has an effect only before the pool is first used. */
+function sizeThreadPool(): void {
+  if (process.env['UV_THREADPOOL_SIZE'] !== undefined) return;
+  process.env['UV_THREADPOOL_SIZE'] = `${POOL_THREADS}`;
+  if (process.argv[2] !== 'lock' && process.argv[2] !== 'watch') return;
+  // The user's command must not inherit the variable, so start the pool now.
+  access('/', () => {});
+  delete process.env['UV_THREADPOOL_SIZE'];
+}
+
 const problem = tooOld(process.versions.node);
 if (problem !== null) {
   console.error(
@@ -24,8 +37,7 @@ if (problem !== null) {
   );
   process.exitCode = isCheck(process.argv) ? EXIT_UNKNOWN : 1;
 } else {
-  // Has an effect only if it is set before the pool is first used.
-  process.env['UV_THREADPOOL_SIZE'] ??= `${POOL_THREADS}`;
+  sizeThreadPool();
   // Takes effect only for modules loaded after the call, hence the imports below.
   module.enableCompileCache();
   const { servesWithDefaultMemory, withNodeFlags } = await import('./own-process.ts');

@@ -13,7 +13,12 @@ export function packageFile(path: string): string {
 }
 
 /** Programs that are started by path. The build gives each an entry point. */
-export const PROGRAMS = ['cli/main', 'cli/dev/with-parent'] as const;
+export const PROGRAMS = [
+  'cli/main',
+  'cli/dev/with-parent',
+  'cli/shell/watchdog/main',
+  'cli/shell/watchdog/spawner',
+] as const;
 
 export function programFile(name: (typeof PROGRAMS)[number]): string {
   return packageFile(`${name}${IS_BUILD ? '.js' : '.ts'}`);

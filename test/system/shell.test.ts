@@ -4,9 +4,12 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { send } from '../http/send.ts';
 import { type NodeProcess, urlOf } from '../integration/cluster.ts';
-import { type Program, type ProgramOptions, startKvorum } from '../support/processes.ts';
+import { hasTool } from '../integration/tools.ts';
+import { MAIN } from '../support/build.ts';
+import { Program, type ProgramOptions, startKvorum } from '../support/processes.ts';
 import { folder, stopAfterTest, suiteCluster } from '../support/resources.ts';
 import { until } from '../support/wait.ts';
+import { TypedTerminal } from './terminal.ts';
 
 const cluster = suiteCluster(1);
 let node: NodeProcess;
@@ -38,6 +41,169 @@ const queued = (name: string, count: number) =>
     `${count} waiters`,
     async () => (await send(node, `GET /v1/locks/${name}`)).json['waiting'] === count,
   );
+
+const lockArgv = (line: string): string[] => [
+  process.execPath,
+  MAIN,
+  'lock',
+  ...line.split(' '),
+  '--url',
+  urlOf(node),
+  '--',
+];
+
+/** Runs a script in which `"$@"` runs a command under a lock. */
+const bash = (script: string) =>
+  stopAfterTest(new Program('bash', ['--norc', '-c', script, 'bash', ...lockArgv('bash')], { cwd: folder() }))
+    .ended;
+
+/** Prints its process id, and ignores SIGTERM. */
+const STUBBORN = `sh -c 'trap "" TERM; echo "held $$"; exec sleep 200'`;
+const pidsIn = (text: string): number[] => (text.match(/(?<=held )\d+(?=\n)/g) ?? []).map(Number);
+
+function stateOf(pid: number): 'running' | 'stopped' | 'exited' {
+  try {
+    const state = readFileSync(`/proc/${pid}/stat`, 'latin1').split(') ')[1]![0];
+    return state === 'Z' ? 'exited' : state === 'T' ? 'stopped' : 'running';
+  } catch {
+    return 'exited';
+  }
+}
+
+describe.runIf(process.platform === 'linux')('the job of kvorum lock', () => {
+  async function holdingWithSteps(line: string): Promise<{ holder: Program; pids: number[] }> {
+    // Only the session, the parent or the environment, in this order, connects a step to the job.
+    const steps = `(env -i timeout 200 ${STUBBORN} &); env -i setsid ${STUBBORN} & (setsid ${STUBBORN} &)`;
+    const holder = start(line, sh(`echo $PPID; ${steps}; wait`));
+    await until('all steps', () => pidsIn(holder.out).length === 3);
+    return { holder, pids: pidsIn(holder.out) };
+  }
+
+  test.each(['SIGSTOP', 'SIGTSTP', 'SIGTERM', 'SIGKILL'] as const)(
+    'has exited completely when the lock passes on after %s to the runner',
+    async (signal) => {
+      const { holder, pids } = await holdingWithSteps(`lock ${signal} --ttl 4s`);
+      holder.child.kill(signal);
+      await holding(`lock ${signal}`);
+      expect(pids.map(stateOf)).toEqual(['exited', 'exited', 'exited']);
+      const codes = { SIGSTOP: 76, SIGTSTP: 76, SIGTERM: 143, SIGKILL: null };
+      expect((await holder.stop('SIGCONT')).code).toBe(codes[signal]);
+    },
+  );
+
+  test('is suspended and continued with the runner, and killed when the watchdog dies', async () => {
+    const { holder, pids } = await holdingWithSteps('lock watchdog --ttl 1h');
+    const allAre = (state: string) =>
+      until(state, () => [holder.child.pid!, ...pids].every((pid) => stateOf(pid) === state));
+    holder.child.kill('SIGTSTP');
+    await allAre('stopped');
+    holder.child.kill('SIGCONT');
+    await allAre('running');
+    process.kill(Number.parseInt(holder.out), 'SIGKILL');
+    expect(await holder.ended).toMatchObject({ code: 137, err: expect.stringContaining('watchdog') });
+    expect(await run('EXISTS', 'watchdog')).toBe(0);
+  });
+
+  test.runIf(hasTool('python3'))('is killed while Ctrl-S blocks the output of the runner', async () => {
+    const script = `trap "" TERM; echo "held $$"; exec sleep 200`;
+    const terminal = new TypedTerminal([...lockArgv('blocked --ttl 3s'), ...sh(script)], {
+      env: process.env,
+    });
+    await terminal.shows('\n');
+    terminal.type('\x13');
+    await run('DEL', 'blocked');
+    await until('the end of the job', () => stateOf(pidsIn(terminal.screen)[0]!) === 'exited');
+    terminal.type('\x11');
+    expect(await terminal.ended()).toBe(76);
+  });
+
+  test.runIf(process.getuid?.() === 0 && hasTool('setpriv'))(
+    'keeps the lock while a process cannot be killed, and that process is reported',
+    async () => {
+      const command = sh(`setpriv --reuid 65534 ${STUBBORN} & wait`);
+      const holder = stopAfterTest(
+        new Program('setpriv', [
+          '--bounding-set=-kill',
+          '--inh-caps=-kill',
+          ...lockArgv('eperm'),
+          ...command,
+        ]),
+      );
+      await holder.prints('\n');
+      const pid = pidsIn(holder.out)[0]!;
+      holder.child.kill('SIGTERM');
+      await until('the report', () => holder.err.includes(`cannot kill process ${pid} `));
+      expect(await run('EXISTS', 'eperm')).toBe(1);
+      process.kill(pid, 'SIGKILL');
+      expect((await holder.ended).code).toBe(143);
+    },
+  );
+
+  test('runs for longer than the TTL, and leaves background processes alone after a normal exit', async () => {
+    const { code, out } = await start('lock long --ttl 3s', sh('sleep 200 >&- 2>&- & echo $!; sleep 4'))
+      .ended;
+    expect([code, stateOf(Number(out))]).toEqual([0, 'running']);
+    process.kill(Number(out));
+  });
+
+  test('runs in a working directory that has been deleted', async () => {
+    expect(await bash('mkdir gone; cd gone; rmdir ../gone; "$@" ls')).toEqual({ code: 0, out: '', err: '' });
+  });
+
+  test('is reported as killed after a real-time signal', async () => {
+    expect((await start('lock realtime', sh('kill -40 $$')).ended).code).toBe(168);
+  });
+
+  test('inherits exactly the descriptors and variables of the caller', async () => {
+    // Without `env -i`, Node may be reading NODE_EXTRA_CA_CERTS, and leaks that descriptor.
+    const script = `exec 3< <(echo pipe) 7>file 9>&1 16<file 17<file 200</dev/null
+      set -- env -i PATH="$PATH" 'a.b=\ufffd' "$@"
+      "$@" sh -c 'cat <&3; echo file >&7; cat file >&9'
+      ls /proc/self/fd >direct; "$@" ls /proc/self/fd | diff direct -
+      diff <("$1" "$2" "$3" "$4" env | sort) <("$@" env | sort) | grep -o '^[<>][^=]*' | LC_ALL=C sort`;
+    expect(await bash(script)).toMatchObject({
+      out: 'pipe\nfile\n> KVORUM_TOKEN\n> _KVORUM_JOB\n',
+      err: '',
+    });
+  });
+
+  test.each([
+    ['word 2 of the command', String.raw`"$@" echo $'caf\xe9' ''`],
+    ['the variable PLACE', String.raw`PLACE=$'caf\xe9' "$@" echo`],
+  ])('does not start if %s is not UTF-8', async (what, script) => {
+    expect(await bash(script)).toEqual({ code: 125, out: '', err: expect.stringContaining(what) });
+  });
+});
+
+test('SIGUSR1 and SIGUSR2 reach a running command, and are ignored while none runs', async () => {
+  const holder = await holding('lock usr', sh('trap "exit 5" USR1; echo held; while :; do sleep 1; done'));
+  const waiter = start('lock usr', ['true']);
+  const watcher = start('watch usr/ --state', sh('cat; exit 1'));
+  await queued('usr', 1);
+  await until('the end of the first run', () => watcher.err !== '');
+  for (const { child } of [waiter, watcher])
+    for (const signal of ['SIGUSR1', 'SIGUSR2'] as const) child.kill(signal);
+  await run('SET', 'usr/key', '1');
+  await watcher.prints('usr/key');
+  expect((await holder.stop('SIGUSR1')).code).toBe(5);
+  expect(await waiter.ended).toEqual({ code: 0, out: '', err: '' });
+});
+
+test.each([
+  ['lock job --url URL -- true', 'KVORUM_PASSWORD'],
+  ['watch x --url=URL', 'KVORUM_PASSWORD'],
+  ['status --url URL', 'leader'],
+  ['status --json --url URL', '(redacted)'],
+  ['export out.rdb --from URL', '(redacted)'],
+  ['serve --peers n1=URL', '(redacted)'],
+  ['status --pasword=hunter2', 'unknown option'],
+  ['URL', 'unknown command'],
+])('kvorum %s does not print the password', async (line, expected) => {
+  const url = urlOf(node).replace('//', '//joe:hunter2,"hunter2@');
+  const { out, err } = await startKvorum(line.replace('URL', url).split(' '), { cwd: folder() }).ended;
+  expect(out + err).toContain(expected);
+  expect(out + err).not.toContain('hunter2');
+});
 
 describe('kvorum lock', () => {
   test('passes arguments, streams, a rising token and the exit code, and releases the lock', async () => {
@@ -115,11 +281,10 @@ describe('kvorum lock', () => {
     writeFileSync(
       hook,
       `const { prototype } = require('node:child_process').ChildProcess;
-      const { spawn } = prototype;
-      prototype.spawn = function (options) {
-        const result = spawn.call(this, options);
-        if (options.file === 'sleep') process.kill(process.pid, 'SIGKILL');
-        return result;
+      const { emit } = prototype;
+      prototype.emit = function (name, ...args) {
+        if (args[0]?.type === 'started') process.kill(process.pid, 'SIGKILL');
+        return emit.call(this, name, ...args);
       };`,
     );
     // The output ends only when the command has exited too.

@@ -1,6 +1,6 @@
 /**
- * `kvorum lock`. The command must be gone before the cluster can grant the lock again, so it is stopped by
- * this process's clock:
+ * `kvorum lock`. The command must be gone before the cluster can grant the lock again, so the watchdog
+ * stops it at a deadline. This process only extends that deadline, after each renewal:
  *
  * ```
  *   last confirmed renewal was sent        SIGTERM     SIGKILL    the lease can expire
@@ -13,28 +13,30 @@ import { connect, type Grant } from '../../client/index.ts';
 import { CommandError } from '../command-error.ts';
 import { note } from '../visible.ts';
 import { EXIT, type LockFlags } from './flags.ts';
-import { exitAs, exitCodeOf, Job, type JobResult, onSignals, STOP_SIGNALS } from './job.ts';
+import { Runner } from './runner.ts';
+import { exitAs, type ExitStatus, onSignals, statusOf, STOP_SIGNALS } from './signals.ts';
 import { clusterOf } from './target.ts';
+import { type Deadline, monotonicNow } from './watchdog/messages.ts';
 
 /** Shares of the TTL: between SIGTERM and SIGKILL, and after SIGKILL. */
 const GRACE_SHARE = 0.2;
 const MARGIN_SHARE = 0.1;
-const RENEWAL_CHECK_MS = 10;
-
-type Outcome = Pick<JobResult, 'code' | 'signal'>;
+/** How often to look for a confirmed renewal: a share of the TTL, up to a maximum. */
+const RENEWAL_CHECK_SHARE = 0.01;
+const RENEWAL_CHECK_MS_MAX = 100;
 
 export async function lock(name: string, argv: readonly string[], flags: LockFlags): Promise<void> {
   if (name === '') throw new CommandError('the name of the lock is empty');
   const interrupt = new AbortController();
   // Stays until the lock is released, so that a second Ctrl-C does not leave it to expire.
   const stopListening = onSignals(STOP_SIGNALS, (signal) => interrupt.abort(signal));
-  let outcome: Outcome;
+  let outcome: ExitStatus;
   try {
-    outcome = await acquireAndRun(name, argv, flags, interrupt.signal);
+    outcome = await Runner.with(argv, (runner) => acquireAndRun(name, runner, flags, interrupt.signal));
   } catch (error) {
     if (interrupt.signal.aborted) {
       const signal = interrupt.signal.reason as NodeJS.Signals;
-      outcome = { code: exitCodeOf(signal), signal };
+      outcome = statusOf(signal);
     } else if ((error as { code?: unknown }).code === 'LOCKED') {
       if (flags.conflictExitCode !== 0) note(`kvorum: ${(error as Error).message}`);
       outcome = { code: flags.conflictExitCode, signal: null };
@@ -47,10 +49,10 @@ export async function lock(name: string, argv: readonly string[], flags: LockFla
 
 async function acquireAndRun(
   name: string,
-  argv: readonly string[],
+  runner: Runner,
   flags: LockFlags,
   interrupted: AbortSignal,
-): Promise<Outcome> {
+): Promise<ExitStatus> {
   const { ttl, wait, limit } = flags;
   const { urls, ...options } = await clusterOf(flags);
   // Once the command runs, it decides what a signal means, and the lock is kept until it exits.
@@ -70,7 +72,7 @@ async function acquireAndRun(
     });
     interrupted.removeEventListener('abort', stopWaiting);
     try {
-      return await runWhileHeld(name, argv, grant, ttl, interrupted);
+      return await runWhileHeld(name, runner, grant, ttl, interrupted);
     } finally {
       await grant.release();
     }
@@ -81,49 +83,48 @@ async function acquireAndRun(
 
 async function runWhileHeld(
   name: string,
-  argv: readonly string[],
+  runner: Runner,
   grant: Grant,
   ttl: number,
   interrupted: AbortSignal,
-): Promise<Outcome> {
+): Promise<ExitStatus> {
   const graceMs = GRACE_SHARE * ttl;
   const msUntilKill = (): number => grant.validUntil - MARGIN_SHARE * ttl - performance.now();
   const isInDoubt = (): boolean => grant.signal.aborted || msUntilKill() <= graceMs;
-  const lost: Outcome = { code: EXIT.lost, signal: null };
+  const checkMs = Math.min(RENEWAL_CHECK_SHARE * ttl, RENEWAL_CHECK_MS_MAX);
+  const lost: ExitStatus = { code: EXIT.lost, signal: null };
   // After an election, the grant may arrive before the next renewal is confirmed.
-  while (isInDoubt() && !grant.signal.aborted) await sleep(RENEWAL_CHECK_MS);
+  while (isInDoubt() && !grant.signal.aborted) await sleep(checkMs);
   interrupted.throwIfAborted();
   if (grant.signal.aborted) {
     note(`kvorum: the lock ${JSON.stringify(name)} was lost before the command could start`);
     return lost;
   }
-  let timer: NodeJS.Timeout | undefined;
-  /** Set when the lock is lost. */
-  let killAt: number | undefined;
-  const check = (): void => {
-    clearTimeout(timer);
-    if (!isInDoubt() && killAt === undefined)
-      return void (timer = setTimeout(check, msUntilKill() - graceMs));
-    const now = performance.now();
-    const isNew = killAt === undefined;
-    killAt ??= now + Math.min(graceMs, msUntilKill());
-    if (now >= killAt) job.signal('SIGKILL');
-    else timer = setTimeout(check, killAt - now);
-    if (!isNew) return;
-    job.signal('SIGTERM');
-    note(`kvorum: the lock ${JSON.stringify(name)} was lost or could not be renewed; stopping the command`);
+  const deadline = (): Deadline => {
+    // Read first, so that a pause between the two clocks makes the deadline earlier.
+    const now = monotonicNow();
+    const killAt = now + Math.min(msUntilKill(), grant.signal.aborted ? graceMs : Infinity);
+    return { terminateAt: killAt - graceMs, killAt };
   };
-  const job = new Job(argv, {
+  let { validUntil } = grant;
+  const update = (): void => {
+    if (grant.validUntil === validUntil && !isInDoubt()) return;
+    validUntil = grant.validUntil;
+    runner.setDeadline(deadline());
+  };
+  const timer = setInterval(update, checkMs);
+  grant.signal.addEventListener('abort', update);
+  let isLost = false;
+  const result = await runner.run({
     variables: { KVORUM_TOKEN: String(grant.token) },
     graceMs,
-    beforeResume: check,
+    deadline: deadline(),
+    onExpired() {
+      isLost = true;
+      note(`kvorum: the lock ${JSON.stringify(name)} was lost or could not be renewed; stopping the command`);
+    },
   });
-  grant.signal.addEventListener('abort', check);
-  check();
-  const result = await job.ended;
-  // This process may have been paused while the command ran on.
-  check();
-  clearTimeout(timer);
-  grant.signal.removeEventListener('abort', check);
-  return killAt === undefined ? result : lost;
+  clearInterval(timer);
+  grant.signal.removeEventListener('abort', update);
+  return isLost ? lost : result;
 }

@@ -5,7 +5,8 @@ import { type Bytes, type Change, watch } from '../../client/watch.ts';
 import { quoted } from '../../server/resp/quoted.ts';
 import { note, visible } from '../visible.ts';
 import type { WatchFlags } from './flags.ts';
-import { exitAs, exitCodeOf, Job, type JobResult, onSignals, STOP_SIGNALS } from './job.ts';
+import { Runner } from './runner.ts';
+import { exitAs, type ExitStatus, onSignals, statusOf, STOP_SIGNALS } from './signals.ts';
 import { clusterOf } from './target.ts';
 
 /** How long the cluster may be unavailable at the start. Later outages are waited out. */
@@ -16,19 +17,24 @@ const INPUT_BYTES_MAX: number = 16 * 2 ** 20;
 const GRACE_MS = 2000;
 
 export async function watchPrefix(prefix: string, argv: readonly string[], flags: WatchFlags): Promise<void> {
-  const { json = false, state = false, previous = false, after, delay } = flags;
+  const { json = false, delay } = flags;
+  const end = new AbortController();
+  const open = (): Promise<AsyncIterable<Change>> => changesOf(prefix, flags, end.signal);
+  if (argv.length === 0) await print(await open(), json ? jsonLineOf : textLineOf, end);
+  else exitAs(await Runner.with(argv, async (runner) => new Runs(runner, delay, end).follow(await open())));
+}
+
+async function changesOf(
+  prefix: string,
+  flags: WatchFlags,
+  signal: AbortSignal,
+): Promise<AsyncIterable<Change>> {
+  const { state = false, previous = false, after } = flags;
   const cluster = await clusterOf(flags);
   const probe = await watch({ prefix }, { ...cluster, previous, patienceMs: START_MS_MAX });
   // Starting a second watch would miss nothing that the caller could know of.
   await probe.return?.();
-  const end = new AbortController();
-  const { signal } = end;
-  const changes = await watch(
-    { prefix },
-    { ...cluster, state, previous, after, signal, patienceMs: Infinity },
-  );
-  if (argv.length === 0) await print(changes, json ? jsonLineOf : textLineOf, end);
-  else exitAs(await new Runs(argv, delay, end).follow(changes));
+  return watch({ prefix }, { ...cluster, state, previous, after, signal, patienceMs: Infinity });
 }
 
 async function print(
@@ -46,7 +52,7 @@ async function print(
 
 /** Runs the command with the changes since its previous start, one run at a time. */
 class Runs {
-  readonly #argv: readonly string[];
+  readonly #runner: Runner;
   readonly #delayMs: number;
   readonly #end: AbortController;
   #input = '';
@@ -54,18 +60,18 @@ class Runs {
   #isComplete = true;
   #running: Promise<void> | null = null;
   #inputTaken = (): void => {};
-  #outcome: Pick<JobResult, 'code' | 'signal'> = { code: 0, signal: null };
+  #outcome: ExitStatus = { code: 0, signal: null };
 
-  constructor(argv: readonly string[], delayMs: number, end: AbortController) {
-    this.#argv = argv;
+  constructor(runner: Runner, delayMs: number, end: AbortController) {
+    this.#runner = runner;
     this.#delayMs = delayMs;
     this.#end = end;
   }
 
   /** Resolves after a stop signal, or when the command cannot be started. */
-  async follow(changes: AsyncIterable<Change>): Promise<Pick<JobResult, 'code' | 'signal'>> {
+  async follow(changes: AsyncIterable<Change>): Promise<ExitStatus> {
     const stopListening = onSignals(STOP_SIGNALS, (signal) => {
-      this.#outcome = { code: exitCodeOf(signal), signal };
+      this.#outcome = statusOf(signal);
       this.#end.abort();
     });
     try {
@@ -101,15 +107,15 @@ class Runs {
   }
 
   async #runOnce(): Promise<void> {
-    const job = new Job(this.#argv, { input: this.#input, graceMs: GRACE_MS });
+    const ended = this.#runner.run({ input: this.#input, graceMs: GRACE_MS });
     this.#input = '';
     this.#inputTaken();
-    const result = await job.ended;
-    if (!result.hasStarted) {
+    const result = await ended;
+    if (!result.canRunAgain) {
       this.#outcome = result;
       this.#end.abort();
     } else if (result.code !== 0 && !this.#end.signal.aborted)
-      note(`kvorum: ${this.#argv[0]} exited with code ${result.code}`);
+      note(`kvorum: ${this.#runner.program} exited with code ${result.code}`);
   }
 }
 
