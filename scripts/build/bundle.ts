@@ -26,7 +26,7 @@ const GROUPS: readonly (readonly string[])[] = [
  * import. With automatic splitting alone, a node loads 56 files and starts 5 % slower.
  */
 const COMMAND_CHUNKS = [
-  { name: 'startup', test: /src\/(?:embedded\/runtime|cli\/is-check|cli\/process-one)\.ts$/ },
+  { name: 'startup', test: /src\/(?:common\/runtime|cli\/is-check|cli\/process-one)\.ts$/ },
   { name: 'own-process', test: /src\/cli\/own-process\.ts$/ },
   { name: 'program', test: /src\/cli\/program\.ts$/ },
   { name: 'client', test: /src\/cli\/(?:repl\/repl|status)\.ts$/ },

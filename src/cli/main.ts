@@ -5,7 +5,7 @@
  */
 import { access } from 'node:fs';
 import module from 'node:module';
-import { tooOld } from '../embedded/runtime.ts';
+import { tooOld } from '../common/runtime.ts';
 import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { installSignalHandlers } from './process-one.ts';
 

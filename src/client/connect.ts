@@ -10,6 +10,8 @@
  */
 import type { ConnectionOptions } from 'node:tls';
 import { isRecord } from '../common/arguments.ts';
+import { ambiguityWarning, classifyLocation } from '../common/location.ts';
+import { tooOld } from '../common/runtime.ts';
 import { shown } from '../common/shown.ts';
 import { StoreError } from '../files/errors.ts';
 import { Connection } from './api/connection.ts';
@@ -19,8 +21,6 @@ import { typed } from './errors.ts';
 import { Session } from './session.ts';
 
 const TIMEOUT_MS_DEFAULT = 10_000;
-/** A URL, or a list that starts with `host:port`: opened as a directory, its locks would have no effect. */
-const ADDRESS = /^\s*(?:[a-z][\w+]+:\/\/|(?:[\w.-]*|\[[\da-f:.]+\]):\d{2,5}\/?\s*(?:,|$))/i;
 
 /** Options of `connect()`. A directory ignores `user`, `password` and `tls`. */
 export interface ConnectOptions {
@@ -53,7 +53,8 @@ const CHECKS: Readonly<Record<string, readonly [(value: unknown) => boolean, exp
 
 /**
  * Connects to a cluster, or opens a directory. `target`: the HTTP addresses of the nodes, as a list or
- * separated by commas, such as `http://a:7380,http://b:7380`; or the path of a directory. Rejects with
+ * separated by commas, such as `http://a:7380,http://b:7380`; or the path of a directory, such as `./data`.
+ * Rejects with
  * `INVALID_OPTION`; for a cluster also with `UNAVAILABLE` or `NOAUTH`, and for a directory like `open`.
  */
 export async function connect(
@@ -63,10 +64,19 @@ export async function connect(
   checkOptions(options);
   const { user, password, tls, database = 0, timeout = TIMEOUT_MS_DEFAULT, signal } = options;
   signal?.throwIfAborted();
+  const hasCredentials = [user, password, tls].some(Boolean);
+  const kind = typeof target === 'string' ? classifyLocation(target, hasCredentials) : 'address';
+  // Only the store needs a recent release of Node 22.
+  const problem = kind === 'address' && 'withResolvers' in Promise ? null : tooOld(process.versions.node);
+  if (problem !== null) throw new Error(problem);
   let backend: Backend;
-  if (typeof target === 'string' && !ADDRESS.test(target)) {
+  if (typeof target === 'string' && kind !== 'address') {
     if (database !== 0)
       throw invalidOption('database', shown(database), '0, the only database of a directory');
+    if (kind === 'ambiguous')
+      process.emitWarning(ambiguityWarning(target, 'http://<host>:<port>'), {
+        code: 'KVORUM_AMBIGUOUS_TARGET',
+      });
     backend = await (await import('./directory.ts')).openDirectory(target);
   } else {
     const urls = urlsOf(target);
@@ -94,7 +104,8 @@ function checkOptions(options: ConnectOptions): void {
 
 function urlsOf(target: string | readonly string[]): string[] {
   const given: readonly unknown[] = typeof target === 'string' ? target.split(',') : target;
-  const expected = 'a directory, or the HTTP addresses of nodes, such as http://127.0.0.1:7380';
+  const expected =
+    'the HTTP addresses of nodes, such as http://127.0.0.1:7380, or a directory, such as ./data';
   if (!Array.isArray(given) || given.length === 0) throw invalidOption('connect', shown(target), expected);
   return given.map((each: unknown) => {
     const url = typeof each === 'string' ? each.trim() : '';

@@ -7,7 +7,7 @@ import { inspect } from 'node:util';
 import { expect, test } from 'vitest';
 import * as browser from './browser.ts';
 import * as library from './index.ts';
-import { NODE_MIN, tooOld } from './runtime.ts';
+import { NODE_MIN, tooOld } from '../common/runtime.ts';
 import { opened, storeError } from './testing/stores.ts';
 
 test.each([

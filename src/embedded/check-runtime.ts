@@ -1,5 +1,5 @@
 /** The first import of the library: throws before another module fails on a Node that is too old. */
-import { tooOld } from './runtime.ts';
+import { tooOld } from '../common/runtime.ts';
 
 const problem = tooOld(process.versions.node);
 if (problem !== null) throw new Error(problem);

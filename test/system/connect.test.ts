@@ -1,11 +1,13 @@
 /** `connect()` against real processes: conformance, failover, and what keeps an application alive. */
+import { readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { connect } from '../../src/client/index.ts';
 import { urlOf } from '../integration/cluster.ts';
 import { Sharded } from '../integration/sharded.ts';
 import { hasTool } from '../integration/tools.ts';
 import { testConformance } from '../support/client-conformance.ts';
-import { run } from '../support/processes.ts';
+import { Program, run, startKvorum } from '../support/processes.ts';
 import { emptyCluster, folder, startCluster, suiteCluster } from '../support/resources.ts';
 import { AS_CA, AS_CLIENT, AS_NODE, flagsFor, issue, saved } from './tls/certificates.ts';
 
@@ -55,6 +57,28 @@ describe('three nodes', () => {
     const stdout = await run(process.execPath, ['--input-type=module', '--eval', program]);
     expect(JSON.parse(stdout)).toEqual([['client', 'common', 'files'], true]);
   });
+});
+
+test('paths and existing stores open, but a host does not silently become a directory', async () => {
+  const cwd = folder();
+  writeFileSync(join(cwd, 'in.json'), '{"k":"imported"}');
+  const importInto = (into: string) => startKvorum(['import', 'in.json', '--into', into], { cwd }).ended;
+  expect(await importInto('localhost')).toMatchObject({ code: 1, err: expect.stringContaining('--to') });
+  expect(await importInto('./localhost')).toMatchObject({
+    code: 0,
+    err: expect.not.stringContaining('as a host'),
+  });
+  expect(await importInto('data')).toMatchObject({ code: 0, err: expect.stringContaining('as a host') });
+  const program = `
+    import { connect } from '${ENTRIES[1]}';
+    for (const [target, password] of [['data'], ['localhost'], ['new'], ['a/b', 'pw'], ['host', 'pw'], ['127.0.0.1']])
+      console.log(await connect(target, { password }).then((kv) => kv.get('k').finally(() => kv.close()), ({ code }) => code));`;
+  const { out, err } = await new Program(process.execPath, ['--input-type=module', '--eval', program], {
+    cwd,
+  }).ended;
+  expect(out).toBe('imported\nimported\nundefined\nundefined\nINVALID_OPTION\nINVALID_OPTION\n');
+  expect(err.match(/\w+(?=" is used as a local)/g)).toEqual(['localhost', 'new']);
+  expect(readdirSync(cwd).toSorted()).toEqual(['a', 'data', 'in.json', 'localhost', 'new']);
 });
 
 describe('two shards', () => {

@@ -1,9 +1,11 @@
 /** `kvorum import` and `kvorum export`: turns their flags into options, and starts the work. */
+import { ambiguityWarning, classifyLocation } from '../../common/location.ts';
 import { DELIMITERS } from '../../formats/csv-export.ts';
 import { delimiterNamed, FORMATS, type Format, formatNamed, type TextOptions } from '../../formats/format.ts';
 import { FileError } from '../../formats/input.ts';
 import { addressOf, ConnectionLost } from '../address.ts';
 import { CommandError } from '../command-error.ts';
+import { note } from '../visible.ts';
 import { readFlag, readPath } from '../../server/config-values.ts';
 import { abilitiesOf } from './abilities.ts';
 import { DEFAULT_CLIENT_ADDRESS, DEFAULT_HOST } from './addresses.ts';
@@ -22,7 +24,7 @@ export async function importInto(file: string, flags: ImportFlags, credentials: 
   const { into, toDb } = flags;
   if (into !== undefined && flags.to !== undefined)
     throw new CommandError('--into is a directory and --to a cluster: pass only one of them');
-  if (into !== undefined) readFlag('--into', into, readPath);
+  if (into !== undefined) checkDirectory(into);
   const to = addressOf(flags.to ?? DEFAULT_CLIENT_ADDRESS, DEFAULT_HOST);
   if (to === null)
     throw new CommandError(
@@ -60,6 +62,16 @@ export async function importInto(file: string, flags: ImportFlags, credentials: 
   } finally {
     for (const link of asked) await link.close();
   }
+}
+
+function checkDirectory(into: string): void {
+  const kind = classifyLocation(into);
+  if (kind === 'address')
+    throw new CommandError(
+      `--into: "${into.replace(/.*@/s, '…@')}" is an address; pass --to <host>:<port> for a cluster, or start the name of a directory with ./`,
+    );
+  readFlag('--into', into, readPath);
+  if (kind === 'ambiguous') note(ambiguityWarning(into, '--to <host>:<port>'));
 }
 
 function textOf(flags: ImportFlags): TextOptions {
