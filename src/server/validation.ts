@@ -6,7 +6,7 @@
  */
 import { createRequire } from 'node:module';
 import type AjvCompiler from '@fastify/ajv-compiler';
-import type { FastifySchemaCompiler, FastifyServerOptions } from 'fastify';
+import type { FastifySchemaCompiler, FastifySchemaValidationError, FastifyServerOptions } from 'fastify';
 
 /**
  * By default fastify drops unknown fields and converts values of other types: a misspelt "learner" would add
@@ -32,12 +32,40 @@ const compileLazily: FastifySchemaCompiler<object> = (route) => {
     validate ??= (compile ??= loadCompiler())(route);
     const valid = validate(data) === true;
     validateLazily.errors = validate.errors ?? null;
-    if (!valid && route.httpPart === 'querystring')
-      for (const error of validate.errors ?? []) addDescription(error, route.schema as Schema);
+    for (const error of validate.errors ?? []) {
+      if (isLimitError(error))
+        error.message = limitMessage(error, route.httpPart, route.schema as Schema, data);
+      if (route.httpPart === 'querystring') addDescription(error, route.schema as Schema);
+    }
     return valid;
   };
   return validateLazily;
 };
+
+/** Whether a number or a length is out of range. The message of such an error names the field itself. */
+export function isLimitError({ keyword }: FastifySchemaValidationError): boolean {
+  return /^(?:min|max)(?:imum|Items|Length)$/.test(keyword);
+}
+
+/** The `title` of a list's schema names its items. */
+function limitMessage(
+  { keyword, instancePath, params }: FastifySchemaValidationError,
+  part: string | undefined,
+  { properties }: Schema,
+  data: unknown,
+): string {
+  const path = instancePath.split('/').slice(1);
+  const name = path.join('/');
+  const value = path.reduce((parent, key) => (parent as Record<string, unknown> | undefined)?.[key], data);
+  const bound = `${keyword.startsWith('max') ? 'at most' : 'at least'} ${Number(params['limit'])}`;
+  const subject = `the ${part === 'body' ? 'field' : part === 'headers' ? 'header' : 'parameter'} "${name}"`;
+  if (typeof value === 'string') return `${subject} has ${value.length} characters; use ${bound}`;
+  if (!Array.isArray(value)) return `${subject} is ${Number(value)}; use ${bound}`;
+  const title = properties?.[name]?.['title'];
+  return typeof title === 'string'
+    ? `the request has ${value.length} ${title}; send ${bound} at a time`
+    : `${subject} has ${value.length} items; send ${bound}`;
+}
 
 /** The description of an invalid or missing query parameter gives its meaning and unit. */
 function addDescription(

@@ -59,7 +59,8 @@ const OF_KEY = strictObject(
 const CONDITION: Schema = { anyOf: [OF_KEY, strictObject({ lock: BYTES, token: TOKEN }, ['lock', 'token'])] };
 
 function some(items: Schema, description: string, example: unknown): Schema {
-  return { ...listOf(items), maxItems: ITEMS_MAX, description, examples: [[example]] };
+  const title = items === CONDITION ? 'conditions' : 'commands';
+  return { ...listOf(items), title, maxItems: ITEMS_MAX, description, examples: [[example]] };
 }
 
 export const transactionRoute: Route = {

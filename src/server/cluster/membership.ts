@@ -38,7 +38,7 @@ import {
 } from '../../raft/types.ts';
 import { type Guard, REJECTIONS } from '../../transport/identity.ts';
 import type { MembershipOutcome } from '../membership-outcome.ts';
-import { LAZY_SCHEMAS, strictObject } from '../validation.ts';
+import { isLimitError, LAZY_SCHEMAS, strictObject } from '../validation.ts';
 import { RpcError } from '../../transport/rpc.ts';
 import { abilitiesAt, missingCapability } from './abilities.ts';
 import type { Driver } from '../engine/driver.ts';
@@ -100,6 +100,7 @@ const PARAMS = { type: 'object', properties: { id: ID } } as const;
 export const STRICT: Pick<FastifyServerOptions, 'schemaController' | 'schemaErrorFormatter'> = {
   schemaController: LAZY_SCHEMAS,
   schemaErrorFormatter: ([error], where) => {
+    if (error !== undefined && isLimitError(error)) return new Error(error.message);
     if (error?.keyword === 'additionalProperties')
       return new Error(`${where} has no field "${String(error.params['additionalProperty'])}"`);
     const meaning = MEANINGS[String(error?.params['pattern'])];
