@@ -463,8 +463,8 @@ export class Store extends EventEmitter<{ change: [Change] }> implements AsyncDi
   }
 
   /**
-   * Atomically deletes all keys, or those with a prefix. Every key has the prefix `''`; `undefined` is
-   * rejected with `INVALID_ARGUMENT`.
+   * Atomically deletes all keys, or those with a prefix. Locks are kept, unless the whole database is
+   * cleared. Every key has the prefix `''`; `undefined` is rejected with `INVALID_ARGUMENT`.
    */
   clear(options?: { prefix?: Bytes }): Promise<void> {
     return this.#all.clear(options);

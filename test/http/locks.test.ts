@@ -40,6 +40,12 @@ test('HEAD has the status of GET, and no body', async () => {
   await ask(`DELETE /v1/leases/${lease}`);
 });
 
+test('a deletion by prefix includes locks only on request', async () => {
+  expect(await outcome(`POST /v1/locks?name=spared%2f%2f&lease=${await grant()}`)).toBe('200');
+  expect((await ask('DELETE /v1/kv?prefix=spared//')).json).toEqual({ deleted: 0 });
+  expect((await ask('DELETE /v1/kv?prefix=spared//&locks=true')).json).toEqual({ deleted: 1 });
+});
+
 test('the OpenAPI document does not require a body to acquire a lock', async () => {
   expect((await ask('GET /v1/openapi.json')).json['paths']).toMatchObject({
     '/v1/locks/{name}': { post: { requestBody: { required: false } } },
@@ -125,6 +131,7 @@ test.for([
   'GET /v1/leases/7@default',
   'POST /v1/locks/l',
   'POST /v1/locks/?lease=1',
+  'POST /v1/locks?name=&lease=1',
   'POST /v1/locks/l?lease=1&wait=301',
   'PUT /v1/kv/k?lock=l',
   'DELETE /v1/kv/k?token=1',

@@ -1,6 +1,6 @@
 /** The methods that operate on keys. A store itself is the view without a prefix, with text for values. */
 import { toText } from '../../store/base/bytes.ts';
-import { isString, textOf } from '../../store/types/value.ts';
+import { isString, textOf, typeOf } from '../../store/types/value.ts';
 import { callOf } from '../calls.ts';
 import {
   checked,
@@ -198,7 +198,8 @@ export class View<V, In = V> extends Keyed<V, In> {
   }
 
   /**
-   * Atomically deletes all keys of the view, or those with an additional prefix. Every key has the prefix
+   * Atomically deletes all keys of the view, or those with an additional prefix. Locks are kept, unless the
+   * whole database is cleared. Every key has the prefix
    * `''`; `undefined` is rejected with `INVALID_ARGUMENT`.
    */
   async clear(options: { prefix?: Bytes } = {}): Promise<void> {
@@ -206,9 +207,11 @@ export class View<V, In = V> extends Keyed<V, In> {
     const prefix = prefixToClear(this.scope, options);
     const { loading } = core.parts;
     for (const key of loading.keys()) if (key.startsWith(prefix)) loading.delete(key);
-    if (prefix === '') await core.write(() => core.execute(callOf(['FLUSHALL']), false));
-    else
-      await core.writer.apply(Array.from(core.visit(prefix, {}, false), ({ key }) => deleteOperation(key)));
+    if (prefix === '') return void (await core.write(() => core.execute(callOf(['FLUSHALL']), false)));
+    const deletions = [];
+    for (const { key, value } of core.visit(prefix, {}, false))
+      if (typeOf(value) !== 'lock') deletions.push(deleteOperation(key));
+    await core.writer.apply(deletions);
   }
 
   /** Sets the time to live to `ttl` milliseconds from now; resolves to whether the key existed. */

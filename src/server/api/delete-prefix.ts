@@ -27,6 +27,7 @@ const DEL = callOf(['del']).command;
 interface Query {
   readonly prefix?: string;
   readonly all?: 'true';
+  readonly locks?: boolean;
   readonly dryRun: boolean;
 }
 
@@ -43,6 +44,7 @@ export const deletePrefixRoute: Route = {
       prefix: text('The prefix, which must not be empty.'),
       // Not a boolean, because an empty value would count as true.
       all: { ...text('Instead of a prefix: all keys of the database.'), enum: ['true'] },
+      locks: { type: 'boolean', description: 'Also deletes locks. Default: only with `all`.' },
       dryRun: { type: 'boolean', default: false, description: 'Only counts the keys.' },
     }),
     response: {
@@ -51,7 +53,8 @@ export const deletePrefixRoute: Route = {
     },
   },
   async serve(caller, services) {
-    const { prefix, all, dryRun } = caller.request.query as Query;
+    const query = caller.request.query as Query;
+    const { prefix, all, dryRun } = query;
     // An empty prefix most likely comes from an unset variable in the client's URL.
     if (all === 'true' ? prefix !== undefined : (prefix ?? '') === '')
       throw invalidRequest('specify either a prefix that is not empty, or all=true to delete all keys');
@@ -64,7 +67,7 @@ export const deletePrefixRoute: Route = {
     if (caller.provisionalAt !== undefined) throw new Unconfirmed();
     requirePermission(caller, 'scan', '0');
     if (!dryRun) await requireVersion(caller, deleteListedCommand);
-    return { deleted: await new PrefixDeletion(caller, services, prefix ?? '', dryRun).run() };
+    return { deleted: await new PrefixDeletion(caller, services, query).run() };
   },
 };
 
@@ -73,13 +76,15 @@ class PrefixDeletion {
   readonly #services: ApiServices;
   readonly #prefix: string;
   readonly #isDryRun: boolean;
+  readonly #deletesLocks: boolean;
   #deleted = 0;
 
-  constructor(caller: Caller, services: ApiServices, prefix: string, isDryRun: boolean) {
+  constructor(caller: Caller, services: ApiServices, { prefix = '', locks, dryRun }: Query) {
     this.#caller = caller;
     this.#services = services;
     this.#prefix = prefix;
-    this.#isDryRun = isDryRun;
+    this.#isDryRun = dryRun;
+    this.#deletesLocks = locks ?? prefix === '';
   }
 
   /** Resolves to the number of deleted keys. */
@@ -101,7 +106,9 @@ class PrefixDeletion {
       const parts = await this.#list(from);
       // The next page starts where the shortest part has ended.
       const [next] = parts.flatMap(({ end }) => (end === null ? [] : [end[1]])).toSorted();
-      const items = parts.flatMap((part) => part.items).filter(({ key }) => this.#mayDelete(key));
+      const items = parts
+        .flatMap((part) => part.items)
+        .filter(({ key, type }) => (type !== 'lock' || this.#deletesLocks) && this.#mayDelete(key));
       if (this.#isDryRun) this.#deleted += items.filter(({ key }) => next === undefined || key < next).length;
       else if (items.length > 0) {
         // Checked before every step, because a retry at another node may overtake this attempt.

@@ -1,4 +1,5 @@
 /** `/v1/locks`: acquires, reads, lists and releases locks. */
+import { copyOf } from '../../store/base/latin1.ts';
 import { LOCK_LIMIT_MAX } from '../../store/commands/lock-arguments.ts';
 import { callOf } from '../../store/table.ts';
 import type { Caller } from '../http/admission.ts';
@@ -41,24 +42,27 @@ interface Acquisition {
 
 type Info = Readonly<Record<'limit' | 'holders' | 'waiting', Json>>;
 
-export const lockRoutes: readonly Route[] = [
-  {
+/** A reverse proxy may normalize a name in the path, but leaves one in the query alone. */
+function acquireRoute(nameIn: 'path' | 'query'): Route {
+  const isInPath = nameIn === 'path';
+  return {
     method: 'POST',
-    url: ONE_PATH,
+    url: isInPath ? ONE_PATH : PATH,
     schema: {
       tags,
-      operationId: 'acquireLock',
+      operationId: isInPath ? 'acquireLock' : 'acquireLockByQuery',
       summary: 'Acquire a lock; the body, if any, is the value that others can read',
       headers,
       querystring: strictObject(
         {
           db: DATABASE,
+          ...(!isInPath && { name: { ...text('The name of the lock.'), minLength: 1 } }),
           lease: LEASE,
           wait: { type: 'number', minimum: 0, maximum: WAIT_SECONDS_MAX, description: 'Seconds to wait.' },
           limit: { ...SUMMARY.limit, minimum: 1, maximum: LOCK_LIMIT_MAX },
           queue: { type: 'boolean', description: 'The lease stays in the queue after a 409.' },
         },
-        ['lease'],
+        isInPath ? ['lease'] : ['name', 'lease'],
       ),
       body: {
         content: { 'text/plain': { schema: { type: 'string' } }, [RAW_TYPE]: { schema: { type: 'string' } } },
@@ -71,7 +75,7 @@ export const lockRoutes: readonly Route[] = [
     async serve(caller, services) {
       const { request } = caller;
       const { lease, wait = 0, limit, queue = false } = request.query as Acquisition;
-      const name = keyOf(request);
+      const name = isInPath ? keyOf(request) : copyOf((request.query as { name: string }).name);
       const value = (request.body as string | undefined) || undefined;
       const items = ['KVORUM.LOCK', name, lease, ...option('LIMIT', limit), ...option('VALUE', value)];
       if (queue) items.push('QUEUE');
@@ -82,7 +86,12 @@ export const lockRoutes: readonly Route[] = [
       const place = queue ? '' : `, and lease ${lease} is not in its queue`;
       throw new HttpError(409, 'locked', `the lock ${quoted(name)} was not acquired${place}`);
     },
-  },
+  };
+}
+
+export const lockRoutes: readonly Route[] = [
+  acquireRoute('path'),
+  acquireRoute('query'),
   {
     method: 'GET',
     url: ONE_PATH,

@@ -100,8 +100,10 @@ async function siteOf(routes: readonly Described[]): Promise<{ readonly app: Fas
     transformObject: (document) => {
       if (!('openapiObject' in document)) return document.swaggerObject;
       // The plugin marks every body as required.
-      const body = document.openapiObject.paths?.['/v1/locks/{name}']?.post?.requestBody;
-      if (body !== undefined && 'content' in body) body.required = false;
+      for (const path of ['/v1/locks', '/v1/locks/{name}']) {
+        const body = document.openapiObject.paths?.[path]?.post?.requestBody;
+        if (body !== undefined && 'content' in body) body.required = false;
+      }
       return document.openapiObject;
     },
     openapi: {
