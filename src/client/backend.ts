@@ -81,7 +81,7 @@ export interface Backend {
    * filters the keys, and stops when it has enough. With `values`, yields only strings.
    */
   list(range: Range, values: boolean): AsyncIterable<readonly ListItem[]>;
-  /** Deletes all keys with the prefix, which may be empty. */
+  /** Deletes the keys with the prefix, except locks. The empty prefix flushes the database. */
   clear(prefix: string): Promise<void>;
   /** Resolves when every later change will be delivered. */
   watch(target: Target, request: WatchRequest): Promise<AsyncIterable<WatchEvent>>;

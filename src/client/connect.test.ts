@@ -72,6 +72,15 @@ describe('retries', () => {
     expect(keys).toEqual(Array(4).fill(expect.stringMatching(String(keys[0]))));
   });
 
+  test.each<[number, string]>([
+    [404, 'notFound'],
+    [302, 'page'],
+    [203, 'maintenance'],
+  ])('the response %i %s of a wrong route is retried', async (...outcome) => {
+    const { kv } = await connectTo([outcome, [200, '']]);
+    expect(await kv.counter('n').add()).toBe(1);
+  });
+
   test.each<[Outcome[], string]>([
     [[[507, 'OOM']], 'MEMORY'],
     [

@@ -7,7 +7,7 @@ import type { Core } from '../embedded/core.ts';
 import { replyCodeOf } from './errors.ts';
 import { Lock } from '../store/types/lock.ts';
 import type { Command } from './backend.ts';
-import type { Guard, LeaseService, LockRequest } from './coordination/service.ts';
+import { type Guard, type LeaseService, lockCommand, type LockRequest } from './coordination/service.ts';
 
 const unchanged = (stored: string): string => stored;
 
@@ -46,11 +46,8 @@ export class DirectoryLeases implements LeaseService {
     return token;
   }
 
-  #acquire({ name, lease, limit, value, waitMs }: LockRequest): number | null {
-    const args = ['KVORUM.LOCK', name, String(lease), 'LIMIT', String(limit)];
-    if (value !== undefined) args.push('VALUE', value);
-    if (waitMs > 0) args.push('QUEUE');
-    const reply = this.#core.run(args);
+  #acquire(request: LockRequest): number | null {
+    const reply = this.#core.run(lockCommand(request));
     return reply === null ? null : count(reply);
   }
 

@@ -32,6 +32,11 @@ export function hasCode(error: unknown, code: StoreErrorCode): boolean {
   return known instanceof StoreError && known.code === code;
 }
 
+/** Whether a retry may succeed. */
+export function isTransient(error: unknown): boolean {
+  return hasCode(error, 'UNAVAILABLE') || hasCode(error, 'UNKNOWN');
+}
+
 export function closedError(): StoreError {
   return new StoreError('CLOSED', 'the connection is closed');
 }

@@ -1,10 +1,11 @@
 /** The errors for common mistakes must say what to do. */
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { folder } from '../../test/support/resources.ts';
 import { httpUrlOf } from '../server/addresses.ts';
 import { readConfig } from '../server/read-config.ts';
 import { type RunningServer, startServer } from '../server/server.ts';
 import { connect } from './index.ts';
+import { systemClock } from './system-clock.ts';
 
 const dataDir = folder(afterAll);
 let node: RunningServer;
@@ -71,3 +72,41 @@ test.each(['leases', 'leases?ttl=10s', 'locks/a?lease=1&wait=5000'])(
     expect(await response.json()).toMatchObject({ status: 400, detail: expect.stringContaining('Seconds') });
   },
 );
+
+test('an exceeded limit is reported with the value', async () => {
+  await using kv = await connect(url);
+  const batch = kv.batch();
+  for (let at = 0; at <= 10_000; at++) batch.put('k', '');
+  await expect(batch.write()).rejects.toMatchObject(
+    error('INVALID_ARGUMENT', 'has 10001 commands; send at most 10000 at a time'),
+  );
+  const response = await fetch(`${url}/v1/locks?limit=1001`);
+  expect(await response.json()).toMatchObject({ detail: 'the parameter "limit" is 1001; use at most 1000' });
+});
+
+test('a release of Node that is too old', async () => {
+  const versions = vi
+    .spyOn(process, 'versions', 'get')
+    .mockReturnValue({ ...process.versions, node: '20.1.0' });
+  const connecting = connect(folder());
+  versions.mockRestore();
+  await expect(connecting).rejects.toThrow('this is Node 20.1.0, kvorum needs');
+});
+
+test.each(['function', 'grant'])('a lock that is nested in its own %s causes a warning', async (form) => {
+  await using kv = await connect(folder());
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  const after = vi.spyOn(systemClock, 'after');
+  onTestFinished(() => void vi.restoreAllMocks());
+  await Promise.all([1, 2].map(() => kv.lock('a', () => kv.lock('b', () => {}))));
+  await kv.lock('two', { limit: 2 }, () => kv.lock('two', { limit: 2 }, () => {}));
+  expect(warn).not.toHaveBeenCalled();
+  const nest = (): void => void kv.lock('a').catch(() => {});
+  if (form === 'function') await kv.lock('a', nest);
+  else {
+    await kv.lock('a');
+    after.mockImplementationOnce((_ms, run) => (run(), () => {}));
+    nest();
+  }
+  expect(warn.mock.calls).toEqual([[expect.stringContaining("'a'"), { code: 'KVORUM_NESTED_LOCK' }]]);
+});

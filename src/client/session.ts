@@ -15,9 +15,12 @@ import type {
 } from './backend.ts';
 import { Coordinator } from './coordination/coordinator.ts';
 import type { Guard } from './coordination/service.ts';
-import { closedError, typed } from './errors.ts';
+import { closedError, isTransient, typed } from './errors.ts';
 import { checkSignal, onAbort } from './signals.ts';
 import { systemClock } from './system-clock.ts';
+
+/** The share of the timeout that `close()` has for releases, even if failing requests have used it up. */
+const RELEASE_SHARE_MIN = 0.1;
 
 export interface CommitOptions extends RequestOptions {
   /** With the name of the lock as a byte string. */
@@ -31,12 +34,14 @@ export class Session {
   /** The loads of `getOrSet`, by key. */
   readonly loading: Map<string, Promise<string>> = new Map();
   readonly #backend: Backend;
+  readonly #timeoutMs: number;
   readonly #inFlight = new Set<Promise<unknown>>();
   readonly #watches = new Set<AbortController>();
   #closing: Promise<void> | undefined;
 
   constructor(backend: Backend, timeoutMs: number) {
     this.#backend = backend;
+    this.#timeoutMs = timeoutMs;
     this.coordinator = new Coordinator(backend.leases, systemClock, timeoutMs);
   }
 
@@ -130,9 +135,12 @@ export class Session {
     const letExit = systemClock.keepAlive();
     try {
       for (const watch of this.#watches) watch.abort();
+      const start = performance.now();
       // Guarded writes that are in flight finish before their locks are released.
-      await this.settle();
-      await this.coordinator.close();
+      const results = await Promise.allSettled(this.#inFlight);
+      const isDown = results.some((result) => result.status === 'rejected' && isTransient(result.reason));
+      const leftMs = this.#timeoutMs - (isDown ? performance.now() - start : 0);
+      await this.coordinator.close(Math.max(leftMs, RELEASE_SHARE_MIN * this.#timeoutMs));
       await this.#backend.close();
     } finally {
       letExit();

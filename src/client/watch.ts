@@ -1,8 +1,9 @@
 /** Watches a cluster for changes, and resumes on another node when one fails. */
 import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ClusterOptions } from './cluster/http.ts';
-import { Nodes, type Problem } from './cluster/nodes.ts';
+import { type ClusterOptions, statusText } from './cluster/http.ts';
+import { Nodes } from './cluster/nodes.ts';
+import type { Problem } from './cluster/responses.ts';
 import { type ServerEvent, serverEvents } from './cluster/server-events.ts';
 import { type JsonBytes, percentEncoded } from './cluster/wire.ts';
 
@@ -15,7 +16,9 @@ const UNREACHABLE_TIMEOUT_MS = 60_000;
  */
 const PAUSE_MS = 500;
 /** HTTP statuses that every other node would return too, so retrying is pointless. */
-const FINAL: ReadonlySet<number> = new Set([400, 401, 403, 431]);
+const FINAL: ReadonlySet<number> = new Set([400, 401, 403, 414, 431]);
+/** The code of a response that has none, such as that of a proxy. */
+const NO_CODE = 'failed';
 const GONE = 410;
 /** The event id that requests the full current state. */
 const NO_POSITION = 'none';
@@ -98,10 +101,18 @@ export async function watch(
   target: string | Target,
   options: WatchOptions,
 ): Promise<AsyncIterableIterator<Change>> {
+  return watchAt(nodesOf(options), target, options);
+}
+
+export async function watchAt(
+  nodes: Nodes,
+  target: string | Target,
+  options: WatchOptions,
+): Promise<AsyncIterableIterator<Change>> {
   const end = new AbortController();
   const signal = AbortSignal.any(options.signal === undefined ? [end.signal] : [end.signal, options.signal]);
   const path = pathOf(typeof target === 'string' ? { key: target } : target, options);
-  const events = follow(nodesOf(options), path, options, signal);
+  const events = follow(nodes, path, options, signal);
   const changes = changesOf(await events.next(), events, signal);
   const iterator: AsyncIterableIterator<Change> = {
     next: () => changes.next(),
@@ -117,7 +128,7 @@ export async function watch(
 }
 
 /** Each watch starts at a random node, which spreads the watchers over the cluster. */
-function nodesOf(options: ClusterOptions): Nodes {
+export function nodesOf(options: ClusterOptions): Nodes {
   const { urls } = options;
   const isUrl = (url: string): boolean => /^https?:\/\/[^@?#]+$/.test(url) && URL.canParse(url);
   if (!Array.isArray(urls) || urls.length === 0 || !urls.every(isUrl))
@@ -167,10 +178,13 @@ async function* follow(
       }
       throw new Error('the node closed the stream');
     } catch (cause) {
-      if (cause instanceof WatchError && isFinal(cause)) throw cause;
+      // The rejection of a proxy is final only after the other addresses have been tried.
+      if (cause instanceof WatchError && isFinal(cause) && (cause.code !== NO_CODE || failure !== undefined))
+        throw cause;
+      if (signal.aborted) return;
       nodes.recordFailure(node, new Error(`${node.host}: ${(cause as Error).message}`, { cause }));
     }
-    if (failure !== undefined && !signal.aborted && performance.now() - lastEventAt > patienceMs)
+    if (failure !== undefined && performance.now() - lastEventAt > patienceMs)
       throw new WatchError(
         'UNREACHABLE',
         `no node has been available for ${patienceMs} ms: ${nodes.failures}`,
@@ -178,13 +192,13 @@ async function* follow(
   }
 }
 
-function errorOf(status: number, body: string): WatchError {
-  const fallback = `the node responded with status ${status}`;
+function errorOf(status: number, body: string, location: string | undefined): WatchError {
+  const fallback = `the node responded with ${statusText(status, location)}`;
   try {
-    const { code = 'failed', detail = fallback } = JSON.parse(body) as Partial<Problem>;
+    const { code = NO_CODE, detail = fallback } = JSON.parse(body) as Partial<Problem>;
     return new WatchError(code, detail, status);
   } catch {
-    return new WatchError('failed', fallback, status);
+    return new WatchError(NO_CODE, fallback, status);
   }
 }
 

@@ -359,6 +359,28 @@ export function testConformance(connect: () => Promise<Connection>): void {
     await leaders.return?.();
   });
 
+  test('clear keeps the locks under its prefix', async () => {
+    const { prefix, view } = fresh();
+    await using grant = await kv.lock(`${prefix}lock`);
+    await view.set('k', '1');
+    await kv.clear({ prefix });
+    expect(await all(view.keys())).toEqual(['lock']);
+    await view.set('k', '2', { guard: grant.guard });
+  });
+
+  test('a function under a lock can await close, and the revocation of its lease', async () => {
+    const name = `${fresh().prefix}lock`;
+    const lease = await kv.lease({ ttl: 3_600_000 });
+    await kv.lock(name, { lease }, async ({ signal }) => {
+      await lease.revoke();
+      expect([signal.aborted, await kv.has(name)]).toEqual([true, true]);
+      await kv.close();
+    });
+    await kv.close();
+    kv = await connect();
+    expect(await kv.has(name)).toBe(false);
+  });
+
   test('close waits for writes, ends watchers and locks, and rejects later calls', async () => {
     const { prefix } = fresh();
     const changes = all(await kv.watch(`${prefix}quiet`));

@@ -18,6 +18,7 @@ import type { Grant, Leader, Lease, LeaseOptions, LockOptions } from '../coordin
 import { typed } from '../errors.ts';
 import type { Session } from '../session.ts';
 import { systemClock } from '../system-clock.ts';
+import { Holders } from './holders.ts';
 import { type ExecuteOptions, WRITE_OPTIONS } from './options.ts';
 import { View } from './view.ts';
 
@@ -47,6 +48,7 @@ type Work<T> = (grant: Grant) => T | Promise<T>;
  */
 export class Connection extends View<string, Bytes> implements AsyncDisposable {
   readonly #session: Session;
+  readonly #holders = new Holders();
 
   /** @internal Use {@link connect}. */
   constructor(session: Session) {
@@ -199,11 +201,14 @@ export class Connection extends View<string, Bytes> implements AsyncDisposable {
   }
 
   /**
-   * Ends all watchers, waits for the requests in flight, releases all locks and revokes all leases. Other
-   * methods then fail with `CLOSED`. Later calls return the same promise.
+   * Ends all watchers, waits for the requests in flight, releases all locks and revokes all leases. A
+   * function that runs under a lock has its signal aborted, and keeps the lock until it returns, for at most
+   * `ttl`. Other methods fail with `CLOSED`. Later calls return the same promise. Inside such a function, it
+   * waits only for the requests.
    */
   close(): Promise<void> {
-    return this.#session.close();
+    const closing = this.#session.close();
+    return this.#holders.includeCaller ? Promise.race([closing, this.#session.settle()]) : closing;
   }
 
   /** Closes the connection like `close`, for `await using`. */
@@ -214,13 +219,13 @@ export class Connection extends View<string, Bytes> implements AsyncDisposable {
   async #hold<T>(name: string, options: LockOptions, run: Work<T> | undefined): Promise<Grant | T> {
     if (run !== undefined) checkFunction('run', run);
     this.#session.check();
-    const grant = await this.#session.coordinator.lock(name, options).catch(rethrow);
-    if (run === undefined) return grant;
-    try {
-      return await run(grant);
-    } finally {
-      await grant.release();
-    }
+    const holders = this.#holders;
+    const endCheck = holders.checkNesting(name, options);
+    const grant = await this.#session.coordinator
+      .lock(name, options, run !== undefined)
+      .catch(rethrow)
+      .finally(endCheck);
+    return run === undefined ? holders.add(name, grant) : holders.run(name, grant, run);
   }
 
   async #leader(key: string, signal: AbortSignal | undefined): Promise<Leader | undefined> {

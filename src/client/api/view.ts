@@ -234,7 +234,8 @@ export class View<V, In = V> extends Keyed<V, In> {
   }
 
   /**
-   * Deletes all keys of the view, or those with an additional prefix. Every key has the prefix `''`;
+   * Deletes all keys of the view, or those with an additional prefix. Locks are kept, unless the whole
+   * database is cleared. Every key has the prefix `''`;
    * `undefined` is rejected with `INVALID_ARGUMENT`.
    */
   async clear(options: { prefix?: Bytes } = {}): Promise<void> {

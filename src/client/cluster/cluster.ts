@@ -2,7 +2,7 @@
  * The backend for a cluster, over its HTTP API.
  *
  * ```
- * commands, transactions, listing ─▶ requests.ts (retries) ─┐
+ * commands, transactions, listing ─▶ attempts.ts (retries) ─┐
  * lease-service.ts (single attempts) ───────────────────────┼─▶ nodes.ts (failover) ─▶ http.ts
  * events.ts ─▶ ../watch.ts (resumes) ───────────────────────┘
  * ```
@@ -75,12 +75,6 @@ function withAdvice(error: unknown, nodes: Nodes): unknown {
     return new StoreError(
       'UNAVAILABLE',
       `connect: no node is available (${nodes.failures}); ${UNREACHABLE_ADVICE}`,
-      error,
-    );
-  if (replyCodeOf(error) === 'notFound')
-    return new StoreError(
-      'INVALID_OPTION',
-      'connect: the URL has no API; give the address of a node, without /v1',
       error,
     );
   return error;

@@ -6,8 +6,9 @@ import type { WatchEvent, WatchRequest } from '../backend.ts';
 import { retry } from '../coordination/retry.ts';
 import { onAbort } from '../signals.ts';
 import { systemClock } from '../system-clock.ts';
-import { type Change, watch, WatchError } from '../watch.ts';
+import { type Change, nodesOf, watchAt, WatchError } from '../watch.ts';
 import type { ClusterOptions } from './http.ts';
+import { URL_TOO_LONG } from './responses.ts';
 
 /** `read`: returns the current value of a string that is too long for an event. */
 export async function watchEvents(
@@ -20,7 +21,8 @@ export async function watchEvents(
   onAbort(signal, () => end.abort());
   const cancelTimer = systemClock.after(timeout, () => end.abort());
   const bytes = 'key' in target ? { key: toBuffer(target.key) } : { prefix: toBuffer(target.prefix) };
-  const changes = await watch(bytes, {
+  const nodes = nodesOf(cluster);
+  const changes = await watchAt(nodes, bytes, {
     ...cluster,
     state,
     previous: details,
@@ -30,7 +32,10 @@ export async function watchEvents(
     .catch((error: unknown) => Promise.reject(errorOf(error)))
     .finally(cancelTimer);
   if (end.signal.aborted && !signal.aborted)
-    throw new StoreError('UNAVAILABLE', `watch: no node accepted it within ${timeout} ms`);
+    throw new StoreError(
+      'UNAVAILABLE',
+      `watch: no node accepted it within ${timeout} ms (${nodes.failures || 'no response'})`,
+    );
   return eventsOf(changes, signal, (key) => retry(systemClock, Infinity, signal, () => read(key)));
 }
 
@@ -60,7 +65,7 @@ async function* eventsOf(
 
 function errorOf(error: unknown): unknown {
   if (!(error instanceof WatchError)) return error;
-  if (error.status === 431)
+  if (URL_TOO_LONG.has(error.status))
     return new StoreError('KEY_TOO_LARGE', 'watch: the name or prefix is too long for a URL');
   return new CommandError('watch', `${error.code} ${error.message}`);
 }

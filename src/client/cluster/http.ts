@@ -2,11 +2,15 @@
  * One HTTP request to one node. It is written directly to a socket, because `node:http` would double the
  * client's CPU time for a small request.
  */
+import type { Socket } from 'node:net';
 import { StoreError } from '../../files/errors.ts';
 import { onAbort } from '../signals.ts';
 import { systemClock } from '../system-clock.ts';
 import { ResponseParser } from './response-parser.ts';
 import { SocketPool, type TlsOptions } from './socket-pool.ts';
+
+/** A longer request is written in parts of this size, to observe its progress. */
+const PART_BYTES = 64 * 1024;
 
 export interface ClusterOptions {
   /** The HTTP addresses of the nodes, such as `http://127.0.0.1:7380`. */
@@ -35,6 +39,17 @@ export interface HttpResponse {
   readonly isReplayed: boolean;
   /** Undefined unless the body is JSON. */
   readonly json: unknown;
+  /** The target of a redirect. */
+  readonly location: string | undefined;
+}
+
+/** A node has neither sent nor accepted any data for some time. */
+export class Silence extends StoreError {}
+
+/** Is notified, at most once, of a silence that does not end the request yet. */
+export interface SilenceListener {
+  readonly afterMs: number;
+  notify(silence: Silence): void;
 }
 
 export class Endpoint {
@@ -55,14 +70,22 @@ export class Endpoint {
    * Fails if the node is silent for `silentMs`, or when the signal aborts. Rejects with `UNAVAILABLE` if no
    * connection was established, and otherwise with `UNKNOWN`.
    */
-  send(request: HttpRequest, silentMs: number, signal?: AbortSignal): Promise<HttpResponse> {
+  send(
+    request: HttpRequest,
+    silentMs: number,
+    signal?: AbortSignal,
+    listener?: SilenceListener,
+  ): Promise<HttpResponse> {
     if (signal?.aborted === true)
       return Promise.reject(new StoreError('UNAVAILABLE', `${this.host}: aborted`));
     return new Promise((resolve, reject) => {
       const message = this.#encode(request);
       const parser = new ResponseParser();
       let isSettled = false;
-      let hasReceived = false;
+      let isSent = true;
+      let progressAt = performance.now();
+      let limitMs = Math.min(silentMs, listener?.afterMs ?? Infinity);
+      const code = (): 'UNKNOWN' | 'UNAVAILABLE' => (pooled.isConnected ? 'UNKNOWN' : 'UNAVAILABLE');
       const settle = (): void => {
         isSettled = true;
         cancelTimer();
@@ -73,19 +96,18 @@ export class Endpoint {
         settle();
         this.#pool.destroy(pooled);
         const text = `${this.host}: ${error.message || error.code}`;
-        reject(new StoreError(pooled.isConnected ? 'UNKNOWN' : 'UNAVAILABLE', text, error));
+        reject(error instanceof Silence ? error : new StoreError(code(), text, error));
       };
       /** Null: the end of the connection completes the response. */
       const onData = (data: Buffer | null): void => {
-        hasReceived = true;
         try {
-          if (data !== null && !parser.push(data)) return;
+          if (data !== null && !parser.push(data)) return void (progressAt = performance.now());
           resolve(responseOf(parser));
         } catch (error) {
           return fail(error as Error);
         }
         settle();
-        if (parser.isReusable) this.#pool.release(pooled, parser.headers.get('keep-alive'));
+        if (parser.isReusable && isSent) this.#pool.release(pooled, parser.headers.get('keep-alive'));
         else this.#pool.destroy(pooled);
       };
       const onEnd = (error: Error | null): void => {
@@ -96,14 +118,23 @@ export class Endpoint {
       const expire = (): void =>
         void setImmediate(() => {
           if (isSettled) return;
-          if (!hasReceived) return fail(new Error(`no response within ${Math.round(silentMs)} ms`));
-          hasReceived = false;
-          cancelTimer = systemClock.after(silentMs, expire);
+          const elapsedMs = performance.now() - progressAt;
+          if (elapsedMs >= limitMs) {
+            const silence = new Silence(code(), `${this.host}: no response within ${Math.round(limitMs)} ms`);
+            if (limitMs === silentMs) return fail(silence);
+            limitMs = silentMs;
+            listener?.notify(silence);
+          }
+          cancelTimer = systemClock.after(limitMs - elapsedMs, expire);
         });
       const pooled = this.#pool.take({ onData, onEnd }, request.isBackground === true);
-      let cancelTimer = systemClock.after(silentMs, expire);
+      let cancelTimer = systemClock.after(limitMs, expire);
       const unlisten = onAbort(signal, () => fail(new Error('aborted')));
-      pooled.socket.write(message);
+      if (message.length <= PART_BYTES) return void pooled.socket.write(message);
+      writeInParts(pooled.socket, typeof message === 'string' ? Buffer.from(message) : message, (isLast) => {
+        progressAt = performance.now();
+        isSent = isLast;
+      });
     });
   }
 
@@ -116,7 +147,7 @@ export class Endpoint {
     path: string,
     silentMs: number,
     signal: AbortSignal,
-    errorOf: (status: number, body: string) => Error,
+    errorOf: (status: number, body: string, location: string | undefined) => Error,
   ): AsyncGenerator<Buffer> {
     const parser = new ResponseParser();
     const socket = this.#pool.connect();
@@ -141,7 +172,13 @@ export class Endpoint {
       cancelTimer();
       unlisten();
     }
-    if (parser.status > 200) throw errorOf(parser.status, parser.takeBody().toString());
+    if (parser.status > 200)
+      throw errorOf(parser.status, parser.takeBody().toString(), parser.headers.get('location'));
+  }
+
+  /** Behind a load balancer, idle connections may lead to a node that has failed, unlike new ones. */
+  closeIdle(): void {
+    this.#pool.closeIdle();
   }
 
   close(): void {
@@ -153,6 +190,21 @@ export class Endpoint {
     const head = `${method} ${this.#basePath}${path} HTTP/1.1\r\n${this.#commonHeaders}${linesOf(headers)}${length}\r\n`;
     return typeof body === 'string' ? head + body : Buffer.concat([Buffer.from(head), body]);
   }
+}
+
+/** Calls `onPart` before each part, which is when the operating system has accepted the previous one. */
+function writeInParts(socket: Socket, data: Buffer, onPart: (isLast: boolean) => void): void {
+  const isLast = data.length <= PART_BYTES;
+  onPart(isLast);
+  socket.write(data.subarray(0, PART_BYTES), (error) => {
+    if (!isLast && !error && !socket.destroyed) writeInParts(socket, data.subarray(PART_BYTES), onPart);
+  });
+}
+
+/** Omits the credentials and the query of a redirect, which may hold secrets. */
+export function statusText(status: number, location: string | undefined): string {
+  const target = location?.replace(/[?#].*/, '').replace(/\/\/[^/]*@/, '//');
+  return `status ${status}${target === undefined ? '' : ` with a redirect to ${target}`}`;
 }
 
 function credentialsOf({ user, password }: Omit<ClusterOptions, 'urls'>): Record<string, string> {
@@ -172,5 +224,10 @@ function responseOf(parser: ResponseParser): HttpResponse {
   const { status, headers } = parser;
   const isJson = headers.get('content-type')?.includes('json') === true;
   const json: unknown = isJson ? JSON.parse(parser.takeBody().toString()) : undefined;
-  return { status, isReplayed: headers.get('idempotency-replayed') === 'true', json };
+  return {
+    status,
+    isReplayed: headers.get('idempotency-replayed') === 'true',
+    json,
+    location: headers.get('location'),
+  };
 }

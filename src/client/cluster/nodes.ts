@@ -2,9 +2,17 @@
  * The nodes of a cluster, and which of them gets the next request. All requests go to the current node until
  * it fails. Any node can serve them, but a leader saves a hop, so the client looks for one in the background.
  */
-import { CommandError, StoreError } from '../../files/errors.ts';
+import { StoreError } from '../../files/errors.ts';
 import { onAbort } from '../signals.ts';
-import { type ClusterOptions, Endpoint, type HttpRequest, type HttpResponse } from './http.ts';
+import {
+  type ClusterOptions,
+  Endpoint,
+  type HttpRequest,
+  type HttpResponse,
+  Silence,
+  type SilenceListener,
+} from './http.ts';
+import { failureOf, ResponseFailure } from './responses.ts';
 
 /** Further requests wait in the client. Renewals and waits for locks are not counted. */
 const REQUESTS_IN_FLIGHT_MAX = 64;
@@ -12,13 +20,7 @@ const PROBE_TIMEOUT_MS = 1000;
 /** While requests succeed, the leader is looked for this often, and this soon after a failure. */
 const PROBE_INTERVAL_MS = 10_000;
 const PROBE_AFTER_FAILURE_MS = 1000;
-/** Errors after which the same node may be tried again. */
-const CONGESTION: ReadonlySet<string> = new Set(['BUSY', 'TRYAGAIN']);
-
-export interface Problem {
-  readonly code: string;
-  readonly detail: string;
-}
+const PROBE: HttpRequest = { method: 'GET', path: '/health', isBackground: true };
 
 export class Nodes {
   readonly #all: readonly Endpoint[];
@@ -29,6 +31,8 @@ export class Nodes {
   #probeAt = Infinity;
   /** Why each node has last failed. */
   readonly #failures = new Map<Endpoint, Error>();
+  /** Silent nodes whose health is being requested. */
+  readonly #diagnosing = new Set<Endpoint>();
   /** Long polls at the current node. */
   readonly #polls = new Set<AbortController>();
   #inFlight = 0;
@@ -50,6 +54,17 @@ export class Nodes {
     return Array.from(this.#failures.values(), ({ message }) => message).join('; ');
   }
 
+  /**
+   * Like `failures`, but includes the reason why a request has failed, even if others have succeeded since.
+   */
+  explain(error: Error): string {
+    const [{ failures }, { message }] = [this, error];
+    if (failures === '') return message;
+    return error instanceof ResponseFailure && !failures.includes(message)
+      ? `${message}; ${failures}`
+      : failures;
+  }
+
   /** The node for the next request, and its last failure since the last success of any node. */
   get current(): { readonly node: Endpoint; readonly failure: Error | undefined } {
     const node = this.#all[this.#current] as Endpoint;
@@ -62,10 +77,16 @@ export class Nodes {
   }
 
   /** If the node is the current one, fails over to the next, unless it is only congested. */
-  recordFailure(node: Endpoint, error: Error, isCongested = false): void {
+  recordFailure(node: Endpoint, error: Error): void {
     this.failingSince ??= performance.now();
-    this.#failures.set(node, error);
-    if (node === this.#all[this.#current] && !isCongested) this.#moveTo((this.#current + 1) % this.size);
+    const previous = this.#failures.get(node);
+    const isSilent = error instanceof Silence;
+    // Silence is only a symptom, so it does not replace a reason that the node has stated.
+    if (!isSilent || !(previous instanceof ResponseFailure)) this.#failures.set(node, error);
+    if (error instanceof ResponseFailure && error.kind === 'congested') return;
+    node.closeIdle();
+    if (isSilent && previous instanceof Silence) void this.#diagnose(node);
+    if (node === this.#all[this.#current]) this.#moveTo((this.#current + 1) % this.size);
   }
 
   /** Runs `work` when few enough other requests are in flight. Until then, the signal cancels it. */
@@ -84,35 +105,47 @@ export class Nodes {
 
   /**
    * Sends the request once, to the node that is `skip` places after the current one. Rejects with
-   * `UNAVAILABLE` or `UNKNOWN` if a retry may succeed, and resolves to any other response.
+   * `UNAVAILABLE` or `UNKNOWN` if a retry may succeed, and with `INVALID_OPTION` if all addresses are wrong.
    */
-  async send(request: HttpRequest, silentMs: number, signal?: AbortSignal, skip = 0): Promise<HttpResponse> {
+  async send(
+    request: HttpRequest,
+    silentMs: number,
+    signal?: AbortSignal,
+    skip = 0,
+    listener?: SilenceListener,
+  ): Promise<HttpResponse> {
     const successes = this.#successes;
     const at = (this.#current + skip) % this.size;
     const node = this.#all[at] as Endpoint;
-    let isCongested = false;
+    if (skip > 0) node.closeIdle();
+    const notify = (silence: Silence): void => {
+      this.recordFailure(node, silence);
+      listener?.notify(silence);
+    };
     try {
-      const response = await node.send(request, silentMs, signal);
-      const { status, isReplayed } = response;
-      if ((status >= 500 || status === 429) && !isReplayed) {
-        const problem = problemOf(response);
-        isCongested = CONGESTION.has(problem?.code ?? '');
-        // A response without a code is from a proxy, which may have passed the request on.
-        const isRejected = problem !== undefined && (status === 503 || status === 429);
-        if (problem?.code !== 'OOM' && problem?.code !== 'TOOLONG')
-          throw new StoreError(
-            isRejected ? 'UNAVAILABLE' : 'UNKNOWN',
-            `${node.host}: ${problem === undefined ? `status ${status}` : `${problem.code} ${problem.detail}`}`,
-          );
-      }
-      this.recordSuccess();
+      const response = await node.send(
+        request,
+        silentMs,
+        signal,
+        listener && { afterMs: listener.afterMs, notify },
+      );
+      const failure = failureOf(node.host, response);
+      if (failure !== null) throw failure;
       // Another node takes over if it is the first to respond.
-      if (this.#successes++ === successes && skip > 0) this.#moveTo(at);
+      const takesOver = this.#successes++ === successes && skip > 0;
+      if (takesOver) this.#moveTo(at);
+      // Behind a load balancer, that node has the same address as the one that hangs.
+      if (this.size === 1 && (takesOver || this.#failures.get(node) instanceof Silence)) this.#abortPolls();
+      this.recordSuccess();
       if (performance.now() >= this.#probeAt) void this.findLeader();
       return response;
     } catch (error) {
-      if (signal?.aborted !== true) this.recordFailure(node, error as Error, isCongested);
-      throw error;
+      if (signal?.aborted !== true) this.recordFailure(node, error as Error);
+      if (!(error instanceof ResponseFailure) || !this.#all.every((each) => this.#isWrong(each))) throw error;
+      throw new StoreError(
+        'INVALID_OPTION',
+        `no address leads to the API (${this.failures}); use the HTTP port of kvorum 0.5 or later, without /v1, and check any proxy in between`,
+      );
     }
   }
 
@@ -137,8 +170,7 @@ export class Nodes {
     this.#probeAt = performance.now() + PROBE_INTERVAL_MS;
     const before = this.#current;
     const probe = async (at: number): Promise<number> => {
-      const request = { method: 'GET', path: '/health', isBackground: true } as const;
-      const response = await this.#all[at]?.send(request, PROBE_TIMEOUT_MS);
+      const response = await this.#all[at]?.send(PROBE, PROBE_TIMEOUT_MS);
       if ((response?.json as { role?: string } | undefined)?.role !== 'leader')
         throw new Error('not a leader');
       return at;
@@ -155,6 +187,25 @@ export class Nodes {
     for (const node of this.#all) node.close();
   }
 
+  /** Once a request has succeeded, a missing route counts as an outage of the proxy. */
+  #isWrong(node: Endpoint): boolean {
+    const failure = this.#failures.get(node);
+    if (!(failure instanceof ResponseFailure)) return false;
+    return failure.kind === 'denied' || (failure.kind === 'misrouted' && this.#successes === 0);
+  }
+
+  /** A node without a leader holds requests for longer than an attempt lasts, so it seems to hang. */
+  async #diagnose(node: Endpoint): Promise<void> {
+    if (this.#diagnosing.has(node)) return;
+    this.#diagnosing.add(node);
+    const response = await node.send(PROBE, PROBE_TIMEOUT_MS).catch(() => undefined);
+    this.#diagnosing.delete(node);
+    const health = response?.json as { status?: string } | undefined;
+    if (health?.status !== 'no leader' || !this.#failures.has(node)) return;
+    const message = `${node.host}: is running, but has no leader, which needs a majority of the nodes`;
+    this.#failures.set(node, new ResponseFailure('UNAVAILABLE', 'down', message));
+  }
+
   #waitForTurn(signal: AbortSignal | undefined): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#waiting.add(resolve);
@@ -168,28 +219,10 @@ export class Nodes {
     if (at === this.#current) return;
     this.#current = at;
     this.#probeAt = Math.min(this.#probeAt, performance.now() + PROBE_AFTER_FAILURE_MS);
+    this.#abortPolls();
+  }
+
+  #abortPolls(): void {
     for (const poll of this.#polls) poll.abort();
   }
-}
-
-export function problemOf({ json }: HttpResponse): Problem | undefined {
-  return typeof (json as Partial<Problem> | undefined)?.code === 'string' ? (json as Problem) : undefined;
-}
-
-/** Returns the body of a successful response, and throws the error of any other. */
-export function bodyOf(response: HttpResponse, command: string): unknown {
-  const { status, json } = response;
-  if (status === 204 || (status < 300 && json !== undefined)) return json;
-  const problem = problemOf(response);
-  if (status === 413)
-    throw new StoreError('VALUE_TOO_LARGE', `${command}: ${problem?.detail ?? 'too large'}`);
-  if (status === 431)
-    throw new StoreError('KEY_TOO_LARGE', `${command}: the name or prefix is too long for a URL`);
-  if (problem === undefined)
-    throw new StoreError(
-      'INVALID_OPTION',
-      `${command}: unexpected response with status ${status}; connect to the HTTP port of kvorum 0.5 or later`,
-    );
-  if (problem.code === 'invalid') throw new StoreError('INVALID_ARGUMENT', `${command}: ${problem.detail}`);
-  throw new CommandError(command, `${problem.code} ${problem.detail}`);
 }

@@ -5,14 +5,14 @@
 import { randomUUID } from 'node:crypto';
 import { StoreError } from '../../files/errors.ts';
 import type { Command } from '../backend.ts';
-import { retry } from '../coordination/retry.ts';
-import { hasCode } from '../errors.ts';
-import { systemClock } from '../system-clock.ts';
+import { isTransient } from '../errors.ts';
+import { Attempts, isOutcome, isReplyLost } from './attempts.ts';
 import type { HttpRequest, HttpResponse } from './http.ts';
-import { bodyOf, type Nodes, problemOf } from './nodes.ts';
+import type { Nodes } from './nodes.ts';
+import { bodyOf, problemOf } from './responses.ts';
 import { toJson } from './wire.ts';
 
-/** The first attempt may take this share of the timeout. An attempt that uses it up doubles it. */
+/** A node may be silent for this share of the timeout before the next one is tried. */
 const ATTEMPT_SHARE = 1 / 4;
 const FIRST_ATTEMPT_MS_MAX = 3000;
 export const PROBLEMS = { accept: 'application/json, application/problem+json' } as const;
@@ -55,13 +55,19 @@ export class Requests {
     return this.post('/v1/command', args.map(toJson));
   }
 
-  /** Makes a single attempt, with the errors of `Nodes.send`. */
-  attempt(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
-    const { nodes, attemptMs, timeoutMs } = this;
-    return this.#queued(signal, async (until) => {
-      if (performance.now() < until) return nodes.send(request, attemptMs, signal);
-      throw new StoreError('UNAVAILABLE', `no node responded within ${timeoutMs} ms (${nodes.failures})`);
-    });
+  /** Makes a single attempt, with the codes of `Nodes.send`. `waitMs`: how long the node may hold it. */
+  async attempt(request: HttpRequest, signal: AbortSignal, waitMs = 0): Promise<HttpResponse> {
+    const { nodes, attemptMs } = this;
+    try {
+      if (waitMs > 0) return await nodes.poll(request, waitMs + attemptMs, signal);
+      return await this.#queued(signal, async (until) => {
+        if (performance.now() < until) return nodes.send(request, attemptMs, signal);
+        throw new StoreError('UNAVAILABLE', 'timeout');
+      });
+    } catch (error) {
+      if (!(error instanceof StoreError) || !isTransient(error)) throw error;
+      throw new StoreError(error.code, `no node served the request (${nodes.explain(error)})`, error);
+    }
   }
 
   /** Resolves to the body of the response. */
@@ -70,33 +76,22 @@ export class Requests {
     const request = isWrite
       ? { ...given, headers: { ...given.headers, 'idempotency-key': randomUUID() } }
       : given;
-    let attemptMs = isSlow === true ? timeoutMs : this.attemptMs;
-    let hasUnknownOutcome = false;
+    const attempts = new Attempts(nodes, request, isWrite, isSlow === true ? timeoutMs : this.attemptMs);
     let response: HttpResponse;
     try {
-      response = await this.#queued(signal, (until) =>
-        retry(systemClock, until, signal, async () => {
-          const start = performance.now();
-          if (start >= until) throw new StoreError('UNAVAILABLE', 'timeout');
-          try {
-            return await nodes.send(request, Math.min(attemptMs, until - start), signal);
-          } catch (error) {
-            hasUnknownOutcome ||= isWrite && hasCode(error, 'UNKNOWN');
-            if (performance.now() - start >= attemptMs - 1) attemptMs *= 2;
-            throw error;
-          }
-        }),
-      );
+      response = await this.#queued(signal, (until) => attempts.run(until, signal));
     } catch (error) {
-      const isAborted = signal?.aborted === true;
-      const why = isAborted ? 'aborted' : `no node served it within ${timeoutMs} ms (${nodes.failures})`;
-      if (hasUnknownOutcome) throw unknownOutcome(name, why, error);
-      throw isAborted ? error : new StoreError('UNAVAILABLE', `${name}: ${why}`, error);
+      if (signal?.aborted === true)
+        throw attempts.hasUnknownOutcome ? unknownOutcome(name, 'aborted', error) : error;
+      const why = isTransient(error)
+        ? `no node served it within ${timeoutMs} ms (${nodes.explain(error as Error)})`
+        : (error as Error).message;
+      if (attempts.hasUnknownOutcome) throw unknownOutcome(name, why, error);
+      throw isTransient(error) ? new StoreError('UNAVAILABLE', `${name}: ${why}`, error) : error;
     }
-    const problem = response.status < 300 ? undefined : problemOf(response);
-    if (isWrite && (problem?.code === 'APPLIED' || problem?.code === 'TOOLONG'))
-      throw new StoreError('APPLIED', `${name}: ${problem.detail}`);
-    if (hasUnknownOutcome && !isOutcome(response))
+    const problem = problemOf(response);
+    if (isWrite && isReplyLost(response)) throw new StoreError('APPLIED', `${name}: ${problem?.detail}`);
+    if (attempts.hasUnknownOutcome && !isOutcome(response))
       throw unknownOutcome(name, `a retry got ${problem?.code ?? response.status}`);
     return bodyOf(response, name);
   }
@@ -111,20 +106,6 @@ export class Requests {
       work(Math.max(queuedAt, nodes.failingSince ?? performance.now()) + timeoutMs),
     );
   }
-}
-
-/**
- * Whether the response also holds for an earlier attempt. A rejection before the log does not: permissions,
- * memory or the lease may have changed since that attempt was run.
- */
-function isOutcome(response: HttpResponse): boolean {
-  const { status, isReplayed } = response;
-  return (
-    status < 300 ||
-    isReplayed ||
-    status === 412 ||
-    (status === 400 && problemOf(response)?.code !== 'NOLEASE')
-  );
 }
 
 export function unknownOutcome(name: string, why: string, cause?: unknown): StoreError {

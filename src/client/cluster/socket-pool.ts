@@ -7,6 +7,8 @@ const IDLE_MS = 30_000;
 /** A connection is not reused this close to the timeout that the server has announced. */
 const IDLE_MARGIN_MS = 1000;
 const IDLE_SOCKETS_MAX = 256;
+/** `closeIdle` keeps younger connections, so that a burst of failures causes no burst of handshakes. */
+const RECONNECT_MS_MIN = 1000;
 const TCP_KEEP_ALIVE_MS = 1000;
 
 export type TlsOptions = Pick<tls.ConnectionOptions, 'ca' | 'cert' | 'key' | 'servername'>;
@@ -20,6 +22,7 @@ export interface SocketUser {
 
 export interface PooledSocket {
   readonly socket: net.Socket;
+  readonly openedAt: number;
   /** False as long as nothing can have reached the server. */
   isConnected: boolean;
   user: SocketUser | null;
@@ -77,6 +80,11 @@ export class SocketPool {
     pooled.socket.destroy();
   }
 
+  closeIdle(): void {
+    const openedBy = performance.now() - RECONNECT_MS_MIN;
+    for (const pooled of this.#idle.filter(({ openedAt }) => openedAt <= openedBy)) this.destroy(pooled);
+  }
+
   /** Also fails the requests in flight. */
   close(): void {
     for (const pooled of this.#all) this.#end(pooled, new Error('the client was closed'));
@@ -84,7 +92,13 @@ export class SocketPool {
 
   #open(): PooledSocket {
     const socket = this.connect();
-    const pooled: PooledSocket = { socket, isConnected: false, user: null, reusableUntil: 0 };
+    const pooled: PooledSocket = {
+      socket,
+      openedAt: performance.now(),
+      isConnected: false,
+      user: null,
+      reusableUntil: 0,
+    };
     this.#all.add(pooled);
     socket.setNoDelay(true).setKeepAlive(true, TCP_KEEP_ALIVE_MS).setTimeout(IDLE_MS);
     socket.once(this.#connectEvent, () => (pooled.isConnected = true));

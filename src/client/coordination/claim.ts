@@ -35,6 +35,8 @@ export interface ClaimRequest {
   readonly wait: number;
   readonly parent: UserLease | undefined;
   readonly signal: AbortSignal | undefined;
+  /** Whether a function runs under the lock, and releases it when it returns. */
+  readonly hasFunction: boolean;
 }
 
 export class Claim {
@@ -51,6 +53,7 @@ export class Claim {
   #cancelVerification: (() => void) | undefined;
   #acquisition: Promise<Grant> | undefined;
   #release: Promise<void> | undefined;
+  #functionEnd: Promise<void> | undefined;
 
   constructor(leases: Leases, request: ClaimRequest, onEnd: () => void) {
     this.#leases = leases;
@@ -63,7 +66,10 @@ export class Claim {
     ];
     if (parent === undefined) return;
     const follow = (): void => {
-      if (parent.state.hasEnded) parent.releases.push(this.end(parent.state.check()));
+      if (!parent.state.hasEnded) return;
+      const release = this.end(parent.state.check());
+      // The function itself may be awaiting the revocation.
+      if (this.#functionEnd === undefined) parent.releases.push(release);
     };
     if (parent.state.hasEnded) this.#controller.abort(parent.state.check());
     else this.#cleanUps.push(parent.state.subscribe(follow));
@@ -73,10 +79,19 @@ export class Claim {
     return (this.#acquisition = this.#acquire(queues));
   }
 
-  /** Stops waiting, or releases the lock. Never rejects. */
+  /** Set by `end` if a function is running. Resolves when it has returned, or after the TTL. */
+  get functionEnd(): Promise<void> | undefined {
+    return this.#functionEnd;
+  }
+
+  /** Stops waiting, or releases the lock after `functionEnd`. Never rejects. */
   async end(reason: unknown): Promise<void> {
     this.#controller.abort(reason);
     if (this.#token === null) await this.#acquisition?.catch(() => {});
+    else if (this.#request.hasFunction && this.#release === undefined) {
+      const released = new Promise<void>((resolve) => this.#cleanUps.push(resolve));
+      await (this.#functionEnd ??= pause(this.#leases.clock, this.#request.ttl, undefined, released));
+    }
     await this.#leave();
   }
 
@@ -209,7 +224,7 @@ export class Claim {
       token === null
         ? !this.#mayBeQueued
         : await this.#leases.service
-            .unlock({ lock: this.#request.name, token }, lease.id, new AbortController().signal)
+            .unlock({ lock: this.#request.name, token }, lease.id, this.#leases.closed)
             .catch(() => false);
     if (isEmpty && !this.#hasUnknownOutcome) this.#leases.putIdle(lease);
     else await this.#leases.revoke(lease);

@@ -297,6 +297,27 @@ test('close ends holders, waiters and leases', async () => {
   expect([lease.signal.aborted, world.live.size, world.keptAlive]).toEqual([true, 0, 0]);
 });
 
+test.each(['returns', 'outlasts the TTL'])('close keeps the lock until its function %s', async (how) => {
+  const world = new World();
+  const grant = await world.client.lock('a', { ttl: TTL }, true);
+  const closing = world.client.close();
+  await world.advance(TTL - 1);
+  expect([grant.signal.reason, world.queue]).toMatchObject([{ code: 'CLOSED' }, [grant.leaseId]]);
+  await (how === 'returns' ? grant.release() : world.advance(1));
+  await closing;
+  expect([world.queue, world.live.size, world.keptAlive]).toEqual([[], 0, 0]);
+});
+
+test('close gives up on all locks and leases after one timeout', async () => {
+  const world = new World();
+  await Promise.all([world.client.lease(), world.client.lock('a')]);
+  world.hold(/./);
+  let closedAt = 0;
+  void world.client.close().then(() => (closedAt = world.time));
+  await world.advance(30_000);
+  expect([closedAt, world.keptAlive, world.timers.size]).toEqual([10_000, 0, 0]);
+});
+
 test('calls beyond the limit of waiters wait in the client, where they can time out, abort or get their turn', async () => {
   const world = new World();
   const holder = await world.client.lock('a');

@@ -25,7 +25,10 @@ export class Coordinator {
   readonly #leases: Leases;
   readonly #queues = new LocalQueues();
   /** Claims, and leases that are being granted. */
-  readonly #active = new Set<{ end(reason: unknown): Promise<unknown> }>();
+  readonly #active = new Set<{
+    end(reason: unknown): Promise<unknown>;
+    readonly functionEnd?: Promise<void> | undefined;
+  }>();
   #isClosed = false;
 
   /** `timeoutMs`: how long to retry a request while the cluster is unreachable. */
@@ -58,7 +61,8 @@ export class Coordinator {
     }
   }
 
-  async lock(name: string, options: LockOptions = {}): Promise<Grant> {
+  /** `hasFunction`: whether the caller runs a function under the lock, and then releases it. */
+  async lock(name: string, options: LockOptions = {}, hasFunction = false): Promise<Grant> {
     checked('lock', options, ['wait', 'limit', 'ttl', 'lease', 'value', 'signal']);
     const { wait = Infinity, limit = 1, lease, ttl = lease?.ttl ?? TTL_MS_DEFAULT, value, signal } = options;
     if (lease !== undefined && !(lease instanceof UserLease))
@@ -76,17 +80,23 @@ export class Coordinator {
       wait,
       parent: lease,
       signal,
+      hasFunction,
     };
     const claim: Claim = new Claim(this.#leases, request, () => void this.#active.delete(claim));
     this.#active.add(claim);
     return claim.acquire(this.#queues);
   }
 
-  /** Aborts all signals, releases all locks and revokes all leases. Never rejects. */
-  async close(): Promise<void> {
+  /**
+   * Aborts all signals, and waits for the functions that run under locks. Then takes up to `ms` to release
+   * all locks and revoke all leases. Never rejects.
+   */
+  async close(ms: number = this.#leases.timeoutMs): Promise<void> {
     this.#isClosed = true;
-    await Promise.all(Array.from(this.#active, (each) => each.end(closedError())));
-    await this.#leases.close();
+    const active = Array.from(this.#active);
+    const releases = Promise.all(active.map((each) => each.end(closedError())));
+    await Promise.all(active.flatMap(({ functionEnd }) => functionEnd ?? []));
+    await this.#leases.close(releases, ms);
   }
 
   #check(ttl: number, signal: AbortSignal | undefined): void {

@@ -3,7 +3,7 @@ import { StoreError } from '../../files/errors.ts';
 import { hasCode } from '../errors.ts';
 import { LeaseState } from './lease-state.ts';
 import { Renewals } from './renewals.ts';
-import { retry } from './retry.ts';
+import { pause, retry } from './retry.ts';
 import type { Clock, LeaseService } from './service.ts';
 
 /** An idle lease is revoked after this time. */
@@ -18,11 +18,17 @@ export class Leases {
   /** By TTL: leases without keys, locks or requests in flight, and the functions that cancel their timers. */
   readonly #idle = new Map<number, [LeaseState, () => void][]>();
   readonly #revocations = new Set<Promise<void>>();
+  readonly #closed = new AbortController();
 
   constructor(service: LeaseService, clock: Clock, timeoutMs: number) {
     this.service = service;
     this.clock = clock;
     this.timeoutMs = timeoutMs;
+  }
+
+  /** Aborts when `close` gives up on the releases and revocations. */
+  get closed(): AbortSignal {
+    return this.#closed.signal;
   }
 
   /** Retries until the time `until`. A duplicate from a lost response is empty, and expires. */
@@ -71,7 +77,7 @@ export class Leases {
   revoke(lease: LeaseState, retryMs: number = this.timeoutMs): Promise<void> {
     if (lease.hasEnded) return Promise.resolve();
     lease.end('was revoked');
-    const { signal } = new AbortController();
+    const signal = this.closed;
     const forget = (): void => void this.#revocations.delete(revocation);
     const revocation: Promise<void> = retry(this.clock, this.clock.now() + retryMs, signal, () =>
       this.service.revoke(lease.id, signal),
@@ -80,7 +86,15 @@ export class Leases {
     return revocation;
   }
 
-  async close(): Promise<void> {
+  /** Revokes all leases after `releases`. Those that are left after `ms` expire instead. */
+  async close(releases: Promise<unknown>, ms: number): Promise<void> {
+    const revoked = releases.then(() => this.#revokeAll());
+    await pause(this.clock, ms, undefined, revoked);
+    this.#closed.abort();
+    await revoked;
+  }
+
+  async #revokeAll(): Promise<void> {
     for (const idle of this.#idle.values()) for (const [, cancel] of idle) cancel();
     this.#idle.clear();
     for (const { leases } of this.#byTtl.values()) for (const lease of leases) void this.revoke(lease);

@@ -1,5 +1,5 @@
 /** Repeats a request while the cluster is unreachable. */
-import { hasCode } from '../errors.ts';
+import { isTransient } from '../errors.ts';
 import { onAbort } from '../signals.ts';
 import type { Clock } from './service.ts';
 
@@ -12,11 +12,11 @@ export async function pause(
   clock: Clock,
   ms: number,
   signal?: AbortSignal,
-  event?: Promise<void>,
+  event?: Promise<unknown>,
 ): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const cleanUps = [clock.after(ms, resolve), onAbort(signal, resolve), clock.keepAlive()];
-  void event?.then(resolve);
+  void event?.then(() => resolve());
   await promise;
   for (const cleanUp of cleanUps) cleanUp();
 }
@@ -37,8 +37,7 @@ export async function retry<T>(
       return await attempt();
     } catch (error) {
       signal?.throwIfAborted();
-      const isTransient = hasCode(error, 'UNAVAILABLE') || hasCode(error, 'UNKNOWN');
-      if (!isTransient || clock.now() + ms >= until) throw error;
+      if (!isTransient(error) || clock.now() + ms >= until) throw error;
     }
     await pause(clock, ms, signal);
   }

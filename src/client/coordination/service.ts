@@ -23,6 +23,14 @@ export interface LockRequest {
   readonly waitMs: number;
 }
 
+/** Returns the command that takes the lock or joins its queue, without waiting. */
+export function lockCommand({ name, lease, limit, value, waitMs }: LockRequest): string[] {
+  const args = ['KVORUM.LOCK', name, String(lease), 'LIMIT', String(limit)];
+  if (value !== undefined) args.push('VALUE', value);
+  if (waitMs > 0) args.push('QUEUE');
+  return args;
+}
+
 /**
  * Names and values are byte strings. Each call is a single attempt, which settles in bounded time. It rejects
  * with the code `UNAVAILABLE` if it was not run, and with `UNKNOWN` if it may have been run or may still run

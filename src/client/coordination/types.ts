@@ -39,7 +39,7 @@ export interface LockOptions {
   limit?: number | undefined;
   /** How long the lock outlives this process, in milliseconds. Default: that of `lease`, or 10,000. */
   ttl?: number | undefined;
-  /** Releases the lock, or stops waiting with `NOLEASE`, when this lease ends. */
+  /** When this lease ends, stops waiting with `NOLEASE`, or releases the lock as `close` does. */
   lease?: Lease | undefined;
   /** Text that others can read with `leader()`, or in the list of holders. */
   value?: string | undefined;

@@ -1,0 +1,117 @@
+/**
+ * The attempts of one request. An attempt whose node is silent stays in flight beside the next one: the node
+ * may only be slow, and a reply that is too large to store goes only to the attempt that ran the write.
+ */
+import { StoreError } from '../../files/errors.ts';
+import { pause, retry } from '../coordination/retry.ts';
+import { hasCode, isTransient } from '../errors.ts';
+import { onAbort } from '../signals.ts';
+import { systemClock } from '../system-clock.ts';
+import type { HttpRequest, HttpResponse } from './http.ts';
+import type { Nodes } from './nodes.ts';
+import { problemOf, ResponseFailure } from './responses.ts';
+
+/** After a response without the outcome, the other attempts get at most this long, whatever the timeout. */
+const OUTCOME_WAIT_MS_MAX = 30_000;
+
+export class Attempts {
+  /** Whether an attempt without a response may have run the write. */
+  hasUnknownOutcome = false;
+  readonly #nodes: Nodes;
+  readonly #request: HttpRequest;
+  readonly #isWrite: boolean;
+  readonly #end = new AbortController();
+  readonly #inFlight = new Set<Promise<void>>();
+  #silentMs: number;
+  #hasBeenSilent = false;
+  /** The most informative response and failure so far. */
+  #response: HttpResponse | undefined;
+  #statedFailure: ResponseFailure | undefined;
+
+  /** `silentMs`: the silence after which the second attempt starts. It doubles each time. */
+  constructor(nodes: Nodes, request: HttpRequest, isWrite: boolean, silentMs: number) {
+    this.#nodes = nodes;
+    this.#request = request;
+    this.#isWrite = isWrite;
+    this.#silentMs = silentMs;
+  }
+
+  /** Starts no attempt after the time `until`, and leaves none in flight. */
+  async run(until: number, signal: AbortSignal | undefined): Promise<HttpResponse> {
+    const end = this.#end;
+    const unlisten = onAbort(signal, () => end.abort());
+    let failure: unknown;
+    try {
+      await retry(systemClock, until, end.signal, () => this.#attempt(until));
+    } catch (error) {
+      failure = error;
+    }
+    if (this.#inFlight.size > 0) {
+      const settled = Promise.all(this.#inFlight);
+      await pause(systemClock, this.#response ? OUTCOME_WAIT_MS_MAX : Infinity, undefined, settled);
+      end.abort();
+      await settled;
+    }
+    unlisten();
+    if (this.#response !== undefined) return this.#response;
+    signal?.throwIfAborted();
+    throw isTransient(failure) ? (this.#statedFailure ?? failure) : failure;
+  }
+
+  /** Rejects when the next attempt is due. */
+  #attempt(until: number): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (this.#response !== undefined) return resolve();
+      const leftMs = until - performance.now();
+      if (leftMs <= 0) return reject(new StoreError('UNAVAILABLE', 'timeout'));
+      const notify = (silence: Error): void => {
+        this.#hasBeenSilent = true;
+        this.#silentMs *= 2;
+        reject(silence);
+      };
+      const sent: Promise<void> = this.#nodes
+        .send(this.#request, leftMs, this.#end.signal, 0, { afterMs: this.#silentMs, notify })
+        .then(
+          (response) => {
+            this.#inFlight.delete(sent);
+            this.#accept(response);
+            resolve();
+          },
+          (error: Error) => {
+            this.#inFlight.delete(sent);
+            this.hasUnknownOutcome ||= this.#isWrite && hasCode(error, 'UNKNOWN');
+            if (error instanceof ResponseFailure) this.#statedFailure = error;
+            reject(error);
+          },
+        );
+      this.#inFlight.add(sent);
+    });
+  }
+
+  #accept(response: HttpResponse): void {
+    if (this.#response !== undefined && this.#end.signal.aborted) return;
+    const isFinal = !this.#isWrite || (isOutcome(response) && !isReplyLost(response));
+    if (isFinal || isReplyLost(response) || this.#response === undefined) this.#response = response;
+    if (isFinal && this.#hasBeenSilent) this.#end.abort();
+  }
+}
+
+/** Whether the write has run, but its reply was too large to store or to forward. */
+export function isReplyLost(response: HttpResponse): boolean {
+  const code = problemOf(response)?.code;
+  return code === 'APPLIED' || code === 'TOOLONG';
+}
+
+/**
+ * Whether the response also holds for another attempt. A rejection before the log does not: permissions,
+ * memory or the lease may have changed since that attempt was run.
+ */
+export function isOutcome(response: HttpResponse): boolean {
+  const { status, isReplayed } = response;
+  return (
+    status < 300 ||
+    isReplayed ||
+    status === 412 ||
+    (status === 400 && problemOf(response)?.code !== 'NOLEASE')
+  );
+}
