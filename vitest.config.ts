@@ -15,7 +15,7 @@ const PROCESSES = {
 };
 
 /** Tests that leave no timer, socket or mock behind can share a worker, and load the sources only once. */
-const SHARING = ['src/{raft,store,formats,wal}/**/*.test.ts', 'test/unit/**/*.test.ts'];
+const SHARING = ['src/{raft,store,formats,wal,common}/**/*.test.ts', 'test/unit/**/*.test.ts'];
 /** Left out of `npm test`; `.ci/full` runs them. */
 const SLOW = '**/*.slow.test.ts';
 
