@@ -64,7 +64,7 @@ export class Appends {
   pipeline(connection: Connection): Promise<void> {
     const { random } = this.#environment;
     const [sizes, writeShare] = [random.pick([[1], [1], [1, 1, 2]]), random.pick([0, 0.3, 0.5, 0.9])];
-    // A proxy combines only single commands, and only if they change shards often.
+    // A proxy combines only single reads, and only if they change shards often.
     const length = sizes.length === 1 ? 6 + random.below(10) : 2 + random.below(4);
     const requests = Array.from({ length }, () => this.#operations(random.pick(sizes), writeShare));
     return this.#send(connection, requests);

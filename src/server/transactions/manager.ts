@@ -58,8 +58,7 @@ export interface TransactionStatistics {
 }
 
 export type Outcome =
-  /** `hasAllReplies`: false if the request has ended with a failed watch, precondition or script limit. */
-  | { readonly reason: 'replied'; readonly reply: Uint8Array; readonly hasAllReplies: boolean }
+  | { readonly reason: 'replied'; readonly reply: Uint8Array }
   | Finished
   | { readonly reason: 'unknown' }
   | Extract<Failure, { reason: 'unavailable' | 'rejected' }>;
@@ -113,22 +112,11 @@ export class Manager {
     return this.#retry(options, (attempt) => this.#runSteps(attempt, plan, once));
   }
 
-  /**
-   * Makes one attempt, for a caller that has another way to run the plan. A read takes no locks. Resolves to
-   * null if the attempt has failed and nothing was applied.
-   */
-  async tryOnce(plan: Plan, client: Client, replies: GatheredReplies): Promise<Outcome | null> {
+  /** Makes one attempt at a read without locks. Resolves to its reply, or to null on failure. */
+  async tryRead(plan: Plan, client: Client, replies: GatheredReplies): Promise<Uint8Array | null> {
     if (this.#context.heldBytes > PENDING_BYTES_MAX) return null;
-    if (plan.isVersionedRead) {
-      const read = await this.#read(plan, client, replies, 1);
-      return read !== 'withheld' && read?.reason === 'replied' ? read : null;
-    }
-    const { slots, watches } = plan;
-    const options = { client, slots, watches, once: null, waits: false, timeoutMs: this.#timeoutMs, replies };
-    const result = await this.#attempt(options, Infinity, (attempt) => this.#runSteps(attempt, plan, null));
-    // Nothing was aborted if the upgrade is not finalized.
-    if (result !== NOT_FINALIZED) this.#count(result);
-    return result.reason === 'replied' || result.reason === 'unknown' ? result : null;
+    const read = await this.#read(plan, client, replies, 1);
+    return read !== 'withheld' && read?.reason === 'replied' ? read.reply : null;
   }
 
   #count({ reason }: Outcome | Failure): void {
@@ -147,7 +135,7 @@ export class Manager {
       const prepared = await attempt.prepare([]);
       if ('reason' in prepared) return prepared;
       await work(attempt.id);
-      const outcome = await this.#decide(attempt, { reply: new Uint8Array(0), applies: false }, true);
+      const outcome = await this.#decide(attempt, { reply: new Uint8Array(0), applies: false });
       return outcome.reason === 'replied' ? outcome : rejected(errorText(ERRORS.slotLocksLost));
     });
   }
@@ -165,7 +153,7 @@ export class Manager {
     for (let left = attempts; left > 0; left--) {
       const reply = await readWithoutLocks(participants, plan, client, replies);
       if (reply === null || reply === 'withheld') return reply;
-      if (reply instanceof Uint8Array) return { reason: 'replied', reply, hasAllReplies: true };
+      if (reply instanceof Uint8Array) return { reason: 'replied', reply };
       if (reply !== 'changed') return { reason: 'rejected', error: reply.error };
       this.statistics.readRetries++;
     }
@@ -181,23 +169,19 @@ export class Manager {
       if ('reason' in prepared) return prepared;
       if (!Array.isArray(prepared)) {
         // One changed key fails the watch, whatever the other shards hold, so no decision is needed.
-        if (prepared.reply !== WATCH_FAILED || once !== null) return this.#decide(attempt, prepared, false);
-        return { reason: 'replied', reply: WATCH_FAILED, hasAllReplies: false };
+        if (prepared.reply !== WATCH_FAILED || once !== null) return this.#decide(attempt, prepared);
+        return { reason: 'replied', reply: WATCH_FAILED };
       }
       if (step.done !== true) step = steps.next(prepared);
     } while (step.done !== true);
     const { length } = step.value.reply;
     if (length > FORWARDED_REPLY_BYTES_MAX) return rejected(crossShardReplyTooLong(length));
-    return this.#decide(attempt, step.value, true);
+    return this.#decide(attempt, step.value);
   }
 
-  async #decide(
-    attempt: Attempt,
-    conclusion: Conclusion,
-    hasAllReplies: boolean,
-  ): Promise<Outcome | Failure> {
+  async #decide(attempt: Attempt, conclusion: Conclusion): Promise<Outcome | Failure> {
     const result = await attempt.decide(conclusion);
-    if (result === 'decided') return { reason: 'replied', reply: conclusion.reply, hasAllReplies };
+    if (result === 'decided') return { reason: 'replied', reply: conclusion.reply };
     return result === 'unknown' ? { reason: 'unknown' } : result;
   }
 

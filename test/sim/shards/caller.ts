@@ -38,7 +38,7 @@ const HELD_MS_MAX = {
   proxy: 10_000 + 2000,
   /** A command that fans out to all shards waits another 5 s for the remote shards. */
   spread: 5000,
-  /** A leader holds a request for a slot that a transaction or a combined pipeline has locked. */
+  /** A leader holds a request for a slot that a transaction has locked. */
   lock: 4500,
 };
 /** Errors that guarantee that the request had no effect. */

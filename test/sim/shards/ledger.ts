@@ -5,15 +5,9 @@
 import type { World } from './world.ts';
 
 export const TOKEN_BYTES = 6;
-export const TOKENS_MAX: number = 10 ** (TOKEN_BYTES - 2);
 
 export function tokenOf(number: number): string {
   return `<${String(number).padStart(TOKEN_BYTES - 2, '0')}>`;
-}
-
-/** Returns the number of the token that was appended last. */
-export function lastTokenOf(value: string): number {
-  return Number(value.slice(1 - TOKEN_BYTES, -1));
 }
 
 export class Ledger {

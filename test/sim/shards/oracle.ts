@@ -82,7 +82,6 @@ export class Oracle {
     this.#checkOwnership(group);
     if (this.#world.plan.hasLocks) this.#world.leases.committed(group);
     this.#world.slotLocks.committed(group);
-    this.#world.order.noteDecisions(witness.shard.transactions);
   }
 
   /**
@@ -192,7 +191,7 @@ export class Oracle {
       changed: (key, entry, database) => {
         sees(key);
         if (key.includes('log') && typeof entry?.value === 'string')
-          world.order.committed(key, database, entry.value, witness.shard.transactions);
+          world.order.committed(key, database, entry.value);
         world.slotLocks.changed(key);
         // A removal is checked when the keyspace event that follows it arrives.
         if (entry !== null) this.#alive.add(`${database} ${key}`);

@@ -75,7 +75,7 @@ describe('a shard that is down', () => {
     runSharded(2, async (story) => {
       story.world.network.silent.add(story.group('s2'));
       const [replies, ms] = await story.timed(story.send('main', ...mixed));
-      expect(replies).toEqual(outcomes);
+      expect(replies).toEqual([expect.stringMatching(/^-UNKNOWN/), ...outcomes.slice(1)]);
       expect(ms).toBeLessThan(9000);
     }));
 

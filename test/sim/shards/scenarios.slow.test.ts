@@ -50,7 +50,7 @@ test('a recovery may take away slots that a prepare in the old copy has locked',
     ...PLAIN,
     hasDisaster: true,
     copy: 'backup',
-    actions: ['append', 'longPipeline'],
+    actions: ['append', 'churnAcross'],
     steps: ['prepare'],
   };
   let isReached = false;

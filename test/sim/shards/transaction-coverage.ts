@@ -25,11 +25,10 @@ export class TransactionCoverage {
 
   /** Counts how the pipelines end that a proxy combines. */
   watchPipelines({ shards: { transactions } }: SimNode): void {
-    const attempt = transactions.attempt.bind(transactions);
-    transactions.attempt = async (plan, ...rest) => {
-      const result = await attempt(plan, ...rest);
-      const end = result === null ? 'run shard by shard' : result === 'unknown' ? 'unknown' : 'replied';
-      this.#count(`pipeline of ${plan.isVersionedRead ? 'reads' : 'writes'} combined: ${end}`);
+    const tryRead = transactions.tryRead.bind(transactions);
+    transactions.tryRead = async (...args) => {
+      const result = await tryRead(...args);
+      this.#count(`pipeline of reads combined: ${result === null ? 'run shard by shard' : 'replied'}`);
       return result;
     };
   }

@@ -74,6 +74,14 @@ export class TransactionOracle {
     return null;
   }
 
+  finish(): void {
+    const { transactions, actions } = this.#world.plan;
+    this.#world.check(
+      this.#unlockedAt.size === 0 || transactions !== null || actions.includes('churnAcross'),
+      () => 'SL: slots were locked, although no client has sent a request across shards',
+    );
+  }
+
   #watch(group: Group, id: string, msMax: number): void {
     const world = this.#world;
     world.time.after(msMax, () => {

@@ -6,7 +6,6 @@ import { FORWARDED_REPLY_BYTES_MAX } from '../../../src/server/routing/leader.ts
 import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import { type ParticipantParts, ShardParticipants } from '../../../src/server/shards/proxy/participants.ts';
 import { readHead } from '../../../src/server/transactions/participants.ts';
-import type { Plan } from '../../../src/server/transactions/plan.ts';
 import { encode } from '../../../src/server/transactions/split-replies.ts';
 import { ByteReader } from '../../../src/store/base/bytes.ts';
 import { callOfMessage, messageOf, prepareOf } from '../../../src/store/commands/two-phase-commit.ts';
@@ -267,22 +266,6 @@ describe('a prepare', () => {
       await story.sleep(500);
       expect(await manage(story)).toBe('-refused');
       expect(tableOf(story, 'main').time).toBe(time);
-    }));
-});
-
-describe('a single attempt', () => {
-  const attempt = (story: Story, plan: Plan): Promise<unknown> =>
-    story.node('s3').shards.transactions.attempt(plan, NODE_CLIENT);
-
-  test('reports that it may have committed', () =>
-    runSharded(3, async (story) => {
-      intercept(story, 's3', { 'decide main': replyLost });
-      expect(await attempt(story, INCREMENT)).toBe('unknown');
-    }));
-
-  test('has no reply if a guard has failed', () =>
-    runSharded(3, async (story) => {
-      expect(await attempt(story, multi(`incr ${A}`, `kvorum.guard ${B} 1`))).toBeNull();
     }));
 });
 

@@ -24,7 +24,7 @@
  * | LK | leased keys stay until their lease ends, then go everywhere, once | `lease-oracle.ts` |
  * | LO | limits, order, tokens and guards of locks hold | `test/locks/checker.ts` |
  * | SS, AT, RP | transactions across shards are strictly serializable | `test/transactions/workload.ts` |
- * | SL | a locked slot neither changes nor migrates, and is soon unlocked | `transaction-oracle.ts` |
+ * | SL | only transactions lock slots, briefly; those neither change nor migrate | `transaction-oracle.ts` |
  */
 import { snapshotOf } from '../../../src/store/testing/harness.ts';
 import { Random } from '../random.ts';
@@ -307,6 +307,7 @@ export class World {
     await transactions?.finish();
     await this.until(pendingWork);
     oracle.finish();
+    this.slotLocks.finish();
     this.leases.finish();
     this.coverage.finish();
     for (const { witness } of groups)

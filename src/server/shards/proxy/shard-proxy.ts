@@ -3,7 +3,7 @@
  * HTTP API. Requests of other clients come here only if they involve all shards.
  *
  * A client's requests take effect in order. Consecutive requests for one shard are sent as a batch, and the
- * next shard's batch is sent once they have their replies. A pipeline that keeps changing shards is combined
+ * next shard's batch is sent once they have their replies. Reads that keep changing shards are combined
  * instead; see `pipelines.ts`. A request with slots in several shards runs alone: see `../transactions/`.
  *
  * A client that does not read its replies takes the rest of its queue back, and resubmits it later.
@@ -27,7 +27,6 @@ import {
   REPLIED,
   replied,
   replyWithError,
-  UNKNOWN,
 } from '../../engine/outcome.ts';
 import { type Client, isBlocking, type Request } from '../../engine/request.ts';
 import { ERRORS, errorText } from '../../errors.ts';
@@ -70,11 +69,6 @@ export class ShardProxy {
   readonly #node: ShardNode;
   readonly #parts: ShardProxyParts;
   readonly #queues = new Map<Client, ClientQueue>();
-  /**
-   * Whether a group with writes is running. Concurrent groups would mostly conflict, and the batches of
-   * concurrent clients share their commits anyway.
-   */
-  #isLocking = false;
 
   constructor(node: ShardNode, parts: ShardProxyParts) {
     this.#node = node;
@@ -211,20 +205,16 @@ export class ShardProxy {
   #groupOf({ requests, isProxied, serial }: ClientQueue): Group | null {
     const { shard } = this.#node.store;
     if (serial > 0 || !isProxied || !shard.hasOthers) return null;
-    return groupOf(requests, { ownerOf: this.#ownerOf, ownShard: shard.name, mayLock: !this.#isLocking });
+    return groupOf(requests, this.#ownerOf);
   }
 
   /** Runs the group at the head of the client's queue. If that fails, its requests run one after another. */
   async #runGroup(client: Client, queue: ClientQueue, { plan, requests }: Group): Promise<number> {
-    const locks = !plan.isVersionedRead;
-    if (locks) this.#isLocking = true;
-    const replies = await this.#parts.transactions.attempt(plan, client, GROUP_REPLY_BYTES_MAX);
-    if (locks) this.#isLocking = false;
+    const replies = await this.#parts.transactions.tryRead(plan, client, GROUP_REPLY_BYTES_MAX);
     if (replies === null) {
       queue.serial = requests.length;
       return 0;
     }
-    if (replies === 'unknown') return complete(queue, requests.length, UNKNOWN);
     const reader = new ByteReader(replies);
     for (const request of queue.requests.splice(0, requests.length)) {
       writeEncodedReply(reader, client.reply);

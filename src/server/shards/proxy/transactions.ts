@@ -89,17 +89,16 @@ export class Transactions {
   }
 
   /**
-   * Like `run`, but resolves to the encoded reply, and waits neither for locked slots, memory nor an
-   * unavailable shard. Resolves to null if nothing was applied. `shardBytesMax`: limits each shard's reply.
+   * Makes one attempt at a read without locks, and waits neither for memory nor an unavailable shard.
+   * Resolves to the encoded reply, or to null on failure. `shardBytesMax`: limits each shard's reply.
    */
-  async attempt(plan: Plan, client: Client, shardBytesMax?: number): Promise<Uint8Array | 'unknown' | null> {
+  async tryRead(plan: Plan, client: Client, shardBytesMax: number): Promise<Uint8Array | null> {
     if (this.#mayBeStale) return null;
     // A reservation of the client covers only its first request.
     const replies = new GatheredReplies(this.#node.memory, NODE_CLIENT, shardBytesMax);
-    const outcome = await this.#manager.tryOnce(plan, client, replies);
+    const reply = await this.#manager.tryRead(plan, client, replies);
     replies.release();
-    if (outcome?.reason === 'unknown') return 'unknown';
-    return outcome?.reason === 'replied' && outcome.hasAllReplies ? outcome.reply : null;
+    return reply;
   }
 
   /**

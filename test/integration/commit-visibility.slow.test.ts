@@ -1,5 +1,5 @@
 /**
- * A proxy replies to a combined pipeline once its own shard has logged the decision, and the other shard
+ * A proxy replies to a transaction once the coordinator has logged the decision, and the other shard
  * applies its writes later. No route may show that shard's keys in between.
  */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
@@ -10,9 +10,8 @@ import { type NodeProcess, request, scrape, urlOf } from './cluster.ts';
 import { Sharded } from './sharded.ts';
 
 /** `{a}` is in a slot of `s2`, and `{b}` in a slot of `main`. */
-const [EARLIER, EARLIER_SLOT, LATER] = ['{a}earlier', '15495', '{b}later'];
-const PAIRS = 4;
-const PIPELINE = Array.from({ length: PAIRS }, () => lines(`INCR ${EARLIER}`, `INCR ${LATER}`)).flat();
+const [REMOTE, REMOTE_SLOT, LOCAL] = ['{a}remote', '15495', '{b}local'];
+const TRANSACTION = lines('MULTI', `INCR ${LOCAL}`, `INCR ${REMOTE}`, 'EXEC');
 const ROUNDS = 20;
 
 type Read = () => Promise<unknown>;
@@ -20,27 +19,27 @@ type Read = () => Promise<unknown>;
 async function overResp(node: NodeProcess, ...setup: string[]): Promise<Read> {
   const client = await connectTo(node);
   for (const command of setup) await client.call(command);
-  return () => client.call('GET', EARLIER);
+  return () => client.call('GET', REMOTE);
 }
 
-/** Each route connects to a node, and returns a function that reads `EARLIER` there. */
+/** Each route connects to a node, and returns a function that reads `REMOTE` there. */
 const ROUTES: Record<string, (node: NodeProcess) => Read | Promise<Read>> = {
   GET: (node) => overResp(node),
   'GET after READONLY': (node) => overResp(node, 'READONLY'),
   async 'MGET across shards'(node) {
     const client = await connectTo(node);
-    return async () => (await client.call<string[]>('MGET', LATER, EARLIER))[1];
+    return async () => (await client.call<string[]>('MGET', LOCAL, REMOTE))[1];
   },
   'GET /v1/kv/{key}': (node) => async () =>
-    (await request(node, `GET /v1/kv/${encodeURIComponent(EARLIER)}`)).text(),
+    (await request(node, `GET /v1/kv/${encodeURIComponent(REMOTE)}`)).text(),
   'GET /v1/kv': (node) => async () => {
-    const response = await request(node, `GET /v1/kv?values=true&prefix=${encodeURIComponent(EARLIER)}`);
+    const response = await request(node, `GET /v1/kv?values=true&prefix=${encodeURIComponent(REMOTE)}`);
     return ((await response.json()) as { items: { value: string }[] }).items[0]?.value;
   },
   async 'connect()'(node) {
     const kv = await connect(urlOf(node));
     onTestFinished(() => kv.close());
-    return () => kv.get(EARLIER);
+    return () => kv.get(REMOTE);
   },
 };
 
@@ -54,33 +53,33 @@ beforeAll(async () => {
 });
 afterAll(() => sharded.stop());
 
-const combinedCount = async (): Promise<number> => (await scrape(proxy))['transactions_committed_total']!;
+const committedCount = async (): Promise<number> => (await scrape(proxy))['transactions_committed_total']!;
 
-/** Sends pipelines until `isOver`. After each, all `reads` must see its writes to `EARLIER`. */
-async function expectOrder(reads: readonly Read[], isOver: (round: number) => boolean): Promise<void> {
+/** Sends transactions until `isOver`. After each, all `reads` must see its writes to `REMOTE`. */
+async function expectVisible(reads: readonly Read[], isOver: (round: number) => boolean): Promise<void> {
   const writer = await connectTo(proxy);
-  const before = await combinedCount();
+  const before = await committedCount();
   for (let round = 0; !isOver(round); round++) {
-    const [earlier, later] = (await writer.send(PIPELINE)).slice(-2) as number[];
-    expect(later).toBe(earlier);
-    expect(await Promise.all(reads.map((read) => read()))).toEqual(reads.map(() => String(later)));
+    const [local, remote] = (await writer.send(TRANSACTION)).at(-1) as number[];
+    expect(local).toBe(remote);
+    expect(await Promise.all(reads.map((read) => read()))).toEqual(reads.map(() => String(local)));
   }
-  expect(await combinedCount()).toBeGreaterThan(before);
+  expect(await committedCount()).toBeGreaterThan(before);
 }
 
-test.for(Object.keys(ROUTES))('%s at any node sees all writes of a combined pipeline', async (route) => {
+test.for(Object.keys(ROUTES))('%s at any node sees all writes of a transaction', async (route) => {
   for (const node of sharded.nodes)
-    await expectOrder([await ROUTES[route]!(node)], (round) => round === ROUNDS);
+    await expectVisible([await ROUTES[route]!(node)], (round) => round === ROUNDS);
 });
 
-test('every route sees all writes of a combined pipeline while their slot migrates', async () => {
+test('every route sees all writes of a transaction while their slot migrates', async () => {
   const reads = await Promise.all(
     Object.values(ROUTES).flatMap((route) => sharded.nodes.map(async (node) => route(node))),
   );
   let isMigrated = false;
   const migrate = async (): Promise<void> => {
-    for (const to of ['main', 's2', 'main', 's2', 'main', 's2']) await sharded.move(EARLIER_SLOT, to);
+    for (const to of ['main', 's2', 'main', 's2', 'main', 's2']) await sharded.move(REMOTE_SLOT, to);
   };
   const migrated = migrate().finally(() => (isMigrated = true));
-  await Promise.all([migrated, expectOrder(reads, () => isMigrated)]);
+  await Promise.all([migrated, expectVisible(reads, () => isMigrated)]);
 });
