@@ -355,9 +355,10 @@ export class Shards {
     for (const { database } of store.databases.all)
       for (let bucket = 0; bucket < BUCKET_COUNT; bucket++) {
         const entries = store.entriesOf(bucket, database);
-        for (const { key, bytes } of entries) {
-          const slot = keySlot(key);
-          if (this.own.owns(slot)) weights[slot] = (weights[slot] ?? 0) + bytes;
+        const keyspace = store.databases.at(database);
+        for (const entry of entries) {
+          const slot = keySlot(entry.key);
+          if (this.own.owns(slot)) weights[slot] = (weights[slot] ?? 0) + keyspace.bytesOf(entry);
         }
         weighed += entries.length;
         if (weighed < KEYS_PER_YIELD) continue;
