@@ -25,6 +25,8 @@ interface Recovered extends Pick<Recovery, 'omitted' | 'isCommonOutdated'> {
   readonly shards: readonly { readonly name: string; readonly slots: string }[];
   readonly lost: string;
   readonly outdated: string;
+  /** Missing in releases before 0.6. */
+  readonly inDoubt?: Recovery['inDoubt'];
 }
 
 export async function status(target: ClusterTarget, flags: ShardFlags): Promise<void> {
@@ -156,6 +158,10 @@ export async function recover(
           'OUTDATED: users, settings and functions go back to those of the shard main; deleted users may return',
         ]
       : []),
+    ...(found.inDoubt ?? []).map(
+      ({ shard, coordinator }) =>
+        `IN DOUBT: ${shard} aborts its part of the open transactions that ${coordinator} coordinates${omitted.includes(coordinator) ? '' : `, unless ${coordinator} has their decisions`}. Acknowledged transactions may end up half applied; before the recovery, kvorum status lists their slots`,
+    ),
     ...(omitted.length === 0 ? [] : [`LEFT OUT, and must not serve the same clients: ${omitted.join(', ')}`]),
     'Any shard that was restored is missing the writes after its backup.',
     ...(accept ? [`These shards are one cluster now: ${shards.map(({ name }) => name).join(', ')}.`] : []),

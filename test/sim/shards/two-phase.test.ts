@@ -326,6 +326,40 @@ describe('a WATCH across shards', () => {
     ));
 });
 
+describe('a coordinator that gives up its last slot with an undelivered decision', () => {
+  /** Resolves to a function that lets the decision through. */
+  async function emptyS2(story: Story): Promise<() => void> {
+    intercept(story, 's3', { 'commit main': notRun });
+    intercept(story, 'main', { 'resolve s2': notRun });
+    const resume = intercept(story, 's2', { 'commit main': notRun });
+    expect(await manage(story, multi(`incr ${B}`, `incr ${A}`))).toEqual([1, 1]);
+    await story.beginMove(UPPER_HALF, 'main');
+    await story.sleep(1000);
+    return resume;
+  }
+
+  test('can be lost once the migration is done', () =>
+    runSharded(3, async (story) => {
+      const resume = await emptyS2(story);
+      expect(await story.send('main', `get ${B}`)).toEqual(['1']);
+      resume();
+      while (story.group('main').witness.shard.state!.arrivals.length > 0) await story.sleep(20);
+      story.group('s2').end();
+      expect(await counters(story)).toEqual([1, 1]);
+    }));
+
+  test('is named by a recovery without it', () =>
+    runSharded(3, async (story) => {
+      await emptyS2(story);
+      story.group('s2').end();
+      const urls = ['main', 's3'].map((name) => story.node(name).url);
+      expect(await new Operator(story.node('main').shards).recover(urls, false)).toMatchObject({
+        lost: [],
+        inDoubt: [{ shard: 'main', coordinator: 's2' }],
+      });
+    }));
+});
+
 describe('a shard that was removed', () => {
   async function removeS2(story: Story): Promise<void> {
     await story.move(UPPER_HALF, 'main');
@@ -364,7 +398,8 @@ describe('a shard that was removed', () => {
         intercept(story, 'main', { 'resolve s2': notRun }),
       ];
       expect(await manage(story, multi(`incr ${B}`, `incr ${A}`))).toEqual([1, 1]);
-      await story.move(UPPER_HALF, 'main');
+      await story.beginMove(UPPER_HALF, 'main');
+      await story.sleep(1000);
       const isBack = story.stop('s2', 10_000);
       const removal = new Operator(story.node('main').shards).remove('s2');
       await expect(removal).rejects.toThrow(/coordinates unfinished transactions/);

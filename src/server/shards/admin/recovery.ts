@@ -12,6 +12,11 @@ export interface Recovery extends RecoveredMap {
   readonly omitted: readonly string[];
   /** Whether another shard has newer users, settings or functions than the first shard, whose tables win. */
   readonly isCommonOutdated: boolean;
+  /**
+   * Shards with open transactions that another shard coordinates. If that one is omitted or has lost the
+   * decision, they abort their parts, even if others are committed. An old copy is not always recognizable.
+   */
+  readonly inDoubt: readonly { readonly shard: string; readonly coordinator: string }[];
 }
 
 /** A shard that the operator has specified by the URL of one of its nodes. */
@@ -40,13 +45,18 @@ export function recoveryObstacle(
     : null;
 }
 
-export function recoveryOf(reports: readonly Pick<ShardReport, 'view' | 'state'>[]): Recovery {
+export function recoveryOf(
+  reports: readonly Pick<ShardReport, 'view' | 'state' | 'coordinators'>[],
+): Recovery {
   const names = reports.map(({ view }) => view.name);
   const listed = reports.flatMap(({ state }) => state?.shards.map(({ name }) => name) ?? []);
   return {
     ...recoveredMap(reports.map(({ view, state }) => ({ ...view, departure: state?.departure ?? null }))),
     omitted: [...new Set(listed)].filter((name) => !names.includes(name)),
     isCommonOutdated: reports.some(({ view }) => view.commonVersion > (reports[0]?.view.commonVersion ?? 0)),
+    inDoubt: reports.flatMap(({ view: { name: shard }, coordinators = [] }) =>
+      coordinators.filter((name) => name !== shard).map((coordinator) => ({ shard, coordinator })),
+    ),
   };
 }
 

@@ -17,6 +17,7 @@ import { mayBegin } from '../../../store/migration/arrivals.ts';
 import { CHUNK_BYTES } from '../../../store/migration/chunk-reader.ts';
 import type { Outcome } from '../../../store/migration/departures.ts';
 import { rangesText } from '../../../store/slots/ranges.ts';
+import { slotsOf } from '../../../store/slots/slot-map.ts';
 import type { IncomingMigration, ShardState } from '../../../store/slots/state.ts';
 import { timestampOf } from '../../../store/shard/timestamp.ts';
 import { mayBeStale } from '../../engine/gate.ts';
@@ -237,6 +238,17 @@ export class Mover {
       await sleep(this.#node, Math.min(WAIT_MS, until - clock.monotonic()));
   }
 
+  /**
+   * Whether the shard has no slots left, but decisions that other shards may need. Its last migration is not
+   * done until they are delivered, because operators rely on an emptied shard being dispensable. Delaying the
+   * cutover instead could take forever: a shard with slots keeps making decisions.
+   */
+  async #hasOnlyDecisions(name: string): Promise<boolean> {
+    if (this.#remoteShards.get(name) === undefined) return false;
+    const { result } = await this.#remoteShards.ask(name, { type: 'report' }, { ms: CHUNK_MS_MAX });
+    return (result.decisions ?? 0) > 0 && slotsOf(result.view.map, name).length === 0;
+  }
+
   async #reportOutcome({
     move,
     attempt,
@@ -267,6 +279,10 @@ export class Mover {
           ...(expiring && { expiring }),
         },
       });
+    while (outcome.outcome === 'done' && (await this.#hasOnlyDecisions(move.from))) {
+      await this.#wait(`all shards to commit the transactions that ${move.from} has decided`, WAIT_MS);
+      if (this.#state?.arrivals[0]?.attempt !== attempt) return;
+    }
     await change(this.#node, { type: 'told', attempt, pauseMs });
     this.waitsFor = null;
     const slots = `the slots ${rangesText(move.slots)} of ${move.from}`;
