@@ -153,8 +153,15 @@ export interface ShardRpcs {
   common: [{ from: number; known: readonly (readonly [string, string, string])[] }, Common];
   /** Waits until the shard has this version of the common tables. */
   sync: [{ version: number }, null];
-  /** Long poll of the first shard: waits until a lease is granted or ends. Null after the timeout. */
-  leases: [{ from: LeaseProgress }, LeaseUpdate | null];
+  /**
+   * Long poll of the first shard: waits until a lease is granted or ends. Null after the timeout. `source`
+   * identifies the process that serves an update; the request has the one that led to `from`, or null. For
+   * `knownId`, see `LeaseCheck`. Both are missing in releases before 0.6.
+   */
+  leases: [
+    { from: LeaseProgress; source?: string | null; knownId?: number },
+    (LeaseUpdate & { readonly source?: string }) | null,
+  ];
   /** Returns the first shard's mark, read after a ReadIndex round. */
   leaseMark: [object, LeaseMark];
   /** Waits until the shard's copies of leases have reached the mark, or until a timeout. */

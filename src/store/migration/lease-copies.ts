@@ -10,6 +10,10 @@
  * The first shard numbers the ends of leases, and each of its nodes remembers the latest ones. A shard that
  * has missed more compares all its copies with the table, one page per update.
  *
+ * The first shard can also lose the end of its log, for example in a power failure with `--fsync interval`.
+ * It then forgets leases and reuses the numbers of ends. So a shard also compares all its copies whenever
+ * another process starts to serve its updates: see {@link LeaseCheck}.
+ *
  * The end of a lease leaves hidden keys alone. The shard that ends up serving them deletes them at that
  * point, so each deletion is reported once.
  */
@@ -40,6 +44,16 @@ export interface LeaseUpdate {
   readonly upTo: number;
 }
 
+/** Asks for more than the latest changes. Only a node that has just run a ReadIndex round may serve it. */
+export interface LeaseCheck {
+  /** Whether to start a comparison of all copies. */
+  readonly restarts: boolean;
+  /** The highest id that the shard has heard of. The first shard may have forgotten it. */
+  readonly knownId: number;
+}
+
+const NO_CHECK: LeaseCheck = { restarts: false, knownId: 0 };
+
 function copyOf({ id, ttl, owner }: Lease): LeaseTerms {
   return { id, ttl, owner };
 }
@@ -57,24 +71,31 @@ export function hasReached({ ends, checked }: LeaseProgress, mark: LeaseMark): b
  * Reads the next update on a node of the first shard, between two entries. Returns null if this node has
  * nothing newer. `time`: the log's time, below which no new lease gets its id.
  */
-export function readLeaseUpdate(store: StateView, time: number, from: LeaseProgress): LeaseUpdate | null {
+export function readLeaseUpdate(
+  store: StateView,
+  time: number,
+  from: LeaseProgress,
+  { restarts, knownId }: LeaseCheck = NO_CHECK,
+): LeaseUpdate | null {
   const mark = markOf(store);
-  // An older state could list a lease whose end the shard has already passed.
-  if (mark.ends < from.ends) return null;
-  if (hasReached(from, mark) && from.checked > 0) return null;
-  const ended = store.shard.leasesEndedAfter(from.ends, UPDATED_LEASES_MAX);
+  if (!restarts) {
+    // An older state could list a lease whose end the shard has already passed.
+    if (mark.ends < from.ends) return null;
+    if (hasReached(from, mark) && from.checked >= Math.max(1, knownId)) return null;
+  }
+  const ended = restarts ? null : store.shard.leasesEndedAfter(from.ends, UPDATED_LEASES_MAX);
   const after = ended === null ? 0 : from.checked;
   const leases = store.leases.list(after, UPDATED_LEASES_MAX).map(copyOf);
-  const upTo = leases[UPDATED_LEASES_MAX - 1]?.id ?? Math.max(after, mark.lastId, time - 1);
+  const upTo = leases[UPDATED_LEASES_MAX - 1]?.id ?? Math.max(after, mark.lastId, time - 1, knownId);
   return { from, ended: ended ?? mark.ends, leases, upTo };
 }
 
-/** Ignores an update that is delayed or duplicated. */
-export function applyLeaseUpdate(context: Context, state: ShardState, update: LeaseUpdate): void {
+/** Ignores an update that is delayed or duplicated, and then returns false. */
+export function applyLeaseUpdate(context: Context, state: ShardState, update: LeaseUpdate): boolean {
   const { databases, shard, leases, now } = context;
   const { from, ended, upTo } = update;
   const own = shard.leaseProgress;
-  if (shard.isFirst || from.ends !== own.ends || from.checked !== own.checked) return;
+  if (shard.isFirst || from.ends !== own.ends || from.checked !== own.checked) return false;
   addCopies(context, update.leases);
   let work = 0;
   const end = (id: number): void => void (work += 1 + endLease(context, id, now));
@@ -97,6 +118,7 @@ export function applyLeaseUpdate(context: Context, state: ShardState, update: Le
   }
   state.leases = { ends, checked, received: Math.max(own.received, upTo) };
   databases.listener?.leasesAdded?.();
+  return true;
 }
 
 /**

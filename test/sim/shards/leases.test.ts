@@ -1,10 +1,12 @@
 /** Tests leases and locks in a cluster of several shards. All times are virtual. */
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { Operator } from '../../../src/server/shards/admin/operator.ts';
 import { UPDATED_LEASES_MAX } from '../../../src/store/migration/lease-copies.ts';
 import { FIRST_POSITION, NO_LEASE_PROGRESS } from '../../../src/store/slots/state.ts';
 import { callOf } from '../../../src/store/table.ts';
+import { snapshotOf } from '../../../src/store/testing/harness.ts';
 import { callAt, command, transaction } from './caller.ts';
+import { Group } from './group.ts';
 import { HIGH, LOW, runScripted, runSharded, type Story, UPPER_HALF } from './scripted.ts';
 
 const error = (text: string): unknown => expect.stringMatching(new RegExp(`^-.*${text}`));
@@ -261,3 +263,45 @@ test('leases do not run out while the first shard waits for its recovery', () =>
     expect(exists).toBe(1);
     expect(held).toBeGreaterThan(5_000_000);
   }));
+
+describe('after the first shard has lost the end of its log', () => {
+  /** Runs `work`, and then restarts the first shard from its state before that. */
+  async function loseWritesOf(story: Story, work: () => Promise<unknown>): Promise<void> {
+    const { world } = story;
+    const lost = story.group('main');
+    const copy = snapshotOf(lost.witness);
+    await work();
+    lost.end();
+    const group = (world.groups[0] = new Group(world, 'main', 1, { lost, copy, keepsId: true }));
+    group.admitsClients = true;
+    world.oracle.replace(lost, group);
+  }
+
+  test('a forgotten lease releases its lock in another shard, and the other leases stay', () =>
+    runSharded(2, async (story) => {
+      const kept = await grant(story, 'main');
+      await loseWritesOf(story, async () => {
+        const forgotten = await grant(story, 'main');
+        expect(await story.send('s2', `kvorum.lock ${HIGH}lock ${forgotten}`)).toEqual([token]);
+        // The log's time then stays below the forgotten id.
+        story.group('main').clockOffsetMs -= 60_000;
+      });
+      await story.sleep(3000);
+      expect(leasesIn(story, 's2')).toEqual([kept]);
+      expect(await story.send('s2', `kvorum.lock ${HIGH}lock ${kept}`)).toEqual([token]);
+    }));
+
+  test.for([0, 1, 2])('a shard that has applied a lost end gets %i further ends, and new leases', (ends) =>
+    runSharded(2, async (story) => {
+      const revived = await grant(story, 'main');
+      const ids = [await grant(story, 'main'), await grant(story, 'main')];
+      await loseWritesOf(story, () => story.send('main', `kvorum.lease revoke ${revived}`));
+      const restarted = story.stop('s2', 5000);
+      await story.sleep(500);
+      for (const id of ids.splice(0, ends)) await story.send('main', `kvorum.lease revoke ${id}`);
+      ids.push(await grant(story, 'main'));
+      await restarted();
+      expect(leasesIn(story, 's2')).toEqual(ids);
+    }),
+  );
+});

@@ -6,16 +6,17 @@ import { FORMAT_OF } from '../../../store/entry-format.ts';
 import {
   hasReached,
   type LeaseMark,
-  type LeaseUpdate,
+  leasesAbove,
   markOf,
   readLeaseUpdate,
 } from '../../../store/migration/lease-copies.ts';
+import type { LeaseProgress } from '../../../store/slots/state.ts';
 import { mayBeStale } from '../../engine/gate.ts';
 import { LONG_POLL_MS } from '../map/long-poll.ts';
 import { change, orNull, readIndexRound, ShardError, type ShardNode, Signal, sleep } from '../node.ts';
 import type { Outages } from '../map/outages.ts';
 import type { RemoteShards } from '../map/remote-shards.ts';
-import type { RpcRequest } from '../rpc.ts';
+import type { RpcRequest, RpcResponse } from '../rpc.ts';
 import type { SlotOwners } from './slot-owners.ts';
 
 /** Timeout of each step in waiting for the other shards. A slower shard catches up later. */
@@ -28,6 +29,10 @@ export class LeaseSync {
   readonly #outages: Outages;
   readonly #owners: SlotOwners;
   readonly #changed: Signal;
+  /** Identifies this node as a source of updates. Under one id, its lease table never goes back. */
+  #sourceId: string;
+  /** The source of the last update that this node has committed, and the progress after it. */
+  #last: { readonly source: string; readonly progress: LeaseProgress } | null = null;
   #isFollowing = false;
   #stopped = false;
   /** The wait for all shards that is in progress, and the one that new callers share. */
@@ -41,7 +46,12 @@ export class LeaseSync {
     this.#owners = owners;
     this.#changed = new Signal(node.clock);
     const notify = (): void => this.#changed.notify();
-    node.engine.events.watch({ leasesAdded: notify, leaseEnded: notify, restored: notify });
+    this.#sourceId = node.newId();
+    const restored = (): void => {
+      this.#sourceId = node.newId();
+      notify();
+    };
+    node.engine.events.watch({ leasesAdded: notify, leaseEnded: notify, restored });
   }
 
   stop(): void {
@@ -67,20 +77,35 @@ export class LeaseSync {
   }
 
   async #pull(): Promise<void> {
-    const rpc = { type: 'leases', from: this.#node.store.shard.leaseProgress } as const;
+    const { store } = this.#node;
+    const from = store.shard.leaseProgress;
+    const rpc = {
+      type: 'leases',
+      from,
+      source: this.#last?.progress === from ? this.#last.source : null,
+      knownId: leasesAbove(store, from.received, Infinity).at(-1)?.id ?? from.received,
+    } as const;
     const { result } = await this.#remoteShards.ask(this.#owners.first, rpc, { ms: 2 * LONG_POLL_MS });
-    if (result !== null) await change(this.#node, { type: 'leases', update: result });
+    if (result === null) return;
+    const { source, ...update } = result;
+    const isApplied = (await change(this.#node, { type: 'leases', update })) === true;
+    this.#last = isApplied && source !== undefined ? { source, progress: store.shard.leaseProgress } : null;
   }
 
   /** Serves the long poll of another shard. */
-  nextUpdate({ from }: RpcRequest<'leases'>): Promise<LeaseUpdate | null> {
+  async nextUpdate(rpc: RpcRequest<'leases'>): Promise<RpcResponse<'leases'>['result']> {
     const { store, clusterId } = this.#node;
-    return this.#until(LONG_POLL_MS, () => {
+    const { from, knownId = 0 } = rpc;
+    const source = this.#sourceId;
+    const check = { restarts: rpc.source !== undefined && rpc.source !== source, knownId };
+    if (check.restarts || knownId > from.checked) await readIndexRound(this.#node);
+    const update = await this.#until(LONG_POLL_MS, () => {
       const { shard } = store;
       if (!shard.hasOthers || !shard.isFirst || store.isEmptied || mayBeStale(shard, clusterId))
         throw new ShardError('CLUSTERDOWN this node does not have the lease table', false);
-      return store.format < FORMAT_OF.leases ? null : readLeaseUpdate(store, store.time, from);
+      return store.format < FORMAT_OF.leases ? null : readLeaseUpdate(store, store.time, from, check);
     });
+    return update === null || rpc.source === undefined ? update : { ...update, source };
   }
 
   /** Returns a mark that covers every acknowledged change. Runs in the first shard. */
