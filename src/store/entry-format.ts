@@ -69,6 +69,8 @@ export const FORMAT_OF = {
   newKeyEvents: 9,
   /** A script can list locks only in the databases of its user. */
   lockListPermissions: 9,
+  /** A source can cancel the migrations that are queued at an unreachable target. */
+  queueWithdrawals: 9,
 } as const;
 
 /** Newest format that this release reads. */

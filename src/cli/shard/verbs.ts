@@ -1,7 +1,11 @@
 /** `kvorum shard …`: the routes under `/v1/shards` on the command line. */
 import type { Recovery } from '../../server/shards/admin/recovery.ts';
 import { ID_PATTERN } from '../../server/cluster/bootstrap.ts';
-import { WEIGHTS_MS_MAX } from '../../server/shards/admin/operator.ts';
+import {
+  type Cancellation,
+  unconfirmedCancellation,
+  WEIGHTS_MS_MAX,
+} from '../../server/shards/admin/operator.ts';
 import { BYTES_PER_SECOND_MIN, PAUSE_MS_MAX, SHARDS_PATH } from '../../server/http/shard-routes.ts';
 import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
@@ -28,6 +32,9 @@ interface Recovered extends Pick<Recovery, 'omitted' | 'isCommonOutdated'> {
   /** Missing in releases before 0.6. */
   readonly inDoubt?: Recovery['inDoubt'];
 }
+
+/** Releases before 0.6 report only the count, and cancel nothing that is queued at an unresponsive shard. */
+type Cancelled = Pick<Cancellation, 'cancelled'> & Partial<Cancellation>;
 
 export async function status(target: ClusterTarget, flags: ShardFlags): Promise<void> {
   const found = await shardsOf(target);
@@ -111,14 +118,15 @@ export async function cancel(
   flags: ShardFlags,
 ): Promise<void> {
   if (id === '') throw new CommandError('the id is empty; omit it to cancel all migrations');
-  const response = await post<{ cancelled: number }>(target, '/cancel', id === undefined ? {} : { id });
+  const response = await post<Cancelled>(target, '/cancel', id === undefined ? {} : { id });
   const { cancelled } = response;
   const { shards, moves } = await shardsOf(target);
   const silent = shards.filter(({ state }) => state === 'unreachable').map(({ name }) => name);
   if (cancelled === 0 && id !== undefined && silent.length === 0)
     throw new CommandError(`no migration that can be cancelled has the id ${id}; see kvorum shard status`);
   print(flags, response, [`${counted(cancelled, 'migration')} cancelled`]);
-  if (silent.length === 0 || (id !== undefined && cancelled > 0)) return;
+  if (id !== undefined && cancelled > 0) return;
+  const unconfirmed = id === undefined ? (response.unconfirmed ?? silent) : silent;
   const stalled = moves.filter(
     (each) => each.endedAt === 0 && silent.includes(each.to) && each.id.startsWith(id ?? ''),
   );
@@ -128,10 +136,11 @@ export async function cancel(
         ? `${each.from} can cancel its migration to ${each.to} only after kvorum cluster finalize`
         : `only ${each.to} knows whether it has accepted the slots of ${each.from}; start it, or run kvorum shard recover`,
     ),
-    `no response from ${silent.join(', ')}: migrations that are queued there are not cancelled, and start as soon as it is back`,
-  ].join('\n');
-  if (cancelled === 0 || stalled.length > 0) throw new CommandError(problems);
-  note(problems);
+    ...(unconfirmed.length === 0 ? [] : [unconfirmedCancellation(unconfirmed)]),
+  ];
+  if (problems.length > 0) throw new CommandError(problems.join('\n'));
+  if (silent.length > 0)
+    note(`no response from ${silent.join(', ')}: any migrations that are queued there are cancelled too`);
 }
 
 export async function recover(

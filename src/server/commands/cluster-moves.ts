@@ -2,8 +2,8 @@
 import { OptionReader } from '../../store/commands/option-reader.ts';
 import { rejectWith, SYNTAX_ERROR, wrongArity } from '../../store/errors.ts';
 import { joined, type Range, type Ranges, shared, without } from '../../store/slots/ranges.ts';
-import { problemOf, type ShardError } from '../shards/node.ts';
-import { Operator } from '../shards/admin/operator.ts';
+import { problemOf, ShardError } from '../shards/node.ts';
+import { type Cancellation, Operator, unconfirmedCancellation } from '../shards/admin/operator.ts';
 import type { Shards } from '../shards/shards.ts';
 import { statusOf } from '../shards/admin/status.ts';
 import { parseSlot } from '../../store/commands/cluster-keys.ts';
@@ -59,7 +59,7 @@ export const clusterMoveCommands: readonly SubcommandSpec[] = [
     summary: 'Cancels the migrations from this shard.',
     run: (connection) =>
       replyWithOperator(connection, async (operator, { own }) => {
-        const count = await operator.cancel(({ from }) => from === own.name);
+        const count = confirmedCount(await operator.cancel(({ from }) => from === own.name));
         return (reply) => (count === 0 ? reply.error('ERR No migrations ongoing') : reply.ok());
       }),
   },
@@ -74,6 +74,11 @@ function replyWithOperator(
     problemOf(error), (reply) => reply.error((error as ShardError).message)
   );
   connection.later(work(new Operator(shards), shards).catch(failed));
+}
+
+function confirmedCount({ cancelled, unconfirmed }: Cancellation): number {
+  if (unconfirmed.length > 0) throw new ShardError(`CLUSTERDOWN ${unconfirmedCancellation(unconfirmed)}`);
+  return cancelled;
 }
 
 function rangesOf(words: readonly string[]): Ranges {
@@ -99,14 +104,14 @@ function migration(connection: ClientConnection, args: readonly string[]): void 
   if ((action !== 'status' && action !== 'cancel') || (which !== 'id' && which !== 'all'))
     rejectWith('ERR unknown argument');
   if (reader.left !== Number(which === 'id')) rejectWith(wrongArity('cluster|migration'));
-  const isMeant = ({ id }: { readonly id: string }): boolean => which === 'all' || id === args[4];
+  const isMeant = ({ id }: { readonly id?: string }): boolean => which === 'all' || id === args[4];
   replyWithOperator(connection, async (operator, { own }) => {
     if (action === 'status')
       return listOf(
         (await movesOf(connection, operator)).filter(isMeant).map((move) => asRedis(connection, move)),
       );
-    const count = await operator.cancel(
-      (move) => isMeant(move) && (move.from === own.name || move.to === own.name),
+    const count = confirmedCount(
+      await operator.cancel((move) => isMeant(move) && (move.from === own.name || move.to === own.name)),
     );
     return (reply) => reply.integer(count);
   });

@@ -115,6 +115,8 @@ export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions)
   const shown = (move: { readonly slots: Ranges }): object => ({
     ...move,
     slots: rangesText(move.slots),
+    // Internal, and omitted from the JSON.
+    withdrawals: undefined,
   });
 
   add('GET', '', null, status);
@@ -155,13 +157,8 @@ export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions)
       return { moves: planned.map((move, at) => shown({ ...move, ...opened[at] })) };
     },
   );
-  add(
-    'POST',
-    '/cancel',
-    strictObject({ id: { type: 'string', minLength: 1 } }),
-    async (operator, { id = '' }) => ({
-      cancelled: await operator.cancel((move) => move.id.startsWith(id)),
-    }),
+  add('POST', '/cancel', strictObject({ id: { type: 'string', minLength: 1 } }), (operator, { id = '' }) =>
+    operator.cancel((move) => (move.id ?? '').startsWith(id)),
   );
   const urls = { type: 'array', items: URL_SCHEMA, minItems: 1, maxItems: SHARDS_MAX };
   add(

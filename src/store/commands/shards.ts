@@ -25,6 +25,7 @@ import {
   release,
   sweep,
   withdraw,
+  withdrawAll,
 } from '../migration/departures.ts';
 import { applyLeaseUpdate, endMissingLeases, type LeaseUpdate } from '../migration/lease-copies.ts';
 import {
@@ -62,6 +63,8 @@ export type ShardChange =
       readonly shards: readonly ShardRecord[];
     }
   | { readonly type: 'withdraw'; readonly id: string }
+  /** This type of change exists since log format 9. */
+  | { readonly type: 'withdrawAll'; readonly to: string; readonly count: number }
   | { readonly type: 'retire' | 'begin' | 'take' }
   | { readonly type: 'sweep'; readonly keys?: number }
   | { readonly type: 'open'; readonly move: Migration }
@@ -135,6 +138,8 @@ function apply(context: Context, change: ShardChange, chunk: string): unknown {
       return copied(context, state, change.of, change.change);
     case 'withdraw':
       return withdraw(context, state, change.id);
+    case 'withdrawAll':
+      return withdrawAll(context, state, change.to, change.count);
     case 'release':
       return release(context, state, change.of, change.change, change.bytesMax);
     case 'end':

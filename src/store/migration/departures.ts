@@ -34,7 +34,10 @@ export interface Attempt {
  * Why the source can't offer the slots for copying, either temporarily or permanently. Null if it has offered
  * them.
  */
-export type OfferRejection = { readonly outcome: 'wait' | 'failed'; readonly reason: string } | null;
+export type OfferRejection = {
+  readonly outcome: 'wait' | 'failed' | 'cancelled';
+  readonly reason: string;
+} | null;
 
 export function departureOf(
   { departure, shards }: ShardState,
@@ -47,6 +50,7 @@ export function departureOf(
 export function offer(context: Context, state: ShardState, asked: Attempt, move: Migration): OfferRejection {
   const { shard, once, meta, now, format } = context;
   if (departureOf(state, asked) !== null) return null;
+  if (isWithdrawn(state, move)) return { outcome: 'cancelled', reason: '' };
   if (asked.attempt <= (state.ended[asked.to] ?? 0))
     return { outcome: 'failed', reason: 'the move has ended' };
   if (!state.shards.some(({ name, clusterId }) => name === move.to && clusterId === asked.to))
@@ -124,6 +128,25 @@ export function withdraw(context: Context, state: ShardState, id: string): boole
   if (departure?.move.id !== id || departure.epoch !== 0) return false;
   end(context, state, { to, attempt: departure.attempt }, { ...NOTHING_COPIED, outcome: 'cancelled' });
   return true;
+}
+
+/**
+ * Cancels all migrations to a target, including those that only the target's queue has. `count`: the new
+ * number of withdrawals, so that a duplicate of this entry spares later migrations.
+ */
+export function withdrawAll(context: Context, state: ShardState, to: string, count: number): void {
+  if (context.format < FORMAT_OF.queueWithdrawals || count <= withdrawalsOf(state, to)) return;
+  state.withdrawals = [...new Map(state.withdrawals).set(to, count)];
+  const move = state.departure?.move;
+  if (move !== undefined && isWithdrawn(state, move)) withdraw(context, state, move.id);
+}
+
+export function withdrawalsOf(state: ShardState | null, to: string): number {
+  return state?.withdrawals?.find(([name]) => name === to)?.[1] ?? 0;
+}
+
+function isWithdrawn(state: ShardState, { to, withdrawals = 0 }: Migration): boolean {
+  return withdrawals < withdrawalsOf(state, to);
 }
 
 /**

@@ -57,6 +57,8 @@ export interface Migration {
   readonly pauseMsLimit?: number;
   /** Rate limit of the copy; 0 for no limit. */
   readonly bytesPerSecond: number;
+  /** The source's entry in {@link ShardState.withdrawals} when the migration was queued. Missing means 0. */
+  readonly withdrawals?: number;
 }
 
 /**
@@ -173,6 +175,11 @@ export interface ShardState {
    * 8 on.
    */
   cutovers?: Readonly<Record<string, Claim>>;
+  /**
+   * By the target's name: how often this shard has cancelled all its migrations to that target. It rejects
+   * those that were queued with a lower count. From log format 9 on.
+   */
+  withdrawals?: readonly (readonly [to: string, count: number])[];
   /** From log format 8 on. */
   leases?: LeaseProgress;
   /**

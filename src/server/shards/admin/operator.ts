@@ -5,11 +5,11 @@
 import type { ShardChange } from '../../../store/commands/shards.ts';
 import { FORMAT_OF } from '../../../store/entry-format.ts';
 import { queueingError } from '../../../store/migration/arrivals.ts';
-import { NOTHING_COPIED } from '../../../store/migration/departures.ts';
+import { NOTHING_COPIED, withdrawalsOf } from '../../../store/migration/departures.ts';
 import { ALL_SLOTS, joined, type Ranges, rangesText, shared, without } from '../../../store/slots/ranges.ts';
 import { SLOTS } from '../../../store/slots/slot.ts';
 import { highestEpoch, slotsOf } from '../../../store/slots/slot-map.ts';
-import type { OutgoingMigration, Migration, ShardRecord } from '../../../store/slots/state.ts';
+import type { OutgoingMigration, Migration, ShardRecord, ShardState } from '../../../store/slots/state.ts';
 import { haveSameLineage } from '../../../wal/cluster-id.ts';
 import { ERRORS, errorText } from '../../errors.ts';
 import {
@@ -53,6 +53,20 @@ export type ReportResult = { readonly name: string; readonly urls: readonly stri
 export interface MigrationLimits {
   readonly pauseMsMax?: number | undefined;
   readonly bytesPerSecond?: number | undefined;
+}
+
+/** Selects migrations. Without an `id`, the argument stands for all migrations between the two shards. */
+type MigrationFilter = (move: Pick<Migration, 'from' | 'to'> & { readonly id?: string }) => boolean;
+
+export interface Cancellation {
+  /** Does not count the migrations that are queued at unresponsive targets. */
+  readonly cancelled: number;
+  /** The unresponsive targets whose queued migrations may still start. */
+  readonly unconfirmed: readonly string[];
+}
+
+export function unconfirmedCancellation(targets: readonly string[]): string {
+  return `no response from ${targets.join(', ')}: migrations that are queued there may still start; cancel again when all shards are back`;
 }
 
 export interface NodeCheck {
@@ -276,6 +290,9 @@ export class Operator {
     planned: readonly Pick<Migration, 'from' | 'to' | 'slots'>[],
     { pauseMsMax, bytesPerSecond = 0 }: MigrationLimits,
   ): Promise<Migration[]> {
+    const sources = new Map<string, ShardState | null>();
+    for (const name of new Set(planned.map(({ from }) => from)))
+      sources.set(name, (await this.#shards.remoteShards.ask(name, { type: 'report' })).result.state);
     const moves = planned.map(({ from, to, slots }) => ({
       id: this.#shards.node.newId(),
       from,
@@ -284,16 +301,14 @@ export class Operator {
       pauseMsMax: pauseMsMax ?? PAUSE_MS_DEFAULT,
       pauseMsLimit: pauseMsMax ?? PAUSE_MS_LIMIT_DEFAULT,
       bytesPerSecond,
+      withdrawals: withdrawalsOf(sources.get(from) ?? null, to),
     }));
     for (const move of moves) await this.#change(move.to, { type: 'open', move });
     return moves;
   }
 
-  /**
-   * Cancels the migrations that `chosen` selects, unless they are past their cutover. Resolves to the number
-   * cancelled.
-   */
-  async cancel(chosen: (move: Migration) => boolean): Promise<number> {
+  /** Cancels the migrations that `chosen` selects, unless they are past their cutover. */
+  async cancel(chosen: MigrationFilter): Promise<Cancellation> {
     const cancelled: Migration[] = [];
     const standings = await this.standings();
     // Cancel in reverse order. Otherwise, cancelling one migration would start the next in the queue.
@@ -305,6 +320,7 @@ export class Operator {
     for (const { move } of abandonedDepartures(standings))
       if (chosen(move) && (await this.#change(move.from, { type: 'withdraw', id: move.id })) === true)
         withdrawn++;
+    const unconfirmed = await this.#withdrawQueued(standings, chosen);
     // The slots cannot migrate again until the source knows of the cancellation. Wait for that, with a
     // timeout because the source may be down.
     const { node, remoteShards } = this.#shards;
@@ -316,7 +332,23 @@ export class Operator {
         if (!moves.some(({ id }) => id === ending)) break;
         await sleep(node, REPORT_POLL_MS);
       }
-    return cancelled.length + withdrawn;
+    return { cancelled: cancelled.length + withdrawn, unconfirmed };
+  }
+
+  /**
+   * Makes every possible source reject the migrations that are queued at unresponsive targets. Resolves to
+   * the targets for which some source can't do that.
+   */
+  async #withdrawQueued(standings: readonly ReportResult[], chosen: MigrationFilter): Promise<string[]> {
+    const unconfirmed = new Set<string>();
+    for (const { name: to } of standings.filter(({ report }) => report === null))
+      for (const { name: from, report } of standings) {
+        if (from === to || !chosen({ from, to })) continue;
+        if (report === null || report.clusterVersion < FORMAT_OF.queueWithdrawals) unconfirmed.add(to);
+        else
+          await this.#change(from, { type: 'withdrawAll', to, count: withdrawalsOf(report.state, to) + 1 });
+      }
+    return [...unconfirmed];
   }
 
   /** Reassembles one cluster from the shards at these URLs. Unless `accepted` is true, this is a dry run. */
