@@ -87,15 +87,18 @@ test('a shard from another backup, or a second copy of a shard, is not admitted'
   };
   const logs = (node: NodeProcess, text: string): Promise<void> =>
     until(text, () => nodes.logOf(node).includes(text));
+  const statusAt = (node: NodeProcess): Promise<string> => kvorum('status', '--url', urlOf(node));
   const main = await start('main', MONDAY, 'main');
-  await start('second', MONDAY, 's2');
+  const second = await start('second', MONDAY, 's2');
   await logs(await start('newer', later, 's3'), 'restored from another backup');
   await logs(main, 'to be restored and started: s3');
   expect(await call(main, 'GET', '{b}')).toMatch(/^-CLUSTERDOWN/);
+  for (const node of [main, second]) expect(await statusAt(node)).toContain('16384 slots UNAVAILABLE');
 
   await start('third', MONDAY, 's3');
   await expect.poll(() => valuesAt(main)).toEqual(['monday']);
   const twin = await start('twin', MONDAY, 's2');
   await logs(twin, 'is not waiting for this shard');
+  expect(await statusAt(twin)).toContain('UNAVAILABLE: 5500-10999; the state of the slots of other shards');
   expect(await call(twin, 'GET', '{c}')).toMatch(/^-CLUSTERDOWN/);
 });

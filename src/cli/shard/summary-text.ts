@@ -121,10 +121,16 @@ function totalsLine({ shards, totals }: ClusterSummary): string {
 }
 
 function availabilityLine({ totals, shards, unavailable }: ClusterSummary): string {
-  const isKnown = shards.every(({ problem }) => problem !== NOT_ASKED);
-  if (totals.unavailableSlots === 0)
-    return isKnown ? 'all slots are available' : 'the state of the slots of other shards is unknown';
-  return `${counted(totals.unavailableSlots, 'slot')} UNAVAILABLE: ${briefly(unavailable.map(({ slots }) => slots).join())}`;
+  const count = totals.unavailableSlots;
+  const isKnown =
+    shards.some(({ areAllWaiting }) => areAllWaiting === true) ||
+    shards.every(({ problem }) => problem !== NOT_ASKED);
+  const ranges = briefly(unavailable.map(({ slots }) => slots).join());
+  const facts = [
+    ...(count === 0 ? [] : [`${counted(count, 'slot')} UNAVAILABLE: ${ranges}`]),
+    ...(isKnown ? [] : ['the state of the slots of other shards is unknown']),
+  ];
+  return facts.join('; ') || 'all slots are available';
 }
 
 function shardLine({ name, state, slots, slotCount, keys, bytes, rates }: ShardSummary): string {

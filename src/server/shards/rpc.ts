@@ -94,6 +94,8 @@ export interface ShardReport {
   readonly obstacle: string | null;
   /** See `Shard.isFenced`. Missing from release 0.4.0. */
   readonly isFenced?: boolean;
+  /** See `RestoredCluster.areAllWaiting`. Missing in releases before 0.6. */
+  readonly areAllWaiting?: boolean;
   /** Missing from release 0.4.0. */
   readonly leases?: LeaseMark;
   /** The coordinators of the shard's prepared transactions. Missing from release 0.4.0. */

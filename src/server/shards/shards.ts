@@ -342,6 +342,7 @@ export class Shards {
       waitsFor: this.#mover.waitsFor,
       obstacle: whyNoShardCanBeAdded(store),
       isFenced: this.own.isFenced,
+      areAllWaiting: this.#restored.areAllWaiting,
       leases: markOf(store),
       coordinators: [...new Set(Array.from(prepared.values(), ({ coordinator }) => coordinator))],
       decisions: decisions.size,

@@ -7,6 +7,10 @@ export interface ShardStatus {
   readonly name: string;
   /** A `restored` shard serves no keys until `kvorum shard recover` has run. */
   readonly state: 'ok' | 'unreachable' | 'restored' | 'removed';
+  /**
+   * Set while the shards that were restored from one backup wait for each other. None of them serves keys.
+   */
+  readonly areAllWaiting?: true;
   readonly problem: string | null;
   /** How its nodes' flags differ from the first shard's, and the consequences. */
   readonly warning: string | null;

@@ -74,6 +74,7 @@ function ofShard(
   return {
     name,
     state: report === null ? 'unreachable' : stateOf(report, first),
+    ...(report?.areAllWaiting === true && { areAllWaiting: true }),
     problem,
     warning: report && differenceOfShards((first ?? report).view, report.view, passwordCounts),
     leader: report?.view.leader ?? null,

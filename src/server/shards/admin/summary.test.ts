@@ -61,6 +61,15 @@ test.each<[string, ShardStatus[], MoveStatus[], string[]]>([
     [],
     ['0-99: the shard a was restored or is out of date'],
   ],
+  [
+    'restored shards wait for each other',
+    [
+      shard('a', '0-99', { state: 'restored', areAllWaiting: true }),
+      shard('b', '100-16383', { ...DOWN, problem: NOT_ASKED }),
+    ],
+    [],
+    ['0-16383: the restored shards are waiting for each other'],
+  ],
 ])('lists the unavailable slots when %s', (_title, shards, moves, expected) => {
   const { unavailable } = summaryOf({ shards, moves }, () => []);
   expect(unavailable.map(({ slots, reason }) => `${slots}: ${reason}`)).toEqual(expected);

@@ -175,6 +175,8 @@ function unavailableSlots({ shards, moves }: Pick<ShardsStatus, 'shards' | 'move
     rest = without(rest, slots);
     if (slots.length > 0) found.push({ slots: rangesText(slots), slotCount: countOf(slots), reason, remedy });
   };
+  if (shards.some(({ areAllWaiting }) => areAllWaiting === true))
+    add(ALL_SLOTS, 'the restored shards are waiting for each other', RESTORED_REMEDY);
   for (const shard of down) add(rangesOf(shard.slots), outageOf(shard), remedyOf(shard));
   // A restored shard does not contact the others, so it knows nothing about their slots.
   if (shards.some(({ problem }) => problem === NOT_ASKED)) return found;

@@ -10,7 +10,7 @@ import { markOf } from '../../../store/migration/lease-copies.ts';
 import type { ShardRecord, ShardState } from '../../../store/slots/state.ts';
 import { mayBeStale } from '../../engine/gate.ts';
 import { viewOf } from './long-poll.ts';
-import { change, problemOf, readIndexRound, ShardError, type ShardNode, sleep } from '../node.ts';
+import { change, hasCode, problemOf, readIndexRound, ShardError, type ShardNode, sleep } from '../node.ts';
 import { type RpcRequest, sendShardRpc } from '../rpc.ts';
 
 const RETRY_MS = 200;
@@ -26,6 +26,7 @@ export class RestoredCluster {
   #isRunning = false;
   #stopped = false;
   #problem = '';
+  #isRejected = false;
 
   constructor(node: ShardNode) {
     this.#node = node;
@@ -38,6 +39,11 @@ export class RestoredCluster {
   /** Starts to introduce this shard if it is waiting. Call periodically. */
   check(): void {
     if (!this.#isRunning && this.#waiting !== null) this.#run().catch(this.#node.onFatal);
+  }
+
+  /** Whether the shards of the backup are waiting for each other, so that none of them serves keys. */
+  get areAllWaiting(): boolean {
+    return this.#waiting !== null && !this.#isRejected;
   }
 
   /** The state while it waits for the other shards. `kvorum shard recover` takes over by clearing its id. */
@@ -54,12 +60,14 @@ export class RestoredCluster {
     for (let state; (state = this.#waiting) !== null; await sleep(this.#node, RETRY_MS))
       if (engine.leading)
         await (store.shard.isFirst ? this.#connectAll(state) : this.#introduce(state)).catch(
-          (error: unknown) => this.#report(problemOf(error)),
+          (error: unknown) => this.#report(error),
         );
     this.#isRunning = false;
   }
 
-  #report(problem: string): void {
+  #report(error: unknown): void {
+    const problem = problemOf(error);
+    this.#isRejected = hasCode(error, 'ERR');
     // An attempt also fails if a concurrent one has connected the shards first.
     if (problem !== this.#problem && this.#waiting !== null)
       this.#node.logger.warn(`this restored shard serves no keys yet: ${problem}`);
