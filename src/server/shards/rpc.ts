@@ -158,10 +158,10 @@ export interface ShardRpcs {
   /**
    * Long poll of the first shard: waits until a lease is granted or ends. Null after the timeout. `source`
    * identifies the process that serves an update; the request has the one that led to `from`, or null. For
-   * `knownId`, see `LeaseCheck`. Both are missing in releases before 0.6.
+   * `knownId`, see `LeaseCheck`. `checksum`: that of the copies. All are missing in releases before 0.6.
    */
   leases: [
-    { from: LeaseProgress; source?: string | null; knownId?: number },
+    { from: LeaseProgress; source?: string | null; knownId?: number; checksum?: number },
     (LeaseUpdate & { readonly source?: string }) | null,
   ];
   /** Returns the first shard's mark, read after a ReadIndex round. */

@@ -11,15 +11,15 @@
  * has missed more compares all its copies with the table, one page per update.
  *
  * The first shard can also lose the end of its log, for example in a power failure with `--fsync interval`.
- * It then forgets leases and reuses the numbers of ends. So a shard also compares all its copies whenever
- * another process starts to serve its updates: see {@link LeaseCheck}.
+ * It then forgets leases and reuses the numbers of ends. So whenever another process starts to serve a
+ * shard's updates, it verifies the checksum of the copies, and has them all compared if that differs.
  *
  * The end of a lease leaves hidden keys alone. The shard that ends up serving them deletes them at that
  * point, so each deletion is reported once.
  */
 import type { Context } from '../context.ts';
 import { endLease } from '../lease-effects.ts';
-import type { Lease, LeaseTerms } from '../replicated/leases.ts';
+import { hashOfLease, type Lease, type LeaseTerms } from '../replicated/leases.ts';
 import type { LeaseProgress, ShardState } from '../slots/state.ts';
 import type { StateView } from '../replicated-state.ts';
 
@@ -65,6 +65,16 @@ export function markOf({ shard, leases }: StateView): LeaseMark {
 
 export function hasReached({ ends, checked }: LeaseProgress, mark: LeaseMark): boolean {
   return ends >= mark.ends && checked >= mark.lastId;
+}
+
+/** Returns the checksum that the copies of a shard with this progress should have; null if it is unknown. */
+export function expectedChecksum({ shard, leases }: StateView, from: LeaseProgress): number | null {
+  const ended = shard.leasesEndedAfter(from.ends, Infinity);
+  if (ended === null || shard.leaseProgress.ends < from.ends) return null;
+  let { checksum } = leases;
+  for (const { id } of leases.list(from.checked, Infinity)) checksum ^= hashOfLease(id);
+  for (const id of ended) if (id <= from.checked) checksum ^= hashOfLease(id);
+  return checksum;
 }
 
 /**

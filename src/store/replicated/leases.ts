@@ -9,6 +9,7 @@
  */
 import { type ByteReader, ByteWriter } from '../base/bytes.ts';
 import { Tree } from '../base/tree.ts';
+import { finish, mix } from '../base/word-hash.ts';
 import type { UndoLog } from '../keyspace/undo-log.ts';
 import { type DigestTerm, digestTermOf, type StateKind, type StateRecord } from './kind.ts';
 
@@ -49,6 +50,8 @@ export class Leases implements StateKind {
     lockGrants: 0,
     failedGuards: 0,
   };
+  /** The XOR of {@link hashOfLease} over all leases. Derived from the table. */
+  checksum = 0;
   readonly #host: Host;
   readonly #byId = new Tree<Lease>(
     (one, other) => one.id - other.id,
@@ -164,6 +167,7 @@ export class Leases implements StateKind {
     if (lease !== undefined) this.#byId.put(lease);
     else if (old !== undefined) this.#byId.delete(old);
     if (lease !== undefined && lease.deadline !== Infinity) this.#byDeadline.put(lease);
+    if ((old === undefined) !== (lease === undefined)) this.checksum ^= hashOfLease(id);
     this.#host.bytes += bytesOf(lease) - bytesOf(old);
   }
 
@@ -197,6 +201,11 @@ export class Leases implements StateKind {
       reader.fail(`corrupt snapshot: invalid lease ID ${id}`);
     this.#replace(id, { id, ttl, owner, deadline });
   }
+}
+
+/** Shards compare these hashes, so all releases must compute the same. */
+export function hashOfLease(id: number): number {
+  return finish(mix(mix(0, id | 0), Math.floor(id / 2 ** 32)));
 }
 
 function bytesOf(lease: Lease | undefined): number {

@@ -264,6 +264,20 @@ test('leases do not run out while the first shard waits for its recovery', () =>
     expect(held).toBeGreaterThan(5_000_000);
   }));
 
+test('a restarted shard whose copies are right gets only the changes', () =>
+  runSharded(2, async (story) => {
+    const [kept, revoked] = [await grant(story, 'main'), await grant(story, 'main')];
+    const restarted = story.stop('s2', 3000);
+    await story.send('main', `kvorum.lease revoke ${revoked}`);
+    const added = await grant(story, 'main');
+    const { committed } = story.group('s2');
+    const { length } = committed;
+    await restarted();
+    expect(leasesIn(story, 's2')).toEqual([kept, added]);
+    const log = Buffer.concat(committed.slice(length).map(({ payload }) => payload)).toString();
+    expect([kept, added].map((id) => log.includes(`"id":${id}`))).toEqual([false, true]);
+  }));
+
 describe('after the first shard has lost the end of its log', () => {
   /** Runs `work`, and then restarts the first shard from its state before that. */
   async function loseWritesOf(story: Story, work: () => Promise<unknown>): Promise<void> {

@@ -4,6 +4,7 @@
  */
 import { FORMAT_OF } from '../../../store/entry-format.ts';
 import {
+  expectedChecksum,
   hasReached,
   type LeaseMark,
   leasesAbove,
@@ -84,6 +85,7 @@ export class LeaseSync {
       from,
       source: this.#last?.progress === from ? this.#last.source : null,
       knownId: leasesAbove(store, from.received, Infinity).at(-1)?.id ?? from.received,
+      checksum: store.leases.checksum,
     } as const;
     const { result } = await this.#remoteShards.ask(this.#owners.first, rpc, { ms: 2 * LONG_POLL_MS });
     if (result === null) return;
@@ -97,8 +99,11 @@ export class LeaseSync {
     const { store, clusterId } = this.#node;
     const { from, knownId = 0 } = rpc;
     const source = this.#sourceId;
-    const check = { restarts: rpc.source !== undefined && rpc.source !== source, knownId };
-    if (check.restarts || knownId > from.checked) await readIndexRound(this.#node);
+    const differs = (): boolean =>
+      rpc.source !== undefined && rpc.source !== source && rpc.checksum !== expectedChecksum(store, from);
+    // This node may only be lagging.
+    if (differs() || knownId > from.checked) await readIndexRound(this.#node);
+    const check = { restarts: differs(), knownId };
     const update = await this.#until(LONG_POLL_MS, () => {
       const { shard } = store;
       if (!shard.hasOthers || !shard.isFirst || store.isEmptied || mayBeStale(shard, clusterId))
