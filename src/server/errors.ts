@@ -225,7 +225,8 @@ export const ERRORS = {
   },
   shardsLate: {
     code: 'UNKNOWN',
-    message: 'outcome: the change is made, but has not reached {shards} yet; it will when they are back',
+    message:
+      'outcome: the change is made, but has not reached {shards} yet; it will when they are back, or else after kvorum shard recover',
     retryable: false,
     hint: 'until then those shards have the old users, settings and functions',
   },

@@ -291,6 +291,13 @@ describe('after the first shard has lost the end of its log', () => {
     world.oracle.replace(lost, group);
   }
 
+  test('a change of users is not acknowledged while another shard misses it', () =>
+    runSharded(2, async (story) => {
+      await story.send('main', 'acl setuser app');
+      await loseWritesOf(story, () => story.send('main', 'acl setuser lost'));
+      expect(await story.send('main', 'acl deluser app')).toEqual([expect.stringMatching(/^-UNKNOWN.* s2 /)]);
+    }));
+
   test('a forgotten lease releases its lock in another shard, and the other leases stay', () =>
     runSharded(2, async (story) => {
       const kept = await grant(story, 'main');

@@ -66,13 +66,23 @@ export class CommonTables {
   }
 
   async #pull(): Promise<void> {
-    const known = this.#entries().map(([table, key, text]) => [table, key, sha1(text)] as const);
-    const { result: common } = await this.#remoteShards.ask(this.#first, {
-      type: 'common',
-      from: this.#version,
-      known,
-    });
+    const common = await this.#fetchDifference();
     if (common.commonVersion > common.from) await change(this.#node, { type: 'common', common });
+  }
+
+  async #fetchDifference(): Promise<Common> {
+    const known = this.#entries().map(([table, key, text]) => [table, key, sha1(text)] as const);
+    return (await this.#remoteShards.ask(this.#first, { type: 'common', from: this.#version, known })).result;
+  }
+
+  /**
+   * A first shard that has lost the end of its log reuses versions, so its changes are not pulled. They must
+   * not be acknowledged then. Going back to its tables could revive users, which is left to a recovery.
+   */
+  async #requireSameHistory(): Promise<void> {
+    const common = await orNull(this.#fetchDifference());
+    if (common !== null && common.commonVersion <= common.from && common.texts.length > 0)
+      throw new ShardError(`TRYAGAIN the shard ${this.#first} lacks changes of users, settings or functions`);
   }
 
   #entries(): (readonly [MetaTable, string, string])[] {
@@ -112,6 +122,7 @@ export class CommonTables {
   async awaitVersion(version: number): Promise<void> {
     const { clock, store } = this.#node;
     const until = clock.monotonic() + SYNC_MS_MAX;
+    if (this.#version >= version && !store.shard.isFirst) await this.#requireSameHistory();
     while (this.#version < version) {
       if (clock.monotonic() > until)
         throw new ShardError(
