@@ -11,20 +11,22 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 40
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The upgrade tests check out earlier releases.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with:
           node-version: 24
       # As root, to mount small disks and to cut containers off with the firewall.
       - run: sudo env "PATH=$PATH" CI=true CHROMIUM=/usr/bin/google-chrome .ci/run
-      - if: failure()
-        uses: actions/upload-artifact@v4
+        # Less than the limit of the job, so that there is time to upload the logs.
+        timeout-minutes: 30
+      - if: failure() || cancelled()
+        uses: actions/upload-artifact@v7
         with:
           name: logs
           path: .ci/logs
