@@ -1,5 +1,5 @@
 # The shard s2, with three nodes, for the cluster of kvorum.yaml: see docs/operations/kubernetes.md.
-# For each further shard, replace every occurrence of this shard's name.
+# For each further shard, replace the name in `kvorum-s2` and `shard=s2`.
 
 # Gives each pod its DNS name.
 apiVersion: v1

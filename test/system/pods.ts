@@ -29,7 +29,7 @@ interface Resource {
 export function manifestOf(shard: string): string {
   const file = shard === 'main' ? 'kvorum.yaml' : 'shard.yaml';
   const text = readFileSync(join(import.meta.dirname, '../../deploy/kubernetes', file), 'utf8');
-  return text.replaceAll('s2', shard);
+  return text.replaceAll(/(?<=kvorum-|shard=)s2/g, shard);
 }
 
 export function resourcesOf(shard: string): Resource[] {
