@@ -1,9 +1,10 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
+import { ServerResponse } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fastify, { type FastifyInstance } from 'fastify';
-import { afterEach, expect, test } from 'vitest';
+import { afterEach, expect, test, vi } from 'vitest';
 import { ClientMemory } from '../client-memory.ts';
 import { mostPerTurn, until } from '../testing/until.ts';
 import { PARSED_BYTES_PER_TURN, paceRequests } from './pipelining.ts';
@@ -169,3 +170,24 @@ test('a disconnect is noticed while a request waits behind another', async () =>
   await someTurns();
   expect(parsed).toBe(1);
 });
+
+test.each(['_httpMessage', '_paused'])(
+  "without Node's field %s, requests are served unpaced, with one warning",
+  async (field) => {
+    if (field === '_httpMessage') vi.spyOn(ServerResponse.prototype, 'assignSocket').mockReturnValueOnce();
+    await listen();
+    vi.restoreAllMocks();
+    const [nodeListener] = app.server.listeners('connection') as [(socket: Socket) => void];
+    app.server.off('connection', nodeListener).prependListener('connection', (socket: Socket) => {
+      nodeListener.call(app.server, socket);
+      Reflect.deleteProperty(socket, field);
+    });
+    const warn = vi.spyOn(app.log, 'warn');
+    const clients = [send(get(1) + get(2)), send(get(3))];
+    await expect.poll(() => parsed).toBe(3);
+    release();
+    await expect.poll(() => clients.flatMap((received) => received())).toEqual(['<1 >', '<2 >', '<3 >']);
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('cannot be paced')]]);
+    warn.mockRestore();
+  },
+);

@@ -7,7 +7,7 @@
  * next request is parsed only when the response before it has been sent, and in a later turn.
  */
 import type { ServerResponse } from 'node:http';
-import type { Socket } from 'node:net';
+import { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { readFrom } from '../../transport/raw-socket.ts';
 import type { ClientMemory } from '../client-memory.ts';
@@ -26,7 +26,7 @@ const PIECE_BYTES_MIN = 256;
 const BLANK_LINE = Buffer.from('\r\n\r\n');
 const [CR, LF] = BLANK_LINE;
 
-/** Node has no public form of these fields. The tests of this file fail if they change. */
+/** Node has no public form of these fields. Without them, requests are not paced. */
 interface HttpSocket extends Socket {
   /** The response that is being sent. Node creates some that no listener of the server sees. */
   readonly _httpMessage?: ServerResponse | null;
@@ -34,12 +34,36 @@ interface HttpSocket extends Socket {
   readonly _paused?: boolean;
 }
 
+/**
+ * Whether a socket names its response. The field exists only after the first request, so this makes one up.
+ */
+function exposesResponse(): boolean {
+  // An import would load Node's own copy of undici.
+  const http = process.getBuiltinModule('node:http');
+  try {
+    const socket: HttpSocket = new Socket();
+    const response = new http.ServerResponse(new http.IncomingMessage(socket));
+    response.assignSocket(socket);
+    return socket._httpMessage === response;
+  } catch {
+    return false;
+  }
+}
+
 /** Call before the server listens. */
 export function paceRequests(app: FastifyInstance, memory: ClientMemory): void {
-  app.server.on('connection', (socket: Socket) => {
+  const hasResponseField = exposesResponse();
+  let hasWarned = false;
+  app.server.on('connection', (socket: HttpSocket) => {
     const [parse] = socket.listeners('data') as ((bytes: Buffer) => void)[];
-    // Without that listener, Node reads the socket in another way, and keeps doing so.
-    if (parse === undefined) return;
+    if (parse === undefined || !hasResponseField || typeof socket._paused !== 'boolean') {
+      if (!hasWarned)
+        app.log.warn(
+          `pipelined HTTP requests cannot be paced on this runtime (Node ${process.version}), so one client can delay the others; use a version of Node that docs/guides/install.md lists`,
+        );
+      hasWarned = true;
+      return;
+    }
     socket.off('data', parse);
     const input = new PacedInput(socket, parse, new HttpClient(memory, socket, warningsAbout(app, socket)));
     // Adding a listener for `data` makes Node's parser stop reading the socket itself.
