@@ -10,14 +10,12 @@ COPY tsconfig.json tsconfig.build.json ./
 COPY scripts/build scripts/build
 COPY src src
 RUN node scripts/build/main.ts
-RUN npm prune --omit=dev --ignore-scripts --no-audit --no-fund
 RUN mkdir /data
 
 FROM ${BASE_IMAGE}
 ENV NODE_ENV=production KVORUM_HOST=0.0.0.0 KVORUM_PORT=6380 KVORUM_HTTP_PORT=7380 KVORUM_DATA_DIR=/data
 WORKDIR /app
-COPY --from=build /app/package.json ./
-COPY --from=build /app/node_modules node_modules
+COPY package.json LICENSE ./
 COPY --from=build /app/dist dist
 COPY --from=build --chown=node:node /data /data
 RUN ln -s /app/dist/cli/main.js /usr/local/bin/kvorum

@@ -96,8 +96,9 @@ const ORDERS: Readonly<Record<string, readonly string[]>> = { server: SERVER_ORD
  * it is equivalent to an import.
  */
 const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
-  'store/json/packages.ts': ['node:module', 'json-p3', 're2js'],
-  'store/scripts/interpreter.ts': ['node:fs', 'node:module'],
+  'store/json/path.ts': ['json-p3'],
+  'store/json/patterns.ts': ['re2js'],
+  'store/scripts/lua-binary.ts': ['node:fs', 'node:module'],
 };
 
 /** Globals that would make a pure layer depend on the world outside it. */

@@ -21,7 +21,6 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { build } from 'rolldown';
 import { NODE_MIN } from '../src/common/runtime.ts';
 
 const ROOT = join(import.meta.dirname, '..');
@@ -39,6 +38,7 @@ const REQUIRED = [
   'docs/operations/console.png',
   'dist/server/console/files.json',
   'dist/THIRD-PARTY-LICENSES.txt',
+  'dist/sbom.cdx.json',
 ];
 
 /** HTTP paths to request from a node, each with a text that its response must contain. */
@@ -121,8 +121,8 @@ function checkContents(tarball: string): string {
 }
 
 /**
- * Installs the platform binaries that the packages `node`, `bun` and `deno` wrap. These need no install
- * scripts.
+ * Installs the platform binaries that the packages `node`, `bun`, `deno` and `esbuild` wrap. These need no
+ * install scripts.
  */
 function installRuntimes(): string {
   const { platform, arch } = process;
@@ -133,6 +133,7 @@ function installRuntimes(): string {
     `too-old@npm:${node}@18.20.8`,
     `bun@npm:@oven/bun-${platform}-${arch === 'arm64' ? 'aarch64' : arch}@1.5.0`,
     `deno@npm:@deno/${platform}-${arch}${platform === 'linux' ? '-glibc' : ''}@2.9.6`,
+    `esbuild@npm:@esbuild/${platform}-${arch}@0.28.2`,
   ];
   run('npm', ['install', ...QUIETLY, '--ignore-scripts', '--no-bin-links', ...packages], RUNTIMES);
   return '';
@@ -206,22 +207,17 @@ function checkUnsupportedRuntimes(): string {
   return expectOutput(run(process.execPath, ['bundle/try.js']), 'this bundle is for browsers');
 }
 
-/** Bundles the package into a CommonJS application as esbuild does, which leaves `import.meta` empty. */
-async function bundleIntoApplication(): Promise<string> {
-  const input = join(PACKED, 'application.js');
+/** Bundles an application with esbuild, and runs it where no package is installed. */
+function runBundled(file: string, flags: readonly string[]): string {
+  copyFileSync(join(ROOT, 'test/package/bundled.ts'), join(PACKED, 'bundled.ts'));
   writeFileSync(
-    input,
-    "import { open } from 'kvorum'; import * as client from 'kvorum/client';\n" +
-      "open().then((store) => store.close()).then(() => console.log(Object.keys(client), 'done'));",
+    join(PACKED, 'application.js'),
+    "import { useKvorum } from './bundled.ts'; useKvorum(process.argv[2]).then(console.log);",
   );
-  const output = {
-    format: 'cjs',
-    dir: join(PACKED, 'application'),
-    entryFileNames: 'main.cjs',
-    chunkFileNames: '[name]-[hash].cjs',
-  } as const;
-  await build({ input, platform: 'node', transform: { define: { 'import.meta.url': 'undefined' } }, output });
-  return expectOutput(run(process.execPath, ['application/main.cjs']), 'done');
+  const target = project(`bundle-${file}`);
+  const args = ['application.js', '--bundle', '--platform=node', `--outfile=${join(target, file)}`, ...flags];
+  run(join(RUNTIMES, 'node_modules/esbuild/bin/esbuild'), args);
+  return expectOutput(run(OLDEST, [file, join(target, 'store')], target), 'done');
 }
 
 function checkVersion(): string {
@@ -301,7 +297,10 @@ try {
       await step(`${where}: a node serves`, () => serve(node, cwd));
     }
   await step('an older Node and a browser bundle fail with a clear message', checkUnsupportedRuntimes);
-  await step('an application bundles it', bundleIntoApplication);
+  await step('esbuild bundles it as CommonJS', () => runBundled('main.cjs', []));
+  await step('esbuild bundles it as a minified ES module', () =>
+    runBundled('main.mjs', ['--format=esm', '--minify']),
+  );
   await step('Bun: the program runs', () =>
     runProgram(join(RUNTIMES, 'node_modules/bun/bin/bun'), ['--no-install']),
   );

@@ -2,15 +2,18 @@
  * Bundles the sources into `dist`, because loading a thousand small modules takes most of the startup time of
  * a node.
  *
- * Packages in `dependencies` stay imports. Every other imported package is bundled, and its licence shipped.
- * The code is not minified, so stack traces show the names of the sources.
+ * Every imported package is bundled, and its licence shipped. The code is not minified, so stack traces show
+ * the names of the sources.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, relative } from 'node:path';
 import { build, type BuildOptions, type Plugin, type RolldownOutput } from 'rolldown';
 import { PROGRAMS } from '../../src/server/package-files.ts';
+import { luaBinary } from '../../src/store/scripts/lua-binary.ts';
+import { componentsOf } from './components.ts';
 import { licensesOf } from './licenses.ts';
+import { sbomOf } from './sbom.ts';
 
 /**
  * Entry points, in groups that share no chunks: fewer, larger chunks load faster. `check-runtime` gets a
@@ -49,28 +52,30 @@ const LAZY_REQUIRE = new RegExp(
   'g',
 );
 
-/**
- * A plugin that redirects `require` of one of the `LAZY_PACKAGES` to that package's own file, and leaves the
- * imports of `dependencies` unbundled.
- */
-function packages(dependencies: readonly string[]): Plugin {
-  return {
-    name: 'packages',
-    transform: {
-      filter: { id: /\.ts$/, code: 'createRequire' },
-      // The replacement moves no lines, so the source map stays valid.
-      handler: (code) => ({ code: code.replaceAll(LAZY_REQUIRE, 'require'), map: null }),
-    },
-    resolveId: {
-      filter: { id: new RegExp(`^(?:${[...LAZY_PACKAGES, ...dependencies].join('|')})$`) },
-      handler(name, _importer, { kind }) {
-        if (kind === 'require-call' && LAZY_PACKAGES.includes(name))
-          return { id: `../packages/${basename(name)}.cjs`, external: 'absolute' };
-        return dependencies.includes(name) ? { id: name, external: true } : null;
-      },
-    },
-  };
-}
+/** Redirects `require` of one of the `LAZY_PACKAGES` to that package's own file. */
+const lazyPackages: Plugin = {
+  name: 'lazy-packages',
+  transform: {
+    filter: { id: /\.ts$/, code: 'createRequire' },
+    // The replacement moves no lines, so the source map stays valid.
+    handler: (code) => ({ code: code.replaceAll(LAZY_REQUIRE, 'require'), map: null }),
+  },
+  resolveId: {
+    filter: { id: new RegExp(`^(?:${LAZY_PACKAGES.join('|')})$`) },
+    handler: (name, _importer, { kind }) =>
+      kind === 'require-call' ? { id: `../packages/${basename(name)}.cjs`, external: 'absolute' } : null,
+  },
+};
+
+/** Turns the Lua interpreter into JavaScript, the only kind of file that every bundler handles by default. */
+const inlineLua: Plugin = {
+  name: 'inline-lua',
+  load: {
+    filter: { id: /src\/store\/scripts\/lua-binary\.ts$/ },
+    handler: () =>
+      `export function luaBinary() { return Buffer.from('${luaBinary().toString('base64')}', 'base64'); }`,
+  },
+};
 
 const SWAGGER_UI = 'node_modules/@fastify/swagger-ui';
 
@@ -95,7 +100,6 @@ const swaggerFiles: Plugin = {
 /** Builds the checkout at `root`. Leaves the type declarations in `dist` alone. */
 export async function bundle(root: string): Promise<void> {
   const dist = join(root, 'dist');
-  const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { dependencies: object };
   const generate = ({ output, ...options }: BuildOptions): Promise<RolldownOutput> =>
     build({
       ...options,
@@ -118,7 +122,7 @@ export async function bundle(root: string): Promise<void> {
     ...GROUPS.map((names) =>
       generate({
         input: Object.fromEntries(names.map((name) => [name, join(root, 'src', `${name}.ts`)])),
-        plugins: [packages(Object.keys(manifest.dependencies)), swaggerFiles],
+        plugins: [lazyPackages, inlineLua, swaggerFiles],
         // Chunks must be exactly one folder below `dist`, because `package-files.ts` locates files relative
         // to them.
         output: {
@@ -145,7 +149,11 @@ export async function bundle(root: string): Promise<void> {
   for (const name of readdirSync(join(root, SWAGGER_UI, 'static')))
     files.set(`packages/swagger-ui/static/${name}`, readFileSync(join(root, SWAGGER_UI, 'static', name)));
   const modules = output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []));
-  files.set('THIRD-PARTY-LICENSES.txt', licensesOf([...modules, join(root, 'node_modules/preact/')]));
+  // The console and the interpreter reach `dist` without being modules of these bundles.
+  const inlined = ['preact', 'wasmoon-lua5.1'].map((name) => join(root, `node_modules/${name}/`));
+  const components = componentsOf([...modules, ...inlined]);
+  files.set('THIRD-PARTY-LICENSES.txt', licensesOf(components));
+  files.set('sbom.cdx.json', sbomOf(root, components));
   files.set(
     'server/console/files.json',
     execFileSync(process.execPath, [join(root, 'src/server/console/bundle.ts')]),

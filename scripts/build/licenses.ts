@@ -1,9 +1,8 @@
-/** Collects the licences of the packages that are bundled. */
+/** Reads the licences of packages, and formats `THIRD-PARTY-LICENSES.txt`. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 
-const PACKAGE_FOLDER = /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+(?=\/)/;
-const LICENSE_FILE = /^(?:licen[cs]e|copying|notice)(?:\.(?:md|txt)|-\w+)?$/i;
+const LICENSE_FILE = /^(?:licen[cs]e|copying|notice)(?:-\w+)?(?:\.(?:md|txt))?$/i;
 /** Licences that allow bundling, provided only that their text is included. */
 const ALLOWED = new Set([
   'MIT',
@@ -13,45 +12,66 @@ const ALLOWED = new Set([
   'Apache-2.0',
   '0BSD',
   'BlueOak-1.0.0',
+  'Unlicense',
+  '(MIT AND BSD-3-Clause)',
+  '(MPL-2.0 OR Apache-2.0)',
 ]);
-/** The licence notice for Swagger UI. @fastify/swagger-ui includes Swagger UI, but no licence file for it. */
-const SWAGGER_UI = `Swagger UI (Apache-2.0), in packages/swagger-ui/static
 
-Copyright SmartBear Software Inc. See the text of that licence elsewhere in this file.`;
+/** Third-party code in `dist`. */
+export interface Component {
+  readonly name: string;
+  /** Unknown for most code that a package embeds. */
+  readonly version?: string;
+  /** An SPDX expression. */
+  readonly license: string;
+  /** The copyright notices and licence texts. */
+  readonly text: string;
+  readonly isNpmPackage: boolean;
+  readonly embeds?: readonly Component[];
+}
 
 interface Manifest {
   readonly name: string;
   readonly version: string;
-  readonly license: string;
+  readonly license?: string;
+  readonly licenses?: readonly { readonly type: string }[];
   readonly author?: string | { readonly name: string };
 }
 
-/**
- * Returns the licence texts for these module paths, each text once. Throws for a licence that is not allowed.
- */
-export function licensesOf(modules: readonly string[]): string {
-  const folders = new Set(modules.flatMap((path) => PACKAGE_FOLDER.exec(path) ?? []));
-  const packages = [...folders].sort().map(describe);
-  const sections = [...Map.groupBy(packages, ({ text }) => text)].map(
-    ([text, group]) => `${[...new Set(group.map(({ title }) => title))].join('\n')}\n\n${text}`,
-  );
-  return `${['The files in this folder contain the following packages.', ...sections, SWAGGER_UI].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
+/** Throws for a licence that is not allowed. */
+export function readPackage(folder: string): Component {
+  const manifest = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as Manifest;
+  const { name, version, author, licenses, license = licenses?.[0]?.type ?? 'none' } = manifest;
+  if (!ALLOWED.has(license))
+    throw new Error(`${name} has the licence ${license}: review it and allow it here, or remove the package`);
+  // Some packages include third-party code, whose licences are in subfolders.
+  const texts = readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((file) => file.isFile() && !file.parentPath.includes('node_modules', folder.length))
+    .map((file) => join(file.parentPath, file.name))
+    .filter((path) => LICENSE_FILE.test(basename(path)))
+    .sort()
+    .map((path) => readFileSync(path, 'utf8').trim());
+  const holder = typeof author === 'object' ? author.name : author;
+  const text = texts.join('\n\n') || noticeOf(holder ?? 'its authors', license);
+  return { name, version, license, text, isNpmPackage: true };
 }
 
-function describe(folder: string): { readonly title: string; readonly text: string } {
-  const { name, version, license, author } = JSON.parse(
-    readFileSync(join(folder, 'package.json'), 'utf8'),
-  ) as Manifest;
-  if (!ALLOWED.has(license))
-    throw new Error(
-      `${name} has the licence ${license}: review it and allow it here, or make it a dependency`,
-    );
-  // Some packages include third-party code, whose licences are in subfolders.
-  const texts = readdirSync(folder, { recursive: true, encoding: 'utf8' })
-    .filter((file) => LICENSE_FILE.test(basename(file)) && !file.includes('node_modules'))
-    .sort()
-    .map((file) => readFileSync(join(folder, file), 'utf8').trim());
-  const holder = typeof author === 'object' ? author.name : author;
-  const missing = `Licensed under ${license} by ${holder ?? 'its authors'}. The package has no licence file; see the text of that licence elsewhere in this file.`;
-  return { title: `${name} ${version} (${license})`, text: texts.join('\n\n') || missing };
+/** Returns the text for code that comes without a licence file. */
+export function noticeOf(holder: string, license: string): string {
+  return `Copyright ${holder}\nLicensed under ${license}; see the text of that licence elsewhere in this file.`;
+}
+
+/** Lists each text once, below the components that it covers. */
+export function licensesOf(components: readonly Component[]): string {
+  const sections = [...Map.groupBy(withTitles(components, ''), ({ text }) => text)].map(
+    ([text, group]) => `${group.map(({ title }) => title).join('\n')}\n\n${text}`,
+  );
+  return `${['The files in this folder contain the following packages.', ...sections].join(`\n\n${'-'.repeat(80)}\n\n`)}\n`;
+}
+
+function withTitles(components: readonly Component[], suffix: string): { title: string; text: string }[] {
+  return components.flatMap(({ name, version, license, text, embeds = [] }) => [
+    { title: `${name}${version === undefined ? '' : ` ${version}`} (${license})${suffix}`, text },
+    ...withTitles(embeds, `, in ${name}`),
+  ]);
 }

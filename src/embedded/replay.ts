@@ -7,6 +7,7 @@ import * as zlib from 'node:zlib';
 import { heapBytes } from '../memory/heap.ts';
 import type { Entry } from '../raft/types.ts';
 import { FORMAT_MAX } from '../store/entry-format.ts';
+import { InterpreterUnavailable } from '../store/scripts/interpreter.ts';
 import { describeRequest, type LoggedRequest } from '../store/skipping.ts';
 import type { StateMachine } from '../store/state-machine.ts';
 import {
@@ -86,6 +87,7 @@ export class Replay {
         return !isSkipped;
       });
     } catch (error) {
+      if (error instanceof InterpreterUnavailable) throw error;
       const { request } = marker;
       throw request === null ? error : this.#stuck(entry, request, `throws ${String(error)}`, error);
     }

@@ -83,9 +83,14 @@ export function addOpenApi(app: FastifyInstance): void {
     if (schema.operationId !== undefined) routes.push({ method, url, schema });
   });
   let site: Promise<{ readonly app: FastifyInstance }> | null = null;
+  // The plugins cannot be loaded while the package is being reinstalled.
+  const forgetSite = (error: unknown): never => {
+    site = null;
+    throw error;
+  };
   for (const url of ['/v1/openapi.json', PAGE, `${PAGE}/*`])
     app.get(url, { config: { ownGuard: true } }, async (request, reply) => {
-      const { app: inner } = await (site ??= siteOf(routes));
+      const { app: inner } = await (site ??= siteOf(routes).catch(forgetSite));
       if (!url.startsWith(PAGE)) return inner.swagger();
       inner.routing(request.raw, reply.hijack().raw);
       return reply;

@@ -731,7 +731,7 @@ export class Driver implements Engine {
       try {
         this.#requests.apply(entry, this.#rescue.filterFor(entry.index));
       } catch (error) {
-        this.#rescue.threw(entry.index);
+        this.#rescue.threw(entry.index, error);
         throw error;
       }
     } else {

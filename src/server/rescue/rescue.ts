@@ -21,6 +21,7 @@ import type { Logger } from 'pino';
 import { membersOf } from '../../raft/configuration.ts';
 import type { Node } from '../../raft/node.ts';
 import type { Entry } from '../../raft/types.ts';
+import { InterpreterUnavailable } from '../../store/scripts/interpreter.ts';
 import { describeRequest, type LoggedRequest, type RequestFilter } from '../../store/skipping.ts';
 import { CrashMarker, CRASHES_MAX, describeCrash, type MarkerFile } from '../../wal/crash-marker.ts';
 import type { Stuck } from '../status.ts';
@@ -129,7 +130,8 @@ export class Rescue {
   }
 
   /** Call when applying an entry has thrown. The process must exit. */
-  threw(entry: number): void {
+  threw(entry: number, error: unknown): void {
+    if (error instanceof InterpreterUnavailable) return this.idle(entry - 1);
     const what = describeCrash({ entry, request: this.#marker.request });
     this.#marker.threw(entry);
     this.#logger.error({ entry }, `${what} could not be applied`);

@@ -2,14 +2,17 @@
  * Parses paths. `json-p3` parses JSONPath as defined in RFC 9535, but Redis's dialect is older, so a path is
  * rewritten first. Names, strings and fractional numbers, whose syntax differs, are replaced by indexes into
  * a list of literals. `=~` is replaced by `==`, and its position is recorded.
+ *
+ * The version of the package is pinned, because the syntax that it accepts determines the outcome of a log
+ * entry.
  */
+import * as P3 from 'json-p3';
 import { isUtf8 } from 'node:buffer';
 import { copyOf } from '../base/latin1.ts';
 import { LruTable } from '../base/lru-table.ts';
 import { rejectWith } from '../errors.ts';
 import type { Work } from './limits.ts';
 import { numberOf } from './numbers.ts';
-import { type P3, p3 } from './packages.ts';
 import type { Json } from './value.ts';
 
 export const PATH_BYTES_MAX = 16_384;
@@ -106,7 +109,7 @@ function plainInteger(text: string): string {
 }
 
 function newEnvironment(): P3.JSONPathEnvironment {
-  const made = new (p3().JSONPathEnvironment)();
+  const made = new P3.JSONPathEnvironment();
   // Unlike the RFC, Redis allows any query in a comparison, such as `@.*`. The package has no option for
   // that.
   Reflect.set(Reflect.get(made, 'parser') as object, 'throwForNonComparable', () => {});
@@ -131,7 +134,7 @@ class PathReader {
     try {
       return this.#segments(environment.compile(this.#rewritten()));
     } catch (error) {
-      if (error instanceof p3().JSONPathError) this.#fail('check its brackets and operators');
+      if (error instanceof P3.JSONPathError) this.#fail('check its brackets and operators');
       throw error;
     }
   }
@@ -165,14 +168,14 @@ class PathReader {
 
   #segments({ segments }: P3.JSONPathQuery): Segment[] {
     return segments.map(({ token, selectors }) => ({
-      descends: token.kind === p3().TokenKind.DDOT,
+      descends: token.kind === P3.TokenKind.DDOT,
       selectors: selectors.map((selector) => this.#selector(selector)),
     }));
   }
 
   #selector(selector: P3.jsonpath.JSONPathSelector): Selector {
     const { FilterSelector, IndexSelector, NameSelector, SliceSelector, WildcardSelector } =
-      p3().jsonpath.selectors;
+      P3.jsonpath.selectors;
     if (selector instanceof IndexSelector) return { kind: 'index', index: selector.index };
     if (selector instanceof FilterSelector)
       return { kind: 'filter', test: this.#test(selector.expression.expression) };
@@ -188,7 +191,7 @@ class PathReader {
   }
 
   #test(expression: Expression): Test {
-    const { InfixExpression, PrefixExpression } = p3().jsonpath.expressions;
+    const { InfixExpression, PrefixExpression } = P3.jsonpath.expressions;
     if (expression instanceof InfixExpression) {
       const { left, right, token } = expression;
       const operator = this.#regexOperators.has(token.index) ? '=~' : expression.operator;
@@ -202,7 +205,7 @@ class PathReader {
   }
 
   #operand(expression: Expression): Operand {
-    const { BooleanLiteral, NullLiteral, NumberLiteral, StringLiteral } = p3().jsonpath.expressions;
+    const { BooleanLiteral, NullLiteral, NumberLiteral, StringLiteral } = P3.jsonpath.expressions;
     const kind = 'literal';
     if (expression instanceof StringLiteral)
       return { kind, value: this.#literals[Number(expression.value)] ?? null };
@@ -212,7 +215,7 @@ class PathReader {
   }
 
   #query(expression: Expression): Query {
-    const { FilterQuery, RootQuery } = p3().jsonpath.expressions;
+    const { FilterQuery, RootQuery } = P3.jsonpath.expressions;
     if (!(expression instanceof FilterQuery))
       this.#fail('a filter tests a path, or compares two paths or values');
     const segments = this.#segments(expression.path);

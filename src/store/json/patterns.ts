@@ -1,11 +1,11 @@
 /**
  * Regular expressions for `=~`. The running time of `re2js` is proportional to the sizes of the text and the
- * pattern. It has its own Unicode tables, so results do not depend on the Node release. The worst-case cost
- * is charged before the work is done.
+ * pattern. Its version is pinned and it has its own Unicode tables, so all nodes get the same results. The
+ * worst-case cost is charged before the work is done.
  */
+import { RE2JS, RE2JSException } from 're2js';
 import { rejectWith } from '../errors.ts';
 import type { Work } from './limits.ts';
-import { type Re2, re2 } from './packages.ts';
 
 export const PATTERN_BYTES_MAX = 512;
 /** Maximum number of cached patterns. A limit is needed because patterns can come from the document. */
@@ -20,7 +20,7 @@ const STEPS = { pattern: 2000, byte: 40, unicodeClass: 50_000, wideRange: 300_00
 
 /** The compiled patterns of one search. */
 export class Patterns {
-  readonly #compiled = new Map<string, Re2.RE2JS | null>();
+  readonly #compiled = new Map<string, RE2JS | null>();
 
   /** Whether the pattern matches anywhere in the text. As in Redis, a malformed pattern matches nothing. */
   test(pattern: string, text: string, work: Work): boolean {
@@ -37,11 +37,10 @@ export class Patterns {
   }
 }
 
-function compile(pattern: string, work: Work): Re2.RE2JS | null {
+function compile(pattern: string, work: Work): RE2JS | null {
   if (pattern.length > PATTERN_BYTES_MAX)
     rejectWith(`ERR the pattern has ${pattern.length} bytes, more than ${PATTERN_BYTES_MAX}; shorten it`);
   work.steps(stepsToCompile(pattern));
-  const { RE2JS, RE2JSException } = re2();
   try {
     return RE2JS.compile(decoded(pattern));
   } catch (error) {

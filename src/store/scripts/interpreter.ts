@@ -1,15 +1,12 @@
 /**
  * The interpreter's code: Lua 5.1.5, compiled to WebAssembly by the package `wasmoon-lua5.1`, of which only
- * the `.wasm` file is used. It is read and instrumented once, when the first script runs. All nodes have the
+ * the `.wasm` file is used. It is instrumented once, when the first script runs. All nodes have the
  * same code, because the package version is pinned.
  */
-import { readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { invariant } from '../base/invariant.ts';
+import { luaBinary } from './lua-binary.ts';
 import { metered } from './metering.ts';
-import { wasm, type WasmModule } from './webassembly.ts';
-
-const FILE = 'wasmoon-lua5.1/dist/liblua5.1.wasm';
+import { wasm, type WasmImports, type WasmModule } from './webassembly.ts';
 
 /**
  * The instructions in `luaS_newlstr` that compute the stride for hashing a string: `(length >> 5) + 1`.
@@ -28,18 +25,33 @@ export const CONSTANTS_END = 25_088;
 /** Size of those constants, which start at address 1024. */
 export const CONSTANTS_BYTES: number = CONSTANTS_END - 1024;
 
-let module: WasmModule | null = null;
+let compiled: WasmModule | null = null;
 
-export function interpreter(): WasmModule {
-  module ??= new wasm.Module(metered(readCode(), CONSTANTS_END));
-  return module;
+/** A problem of this process, not of the request that needed the interpreter. */
+export class InterpreterUnavailable extends Error {
+  constructor(cause: unknown) {
+    const reason = 'WebAssembly' in globalThis ? String(cause) : 'this process has no WebAssembly';
+    super(
+      `the Lua interpreter cannot start (${reason}); run Node without --jitless and without a limit on its address space (ulimit -v)`,
+    );
+  }
 }
 
-function readCode(): Buffer {
-  const code = readFileSync(createRequire(import.meta.url).resolve(FILE));
+/** Returns the exports of a new instance. Throws {@link InterpreterUnavailable}. */
+export function instantiate(importsOf: (module: WasmModule) => WasmImports): unknown {
+  try {
+    compiled ??= new wasm.Module(metered(patchedCode(), CONSTANTS_END));
+    return new wasm.Instance(compiled, importsOf(compiled)).exports;
+  } catch (error) {
+    throw new InterpreterUnavailable(error);
+  }
+}
+
+function patchedCode(): Buffer {
+  const code = luaBinary();
   const at = code.indexOf(Buffer.from(HASH_STEP));
   const again = code.indexOf(Buffer.from(HASH_STEP), at + 1);
-  invariant(at !== -1 && again === -1, `${FILE} is not the expected build`);
+  invariant(at !== -1 && again === -1, 'wasmoon-lua5.1 is not the expected build');
   code[at + SHIFT_AT] = SHIFT;
   return code;
 }

@@ -20,7 +20,7 @@ import { invariant } from '../base/invariant.ts';
 import { writeLatin1 } from '../base/latin1.ts';
 import { type Accessors, accessorsOf, exported } from './adapters.ts';
 import type { RegisteredFunction, ScriptHost } from './host.ts';
-import { CONSTANTS_END, interpreter } from './interpreter.ts';
+import { CONSTANTS_END, instantiate } from './interpreter.ts';
 import {
   PAGE_BYTES,
   wasm,
@@ -28,6 +28,7 @@ import {
   type WasmGlobal,
   type WasmImports,
   type WasmMemory,
+  type WasmModule,
   type WasmTable,
 } from './webassembly.ts';
 import { meter, OBJECT_BYTES, SLOT_BYTES } from '../base/meter.ts';
@@ -235,9 +236,9 @@ export class Lua {
    * interpreter.
    */
   constructor(hosts: readonly HostFunction[]) {
-    const { exports } = new wasm.Instance(interpreter(), this.#imports());
-    this.#internals = exports as unknown as Internals;
-    this.api = exports as unknown as LuaApi;
+    const exports = instantiate((code) => this.#imports(code));
+    this.#internals = exports as Internals;
+    this.api = exports as LuaApi;
     this.#bytes = Buffer.from(this.#internals.memory.buffer);
     this.#words = new Uint32Array(this.#internals.memory.buffer);
     this.#fuel = accessorsOf(this.#internals.fuel);
@@ -576,9 +577,9 @@ export class Lua {
 
   // --- The module's imports --------------------------------------------------------------------------------
 
-  #imports(): WasmImports {
+  #imports(code: WasmModule): WasmImports {
     const imports: WasmImports = {};
-    for (const { module, name } of wasm.Module.imports(interpreter())) {
+    for (const { module, name } of wasm.Module.imports(code)) {
       // Imports for clocks, files and environment variables. No code that a script can reach calls them.
       (imports[module] ??= {})[name] = () => {
         throw new Error(`the Lua interpreter called the unsupported import ${name}`);
