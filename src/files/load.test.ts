@@ -9,7 +9,7 @@ import type { TextOptions } from '../formats/format.ts';
 import { rdbEncoder } from '../formats/rdb/encoder.ts';
 import { withFooter } from '../formats/rdb/parts.ts';
 import { portable } from '../formats/rdb/values.ts';
-import { checkOwnCommand } from '../formats/replay/checks.ts';
+import { checkOwnCommand, type CommandCheck, isTooNew } from '../formats/replay/checks.ts';
 import { PostponedExpiries } from '../formats/replay/postponed-expiries.ts';
 import { MergedNames } from '../formats/replay/merged-names.ts';
 import { FORMAT_OF } from '../store/entry-format.ts';
@@ -29,7 +29,7 @@ const FAR = '4102444800000';
 
 class Target {
   readonly machine = new StateMachine();
-  version: number = FORMAT_OF.databases;
+  version: number = FORMAT_OF.redis8;
 
   /** Returns the reply as a flat list of strings. An error reply is thrown. */
   run(line: string | readonly string[], database = 0): string[] {
@@ -53,7 +53,7 @@ class Target {
   }
 }
 
-type Options = Partial<Taking> & TextOptions;
+type Options = Partial<Taking> & TextOptions & { readonly objection?: CommandCheck };
 
 function file(content: string | Buffer, name = 'file'): string {
   writeFileSync(join(folder, name), content);
@@ -63,7 +63,7 @@ function file(content: string | Buffer, name = 'file'): string {
 async function check(path: string, options: Options = {}): Promise<CheckedSource> {
   const taking = { database: null, lossy: false, tornEnd: false, ...options };
   return checkSource(await sourceOf(path, null, options), taking, {
-    objection: checkOwnCommand,
+    objection: options.objection ?? checkOwnCommand,
     missingCapacity: async () => null,
   });
 }
@@ -141,7 +141,8 @@ test.each([
   const target = new Target();
   target.version = FORMAT_OF.sessionUsers;
   expect(() => target.run(['RESTORE', 'k', '0', dump])).toThrow(error);
-  expect(new Target().run(['RESTORE', 'k', '0', dump])).toEqual(['OK']);
+  target.version = FORMAT_OF.newerCommands;
+  expect(target.run(['RESTORE', 'k', '0', dump])).toEqual(['OK']);
 });
 
 describe('snapshots', () => {
@@ -180,12 +181,10 @@ describe('snapshots', () => {
     ]);
   });
 
-  test('reports Redis 8.8 arrays and the idempotent producers of streams as skipped, and keeps released pending entries of streams claimable', async () => {
+  test('reports Redis 8.8 arrays as skipped, and keeps idempotent producers and released pending entries', async () => {
     const target = await load(join(SERVERS, 'redis-8.8/foreign.rdb'), { lossy: true });
-    expect(target.leftOut.named.toSorted()).toEqual([
-      '"array", which is an array of Redis 8.8',
-      'the ids of idempotent producers of "producer"',
-    ]);
+    expect(target.leftOut.named.toSorted()).toEqual(['"array", which is an array of Redis 8.8']);
+    expect(target.run('XINFO STREAM producer').join(' ')).toContain('iids-added 1');
     expect(target.run(`XAUTOCLAIM stream g c ${NOW - 1} 0 JUSTID`)).toEqual(['0-0', '2-1']);
   });
 
@@ -211,7 +210,7 @@ describe('snapshots', () => {
   test('streams and Bloom filters are rebuilt by commands', () => {
     const [origin, copy] = [new Target(), new Target()];
     for (let id = 1; id < 7; id++) origin.run(`XADD s ${id} f v`);
-    const changes = `XGROUP CREATE s g 0,XREADGROUP GROUP g c STREAMS s >,XGROUP CREATECONSUMER s g idle,XTRIM s MINID 2,COPY s t,XDEL s 3 6,XGROUP CREATE e g $ MKSTREAM,BF.RESERVE f 0.1 2,BF.MADD f a b c d e`;
+    const changes = `XGROUP CREATE s g 0,XREADGROUP GROUP g c STREAMS s >,XGROUP CREATECONSUMER s g idle,XACK s g 5,XDEL s 5,XCFGSET s IDMP-MAXSIZE 7,XTRIM s MINID 2,COPY s t,XDEL s 3 6,XGROUP CREATE e g $ MKSTREAM,BF.RESERVE f 0.1 2,BF.MADD f a b c d e`;
     for (const line of changes.split(',')) origin.run(line);
     for (const key of ['s', 't', 'e', 'f']) {
       for (const args of addingCommands(key, origin.machine.peek(key)!)!) copy.run(args);
@@ -290,11 +289,20 @@ describe('commands', () => {
     ['HSET h f v g', 'wrong number'],
     ['SET x', 'wrong number'],
     ['SET x two words', 'needs straight quotes'],
-    ['XADD s MAXLEN ~ 5 IDMP p i 1-1 f v', 'idempotent producer'],
   ])('validation before the load rejects %s, and the option lossy skips it', async (line, reason) => {
     const path = typed(`SET a 1,${line},SET b 2`);
     await expect(check(path)).rejects.toThrow(new RegExp(`line 2.*${reason}`));
     expect((await load(path, { lossy: true })).run('MGET a b')).toEqual(['1', '2']);
+  });
+
+  test.each([
+    ['RPUSH l a # the first job', 1],
+    ['DEL "a"\t#b', 1],
+    [`RPUSH l "a \\" # b" 'c # d' e#f`, 0],
+    ['SORT l GET # STORE m', 0],
+    ['  # SET a # b', 0],
+  ])('the line %s causes %i warnings about comments', async (line, count) => {
+    expect((await check(typed(line))).warnings.size).toBe(count);
   });
 
   test('splits a large command', async () => {
@@ -389,7 +397,9 @@ describe('text', () => {
     const start = 'key,value\n" x ","1\n2"\nsum,à\n';
     expect((await check(file(`${start}y,1`, 'a.csv'))).warnings.size).toBe(0);
     const { warnings } = await check(file(start + row, 'a.csv'));
-    expect([...warnings]).toEqual([[expect.stringContaining(warning), Buffer.byteLength(start)]]);
+    expect([...warnings]).toMatchObject([
+      [expect.stringContaining(warning), { offset: Buffer.byteLength(start) }],
+    ]);
   });
 
   test('imports CSV rows as hashes when only the key column is specified', async () => {
@@ -434,9 +444,64 @@ describe('text', () => {
   });
 });
 
+describe('append-only files', () => {
+  const logged = (...lines: (string | string[])[]): string =>
+    file(
+      Buffer.concat(
+        ['SELECT 0', ...lines].map((line) =>
+          encodeCommand(typeof line === 'string' ? line.split(' ') : line),
+        ),
+      ),
+    );
+
+  test.each(['RESTORE', 'RESTORE-ASKING'])(
+    '%s of a Valkey hash keeps a field that is renewed later',
+    async (name) => {
+      const expired = `\x01${'\0'.repeat(7)}`;
+      const dump = withFooter(
+        [bytes(`\x16\x02${sized('a', '1')}${expired}${sized('b', '2')}${expired}`)],
+        80,
+      );
+      const target = await load(
+        logged([name, 'h', '0', dump.toString('latin1')], `HPEXPIREAT h ${FAR} FIELDS 1 a`),
+      );
+      expect(target.run('HGETALL h')).toEqual(['a', '1']);
+      expect(target.warnings.size).toBe(name === 'RESTORE' ? 0 : 1);
+    },
+  );
+
+  const RETRIED = [
+    `XADD s IDMP p limit MAXLEN = 0 LIMIT 100 ${NOW}-0 item tea`,
+    'XADD s IDMP p limit * item tea',
+    `XADD s IDMPAUTO p ${NOW}-1 item cup`,
+    'XADD s IDMPAUTO p * item cup',
+  ] as const;
+
+  test('an idempotent XADD adds one entry, whether it is retried before or after the import', async () => {
+    const target = await load(logged(...RETRIED));
+    expect([RETRIED[1], RETRIED[3], 'XLEN s'].flatMap((line) => target.run(line))).toEqual([
+      `${NOW}-0`,
+      `${NOW}-1`,
+      '1',
+    ]);
+  });
+
+  test('a target without idempotent producers needs the option lossy, and gets each entry once', async () => {
+    const objection: CommandCheck = (args) => (isTooNew(args, FORMAT_OF.shards) ? 'is too new' : null);
+    await expect(check(logged(...RETRIED), { objection })).rejects.toThrow('idempotent producer');
+    const target = await load(logged(...RETRIED), { objection, lossy: true });
+    expect(target.run('XRANGE s - +')).toEqual([`${NOW}-1`, 'item', 'cup']);
+  });
+
+  test('an idempotent XADD that no server has logged is a new message', async () => {
+    expect((await load(logged(RETRIED[1], RETRIED[3], RETRIED[1]))).run('XLEN s')).toEqual(['2']);
+  });
+});
+
 test('loads command forms that only servers write into append-only files', async () => {
   const lines = [
     'SELECT 0',
+    'MSETEX 1 m x ex 5 PXAT 1700000000000',
     'MSETEX 1 m exat EXAT 1700000000',
     'PERSIST m',
     'HSETEX h FIELDS 1 f v PXAT 1700000000000',

@@ -9,15 +9,10 @@ import { splitCommand, requestBytes } from '../formats/commands.ts';
 import { type ImportFormat, quoted, type ReadCommand, type ReaderOptions } from '../formats/format.ts';
 import { readFormat } from '../formats/formats.ts';
 import { CorruptFile, UnreadableFile } from '../formats/input.ts';
-import {
-  described,
-  type CommandCheck,
-  checkOwnCommand,
-  strayWord,
-  withoutProducer,
-} from '../formats/replay/checks.ts';
+import { described, type CommandCheck, checkOwnCommand, strayWord } from '../formats/replay/checks.ts';
 import { type Choice, DatabaseChoice } from '../formats/replay/databases.ts';
 import { PostponedExpiries, RELEASING } from '../formats/replay/postponed-expiries.ts';
+import { isAlreadyRecorded, ProducerReplay } from '../formats/replay/producers.ts';
 import { bySlot } from '../formats/replay/slots.ts';
 import { DryRun } from '../formats/replay/trial.ts';
 import { inUsualForm } from '../formats/replay/usual-forms.ts';
@@ -35,6 +30,8 @@ const BATCH_BYTES_MAX: number = 1024 * 1024;
 const KEY_BYTES = 128;
 /** Maximum number of omitted items to name. */
 const NAMED_MAX = 10;
+const RESHARDED =
+  'this node received keys in a resharding, and the append-only file of their previous owner deletes them; to import several nodes into one target, use their snapshots';
 
 /** The capabilities of the target of a load. */
 export interface TargetCapabilities {
@@ -81,6 +78,11 @@ export function listOf({ named, count }: LeftOut): string {
   return `${named.join('; ')}${count > named.length ? `; and ${count - named.length} more` : ''}`;
 }
 
+interface Position {
+  readonly part: Part;
+  readonly offset: number;
+}
+
 /** A checked source, and the selection of its contents to load. */
 export interface CheckedSource extends Source {
   readonly taking: Taking;
@@ -90,8 +92,10 @@ export interface CheckedSource extends Source {
   /** Number of keys without elements, which are skipped. */
   readonly empty: number;
   readonly leftOut: LeftOut;
-  /** Warnings about the content, each with the offset at which it first applies. */
-  readonly warnings: ReadonlyMap<string, number>;
+  /** Warnings about the content, each with the position at which it first applies. */
+  readonly warnings: ReadonlyMap<string, Position>;
+  /** The first key that replaces one of another database, if databases are merged. */
+  readonly firstReplaced: string | null;
   /** Number of commands for other databases. */
   readonly skipped: number;
   /** Whether any command for a database is loaded. */
@@ -136,7 +140,7 @@ export async function loadFile(file: string, format: ImportFormat | null, store:
       } catch (error) {
         if (!(error instanceof StoreError)) throw error;
         const what = `${file}: command ${commands + 1} was rejected, those before it were run: ${error.message}`;
-        throw new StoreError(error.code, what, error);
+        if (!isAlreadyRecorded(error.message)) throw new StoreError(error.code, what, error);
       }
       commands++;
     }
@@ -224,7 +228,7 @@ export async function checkSource(
       );
     recordLeftOut(leftOut, what);
   }
-  const { counts, skipped } = databases;
+  const { counts, skipped, firstReplaced } = databases;
   await checkDatabases(source.file, counts, taking, abilities);
   return {
     ...source,
@@ -234,6 +238,7 @@ export async function checkSource(
     warnings: pass.warnings,
     appendOnly,
     empty,
+    firstReplaced,
     skipped,
     hasData: counts.size > 0,
     dataBytes,
@@ -270,18 +275,20 @@ async function checkDatabases(
 class Pass {
   readonly databases: DatabaseChoice;
   readonly leftOut: LeftOut = { named: [], count: 0 };
-  readonly warnings = new Map<string, number>();
+  readonly warnings = new Map<string, Position>();
   appendOnly: boolean;
   empty = 0;
   readonly #source: Source;
   readonly #lossy: boolean;
   readonly #abilities: TargetCapabilities;
   readonly #trial: DryRun | null;
+  readonly #producers: ProducerReplay;
 
   constructor(source: Source, { database, toDatabase, lossy }: Taking, abilities: TargetCapabilities) {
     this.databases = new DatabaseChoice(database, toDatabase);
     this.#trial = source.format === 'resp' && abilities.foreign !== true ? new DryRun() : null;
     this.appendOnly = source.isManifest;
+    this.#producers = new ProducerReplay(source.isManifest, abilities);
     this.#source = source;
     this.#lossy = lossy;
     this.#abilities = abilities;
@@ -301,7 +308,8 @@ class Pass {
         recordLeftOut(this.leftOut, what);
       },
       onExtra: (what) => recordLeftOut(this.leftOut, what),
-      warn: (warning, offset) => void this.warnings.set(warning, this.warnings.get(warning) ?? offset),
+      warn: (warning, offset) =>
+        void this.warnings.set(warning, this.warnings.get(warning) ?? { part, offset }),
       onEmpty: () => void this.empty++,
       onAppendOnly: () => void (this.appendOnly = true),
     };
@@ -314,22 +322,23 @@ class Pass {
     }
   }
 
-  *#forTarget(read: ReadCommand, { leaveOut }: ReaderOptions): Generator<ReadCommand> {
+  *#forTarget(read: ReadCommand, reading: ReaderOptions): Generator<ReadCommand> {
     const { offset } = read;
-    const placed = this.databases.place(read);
+    const { leaveOut } = reading;
+    if (read.args[0] === 'RESTORE-ASKING') reading.warn?.(RESHARDED, offset);
+    const placed = this.databases.place({ ...read, args: inUsualForm(read.args) });
     if (placed === null) return;
     if (typeof placed === 'string') return leaveOut(`${described(read.args)}, which ${placed}`, offset);
-    const plain = withoutProducer(placed.args);
-    if (plain !== null) leaveOut(`the idempotent producer of ${described(plain)}`, offset);
     const trial = this.appendOnly ? null : this.#trial;
-    const usual = inUsualForm(plain ?? placed.args);
-    for (const args of this.#abilities.bySlot === true
-      ? bySlot(usual).flatMap((each) => [...splitCommand(each)])
-      : splitCommand(usual)) {
-      const objection = this.#abilities.objection(args) ?? strayWord(args) ?? trial?.objection(args) ?? null;
-      if (objection === null) yield { args, database: placed.database, offset };
-      else leaveOut(`${described(args)}, which ${objection}`, offset);
-    }
+    for (const usual of this.#producers.commandsFor(placed.args, offset, reading))
+      for (const args of this.#abilities.bySlot === true
+        ? bySlot(usual).flatMap((each) => [...splitCommand(each)])
+        : splitCommand(usual)) {
+        const objection =
+          this.#abilities.objection(args) ?? strayWord(args) ?? trial?.objection(args) ?? null;
+        if (objection === null) yield { args, database: placed.database, offset };
+        else leaveOut(`${described(args)}, which ${objection}`, offset);
+      }
   }
 }
 
@@ -344,7 +353,7 @@ export async function* batchesOf(
 ): AsyncGenerator<Batch> {
   const { parts, abilities } = whole;
   const pass = new Pass(whole, whole.taking, abilities);
-  const holds = whole.appendOnly && RELEASING.every((args) => abilities.objection(args) === null);
+  const holds = whole.appendOnly && canPostponeExpiry(abilities);
   for (const part of parts) {
     try {
       const commands = pass.commandsOf(part, false, advance);
@@ -357,6 +366,10 @@ export async function* batchesOf(
     }
     if (part === parts.at(-1)) yield* inBatches(part, held.release(part.end));
   }
+}
+
+export function canPostponeExpiry({ objection }: TargetCapabilities): boolean {
+  return RELEASING.every((args) => objection(args) === null);
 }
 
 async function* holding(

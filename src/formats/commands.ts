@@ -11,6 +11,7 @@ import { MemberSet } from '../store/types/set.ts';
 import { SortedSet } from '../store/types/sorted-set.ts';
 import { Stream } from '../store/types/stream.ts';
 import { formatId, MAX_ID, type StreamId } from '../store/types/stream-id.ts';
+import { type Message, SECONDS_DEFAULT, SIZE_DEFAULT } from '../store/types/stream-producers.ts';
 import { isString, textOf, type Value } from '../store/types/value.ts';
 import { dataCommandOf } from '../store/table.ts';
 import { isSeparable } from '../store/slots/split.ts';
@@ -85,10 +86,13 @@ function* hashCommands(key: string, hash: Hash): Generator<Command> {
 function* streamCommands(key: string, stream: Stream): Generator<Command> {
   const first = stream.size === 0 ? MAX_ID : stream.firstId;
   const groups: Command[] = [];
-  // XCLAIM needs the entry, so an entry that is pending but deleted is added temporarily.
-  const gone = new Set<StreamId>();
+  // These come after XSETID, because ENTRIESREAD is capped at the number of added entries.
+  const positions: Command[] = [];
+  // XCLAIM and XIDMPRECORD need their entry, so a deleted one is added temporarily.
+  const gone = new Set<StreamId>(messagesOf(stream).flatMap(({ id }) => (stream.has(id) ? [] : [id])));
   stream.groups.visit(0, stream.groups.size, ({ name, lastId, entriesRead, consumers, pending }) => {
-    groups.push(['XGROUP', 'CREATE', key, name, formatId(lastId), 'ENTRIESREAD', String(entriesRead)]);
+    groups.push(['XGROUP', 'CREATE', key, name, '0']);
+    positions.push(['XGROUP', 'SETID', key, name, formatId(lastId), 'ENTRIESREAD', String(entriesRead)]);
     consumers.visit(
       0,
       consumers.size,
@@ -113,10 +117,43 @@ function* streamCommands(key: string, stream: Stream): Generator<Command> {
   for (const id of placeholders.reverse()) yield ['XADD', key, formatId(id), '', ''];
   const added = ['ENTRIESADDED', String(stream.entriesAdded), 'MAXDELETEDID', formatId(stream.maxDeletedId)];
   yield* groups;
+  yield* producerCommands(key, stream);
   // Unlike XDEL, XTRIM does not change the highest deleted id.
   if (gone.size > 0) yield ['XTRIM', key, 'MINID', formatId(first)];
   yield* inChunks(['XDEL', key], [...gone].filter((id) => id > first).map(formatId), 1);
   yield ['XSETID', key, formatId(stream.lastId), ...added];
+  yield* positions;
+}
+
+function messagesOf({ producers }: Stream): Message[] {
+  return Array.from(
+    { length: producers?.messages.size ?? 0 },
+    (_, at) => producers?.messages.at(at) ?? [],
+  ).flat();
+}
+
+function* producerCommands(key: string, stream: Stream): Generator<Command> {
+  const { seconds = SECONDS_DEFAULT, sizeMax = SIZE_DEFAULT } = stream.producers ?? {};
+  if (seconds !== SECONDS_DEFAULT || sizeMax !== SIZE_DEFAULT)
+    yield ['XCFGSET', key, 'IDMP-DURATION', String(seconds), 'IDMP-MAXSIZE', String(sizeMax)];
+  for (const { producer, name, id } of messagesOf(stream))
+    yield ['XIDMPRECORD', key, producer, name, formatId(id)];
+}
+
+/**
+ * Yields the RESTORE of a value, and commands for a stream's idempotent producers, which RESTORE discards.
+ */
+export function* withProducers(restore: Command, value: Value): Generator<Command> {
+  if (!(value instanceof Stream) || value.producers === null) return yield restore;
+  const [, key = '', ttl = '0', , ...options] = restore;
+  // The key must not expire before its last command.
+  yield restore.with(2, '0');
+  if (messagesOf(value).every(({ id }) => value.has(id))) yield* producerCommands(key, value);
+  else {
+    yield ['DEL', key];
+    yield* streamCommands(key, value);
+  }
+  if (ttl !== '0') yield [options.some((word) => /^absttl$/i.test(word)) ? 'PEXPIREAT' : 'PEXPIRE', key, ttl];
 }
 
 function* bloomCommands(key: string, filter: BloomFilter): Generator<Command> {

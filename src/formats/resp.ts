@@ -25,6 +25,9 @@ const LENGTH_DIGITS_MAX = 10;
 const STAR = 0x2a;
 const DOLLAR = 0x24;
 const COMMENT = /^[ \t]*#/;
+const QUOTED = /"(?:\\[^]|[^"\\])*"|'(?:\\'|[^'])*'/g;
+const TRAILING_COMMENT =
+  'a "#" after a command starts no comment, so it and the words after it are arguments; move a comment to a line of its own, or put the value in quotes';
 
 /** Commands that affect a connection or change its mode. They are meaningless in a file. */
 const CONNECTION_COMMANDS: ReadonlySet<string> = new Set(
@@ -48,7 +51,7 @@ export async function* readResp(
   if (snapshot) yield* readRdb(input, reading);
   if (await input.atEnd()) return;
   if (snapshot || APPEND_ONLY_START.test((await input.peek(16)).toString('latin1'))) reading.onAppendOnly?.();
-  const read = (cursor: Cursor): readonly string[] => readCommand(cursor, reading.encoding === 'binary');
+  const read = (cursor: Cursor): readonly string[] => readCommand(cursor, reading);
   let database = 0;
   /** Offset at which the open transaction began; `null` outside of one. */
   let opened: number | null = null;
@@ -69,9 +72,9 @@ export async function* readResp(
 }
 
 /** Reads one command. Returns an empty list for a comment or a blank line. */
-function readCommand(cursor: Cursor, anyBytes: boolean): readonly string[] {
+function readCommand(cursor: Cursor, reading: ReaderOptions): readonly string[] {
   if (skipMark(cursor)) return [];
-  if (cursor.peek() !== STAR) return readInline(cursor, anyBytes);
+  if (cursor.peek() !== STAR) return readInline(cursor, reading);
   const start = cursor.offset;
   const count = readLength(cursor, 'a number of arguments');
   if (count > ARGUMENTS_MAX) cursor.corrupt(`at most ${ARGUMENTS_MAX} arguments`, start);
@@ -110,7 +113,7 @@ function readLength(cursor: Cursor, what: string): number {
 }
 
 /** Reads one line: a comment or an inline command. The last line of a file needs no line break. */
-function readInline(cursor: Cursor, anyBytes: boolean): readonly string[] {
+function readInline(cursor: Cursor, reading: ReaderOptions): readonly string[] {
   const start = cursor.offset;
   const ahead = cursor.ahead().subarray(0, INLINE_BYTES_MAX + 1);
   const found = lineEnd(ahead);
@@ -132,8 +135,15 @@ function readInline(cursor: Cursor, anyBytes: boolean): readonly string[] {
       start,
     );
   }
-  if (!anyBytes && !isUtf8(bytes)) cursor.reject(`${NOT_UTF8}; --encoding binary keeps the bytes`, start);
+  if (reading.encoding !== 'binary' && !isUtf8(bytes))
+    cursor.reject(`${NOT_UTF8}; --encoding binary keeps the bytes`, start);
+  if (reading.check && mayEndWithComment(line)) reading.warn?.(TRAILING_COMMENT, start);
   return words;
+}
+
+function mayEndWithComment(line: string): boolean {
+  // `GET #` is an option of SORT.
+  return line.includes('#') && /(?<!\sget)[ \t]#/i.test(line.replace(QUOTED, '""'));
 }
 
 /** Returns the position of the first LF, or of the first CR outside of quotes; -1 if there is none. */

@@ -72,7 +72,7 @@ test.runIf(present('redis-server', redisServerFound()))(
     // The import finds the leader through any node.
     const file = join(dirname(redis.path), 'dump.rdb');
     expect(await kvorum('import', file, '--to', at(await cluster.follower()))).toBe(
-      `${file} (rdb): ${keys.length + 1} commands were run\n`,
+      `${file} (rdb): ${keys.length} records, ${keys.length} keys; ${keys.length + 1} commands were run\n`,
     );
     const copy = await connectTo(await cluster.leader());
     expect(await readAll(copy, keys)).toEqual(await readAll(original, keys));

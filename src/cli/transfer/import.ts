@@ -10,6 +10,7 @@ import {
   type TargetCapabilities,
   type Batch,
   batchesOf,
+  canPostponeExpiry,
   listOf,
   restoreExpiryTimes,
   STORE_CAPABILITIES,
@@ -19,14 +20,22 @@ import {
 } from '../../files/load.ts';
 import { describePosition, sourceOf, totalOf } from '../../files/load-source.ts';
 import type { Command } from '../../formats/commands.ts';
-import { hasDatabases, type ImportFormat, type ReadCommand, type TextOptions } from '../../formats/format.ts';
+import {
+  hasDatabases,
+  type ImportFormat,
+  quoted,
+  type ReadCommand,
+  type TextOptions,
+} from '../../formats/format.ts';
 import { described } from '../../formats/replay/checks.ts';
 import { runsAnywhere } from '../../formats/replay/databases.ts';
 import { PostponedExpiries } from '../../formats/replay/postponed-expiries.ts';
+import { isAlreadyRecorded } from '../../formats/replay/producers.ts';
 import { CommandError } from '../command-error.ts';
 import { note, say } from '../visible.ts';
 import { type Reply, ReplyError } from './replies.ts';
 import { Progress } from './progress.ts';
+import { counted, Tally } from './tally.ts';
 import type { ImportTarget } from './target.ts';
 import { toCommandError } from '../system-error.ts';
 
@@ -51,15 +60,21 @@ export async function importFile(
     note(hint);
   }
   warnIfTooLarge(file, whole);
+  if (whole.appendOnly && !canPostponeExpiry(whole.abilities))
+    note(
+      `warning: the target lacks EVAL or PEXPIRETIME, so keys whose TTL ${file} renews may be lost; import a snapshot instead`,
+    );
   const target = await connect(whole.abilities);
   const steps = new Steps(target, whole.abilities.bySlot === true);
   const held = new PostponedExpiries(Date.now(), whole.abilities.bySlot);
+  const tally = new Tally(whole);
   let run = 0;
   try {
     const progress = new Progress('importing', totalOf(whole));
     try {
       for await (const batch of batchesOf(whole, (bytes) => progress.advance(bytes, 0), held)) {
         await runBatch(steps, batch, run);
+        for (const command of batch.commands) tally.count(command);
         run += batch.commands.length;
         progress.advance(0, batch.commands.length);
       }
@@ -75,13 +90,29 @@ export async function importFile(
   } finally {
     await target.close();
   }
+  await warnOfRepeatedKeys(whole, tally);
   const { format, skipped, leftOut, empty, parts } = whole;
   const encoding = parts[0]?.encoding?.toUpperCase();
   say(
-    `${file} (${format}${encoding === undefined ? '' : `, ${encoding}`}): ${run} commands were run${skipped > 0 ? `, ${skipped} of other databases were not` : ''}`,
+    `${file} (${format}${encoding === undefined ? '' : `, ${encoding}`}): ${tally.summary}; ${run} commands were run${skipped > 0 ? `, ${skipped} of other databases were not` : ''}`,
   );
   if (empty > 0) say(`${empty} keys without elements were skipped, as Redis skips them`);
   if (leftOut.count > 0) say(`left out: ${listOf(leftOut)}`);
+}
+
+async function warnOfRepeatedKeys(
+  { file, parts: [part], firstReplaced }: CheckedSource,
+  { unit, repeats, firstRepeat }: Tally,
+): Promise<void> {
+  if (firstReplaced !== null)
+    note(
+      `warning: ${file} has keys of the same name in several databases, such as ${quoted(firstReplaced)}, and only the last of each is kept; import into a server without --db to keep all`,
+    );
+  else if (part !== undefined && unit !== null && firstRepeat !== null)
+    note(
+      `warning: ${file}, first at ${await describePosition(part, firstRepeat.offset)}: ${counted(repeats, unit)} replaced an earlier ${unit} with the same key, ` +
+        `such as ${quoted(firstRepeat.args[1] ?? '')}; give each ${unit} a unique key to keep all`,
+    );
 }
 
 /** Only warns: the file may replace keys, and the target may be meant to evict some. */
@@ -109,10 +140,8 @@ async function check(
       note(
         `${whole.parts.at(-1)?.file}: the last ${whole.torn} bytes are a truncated record, and are left out`,
       );
-    const [part] = whole.parts;
-    if (part !== undefined)
-      for (const [warning, offset] of whole.warnings)
-        note(`warning: ${file}, first at ${await describePosition(part, offset)}: ${warning}`);
+    for (const [warning, { part, offset }] of whole.warnings)
+      note(`warning: ${part.file}, first at ${await describePosition(part, offset)}: ${warning}`);
     return whole;
   } catch (error) {
     if (error instanceof StoreError)
@@ -168,8 +197,10 @@ class Steps {
 }
 
 async function runBatch(steps: Steps, { part, commands }: Batch, before: number): Promise<void> {
-  const replies = await steps.run(commands);
-  if (replies === null) return;
+  const replies = (await steps.run(commands))?.map((reply) =>
+    reply instanceof ReplyError && isAlreadyRecorded(reply.text) ? null : reply,
+  );
+  if (replies === undefined) return;
   // Find the command whose error aborted the step. There is none if the step was rejected as a whole.
   const culprit = replies.findIndex((reply) => reply instanceof ReplyError && reply.code !== 'EXECABORT');
   const at = culprit === -1 ? replies.findIndex((reply) => reply instanceof ReplyError) : culprit;

@@ -20,6 +20,7 @@ import { importFile } from './import.ts';
 import { type Reply, ReplyError } from './replies.ts';
 import { offlineOrigin } from './origin.ts';
 import { Progress } from './progress.ts';
+import { Tally } from './tally.ts';
 
 let folder: string;
 let store: string;
@@ -69,7 +70,7 @@ async function contents(): Promise<Record<string, unknown>> {
 
 test('an imported Redis snapshot is exported again as a snapshot and as commands', async () => {
   expect(await kvorum('import', SNAPSHOT, '--into', store)).toBe(
-    `${SNAPSHOT} (rdb): ${readRecordedKeys().length + 1} commands were run`,
+    `${SNAPSHOT} (rdb): ${readRecordedKeys().length} records, ${readRecordedKeys().length} keys; ${readRecordedKeys().length + 1} commands were run`,
   );
   for (const format of ['rdb', 'resp']) {
     await kvorum('export', join(folder, `a.${format}`), '--from', store);
@@ -130,12 +131,50 @@ test.each(['a.csv', 'a.tsv', 'a.jsonl', 'a.ndjson'])(
     expect(await kvorum('export', join(folder, name), '--from', store)).toContain('5 entries were written');
     rmSync(store, { recursive: true });
     expect(await kvorum('import', join(folder, name), '--into', store)).toMatch(
-      /^\S+ \(\w+\): 5 commands were run$/,
+      /^\S+ \(\w+\): 5 (?:rows|records), 5 keys; 5 commands were run$/,
     );
     expect(await contents()).toEqual(data);
     expect(read(name).includes('key\t"value"')).toBe(name === 'a.tsv');
   },
 );
+
+test.each([
+  ['a.csv', 'id,n\na,1\na,2\nb,3\na,4\n', ['--key', 'id'], 'row'],
+  ['a.jsonl', '\n["a",1]\n["a",2]\n["b",3]\n["a",4]\n', [], 'record'],
+  ['a.json', '{\n"a":1,\n"a":2,"b":3,"a":4}', [], 'record'],
+])('the import of %s reports repeated keys', async (name, text, flags, unit) => {
+  const output = await kvorum('import', file(name, text), '--into', store, ...flags);
+  expect(output).toContain(`(line 3): 2 ${unit}s replaced an earlier ${unit} with the same key, such as "a"`);
+  expect(output).toContain(`: 4 ${unit}s, 2 keys; `);
+});
+
+test('a command file may repeat keys, but keys that --db all replaces are reported', async () => {
+  const commands = 'MSET a 1 b 1\nINCR a\nGET c\nSELECT 1\n';
+  const merged = (text: string): Promise<string> =>
+    kvorum('import', file('a.txt', text), '--into', store, '--db', 'all');
+  expect(await merged(commands)).toBe('a.txt (resp): 2 keys written or deleted; 3 commands were run');
+  expect(await merged(`${commands}SET b 2`)).toContain('same name in several databases, such as "b"');
+});
+
+test.each([
+  [3000, '6000 records, 3000 keys'],
+  [2000, '6000 records, more than 2000 keys'],
+])('counts up to %i keys of all databases', (limit, summary) => {
+  const tally = new Tally({ format: 'rdb', appendOnly: false }, limit);
+  for (let offset = 0; offset < 6000; offset++)
+    tally.count({ args: ['SET', String(offset % 1000), ''], database: offset % 3, offset });
+  expect([tally.summary, tally.repeats]).toEqual([summary, limit]);
+});
+
+test('a message that the source had forgotten and added again is imported twice', async () => {
+  const path = file('a.txt', 'XADD s IDMP p i 4102444800000-0 f v\nXADD s IDMP p i 4102444800000-1 f v\n');
+  expect(await kvorum('import', path, '--into', store)).toBe(
+    'a.txt (resp): 1 key written or deleted; 4 commands were run',
+  );
+  await using opened = await open();
+  await opened.load(path);
+  expect(opened.execute(['XLEN', 's'])).toBe(2);
+});
 
 test('hashes with the same fields are exported as a table', async () => {
   const out = join(folder, 'out.csv');

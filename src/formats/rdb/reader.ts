@@ -2,7 +2,7 @@
 import { dumpOf } from '../../store/rdb/dump.ts';
 import { KIND } from '../../store/rdb/kinds.ts';
 import { isString } from '../../store/types/value.ts';
-import { addingCommands, type Command, LARGE_BYTES, restoreCommand } from '../commands.ts';
+import { addingCommands, type Command, LARGE_BYTES, restoreCommand, withProducers } from '../commands.ts';
 import { quoted, type ReadCommand, type ReaderOptions } from '../format.ts';
 import { CorruptFile, type Input } from '../input.ts';
 import { type Part, type Piece, readParts, readVersion } from './parts.ts';
@@ -51,13 +51,10 @@ function* commandsFor(piece: Part & Piece, input: Input, reading: ReaderOptions)
     for (const what of dropped) reading.leaveOut(what, offset);
     adding =
       small && (isString(value) || value.bytes <= LARGE_IN_MEMORY_BYTES) ? null : addingCommands(key, value);
-    if (adding === null)
-      return yield restoreCommand(
-        key,
-        (needsReencoding ? dumpOf(value, 0) : null) ?? relabelled(dump),
-        deadline,
-        usage,
-      );
+    if (adding === null) {
+      const portable = (needsReencoding ? dumpOf(value, 0) : null) ?? relabelled(dump);
+      return yield* withProducers(restoreCommand(key, portable, deadline, usage), value);
+    }
   } else if (first && last) return reading.onEmpty?.();
   if (first) yield ['DEL', key];
   yield* adding;

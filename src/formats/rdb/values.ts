@@ -8,12 +8,14 @@ import { DumpReader, readString } from '../../store/rdb/primitives.ts';
 import { isKnownVersion, readValue, versionOf } from '../../store/rdb/restore.ts';
 import { FormatError } from '../../store/base/bytes.ts';
 import { Hash } from '../../store/types/hash.ts';
+import { Stream } from '../../store/types/stream.ts';
 import type { Value } from '../../store/types/value.ts';
 import { quoted } from '../format.ts';
 import { ARRAY, CRON_JOB, extentOf, HASH_ZIPMAP, moduleIn } from './extents.ts';
 import { withFooter } from './parts.ts';
 
 class FileReader extends DumpReader {
+  override readonly keepsProducers = true;
   needsReencoding = false;
   empty = false;
   readonly dropped = new Set<string>();
@@ -27,11 +29,7 @@ class FileReader extends DumpReader {
   override flaw(what: Parameters<DumpReader['flaw']>[0]): void {
     this.needsReencoding = true;
     if (what === 'no elements') this.empty = true;
-    else this.drop(what);
-  }
-
-  override drop(what: string): void {
-    this.dropped.add(what);
+    else this.dropped.add(what);
   }
 }
 
@@ -95,6 +93,12 @@ export function portable(key: string, dump: Buffer, leaveOut: (what: string) => 
   if (decoded.kind === 'empty') return null;
   const written = decoded.kind === 'value' ? dumpOf(decoded.value, 0) : null;
   if (decoded.kind === 'value') for (const what of decoded.dropped) leaveOut(what);
+  if (
+    decoded.kind === 'value' &&
+    decoded.value instanceof Stream &&
+    (decoded.value.producers?.messages.size ?? 0) > 0
+  )
+    leaveOut(`the ids of idempotent producers of ${quoted(key)}`);
   if (written === null)
     leaveOut(decoded.kind === 'foreign' ? decoded.what : `${quoted(key)}, which is malformed or too large`);
   return written;

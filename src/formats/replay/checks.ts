@@ -40,18 +40,6 @@ export const strayWord: CommandCheck = ([name = '', , , option]) =>
     ? null
     : `has no option ${quoted(option)} (a value with spaces needs straight quotes)`;
 
-/** Returns XADD without the option IDMP or IDMPAUTO of Redis 8.6; null for any other command. */
-export function withoutProducer(args: Command): Command | null {
-  if (args[0]?.toUpperCase() !== 'XADD') return null;
-  for (let at = 2; at < args.length; at++) {
-    const word = (args[at] ?? '').toUpperCase();
-    if (word === 'IDMP' || word === 'IDMPAUTO') return args.toSpliced(at, word === 'IDMP' ? 3 : 2);
-    if (/^(?:MAXLEN|MINID|LIMIT)$/.test(word)) at += /^[~=]$/.test(args[at + 1] ?? '') ? 2 : 1;
-    else if (/^[\d*]/.test(word)) break;
-  }
-  return null;
-}
-
 /** Returns the name and the first argument of a command, for messages. */
 export function described([name = '', first]: Command): string {
   return `${/^[\w.|-]{1,64}$/.test(name) ? name : quoted(name)}${first === undefined ? '' : ` ${quoted(first)}`}`;

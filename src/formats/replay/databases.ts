@@ -66,6 +66,10 @@ export class DatabaseChoice {
     return this.#names.lost;
   }
 
+  get firstReplaced(): string | null {
+    return this.#names.firstReplaced;
+  }
+
   /** Returns the command for the target, null if none is needed, or the reason why it can't be imported. */
   place(command: ReadCommand): ReadCommand | string | null {
     const name = (command.args[0] ?? '').toUpperCase();

@@ -29,6 +29,8 @@ const NONE: readonly number[] = [];
 export class MergedNames {
   /** Keys that may be missing from the target although they still exist in a source database. */
   readonly lost: Set<string> = new Set();
+  /** The first key that replaced a key of the same name from another database. */
+  firstReplaced: string | null = null;
   readonly #names = new Map<string, Name>();
   /**
    * Maps each database that SWAPDB has affected to its original number, by which this class identifies it.
@@ -69,6 +71,7 @@ export class MergedNames {
     for (const { key, position, flags, database } of uses) {
       if (flags.includes('RO')) continue;
       const known = this.#find(key, database);
+      if (known.owner !== database && !known.gone && this.#names.has(key)) this.firstReplaced ??= key;
       const hidden =
         known.owner === database
           ? known.hidden

@@ -27,6 +27,13 @@ const RELEASE_BATCH_SIZE = 20;
  */
 const HELD_MAX: number = 2 ** 24 - 1;
 
+const KINDS_WITH_FIELD_EXPIRY: ReadonlySet<number> = new Set([
+  KIND.hashAbsolute,
+  KIND.hashAbsoluteListpack,
+  KIND.hashDeadlines,
+  KIND.hashDeadlinesListpack,
+]);
+
 /**
  * A Lua script that restores postponed expiry times. ARGV: the lowest and highest postponed time, then hash
  * fields. Without fields, it restores the expiry times of the keys themselves.
@@ -70,8 +77,7 @@ export class PostponedExpiries {
     const { args, database } = command;
     const name = (args[0] ?? '').toUpperCase();
     const [, key = '', deadline, dump = ''] = args;
-    const kind = name === 'RESTORE' ? dump.charCodeAt(0) : null;
-    const timedFields = kind === KIND.hashDeadlines || kind === KIND.hashDeadlinesListpack;
+    const timedFields = name === 'RESTORE' && KINDS_WITH_FIELD_EXPIRY.has(dump.charCodeAt(0));
     if (timedFields && (deadline === '0' || find(args, 'ABSTTL', 4) > 0))
       return Array.from(commandsOf(key, dump, Number(deadline) || null), (each) => ({
         ...command,

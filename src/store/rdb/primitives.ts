@@ -51,6 +51,8 @@ export class DumpReader extends ByteReader {
   #elementsLeft = ELEMENTS_MAX;
   /** Format of the log entry whose rules apply. */
   format: number = FORMAT_MAX;
+  /** Whether streams keep their idempotent producers. RESTORE discards them, and an import does not. */
+  readonly keepsProducers: boolean = false;
 
   /**
    * Call for irregular content that Redis loads. It is accepted from log format 6 on, and fails in older
@@ -66,9 +68,6 @@ export class DumpReader extends ByteReader {
   flaw(what: 'no elements' | 'a repeated member' | 'a repeated field'): void {
     this.fail(`corrupt dump: a collection has ${what}`);
   }
-
-  /** Call for content that kvorum discards. The subclass that reads RDB files reports it. */
-  drop(_what: string): void {}
 
   /** Call before creating `count` elements. Fails above the limit. */
   expectElements(count: number): void {

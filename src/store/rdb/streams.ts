@@ -25,6 +25,7 @@ import { type StreamGroup, UNKNOWN_READS } from '../types/stream-group.ts';
 import { ID_BYTES, idOf, type StreamId, ZERO_ID } from '../types/stream-id.ts';
 import { readsUpTo } from '../types/stream-lag.ts';
 import { NODE_ENTRIES_MAX, type StreamNode } from '../types/stream-node.ts';
+import { SECONDS_DEFAULT, SIZE_DEFAULT, StreamProducers } from '../types/stream-producers.ts';
 import { listpackOf, readListpack } from './packed.ts';
 import {
   type DumpReader,
@@ -146,25 +147,29 @@ export function readStream(reader: DumpReader, version: number): Stream {
   stream.lastId = lastId;
   for (let left = readCount(reader, 'the number of groups', GROUP_BYTES_MIN); left > 0; left--)
     readGroup(stream, reader, version);
-  if (version >= 4) readProducers(reader);
+  if (version >= 4) stream.producers = readProducers(reader);
   return stream;
 }
 
-/** Skips the messages of idempotent producers, which kvorum does not restore from dumps. */
-function readProducers(reader: DumpReader): void {
-  readUnsigned(reader, 'a duration');
-  readUnsigned(reader, 'a size');
-  const producers = readCount(reader, 'the number of producers', 2);
-  if (producers > 0) reader.drop('the ids of idempotent producers');
-  for (let left = producers; left > 0; left--) {
-    readString(reader, 'a producer');
+/** Returns null if the reader discards idempotent producers, or if there is nothing to keep. */
+function readProducers(reader: DumpReader): StreamProducers | null {
+  const seconds = Number(readUnsigned(reader, 'a duration'));
+  const sizeMax = Number(readUnsigned(reader, 'a size'));
+  const count = readCount(reader, 'the number of producers', 2);
+  const isUsed = count > 0 || seconds !== SECONDS_DEFAULT || sizeMax !== SIZE_DEFAULT;
+  const producers =
+    reader.keepsProducers && isUsed ? Object.assign(StreamProducers.create(), { seconds, sizeMax }) : null;
+  for (let left = count; left > 0; left--) {
+    const producer = readString(reader, 'a producer');
     for (let ids = readCount(reader, 'the number of idempotent IDs', 3); ids > 0; ids--) {
-      readString(reader, 'the id of a message');
-      readId(reader);
+      const name = readString(reader, 'the id of a message');
+      const id = readId(reader);
+      producers?.put({ producer: producer.toString('latin1'), name: name.toString('latin1'), id });
     }
   }
   readUnsigned(reader, 'the number of idempotent IDs added');
   readUnsigned(reader, 'the number of duplicates');
+  return producers;
 }
 
 function readId(reader: DumpReader): StreamId {

@@ -1,0 +1,86 @@
+/**
+ * Imports the idempotent producers of streams. Redis 8 logs an idempotent XADD with the ID that it generated,
+ * which clients may not send. It also logs a retry, which added nothing, with the ID `*`.
+ */
+import { nameOfContent } from '../../store/commands/stream-producers.ts';
+import { KIND } from '../../store/rdb/kinds.ts';
+import { isIntact } from '../../store/rdb/restore.ts';
+import { type Command, withProducers } from '../commands.ts';
+import type { ReaderOptions } from '../format.ts';
+import { decode } from '../rdb/values.ts';
+import { type CommandCheck, described } from './checks.ts';
+import { streamOptions } from './usual-forms.ts';
+
+/** Redis names a message of IDMPAUTO by a hash of this size. kvorum uses another hash function. */
+const CONTENT_HASH_BYTES = 16;
+const CONTENT_HASH_WARNING =
+  'an idempotent ID looks like one that Redis derived for IDMPAUTO; kvorum derives other IDs, so a retry of that message would be added again';
+
+export class ProducerReplay {
+  readonly #isSupported: boolean;
+  readonly #isForeign: boolean;
+  /** Whether a server wrote the commands. Otherwise an XADD with the ID `*` is a new message. */
+  #isLogged: boolean;
+
+  constructor(isManifest: boolean, target: { readonly objection: CommandCheck; readonly foreign?: boolean }) {
+    this.#isLogged = isManifest;
+    this.#isSupported = target.objection(['XIDMPRECORD', '', '', '', '']) === null;
+    this.#isForeign = target.foreign === true;
+  }
+
+  /** Returns the commands to run instead of this one. */
+  *commandsFor(args: Command, offset: number, { leaveOut, warn }: ReaderOptions): Generator<Command> {
+    const name = args[0]?.toUpperCase();
+    if (name === 'XADD') return yield* this.#added(args, (what) => leaveOut(what, offset));
+    // Redis restores the producers in a dump by itself.
+    for (const each of name === 'RESTORE' && !this.#isForeign ? restored(args) : [args]) {
+      if (!this.#isForeign && recordsContentHash(each)) warn?.(CONTENT_HASH_WARNING, offset);
+      yield each;
+    }
+  }
+
+  #added(args: Command, leaveOut: (what: string) => void): Command[] {
+    const { options, end } = streamOptions(args);
+    const option = options.find(([word]) => word === 'IDMP' || word === 'IDMPAUTO');
+    const [key = '', id] = [args[1], args[end]];
+    if (option === undefined || id === undefined) return [args];
+    if (id === '*' && this.#isLogged) return [];
+    this.#isLogged ||= id !== '*';
+    const others = options.filter((each) => each !== option);
+    if (!this.#isSupported) {
+      leaveOut(`the idempotent producer of ${described(args)}`);
+      return [['XADD', key, ...others.flat(), ...args.slice(end)]];
+    }
+    if (id === '*') return [args];
+    const [, producer = '', name = nameOfContent(args, end + 1)] = option;
+    const trimming = others.filter(([word]) => word !== 'NOMKSTREAM');
+    const trims = trimming.some(([word]) => word === 'MAXLEN' || word === 'MINID');
+    // Trimming comes last, because it may remove the entry, which XIDMPRECORD needs.
+    return [
+      ['XADD', key, ...args.slice(end)],
+      ['XIDMPRECORD', key, producer, name, id],
+      ...(trims ? [['XTRIM', key, ...trimming.flat()]] : []),
+    ];
+  }
+}
+
+/**
+ * Whether an error only means that the target still remembers an idempotent ID which the source had forgotten
+ * and has recorded again. The file does not contain the source's settings for that.
+ */
+export function isAlreadyRecorded(error: string): boolean {
+  return error.includes('IID already exists for this producer');
+}
+
+function restored(args: Command): Iterable<Command> {
+  const [, key = '', , text = ''] = args;
+  const kind = text.charCodeAt(0);
+  if (kind !== KIND.stream4 && kind !== KIND.stream5) return [args];
+  const dump = Buffer.from(text, 'latin1');
+  const decoded = isIntact(dump) ? decode(key, dump) : null;
+  return decoded?.kind === 'value' ? withProducers(args, decoded.value) : [args];
+}
+
+function recordsContentHash([command, , , name = '']: Command): boolean {
+  return command === 'XIDMPRECORD' && name.length === CONTENT_HASH_BYTES && /[^ -~]/.test(name);
+}
