@@ -470,6 +470,23 @@ describe('append-only files', () => {
     },
   );
 
+  test('combined conditions have the effect that they had at the source', async () => {
+    const target = await load(
+      logged(
+        'SET a 1',
+        'SET a 2 IFEQ 1 XX',
+        'SET b get IFNE 1 NX',
+        'SET b 3 IFEQ',
+        'HSET h a 1 b 2 c 3',
+        'HPEXPIREAT h 1 NX nx FIELDS 2 a b',
+        `HPEXPIREAT h ${FAR} XX GT FIELDS 3 a b c`,
+        `HPEXPIREAT h ${NOW + 1} lt XX FIELDS 2 b c`,
+      ),
+    );
+    expect(target.run('MGET a b')).toEqual(['2', '3']);
+    expect(target.run('HPEXPIRETIME h FIELDS 3 a b c')).toEqual([FAR, `${NOW + 1}`, '-1']);
+  });
+
   const RETRIED = [
     `XADD s IDMP p limit MAXLEN = 0 LIMIT 100 ${NOW}-0 item tea`,
     'XADD s IDMP p limit * item tea',

@@ -326,7 +326,7 @@ class Pass {
     const { offset } = read;
     const { leaveOut } = reading;
     if (read.args[0] === 'RESTORE-ASKING') reading.warn?.(RESHARDED, offset);
-    const placed = this.databases.place({ ...read, args: inUsualForm(read.args) });
+    const placed = this.databases.place({ ...read, args: inUsualForm(read.args, this.appendOnly) });
     if (placed === null) return;
     if (typeof placed === 'string') return leaveOut(`${described(read.args)}, which ${placed}`, offset);
     const trial = this.appendOnly ? null : this.#trial;

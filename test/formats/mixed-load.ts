@@ -1,7 +1,6 @@
 /** Random writes for the append-only file of a real server, and a comparable form of a server's data. */
 import { commandOf, type Group, SECOND, Source } from '../differential/group.ts';
 import { loadGroups } from '../differential/groups.ts';
-import { differsOnPurpose } from '../differential/intended.ts';
 import { NEWER } from '../differential/newer.ts';
 import { type Args, lines, ReplyError, type RespClient, type WireReply } from '../support/resp-client.ts';
 
@@ -66,7 +65,11 @@ function isComparable(args: Args): boolean {
   const [name = ''] = args;
   // A BITFIELD that overflows may lengthen its string without being logged.
   if (/^bitfield .* fail /is.test(args.join(' '))) return false;
-  return name !== SECOND && !LEFT_OUT.test(name) && !differsOnPurpose(args, []);
+  // Servers truncate the index to 32 bits.
+  if (/^lset$/i.test(name) && Math.abs(Number(args[2])) >= 2 ** 31) return false;
+  // Corrupts a HyperLogLog, whose cached cardinality is then not recognised.
+  if (/^setrange sketch/i.test(args.join(' '))) return false;
+  return name !== SECOND && !LEFT_OUT.test(name);
 }
 
 function pairsOf<Item>(items: readonly Item[]): [string, Item][] {

@@ -35,7 +35,7 @@ import { CommandError } from '../command-error.ts';
 import { note, say } from '../visible.ts';
 import { type Reply, ReplyError } from './replies.ts';
 import { Progress } from './progress.ts';
-import { counted, Tally } from './tally.ts';
+import { counted, Tally } from '../../files/tally.ts';
 import type { ImportTarget } from './target.ts';
 import { toCommandError } from '../system-error.ts';
 

@@ -20,7 +20,7 @@ import { importFile } from './import.ts';
 import { type Reply, ReplyError } from './replies.ts';
 import { offlineOrigin } from './origin.ts';
 import { Progress } from './progress.ts';
-import { Tally } from './tally.ts';
+import { Tally } from '../../files/tally.ts';
 
 let folder: string;
 let store: string;

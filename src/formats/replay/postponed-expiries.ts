@@ -10,6 +10,7 @@ import { KIND } from '../../store/rdb/kinds.ts';
 import { type Command, commandsOf } from '../commands.ts';
 import type { ReadCommand } from '../format.ts';
 import { databasesOf } from './databases.ts';
+import { withOneCondition } from './usual-forms.ts';
 
 /**
  * The offset by which expiry times are postponed: about 1,100 years. The largest expiry time that a hash
@@ -84,7 +85,8 @@ export class PostponedExpiries {
         args: this.#postponed(each[0] ?? '', each, database),
       }));
     this.#follow(name, command);
-    return [{ ...command, args: this.#postponed(name, args, database) }];
+    const postponed = this.#postponed(name, args, database);
+    return [{ ...command, args: name === 'HPEXPIREAT' ? withOneCondition(postponed) : postponed }];
   }
 
   /** Yields the commands that restore the expiry times at the end of the replay. */

@@ -5,8 +5,11 @@
 import { withFieldsLast } from '../../store/commands/hash-expiry.ts';
 import type { Command } from '../commands.ts';
 
-/** Returns an equivalent command that every target accepts, with its expiry time in milliseconds. */
-export function inUsualForm(args: Command): Command {
+/**
+ * Returns an equivalent command that every target accepts, with its expiry time in milliseconds. `isLogged`:
+ * whether the file is an append-only file.
+ */
+export function inUsualForm(args: Command, isLogged: boolean): Command {
   switch (args[0]?.toUpperCase()) {
     // A node of Redis Cluster logs this for each key that it receives in a resharding.
     case 'RESTORE-ASKING':
@@ -14,6 +17,8 @@ export function inUsualForm(args: Command): Command {
     case 'XADD':
     case 'XTRIM':
       return withoutLimit(args);
+    case 'SET':
+      return isLogged ? withoutInvalidConditions(args) : args;
     case 'MSETEX':
       return withOneExpiry(args);
     default:
@@ -33,6 +38,36 @@ function withOneExpiry(args: Command): Command {
     'PXAT',
     unit === 'EXAT' ? `${time}000` : time,
   ];
+}
+
+/**
+ * Redis accepts NX or XX after a comparison, and servers drop a compared value "get" together with the option
+ * GET. The conditions of a logged SET were true, so they are not needed.
+ */
+function withoutInvalidConditions(args: Command): Command {
+  const at = args.findIndex((arg, index) => index > 2 && /^ifd?(?:eq|ne)$/i.test(arg));
+  if (at === -1) return args;
+  const rest = args.slice(at + 2);
+  if (at + 1 < args.length && !rest.some((arg) => /^[nx]x$/i.test(arg))) return args;
+  return [...args.slice(0, at), ...rest.filter((arg) => !/^[nx]x$/i.test(arg))];
+}
+
+const SHORTEN_FIELDS = `for i = 2, #ARGV do
+  if redis.call('HPEXPIRETIME', KEYS[1], 'FIELDS', 1, ARGV[i])[1] > 0 then
+    redis.call('HPEXPIREAT', KEYS[1], ARGV[1], 'LT', 'FIELDS', 1, ARGV[i])
+  end
+end`;
+
+/**
+ * Converts an HPEXPIREAT with several conditions, which only Valkey accepts. GT implies XX, but LT does not.
+ */
+export function withOneCondition(args: Command): Command {
+  const end = args.findIndex((arg, at) => at > 2 && /^fields$/i.test(arg));
+  if (end <= 4) return args;
+  const conditions = args.slice(3, end).map((word) => word.toUpperCase());
+  if (conditions.includes('XX') && conditions.includes('LT'))
+    return ['EVAL', SHORTEN_FIELDS, '1', ...args.slice(1, 3), ...args.slice(end + 2)];
+  return args.toSpliced(3, conditions.length, conditions.find((word) => word !== 'XX') ?? 'XX');
 }
 
 /** An approximate trim is logged as the equivalent exact trim but keeps its LIMIT, which is removed here. */

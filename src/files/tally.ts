@@ -1,11 +1,11 @@
 /** Counts the records and keys of an import for its summary, and finds records that repeat a key. */
 import { hash } from 'node:crypto';
-import type { CheckedSource } from '../../files/load.ts';
-import type { ReadCommand } from '../../formats/format.ts';
-import { databasesOf } from '../../formats/replay/databases.ts';
-import { hasArity } from '../../store/arity.ts';
-import { keyReferences } from '../../store/key-specs.ts';
-import { dataCommandOf } from '../../store/table.ts';
+import type { CheckedSource } from './load.ts';
+import type { ReadCommand } from '../formats/format.ts';
+import { databasesOf } from '../formats/replay/databases.ts';
+import { hasArity } from '../store/arity.ts';
+import { keyReferences } from '../store/key-specs.ts';
+import { dataCommandOf } from '../store/table.ts';
 
 /** Their hashes take 256 MiB. Further keys are only compared with these. */
 const COUNTED_KEYS_MAX = 25_000_000;
