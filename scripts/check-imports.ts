@@ -41,7 +41,7 @@ export const LAYERS: Readonly<Record<string, Layer>> = {
       'store/base/split-words.ts',
     ],
   },
-  wal: { imports: [], typesOf: ['raft'] },
+  wal: { imports: [], typesOf: ['raft'], modules: ['memory/address-space.ts'] },
   transport: { imports: ['memory'], typesOf: ['raft'] },
   server: {
     imports: ['raft', 'store', 'formats', 'memory', 'wal', 'transport', 'files', 'backup'],

@@ -1,6 +1,7 @@
 /** Determines the memory limit of a node's process, and the part of it for V8's heap. */
 import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
+import { isAddressSpaceLimited } from './address-space.ts';
 import { cgroupMemoryLimit } from './cgroup.ts';
 
 const MIB: number = 2 ** 20;
@@ -36,7 +37,12 @@ const SOCKET_BUFFER_BYTES: number = 64 * 1024;
  */
 export function allocatorVariables(memory: number): Record<string, string> {
   const threshold = memory < SMALL_NODE_BYTES ? SOCKET_BUFFER_BYTES : 2 * MIB;
-  return { MALLOC_MMAP_THRESHOLD_: `${threshold}`, MALLOC_TRIM_THRESHOLD_: `${4 * threshold}` };
+  return {
+    MALLOC_MMAP_THRESHOLD_: `${threshold}`,
+    MALLOC_TRIM_THRESHOLD_: `${4 * threshold}`,
+    // Each thread would reserve 64 MiB for an arena of its own, until nothing is left for the heap.
+    ...(isAddressSpaceLimited() && { MALLOC_ARENA_MAX: '1' }),
+  };
 }
 
 /** Default memory of a process in bytes: the limit of its container, or half of the machine's memory. */

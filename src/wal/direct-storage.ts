@@ -8,10 +8,11 @@
  * No dirty page can then overwrite it later. The kernel drops the clean pages that it covers, so buffered
  * reads see its bytes. Every batch starts a new sector, so a direct write covers no byte of an earlier one.
  */
-import { constants, readFileSync } from 'node:fs';
+import { constants } from 'node:fs';
 import { type FileHandle, open, statfs } from 'node:fs/promises';
 import { constants as osConstants, release } from 'node:os';
 import { getSystemErrorMessage, getSystemErrorName } from 'node:util';
+import { isAddressSpaceLimited } from '../memory/address-space.ts';
 import { invariant } from '../raft/types.ts';
 import type { Lease } from './lease.ts';
 import { NodeFile, nodeStorage, openFile } from './node-storage.ts';
@@ -39,14 +40,6 @@ export function hasDirectWrites(kernel: string = release()): boolean {
 /** Whether the platform and the file system of this path qualify for direct writes. */
 export async function canWriteDirectIn(path: string): Promise<boolean> {
   return hasDirectWrites() && FILE_SYSTEMS.has((await statfs(path)).type);
-}
-
-/**
- * Whether `ulimit -v` or `ulimit -d` is set. A thread reserves hundreds of megabytes, and V8 aborts the
- * process if that fails. If it succeeds, the heap may lack that space later.
- */
-function isAddressSpaceLimited(): boolean {
-  return /^Max (?:address space|data size) +\d/m.test(readFileSync('/proc/self/limits', 'latin1'));
 }
 
 /** Returns the storage for one log. `memory`: the memory limit of the process in bytes. */
@@ -137,6 +130,7 @@ class DirectFile extends NodeFile {
     // The file may have been renamed since it was opened.
     const path = `/proc/self/fd/${this.#fd}`;
     try {
+      // A thread reserves hundreds of megabytes, and V8 aborts the process if that fails.
       if (!(await canWriteDirectIn(path)) || isAddressSpaceLimited()) return;
       this.#direct = await open(path, constants.O_WRONLY | constants.O_DIRECT | constants.O_DSYNC);
       this.#shared.thread ??= new WriteThread();

@@ -50,3 +50,12 @@ test.runIf((await canWriteDirectIn(tmpdir())) && hasTool('prlimit')).each(['--as
     expect(await client.call('INFO', 'persistence')).toContain('log_direct_writes:0');
   },
 );
+
+test.runIf(hasTool('prlimit'))(
+  'under a limit on the address space, threads share one malloc arena',
+  async () => {
+    const module = new URL('../../src/memory/process-memory.ts', import.meta.url).href;
+    const program = `import('${module}').then((memory) => console.log(memory.allocatorVariables(2 ** 30).MALLOC_ARENA_MAX))`;
+    expect(await run('prlimit', [`--as=${2 ** 40}`, process.execPath, '-e', program])).toBe('1\n');
+  },
+);
