@@ -34,6 +34,7 @@ export function checkCombinations(config: Config): void {
   }
   checkJoin(config);
   checkTls(config);
+  checkSentinel(config);
   if (port !== 0 && port === httpPort) {
     throw new ConfigError(`--http-port: ${httpPort} is also the client port; specify two different ports`);
   }
@@ -96,6 +97,16 @@ function checkTls(config: Config): void {
     const other = tlsPort === httpPort ? '--http-port' : '--port';
     throw new ConfigError(`--tls-port: ${tlsPort} is also ${other}; specify another port, or leave it out`);
   }
+}
+
+function checkSentinel(config: Config): void {
+  const { sentinelPort } = config;
+  if (sentinelPort === null || sentinelPort === 0) return;
+  const other = (['port', 'httpPort', 'tlsPort'] as const).find((name) => config[name] === sentinelPort);
+  if (other !== undefined)
+    throw new ConfigError(
+      `--sentinel-port: ${sentinelPort} is also --${SETTINGS[other].flag}; specify another port, such as 26379`,
+    );
 }
 
 function missingSecrets(config: Config): string[] {

@@ -60,6 +60,16 @@ export function readId(text: string): NodeId {
   return asNodeId(text);
 }
 
+/** Clients split Sentinel's messages at spaces, and its INFO at commas and equals signs. */
+export function readSentinelName(text: string): string {
+  rejectMistake(text);
+  if (!/^[\x21-\x7e]{1,128}$/.test(text) || /[,=]/.test(text))
+    throw new InvalidValue(
+      'is not a master name; use 1 to 128 ASCII characters, without spaces, "," and "="',
+    );
+  return text;
+}
+
 export function readHost(text: string): string {
   rejectMistake(text);
   // URL's parser knows which names and addresses are possible, IPv6 included.

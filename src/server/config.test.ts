@@ -74,6 +74,10 @@ describe('precedence of flags, variables and defaults', () => {
       maxRequestBytes: 32 * 2 ** 20,
       databases: 16,
       followerReads: false,
+      standalone: false,
+      sentinelPort: null,
+      sentinelName: 'mymaster',
+      sentinelPassword: null,
       proxy: false,
       unknownOutcome: 'error',
       logLevel: 'info',
@@ -86,6 +90,23 @@ describe('precedence of flags, variables and defaults', () => {
     const config = readConfig({ port: '6999' }, environment);
     expect(config.port).toBe(6999);
     expect(config.dataDir).toBe('/var/lib/kvorum');
+  });
+
+  test('--standalone and --sentinel-port change defaults, and explicit settings override them', () => {
+    const plain = { proxy: true, unknownOutcome: 'disconnect' };
+    expect(readConfig({ standalone: true }, {})).toMatchObject(plain);
+    expect(readConfig({}, { KVORUM_STANDALONE: 'true' })).toMatchObject(plain);
+    expect(readConfig({ standalone: true }, { KVORUM_PROXY: 'false' })).toMatchObject({
+      ...plain,
+      proxy: false,
+    });
+    expect(readConfig({ standalone: true, unknownOutcome: 'error' }, {}).unknownOutcome).toBe('error');
+    expect(readConfig({ sentinelPort: '0' }, {})).toMatchObject({ ...plain, proxy: false });
+  });
+
+  test('rejects a Sentinel port that the node uses otherwise, and a name that clients cannot parse', () => {
+    expect(rejection({ sentinelPort: '7380' })).toContain('--sentinel-port: 7380 is also --http-port');
+    expect(rejection({ sentinelName: 'my master' })).toContain('is not a master name');
   });
 
   test('every setting has a variable of its own, named after the flag', () => {

@@ -20,6 +20,7 @@ import {
   readPeers,
   readUrl,
   readSecret,
+  readSentinelName,
   readClusterSecret,
   readSwitch,
   oneOf,
@@ -99,10 +100,18 @@ export interface Config {
   readonly databases: number;
   /** Whether reads run on the node that receives them, without a READONLY before them. */
   readonly followerReads: boolean;
-  /** Whether a follower forwards requests to the leader. */
+  /** Only changes the defaults of other settings: see {@link Setting.defaultWith}. */
+  readonly standalone: boolean;
+  /** Whether a follower forwards requests to the leader, and reports itself as a primary. */
   readonly proxy: boolean;
   /** How a client learns that the outcome of its write is unknown. */
   readonly unknownOutcome: UnknownOutcome;
+  /** TCP port for Sentinel clients; `null`: there is none. */
+  readonly sentinelPort: number | null;
+  /** The name under which Sentinel clients look up the primary. */
+  readonly sentinelName: string;
+  /** `null`: anyone may look up the primary. */
+  readonly sentinelPassword: string | null;
   readonly logLevel: LogLevel;
   readonly logFormat: 'auto' | 'json' | 'text';
 }
@@ -124,6 +133,8 @@ export interface Setting<Value> {
   readonly description: string;
   /** The value to parse when the setting is not specified. */
   readonly default?: string;
+  /** Replaces `default` if one of these settings is on. They must come earlier in the table. */
+  readonly defaultWith?: { readonly settings: readonly (keyof Config)[]; readonly value: string };
   /** Describes a default that is not a fixed value but is derived from other settings. */
   readonly defaultNote?: string;
   /** May be given as a file, and must never be shown. */
@@ -453,12 +464,45 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: 'false',
     read: readSwitch,
   },
+  standalone: {
+    flag: 'standalone',
+    argument: null,
+    description:
+      'Serve applications that expect a single Redis server. Short for --proxy --unknown-outcome disconnect; either can still be set explicitly.',
+    default: 'false',
+    read: readSwitch,
+  },
+  sentinelPort: {
+    flag: 'sentinel-port',
+    argument: '<port>',
+    description:
+      'TCP port at which Redis Sentinel clients look up the leader, usually 26379; 0 takes a free one. The node then forwards requests as with --proxy.',
+    defaultNote: 'none',
+    read: wholeNumber(0, PORT_MAX),
+  },
+  sentinelName: {
+    flag: 'sentinel-name',
+    argument: '<name>',
+    description: 'With --sentinel-port: the master name that clients ask for. Use the same on every node.',
+    default: 'mymaster',
+    read: readSentinelName,
+  },
+  sentinelPassword: {
+    flag: 'sentinel-password',
+    argument: '<text>',
+    description:
+      "With --sentinel-port: clients must log in there, with this password or as one of the cluster's users.",
+    defaultNote: 'none: anyone may look up the addresses of the nodes',
+    secret: true,
+    read: readSecret,
+  },
   proxy: {
     flag: 'proxy',
     argument: null,
     description:
       'Forward requests to the leader instead of redirecting clients, for clients that do not follow redirects.',
     default: 'false',
+    defaultWith: { settings: ['standalone'], value: 'true' },
     read: readSwitch,
   },
   unknownOutcome: {
@@ -467,6 +511,7 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     description:
       'How a client learns that the outcome of its write is unknown after a change of leader: "error" replies -UNKNOWN, "disconnect" closes the connection, which client libraries for Redis understand.',
     default: 'error',
+    defaultWith: { settings: ['standalone', 'sentinelPort'], value: 'disconnect' },
     read: oneOf(UNKNOWN_OUTCOMES),
   },
   logLevel: {

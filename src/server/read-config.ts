@@ -32,7 +32,14 @@ export function readConfig(
   const names = Object.keys(SETTINGS) as (keyof Config)[];
   // A setting without a default is `null` unless it is specified. The defaults of `httpUrl` and `httpPort`
   // depend on other settings, and are filled in below.
-  const given = Object.fromEntries(names.map((name) => [name, readOne(name, flags[name], environment)]));
+  const given: Partial<Record<keyof Config, unknown>> = {};
+  for (const name of names) {
+    const setting: Setting<unknown> = SETTINGS[name];
+    const { defaultWith } = setting;
+    const applies = defaultWith?.settings.some((other) => given[other] !== null && given[other] !== false);
+    const row = defaultWith && applies ? { ...setting, default: defaultWith.value } : setting;
+    given[name] = readSetting(row, flags[name], environment);
+  }
   const read = given as Omit<Config, 'httpPort'> & { readonly httpPort: number | null };
   const httpUrl = read.httpUrl ?? read.peers?.find(({ id }) => id === read.id)?.url ?? null;
   const config = { ...read, httpUrl, httpPort: read.httpPort ?? defaultHttpPort(read.port, httpUrl) };
