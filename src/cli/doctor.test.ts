@@ -9,10 +9,13 @@ function troubles(findings: readonly Finding[]): string[] {
   return findings.filter(({ level }) => level !== 'ok').map(({ message }) => message);
 }
 
-function member(id: string, { version = '1', machine = id, memory = GIB, learner = false } = {}): Examined {
+function member(
+  id: string,
+  { version = '1', machine = id, memory = GIB, learner = false, development = false } = {},
+): Examined {
   return {
     report: { id, learner, reachable: true, status: { version } },
-    examination: { machine, memory, machineMemory: 1.5 * GIB },
+    examination: { machine, memory, machineMemory: 1.5 * GIB, development },
   } as Examined;
 }
 
@@ -27,6 +30,13 @@ test.each([
   [{ memory: GIB / 2 }, ['the smallest node limits the data of all: a 1.0 GiB, b 1.0 GiB, c 512.0 MiB']],
 ])('reports the expected problems when one of three members has %j', (third, expected) => {
   expect(troubles(judgeCluster([member('a'), member('b'), member('c', third)]))).toEqual(expected);
+});
+
+test('voters may share a machine only if all of them run with --development', () => {
+  const together = (...modes: boolean[]): Examined[] =>
+    modes.map((development, at) => member(`n${at}`, { machine: 'a', memory: GIB / 4, development }));
+  expect(troubles(judgeCluster(together(true, true, true)))).toEqual([]);
+  expect(troubles(judgeCluster(together(true, true, false)))).toHaveLength(1);
 });
 
 test.each<[Partial<Disk>, string[]]>([

@@ -119,7 +119,7 @@ async function examine(report: NodeReport, secret: string | null): Promise<Exami
     ...examination.findings,
     judgeClock(report.status.clockOffsetMs, examination.now - Date.now()),
   ];
-  if (report.client !== null) findings.push(await examineAddress(report.client, report.url));
+  if (report.client !== null) findings.push(await examineAddress(report.client, report.url, examination));
   return { report, examination, findings };
 }
 
@@ -134,12 +134,12 @@ export function judgeClock(toMajorityMs: number, toHereMs: number): Finding {
 }
 
 /** Tries to connect to the client address that the node announces in redirects. */
-async function examineAddress(client: HostPort, url: string): Promise<Finding> {
+async function examineAddress(client: HostPort, url: string, { development }: Examination): Promise<Finding> {
   const sent = `clients are sent to ${nameOf(client)}`;
   const remedy =
     'unless all clients can reach the node there, set an address that they can reach with --announce';
   if (isLoopback(client.host) && !isLoopback(hostOf(url)))
-    return finding('addresses', `${sent}, which is each client's own machine`, true, remedy);
+    return finding('addresses', `${sent}, which is each client's own machine`, development !== true, remedy);
   const problem = await new Promise<string | null>((done) => {
     const socket = connect({ host: client.host, port: client.port, timeout: CONNECT_MS_MAX });
     const end = (reason: string | null): void => {
@@ -181,7 +181,7 @@ export function judgeCluster(members: readonly Examined[]): Finding[] {
         finding(
           'members',
           `${idsOf(voting)} share a machine, and fail together`,
-          true,
+          voting.some(({ development }) => development !== true),
           'give each voter a machine of its own',
         ),
       );

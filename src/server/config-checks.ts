@@ -131,7 +131,7 @@ export function warningsOf(config: Config): string[] {
     );
   }
   for (const name of ['clusterSecret', 'password'] as const)
-    warnings.push(...secretWarnings(SETTINGS[name].flag, config[name]));
+    warnings.push(...secretWarnings(SETTINGS[name].flag, config[name], config.development));
   const { httpUrl, join, peers } = config;
   const urls = [httpUrl, join === 'wait' ? null : join, ...(peers ?? []).map(({ url }) => url)];
   const hidden = urls.map((url) => url && loopbackWarning(url, config)).find(Boolean);

@@ -63,6 +63,7 @@ describe('precedence of flags, variables and defaults', () => {
       password: null,
       resetDefault: false,
       insecure: false,
+      development: false,
       tlsCert: null,
       tlsKey: null,
       tlsCa: null,
@@ -491,6 +492,15 @@ describe('unknown variables', () => {
 describe('warnings', () => {
   test('the defaults cause no warning', () => {
     expect(warningsOf(readConfig({}, {}))).toEqual([]);
+  });
+
+  test('--development turns off the warning about short secrets, but not about missing ones', () => {
+    const short = { clusterSecret: 's', password: 'p' };
+    expect(warningsOf(readConfig(short, {}))).toHaveLength(2);
+    expect(warningsOf(readConfig({ ...short, development: true }, {}))).toEqual([]);
+    expect(warningsOf(readConfig({ host: '0.0.0.0', insecure: true, development: true }, {}))).toHaveLength(
+      1,
+    );
   });
 
   test('warns about a non-loopback address without secrets, but not with both secrets', () => {

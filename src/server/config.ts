@@ -84,6 +84,8 @@ export interface Config {
   /** Give the user `default` this password and all permissions, overriding what is in the log. */
   readonly resetDefault: boolean;
   readonly insecure: boolean;
+  /** Turns off the warnings that every cluster on a developer's machine would cause. */
+  readonly development: boolean;
   /** Paths of PEM files; all three are `null` without TLS. */
   readonly tlsCert: string | null;
   readonly tlsKey: string | null;
@@ -375,6 +377,14 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'insecure',
     argument: null,
     description: 'Allow an address other than loopback without a cluster secret or without a password.',
+    default: 'false',
+    read: readSwitch,
+  },
+  development: {
+    flag: 'development',
+    argument: null,
+    description:
+      'Do not warn, in the log or in kvorum doctor, about short secrets, voters that share a machine, or a loopback address in --announce. Changes nothing else.',
     default: 'false',
     read: readSwitch,
   },

@@ -24,10 +24,10 @@ export function isWrapped(text: string): boolean {
 }
 
 /** Returns warnings about a setting that holds one secret, or two with a space between them. */
-export function secretWarnings(flag: string, text: string | null): string[] {
+export function secretWarnings(flag: string, text: string | null, mayBeShort: boolean): string[] {
   if (text === null) return [];
   const warnings: string[] = [];
-  if (text.split(' ').some((secret) => secret.length < SECRET_CHARS_ADVISED))
+  if (!mayBeShort && text.split(' ').some((secret) => secret.length < SECRET_CHARS_ADVISED))
     warnings.push(
       `--${flag}: a secret of fewer than ${SECRET_CHARS_ADVISED} characters can be guessed; generate one with: openssl rand -hex 24`,
     );

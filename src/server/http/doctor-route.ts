@@ -24,6 +24,8 @@ export interface Examination {
   /** Bytes of memory that the machine has, and that the node may take. */
   readonly machineMemory: number;
   readonly memory: number;
+  /** Whether the node runs with `--development`. Missing in releases before 0.6. */
+  readonly development?: boolean;
   /** The node's clock when it responded, in ms since 1970. */
   readonly now: number;
 }
@@ -69,7 +71,15 @@ async function examine(driver: Driver, config: Config, tls: NodeTls | null): Pro
       ),
     );
   const machine = await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => hostname());
-  return { findings, machine: machine.trim(), machineMemory: totalmem(), memory, now: Date.now() };
+  const { development } = config;
+  return {
+    findings,
+    machine: machine.trim(),
+    machineMemory: totalmem(),
+    memory,
+    development,
+    now: Date.now(),
+  };
 }
 
 async function examineLink({ id, url }: MemberStatus, { heartbeatMs }: Config): Promise<Finding> {
