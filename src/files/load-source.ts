@@ -88,11 +88,15 @@ function checkOptions(
     throw invalid(`${file} is read as ${format}; --key and --value need --format csv or jsonl`);
 }
 
-/** Returns the only manifest in a directory; null if there is no such directory. */
+/** Returns the manifest in a directory; null if this is no directory, or it has none. */
 async function manifestIn(directory: string): Promise<string | null> {
   if (!(await stat(directory)).isDirectory()) return null;
-  const [name, second] = (await readdir(directory)).filter((each) => each.endsWith('.manifest'));
-  return name === undefined || second !== undefined ? null : join(directory, name);
+  const all = (await readdir(directory)).filter((each) => each.endsWith('.manifest'));
+  // Redis writes a new manifest under a temporary name, which remains if it crashes before the rename.
+  const names = all.filter((name) => !all.some((other) => name === `temp-${other}`)).sort();
+  if (names.length > 1)
+    throw invalid(`${directory} has several manifests (${names.join(', ')}); specify one of them`);
+  return names[0] === undefined ? null : join(directory, names[0]);
 }
 
 async function formatOf(

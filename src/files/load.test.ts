@@ -1,5 +1,5 @@
 /** Loads files of other programs from disk into a state machine with 16 databases. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
@@ -318,6 +318,17 @@ describe('commands', () => {
     expect((await load(file('# note\r\nseq 1 new 5 type i file "\\xc3\\xbc 1"\r\n'))).strings()).toEqual({
       a: '1',
     });
+  });
+
+  test('ignores the temporary manifest that a crash has left, but does not choose between others', async () => {
+    const directory = join(folder, 'crashed');
+    mkdirSync(directory);
+    file('SET a 1\n', 'crashed/a.1.incr.aof');
+    file('file a.1.incr.aof seq 1 type i\n', 'crashed/a.manifest');
+    file('', 'crashed/temp-a.manifest');
+    expect((await load(directory)).strings()).toEqual({ a: '1' });
+    file('', 'crashed/b.manifest');
+    await expect(load(directory)).rejects.toThrow('several manifests (a.manifest, b.manifest); specify one');
   });
 });
 
