@@ -123,6 +123,19 @@ describe('a blocked connection', () => {
     await stays.expect('*2\r\n$1\r\nk\r\n$1\r\nv');
   });
 
+  test.each<[string, () => unknown]>([
+    ['closes', () => redis.socket.end()],
+    ['resets the connection', () => redis.socket.resetAndDestroy()],
+    ['is killed', async () => (await connectTo(port)).exchange(['CLIENT KILL ID 1', ':1'])],
+  ])('does not run the requests after the blocking command if its client %s', async (_, disconnect) => {
+    redis.request('BLPOP permits 0', 'SET a 1');
+    await waiting(1);
+    const [connection] = port.connections.values();
+    await disconnect();
+    await until(() => connection!.closed);
+    await (await connectTo(port)).exchange(['GET a', '$-1']);
+  });
+
   test('is not blocked while its earlier write is pending, and gets available data after a half-close', async () => {
     engine.holding = true;
     redis.request('RPUSH k v', 'BLPOP k 0');

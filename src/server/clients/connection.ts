@@ -174,8 +174,8 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
       this.countMemory();
       this.keyWait.end(CANCELLED);
     });
-    // A broken socket closes itself, and there is no client left to report the error to.
-    socket.on('error', () => this.keyWait.end(CANCELLED));
+    // There is no client left to report the error to.
+    socket.on('error', () => this.destroy());
   }
 
   // --- For the engine --------------------------------------------------------------------------------------
@@ -448,8 +448,9 @@ export class Connection implements Client, FlowControl, ClientConnection, Memory
   /** Closes the connection immediately, even with pending requests. */
   destroy(): void {
     this.#socket.destroy();
-    // The `close` event would come too late: the next log entry would already be proposed, and would serve
-    // this blocked client.
+    // The `close` event would come too late: the next log entry would already serve this blocked client, or
+    // run the requests that follow its blocking command.
+    this.closing = true;
     this.keyWait.end(CANCELLED);
   }
 

@@ -12,7 +12,6 @@ export interface DispatchContext extends PipelinedConnection {
   readonly onlyListens: boolean;
   database: number;
   lastCommand: string;
-  closing: boolean;
   show(command: Command, args: readonly string[]): void;
   runLocal(command: LocalCommand, args: readonly string[], inTransaction?: boolean): void;
 }

@@ -160,7 +160,6 @@ export function rejectUnresolved(connection: DispatchContext, args: readonly str
       connection,
       `closed: "${args[0] ?? ''}" is HTTP; the connection may come from a web page, not from a client`,
     );
-    connection.closing = true;
     connection.destroy();
     return;
   }
