@@ -37,7 +37,8 @@ async function start(password: string | null = null): Promise<void> {
 }
 
 beforeEach(async () => {
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  // With a real clock, a command that is slow for lack of CPU would start a pause that no timer ends.
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
   onTestFinished(() => void vi.useRealTimers());
   await start();
 });
