@@ -200,6 +200,16 @@ export function entryAs<C extends Collection>(
   return entry === undefined || holds(entry, type) ? entry : rejectWith(WRONG_TYPE);
 }
 
+/** As {@link entryAs}, and reports a missing key. For the writes in which Redis counts that as a miss. */
+export function readInWriteAs<C extends Collection>(
+  context: Context,
+  key: string,
+  type: CollectionClass<C>,
+): Entry<C> | undefined {
+  const entry = context.keyspace.readInWrite(key, context.now);
+  return entry === undefined || holds(entry, type) ? entry : rejectWith(WRONG_TYPE);
+}
+
 /**
  * Returns the collection at the key, ready to be changed, and creates it if it is missing. Rejects another
  * type with WRONGTYPE. `entry`: the result of {@link entryAs}, if the caller has it already.

@@ -133,6 +133,25 @@ describe('keyspace notifications', () => {
     for (const event of ['keymiss', 'keymiss', 'keymiss', 'new', 'set'])
       await one.expect('*3', '$7', 'message', '$16', '__keyspace@0__:n', `$${event.length}`, event);
   });
+
+  test.for([
+    ['BITFIELD n GET u8 0', '*1', ':0'],
+    ['DELEX n IFEQ 1', ':0'],
+    ['GEORADIUS n 0 0 1 km STORE to', ':0'],
+    ['GEOSEARCHSTORE to n FROMLONLAT 0 0 BYRADIUS 1 km', ':0'],
+    ['XACK n group 1', ':0'],
+    ['XACKDEL n group IDS 1 1', '*1', ':-1'],
+    ['ZRANGESTORE to n 0 -1', ':0'],
+  ])('include keymiss for the write %s, as in Redis 8.6', async ([command, ...reply]) => {
+    const one = await connectTo(port);
+    const other = await connectTo(port);
+    one.request('SUBSCRIBE __keyspace@0__:n');
+    await one.expect('*3', '$9', 'subscribe', '$16', '__keyspace@0__:n', ':1');
+    other.request('CONFIG SET notify-keyspace-events K$m', command!, 'SET n 1');
+    await other.expect('+OK', ...reply, '+OK');
+    for (const event of ['keymiss', 'set'])
+      await one.expect('*3', '$7', 'message', '$16', '__keyspace@0__:n', `$${event.length}`, event);
+  });
 });
 
 test('a follower accepts PUBLISH, and redirects SPUBLISH', async () => {

@@ -227,7 +227,11 @@ function runBitField(readOnly: boolean): Run {
       if (operation.kind !== 'get') length = Math.max(length, endOf(operation.field));
     if (readOnly && length > 0) rejectWith('ERR BITFIELD_RO only supports the GET subcommand');
     const { keyspace, now } = context;
-    const entry = readOnly ? keyspace.get(key, now) : keyspace.getForWrite(key, now);
+    const entry = readOnly
+      ? keyspace.get(key, now)
+      : length === 0
+        ? keyspace.readInWrite(key, now)
+        : keyspace.getForWrite(key, now);
     const held = entry?.value ?? '';
     if (!isString(held)) rejectWith(WRONG_TYPE);
     const value = plainOf(held);

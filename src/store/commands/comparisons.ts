@@ -65,7 +65,8 @@ function removeIf(context: Context, key: string, isMet: boolean, reply: ReplyWri
 const runDelEx: Run = (context, args, reply) => {
   if (args.length !== 2 && args.length !== 4) rejectWith(wrongArity('delex'));
   const [, key = '', word, operand = ''] = args;
-  const value = context.keyspace.getForWrite(key, context.now)?.value;
+  const { keyspace, now } = context;
+  const value = (word === undefined ? keyspace.getForWrite(key, now) : keyspace.readInWrite(key, now))?.value;
   if (value === undefined || word === undefined) return removeIf(context, key, value !== undefined, reply);
   if (!isString(value)) rejectWith('ERR Key should be of string type if conditions are specified');
   const how = word.toLowerCase();

@@ -1,6 +1,6 @@
 /** GEOSEARCH and GEOSEARCHSTORE, and their predecessors GEORADIUS and GEORADIUSBYMEMBER. */
 import { type DataCommand, type Estimate, type Run } from '../command.ts';
-import { type Context, entryAs, readAs } from '../context.ts';
+import { type Context, readAs, readInWriteAs } from '../context.ts';
 import { parseDouble } from '../base/double.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import { type Found, search, type Shape } from '../types/geo-search.ts';
@@ -211,7 +211,9 @@ function runSearch(form: Form): Run {
   return (context, args, reply) => {
     const key = args[form.stores === 'always' ? 2 : 1] ?? '';
     const set =
-      form.stores === 'never' ? readAs(context, key, SortedSet) : entryAs(context, key, SortedSet)?.value;
+      form.stores === 'never'
+        ? readAs(context, key, SortedSet)
+        : readInWriteAs(context, key, SortedSet)?.value;
     const query = parseQuery(hasNewOptions(context) ? newest : form, args, set);
     if (query.size?.kind === 'polygon') {
       context.extraSteps += query.size.vertices.length * (VERTEX_STEPS + (set?.size ?? 0));

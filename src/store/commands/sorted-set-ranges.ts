@@ -6,7 +6,7 @@
  * same code.
  */
 import { type DataCommand, type Estimate, type Run } from '../command.ts';
-import { type Context, entryAs, readAs, removeKey } from '../context.ts';
+import { type Context, entryAs, readAs, readInWriteAs, removeKey } from '../context.ts';
 import { parseBoundDouble } from '../base/double.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
@@ -184,7 +184,7 @@ function writeRange(set: SortedSet, { range, part, withScores }: Query, reply: R
 const runRangeStore: Run = (context, args, reply) => {
   const [, target = '', source = ''] = args;
   const query = parseQuery(context, { key: 2, stores: true, by: undefined, backwards: undefined }, args);
-  const entry = entryAs(context, source, SortedSet);
+  const entry = readInWriteAs(context, source, SortedSet);
   const members: Member[] = [];
   if (entry !== undefined) {
     const ranks = ranksOf(entry.value, query.range, query.part);

@@ -3,7 +3,7 @@
  * See {@link References}.
  */
 import type { DataCommand, Run } from '../command.ts';
-import { type Context, entryAs } from '../context.ts';
+import { type Context, entryAs, readInWriteAs } from '../context.ts';
 import { FORMAT_OF } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR } from '../errors.ts';
 import type { Entry } from '../keyspace/entry.ts';
@@ -156,7 +156,7 @@ const runXdelex: Run = (context, args, reply) => {
 
 const runXackdel: Run = (context, args, reply) => {
   const [, key = '', name = ''] = args;
-  const entry = entryAs(context, key, Stream);
+  const entry = readInWriteAs(context, key, Stream);
   const { references, texts } = parseDeletion(args, 3);
   if (entry?.value.group(name) === undefined) return replyNone(texts.length, reply);
   const ids = parseIds(texts);

@@ -1,6 +1,6 @@
 /** XGROUP and XACK: consumer groups and acknowledgements. For pending entries, see `stream-pending.ts`. */
 import type { DataCommand, Run } from '../command.ts';
-import { changeAs, type Context, entryAs } from '../context.ts';
+import { changeAs, type Context, entryAs, readInWriteAs } from '../context.ts';
 import { wrongSubcommand, rejectWith } from '../errors.ts';
 import { type Integer } from '../base/integer.ts';
 import type { Entry } from '../keyspace/entry.ts';
@@ -144,7 +144,7 @@ export function recordConsumerSeen(
 
 const runXack: Run = (context, args, reply) => {
   const [, key = '', name = ''] = args;
-  const entry = entryAs(context, key, Stream);
+  const entry = readInWriteAs(context, key, Stream);
   const group = entry?.value.group(name);
   if (entry === undefined || group === undefined) return reply.integer(0);
   const ids = parseIds(args.slice(3));
