@@ -182,7 +182,7 @@ async function* follow(
       if (cause instanceof WatchError && isFinal(cause) && (cause.code !== NO_CODE || failure !== undefined))
         throw cause;
       if (signal.aborted) return;
-      nodes.recordFailure(node, new Error(`${node.host}: ${(cause as Error).message}`, { cause }));
+      nodes.recordFailure(node, new Error(node.describe(cause as Error), { cause }));
     }
     if (failure !== undefined && performance.now() - lastEventAt > patienceMs)
       throw new WatchError(

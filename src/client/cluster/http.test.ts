@@ -1,6 +1,8 @@
+import dns from 'node:dns';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { connect } from '../connect.ts';
 import { watch } from '../watch.ts';
 import { Endpoint, type HttpRequest } from './http.ts';
 import { HEAD_BYTES_MAX, ResponseParser } from './response-parser.ts';
@@ -122,4 +124,34 @@ test('a watch resumes after its last complete event, and tries every node before
   expect((await changes.next()).value).toEqual({ type: 'clear', id: '7' });
   await expect(changes.next()).rejects.toMatchObject({ name: 'WatchError', code: 'failed', status: 403 });
   expect(queries).toEqual(['false&after=', 'false&after=7', 'false&after=7', 'true&after=7']);
+});
+
+test('the status of a proxy is reported even if its page only claims to be JSON', async () => {
+  const page = `${OK.replace('200 OK', '403')}Content-Length: 9\r\n\r\nForbidden`;
+  const { endpoint } = await serve((socket) => socket.write(page));
+  await expect(connect(`http://${endpoint.host}`)).rejects.toMatchObject({
+    code: 'INVALID_OPTION',
+    message: expect.stringContaining('status 403'),
+  });
+});
+
+test('a request is repeated after a proxy has given up waiting for it', async () => {
+  const texts = ['HTTP/1.1 408\r\n\r\n'];
+  const { endpoint } = await serve((socket) => socket.end(texts.shift() ?? `${OK}\r\n{"result":null}`));
+  await using kv = await connect(`http://${endpoint.host}`);
+  expect([await kv.get('k'), texts]).toEqual([undefined, []]);
+});
+
+test('a watch names the cause if every address of a host rejects the connection', async () => {
+  const { server } = await serve(() => {});
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  const addresses = ['127.0.0.1', '127.0.0.2'].map((address) => ({ address, family: 4 }));
+  const lookup = (_host: string, _options: unknown, done: (error: null, found: unknown) => void): void =>
+    void setImmediate(done, null, addresses);
+  const spy = vi.spyOn(dns, 'lookup').mockImplementation(lookup as typeof dns.lookup);
+  onTestFinished(() => spy.mockRestore());
+  await expect(watch('k', { urls: [`http://localhost:${port}`], patienceMs: 0 })).rejects.toThrow(
+    `localhost:${port}: ECONNREFUSED`,
+  );
 });

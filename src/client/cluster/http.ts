@@ -91,12 +91,11 @@ export class Endpoint {
         cancelTimer();
         unlisten();
       };
-      const fail = (error: Error & { code?: string }): void => {
+      const fail = (error: Error): void => {
         if (isSettled) return;
         settle();
         this.#pool.destroy(pooled);
-        const text = `${this.host}: ${error.message || error.code}`;
-        reject(error instanceof Silence ? error : new StoreError(code(), text, error));
+        reject(error instanceof Silence ? error : new StoreError(code(), this.describe(error), error));
       };
       /** Null: the end of the connection completes the response. */
       const onData = (data: Buffer | null): void => {
@@ -176,6 +175,11 @@ export class Endpoint {
       throw errorOf(parser.status, parser.takeBody().toString(), parser.headers.get('location'));
   }
 
+  /** Node's error has no message if it has tried several addresses of the host. */
+  describe(error: Error & { code?: string }): string {
+    return `${this.host}: ${error.message || error.code}`;
+  }
+
   /** Behind a load balancer, idle connections may lead to a node that has failed, unlike new ones. */
   closeIdle(): void {
     this.#pool.closeIdle();
@@ -223,7 +227,13 @@ function linesOf(headers: Readonly<Record<string, string>>): string {
 function responseOf(parser: ResponseParser): HttpResponse {
   const { status, headers } = parser;
   const isJson = headers.get('content-type')?.includes('json') === true;
-  const json: unknown = isJson ? JSON.parse(parser.takeBody().toString()) : undefined;
+  let json: unknown;
+  try {
+    if (isJson) json = JSON.parse(parser.takeBody().toString());
+  } catch (error) {
+    // A proxy may give its error pages the wrong type. A body without a length may have been cut off.
+    if (status < 300 || parser.endsWithConnection) throw error;
+  }
   return {
     status,
     isReplayed: headers.get('idempotency-replayed') === 'true',

@@ -9,6 +9,8 @@ const BODY_TOO_LARGE = 413;
 export const URL_TOO_LONG: ReadonlySet<number> = new Set([414, 431]);
 /** Statuses with which a proxy rejects a request on purpose. */
 const DENIED: ReadonlySet<number> = new Set([400, 401, 403]);
+/** Statuses below 500 that ask for a retry: a request timeout, and too many requests. */
+const TEMPORARY: ReadonlySet<number> = new Set([408, 429]);
 
 export interface Problem {
   readonly code: string;
@@ -38,7 +40,7 @@ export function failureOf(host: string, response: HttpResponse): ResponseFailure
   const { status, json, isReplayed, location } = response;
   if (status < 300 && isRecord(json) && RESULT_FIELDS.some((field) => field in json)) return null;
   if (isReplayed || status === BODY_TOO_LARGE || URL_TOO_LONG.has(status)) return null;
-  const isDown = status >= 500 || status === 429;
+  const isDown = status >= 500 || TEMPORARY.has(status);
   const problem = problemOf(response);
   if (problem === undefined) {
     const kind = isDown ? 'down' : DENIED.has(status) ? 'denied' : 'misrouted';
