@@ -1,0 +1,30 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { componentsOf } from '../../scripts/build/components.ts';
+import { licensesOf } from '../../scripts/build/licenses.ts';
+import { sbomOf } from '../../scripts/build/sbom.ts';
+
+const ROOT = join(import.meta.dirname, '../..');
+const folderOf = (name: string): string => join(ROOT, 'node_modules', name);
+const components = componentsOf(
+  ['@fastify/swagger-ui', 'undici'].map((name) => `${folderOf(name)}/index.js`),
+);
+
+test('the licences cover the code that packages embed', () => {
+  const titles = licensesOf(components).split('\n');
+  expect(titles).toContain('llhttp (MIT), in undici');
+  expect(titles).toContain('react (MIT), in swagger-ui-dist');
+});
+
+test('the bill of materials has the package URL of each package, and its embedded code', () => {
+  const manifest = readFileSync(join(folderOf('@fastify/swagger-ui'), 'package.json'), 'utf8');
+  const { version } = JSON.parse(manifest) as { version: string };
+  expect(JSON.parse(sbomOf(ROOT, components))).toMatchObject({
+    bomFormat: 'CycloneDX',
+    components: [
+      { purl: `pkg:npm/%40fastify/swagger-ui@${version}` },
+      { name: 'undici', components: expect.arrayContaining([expect.objectContaining({ name: 'llhttp' })]) },
+    ],
+  });
+});
