@@ -1,11 +1,14 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { isKnownAt } from '../store/command.ts';
 import { StateMachine } from '../store/state-machine.ts';
-import { dataCommands } from '../store/table.ts';
+import { withOneDatabase } from '../store/commands/databases.ts';
+import { FORMAT_MAX, FORMAT_OF_ALL } from '../store/entry-format.ts';
+import { callOf, dataCommands } from '../store/table.ts';
 import type { Store } from './index.ts';
 import { readJournal } from './journal.ts';
-import { NEW_OPTIONS } from './log-version.ts';
+import { NEW_OPTIONS, versionFor } from './log-version.ts';
 import { folder, opened } from './testing/stores.ts';
 
 const NEW = ['SET', 'a', '2', 'IFEQ', '1'] as const;
@@ -93,4 +96,17 @@ test('the list NEW_OPTIONS has every command with options that need a newer log 
     .filter(([, { newOption }]) => newOption !== undefined)
     .map(([name]) => name);
   expect(names.filter((name) => !NEW_OPTIONS.has(name))).toEqual([]);
+});
+
+test('a script gets the log version of each command that it names, from any older version', () => {
+  const machine = new StateMachine();
+  for (let format = FORMAT_OF_ALL; format < FORMAT_MAX; format++) {
+    machine.beginEntry(machine.appliedIndex + 1, 0, format);
+    machine.endEntry();
+    const unknown = [...dataCommands.values()].filter((called) => {
+      const { command, args } = callOf(['EVAL', `redis.call('${called.name}')`, '0']);
+      return !withOneDatabase.has(called.name) && !isKnownAt(called, versionFor(machine, command, args));
+    });
+    expect(unknown.map(({ name }) => `${name} from ${machine.format}`)).toEqual([]);
+  }
 });

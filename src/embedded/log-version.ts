@@ -4,7 +4,7 @@
  * needs is therefore estimated from its quoted words and its arguments. If that misses a command, the script
  * gets the error of the older version, both now and in every replay.
  */
-import { type DataCommand, isKnownAt, NAME_MAX } from '../store/command.ts';
+import { type DataCommand, NAME_MAX } from '../store/command.ts';
 import { withOneDatabase } from '../store/commands/databases.ts';
 import { tooNew } from '../store/encoding/logged.ts';
 import { FORMAT_MAX, FORMAT_OF_ALL, FORMAT_OF } from '../store/entry-format.ts';
@@ -16,7 +16,12 @@ const QUOTED_WORD = /(?<=['"[])[\w.+]+(?=['"\]])/g;
 /** Script features that need version 8: patterns for the source code, and for quoted words and arguments. */
 const CODE_OF_VERSION_8 = /\bos\.clock\b|\bdecode_array_with_array_mt\b|call\(\s*['"]wait(?:aof)?['"]/i;
 const WORD_OF_VERSION_8 =
-  /^(?:b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpopm(?:in|ax)|idmp|idmpauto|xcfgset|xidmprecord|kvorum\.(?:version|lease|locks?|unlock|lockinfo|guard))$/;
+  /^(?:b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpopm(?:in|ax)|idmp|idmpauto|kvorum\.lease)$/;
+/** From this version on, scripts have every command and option. */
+const VERSION_OF_ALL_COMMANDS = Math.max(
+  FORMAT_OF.redis8,
+  ...Array.from(dataCommands.keys(), versionOfCommand),
+);
 const REFERENCES = ['keepref', 'delref', 'acked'];
 /**
  * For each command with options that need log format 6 (`newOption`), the words that indicate such an option
@@ -54,7 +59,7 @@ export function versionFor(machine: StateMachine, command: DataCommand, args: re
   const { format } = machine;
   if (format >= FORMAT_MAX) return format;
   if (command.runsScripts === true)
-    return format >= FORMAT_OF.redis8
+    return format >= VERSION_OF_ALL_COMMANDS
       ? format
       : Math.max(format, versionOfScript(sourceOf(machine, command, args[1] ?? '') ?? '', args));
   const call = { command, args };
@@ -68,12 +73,17 @@ function versionOfScript(source: string, args: readonly string[]): number {
   const words = new Set(
     [...quoted, ...args].filter(({ length }) => length <= NAME_MAX).map((word) => word.toLowerCase()),
   );
-  if (CODE_OF_VERSION_8.test(source) || [...words].some((word) => WORD_OF_VERSION_8.test(word)))
-    return FORMAT_OF.redis8;
-  const isNewer =
-    /\bserver\.p?call\b/.test(source) ||
-    [...words].some((name) => isNew(name) || NEW_OPTIONS.get(name)?.some((option) => words.has(option)));
-  return isNewer ? FORMAT_OF.newerCommands : FORMAT_OF_ALL;
+  let version = FORMAT_OF_ALL;
+  if (CODE_OF_VERSION_8.test(source)) version = FORMAT_OF.redis8;
+  else if (/\bserver\.p?call\b/.test(source)) version = FORMAT_OF.newerCommands;
+  for (const word of words) version = Math.max(version, versionOfWord(word, words));
+  return version;
+}
+
+function versionOfWord(word: string, words: ReadonlySet<string>): number {
+  if (WORD_OF_VERSION_8.test(word)) return FORMAT_OF.redis8;
+  const hasNewOption = NEW_OPTIONS.get(word)?.some((option) => words.has(option)) ?? false;
+  return Math.max(versionOfCommand(word), hasNewOption ? FORMAT_OF.newerCommands : FORMAT_OF_ALL);
 }
 
 function sourceOf({ meta }: StateMachine, { name }: DataCommand, first: string): string | undefined {
@@ -82,7 +92,7 @@ function sourceOf({ meta }: StateMachine, { name }: DataCommand, first: string):
   return first;
 }
 
-function isNew(name: string): boolean {
-  const command = withOneDatabase.get(name) ?? dataCommands.get(name);
-  return command !== undefined && !isKnownAt(command, FORMAT_OF_ALL);
+function versionOfCommand(name: string): number {
+  const needed = (withOneDatabase.get(name) ?? dataCommands.get(name))?.clusterVersion ?? FORMAT_OF_ALL;
+  return needed <= FORMAT_OF_ALL ? FORMAT_OF_ALL : Math.max(needed, FORMAT_OF.newerCommands);
 }
