@@ -5,6 +5,7 @@
  * A file is read twice. The first pass checks every byte, compares checksums and decodes values, but changes
  * nothing. Only a valid file is read again for its commands. So a corrupt file leaves the store unchanged.
  */
+import { existsSync } from 'node:fs';
 import { splitCommand, requestBytes } from '../formats/commands.ts';
 import { type ImportFormat, quoted, type ReadCommand, type ReaderOptions } from '../formats/format.ts';
 import { readFormat } from '../formats/formats.ts';
@@ -30,6 +31,8 @@ const BATCH_BYTES_MAX: number = 1024 * 1024;
 const KEY_BYTES = 128;
 /** Maximum number of omitted items to name. */
 const NAMED_MAX = 10;
+/** The ending that Redis and Valkey give the parts of an append-only file. */
+const PART_ENDING = /\.\d+\.(?:base|incr)\.(?:rdb|aof)$/;
 const RESHARDED =
   'this node received keys in a resharding, and the append-only file of their previous owner deletes them; to import several nodes into one target, use their snapshots';
 
@@ -235,7 +238,7 @@ export async function checkSource(
     taking,
     abilities,
     leftOut,
-    warnings: pass.warnings,
+    warnings: new Map([...warningsOfLonePart(source), ...pass.warnings]),
     appendOnly,
     empty,
     firstReplaced,
@@ -244,6 +247,14 @@ export async function checkSource(
     dataBytes,
     torn: 0,
   };
+}
+
+/** A part of an append-only file is a valid file, without the data of the other parts. */
+function warningsOfLonePart({ file, parts: [part] }: Source): [string, Position][] {
+  const manifest = file.replace(PART_ENDING, '.manifest');
+  if (part === undefined || manifest === file || !existsSync(manifest)) return [];
+  const warning = `this is only one part of an append-only file; import ${manifest} to get all of its data`;
+  return [[warning, { part, offset: 0 }]];
 }
 
 async function checkDatabases(

@@ -5,7 +5,7 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { open as openFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { WriteStream } from 'node:tty';
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
@@ -98,6 +98,17 @@ test('imports an append-only file with its manifest', async () => {
     number: '1.5',
   }) as unknown;
   expect(await contents()).toEqual(list);
+});
+
+test('warns if only one part of an append-only file is imported', async () => {
+  const part = join(
+    dirname(MANIFEST),
+    readdirSync(dirname(MANIFEST)).find((name) => name.includes('.base.'))!,
+  );
+  expect(await kvorum('import', part, '--into', store)).toContain(
+    `import ${MANIFEST} to get all of its data`,
+  );
+  expect(await kvorum('import', dirname(MANIFEST), '--into', store)).not.toContain('only one part');
 });
 
 test("an export fails on data that its format can't represent, or skips and lists it with --lossy", async () => {
