@@ -2,18 +2,19 @@
  * Sends every command with arguments that maximise its memory or its time.
  *
  *   npm run soak -- memory [--minutes 5 | --rounds 1] [--round 1] [--sample 20] [--report-resident]
- *   npm run soak -- memory --time [--commands zunion,json] [--sample 20] [--from geo]
+ *   npm run soak -- memory --time [--sample 20] [--from geo]
  *
  * The first form checks that no node exits, exceeds its memory, differs from the others or fails to restart.
  * `--round` starts at the round that a failure names, and `--sample` shortens each round to that many cases.
  * `--report-resident` only reports peak resident memory, for small nodes (docs/reference/memory.md).
  *
  * The second form checks that no pipeline or transaction stalls the cluster: see `time-search.ts`.
- * `--commands` selects commands by name or group, and `--sample` takes a random subset of that size.
+ * `--sample` takes a random subset of that many commands.
  * `--from` continues an interrupted run at the keys of that type.
  *
  * Both accept these options:
  *
+ *   --commands get,json  only these commands and groups
  *   --seed 1
  *   --nodes 3            of each shard
  *   --shards 1           with several, requests go through a proxy
@@ -23,6 +24,7 @@
  *   --verbose            reports each request
  */
 import { forMinutes, soak } from '../support/soak.ts';
+import { COMMANDS } from './cases.ts';
 import { MemorySearch } from './memory-search.ts';
 import { runSearch } from './search.ts';
 import { selectCommands, TimeSearch } from './time-search.ts';
@@ -69,8 +71,10 @@ await soak(
       );
     }
     const shouldContinue = forMinutes(rounds < Infinity ? Infinity : flags.minutes);
+    const selected = new Set(selectCommands(flags.commands, Infinity, seed));
     const options = {
       seed,
+      commands: COMMANDS.filter((command) => selected.has(command)),
       firstRound: flags.round,
       rounds,
       elements,

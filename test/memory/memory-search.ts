@@ -10,13 +10,15 @@ import type { CommandSpec } from '../../src/store/command.ts';
 import { Random } from '../sim/random.ts';
 import { call } from '../support/resp-client.ts';
 import { generate, type Limits } from './arguments.ts';
-import { caseOf, COMMANDS, NEVER_SUCCEED, numbered } from './cases.ts';
+import { caseOf, NEVER_SUCCEED, numbered } from './cases.ts';
 import { building, bulkFiller, ELEMENT_BYTES, FILLERS, type Source, sourceOf, TAG, TYPES } from './data.ts';
 import type { Nodes } from './nodes.ts';
 import { deleteResults, grantLease, PREPARE, RESET, type Search } from './search.ts';
 
 export interface Options {
   readonly seed: number;
+  /** The commands to send. */
+  readonly commands: readonly CommandSpec[];
   readonly firstRound: number;
   /** The search ends after this many rounds, or as soon as `shouldContinue` returns false. */
   readonly rounds: number;
@@ -56,13 +58,14 @@ export class MemorySearch implements Search {
   }
 
   async run(): Promise<void> {
-    const { seed, firstRound, rounds, shouldContinue } = this.#options;
+    const { seed, commands, firstRound, rounds, shouldContinue } = this.#options;
     const nodes = this.#nodes;
     const { limit } = await this.#memory();
     if (limit > DATA_BYTES_MAX) await nodes.call([['CONFIG', 'SET', 'maxmemory', String(DATA_BYTES_MAX)]]);
     // Some commands can't succeed with shards, and the first pass only tests the generator.
     if (firstRound === 1 && !nodes.isSharded) await this.#callEveryCommand(Random.of(seed, 'first pass'));
-    const types = Random.of(seed, 'types').shuffled(TYPES);
+    const own = TYPES.filter((type) => commands.some(({ group }) => group === type));
+    const types = Random.of(seed, 'types').shuffled(own.length > 0 ? own : TYPES);
     let round = firstRound;
     do await this.#round(round, types[round % types.length]!, Math.min(limit, DATA_BYTES_MAX));
     while (++round < firstRound + rounds && shouldContinue());
@@ -83,7 +86,8 @@ export class MemorySearch implements Search {
 
   async #callEveryCommand(random: Random): Promise<void> {
     const failures: string[] = [];
-    for (const command of COMMANDS) {
+    const { commands } = this.#options;
+    for (const command of commands) {
       const attempts = NEVER_SUCCEED.has(command.name) ? 1 : ATTEMPTS_MAX;
       let error: string | null = '';
       for (let attempt = 0; attempt < attempts && error !== null; attempt++)
@@ -94,7 +98,7 @@ export class MemorySearch implements Search {
       throw new Error(
         `these commands never succeeded; add their arguments to VALUES:\n${failures.join('\n')}`,
       );
-    console.log(`sent all ${COMMANDS.length} commands`);
+    console.log(`sent all ${commands.length} commands`);
   }
 
   /** Returns the error reply, or null. */
@@ -139,9 +143,10 @@ export class MemorySearch implements Search {
     for (const source of sources) sizes.set(source, await this.#build(source));
     if (filler !== null) await this.#fill(Random.of(round, 'filler'), filler, level * limit);
 
-    const ofType = COMMANDS.filter(({ group }) => group === type);
-    const generic = COMMANDS.filter(({ group }) => group === 'generic' || group === 'scripting');
-    const others = COMMANDS.filter(({ group }) => !TYPES.includes(group));
+    const selected = this.#options.commands;
+    const ofType = selected.filter(({ group }) => group === type);
+    const generic = selected.filter(({ group }) => group === 'generic' || group === 'scripting');
+    const others = selected.filter(({ group }) => !TYPES.includes(group));
     const commands = random.shuffled([
       ...random.shuffled([...ofType, ...ofType]).slice(0, CASES_OF_TYPE),
       ...random.shuffled(generic).slice(0, OTHER_CASES),
