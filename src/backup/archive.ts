@@ -73,7 +73,7 @@ export class Archive {
     if (names.some((name) => listedAs(name) !== null)) archives.push(new Archive(target, null));
     if (archives.length > 0) return archives;
     throw new BackupError(
-      `${target.pathOf('')}: holds no scheduled backups; specify the --backup-to location of a node, or a backup or snapshot file`,
+      `${target.pathOf('')}: holds no scheduled backups; specify the --backup-to location of a node. Only verify and restore also take the output of kvorum backup, or a snapshot file`,
     );
   }
 
