@@ -5,20 +5,19 @@
  * All connections that were active in a turn of the event loop are processed together when the turn ends. So
  * all replies to one client from a log entry with thousands of requests are sent in a single write.
  */
-import { lookup } from 'node:dns/promises';
-import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
 import type { NodeId } from '../../raft/types.ts';
 import { NOTIFY_SETTING, TIMEOUT_SETTING } from '../../store/replicated/settings.ts';
 import { ACL_LOG_SETTING, AclLog } from '../access/acl-log.ts';
-import { ClientMemory } from '../client-memory.ts';
+import { ClientMemory, CONNECTION_BYTES } from '../client-memory.ts';
 import { TIMER_MS_MAX } from '../clock.ts';
 import { KEEPALIVE_SECONDS } from '../commands/config.ts';
 import type { UnknownOutcome } from '../config.ts';
 import { usedMemory } from '../commands/memory.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
 import type { Router } from '../routing/router.ts';
-import { AcceptBursts, LISTEN_BACKLOG } from '../sockets/accept-bursts.ts';
+import { AcceptBursts } from '../sockets/accept-bursts.ts';
 import { keepAlive } from '../sockets/keep-alive.ts';
 import { ByUser } from './by-user.ts';
 import type { ConnectionOwner } from './connection-core.ts';
@@ -28,7 +27,7 @@ import { clusterDown, ERRORS, errorText, redirection } from '../errors.ts';
 import type { CommandTable, PortContext, PortSettings, PortStatistics } from '../commands/context.ts';
 import { Subscriptions } from '../pubsub/subscriptions.ts';
 import { commandTable } from '../commands/table.ts';
-import { awaitsChanges, Isolation } from './isolation.ts';
+import { awaitsChanges, isCutOff, Isolation } from './isolation.ts';
 import { pollReplicas } from './replica-wait.ts';
 import { TABLE_SETTING, Tracking } from '../pubsub/tracking.ts';
 import type { Users } from '../access/users.ts';
@@ -40,7 +39,7 @@ import { systemClock } from '../clock.ts';
 import { LocalSlices } from './local-slices.ts';
 import { Totals } from './totals.ts';
 import { portFor } from '../status.ts';
-import { Acceptor } from '../tls/acceptor.ts';
+import { Listener } from '../tls/listener.ts';
 import type { NodeTls } from '../tls/node-tls.ts';
 import { VERSION_CHECK_MS, VERSION_WAIT_MS } from '../health/upgrade.ts';
 
@@ -50,8 +49,6 @@ const POLL_MS = 5;
 const SAMPLE_MS = 1_000;
 /** How long `close` waits for pending replies. */
 const CLOSE_MS = 5_000;
-const TLS_REQUIRED_ERROR =
-  '-ERR this port needs TLS; connect with rediss://, redis-cli --tls, or --tls-ca\r\n';
 
 export interface ClientPortOptions {
   readonly engine: Engine;
@@ -79,6 +76,10 @@ export interface ClientPortOptions {
   readonly copies?: PortContext['copies'];
   /** See {@link PortContext.proxy}. */
   readonly proxy: PortContext['proxy'];
+  /** Whether this node reports itself as a primary while it is a follower. Default: `proxy`. */
+  readonly actsAsPrimary?: () => boolean;
+  /** Whether clients look for another node when their connection closes, as Sentinel clients do. */
+  readonly hasSentinel?: boolean;
   /** See {@link PortSettings.unknownOutcome}. */
   readonly unknownOutcome?: UnknownOutcome;
   readonly logger: Logger;
@@ -108,14 +109,14 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
 
   readonly #options: ClientPortOptions;
   readonly #nodeId: NodeId;
-  /** One server for each address. */
-  readonly #servers: Server[] = [];
-  readonly #acceptor: Acceptor | null;
+  readonly #listener: Listener;
   readonly #bursts: AcceptBursts;
   /** The bound TLS-only port. */
   #tlsPort: number | null = null;
   readonly #isolation = new Isolation();
   #nextId = 1;
+  /** Connections of another port that count towards this port's limits. */
+  #otherConnections = 0;
   #touched: Connection[] = [];
   #polled = new Set<Connection>();
   #poller: NodeJS.Timeout | null = null;
@@ -134,15 +135,14 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     const { engine, host, port, users, maxClients, maxRequestBytes, followerReads } = options;
     const { unknownOutcome = 'error', tls = null, bursts = new AcceptBursts() } = options;
     this.#bursts = bursts;
-    this.#acceptor =
-      tls &&
-      new Acceptor({
-        tls,
-        bursts,
-        plainTextError: TLS_REQUIRED_ERROR,
-        room: () => this.settings.maxClients - this.connections.size,
-        onConnection: (socket) => this.#accept(socket),
-      });
+    this.#listener = new Listener({
+      host,
+      tls,
+      bursts,
+      logger: options.logger,
+      room: () => this.room,
+      onConnection: (socket) => this.#accept(socket),
+    });
     this.#options = options;
     this.engine = engine;
     this.copies = options.copies ?? (() => null);
@@ -177,17 +177,14 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.#sampler = setInterval(() => this.#sample(), SAMPLE_MS).unref();
   }
 
-  /**
-   * Binds the port. `localhost` is bound on all its addresses, as for the HTTP port; any other host name only
-   * on its first address. Rejects with the system error if the port can't be bound.
-   */
+  /** Binds the port. Rejects with the system error if that fails. */
   async listen(): Promise<{ host: string; port: number }> {
     const { host, tls, tlsPort = null } = this.#options;
     const allowPlain = tls?.allowPlain ?? true;
-    if (tlsPort !== null) this.#tlsPort = await this.#listenAt(tlsPort, false);
+    if (tlsPort !== null) this.#tlsPort = await this.#listener.listen(tlsPort, false);
     const port =
       this.#tlsPort === null || allowPlain
-        ? await this.#listenAt(this.#options.port, allowPlain)
+        ? await this.#listener.listen(this.#options.port, allowPlain)
         : this.#tlsPort;
     this.settings = { ...this.settings, port };
     return { host, port };
@@ -203,52 +200,14 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     return tlsPort === this.settings.port ? { ...address, port: tlsPort } : { ...address, tlsPort };
   }
 
-  async #listenAt(wanted: number, allowPlain: boolean): Promise<number> {
-    const { host, logger } = this.#options;
-    const { address, port } = await this.#bind(host, wanted, allowPlain);
-    const all = host === 'localhost' ? await lookup(host, { all: true }) : [];
-    const others = new Set(all.map((entry) => entry.address));
-    others.delete(address);
-    for (const other of others)
-      await this.#bind(other, port, allowPlain).catch((error: unknown) =>
-        logger.warn(`listening for clients only on ${address}; cannot bind ${other}: ${String(error)}`),
-      );
-    return port;
-  }
-
-  #bind(host: string, port: number, allowPlain: boolean): Promise<AddressInfo> {
-    const server = createServer(
-      {
-        // Because `printf … | nc` closes its side before it reads the replies.
-        allowHalfOpen: true,
-        noDelay: true,
-      },
-      (socket) => {
-        if (this.#acceptor !== null) return this.#acceptor.accept(socket, allowPlain);
-        this.#bursts.accepted();
-        this.#accept(socket);
-      },
-    );
-    return new Promise((resolve, reject) => {
-      server.once('error', reject);
-      server.listen({ host, port, backlog: LISTEN_BACKLOG }, () => {
-        server.off('error', reject);
-        server.on('error', (error) => this.#options.logger.error({ error }, 'client port'));
-        this.#servers.push(server);
-        resolve(server.address() as AddressInfo);
-      });
-    });
-  }
-
   /**
    * Stops accepting clients and parsing requests. Closes each connection once its pending requests have their
    * replies, or after {@link CLOSE_MS} at the latest.
    */
   async close(): Promise<void> {
     this.#closing = true;
-    for (const server of this.#servers) server.close();
-    this.#acceptor?.close();
-    for (const connection of this.connections.values()) connection.quit();
+    this.#listener.close();
+    this.closeClients();
     if (this.connections.size > 0) {
       await new Promise<void>((resolve) => {
         this.#onEmpty = resolve;
@@ -260,6 +219,47 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     if (this.#poller !== null) clearInterval(this.#poller);
     if (this.#pauseTimer !== null) clearTimeout(this.#pauseTimer);
     if (this.#startTimer !== null) clearTimeout(this.#startTimer);
+  }
+
+  /** Closes each connection once its pending requests have their replies. */
+  closeClients(): void {
+    for (const connection of this.connections.values()) connection.quit();
+  }
+
+  /**
+   * Closes all connections now, even those not yet accepted, and discards their requests that have not run.
+   */
+  dropClients(): void {
+    this.#listener.discardBacklog();
+    for (const connection of this.connections.values()) {
+      connection.pipeline.abandon();
+      connection.disconnect();
+      connection.destroy();
+    }
+  }
+
+  get isPrimary(): boolean {
+    if (this.engine.leading) return true;
+    if (!(this.#options.actsAsPrimary?.() ?? this.proxy)) return false;
+    // The status is too costly to read for every HELLO.
+    return !this.#isolation.wasCutOff || !isCutOff(this.engine.status());
+  }
+
+  /** How many more connections are allowed. */
+  get room(): number {
+    return this.settings.maxClients - this.connections.size - this.#otherConnections;
+  }
+
+  /** Counts a connection of another port towards this port's limits. Rejects it and returns false if full. */
+  admitOther(socket: Socket): boolean {
+    if (!this.#admit(socket)) return false;
+    const count = (change: number): void => {
+      this.#otherConnections += change;
+      this.memory.countState(change * CONNECTION_BYTES);
+    };
+    count(1);
+    socket.once('close', () => count(-1));
+    return true;
   }
 
   get starting(): boolean {
@@ -367,9 +367,11 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
   }
 
   redirected(): Connection[] {
-    const usesKeys = ({ lastCommand }: Connection): boolean =>
-      ['data', 'transaction'].includes(this.commands.get(lastCommand)?.kind ?? '');
-    return this.proxy ? [] : [...this.connections.values()].filter(usesKeys);
+    return this.proxy ? [] : [...this.connections.values()].filter((each) => this.#usesKeys(each));
+  }
+
+  #usesKeys({ lastCommand }: Connection): boolean {
+    return ['data', 'transaction'].includes(this.commands.get(lastCommand)?.kind ?? '');
   }
 
   warn(connection: Connection, what: string): void {
@@ -448,11 +450,15 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
 
   #disconnectIfIsolated(): void {
     const reason = this.#isolation.check(this.engine.status(), this.monotonic());
-    const waiting = reason === null ? [] : [...this.connections.values()].filter(awaitsChanges);
+    if (reason === null) return;
+    const { hasSentinel = false } = this.#options;
+    const waiting = [...this.connections.values()].filter(
+      (each) => awaitsChanges(each) || (hasSentinel && !each.closing && this.#usesKeys(each)),
+    );
     if (waiting.length === 0) return;
     this.#options.logger.warn(
       { connections: waiting.length },
-      `closing the connections of subscribers, blocked clients and tracking clients: this node ${reason}`,
+      `closing the connections of subscribers, blocked clients${hasSentinel ? ', clients that use keys' : ''} and tracking clients: this node ${reason}`,
     );
     for (const connection of waiting) connection.quit();
   }
@@ -497,22 +503,28 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     this.#poller = null;
   }
 
-  #accept(socket: Socket): void {
+  /** Closes the socket and returns false if there is no room for it. */
+  #admit(socket: Socket): boolean {
     this.statistics.connections += 1;
     if (this.#closing) {
       socket.destroy();
-      return;
+      return false;
     }
-    const count = this.connections.size;
+    const count = this.connections.size + this.#otherConnections;
     if (count >= this.settings.maxClients || !this.memory.admitsConnection(count)) {
       const error = count >= this.settings.maxClients ? ERRORS.maxClients : ERRORS.noMemoryForConnection;
       this.statistics.rejectedConnections += 1;
       // Nothing is read from the socket, so that a rejected client uses no further resources.
       socket.on('error', () => {});
       socket.end(`-${errorText(error, { count })}\r\n`, () => socket.destroy());
-      return;
+      return false;
     }
     keepAlive(socket, KEEPALIVE_SECONDS * 1000);
+    return true;
+  }
+
+  #accept(socket: Socket): void {
+    if (!this.#admit(socket)) return;
     const connection = new Connection(this, socket, this.#nextId);
     this.#nextId += 1;
     this.connections.set(connection.id, connection);

@@ -60,6 +60,7 @@ export class Pipeline {
   #isPastWrites = false;
   /** Requests that were completed since none was pending. */
   #completed = 0;
+  #isAbandoned = false;
 
   constructor(connection: PipelinedConnection) {
     this.#connection = connection;
@@ -217,7 +218,13 @@ export class Pipeline {
     this.#send(requests);
   }
 
+  /** Submits no more requests, not even those that the engine returns. The connection must be closed. */
+  abandon(): void {
+    this.#isAbandoned = true;
+  }
+
   #send(requests: readonly Request[]): void {
+    if (this.#isAbandoned) return;
     this.#pending += requests.length;
     const route = this.#route;
     const { port, tracker } = this.#connection;

@@ -106,7 +106,7 @@ export function mapOf(connection: ClientConnection): [Group, ...Group[]] {
 }
 
 /** If this node listens on every address, returns the one that the client connected to. */
-function ownHost({ localAddress }: ClientConnection, host: string): string {
+export function ownHost({ localAddress }: Pick<ClientConnection, 'localAddress'>, host: string): string {
   if (host !== '0.0.0.0' && host !== '::') return host;
   return localAddress.slice(0, localAddress.lastIndexOf(':')).replace(/^::ffff:/, '');
 }

@@ -1,10 +1,11 @@
-import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createClient } from 'redis';
 import type { ClientPort } from '../clients/client-port.ts';
 import { commandTable, writeNamed } from './table.ts';
 import { FakeEngine, OTHER } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 import type { RawClient } from '../testing/socket.ts';
+import { call } from '../../../test/support/resp-client.ts';
 
 let engine: FakeEngine;
 let port: ClientPort;
@@ -313,6 +314,35 @@ describe('INFO', () => {
     expect(await fields('INFO', 'replication')).toMatchObject({ master_last_io_seconds_ago: '2' });
     engine.depose(null);
     expect(await fields('INFO', 'replication')).toMatchObject({ role: 'slave', master_link_status: 'down' });
+  });
+
+  test('of a proxy describes one writable server, as ROLE and HELLO do, until the proxy is cut off', async () => {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const proxy = await openPort(engine, { proxy: true });
+    redis = await connectTo(proxy);
+    engine.depose(OTHER);
+    expect(await fields('INFO')).toMatchObject({
+      redis_mode: 'standalone',
+      role: 'master',
+      slave_read_only: '0',
+      master_link_status: 'up',
+      cluster_enabled: '1',
+    });
+    expect(await call(proxy.settings, 'ROLE')).toEqual(['master', 8, []]);
+    expect((await call<string[]>(proxy.settings, 'HELLO')).join(' ')).toContain(
+      'mode standalone role master',
+    );
+
+    const role = async (): Promise<string | undefined> => (await fields('INFO', 'replication'))['role'];
+    engine.depose(null);
+    vi.advanceTimersByTime(1000);
+    expect(await role()).toBe('master');
+    engine.alarms = [{ name: 'no-leader', level: 'error', member: null, message: '', remedy: '' }];
+    vi.advanceTimersByTime(1000);
+    expect(await role()).toBe('slave');
+    engine.alarms = [];
+    expect(await role()).toBe('master');
   });
 });
 

@@ -8,10 +8,11 @@ import { type Login, TOO_MANY_LOGINS } from '../access/login-queue.ts';
 import { isPlainName, PLAIN_NAME_ERROR } from './client.ts';
 import { localCommands, withDefaults } from './container.ts';
 import { REDIS_VERSION } from '../../store/base/redis-version.ts';
+import { modeOf, PROXY_IS_PRIMARY } from './replication.ts';
 import { writeValue } from './reply-value.ts';
 
-const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
-const HELLO_NEEDS_AUTH =
+export const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
+export const HELLO_NEEDS_AUTH =
   'NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time';
 const NO_PASSWORD_SET =
   'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?';
@@ -29,6 +30,7 @@ const specs = withDefaults(shared, [
     usage: '[<protover> [AUTH <username> <password>] [SETNAME <clientname>]]',
     summary:
       'Chooses the protocol version and describes the server; options authenticate and name the connection',
+    differs: PROXY_IS_PRIMARY,
     since: '6.0.0',
     fresh: (args) => args.length > 2,
     run: hello,
@@ -112,26 +114,47 @@ function logIn(
   );
 }
 
-function hello(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
-  const protocol = args.length > 1 ? parseInteger(args[1] ?? '') : connection.protocol;
-  if (protocol === undefined) rejectWith('ERR Protocol version is not an integer or out of range');
-  if (protocol !== 2 && protocol !== 3) rejectWith('NOPROTO unsupported protocol version');
-  logIn(connection, loginsIn(args), reply, (writer) => {
-    const rejection = helloOptions(connection, args);
-    if (rejection === null) greet(connection, protocol, writer);
-    return rejection;
-  });
+type HelloOption =
+  | ({ readonly kind: 'auth' } & Login)
+  | { readonly kind: 'setname'; readonly name: string }
+  | { readonly kind: 'invalid'; readonly error: string };
+
+interface Hello {
+  readonly protocol: 2 | 3;
+  /** They may be repeated, and take effect in order until one fails. */
+  readonly options: readonly HelloOption[];
 }
 
-/** Returns all logins of a HELLO: the option may be repeated. */
-function loginsIn(args: readonly string[]): Login[] {
-  const logins: Login[] = [];
-  for (let at = 2; at + 2 < args.length; ) {
-    const isLogin = args[at]?.toLowerCase() === 'auth';
-    if (isLogin) logins.push({ name: args[at + 1] ?? '', password: args[at + 2] ?? '' });
-    at += isLogin ? 3 : 2;
+/** Returns the error if the protocol version is invalid. `current`: the version of the connection. */
+export function parseHello(args: readonly string[], current: 2 | 3): Hello | string {
+  const protocol = args.length > 1 ? parseInteger(args[1] ?? '') : current;
+  if (protocol === undefined) return 'ERR Protocol version is not an integer or out of range';
+  if (protocol !== 2 && protocol !== 3) return 'NOPROTO unsupported protocol version';
+  const options: HelloOption[] = [];
+  for (let at = 2; at < args.length; ) {
+    const [option = '', name, password] = args.slice(at, at + 3);
+    const kind = option.toLowerCase();
+    if (kind === 'auth' && name !== undefined && password !== undefined)
+      options.push({ kind, name, password });
+    else if (kind === 'setname' && name !== undefined) options.push({ kind, name });
+    else {
+      options.push({ kind: 'invalid', error: `ERR Syntax error in HELLO option '${option}'` });
+      break;
+    }
+    at += kind === 'auth' ? 3 : 2;
   }
-  return logins;
+  return { protocol, options };
+}
+
+function hello(connection: ClientConnection, args: readonly string[], reply: ReplyWriter): void {
+  const request = parseHello(args, connection.protocol);
+  if (typeof request === 'string') rejectWith(request);
+  const logins = request.options.filter((option) => option.kind === 'auth');
+  logIn(connection, logins, reply, (writer) => {
+    const rejection = runOptions(connection, request, args[0] ?? '');
+    if (rejection === null) greet(connection, request.protocol, writer);
+    return rejection;
+  });
 }
 
 function greet(connection: ClientConnection, protocol: 2 | 3, reply: ReplyWriter): void {
@@ -141,28 +164,25 @@ function greet(connection: ClientConnection, protocol: 2 | 3, reply: ReplyWriter
     version: REDIS_VERSION,
     proto: protocol,
     id: connection.id,
-    mode: 'cluster',
-    role: connection.port.engine.leading ? 'master' : 'replica',
+    mode: modeOf(connection.port),
+    role: connection.port.isPrimary ? 'master' : 'replica',
     modules: [],
   });
 }
 
 /** Runs AUTH and SETNAME. Returns the error if one fails or the client has not authenticated. */
-function helloOptions(connection: ClientConnection, args: readonly string[]): string | null {
-  for (let at = 2; at < args.length; ) {
-    const option = (args[at] ?? '').toLowerCase();
-    if (option === 'auth' && at + 2 < args.length) {
-      if (!connection.authenticate(args[at + 1] ?? '', args[at + 2] ?? '', args[0] ?? ''))
-        return WRONG_PASSWORD;
-      at += 3;
-    } else if (option === 'setname' && at + 1 < args.length) {
-      const name = args[at + 1] ?? '';
-      if (!isPlainName(name)) return PLAIN_NAME_ERROR;
-      const error = connection.stateRejection(name.length - connection.name.length, 'the name');
-      if (error !== null) return error;
-      connection.name = name;
-      at += 2;
-    } else return `ERR Syntax error in HELLO option '${args[at] ?? ''}'`;
+function runOptions(connection: ClientConnection, { options }: Hello, command: string): string | null {
+  for (const option of options) {
+    if (option.kind === 'invalid') return option.error;
+    const { name } = option;
+    if (option.kind === 'auth') {
+      if (!connection.authenticate(name, option.password, command)) return WRONG_PASSWORD;
+      continue;
+    }
+    if (!isPlainName(name)) return PLAIN_NAME_ERROR;
+    const error = connection.stateRejection(name.length - connection.name.length, 'the name');
+    if (error !== null) return error;
+    connection.name = name;
   }
   return connection.authenticated ? null : HELLO_NEEDS_AUTH;
 }

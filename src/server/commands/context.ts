@@ -129,6 +129,8 @@ export interface PortContext {
   readonly router: Router;
   /** Whether a follower forwards requests to the leader; otherwise clients are redirected. */
   readonly proxy: boolean;
+  /** Whether the node tells clients that it accepts writes. The leader always does. */
+  readonly isPrimary: boolean;
   readonly shards: Shards | null;
   /** Returns the source of snapshots for SYNC; `null` if there is none. */
   readonly copies: () => Copies | null;

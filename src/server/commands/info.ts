@@ -11,14 +11,15 @@ import { nodeName } from './cluster-map.ts';
 import { localCommands } from './container.ts';
 import { clientBytes, usedMemory } from './memory.ts';
 import { moduleFields } from './modules.ts';
+import { modeOf, PROXY_IS_PRIMARY } from './replication.ts';
 import { REDIS_VERSION } from '../../store/base/redis-version.ts';
 
-type Fields = readonly (readonly [name: string, value: string | number])[];
+export type Fields = readonly (readonly [name: string, value: string | number])[];
 type Section = (port: PortContext, status: NodeStatus) => Fields;
 
 /** In the order in which they are shown. */
-const SECTIONS: ReadonlyMap<string, Section> = new Map([
-  ['Server', server],
+const SECTIONS: ReadonlyMap<string, Section> = new Map<string, Section>([
+  ['Server', (port, status) => serverFields(port, status, modeOf(port), port.settings.port)],
   ['Clients', clients],
   ['Memory', memory],
   ['Persistence', persistence],
@@ -71,27 +72,36 @@ export const infoCommands: readonly LocalCommand[] = localCommands('server', [
     categories: ['slow', 'dangerous'],
     usage: '[<section> ...]',
     summary: 'Returns information and statistics of this node, all or by section',
-    differs: `${ONE_NODE} Adds the sections Raft and Locks; leaves out fields that do not apply here.`,
+    differs: `${ONE_NODE} Adds the sections Raft and Locks; leaves out fields that do not apply here. ${PROXY_IS_PRIMARY}`,
     since: '1.0.0',
     complexity: 'O(n) in the nodes',
-    run(connection, args, reply) {
-      const wanted = args.slice(1).map((name) => name.toLowerCase());
-      const all = wanted.some((name) => EVERYTHING.includes(name));
-      const usual = wanted.length === 0 || wanted.includes('default');
-      const status = connection.port.engine.status();
-      const texts: string[] = [];
-      for (const [title, section] of SECTIONS) {
-        const name = title.toLowerCase();
-        if (!all && !wanted.includes(name) && (!usual || LONG.includes(name))) continue;
-        const lines = section(connection.port, status).map(([field, value]) => `${field}:${value}\r\n`);
-        texts.push(`# ${title}\r\n${lines.join('')}`);
-      }
-      reply.verbatim('txt', texts.join('\r\n'));
+    run({ port }, args, reply) {
+      const status = port.engine.status();
+      const sections = [...SECTIONS].map(([title, section]) => [title, () => section(port, status)] as const);
+      reply.verbatim('txt', infoText(args, sections));
     },
   },
 ]);
 
-function server(port: PortContext, status: NodeStatus): Fields {
+/** Returns the text of the sections that the request asks for. */
+export function infoText(
+  args: readonly string[],
+  sections: readonly (readonly [title: string, fields: () => Fields])[],
+): string {
+  const wanted = args.slice(1).map((name) => name.toLowerCase());
+  const all = wanted.some((name) => EVERYTHING.includes(name));
+  const usual = wanted.length === 0 || wanted.includes('default');
+  const texts: string[] = [];
+  for (const [title, fields] of sections) {
+    const name = title.toLowerCase();
+    if (!all && !wanted.includes(name) && (!usual || LONG.includes(name))) continue;
+    const lines = fields().map(([field, value]) => `${field}:${value}\r\n`);
+    texts.push(`# ${title}\r\n${lines.join('')}`);
+  }
+  return texts.join('\r\n');
+}
+
+export function serverFields(port: PortContext, status: NodeStatus, mode: string, tcpPort: number): Fields {
   const now = port.engine.now();
   const uptime = Math.floor((port.monotonic() - port.statistics.startedAt) / 1000);
   return [
@@ -99,7 +109,7 @@ function server(port: PortContext, status: NodeStatus): Fields {
     ['kvorum_version', VERSION],
     ['redis_git_sha1', '00000000'],
     ['redis_git_dirty', 0],
-    ['redis_mode', 'cluster'],
+    ['redis_mode', mode],
     ['os', `${type()} ${release()} ${machine()}`],
     ['arch_bits', 64],
     ['multiplexing_api', 'libuv'],
@@ -107,7 +117,7 @@ function server(port: PortContext, status: NodeStatus): Fields {
     ['process_id', process.pid],
     ['process_supervised', 'no'],
     ['run_id', nodeName(`${status.id} ${process.pid} ${port.statistics.startedAt}`)],
-    ['tcp_port', port.settings.port],
+    ['tcp_port', tcpPort],
     ['server_time_usec', now * 1000],
     ['uptime_in_seconds', uptime],
     ['uptime_in_days', Math.floor(uptime / 86_400)],
@@ -264,8 +274,11 @@ function stats({ statistics, engine, subscriptions, tracking, memory, shards }: 
   ];
 }
 
-/** Redis's offsets count bytes; here they count log entries. */
-function replication({ engine }: PortContext, status: NodeStatus): Fields {
+/**
+ * Redis's offsets count bytes; here they count log entries. A follower that acts as a primary keeps the
+ * fields of a replica, which monitors read.
+ */
+function replication({ engine, isPrimary }: PortContext, status: NodeStatus): Fields {
   const common: Fields = [
     ['master_failover_state', 'no-failover'],
     ['master_replid', nodeName(status.clusterId)],
@@ -281,7 +294,7 @@ function replication({ engine }: PortContext, status: NodeStatus): Fields {
     const leader = engine.leaderAddress();
     const silentMs = status.members.find(({ id }) => id === leader?.id)?.silentMs;
     return [
-      ['role', 'slave'],
+      ['role', isPrimary ? 'master' : 'slave'],
       ['master_host', leader?.host ?? ''],
       ['master_port', leader?.port ?? 0],
       ['master_link_status', leader === null ? 'down' : 'up'],
@@ -290,7 +303,7 @@ function replication({ engine }: PortContext, status: NodeStatus): Fields {
       ['slave_read_repl_offset', status.lastIndex],
       ['slave_repl_offset', status.appliedIndex],
       ['slave_priority', 100],
-      ['slave_read_only', 1],
+      ['slave_read_only', isPrimary ? 0 : 1],
       ['replica_announced', 1],
       ['connected_slaves', 0],
       ...common,
@@ -358,6 +371,7 @@ function latencyStatistics({ engine }: PortContext): Fields {
   });
 }
 
+/** `cluster_enabled` is 1 at a proxy too, because the cluster client of redis-py connects only then. */
 function cluster({ shards }: PortContext): Fields {
   if (shards?.isSharded !== true) return [['cluster_enabled', 1]];
   const { name, slots, state } = shards.own;

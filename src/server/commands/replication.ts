@@ -4,9 +4,17 @@ import { clampInteger, parseInteger } from '../../store/base/integer.ts';
 import { NOTHING } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import { portFor } from '../status.ts';
-import type { LocalCommand, ClientConnection } from './context.ts';
+import type { LocalCommand, ClientConnection, PortContext } from './context.ts';
 import { localCommands } from './container.ts';
 import { writeValue } from './reply-value.ts';
+
+export const PROXY_IS_PRIMARY =
+  'A [proxy](../guides/clients.md#proxy-mode---proxy) reports itself as a master.';
+
+/** Returns the kind of server that INFO and HELLO report. */
+export function modeOf({ proxy }: PortContext): 'standalone' | 'cluster' {
+  return proxy ? 'standalone' : 'cluster';
+}
 
 export const replicationCommands: readonly LocalCommand[] = [
   ...localCommands('server', [
@@ -17,7 +25,7 @@ export const replicationCommands: readonly LocalCommand[] = [
       flags: ['noscript', 'loading', 'stale', 'fast'],
       categories: ['admin', 'fast', 'dangerous'],
       summary: 'Returns the role of this node, and on a leader the offsets of its followers',
-      differs: 'Offsets are indexes in the log.',
+      differs: `Offsets are indexes in the log. ${PROXY_IS_PRIMARY}`,
       since: '2.8.12',
       complexity: 'O(n) in the nodes',
       run: role,
@@ -109,6 +117,7 @@ function role(connection: ClientConnection, _args: readonly string[], reply: Rep
     ]);
     return writeValue(reply, ['master', status.commitIndex, followers]);
   }
+  if (connection.port.isPrimary) return writeValue(reply, ['master', status.commitIndex, []]);
   const leader = engine.leaderAddress();
   const state = leader === null ? 'connect' : status.fetching ? 'sync' : 'connected';
   writeValue(reply, ['slave', leader?.host ?? '', portFor(connection, leader), state, status.appliedIndex]);
