@@ -58,6 +58,7 @@ describe('precedence of flags, variables and defaults', () => {
       backupLogEveryMs: 10_000,
       compareEveryMs: 600_000,
       heartbeatMs: 100,
+      leaderPriority: 0,
       memory: null,
       clusterSecret: null,
       password: null,

@@ -76,6 +76,8 @@ export interface Config {
   /** Time between two comparisons of the nodes' data, by the time in the log; 0: never. */
   readonly compareEveryMs: number;
   readonly heartbeatMs: number;
+  /** See `health/preferred-leader.ts`. */
+  readonly leaderPriority: number;
   /** Bytes of memory that the process may take; `null`: see `process-memory.ts`. */
   readonly memory: number | null;
   /** One secret, or two with a space in between while the secret is being changed. */
@@ -153,6 +155,7 @@ export const HTTP_PORT_OFFSET = 1000;
 const HEARTBEAT_MS_MAX = 1000;
 /** Below this, timer granularity and a busy event loop alone would cause elections. */
 const HEARTBEAT_MS_MIN = 10;
+const LEADER_PRIORITY_MAX = 1_000_000;
 /** The lowest memory limit. A node without any data already uses half of this. */
 export const MEMORY_BYTES_MIN: number = 128 * 2 ** 20;
 
@@ -336,6 +339,13 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     default: '100',
     otherwise: 'the node with the shortest heartbeat starts needless elections',
     read: wholeNumber(HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX),
+  },
+  leaderPriority: {
+    flag: 'leader-priority',
+    argument: '<number>',
+    description: `Preference for this node as the leader, 0 to ${LEADER_PRIORITY_MAX}. Leadership moves to the healthy, caught-up voter with the highest priority.`,
+    default: '0',
+    read: wholeNumber(0, LEADER_PRIORITY_MAX),
   },
   memory: {
     flag: 'memory',

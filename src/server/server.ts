@@ -554,6 +554,7 @@ class Server {
         clock: systemClock,
         logger: this.#logger,
         heartbeatMs,
+        leaderPriority: this.#config.leaderPriority,
         databases,
         snapshotEntries,
         snapshotBytes,

@@ -37,6 +37,15 @@ export interface MemberStatus {
    * for this node.
    */
   readonly lagMs: number | null;
+  /** The `--leader-priority` that the member has last reported; missing if it is 0. */
+  readonly leaderPriority?: number;
+}
+
+/** A voter with a higher priority than the leader's. */
+export interface PreferredLeaderStatus {
+  readonly id: NodeId;
+  /** Why leadership has not moved there yet. */
+  readonly waitsFor: string;
 }
 
 /** The status that INFO, CLUSTER, ROLE and the status endpoint report. */
@@ -54,6 +63,8 @@ export interface NodeStatus {
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
   readonly term: number;
   readonly leader: NodeId | null;
+  /** Leader only. Missing if no voter has a higher priority. */
+  readonly preferredLeader?: PreferredLeaderStatus;
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly commitIndex: number;

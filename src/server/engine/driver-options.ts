@@ -26,6 +26,8 @@ export interface DriverOptions
   readonly crashes?: CrashHistory;
   readonly tls?: { status(): TlsStatus } | null;
   readonly heartbeatMs: number;
+  /** Missing: 0. */
+  readonly leaderPriority?: number;
   /** Missing: 1. */
   readonly databases?: number;
   /** How members compare their data; without it they don't. */

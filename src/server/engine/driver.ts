@@ -36,6 +36,7 @@ import { Activity } from '../activity/activity.ts';
 import { MemberHealth } from '../health/member-health.ts';
 import { LeadershipLog } from '../health/leadership-log.ts';
 import { Members } from '../health/members.ts';
+import { PreferredLeader } from '../health/preferred-leader.ts';
 import { ClusterVersion } from '../health/upgrade.ts';
 import type { MembershipOutcome } from '../membership-outcome.ts';
 import { Healing, type MemberReports } from '../rescue/healing.ts';
@@ -92,6 +93,7 @@ export class Driver implements Engine {
   readonly #requests: Requests;
   readonly #log: LogWriter;
   readonly #memberHealth: MemberHealth;
+  readonly #preferredLeader: PreferredLeader;
   readonly #version: ClusterVersion;
   readonly #rescue: Rescue;
   readonly #healing: Healing;
@@ -156,6 +158,14 @@ export class Driver implements Engine {
       isDiskStuck: () => isDiskStuck(this.#node),
       isStuck: () => this.isStuck,
     });
+    this.#preferredLeader = new PreferredLeader({
+      node: this.#node,
+      priority: options.leaderPriority ?? 0,
+      logger,
+      reportOf: (member) => this.#memberHealth.reportOf(member),
+      isConnected: (member) => peers.connected(member) && peers.problem(member) === null,
+      transfer: (to) => this.#transfer(to, false),
+    });
     this.blocked = new BlockedClients({ store, clock, events: this.events });
     this.activity = new Activity(clock, logger);
     this.events.watchSettings(() => this.activity.configure((name) => Number(store.setting(name))));
@@ -209,7 +219,7 @@ export class Driver implements Engine {
     });
     const reports = (): MemberReports => {
       const others = this.members.all.filter((other) => other.id !== id && peers.connected(other.id));
-      return new Map(others.map((other) => [other.id, this.#memberHealth.applyReportOf(other.id)]));
+      return new Map(others.map((other) => [other.id, this.#memberHealth.reportOf(other.id)?.apply]));
     };
     const shared = { node: this.#node, store, rescue: this.#rescue, reports };
     this.#healing = new Healing({
@@ -235,6 +245,7 @@ export class Driver implements Engine {
       version: this.#version,
       leadership: this.leadership,
       memberHealth: this.#memberHealth,
+      preferredLeader: this.#preferredLeader,
       diskSpace: this.diskSpace,
       replicaCheck: this.replicaCheck,
       requests: this.#requests,
@@ -266,6 +277,7 @@ export class Driver implements Engine {
         this.view.recordEntryAges();
         this.#requests.expire();
         this.#version.log();
+        this.#preferredLeader.check();
         if (this.leading && this.replicaCheck.waits(this.#requests.now())) this.#requests.advanceTime();
       }),
       // After a slow request, timers fire before the members' replies are read.
@@ -305,14 +317,15 @@ export class Driver implements Engine {
   }
 
   /**
-   * Transfers leadership if this node is the leader and there is another voter. Resolves to whether it
-   * succeeded.
+   * Call before this node shuts down. Transfers leadership if this node is the leader and there is another
+   * voter. Resolves to whether it succeeded.
    */
   async transferLeadership(): Promise<boolean> {
     const { id, logger } = this.#options;
     const { voters, outgoing } = configurationOf(this.#node);
+    this.#preferredLeader.stopping();
     if (!this.leading || ![...voters, ...outgoing].some((voter) => voter.id !== id)) return false;
-    const ok = await this.transfer(null, true);
+    const ok = await this.#transfer(null, true);
     logger.info(
       { topic: 'leadership', ok },
       ok ? 'leadership transferred' : 'leadership could not be transferred',
@@ -321,12 +334,20 @@ export class Driver implements Engine {
   }
 
   /**
-   * Transfers leadership to `to`, or to the most up-to-date voter. Resolves within about an election timeout
-   * to whether another node takes over. A call during a transfer gets the outcome of that transfer.
-   * `leaving`: this node is shutting down.
+   * Transfers leadership at an operator's request: to `to`, or to the preferred or else the most up-to-date
+   * voter. Resolves within about an election timeout to whether another node takes over. A call during a
+   * transfer gets the outcome of that transfer.
    */
-  transfer(to: NodeId | null, leaving = false): Promise<boolean> {
+  transfer(to: NodeId | null): Promise<boolean> {
+    const outcome = this.#transfer(to, false);
+    void outcome.then((ok) => ok && this.#preferredLeader.transferredOnRequest());
+    return outcome;
+  }
+
+  /** `leaving`: this node is shutting down. */
+  #transfer(wanted: NodeId | null, leaving: boolean): Promise<boolean> {
     if (!this.leading) return Promise.resolve(false);
+    const to = wanted ?? this.#preferredLeader.successor;
     return this.#changes.transfer(() => this.#step({ type: 'transfer', to, leaving }));
   }
 
@@ -369,12 +390,12 @@ export class Driver implements Engine {
 
   /** Returns the health report that this node sends to its peers. */
   condition(): Uint8Array {
-    return this.#memberHealth.condition(this.#healing.report);
+    return this.#memberHealth.condition(this.#healing.report, this.#preferredLeader.report);
   }
 
   onCondition(from: NodeId, condition: Uint8Array): void {
     this.#memberHealth.onReport(from, condition);
-    const report = this.#memberHealth.applyReportOf(from);
+    const report = this.#memberHealth.reportOf(from)?.apply;
     if (report !== undefined && !this.#stopped) this.#healing.onReport(from, report);
   }
 
@@ -654,6 +675,7 @@ export class Driver implements Engine {
         break;
       case 'leadership':
         this.leadership.changed(effect, event);
+        this.#preferredLeader.leadershipChanged();
         this.view.entryAges.clear();
         if (effect.role !== 'leader') this.#requests.leadershipLost();
         this.#startCatchUpRead();

@@ -11,6 +11,7 @@ import type { MemberHealth } from '../health/member-health.ts';
 import type { LeadershipLog } from '../health/leadership-log.ts';
 import type { Members } from '../health/members.ts';
 import type { DownShard } from '../health/other-shards.ts';
+import type { PreferredLeader } from '../health/preferred-leader.ts';
 import { differenceBetween, needsGivenPassword, type NodeSettings } from '../health/shared-settings.ts';
 import type { ClusterVersion } from '../health/upgrade.ts';
 import type { Alarm, MemberStatus, NodeAddress, NodeStatus, Stuck } from '../status.ts';
@@ -53,6 +54,7 @@ export interface StatusSources {
   readonly version: ClusterVersion;
   readonly leadership: LeadershipLog;
   readonly memberHealth: MemberHealth;
+  readonly preferredLeader: PreferredLeader;
   readonly diskSpace: DiskSpace;
   readonly replicaCheck: ReplicaCheck;
   readonly requests: Requests;
@@ -224,6 +226,7 @@ export class StatusView {
     const members = membersOf(log.configuration);
     const databases = databasesOf(store);
     const stuck = this.#sources.stuck();
+    const preferredLeader = this.#sources.preferredLeader.status;
     return {
       id,
       clusterId,
@@ -233,6 +236,7 @@ export class StatusView {
       role: role.name,
       term,
       leader,
+      ...(preferredLeader && { preferredLeader }),
       firstIndex: log.firstIndex,
       lastIndex: log.lastIndex,
       commitIndex,
@@ -273,6 +277,7 @@ export class StatusView {
     const progress = role.name === 'leader' ? role.progress.get(id) : undefined;
     const leads = role.name === 'leader' && self;
     const lagMs = progress === undefined ? null : this.#msSince(progress.acknowledgedAt, progress);
+    const leaderPriority = this.#sources.preferredLeader.priorityOf(id);
     const problem = self ? null : peers.problem(id);
     const silentMs = self ? 0 : this.#silentMs(id, progress);
     // Only the leader checks this: a follower drops a silent leader through its election timeout.
@@ -289,6 +294,7 @@ export class StatusView {
       silentMs,
       match: progress?.match ?? (leads ? node.durableIndex : null),
       lagMs: leads ? 0 : lagMs,
+      ...(leaderPriority > 0 && { leaderPriority }),
     };
   }
 

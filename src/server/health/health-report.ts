@@ -12,6 +12,20 @@ export interface HealthReport {
   readonly syncMs: number;
   /** Missing from older releases. */
   readonly apply?: ApplyReport | undefined;
+  /** Missing from older releases, and if the node has neither a priority nor a choice to report. */
+  readonly preference?: Preference | undefined;
+}
+
+/** What decides whether leadership moves to the node: see `preferred-leader.ts`. */
+export interface Preference {
+  /** `--leader-priority`. */
+  readonly priority: number;
+  /** How long the process has run; 0 while it is stopping. */
+  readonly upMs: number;
+  /** The voters that the node is not connected to. */
+  readonly unreachable: readonly string[];
+  /** The current term if it began because an operator made this node transfer leadership; otherwise 0. */
+  readonly chosenTerm: number;
 }
 
 /** How far a node has applied the log: see `rescue/healing.ts`. */
@@ -43,14 +57,20 @@ export function decodeHealthReport(bytes: Uint8Array): HealthReport | null {
   } catch {
     return null;
   }
-  const { time, trouble, syncMs, apply } = (fields ?? {}) as Partial<Record<keyof HealthReport, unknown>>;
+  const { time, trouble, syncMs, apply, preference } = (fields ?? {}) as Record<keyof HealthReport, unknown>;
   if (typeof time !== 'number' || !Number.isSafeInteger(time) || time < 0) return null;
   return {
     time,
     trouble: typeof trouble === 'string' ? trouble : null,
     syncMs: typeof syncMs === 'number' && syncMs >= 0 ? syncMs : 0,
     ...(isApplyReport(apply) && { apply }),
+    ...(isPreference(preference) && { preference }),
   };
+}
+
+function isPreference(value: unknown): value is Preference {
+  const { priority, upMs, unreachable, chosenTerm } = (value ?? {}) as Partial<Preference>;
+  return [priority, upMs, chosenTerm].every(Number.isFinite) && Array.isArray(unreachable);
 }
 
 function isApplyReport(value: unknown): value is ApplyReport {

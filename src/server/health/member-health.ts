@@ -12,6 +12,7 @@ import type { Clock } from '../clock.ts';
 import {
   type ApplyReport,
   type HealthReport,
+  type Preference,
   decodeHealthReport,
   encodeHealthReport,
 } from './health-report.ts';
@@ -154,18 +155,19 @@ export class MemberHealth {
     return this.slowSyncs === null ? null : 'slow disk';
   }
 
-  /** Returns a member's latest report of its apply progress. */
-  applyReportOf(member: NodeId): ApplyReport | undefined {
-    return this.#reports.get(member)?.apply;
+  /** Returns a member's latest report. */
+  reportOf(member: NodeId): HealthReport | undefined {
+    return this.#reports.get(member);
   }
 
   /** Returns this node's encoded health report. */
-  condition(apply?: ApplyReport): Uint8Array {
+  condition(apply?: ApplyReport, preference?: Preference): Uint8Array {
     const condition: HealthReport = {
       time: this.#options.clock.wall(),
       trouble: this.trouble,
       syncMs: Math.round(this.#syncMs),
       apply,
+      preference,
     };
     return encodeHealthReport(condition);
   }

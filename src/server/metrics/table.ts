@@ -130,6 +130,12 @@ const ROWS: readonly (Omit<Metric, 'type'> & { readonly type?: 'histogram' })[] 
     read: ({ status }) => status?.members.filter(({ role }) => role === 'learner').length,
   },
   {
+    name: 'kvorum_leader_priority',
+    help: 'The --leader-priority of the node.',
+    read: ({ status }) =>
+      status ? (status.members.find(({ self }) => self)?.leaderPriority ?? 0) : undefined,
+  },
+  {
     name: 'kvorum_last_index',
     help: 'Index of the last entry in the log.',
     read: ({ status }) => status?.lastIndex,
