@@ -12,6 +12,9 @@ export function visible(text: string): string {
   );
 }
 
+/** The `topic` of the lines of the audit trail. */
+export const AUDIT_TOPIC = 'audit';
+
 /** A line of the log, as pino writes it. */
 export interface LogRecord {
   readonly level: number;

@@ -8,7 +8,7 @@
 import { constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import { type DestinationStream, type Logger, pino } from 'pino';
 import type { Config } from './config.ts';
-import { type LogRecord, logText } from './log-text.ts';
+import { AUDIT_TOPIC, type LogRecord, logText } from './log-text.ts';
 
 /** Maximum characters buffered in addition to the lines being written. A line has a few hundred. */
 const WAITING_CHARS_MAX = 2 ** 20;
@@ -28,7 +28,7 @@ let output: LogOutput | null = null;
 
 /**
  * All loggers of a process share one output, so that their lines don't interleave. `watch` receives all lines
- * of level `info` and above, regardless of `logLevel`.
+ * of level `info` and above, regardless of `logLevel`. Only `silent` turns off the audit trail.
  */
 export function newLogger(
   { id, logLevel, logFormat }: Pick<Config, 'id' | 'logLevel' | 'logFormat'>,
@@ -45,7 +45,8 @@ export function newLogger(
     write(line: string): void {
       const record = JSON.parse(line) as LogRecord;
       if (record.level >= info) watch(record);
-      if (record.level >= lowest) shared.write(line);
+      const isAudit = record['topic'] === AUDIT_TOPIC && logLevel !== 'silent';
+      if (record.level >= lowest || isAudit) shared.write(line);
     },
     flush: () => shared.flush(),
     flushSync: () => shared.flushSync(),

@@ -36,6 +36,7 @@ import { ClientMemory } from './client-memory.ts';
 import { ClientPort } from './clients/client-port.ts';
 import { systemClock } from './clock.ts';
 import type { CommandTarget } from './http/admission.ts';
+import { addAudit } from './http/audit.ts';
 import { addCommandEndpoint } from './http/command-endpoint.ts';
 import { resetDefault } from './cluster/default-user.ts';
 import { Driver, ELECTION_HEARTBEATS } from './engine/driver.ts';
@@ -430,6 +431,7 @@ class Server {
     addHttpRules(this.#http);
     const tls = this.#tls;
     if (tls !== null) addGate(this.#http, { tls, users: this.#users, guard: secretGuard });
+    addAudit(this.#http, { users: this.#users, tls, hasSecret: clusterSecret !== null });
     if (clusterSecret === null) rejectWebPages(this.#http);
     addOpenApi(this.#http);
     transport.routes(this.#http);

@@ -37,6 +37,9 @@ export type CommandFlag =
   | 'movablekeys'
   | 'allow_busy';
 
+/** The kinds of changes in the audit trail: see the server's `activity/audit.ts`. */
+export type AuditKind = 'users' | 'settings' | 'members' | 'shards' | 'operations' | 'flush' | 'locks';
+
 /** Declaration of a command. Most fields come from a row of a command table, see `commands/rows.ts`. */
 export interface CommandSpec extends KeyDeclaration {
   /** Lower case, as COMMAND reports it; a subcommand is `container|name`. */
@@ -84,6 +87,10 @@ export interface CommandSpec extends KeyDeclaration {
   readonly usage?: string;
   /** The command is a stub that only replies that it is unsupported, and why. COMMAND does not list it. */
   readonly absent?: true;
+  /** Calls are logged in the audit trail. A function returns null for a call that changes nothing. */
+  readonly audit?: AuditKind | ((args: readonly string[]) => AuditKind | null);
+  /** Returns the arguments for the audit trail, if it shows others than SLOWLOG does. */
+  readonly auditedArgs?: (args: readonly string[]) => readonly string[];
 }
 
 /** The handler of a {@link DataCommand}. */
@@ -129,6 +136,8 @@ export interface DataCommand extends CommandSpec {
    * runs, and its error is then the transaction's reply. It must change nothing.
    */
   readonly precondition?: (context: Context, args: readonly string[]) => void;
+  /** The usual way to break a lock, so a forwarded call carries its client's address for the audit trail. */
+  readonly deletesLocks?: true;
   /** Lets the keys of a call be in several slots of a sharded cluster. */
   readonly split?: Split;
   /** For a read over all keys: how a proxy merges the replies of all shards. */

@@ -16,6 +16,7 @@ const KINDS: Readonly<Record<TimelineEvent['kind'], string>> = {
   alarm: 'Alarms',
   refusal: 'Rejections',
   stall: 'Stalls',
+  audit: 'Audit',
   other: 'Other',
 };
 

@@ -25,7 +25,7 @@ beforeEach(async () => {
 test('a transaction of many fast commands that stalls the node is logged and counted once', () => {
   let now = 0;
   const warnings: unknown[] = [];
-  const logger = { warn: (fields: unknown) => void warnings.push(fields) };
+  const logger = { info: () => {}, warn: (fields: unknown) => void warnings.push(fields) };
   const activity = new Activity({ monotonic: () => now, wall: () => 0 }, logger);
   activity.configure((name) => (name === 'slowlog-log-slower-than' ? 10_000 : 128));
   const args = ['LREM', 'list', '1', 'secret'];

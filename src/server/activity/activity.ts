@@ -15,6 +15,7 @@ import { copyOf } from '../../store/base/latin1.ts';
 import type { CommandSpec } from '../../store/command.ts';
 import type { Clock } from '../clock.ts';
 import { errorCodeOf } from '../errors.ts';
+import { AuditTrail } from './audit.ts';
 import { type Distribution, Durations } from './durations.ts';
 import { Histogram } from './histogram.ts';
 import { LatencyMonitor } from './latency.ts';
@@ -82,6 +83,7 @@ export class Activity {
   readonly latency: LatencyMonitor = new LatencyMonitor();
   readonly monitors: Monitors = new Monitors();
   readonly stalls: Stalls;
+  readonly audit: AuditTrail;
   /** Only `/metrics` shows `rejections` and `durations`, and neither is ever reset. */
   readonly rejections: RejectionCounts = new RejectionCounts();
   readonly durations: Readonly<Record<'fsync' | 'commit' | 'apply' | 'readRound', Durations>> = {
@@ -115,9 +117,10 @@ export class Activity {
   /** The error reply of the running request, if it was stopped at a step limit. */
   #stopError: string | null = null;
 
-  constructor(clock: Pick<Clock, 'monotonic' | 'wall'>, logger: Pick<Logger, 'warn'> | null = null) {
+  constructor(clock: Pick<Clock, 'monotonic' | 'wall'>, logger: Pick<Logger, 'info' | 'warn'> | null = null) {
     this.#clock = clock;
     this.stalls = new Stalls(clock, logger);
+    this.audit = new AuditTrail(logger);
   }
 
   /** Applies the settings. */

@@ -128,12 +128,12 @@ export class Api {
       request.query = queryOf(request);
       next();
     });
-    for (const { serve, numberArguments = false, ...route } of routes)
+    for (const { serve, numberArguments = false, audit, ...route } of routes)
       scope.route({
         ...route,
         bodyLimit: options.maxRequestBytes,
         exposeHeadRoute: false,
-        config: { ownGuard: true, problems: true, numberArguments },
+        config: { ownGuard: true, problems: true, numberArguments, audit },
         handler: async (request, reply) => {
           const serveCaller = (caller: Caller): Promise<unknown> => {
             if (this.#services === null) throw new HttpError(503, 'CLUSTERDOWN', options.waiting());

@@ -34,6 +34,7 @@ interface Query {
 export const deletePrefixRoute: Route = {
   method: 'DELETE',
   url: '/v1/kv',
+  audit: { kind: 'flush', hasSteps: true },
   schema: {
     operationId: 'deleteKeys',
     summary: 'Delete all keys with a prefix',

@@ -6,6 +6,7 @@ import type { ClientMemory } from '../client-memory.ts';
 import type { Engine } from '../engine/engine.ts';
 import { ERRORS, errorText } from '../errors.ts';
 import { type Caller, checkPermissions } from '../http/admission.ts';
+import type { RouteAudit } from '../http/audit.ts';
 import { HttpError } from '../http/errors.ts';
 import type { LongResponses } from '../http/long-responses.ts';
 import type { Streams } from '../watch/streams.ts';
@@ -26,6 +27,7 @@ export interface Route {
   readonly schema: FastifySchema;
   /** Whether the body holds commands, whose arguments may be numbers. */
   readonly numberArguments?: boolean;
+  readonly audit?: RouteAudit;
   readonly onSend?: onSendHookHandler;
   /**
    * Called after validation, and for `GET` and `HEAD` after a ReadIndex round. Other methods must leave the

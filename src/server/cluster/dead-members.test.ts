@@ -1,5 +1,6 @@
 import { pino } from 'pino';
 import { expect, test } from 'vitest';
+import { AuditTrail } from '../activity/audit.ts';
 import type { ClusterView } from '../engine/status-view.ts';
 import { readConfig } from '../read-config.ts';
 import { DEAD_CHECK_MS, DeadMembers } from './dead-members.ts';
@@ -15,12 +16,16 @@ function clusterOf(
     down: [] as string[],
     unmet: [] as string[],
     removed: [] as string[],
+    audited: [] as unknown[],
   };
   const stays = ({ id }: { id: string }): boolean => !state.removed.includes(id);
   const dead = new DeadMembers(
     {
       get leading() {
         return state.leading;
+      },
+      activity: {
+        audit: new AuditTrail({ info: (_fields: unknown, text?: unknown) => void state.audited.push(text) }),
       },
       view: {
         cluster: () => {
@@ -71,6 +76,7 @@ test('dead voters are removed until three voters remain', async () => {
   expect(await pass(62)).toEqual(['d', 'e']);
   state.down = ['c'];
   expect(await pass(600)).toEqual(['d', 'e']);
+  expect(state.audited).toEqual(['d', 'e'].map((id) => `audit: removal of ${id} (--remove-voters-after)`));
 });
 
 test("a member's measured downtime is reset by a response or a new term, and only the leader measures it", async () => {

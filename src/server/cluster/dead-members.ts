@@ -4,6 +4,7 @@
  */
 import type { Logger } from 'pino';
 import type { NodeId } from '../../raft/types.ts';
+import { A_NODE } from '../activity/audit.ts';
 import type { Config } from '../config.ts';
 import type { Driver } from '../engine/driver.ts';
 import type { ClusterView } from '../engine/status-view.ts';
@@ -17,6 +18,7 @@ export const DEAD_CHECK_MS = 500;
 const VOTERS_MIN = 3;
 
 type Cluster = Pick<Driver, 'leading' | 'changeMembership'> & {
+  readonly activity: Pick<Driver['activity'], 'audit'>;
   readonly view: Pick<Driver['view'], 'cluster'>;
 };
 type Limits = Pick<Config, 'removeLearnersAfterMs' | 'removeVotersAfterMs'>;
@@ -50,6 +52,8 @@ export class DeadMembers {
     const { ok } = await this.#cluster.changeMembership({ type: 'remove', id });
     if (!ok) return;
     const flag = role === 'learner' ? '--remove-learners-after' : '--remove-voters-after';
+    const action = `removal of ${id} (${flag})`;
+    this.#cluster.activity.audit.log({ kind: 'members', action, outcome: 'applied' }, A_NODE);
     this.#logger.warn(
       { peer: id },
       `${id} was removed after ${seconds} s without a response (${flag}); its machine can join again under a new id, with an empty data directory`,

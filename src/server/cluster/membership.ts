@@ -59,7 +59,7 @@ export const CHANGE_MS_MAX = 10_000;
 const FORWARD_MS = 2_000;
 const VIEW_MS_MAX = 2_000;
 /** Marks a forwarded request, so that a node that is no longer the leader does not forward it again. */
-const FORWARDED = 'x-kvorum-forwarded';
+export const FORWARDED = 'x-kvorum-forwarded';
 
 /** The response to a skip or a retry. `stuck` is the node's state before the operation. */
 export type StuckReply = ClusterView & { readonly stuck: Stuck };
@@ -117,6 +117,9 @@ const BODY_OPTIONAL = {
   },
 };
 
+const OF_MEMBERS = { config: { audit: { kind: 'members' } } } as const;
+const OPERATION = { config: { audit: { kind: 'operations' } } } as const;
+
 interface AddBody {
   readonly id: string;
   readonly url: string;
@@ -141,6 +144,7 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
   app.post<{ Body: AddBody }>(
     MEMBERS_PATH,
     {
+      ...OF_MEMBERS,
       schema: {
         body: strictObject(
           { id: ID, url: URL_SCHEMA, incarnation: INCARNATION, learner: { type: 'boolean' }, replaces: ID },
@@ -171,18 +175,18 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
 
   app.patch<{ Body: { url: string } }>(
     `${MEMBERS_PATH}/:id`,
-    { schema: { params: PARAMS, body: strictObject({ url: URL_SCHEMA }, ['url']) } },
+    { ...OF_MEMBERS, schema: { params: PARAMS, body: strictObject({ url: URL_SCHEMA }, ['url']) } },
     (request, reply) =>
       atLeader(request, reply, options, (driver) => move(driver, idOf(request), request.body.url)),
   );
 
-  app.delete(`${MEMBERS_PATH}/:id`, { schema: { params: PARAMS } }, (request, reply) =>
+  app.delete(`${MEMBERS_PATH}/:id`, { ...OF_MEMBERS, schema: { params: PARAMS } }, (request, reply) =>
     atLeader(request, reply, options, (driver) => decide(driver, { type: 'remove', id: idOf(request) })),
   );
 
   app.post<{ Body: { replaces?: string } }>(
     `${MEMBERS_PATH}/:id/promote`,
-    { ...BODY_OPTIONAL, schema: { params: PARAMS, body: strictObject({ replaces: ID }) } },
+    { ...OF_MEMBERS, ...BODY_OPTIONAL, schema: { params: PARAMS, body: strictObject({ replaces: ID }) } },
     (request, reply) => {
       const change = {
         type: 'promote',
@@ -195,18 +199,21 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
 
   app.post<{ Body: { to?: string } }>(
     `${path}/transfer`,
-    { ...BODY_OPTIONAL, schema: { body: strictObject({ to: ID }) } },
+    { ...OPERATION, ...BODY_OPTIONAL, schema: { body: strictObject({ to: ID }) } },
     (request, reply) =>
       atLeader(request, reply, options, (driver) => transfer(driver, idOrNull(request.body.to))),
   );
 
-  app.post(`${path}/finalize`, { ...BODY_OPTIONAL, schema: { body: strictObject({}) } }, (request, reply) =>
+  const withoutFields = { ...OPERATION, ...BODY_OPTIONAL, schema: { body: strictObject({}) } };
+
+  app.post(`${path}/finalize`, withoutFields, (request, reply) =>
     atLeader(request, reply, options, finalize),
   );
 
   app.post<{ Body: { entry: number; finalize?: boolean } }>(
     `${path}/skip`,
     {
+      ...OPERATION,
       schema: {
         body: strictObject({ entry: { type: 'integer', minimum: 1 }, finalize: { type: 'boolean' } }, [
           'entry',
@@ -219,7 +226,7 @@ export function addMembershipRoutes(app: FastifyInstance, options: MembershipOpt
       ),
   );
 
-  app.post(`${path}/retry`, { ...BODY_OPTIONAL, schema: { body: strictObject({}) } }, (request, reply) => {
+  app.post(`${path}/retry`, withoutFields, (request, reply) => {
     const driver = authorizedDriver(request, reply, options);
     if (driver === null) return reply;
     const { id, stuck } = driver;

@@ -24,6 +24,7 @@ export const clusterMoveCommands: readonly SubcommandSpec[] = [
   {
     ...about,
     name: 'migration',
+    audit: (args) => (args[2]?.toLowerCase() === 'status' ? null : 'shards'),
     usage:
       '(IMPORT <start-slot> <end-slot> [<start-slot> <end-slot> ...]|STATUS (ID <id>|ALL)|CANCEL (ID <id>|ALL))',
     arity: -4,
@@ -36,6 +37,7 @@ export const clusterMoveCommands: readonly SubcommandSpec[] = [
   {
     ...ofValkey,
     name: 'migrateslots',
+    audit: 'shards',
     usage: 'SLOTSRANGE <start-slot> <end-slot> [<start-slot> <end-slot> ...] NODE <node-id> [SLOTSRANGE ...]',
     arity: -7,
     summary: 'Moves slots of this shard to the shards of other nodes.',
@@ -55,6 +57,7 @@ export const clusterMoveCommands: readonly SubcommandSpec[] = [
   {
     ...ofValkey,
     name: 'cancelslotmigrations',
+    audit: 'shards',
     arity: 2,
     summary: 'Cancels the migrations from this shard.',
     run: (connection) =>

@@ -3,6 +3,7 @@ import type { DataCommand } from '../../store/command.ts';
 import { NO_KEYS } from '../../store/commands/positions.ts';
 import { complete, type Row } from '../../store/commands/rows.ts';
 import { wrongArity } from '../../store/errors.ts';
+import { actionOf, auditKindOf } from '../activity/audit.ts';
 import type { LocalCommand } from './context.ts';
 
 /** The declaration of a local command, without the fields that are shared by a whole file or are derived. */
@@ -10,7 +11,27 @@ export type LocalSpec = Row<LocalCommand>;
 
 /** Fills in the default and derived fields of declarations. Few of these commands take keys. */
 export function localCommands(group: string, specs: readonly LocalSpec[]): readonly LocalCommand[] {
-  return specs.map((spec) => complete({ kind: 'local', keys: NO_KEYS, group, ...spec }));
+  return specs.map((spec) =>
+    complete({
+      kind: 'local',
+      keys: NO_KEYS,
+      group,
+      ...spec,
+      run: spec.audit === undefined ? spec.run : audited(spec),
+    }),
+  );
+}
+
+/** Returns a handler that also logs the call in the audit trail, unless it is rejected immediately. */
+function audited(spec: LocalSpec): LocalCommand['run'] {
+  return (connection, args, reply) => {
+    const { activity } = connection.port.engine;
+    const { errorCount } = activity;
+    spec.run(connection, args, reply);
+    const kind = auditKindOf(spec, args);
+    if (kind !== null && activity.errorCount === errorCount)
+      activity.audit.log({ kind, action: actionOf(spec, args), outcome: 'started' }, connection);
+  };
 }
 
 /** The declaration of a subcommand. Its name does not include the container's. */

@@ -69,6 +69,7 @@ export const operationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'failover',
+      audit: 'operations',
       arity: -1,
       flags: ['admin', 'noscript', 'stale'],
       usage: '[TO <host> <port> [FORCE]] [ABORT] [TIMEOUT <milliseconds>]',
@@ -81,6 +82,7 @@ export const operationCommands: readonly LocalCommand[] = [
     },
     {
       name: 'shutdown',
+      audit: 'operations',
       arity: -1,
       flags: ['admin', 'noscript', 'loading', 'stale', 'no_multi', 'allow_busy'],
       usage: '[NOSAVE|SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]',

@@ -1,5 +1,5 @@
 /** The latest events of this node, taken from its log lines. */
-import type { LogRecord } from '../log-text.ts';
+import { AUDIT_TOPIC, type LogRecord } from '../log-text.ts';
 import type { TimelineEvent } from './views.ts';
 
 /** Each kind has its own bound, so that a flood of rejections can't evict an election. */
@@ -40,6 +40,7 @@ export class Timeline {
  * field.
  */
 function kindOf(fields: LogRecord): TimelineEvent['kind'] {
+  if (fields['topic'] === AUDIT_TOPIC) return 'audit';
   if ('alarm' in fields) return 'alarm';
   if ('refused' in fields) return 'refusal';
   if (fields['topic'] === 'stall') return 'stall';

@@ -139,7 +139,7 @@ export interface Collected<Item> {
 export interface TimelineEvent {
   /** Ms since 1970, by the clock of the node. */
   readonly at: number;
-  readonly kind: 'election' | 'member' | 'snapshot' | 'alarm' | 'refusal' | 'stall' | 'other';
+  readonly kind: 'election' | 'member' | 'snapshot' | 'alarm' | 'refusal' | 'stall' | 'audit' | 'other';
   readonly level: 'info' | 'warning' | 'error';
   readonly message: string;
   readonly details: string;

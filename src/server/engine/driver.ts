@@ -194,6 +194,7 @@ export class Driver implements Engine {
         read: (batch) => this.#step({ type: 'read', id: batch }),
       },
     });
+    this.events.watch(this.#requests.auditedChanges);
     this.replicaCheck = new ReplicaCheck({
       self: id,
       store,
@@ -756,6 +757,8 @@ export class Driver implements Engine {
         this.#rescue.threw(entry.index, error);
         throw error;
       }
+      const { auditedChanges } = this.#requests;
+      if (!auditedChanges.isEmpty) auditedChanges.entryApplied(entry.index, this.leading && this.caughtUp);
     } else {
       this.store.beginEntry(entry.index, this.store.time);
       this.store.endEntry();

@@ -9,6 +9,7 @@ import type { Activity } from '../activity/activity.ts';
 import type { Clock } from '../clock.ts';
 import { busy, diskFull } from '../errors.ts';
 import type { Admission } from './admission.ts';
+import { AuditedChanges, callerOf } from './audited-changes.ts';
 import type { Batch, Slice, WriteBatch } from './batch.ts';
 import { runOrWait } from './blocked-clients.ts';
 import type { EntryWaits } from './entry-waits.ts';
@@ -20,6 +21,7 @@ import { recordRun } from './write-costs.ts';
 type RunAt = (request: Request, at: number) => Outcome | null;
 
 export class Executor {
+  readonly auditedChanges: AuditedChanges;
   readonly #store: StateMachine;
   readonly #activity: Activity;
   readonly #admission: Admission;
@@ -37,6 +39,7 @@ export class Executor {
     this.#store = store;
     this.#activity = activity;
     this.#admission = admission;
+    this.auditedChanges = new AuditedChanges(store, activity.audit);
   }
 
   /**
@@ -44,6 +47,7 @@ export class Executor {
    */
   runEntry(batch: WriteBatch): void {
     const store = this.#store;
+    const audited = this.auditedChanges;
     store.beginEntry(batch.index, batch.time, batch.format);
     applyOperations(store, batch.upkeep, batch.format);
     this.#run(batch, batch.waits, batch.slice, (request) => {
@@ -53,7 +57,12 @@ export class Executor {
         return runOrWait(store, request, request.waits, store.time);
       const { client, database = 0 } = request;
       const observer = request.kind === 'transaction' ? this.#observer(client) : undefined;
-      return replied(applyWrite(store, request, client.reply, database, batch.format, observer));
+      // A user can delete itself.
+      const caller = batch.isBarrier ? callerOf(request) : null;
+      const isRepeated = applyWrite(store, request, client.reply, database, batch.format, observer);
+      if (observer !== undefined) audited.transactionRan(request);
+      if (!audited.isEmpty) audited.requestRan(request, caller ?? callerOf(request), batch.index);
+      return replied(isRepeated);
     });
     batch.waits?.end();
     store.endEntry();
@@ -76,7 +85,11 @@ export class Executor {
 
   /** Gives up a proposed batch. The next leader may still commit it, so the outcome of writes is unknown. */
   abandon(batch: WriteBatch): void {
-    this.#complete(batch, (request) => (isWrite(request) && !batch.skips(request) ? UNKNOWN : NOT_LEADER));
+    this.#complete(batch, (request) => {
+      if (!isWrite(request) || batch.skips(request)) return NOT_LEADER;
+      this.auditedChanges.abandoned(request, batch.index);
+      return UNKNOWN;
+    });
   }
 
   #read(submitted: Request, now: number): Outcome {

@@ -35,6 +35,8 @@ import { WriteBatcher } from './write-batcher.ts';
 const LONG_ENTRY_MS: number = SLICE_MS / 4;
 
 export class Requests {
+  /** Has to watch the events of the store. */
+  readonly auditedChanges: Executor['auditedChanges'];
   readonly #options: QueueOptions;
   readonly #admission: Admission;
   readonly #writes: WriteBatcher;
@@ -56,10 +58,12 @@ export class Requests {
       light: new TimeBudget(options.clock, resume),
       heavy: new TimeBudget(options.clock, resume),
     };
+    const executor = new Executor(options.store, options.activity, admission, options.clock);
+    this.auditedChanges = executor.auditedChanges;
     const context: QueueContext = {
       ...options,
       admission,
-      executor: new Executor(options.store, options.activity, admission, options.clock),
+      executor,
       budgets: this.#budgets,
       now: () => this.now(),
       flush: () => this.flush(),

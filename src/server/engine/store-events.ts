@@ -25,6 +25,7 @@ export type StoreWatcher = Partial<StoreEventHandlers>;
 export class StoreEvents implements StoreEventHandlers {
   /** Watchers by event: most commands change a key, and few watchers handle every event. */
   readonly #watchers: { readonly [Name in keyof StoreEventHandlers]: Pick<StoreEventHandlers, Name>[] } = {
+    audited: [],
     called: [],
     caughtUp: [],
     changed: [],
@@ -34,6 +35,7 @@ export class StoreEvents implements StoreEventHandlers {
     event: [],
     leaseEnded: [],
     leasesAdded: [],
+    lockBroken: [],
     message: [],
     metaChanged: [],
     missed: [],
@@ -114,6 +116,14 @@ export class StoreEvents implements StoreEventHandlers {
 
   called(name: string, args: readonly string[], database: number, failed: boolean): void {
     for (const watcher of this.#watchers.called) watcher.called(name, args, database, failed);
+  }
+
+  audited(args: readonly string[], database: number): void {
+    for (const watcher of this.#watchers.audited) watcher.audited(args, database);
+  }
+
+  lockBroken(key: string, database: number): void {
+    for (const watcher of this.#watchers.lockBroken) watcher.lockBroken(key, database);
   }
 
   dequeued(key: string, lease: number, database: number): void {

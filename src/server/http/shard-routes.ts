@@ -96,6 +96,7 @@ export function addShardRoutes(app: FastifyInstance, options: ShardRouteOptions)
       method,
       url: SHARDS_PATH + path,
       onRequest: admit,
+      config: { audit: method === 'GET' ? undefined : { kind: 'shards', hasSteps: true } },
       ...(body === null ? {} : { schema: { body } }),
       handler: (request, reply) =>
         work(new Operator(options.shards() as Shards), request.body as Body, request).catch(

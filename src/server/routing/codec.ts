@@ -8,7 +8,7 @@
  * request  := head:u8  name  asker  limits  origin  body      head and name as in the store's `batch.ts`; format 1: no asker
  *   asker                 := user  index  mayNeedPassword:u8  database    see `writeUser` and {@link Sender}
  *   limits                := previous  replyBytesMax               see `reply-limits.ts`
- *   origin                := 0 | 1 arguments       the client's address and name, if it may be slow
+ *   origin                := 0 | 1 arguments       the client's address and name, if it may be slow or audited
  *   command     (kind 1) := arguments
  *   transaction (kind 2) := watches  count  arguments*
  *   watch       (kind 3) := arguments                     the keys
@@ -214,9 +214,15 @@ export function decodeRequests(bytes: Uint8Array): DecodedRequest[] {
 
 function writeOrigin(writer: ByteWriter, request: Request): void {
   const { identity } = request.client;
-  const mayStall = request.kind === 'transaction' || slowCallsOf(request) > 0;
-  writer.byte(mayStall ? 1 : 0);
-  if (mayStall) writeArguments(writer, [identity.remoteAddress, identity.name.slice(0, NAME_BYTES_MAX)]);
+  const mayBeLogged = request.kind === 'transaction' || slowCallsOf(request) > 0 || mayBeAudited(request);
+  writer.byte(mayBeLogged ? 1 : 0);
+  if (mayBeLogged) writeArguments(writer, [identity.remoteAddress, identity.name.slice(0, NAME_BYTES_MAX)]);
+}
+
+function mayBeAudited(request: Request): boolean {
+  if (request.kind !== 'command') return false;
+  const { write, audit, deletesLocks } = request.command;
+  return write && (audit !== undefined || deletesLocks === true);
 }
 
 function readOrigin(reader: ByteReader): readonly string[] {

@@ -72,6 +72,7 @@ const rows: readonly DataCommand[] = [
     {
       ...shared,
       name: 'swapdb',
+      audit: 'flush',
       databases: (at) => at > 0,
       scope: 'databases',
       keys: NO_KEYS,

@@ -248,6 +248,7 @@ export const functionSubcommands: readonly DataCommand[] = commandsOf('scripting
   {
     ...changing,
     name: 'function|flush',
+    audit: 'flush',
     usage: '[ASYNC|SYNC]',
     arity: -2,
     flags: ['write', 'noscript'],
@@ -257,6 +258,8 @@ export const functionSubcommands: readonly DataCommand[] = commandsOf('scripting
   {
     ...changing,
     name: 'function|restore',
+    audit: (args) => (args[3]?.toLowerCase() === 'flush' ? 'flush' : null),
+    auditedArgs: (args) => args.with(2, '(libraries)'),
     estimate: parsedArguments,
     usage: '<serialized-value> [FLUSH|APPEND|REPLACE]',
     arity: -3,

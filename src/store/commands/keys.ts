@@ -283,6 +283,7 @@ const runCopy: Run = ({ keyspace, databases, now }, args, reply) => {
 
 const del: DataRow = {
   name: 'del',
+  deletesLocks: true,
   split: { layout: listed(1), strategy: 'sum' },
   direct: 'bounded',
   arity: -2,
@@ -406,6 +407,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'flushall',
+    audit: 'flush',
     databases: 'all',
     scope: 'allKeys',
     direct: 'bounded',
@@ -423,6 +425,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'flushdb',
+    audit: 'flush',
     scope: 'allKeys',
     direct: 'bounded',
     arity: -1,

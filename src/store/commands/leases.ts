@@ -241,6 +241,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|kill',
+    audit: 'locks',
     flags: ['write', 'admin', 'noscript'],
     categories: ADMIN,
     anywhere: true,

@@ -1,6 +1,6 @@
 /** Rows of the command tables. A row can omit fields that are derived from its other fields. */
 import { CATEGORIES } from '../acl/catalogue.ts';
-import { type CommandFlag, type CommandSpec, type DataCommand, type Estimate } from '../command.ts';
+import { type CommandFlag, type CommandSpec, type DataCommand, type Estimate, type Run } from '../command.ts';
 import { type KeySpec, keysFrom, type KeyUse } from '../key-specs.ts';
 import { NO_KEYS, ONE_KEY } from './positions.ts';
 import { wholeValues } from '../estimate.ts';
@@ -95,8 +95,19 @@ export function commandsOf(group: string, rows: readonly DataRow[]): readonly Da
       direct: undefined,
       ...row,
       estimate: estimateOf(row),
+      run: row.audit === undefined ? row.run : audited(row.run),
     }),
   );
+}
+
+/** Returns a handler that also reports the call, unless it is rejected or rolled back. */
+function audited(run: Run): Run {
+  return (context, args, reply) => {
+    const { databases, keyspace } = context;
+    const { database } = keyspace;
+    run(context, args, reply);
+    databases.undo.whenApplied(() => databases.listener?.audited?.(args, database));
+  };
 }
 
 /** A command may be slow unless its row shows otherwise, so that a new one cannot be overlooked. */

@@ -176,6 +176,7 @@ export const scriptSubcommands: readonly DataCommand[] = commandsOf('scripting',
   {
     ...management,
     name: 'script|flush',
+    audit: 'flush',
     isPreparable: true,
     needsEveryShard: true,
     scope: 'everyShard',

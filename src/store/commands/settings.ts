@@ -121,6 +121,7 @@ export function settingError(name: string, problem: string): string {
 export const settingCommands: readonly DataCommand[] = commandsOf('server', [
   {
     name: 'config|set',
+    audit: 'settings',
     formatOfSettings,
     arity: -4,
     anywhere: true,

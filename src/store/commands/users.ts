@@ -52,9 +52,7 @@ const runSetUser: Run = (context, args, reply) => {
   const rules = rulesBefore(context, name, initial);
   for (const rule of merged) {
     const problem = rules.add(rule);
-    if (problem === null) continue;
-    reply.error(ruleError(rule, problem));
-    return;
+    if (problem !== null) rejectWith(ruleError(rule, problem));
   }
   context.setMeta('users', name, rules.encode());
   reply.ok();
@@ -69,7 +67,14 @@ const runDelUser: Run = (context, args, reply) => {
   reply.integer(deleted.size);
 };
 
+/** Keeps the rules, and hides passwords and their hashes. */
+function withoutPasswords(args: readonly string[]): readonly string[] {
+  const rules = args.slice(3).filter((rule) => !rule.startsWith(INITIAL));
+  return [...args.slice(0, 3), ...rules.map((rule) => rule.replace(/^([<>#!]).*/s, '$1(redacted)'))];
+}
+
 const shared = {
+  audit: 'users',
   arity: -3,
   anywhere: true,
   flags: ['write', 'admin', 'noscript', 'no_multi', 'loading', 'stale'],
@@ -86,6 +91,7 @@ export const userCommands: readonly DataCommand[] = commandsOf('server', [
     summary: 'Creates or changes a user by the given rules.',
     complexity: 'O(N) where N is the number of rules given and of those that the user has',
     takesLittle: true,
+    auditedArgs: withoutPasswords,
     run: runSetUser,
   },
   {

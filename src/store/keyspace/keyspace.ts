@@ -304,7 +304,7 @@ export class Keyspace {
     } else {
       if (this.#views.length > 0) this.#notifyViews(entry, hash);
       const hasExpired = isExpired(entry, this.usage.now);
-      reportPrevious(this.#common, key, entry, hasExpired ? 'expired' : null);
+      reportPrevious(this.#common, key, entry, hasExpired ? 'expired' : null, this.database);
       if (hasExpired) {
         this.#notifyExpired(key, entry.expiresAt, this.usage.now);
         this.notify('n', 'new', key);
@@ -399,7 +399,7 @@ export class Keyspace {
     if (this.#common.undo.isOpen) this.#save(key, entry);
     if (this.#views.length > 0) this.#notifyViews(entry, hash);
     const hasExpired = reason === 'deleted' && isExpired(entry, this.usage.now);
-    reportPrevious(this.#common, key, entry, hasExpired ? 'expired' : reason);
+    reportPrevious(this.#common, key, entry, hasExpired ? 'expired' : reason, this.database);
     this.#uncountValue(entry);
     const at = bucketOf(hash);
     this.#removals[at] = Math.max(this.#removals[at] ?? 0, entry.version);
@@ -685,7 +685,7 @@ export class Keyspace {
     if (this.#common.undo.isOpen) this.#save(key, entry);
     else meter.turnOff();
     if (this.#views.length > 0) this.#notifyViews(entry, fnv1a(key));
-    reportPrevious(this.#common, key, entry, null);
+    reportPrevious(this.#common, key, entry, null, null);
   }
 
   #notifyViews(entry: Entry, hash: number): void {

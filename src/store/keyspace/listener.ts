@@ -65,6 +65,10 @@ export interface StoreListener {
   denied(user: string, reason: DenialReason, object: string): void;
   /** A script has run a command. Reported immediately, even if the script is rolled back later. */
   called?(name: string, args: readonly string[], database: number, failed: boolean): void;
+  /** A command with `audit` in its row has taken effect. */
+  audited?(args: readonly string[], database: number): void;
+  /** A command has deleted or overwritten a lock that had a holder. */
+  lockBroken?(key: string, database: number): void;
   /** A lease no longer waits for a lock: it has become a holder, or has left the queue. */
   dequeued?(key: string, lease: number, database: number): void;
   /** A lease was granted, or this shard has updated its copies of the leases. */

@@ -6,6 +6,7 @@ import type { Changed, EventClass, PreviousValue, RemovalReason, StoreListener }
 import type { Notification, UndoLog } from './undo-log.ts';
 import { Bytes } from '../types/bytes.ts';
 import type { CollectionType } from '../types/collection.ts';
+import { Lock } from '../types/lock.ts';
 import { isString, PACKED_STRING_BYTES_MAX, readCopyBytes, type StringValue } from '../types/value.ts';
 import type { SlotOwnership } from './ownership.ts';
 
@@ -19,16 +20,19 @@ export interface NotificationTargets {
   readonly undo: UndoLog;
 }
 
-/** See `StoreListener.replacing`. */
+/** See `StoreListener.replacing`. `leavesDatabase`: the key's database, or null if its value stays there. */
 export function reportPrevious(
   audience: NotificationTargets,
   key: string,
   entry: Entry,
   reason: RemovalReason | null,
+  leavesDatabase: number | null,
 ): void {
   const { undo } = audience;
   const packed = isPacked(entry) ? entry : null;
   if (!(packed === null ? isString(entry.value) : packed.isText)) {
+    if (packed === null && leavesDatabase !== null && (reason === null || reason === 'deleted'))
+      reportIfLock(audience, entry, leavesDatabase);
     if (reason === null) return;
     if (undo.isOpen) undo.defer(new DeferredPrevious(audience, key, null, reason), 0);
     else deliverPrevious(audience, key, null, reason);
@@ -41,6 +45,17 @@ export function reportPrevious(
   // The value from before the request is shared with the key's undo step, which was charged for it.
   const bytes = entry.version > undo.writeNumber ? readCopyBytes(value) : 0;
   undo.defer(new DeferredPrevious(audience, key, previous, reason), bytes);
+}
+
+/** A released lock is empty when it is deleted, and a migration deletes only hidden ones. */
+function reportIfLock(audience: NotificationTargets, { key, value }: Entry, database: number): void {
+  if (value instanceof Lock && value.size > 0 && !audience.ownership.hides(key))
+    reportBrokenLock(audience, key, database);
+}
+
+/** A function of its own, because the context of its closure is allocated at every call. */
+function reportBrokenLock(audience: NotificationTargets, key: string, database: number): void {
+  audience.undo.whenApplied(() => audience.listener?.lockBroken?.(key, database));
 }
 
 /** See `StoreListener.changed`. */

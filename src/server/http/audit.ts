@@ -1,0 +1,74 @@
+/** Logs the requests to routes that have `audit` in their `config`: see `activity/audit.ts`. */
+import type { FastifyInstance, FastifyRequest, onSendHookHandler } from 'fastify';
+import type { AuditKind } from '../../store/command.ts';
+import { certificateOf } from '../../transport/certificate.ts';
+import { ACTION_BYTES_MAX, type AuditedChange, AuditTrail } from '../activity/audit.ts';
+import { FORWARDED } from '../cluster/membership.ts';
+import { addressOf, type UserRouteOptions } from './admission.ts';
+
+export interface RouteAudit {
+  readonly kind: AuditKind;
+  /** Whether the request has several steps, so that it may change something although it fails. */
+  readonly hasSteps?: true;
+}
+
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** The URL and the body are logged, so they must not contain secrets. */
+    readonly audit?: RouteAudit | undefined;
+  }
+}
+
+/** A request with one of these statuses was rejected before its first step. */
+const NOT_STARTED: ReadonlySet<number> = new Set([400, 401, 413, 415, 429]);
+
+interface HttpAuditOptions extends Pick<UserRouteOptions, 'users' | 'tls'> {
+  /** Whether the operator's routes require the cluster secret. */
+  readonly hasSecret: boolean;
+}
+
+/** Call before the routes are added. */
+export function addAudit(app: FastifyInstance, { users, tls, hasSecret }: HttpAuditOptions): void {
+  const trail = new AuditTrail(app.log);
+  const operator = hasSecret ? '(cluster secret)' : '(no secret)';
+  const userOf = ({ headers, socket }: FastifyRequest): string | undefined =>
+    users.userOfCredentials(headers.authorization, tls?.userOf(socket))?.name;
+  app.addHook('onRoute', (route) => {
+    const { audit, ownGuard = false } = route.config ?? {};
+    if (audit === undefined) return;
+    // Unlike `onResponse`, this hook also runs if the client has disconnected.
+    const log: onSendHookHandler = (request, { statusCode }, _payload, next) => {
+      const outcome = outcomeOf(statusCode, audit);
+      if (outcome !== null && !isDryRun(request)) {
+        const details = {
+          status: statusCode,
+          certificate: certificateOf(request.socket)?.subject,
+          forwardedBy: request.headers[FORWARDED]?.toString(),
+        };
+        trail.log(
+          { kind: audit.kind, action: actionOf(request), outcome, details },
+          { userName: ownGuard ? userOf(request) : operator, remoteAddress: addressOf(request) },
+        );
+      }
+      next();
+    };
+    route.onSend = [route.onSend ?? [], log].flat();
+  });
+}
+
+/** Returns `null` if the request has changed nothing. */
+function outcomeOf(status: number, { hasSteps }: RouteAudit): AuditedChange['outcome'] | null {
+  if (status < 400) return 'applied';
+  if (status === 500 || status === 504) return 'unknown';
+  return hasSteps === true && !NOT_STARTED.has(status) ? 'failed' : null;
+}
+
+function isDryRun({ body, query }: FastifyRequest): boolean {
+  return [body, query].some((fields) => (fields as { dryRun?: unknown } | null | undefined)?.dryRun === true);
+}
+
+function actionOf({ method, originalUrl, body }: FastifyRequest): string {
+  const hasFields = typeof body === 'object' && body !== null && Object.keys(body).length > 0;
+  const action = `${method} ${originalUrl}${hasFields ? ` ${JSON.stringify(body)}` : ''}`;
+  return action.length <= ACTION_BYTES_MAX ? action : `${action.slice(0, ACTION_BYTES_MAX)} (truncated)`;
+}
