@@ -481,8 +481,8 @@ export const MUTATIONS: readonly Mutation[] = [
     name: 'unknown-outcome',
     fault: 'a write with an unknown outcome is reported as not executed',
     file: 'server/engine/executor.ts',
-    find: '? UNKNOWN : NOT_LEADER',
-    replace: '? NOT_LEADER : NOT_LEADER',
+    find: 'return UNKNOWN;',
+    replace: 'return NOT_LEADER;',
     world: 'node',
   },
   {
