@@ -73,7 +73,7 @@ const SERVER_ORDER: readonly string[] = [
   'routing locks transactions',
   'shards shards/map shards/migration shards/proxy shards/shards.ts shards/admin',
   'cluster backup',
-  'commands clients',
+  'commands clients sentinel',
   'http watch api metrics console',
   'server.ts testing',
 ].flatMap((group) => group.split(' '));

@@ -70,7 +70,8 @@ import { restoreStore } from './engine/snapshotter.ts';
 import { isSkipRecord } from './rescue/skip-records.ts';
 import { VERSION } from './version.ts';
 import { findRival } from './cluster/rival.ts';
-import { sharedSettings } from './health/shared-settings.ts';
+import { forwardsRequests, sharedSettings } from './health/shared-settings.ts';
+import { Sentinel } from './sentinel/sentinel.ts';
 import { addShardRoutes } from './http/shard-routes.ts';
 import { RpcTransport } from './shards/send.ts';
 import { Shards } from './shards/shards.ts';
@@ -175,6 +176,7 @@ class Server {
   #sender: RpcTransport | null = null;
   #shards: Shards | null = null;
   #port: ClientPort | null = null;
+  #sentinel: Sentinel | null = null;
   /** Whether a check is in flight of whether another cluster has this node as a member. */
   #isCheckingRival = false;
   #stopDeadChecks: (() => void) | null = null;
@@ -329,6 +331,7 @@ class Server {
       () => this.#stopDeadChecks?.(),
       () => clearInterval(this.#idleCollector),
       async () => (await this.#driver?.transferLeadership()) === true && sleep(REDIRECT_MS),
+      () => this.#sentinel?.close(),
       () => this.#port?.close(),
       () => this.#port?.lockWaits.endAll(),
       () => this.#shards?.transactions.drain(),
@@ -403,6 +406,7 @@ class Server {
     if (message === null) return;
     this.#stage = { name: 'rival', driver, message };
     this.#logger.error(message);
+    this.#sentinel?.close();
     await this.#port?.close();
   }
 
@@ -608,7 +612,9 @@ class Server {
       }),
       shards,
       copies: () => this.#backups.copies,
-      proxy,
+      proxy: forwardsRequests(this.#config),
+      actsAsPrimary: () => proxy || this.#sentinel?.namesThisNode === true,
+      hasSentinel: this.#config.sentinelPort !== null,
       unknownOutcome,
       logger: this.#logger,
       // Stops the node with the signal that an operator would send, so that the CLI handles the shutdown.
@@ -617,7 +623,25 @@ class Server {
     this.#metrics.attach(this.#port);
     const address = await this.#port.listen();
     this.#clientAddress = this.#port.announced(announce ?? address);
+    await this.#listenToSentinelClients(engine, this.#port);
     return address;
+  }
+
+  async #listenToSentinelClients(driver: Driver, clientPort: ClientPort): Promise<void> {
+    if (this.#config.sentinelPort === null) return;
+    this.#sentinel = new Sentinel({
+      config: this.#config,
+      driver,
+      clientPort,
+      address: this.#clientAddress,
+      guard: this.#guard,
+      tls: this.#tls,
+      bursts: this.#bursts,
+      logger: this.#logger,
+      onFatal: this.#onFatal,
+    });
+    await this.#sentinel.listen(this.#config.sentinelPort);
+    this.#clientAddress = { ...this.#clientAddress, sentinelPort: this.#sentinel.port };
   }
 }
 

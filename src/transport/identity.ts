@@ -24,11 +24,18 @@ export interface ClientAddress {
   readonly port: number;
   /** The port for TLS clients, if it differs from `port`. */
   readonly tlsPort?: number;
+  /** The port for Sentinel clients, if there is one. */
+  readonly sentinelPort?: number;
 }
 
 /** Returns the address alone, without other facts. */
-export function clientAddressIn({ host, port, tlsPort }: ClientAddress): ClientAddress {
-  return tlsPort === undefined ? { host, port } : { host, port, tlsPort };
+export function clientAddressIn({ host, port, tlsPort, sentinelPort }: ClientAddress): ClientAddress {
+  return {
+    host,
+    port,
+    ...(tlsPort !== undefined && { tlsPort }),
+    ...(sentinelPort !== undefined && { sentinelPort }),
+  };
 }
 
 /** A node's capabilities: the log format that it reads, and the data that it can hold. */
@@ -217,6 +224,7 @@ const TO = 'x-kvorum-to';
 const VERSION = 'x-kvorum-version';
 const CLIENT = 'x-kvorum-client';
 const TLS_PORT = 'x-kvorum-tls-port';
+const SENTINEL_PORT = 'x-kvorum-sentinel-port';
 const LOG_FORMAT = 'x-kvorum-log-format';
 const SETTINGS = 'x-kvorum-settings';
 const HEAP = 'x-kvorum-heap';
@@ -244,7 +252,7 @@ export class Identity {
   /** Headers of a response. */
   responseHeaders(): Record<string, string> {
     const { self, clusterId, url, clientAddress, logFormat, settings, heapBytes } = this.#options;
-    const { host, port, tlsPort } = clientAddress();
+    const { host, port, tlsPort, sentinelPort } = clientAddress();
     return {
       [CLUSTER]: clusterId() ?? '',
       [GROUP]: self.group,
@@ -254,6 +262,7 @@ export class Identity {
       [VERSION]: String(PROTOCOL_VERSION),
       [CLIENT]: `${host}:${port}`,
       ...(tlsPort === undefined ? {} : { [TLS_PORT]: String(tlsPort) }),
+      ...(sentinelPort === undefined ? {} : { [SENTINEL_PORT]: String(sentinelPort) }),
       [LOG_FORMAT]: String(logFormat),
       [SETTINGS]: settings,
       ...(heapBytes === undefined ? {} : { [HEAP]: String(heapBytes) }),
@@ -329,10 +338,12 @@ function factsIn(headers: IncomingHttpHeaders): PeerFacts | null {
   const format = Number(headers[LOG_FORMAT]);
   const heap = Number(headers[HEAP]);
   const tlsPort = Number(headers[TLS_PORT]);
+  const sentinelPort = Number(headers[SENTINEL_PORT]);
   return (
     address && {
       ...address,
       ...(Number.isInteger(tlsPort) ? { tlsPort } : {}),
+      ...(Number.isInteger(sentinelPort) ? { sentinelPort } : {}),
       logFormat: Number.isInteger(format) ? format : LOG_FORMAT_UNREPORTED,
       settings: String(headers[SETTINGS] ?? ''),
       heapBytes: Number.isSafeInteger(heap) ? heap : undefined,

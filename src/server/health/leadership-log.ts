@@ -1,4 +1,4 @@
-/** Logs leadership changes with a readable reason, and counts them by reason. */
+/** Logs leadership changes with a readable reason, counts them by reason, and tells a watcher. */
 import type { Logger } from 'pino';
 import { STALLED_ELECTIONS } from '../../raft/election.ts';
 import type { Node } from '../../raft/node.ts';
@@ -26,6 +26,10 @@ interface Leadership {
 }
 
 export class LeadershipLog {
+  /**
+   * Called when the role, leader or term changes. `wasTransfer`: the last leader gave up its role on purpose.
+   */
+  onChange: ((wasTransfer: boolean) => void) | null = null;
   readonly #node: Node;
   readonly #logger: Logger;
   #lastLeader: Leadership;
@@ -74,6 +78,7 @@ export class LeadershipLog {
     else this.#leaderlessSince ??= now;
     this.#count({ leader, term }, event, pausedMs);
     this.#lastLeader = { leader, term };
+    this.onChange?.(this.#lost?.reason === 'handover' || this.#lost?.reason === 'unfit');
   }
 
   #count({ leader, term }: Leadership, event: Event, pausedMs: number): void {

@@ -87,9 +87,10 @@ function contentOf(text: string): Content {
   try {
     const { clients: given, beginsAt } = JSON.parse(text) as Record<string, unknown>;
     for (const [id, value] of Object.entries(given ?? {})) {
-      const { host, port, tlsPort } = (value ?? {}) as Record<string, unknown>;
+      const { host, port, ...optional } = (value ?? {}) as Record<string, unknown>;
+      const ports = Object.entries(optional).filter(([, number]) => typeof number === 'number');
       if (typeof host === 'string' && typeof port === 'number')
-        clients[id] = { host, port, ...(typeof tlsPort === 'number' ? { tlsPort } : {}) };
+        clients[id] = clientAddressIn({ ...Object.fromEntries(ports), host, port });
     }
     return { clients, beginsAt: typeof beginsAt === 'number' ? beginsAt : null };
   } catch {

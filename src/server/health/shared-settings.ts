@@ -43,10 +43,21 @@ export function sharedSettings(config: Config): string {
     const value = config[name];
     return `${flag}=${secret !== true ? JSON.stringify(value) : given(value)}`;
   });
-  const { clusterSecret, proxy, backupTo } = config;
+  const { clusterSecret, backupTo } = config;
+  const proxy = forwardsRequests(config);
   told.push(`cluster-secret=${given(clusterSecret)} proxy=${proxy} backup-to=${given(backupTo)}`);
   const marks = passwordMarks(config);
   return [...told, ...(marks.length === 0 ? [] : [`${PASSWORD_MARK}=${marks.join()}`])].join(' ');
+}
+
+/** Whether the node forwards requests instead of redirecting its clients. */
+export function forwardsRequests({ proxy, sentinelPort }: Config): boolean {
+  return proxy || sentinelPort !== null;
+}
+
+/** Like {@link forwardsRequests}, for a node's report. False for a release that does not report it. */
+export function reportsProxy({ settings }: NodeSettings): boolean {
+  return valuesIn(settings).get('proxy') === 'true';
 }
 
 function given(value: unknown): string {

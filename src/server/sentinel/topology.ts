@@ -1,0 +1,56 @@
+/** The members of a shard in Sentinel's terms: a primary, its replicas, and the other Sentinels. */
+import type { NodeId } from '../../raft/types.ts';
+import type { ClientAddress } from '../../transport/identity.ts';
+import type { MemberStatus, NodeStatus } from '../status.ts';
+
+/** A member that serves all keys to a client that follows no redirects. */
+export interface Instance
+  extends Pick<MemberStatus, 'id' | 'self' | 'connected' | 'role' | 'silentMs' | 'match'> {
+  readonly client: ClientAddress;
+}
+
+export interface Topology {
+  /** The node that clients are sent to, or were last sent to. */
+  readonly primary: Instance;
+  /** Whether there is no leader, so that clients are sent nowhere. */
+  readonly isDown: boolean;
+  readonly replicas: readonly Instance[];
+  /** The other members that have a Sentinel port. */
+  readonly sentinels: readonly Instance[];
+  readonly term: number;
+  /** The size of a majority, and how many voters this node reaches, including itself. */
+  readonly quorum: number;
+  readonly reachedVoters: number;
+}
+
+/**
+ * `isProxy`: whether another member forwards requests. `fallback`: the primary to report as down if there is
+ * no leader.
+ */
+export function topologyOf(
+  { members, leader, term }: Pick<NodeStatus, 'members' | 'leader' | 'term'>,
+  isProxy: (id: NodeId) => boolean,
+  fallback: Instance,
+): Topology {
+  const instances = members.flatMap(({ client, ...member }): Instance[] =>
+    client !== null && (member.self || isProxy(member.id)) ? [{ ...member, client }] : [],
+  );
+  const withSentinel = instances.filter(({ self, client }) => self || client.sentinelPort !== undefined);
+  // A leader that does not forward would redirect its clients after the next election. That is the case while
+  // Sentinel ports are being rolled out. All nodes then choose the same substitute.
+  const substitutes = withSentinel
+    .filter(({ connected }) => connected)
+    .sort((a, b) => (a.id < b.id ? -1 : 1));
+  const named = leader === null ? undefined : (instances.find(({ id }) => id === leader) ?? substitutes[0]);
+  const primary = named ?? fallback;
+  const voters = members.filter(({ role }) => role !== 'learner');
+  return {
+    primary,
+    isDown: named === undefined,
+    replicas: instances.filter(({ id }) => id !== primary.id),
+    sentinels: withSentinel.filter(({ self }) => !self),
+    term,
+    quorum: Math.floor(voters.length / 2) + 1,
+    reachedVoters: voters.filter(({ connected }) => connected).length,
+  };
+}
