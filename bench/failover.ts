@@ -3,10 +3,8 @@
  * Measures the time from the loss to the first write that another node acknowledges, as seen by clients that
  * follow redirects.
  *
- * The leader is lost in two ways. `kill`: kill -9, which closes its sockets, so that the others notice at
- * once. `freeze`: SIGSTOP, which leaves the sockets open, so that only the election timeout detects it. After
- * each loss every writer's last acknowledged write is read back; the lost node returns and catches up before
- * the next.
+ * The leader is killed or frozen: see `leader-loss.ts`. After each loss every writer's last acknowledged
+ * write is read back; the lost node returns and catches up before the next.
  *
  * Options: --runs N (10), --how kill|freeze (both), --writers N (8), --json; --syncs 0,60,250 and
  * --round-trips 0,200 (both 0): measure with each sync and each round trip between nodes slowed down by this
@@ -16,7 +14,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { stopProcess } from '../test/support/processes.ts';
 import { call, ReplyError, RespClient } from '../test/support/resp-client.ts';
-import { freshFolder, type KvorumNode, signal, type Slowness, startKvorum, until } from './processes.ts';
+import { bringBack, fail, type FailureMode, failureModesIn, settled } from './leader-loss.ts';
+import { freshFolder, type KvorumNode, type Slowness, startKvorum, until } from './processes.ts';
 
 const { values: options } = parseArgs({
   options: {
@@ -28,9 +27,6 @@ const { values: options } = parseArgs({
     json: { type: 'boolean', default: false },
   },
 });
-
-const FAILURE_MODES = ['kill', 'freeze'] as const;
-type FailureMode = (typeof FAILURE_MODES)[number];
 
 /** A client gives up on an unresponsive node after this time, and tries the next one. */
 const TIMEOUT_MS = 200;
@@ -88,38 +84,6 @@ class Writer {
   }
 }
 
-/** The fields of `/v1/status` that are needed here. */
-interface Status {
-  readonly role: string;
-  readonly leader: string | null;
-  readonly commitIndex: number;
-  readonly appliedIndex: number;
-}
-
-async function statusOf(node: KvorumNode): Promise<Status> {
-  const reply = await fetch(`${node.url}/v1/status`, { signal: AbortSignal.timeout(1000) });
-  if (!reply.ok) throw new Error(`${node.id} is starting`);
-  return (await reply.json()) as Status;
-}
-
-/**
- * Waits until all nodes are up with one leader and have applied everything that is committed. Returns the
- * leader.
- */
-async function settled(nodes: readonly KvorumNode[]): Promise<KvorumNode> {
-  const target = await until('a leader', async () => {
-    const all = await Promise.all(nodes.map(statusOf));
-    const commit = Math.max(...all.map(({ commitIndex }) => commitIndex));
-    return all.some(({ role }) => role === 'leader') ? commit : null;
-  });
-  return until('all nodes caught up', async () => {
-    const all = await Promise.all(nodes.map(statusOf));
-    const leader = nodes[all.findIndex(({ role }) => role === 'leader')];
-    if (leader === undefined) return null;
-    return all.every((node) => node.leader === leader.id && node.appliedIndex >= target) ? leader : null;
-  });
-}
-
 /** Kills or freezes the leader once. Returns the milliseconds until another node acknowledged a write. */
 async function lose(
   how: FailureMode,
@@ -143,7 +107,7 @@ async function lose(
     throw new Error('a writer made no progress before the loss');
 
   lostAt = performance.now();
-  const gone = how === 'kill' ? stopProcess(leader.process) : signal(leader.process, 'SIGSTOP');
+  const gone = fail(how, leader);
   const timeout = setTimeout(
     () => reject(new Error(`no write acknowledged ${FAILOVER_MS_MAX} ms after the loss`)),
     FAILOVER_MS_MAX,
@@ -155,8 +119,7 @@ async function lose(
     load,
     nodes.filter((node) => node !== leader),
   );
-  if (how === 'kill') leader.restart();
-  else signal(leader.process, 'SIGCONT');
+  bringBack(how, leader);
   return ms;
 }
 
@@ -180,12 +143,8 @@ async function checkWrites(load: readonly Writer[], survivors: readonly KvorumNo
 
 const runs = Number(options.runs);
 const writers = Number(options.writers);
-const hows = options.how.split(',').map((text) => {
-  const how = FAILURE_MODES.find((known) => known === text);
-  if (how === undefined || !(runs > 0) || !(writers > 0))
-    throw new Error('use --runs N --writers N --how kill,freeze');
-  return how;
-});
+if (!(runs > 0) || !(writers > 0)) throw new Error('use positive numbers: --runs N --writers N');
+const hows = failureModesIn(options.how);
 const numbers = (text: string): number[] =>
   text.split(',').map((part) => {
     if (!/^\d+$/.test(part))

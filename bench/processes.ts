@@ -93,6 +93,8 @@ export interface KvorumNode {
   readonly id: string;
   readonly port: number;
   readonly url: string;
+  /** Open only with {@link Launch.hasSentinel}. */
+  readonly sentinelPort: number;
   process: ChildProcess;
   /** Restarts the node on the same data, after its process has exited. */
   restart(): void;
@@ -111,6 +113,7 @@ export interface Launch extends Partial<Slowness> {
   readonly first?: string | undefined;
   /** The first node bootstraps the cluster alone, which needs no election timeout, and the others join it. */
   readonly joining?: boolean;
+  readonly hasSentinel?: boolean;
   readonly nodeFlags?: readonly string[];
   readonly flags?: readonly string[];
 }
@@ -125,18 +128,20 @@ export async function startKvorum(
     program = CLI,
     first = program,
     joining = false,
+    hasSentinel = false,
     nodeFlags = [],
     flags = [],
   }: Launch = {},
 ): Promise<KvorumNode[]> {
   if (!existsSync(program)) throw new Error(`${program} is missing; run npm run build first`);
-  const ports = await freePorts(count * 3);
+  const ports = await freePorts(count * 4);
   const nodes = Array.from({ length: count }, (_, at) => ({
     id: `n${at + 1}`,
     port: ports[at] ?? 0,
     url: `http://${HOST}:${ports[count + at] ?? 0}`,
     /** Port of the delaying proxy through which the other nodes reach this one. */
     door: ports[2 * count + at] ?? 0,
+    sentinelPort: ports[3 * count + at] ?? 0,
   }));
   if (roundTripMs > 0)
     await Promise.all(
@@ -167,6 +172,7 @@ export async function startKvorum(
       join(home, 'data'),
       '--http-port',
       new URL(node.url).port,
+      ...(hasSentinel ? ['--sentinel-port', String(node.sentinelPort)] : []),
     ];
     const launch = (main: string): ChildProcess =>
       start(

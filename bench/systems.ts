@@ -115,7 +115,7 @@ export async function caughtUp(follower: Server, leader: Server): Promise<void> 
   );
 }
 
-function versionOf(program: string, args: readonly string[]): string | null {
+export function versionOf(program: string, args: readonly string[]): string | null {
   try {
     return /\d+\.\d+\.\d+/.exec(execFileSync(program, args, { encoding: 'utf8' }))?.[0] ?? '';
   } catch {
@@ -227,7 +227,7 @@ async function startEtcd(): Promise<Running> {
   };
 }
 
-function serverOf(port: number, launch: () => ChildProcess): Server {
+export function serverOf(port: number, launch: () => ChildProcess): Server {
   return {
     port,
     process: launch(),

@@ -40,6 +40,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
     programs: {
       '': 'bench/main.ts',
       failover: 'bench/failover.ts',
+      jobs: 'bench/jobs.ts',
       library: '--expose-gc bench/library.ts',
       locks: 'bench/locks/main.ts',
       memory: '--expose-gc bench/memory.ts',
