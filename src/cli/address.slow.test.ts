@@ -18,7 +18,7 @@ test('a server that accepts connections but never replies causes a timeout with 
   onTestFinished(() => void server.close());
   const { port } = server.address() as AddressInfo;
   const address = { host: '127.0.0.1', port };
-  const target = new ServerTarget(address, 'default', null);
+  const target = new ServerTarget([address], 'default', null);
   onTestFinished(() => target.close());
   const listener = { onPush() {}, onNotice() {}, onRedirect() {} };
   const errors = await Promise.all(
@@ -27,7 +27,7 @@ test('a server that accepts connections but never replies causes a timeout with 
       ClusterLink.to(address, { user: 'default', password: null }),
     ].map((attempt) => attempt.then(String, String)),
   );
-  const remedy = 'specify the client address of a running node, <host>:<port>';
+  const remedy = 'specify the address of a running node with --url or KVORUM_URL';
   expect(errors).toEqual([
     `CommandError: no reply from 127.0.0.1:${port} in 5000 ms; ${remedy}`,
     `CommandError: no reply from 127.0.0.1:${port} in 5000 ms; ${remedy}`,

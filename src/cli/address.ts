@@ -20,22 +20,22 @@ export function secureWith(how: Secure): void {
   secure = how;
 }
 
-/** Connects to the client port of a server. */
-export async function connectTo(address: Address): Promise<Socket> {
-  const socket = connect({ ...address, noDelay: true, keepAlive: true });
+/** Connects to a port of a server. `signal` closes the connection at any time. */
+export async function connectTo({ host, port }: Address, signal?: AbortSignal): Promise<Socket> {
+  const socket = connect({ host, port, noDelay: true, keepAlive: true, ...(signal && { signal }) });
   const timer = setTimeout(
     () => socket.destroy(new Error(`timed out after ${CONNECT_MS_MAX} ms`)),
     CONNECT_MS_MAX,
   );
   await once(socket, 'connect').finally(() => clearTimeout(timer));
-  return secure === null ? socket : secure(socket, address.host, CONNECT_MS_MAX);
+  return secure === null ? socket : secure(socket, host, CONNECT_MS_MAX);
 }
 
 /** Start of the error that a node with TLS sends to a plaintext client before it disconnects. */
 export const NEEDS_TLS = 'ERR this port needs TLS';
 
 /** Advice for when no server can be reached. */
-export const ADDRESS_REMEDY = 'specify the client address of a running node, <host>:<port>';
+export const ADDRESS_REMEDY = 'specify the address of a running node with --url or KVORUM_URL';
 
 /** No reply will arrive. `unsent`: the request was never sent, so it did not run. */
 export class ConnectionLost extends Error {

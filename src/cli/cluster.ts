@@ -11,8 +11,9 @@ import {
 import { requestNode, errorOf, type NodeResponse, secretHeaders } from '../transport/node-request.ts';
 import { describeCrash } from '../wal/crash-marker.ts';
 import { RpcError } from '../transport/rpc.ts';
+import { ADDRESS_REMEDY } from './address.ts';
 import { CommandError } from './command-error.ts';
-import { say } from './visible.ts';
+import { type JsonFlag, print } from './visible.ts';
 import { readUrl } from './read-url.ts';
 
 /** The member that receives the request forwards it, and the leader takes up to `CHANGE_MS_MAX`. */
@@ -35,6 +36,7 @@ export async function add(
   target: ClusterTarget,
   nodeUrl: string,
   { learner, replaces }: { readonly learner: boolean; readonly replaces: string | null },
+  flags: JsonFlag,
 ): Promise<void> {
   const node = (await ask(target, 'GET', JOIN_PATH, undefined, [nodeUrl])) as Waiting;
   const body = { ...node, learner, ...(replaces === null ? {} : { replaces }) };
@@ -44,51 +46,81 @@ export async function add(
   const next = learner
     ? `make it a voter with: kvorum cluster promote ${node.id}`
     : 'it becomes a voter automatically when it has caught up';
-  say(`${node.id} is added as a learner; ${next}\n${describe(view)}`);
+  printMembers(flags, { added: node.id }, `${node.id} is added as a learner; ${next}`, view);
 }
 
-export async function remove(target: ClusterTarget, id: string): Promise<void> {
+export async function remove(target: ClusterTarget, id: string, flags: JsonFlag): Promise<void> {
   const view = (await ask(target, 'DELETE', `${MEMBERS_PATH}/${encodeURIComponent(id)}`)) as ClusterView;
-  say(`${id} is removed; stop it; its id can't be reused\n${describe(view)}`);
+  printMembers(flags, { removed: id }, `${id} is removed; stop it; its id can't be reused`, view);
 }
 
 /** Changes the URL at which the cluster reaches a member. */
-export async function move(target: ClusterTarget, id: string, nodeUrl: string): Promise<void> {
+export async function move(
+  target: ClusterTarget,
+  id: string,
+  nodeUrl: string,
+  flags: JsonFlag,
+): Promise<void> {
   const url = readUrl('<node-url>', nodeUrl);
   const path = `${MEMBERS_PATH}/${encodeURIComponent(id)}`;
   const { clusterId, members } = (await ask(target, 'PATCH', path, { url })) as ClusterView;
   const member = members.find((one) => one.id === id);
   const responds = member !== undefined && (await isAt(url, { id: member.id, clusterId }));
   const note = responds ? '' : '; this machine gets no response there yet';
-  say(`the other nodes connect to ${id} at ${url} now${note}`);
+  print(flags, { moved: id, url, responds }, [`the other nodes connect to ${id} at ${url} now${note}`]);
 }
 
-export async function promote(target: ClusterTarget, id: string, replaces: string | null): Promise<void> {
+export async function promote(
+  target: ClusterTarget,
+  id: string,
+  replaces: string | null,
+  flags: JsonFlag,
+): Promise<void> {
   const path = `${MEMBERS_PATH}/${encodeURIComponent(id)}/promote`;
   const view = (await ask(target, 'POST', path, replaces === null ? {} : { replaces })) as ClusterView;
-  say(`${id} is a voter\n${describe(view)}`);
+  printMembers(flags, { promoted: id }, `${id} is a voter`, view);
 }
 
 /** Transfers leadership. If `to` is `null`, the leader chooses its successor. */
-export async function transfer(target: ClusterTarget, to: string | null): Promise<void> {
+export async function transfer(
+  target: ClusterTarget,
+  to: string | null,
+  flags: JsonFlag = {},
+): Promise<void> {
   await ask(target, 'POST', `${CLUSTER_PATH}/transfer`, to === null ? {} : { to });
-  say(to === null ? 'another node is now the leader' : `${to} is now the leader`);
+  print(flags, { transferred: true, to }, [`${to ?? 'another node'} is now the leader`]);
 }
 
 /** `finalizes`: the operator accepts that the skip also finalizes an upgrade. */
-export async function skip(target: ClusterTarget, index: string, finalizes: boolean): Promise<void> {
+export async function skip(
+  target: ClusterTarget,
+  index: string,
+  finalizes: boolean,
+  flags: JsonFlag,
+): Promise<void> {
   if (!/^[1-9]\d{0,14}$/.test(index))
     throw new CommandError(`<index>: "${index}" is not the index of an entry; kvorum status shows it`);
   const body = { entry: Number(index), finalize: finalizes };
   const { stuck, members } = (await ask(target, 'POST', `${CLUSTER_PATH}/skip`, body)) as StuckReply;
-  say(`one request of ${describeCrash(stuck)} is skipped; the nodes continue with the rest of the log`);
-  for (const { id, connected } of members)
-    if (!connected) say(`${id} is not connected; if it has applied the request, it discards that state`);
+  const disconnected = members.filter(({ connected }) => !connected).map(({ id }) => id);
+  print(flags, { skipped: stuck, disconnected }, [
+    `one request of ${describeCrash(stuck)} is skipped; the nodes continue with the rest of the log`,
+    ...disconnected.map(
+      (id) => `${id} is not connected; if it has applied the request, it discards that state`,
+    ),
+  ]);
 }
 
-export async function retry(target: ClusterTarget): Promise<void> {
+export async function retry(target: ClusterTarget, flags: JsonFlag): Promise<void> {
   const { node, stuck } = (await ask(target, 'POST', `${CLUSTER_PATH}/retry`, {})) as StuckReply;
-  say(`${node} applies ${describeCrash(stuck)} again; if it crashes, it restarts stuck`);
+  print(flags, { retried: stuck, node }, [
+    `${node} applies ${describeCrash(stuck)} again; if it crashes, it restarts stuck`,
+  ]);
+}
+
+function printMembers(flags: JsonFlag, change: object, text: string, view: ClusterView): void {
+  const { voters, learners } = view.configuration;
+  print(flags, { ...change, voters, learners }, [text, describe(view)]);
 }
 
 /** Returns the members in one line. */
@@ -121,7 +153,7 @@ export async function ask(
     if (!error.sent && others.length > 0) return ask(target, method, path, body, others);
     const doubt =
       method === 'GET' ? '' : '; the change may or may not have been applied, so check the status';
-    const remedy = target.urls.includes(url) ? '; specify the HTTP address of a running node with --url' : '';
+    const remedy = target.urls.includes(url) ? `; ${ADDRESS_REMEDY}` : '';
     throw new CommandError(`${url}: ${error.message}${error.sent ? doubt : remedy}`);
   }
   if (response.status !== 200) throw new CommandError(`${url}: ${errorOf(response).message}`);

@@ -2,3 +2,6 @@
 export class CommandError extends Error {
   override readonly name = 'CommandError';
 }
+
+/** No node has responded, which a monitoring check reports as an error of the cluster. */
+export class NoResponse extends CommandError {}

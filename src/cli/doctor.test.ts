@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { Finding } from '../server/health/finding.ts';
 import { type Disk, judgeDisk } from '../server/health/machine.ts';
-import { type Examined, judgeClock, judgeCluster } from './doctor.ts';
+import { type Examined, judgeClock, judgeCluster, summaryOf } from './doctor.ts';
 
 const GIB = 2 ** 30;
 
@@ -56,4 +56,23 @@ test('warns if a clock is skewed against the majority or against this machine', 
     ({ level }) => level,
   );
   expect(levels).toEqual(['ok', 'warning', 'warning']);
+});
+
+test('the summary counts the findings, and names the topics of the problems', () => {
+  const found = (level: Finding['level'], topic: Finding['topic']): Finding => ({
+    level,
+    topic,
+    message: '',
+  });
+  expect(summaryOf([found('ok', 'clock')]).text).toBe('Summary: no problems in 1 check');
+  const findings = [
+    found('warning', 'clock'),
+    found('ok', 'disk'),
+    found('warning', 'clock'),
+    found('error', 'alarms'),
+  ];
+  expect(summaryOf(findings)).toEqual({
+    counts: { ok: 1, warning: 2, error: 1 },
+    text: 'Summary: 1 error (alarms) and 2 warnings (clock) in 4 checks',
+  });
 });

@@ -19,8 +19,9 @@ import { columns } from './columns.ts';
 import { exit } from './exit.ts';
 import type { NodeReport } from './node-report.ts';
 import { queryCluster } from './query-cluster.ts';
+import { counted } from './shard/text.ts';
 import { HEALTH, inShard } from './status.ts';
-import { say } from './visible.ts';
+import { print } from './visible.ts';
 
 const RESPONSE_TIMEOUT_MS = 20_000;
 const CONNECT_MS_MAX = 2000;
@@ -53,7 +54,7 @@ export interface Examined {
 export async function doctorOfMachine(config: Config, json: boolean): Promise<void> {
   let dataDir = resolve(config.dataDir);
   while (!existsSync(dataDir)) dataDir = dirname(dataDir);
-  print(about(dataDir, await examineMachine({ ...config, dataDir }, 0)), json);
+  printFindings(about(dataDir, await examineMachine({ ...config, dataDir }, 0)), json);
   // A probe of a hung --backup-to would keep the process alive.
   await new Promise((flushed) => process.stdout.write('', flushed));
   exit(Number(process.exitCode));
@@ -92,7 +93,7 @@ export async function doctorOfCluster(
     lines.push(
       inShard<Line>({ node: nodes.join() || 'all', topic: 'alarms', level, message, remedy }, shard),
     );
-  print(lines, json);
+  printFindings(lines, json);
 }
 
 async function examine(report: NodeReport, secret: string | null): Promise<Examined> {
@@ -257,9 +258,8 @@ function about(node: string, findings: readonly Finding[]): Line[] {
   return findings.map((one) => ({ node, ...one }));
 }
 
-function print(findings: readonly Line[], json: boolean): void {
+function printFindings(findings: readonly Line[], json: boolean): void {
   process.exitCode = Math.max(...findings.map(({ level }) => HEALTH[level]));
-  if (json) return say(JSON.stringify({ findings }, null, 2));
   const rows = findings.flatMap(({ shard, node, topic, level, message, remedy }) => [
     [
       level === 'ok' ? level : level.toUpperCase(),
@@ -269,5 +269,23 @@ function print(findings: readonly Line[], json: boolean): void {
     ],
     ...(remedy === undefined ? [] : [['', '', '', `What to do: ${remedy}`]]),
   ]);
-  say(columns(rows).join('\n'));
+  const { counts, text } = summaryOf(findings);
+  print({ json }, { findings, summary: counts }, [...columns(rows), '', text]);
+}
+
+/** Counts the findings by level, and names the topics that need attention. */
+export function summaryOf(findings: readonly Finding[]): {
+  readonly counts: Readonly<Record<Finding['level'], number>>;
+  readonly text: string;
+} {
+  const { ok = [], warning = [], error = [] } = Object.groupBy(findings, ({ level }) => level);
+  const part = (found: readonly Finding[], noun: string): string[] => {
+    const topics = [...new Set(found.map(({ topic }) => topic))].join(', ');
+    return found.length === 0 ? [] : [`${counted(found.length, noun)} (${topics})`];
+  };
+  const problems = [...part(error, 'error'), ...part(warning, 'warning')].join(' and ') || 'no problems';
+  return {
+    counts: { ok: ok.length, warning: warning.length, error: error.length },
+    text: `Summary: ${problems} in ${counted(findings.length, 'check')}`,
+  };
 }

@@ -1,36 +1,11 @@
-/** Options that several subcommands share: the cluster to connect to, and the settings of a node. */
-import { type Command, Option } from 'commander';
+/** Options that several subcommands share: `--json`, and the settings of a node. */
+import { Option } from 'commander';
 import { type Config, type Setting, SETTINGS, variableOf } from '../server/config.ts';
-import type { ClusterTarget } from './cluster.ts';
-import { splitUrls } from './redact.ts';
 import { note } from './visible.ts';
 import { readOne } from '../server/read-config.ts';
 
-export const DEFAULT_URLS: readonly string[] = ['http://127.0.0.1:7380'];
-
-export interface TargetOptions {
-  readonly url?: readonly string[];
-  readonly clusterSecret?: string;
-}
-
-export function targetOf({ url = DEFAULT_URLS, clusterSecret }: TargetOptions): ClusterTarget {
-  return { urls: url, secret: readOne('clusterSecret', clusterSecret, process.env) };
-}
-
-export function urlOption(): Option {
-  const description = 'HTTP address of any node, or of several, which are tried in order until one responds';
-  return new Option('--url <url,…>', `${description} (default: ${DEFAULT_URLS.join()})`).argParser(
-    (text, before: readonly string[] | undefined) => [...(before ?? []), ...splitUrls(text)],
-  );
-}
-
-export function userOption(): Option {
-  return new Option('--user <name>', 'user to log in as').default('default');
-}
-
-export function passwordOption(): Option {
-  const variable = variableOf(SETTINGS.password);
-  return new Option('--password <text>', `password of that user (${variable}, default: none)`);
+export function jsonOption(): Option {
+  return new Option('--json', 'print JSON instead of text');
 }
 
 export function optionOf(setting: Setting<unknown>): Option {
@@ -63,10 +38,4 @@ export type PrepareProcess = (memory: number | null) => Promise<string | null>;
 export async function prepareWith(prepare: PrepareProcess, memory: string | true | undefined): Promise<void> {
   const problem = await prepare(readOne('memory', memory, process.env));
   if (problem !== null) note(`kvorum: ${problem}`);
-}
-
-/** Adds a subcommand that sends requests to the HTTP port of a cluster. */
-export function addClusterCommand(parent: Command, usage: string, description: string): Command {
-  const command = parent.command(usage).description(description);
-  return command.addOption(urlOption()).addOption(optionOf(SETTINGS.clusterSecret));
 }

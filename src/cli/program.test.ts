@@ -52,6 +52,8 @@ test.each([
   ['repl --file data.json SET a -file', 'repl --file data.json SET a -file'],
   ['repl h:1 --json GET a', 'repl --json h:1 GET a'],
   ['repl --user joe h:1 --json --password-file p', 'repl --user joe --json --password-file p h:1'],
+  ['repl --url h:1 --password GET --tls GET a', 'repl --url h:1 --password GET --tls GET a'],
+  ['repl https://h --password p GET a', 'repl --password p https://h GET a'],
   ['repl h:1 SET a --json', 'repl h:1 SET a --json'],
   ['repl h:1 SET a h:2', 'repl h:1 SET a h:2'],
   ['repl [::1]:5 LRANGE a 0 -1', 'repl [::1]:5 LRANGE a 0 -1'],
@@ -98,6 +100,7 @@ test.each([
   ['cluster status --check --jsn', 3],
   ['statsu --check', 3],
   ['status --check --digest --cluster-secret a,\u00e9', 3],
+  ['status --check --url nonsense', 3],
   ['check --jsn', 3],
   ['status --jsn', 1],
 ])(
@@ -112,4 +115,29 @@ test('cluster move rejects an address that is not a URL', async () => {
     code: 1,
     text: 'kvorum: <node-url>: "127.0.0.1:7380" is not an http:// or https:// URL without a path; use for example http://10.0.0.1:7380',
   });
+});
+
+test.each([
+  'repl --url h:1 --file data.json',
+  'repl --url h:1 h:2 PING',
+  'import a.rdb --url h:1 --to h:2',
+  'import a.rdb --url h:1 --into ./store',
+  'export a.rdb --url h:1 --from ./store',
+  'status --password a --password-file b',
+])('"%s" is rejected as ambiguous', async (line) => {
+  expect(await mistyped(line)).toEqual({
+    code: 1,
+    text: expect.stringMatching(/cannot be used with|only one of them/),
+  });
+});
+
+test.each([
+  '--file a --password hunter2',
+  '--file a --cluster-secret=hunter2',
+  'status --url redis://joe:hunter2/hunter2@h:1',
+  'status --url joe:hunter2@h',
+  'repl joe:hunter2@h PING',
+  'import a.rdb --to ftp://joe:hunter2@h:1',
+])('the error for "%s" omits the password', async (line) => {
+  expect(await mistyped(line)).toEqual({ code: 1, text: expect.stringMatching(/^(?!.*hunter2).*redacted/s) });
 });

@@ -8,43 +8,26 @@ import { heapBytes } from '../memory/heap.ts';
 import { tooLittleMemory } from '../memory/minimum.ts';
 import { availableMemory } from '../memory/process-memory.ts';
 import { FORMATS, IMPORT_FORMATS } from '../formats/format.ts';
-import { SETTINGS } from '../server/config.ts';
+import { type Config, SETTINGS } from '../server/config.ts';
 import { VERSION } from '../server/version.ts';
 import { ConfigError } from '../server/config-values.ts';
-import { readConfig, readOne } from '../server/read-config.ts';
+import { readConfig } from '../server/read-config.ts';
 import type { DevFlags } from './dev/dev.ts';
-import { EXIT_UNKNOWN, isCheck } from './is-check.ts';
+import { EXIT_NO_RESPONSE, EXIT_UNKNOWN, isCheck } from './is-check.ts';
 import { backupCommand, restoreCommand } from './backup/commands.ts';
-import { CommandError } from './command-error.ts';
-import {
-  DEFAULT_URLS,
-  flagsOf,
-  optionOf,
-  passwordOption,
-  targetOf,
-  type TargetOptions,
-  urlOption,
-  userOption,
-  addClusterCommand,
-  type PrepareProcess,
-  prepareWith,
-} from './options.ts';
-import { redactUsageError } from './redact.ts';
+import { CommandError, NoResponse } from './command-error.ts';
+import { addExamples, SECTIONS } from './help.ts';
+import { flagsOf, jsonOption, optionOf, type PrepareProcess, prepareWith } from './options.ts';
+import { redactArguments, redactUsageError } from './redact.ts';
 import { shardCommand } from './shard/commands.ts';
-import { lockCommand, watchCommand } from './shell/commands.ts';
-import { addTlsOptions, TLS_FILE_FLAGS } from './tls.ts';
-import { DEFAULT_CLIENT_ADDRESS } from './transfer/addresses.ts';
-import type { CredentialFlags, ExportFlags, ImportFlags } from './transfer/flags.ts';
-import type { Credentials } from './transfer/cluster-link.ts';
-import { note } from './visible.ts';
+import { lockCommand, locksCommand, watchCommand } from './shell/commands.ts';
+import { type TargetFlags, withTargetOptions } from './target/options.ts';
+import { clusterTargetOf, operatorTargetOf, READ_ONLY } from './target/target.ts';
+import type { ExportFlags, ImportFlags } from './transfer/flags.ts';
+import type { ReplFlags } from './repl/repl.ts';
+import { type JsonFlag, note } from './visible.ts';
 
-const ADDRESS = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/]*):\d+$|^\d+$|^redis:\/\//;
-const REPL_OPTIONS_WITH_VALUES: ReadonlySet<string> = new Set([
-  '--file',
-  '--user',
-  '--password-file',
-  ...TLS_FILE_FLAGS,
-]);
+const ADDRESS = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/]*):\d+$|^\d+$|^(?:rediss?|https?):\/\//;
 
 /** Runs a command line, and sets `process.exitCode`. */
 export async function run(argv: readonly string[], prepare?: PrepareProcess): Promise<void> {
@@ -54,13 +37,15 @@ export async function run(argv: readonly string[], prepare?: PrepareProcess): Pr
   try {
     if (/^--?file(?:=|$)/.test(argv[2] ?? ''))
       throw new CommandError(
-        `--file is an option of repl; did you mean: kvorum repl ${argv.slice(2).join(' ')}`,
+        `--file is an option of repl; did you mean: kvorum repl ${redactArguments(argv.slice(2))}`,
       );
     await kvorum.parseAsync(withReplOptionsFirst(argv));
   } catch (error) {
     if (!(error instanceof ConfigError) && !(error instanceof CommandError)) throw error;
     note(`kvorum: ${error.message}`);
-    process.exitCode = checks ? EXIT_UNKNOWN : 1;
+    // The checks of `kvorum shard` count a cluster that does not respond as not checked.
+    const isOutage = error instanceof NoResponse && argv[2] !== 'shard';
+    process.exitCode = !checks ? 1 : isOutage ? EXIT_NO_RESPONSE : EXIT_UNKNOWN;
   }
 }
 
@@ -95,10 +80,11 @@ export function program(prepare: PrepareProcess = async () => null): Command {
   kvorum.addCommand(restoreCommand(prepare));
   kvorum.addCommand(replCommand());
   kvorum.addCommand(lockCommand());
+  kvorum.addCommand(locksCommand());
   kvorum.addCommand(watchCommand());
   kvorum.addCommand(importCommand());
   kvorum.addCommand(exportCommand());
-  addTlsOptions(kvorum);
+  addExamples(kvorum);
   redactUsageErrors(kvorum);
   return kvorum;
 }
@@ -108,17 +94,17 @@ function redactUsageErrors(command: Command): void {
   for (const verb of command.commands) redactUsageErrors(verb);
 }
 
-type ShardOptions = TargetOptions & { readonly shard?: string };
+type ClusterFlags = TargetFlags & JsonFlag;
+type ShardOptions = ClusterFlags & { readonly shard?: string };
 
 function shardOption(): Option {
   return new Option('--shard <name>', 'cover only the nodes of this shard (default: all shards)');
 }
 
 function statusCommand(): Command {
-  return new Command('status')
+  const command = new Command('status')
     .description('Show the state of all nodes, given the address of any one. Exits with 1 if none responds.')
-    .addOption(urlOption())
-    .option('--json', 'print JSON instead of a table')
+    .addOption(jsonOption())
     .option(
       '--check',
       'for monitoring: exit with 0 if healthy, 1 on a warning (a member is down), 2 on an error (no leader, writes rejected), 3 on invalid arguments',
@@ -128,15 +114,16 @@ function statusCommand(): Command {
       'also show a hash of the data on each node, with its log index; takes each node a few seconds per GB',
     )
     .addOption(shardOption())
-    .addOption(optionOf(SETTINGS.clusterSecret))
-    .action(async (options: ShardOptions & { json?: true; digest?: true; check?: true }) => {
+    .action(async (options: ShardOptions & { digest?: true; check?: true }) => {
       const { status } = await import('./status.ts');
-      const { url = DEFAULT_URLS, json = false, digest = false, check = false } = options;
+      const { json = false, digest = false, check = false } = options;
+      const { urls, login } = await operatorTargetOf(options, READ_ONLY);
       // Only digests need the secret. Without `--digest` it is not read, so an invalid secret causes no
       // error.
-      const secret = digest ? targetOf(options).secret : null;
-      await status(url, json, { digest, secret, check, shard: options.shard });
+      const secret = digest ? login.secret : null;
+      await status(urls, json, { digest, secret, check, shard: options.shard });
     });
+  return withTargetOptions(command);
 }
 
 function devCommand(): Command {
@@ -158,12 +145,10 @@ function devCommand(): Command {
 }
 
 function doctorCommand(): Command {
-  return new Command('doctor')
+  const command = new Command('doctor')
     .description(
       'Examine disks, clocks, memory, versions and addresses of a running cluster. Exits as status --check does.',
     )
-    .addOption(urlOption())
-    .addOption(optionOf(SETTINGS.clusterSecret))
     .addOption(
       new Option(
         '--data-dir <path>',
@@ -171,13 +156,15 @@ function doctorCommand(): Command {
       ).conflicts(['url', 'shard']),
     )
     .addOption(shardOption())
-    .option('--json', 'print JSON instead of text')
-    .action(async (options: ShardOptions & { dataDir?: string; json?: true }) => {
+    .addOption(jsonOption())
+    .action(async (options: ShardOptions & { dataDir?: string }) => {
       const { doctorOfCluster, doctorOfMachine } = await import('./doctor.ts');
       const { dataDir, json = false } = options;
-      if (dataDir === undefined) await doctorOfCluster(targetOf(options), json, options.shard);
+      if (dataDir === undefined)
+        await doctorOfCluster(await clusterTargetOf(options, READ_ONLY), json, options.shard);
       else await doctorOfMachine(readConfig({ dataDir }, process.env), json);
     });
+  return withTargetOptions(command);
 }
 
 function checkCommand(): Command {
@@ -186,7 +173,7 @@ function checkCommand(): Command {
       'Show what is in a data directory and what a node would do with it at startup, without changing anything. Exits with 0 if the directory is valid, 1 if the node would repair it, 2 if the node would not start, 3 on invalid arguments.',
     )
     .argument('<data-dir>', 'the data directory, preferably of a stopped node')
-    .option('--json', 'print JSON instead of text')
+    .addOption(jsonOption())
     .action(async (directory: string, options: { json?: true }) => {
       const { check } = await import('./check.ts');
       await check(directory, options.json ?? false);
@@ -194,34 +181,25 @@ function checkCommand(): Command {
 }
 
 function replCommand(): Command {
-  return new Command('repl')
+  const command = new Command('repl')
     .description(
       'Run commands on a server or a file: interactively, from a pipe, or from the arguments. Exits with 1 when a command from a pipe or the command line failed.',
     )
-    .argument('[host:port]', 'a server, any node of a cluster (default: 127.0.0.1:6380)')
+    .argument('[host:port]', 'the same as --url; may also be a Redis server')
     .argument('[command...]', 'one command and its arguments')
-    .option(
-      '--file <file>',
-      'use the data of this file, or the directory of an embedded store, instead of a server; -file works, too',
-    )
-    .option('--user <name>', 'user that the password belongs to', 'default')
-    .option(
-      '--password-file <file>',
-      'file with the password (default: KVORUM_PASSWORD or KVORUM_PASSWORD_FILE, otherwise a prompt)',
+    .addOption(
+      new Option(
+        '--file <file>',
+        'use the data of this file, or the directory of an embedded store, instead of a server; -file works, too',
+      ).conflicts('url'),
     )
     .option('--json', 'print replies as JSON, one line each')
     .passThroughOptions()
-    .action(
-      async (
-        first: string | undefined,
-        others: string[],
-        options: { file?: string; user: string; passwordFile?: string; json?: true },
-      ) => {
-        const { repl, replTarget } = await import('./repl/repl.ts');
-        const { file = null, user, passwordFile = null, json = false } = options;
-        await repl({ ...(await replTarget(file, first, others)), user, passwordFile, json });
-      },
-    );
+    .action(async (first: string | undefined, others: string[], flags: ReplFlags) => {
+      const { repl } = await import('./repl/repl.ts');
+      await repl(first === undefined ? [] : [first, ...others], flags);
+    });
+  return withTargetOptions(command);
 }
 
 /**
@@ -231,6 +209,7 @@ function replCommand(): Command {
 export function withReplOptionsFirst(argv: readonly string[]): readonly string[] {
   const start = 3;
   if (argv[start - 1] !== 'repl') return argv;
+  const takesValue = new Set(replCommand().options.flatMap(({ long, required }) => (required ? long : [])));
   const options: string[] = [];
   const addresses: string[] = [];
   let at = start;
@@ -239,7 +218,7 @@ export function withReplOptionsFirst(argv: readonly string[]): readonly string[]
     if (arg.startsWith('-')) {
       const option = arg.replace(/^-(?=file\b)/, '--');
       options.push(option);
-      if (REPL_OPTIONS_WITH_VALUES.has(option) && at + 1 < argv.length) options.push(argv[(at += 1)] ?? '');
+      if (takesValue.has(option) && at + 1 < argv.length) options.push(argv[(at += 1)] ?? '');
     } else if (addresses.length === 0 && ADDRESS.test(arg)) addresses.push(arg);
     else break;
   }
@@ -262,14 +241,15 @@ function recoverCommand(): Command {
     )
     .option('--force-new-cluster', 'make it the only voter of a new cluster; acknowledged writes may be lost')
     .option('--yes-i-accept-data-loss', 'make the change; without this flag, only show what may be lost')
+    .addOption(jsonOption())
     .action(
       async (
         directory: string,
-        options: { id: string; url: string; forceNewCluster?: true; yesIAcceptDataLoss?: true },
+        options: JsonFlag & { id: string; url: string; forceNewCluster?: true; yesIAcceptDataLoss?: true },
       ) => {
         const { recover } = await import('./recover.ts');
         const { id, url, forceNewCluster = false, yesIAcceptDataLoss: accepted = false } = options;
-        await recover(directory, { id, url, forceNewCluster, accepted });
+        await recover(directory, { id, url, forceNewCluster, accepted, json: options.json });
       },
     );
 }
@@ -282,46 +262,50 @@ function clusterCommand(): Command {
   const cluster = new Command('cluster').description(
     'Change the members and the leader of a running cluster.',
   );
-  const verb = (usage: string, description: string): Command =>
-    addClusterCommand(cluster, usage, description);
   cluster.addCommand(statusCommand());
+  const verbs: Command[] = [];
+  const verb = (usage: string, description: string): Command => {
+    const command = cluster.command(usage).description(description).addOption(jsonOption());
+    verbs.push(command);
+    return command;
+  };
   verb('alarms', 'List the problems of the cluster and how to fix them. Exits as status --check does.')
     .addOption(shardOption())
-    .option('--json', 'print JSON instead of text')
-    .action(async (options: ShardOptions & { json?: true }) => {
+    .action(async (options: ShardOptions) => {
       const { alarms } = await import('./alarms.ts');
-      await alarms(targetOf(options).urls, options.json ?? false, options.shard);
+      const { urls } = await operatorTargetOf(options, READ_ONLY);
+      await alarms(urls, options.json ?? false, options.shard);
     });
   verb('add <node-url>', 'Add the node that waits at this HTTP address (kvorum serve --join wait).')
     .option('--learner', 'keep it a non-voting learner until it is promoted')
     .option('--replace <id>', 'the voter that the new node replaces when it has caught up')
-    .action(async (nodeUrl: string, options: TargetOptions & { learner?: true; replace?: string }) => {
+    .action(async (nodeUrl: string, options: ClusterFlags & { learner?: true; replace?: string }) => {
       const { add } = await import('./cluster.ts');
       const { learner = false, replace = null } = options;
-      await add(targetOf(options), nodeUrl, { learner, replaces: replace });
+      await add(await clusterTargetOf(options), nodeUrl, { learner, replaces: replace }, options);
     });
   verb('remove <id>', 'Remove a member permanently. The leader can be removed, too.').action(
-    async (id: string, options: TargetOptions) => {
+    async (id: string, options: ClusterFlags) => {
       const { remove } = await import('./cluster.ts');
-      await remove(targetOf(options), id);
+      await remove(await clusterTargetOf(options), id, options);
     },
   );
   verb('move <id> <node-url>', 'Change the HTTP address at which the other nodes reach a member.').action(
-    async (id: string, nodeUrl: string, options: TargetOptions) => {
+    async (id: string, nodeUrl: string, options: ClusterFlags) => {
       const { move } = await import('./cluster.ts');
-      await move(targetOf(options), id, nodeUrl);
+      await move(await clusterTargetOf(options), id, nodeUrl, options);
     },
   );
   verb('promote <id>', 'Promote a learner that has caught up to a voter.')
     .option('--replace <id>', 'the voter that leaves in the same change')
-    .action(async (id: string, options: TargetOptions & { replace?: string }) => {
+    .action(async (id: string, options: ClusterFlags & { replace?: string }) => {
       const { promote } = await import('./cluster.ts');
-      await promote(targetOf(options), id, options.replace ?? null);
+      await promote(await clusterTargetOf(options), id, options.replace ?? null, options);
     });
   verb('transfer [id]', 'Transfer leadership to this voter, or to the most up-to-date one.').action(
-    async (id: string | undefined, options: TargetOptions) => {
+    async (id: string | undefined, options: ClusterFlags) => {
       const { transfer } = await import('./cluster.ts');
-      await transfer(targetOf(options), id ?? null);
+      await transfer(await clusterTargetOf(options), id ?? null, options);
     },
   );
   verb(
@@ -329,37 +313,41 @@ function clusterCommand(): Command {
     'Finish an upgrade of all nodes of all shards. After that, no node can return to the previous release.',
   )
     .option('--this-shard', 'finalize only the shard at --url')
-    .action(async (options: TargetOptions & { thisShard?: true }) => {
+    .action(async (options: ClusterFlags & { thisShard?: true }) => {
       const { finalize } = await import('./shard/finalize.ts');
-      await finalize(targetOf(options), options.thisShard === true);
+      await finalize(await clusterTargetOf(options), options.thisShard === true, options);
     });
   verb('skip', 'Drop the one request at which all nodes are stuck. The rest of the log is applied.')
     .argument('<index>', 'the log entry, as kvorum status shows it')
     .option('--finalize', 'also finalize an upgrade, if the skip needs the new version')
-    .action(async (index: string, options: TargetOptions & { finalize?: true }) => {
+    .action(async (index: string, options: ClusterFlags & { finalize?: true }) => {
       const { skip } = await import('./cluster.ts');
-      await skip(targetOf(options), index, options.finalize === true);
+      await skip(await clusterTargetOf(options), index, options.finalize === true, options);
     });
   verb('retry', 'Make the stuck node at --url apply its entry once more.').action(
-    async (options: TargetOptions) => {
+    async (options: ClusterFlags) => {
       const { retry } = await import('./cluster.ts');
-      await retry(targetOf(options));
+      await retry(await clusterTargetOf(options), options);
     },
   );
+  verbs.forEach(withTargetOptions);
   return cluster;
 }
 
 function importCommand(): Command {
-  return new Command('import')
+  const command = new Command('import')
     .description(
       'Import a data file into a cluster or a data directory. The whole file is checked before anything is written. Existing keys with the same names are replaced. However, the commands of an append-only or command file are run, so importing it twice doubles counters and lists.',
     )
     .argument('<file>', 'the file; for append-only files from Redis 7 on, their directory or manifest')
     .addOption(formatOption('detected from the name and the first bytes of the file').choices(IMPORT_FORMATS))
-    .option('--to <host:port>', `client port of any node of the cluster (default: ${DEFAULT_CLIENT_ADDRESS})`)
-    .option('--into <dir>', 'instead: the data directory of an embedded store, created if missing')
-    .addOption(userOption())
-    .addOption(passwordOption())
+    .addOption(new Option('--to <host:port>', 'the same as --url').conflicts('url'))
+    .addOption(
+      new Option(
+        '--into <dir>',
+        'instead of a cluster: the data directory of an embedded store, created if missing',
+      ).conflicts('url'),
+    )
     .option(
       '--db <number|all>',
       'import only this database of the file, or merge all (default: each key keeps its database)',
@@ -388,37 +376,37 @@ function importCommand(): Command {
       '--torn-end',
       'accept a log (kvlg, resp) whose last record is truncated, as after a crash, and import everything before it',
     )
+    .addOption(jsonOption())
     .action(async (file: string, options: ImportFlags) => {
       const { importInto } = await import('./transfer/verbs.ts');
-      await importInto(file, options, credentialsOf(options));
+      await importInto(file, options);
     });
+  return withTargetOptions(command);
 }
 
 function exportCommand(): Command {
-  return new Command('export')
+  const command = new Command('export')
     .description(
       'Write all keys of a cluster or a data directory to a file. An export is not a backup: it has no users or settings. An export from Redis is not a point-in-time copy. See kvorum backup.',
     )
     .argument('<file>', 'output file; - for standard output')
     .addOption(formatOption('from the file extension'))
-    .option(
-      '--from <host:port|dir>',
-      `client port of any node of the cluster, or the data directory of an embedded store (default: ${DEFAULT_CLIENT_ADDRESS})`,
+    .addOption(
+      new Option(
+        '--from <host:port|dir>',
+        'the same as --url, or the data directory of an embedded store',
+      ).conflicts('url'),
     )
-    .addOption(userOption())
-    .addOption(passwordOption())
     .option('--db <number>', 'only this database, as database 0 (default: all in rdb and resp, otherwise 0)')
     .option('--key <name>', 'csv: write hashes instead of strings, with their keys in a column of this name')
     .option('--delimiter <character>', 'csv: "," ";" "|" or tab (default: tab for .tsv, otherwise ",")')
     .option('--lossy', "skip what the format can't represent, and list it")
+    .addOption(jsonOption())
     .action(async (file: string, options: ExportFlags) => {
       const { exportFrom } = await import('./transfer/verbs.ts');
-      await exportFrom(file, options, credentialsOf(options));
+      await exportFrom(file, options);
     });
-}
-
-function credentialsOf({ user, password }: CredentialFlags): Credentials {
-  return { user, password: readOne('password', password, process.env) };
+  return withTargetOptions(command);
 }
 
 function formatOption(otherwise: string): Option {
@@ -427,7 +415,11 @@ function formatOption(otherwise: string): Option {
 
 function serveCommand(prepare: PrepareProcess): Command {
   const command = new Command('serve').description('Run one node of a cluster, or a cluster of one.');
-  for (const setting of Object.values(SETTINGS)) command.addOption(optionOf(setting));
+  let section = '';
+  for (const name of Object.keys(SETTINGS) as (keyof Config)[]) {
+    section = SECTIONS[name] ?? section;
+    command.addOption(optionOf(SETTINGS[name]).helpGroup(section));
+  }
   return command.action(async (given: Record<string, string | true>) => {
     const flags = flagsOf(given);
     // This may replace the process, so it comes before the other settings are read: a secret may come through

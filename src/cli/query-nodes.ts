@@ -2,6 +2,7 @@
 import { messageOf } from '../backup/errors.ts';
 import { errorOf, requestNode } from '../transport/node-request.ts';
 import { RpcError } from '../transport/rpc.ts';
+import { ADDRESS_REMEDY } from './address.ts';
 import type { NodeReport, StatusReply } from './node-report.ts';
 import { note } from './visible.ts';
 
@@ -22,7 +23,7 @@ export async function queryFirstResponding(urls: readonly string[]): Promise<Nod
     silent.push(
       responded
         ? `kvorum: no status from ${url}: ${reason}`
-        : `kvorum: no response from ${url} (${reason}); specify the HTTP address of a running node with --url`,
+        : `kvorum: no response from ${url} (${reason}); ${ADDRESS_REMEDY}`,
     );
   }
   for (const text of silent) note(text);
@@ -80,11 +81,15 @@ export async function askMembers(url: string, own: StatusReply): Promise<NodeRep
   return [...alone, ...members];
 }
 
-export async function fetchStatus(url: string): Promise<StatusReply> {
+export async function fetchStatus(
+  url: string,
+  options?: { readonly headers: Record<string, string>; readonly timeoutMs: number },
+): Promise<StatusReply> {
   const response = await requestNode(url, {
     method: 'GET',
     path: '/v1/status',
     timeoutMs: RESPONSE_TIMEOUT_MS,
+    ...options,
   });
   if (response.status !== 200) throw new Error(errorOf(response).message);
   if (!isStatus(response.body)) throw new Error('not the status of a kvorum node');

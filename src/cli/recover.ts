@@ -9,10 +9,10 @@ import { WalError } from '../wal/wal.ts';
 import { hostOf } from '../server/addresses.ts';
 import { readOne } from '../server/read-config.ts';
 import { CommandError } from './command-error.ts';
-import { note, say } from './visible.ts';
+import { type JsonFlag, note, print } from './visible.ts';
 import { readUrl } from './read-url.ts';
 
-export interface RecoverOptions {
+export interface RecoverOptions extends JsonFlag {
   readonly forceNewCluster: boolean;
   readonly id: string;
   readonly url: string;
@@ -39,12 +39,18 @@ export async function recover(directory: string, options: RecoverOptions): Promi
     const inspection = await inspectDirectory(directory);
     if (inspection.content === null) throw new CommandError(`${directory}: ${why(inspection)}`);
     note(warning(inspection, nodeId));
+    const { identity, entries } = inspection.content;
+    const before = { clusterId: identity.clusterId, lastIndex: entries?.last, lastTerm: entries?.lastTerm };
     if (!options.accepted) {
+      print(options, { recovered: false, directory, before }, []);
       throw new CommandError(
         `nothing was changed; if you accept this, run the command again with ${ACCEPT_FLAG}`,
       );
     }
-    say(done(directory, url, await forceNewCluster({ directory, nodeId, url, firstBatch: advanceEntry })));
+    const created = await forceNewCluster({ directory, nodeId, url, firstBatch: advanceEntry });
+    const { keptTo, left, notes } = created;
+    const after = { id: nodeId, url, clusterId: created.identity.clusterId, keptTo, left, notes };
+    print(options, { recovered: true, directory, before, ...after }, [done(directory, url, created)]);
   } catch (error) {
     if (error instanceof WalError) throw new CommandError(error.message, { cause: error });
     throw error;

@@ -12,6 +12,7 @@ import { warningsOf } from '../server/config-checks.ts';
 import { unknownVariables } from '../server/read-config.ts';
 import { exit, finishFileOperations } from './exit.ts';
 import { notifySystemd } from './systemd.ts';
+import { URL_VARIABLE } from './target/defaults.ts';
 import { note } from './visible.ts';
 
 /**
@@ -31,7 +32,9 @@ export async function serve(given: Config): Promise<void> {
     log.fatal({ err: error }, `stopping after an unexpected failure: ${error.message}`);
     exit(1);
   });
-  for (const warning of [...unknownVariables(process.env), ...warningsOf(config)]) log.warn(warning);
+  // The other subcommands read that variable.
+  const variables = { ...process.env, [URL_VARIABLE]: '' };
+  for (const warning of [...unknownVariables(variables), ...warningsOf(config)]) log.warn(warning);
 
   // Set up before the node starts, so that a signal also interrupts startup.
   const stopRequested = stopSignal(log);

@@ -288,7 +288,7 @@ test('exits with 1 and gives advice if no node is reachable', async () => {
   await status([url], false);
   expect(process.exitCode).toBe(1);
   expect(error.mock.calls[0]?.[0]).toBe(
-    `kvorum: no response from ${url} (ECONNREFUSED); specify the HTTP address of a running node with --url`,
+    `kvorum: no response from ${url} (ECONNREFUSED); specify the address of a running node with --url or KVORUM_URL`,
   );
 });
 

@@ -5,6 +5,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { visible } from '../server/log-text.ts';
+import { quoted } from '../server/resp/quoted.ts';
 import { redact } from './redact.ts';
 
 export { visible };
@@ -19,6 +20,23 @@ export function visibleBytes(bytes: string): string {
   const text = buffer.toString('utf8');
   const shown = visible(text);
   return shown === text ? bytes : Buffer.from(shown, 'utf8').toString('latin1');
+}
+
+/** Quotes a key or value, so that it stays on one line and cannot control a terminal. */
+export function quotedBytes(bytes: string | Uint8Array): string {
+  return typeof bytes === 'string'
+    ? visible(JSON.stringify(bytes))
+    : quoted(Buffer.from(bytes).toString('latin1'));
+}
+
+export interface JsonFlag {
+  readonly json?: boolean | undefined;
+}
+
+/** Prints the result of a command: as one JSON object with `--json`, and otherwise as the lines. */
+export function print({ json }: JsonFlag, result: object, lines: readonly string[]): void {
+  if (json === true) say(JSON.stringify(result, null, 2));
+  else if (lines.length > 0) say(lines.join('\n'));
 }
 
 export function say(text: string): void {

@@ -46,6 +46,12 @@ export class Tally {
     this.firstRepeat ??= read;
   }
 
+  /** `records` is null for a log. `keys` is a lower bound if `hasMoreKeys` is true. */
+  get counts(): { records: number | null; keys: number; hasMoreKeys: boolean } {
+    const records = this.unit === null ? null : this.#records;
+    return { records, keys: this.#keys, hasMoreKeys: this.#hasOverflowed };
+  }
+
   get summary(): string {
     const keys = `${this.#hasOverflowed ? 'more than ' : ''}${counted(this.#keys, 'key')}`;
     return this.unit === null

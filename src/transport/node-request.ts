@@ -36,12 +36,9 @@ function agent(): Agent {
 
 let defaultHeaders: Readonly<Record<string, string>> = {};
 
-/**
- * Adds the secret to all further requests. Only for a process that dials with TLS, where even a status
- * request needs it.
- */
-export function setDefaultSecret(secret: string | null): void {
-  defaultHeaders = secretHeaders(secret);
+/** Adds credentials to all further requests. With TLS, even a status request needs them. */
+export function setDefaultHeaders(headers: Readonly<Record<string, string>>): void {
+  defaultHeaders = headers;
 }
 
 /** A request with a JSON body, or with none. */

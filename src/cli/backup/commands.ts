@@ -2,24 +2,23 @@
 import { Command, Option } from 'commander';
 import { SETTINGS } from '../../server/config.ts';
 import { CommandError } from '../command-error.ts';
-import {
-  DEFAULT_URLS,
-  optionOf,
-  targetOf,
-  type TargetOptions,
-  urlOption,
-  type PrepareProcess,
-  prepareWith,
-} from '../options.ts';
+import { httpUrlOf } from '../../server/addresses.ts';
+import { jsonOption, optionOf, type PrepareProcess, prepareWith } from '../options.ts';
+import { DEFAULT_ADDRESSES } from '../target/defaults.ts';
+import { type TargetFlags, withTargetOptions } from '../target/options.ts';
+import { operatorTargetOf } from '../target/target.ts';
+import type { JsonFlag } from '../visible.ts';
 import { readUrl } from '../read-url.ts';
 import { readTimestamp } from './timestamp.ts';
 import type { Source } from './verbs.ts';
 import { throwCommandError } from '../system-error.ts';
 import { readOne } from '../../server/read-config.ts';
 
-type BackupFlags = TargetOptions & { direct?: true; shard?: string; user: string; password?: string };
+const DEFAULT_URL = httpUrlOf(DEFAULT_ADDRESSES.http);
 
-interface SourceFlags {
+type BackupFlags = TargetFlags & JsonFlag & { direct?: true; shard?: string };
+
+interface SourceFlags extends JsonFlag {
   readonly until?: string;
   readonly memory?: string;
 }
@@ -39,21 +38,21 @@ export function backupCommand(prepare: PrepareProcess): Command {
       'Write a point-in-time backup of a running cluster to a file: keys, users, settings, functions and sessions.',
     )
     .argument('<file>', 'output file, or a new directory if there are several shards; - for standard output')
-    .addOption(urlOption())
     .option(
       '--direct',
       'take the backup from the node at --url (default: from a follower, if one is available)',
     )
     .option('--shard <name>', 'back up only this shard, to a single file')
-    .addOption(optionOf(SETTINGS.clusterSecret))
-    .option('--user <name>', 'for a cluster without a secret: a user with all permissions', 'default')
-    .option('--password <text>', 'password of that user (KVORUM_PASSWORD, default: none)')
+    .addOption(jsonOption())
     .action(async (file: string, flags: BackupFlags) => {
       const { download } = await import('./download.ts');
-      const { user, direct = false, shard } = flags;
-      const password = flags.password ?? readOne('password', undefined, process.env);
-      await download(file, { ...targetOf(flags), user, password, direct, shard }).catch(throwCommandError);
+      const { direct = false, shard, json } = flags;
+      const { urls, login } = await operatorTargetOf(flags);
+      const { secret, user, password } = login;
+      await download(file, { urls, secret, user, password, direct, shard, json }).catch(throwCommandError);
     });
+  withTargetOptions(backup);
+  // `backup` takes its options from anywhere in the command line, including the `--json` of its subcommands.
   withSource(backup.command('verify'))
     .description(
       'Load a backup as a restore would, without a cluster, and show its contents. Exits with 1 if it is corrupt.',
@@ -61,15 +60,16 @@ export function backupCommand(prepare: PrepareProcess): Command {
     .action(async (locations: Source['locations'], flags: SourceFlags) => {
       const until = await prepared(prepare, flags);
       const { verify } = await import('./verbs.ts');
-      await verify({ locations, until }).catch(throwCommandError);
+      await verify({ locations, until }, backup.opts()).catch(throwCommandError);
     });
   backup
     .command('list')
     .description('List the scheduled backups at a location, and the time ranges that can be restored.')
     .argument('<dir|s3://…>', 'the --backup-to location of a node')
+    .addOption(jsonOption())
     .action(async (location: string) => {
       const { list } = await import('./verbs.ts');
-      await list(location).catch(throwCommandError);
+      await list(location, backup.opts()).catch(throwCommandError);
     });
   return backup;
 }
@@ -83,7 +83,7 @@ export function restoreCommand(prepare: PrepareProcess): Command {
       optionOf({
         ...SETTINGS.httpUrl,
         description: 'URL at which the other nodes will reach it',
-        defaultNote: DEFAULT_URLS.join(),
+        defaultNote: DEFAULT_URL,
       }),
     )
     .option('--shard <name>', 'restore this shard of a backup of several shards; run once for each shard')
@@ -98,14 +98,15 @@ export function restoreCommand(prepare: PrepareProcess): Command {
       const until = await prepared(prepare, flags);
       const directory = readOne('dataDir', flags.dataDir, process.env);
       const id = readOne('id', flags.id, process.env);
-      const url = readOne('httpUrl', flags.httpUrl, process.env) ?? DEFAULT_URLS.join();
+      const url = readOne('httpUrl', flags.httpUrl, process.env) ?? DEFAULT_URL;
       if (directory === null || id === null) throw new CommandError('restore needs --data-dir and --id');
       const { restore } = await import('./verbs.ts');
       const { freshId } = await import('../../server/cluster/auto-id.ts');
       const node = { id: id === 'auto' ? freshId('node') : id, url };
-      await restore({ locations, until }, { directory, node, shard, mainUrl, merges }).catch(
-        throwCommandError,
-      );
+      await restore(
+        { locations, until },
+        { directory, node, shard, mainUrl, merges, json: flags.json },
+      ).catch(throwCommandError);
     });
 }
 
@@ -118,7 +119,8 @@ function withSource(command: Command): Command {
     .option('--until <time>', 'point in time, for example 2026-03-01T14:30:00Z (default: the latest)')
     .addOption(
       optionOf({ ...SETTINGS.memory, description: 'memory for this process: as much as a node needs' }),
-    );
+    )
+    .addOption(jsonOption());
 }
 
 /** Gives this process the heap size of a node. Returns the time of `--until`; null without that flag. */

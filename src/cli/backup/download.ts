@@ -17,12 +17,13 @@ import { downloadFrom, errorOf, probeNode, secretHeaders } from '../../transport
 import type { ShardsStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
 import type { NodeStatus } from '../../server/status.ts';
 import { nodeStorage } from '../../wal/node-storage.ts';
+import { ADDRESS_REMEDY } from '../address.ts';
 import type { ClusterTarget } from '../cluster.ts';
 import { CommandError } from '../command-error.ts';
 import { shardsOf } from '../shard/follow.ts';
-import { StandardOutput } from '../transfer/export.ts';
-import { note } from '../visible.ts';
-import { readUrl } from '../read-url.ts';
+import { userHeaders } from '../target/login.ts';
+import { JSON_NEEDS_FILE, StandardOutput } from '../transfer/export.ts';
+import { type JsonFlag, note, print } from '../visible.ts';
 import { RpcError } from '../../transport/rpc.ts';
 
 /** The download fails if the node sends nothing for this long. */
@@ -37,7 +38,7 @@ const ATTEMPTS_MAX = 5;
 const PAUSE_MS = 200;
 const START_SHARD = 'start it, or back up the other shards one by one with --shard';
 
-export interface DownloadOptions extends ClusterTarget {
+export interface DownloadOptions extends ClusterTarget, JsonFlag {
   readonly user: string;
   readonly password: string | null;
   /** Whether to contact only the addresses in `urls`. */
@@ -58,7 +59,16 @@ interface OpenBackup {
   readonly pieces: AsyncIterable<Buffer>;
 }
 
+/** A backup that was written to a file. */
+interface Written {
+  readonly file: string;
+  readonly header: Header;
+  readonly bytes: number;
+  readonly url: string;
+}
+
 export async function download(file: string, options: DownloadOptions): Promise<void> {
+  if (file === '-' && options.json === true) throw new CommandError(JSON_NEEDS_FILE);
   if (file === '-' && process.stdout.isTTY)
     throw new CommandError('a backup is binary data; specify a file name, or pipe the output');
   if (isUrl(file))
@@ -69,7 +79,7 @@ export async function download(file: string, options: DownloadOptions): Promise<
     throw new CommandError(
       `${file}: this directory exists; specify a new name, such as ${join(file, 'today')}. The backup of one shard is a file, and that of several a new directory`,
     );
-  const given = options.urls.map((url) => readUrl('--url', url));
+  const given = options.urls;
   if (options.shard !== undefined) {
     const shards = await shardsAt(given, options);
     const shard = shards.find(({ name }) => name === options.shard);
@@ -79,16 +89,40 @@ export async function download(file: string, options: DownloadOptions): Promise<
         `--shard: there is no shard ${options.shard}; the shards are ${shards.map(({ name }) => name).join(', ')}`,
       );
     const sources = await sourcesOf(shard.urls, given, options);
-    const { summary } = await fetchInto(file, () => firstBackup(sources, options));
-    return note(`${file}: only the shard ${options.shard}, ${summary}`);
+    const written = await fetchInto(file, () => firstBackup(sources, options));
+    return report(options, [written], [`${file}: only the shard ${options.shard}, ${summaryOf(written)}`]);
   }
   try {
     const sources = await sourcesOf(given, given, options);
-    note(`${file}: ${(await fetchInto(file, () => firstBackup(sources, options))).summary}`);
+    const written = await fetchInto(file, () => firstBackup(sources, options));
+    report(options, [written], [`${file}: ${summaryOf(written)}`]);
   } catch (error) {
     if (!(error instanceof OtherShard)) throw error;
     await downloadShards(file, given, options);
   }
+}
+
+/** The text goes to stderr, because stdout may carry the backup. */
+function report(
+  flags: JsonFlag,
+  written: readonly Written[],
+  lines: readonly string[],
+  { skipped = [], isPointInTime = true }: { skipped?: readonly string[]; isPointInTime?: boolean } = {},
+): void {
+  const files = written.map(({ file, header, bytes, url }) => ({
+    file,
+    shard: header.shard?.name ?? null,
+    time: header.clock ?? header.time,
+    entry: header.last,
+    bytes,
+    url,
+  }));
+  if (flags.json === true) print(flags, { files, skipped, isPointInTime }, []);
+  else note(lines.join('\n'));
+}
+
+function summaryOf({ header, bytes, url }: Written): string {
+  return `as of ${timeText(header.clock ?? header.time)}, entry ${header.last}, ${bytes} bytes, from ${url}`;
 }
 
 /** Writes to a temporary directory, and renames it once its files cover every slot. */
@@ -112,13 +146,17 @@ async function downloadShards(
       await new DirectoryTarget(unfinished).write(SHARDS_FILE, [Buffer.from(`${JSON.stringify(list)}\n`)]);
       await rename(unfinished, path);
       await nodeStorage.syncDirectory(dirname(unfinished));
-      for (const { file, summary } of files) note(`${join(path, file)}: ${summary}`);
-      for (const { name } of skipped)
-        note(`${path}: skipped the shard ${name}, which is down and owns no slots`);
+      const written = files.map((each) => ({ ...each, file: join(path, each.file) }));
+      const names = skipped.map(({ name }) => name);
       const when = isLocked
         ? 'at one point in time'
         : 'each at its own point in time, because an upgrade is not finalized or a shard awaits a recovery';
-      return note(`${path}: all ${files.length} shards, ${when}`);
+      const lines = [
+        ...written.map((each) => `${each.file}: ${summaryOf(each)}`),
+        ...names.map((name) => `${path}: skipped the shard ${name}, which is down and owns no slots`),
+        `${path}: all ${files.length} shards, ${when}`,
+      ];
+      return report(options, written, lines, { skipped: names, isPointInTime: isLocked });
     } catch (error) {
       if (!(error instanceof TryAgain)) throw error;
       if (attempt === ATTEMPTS_MAX)
@@ -214,10 +252,10 @@ async function fetchAll(
   directory: string,
   shards: readonly ShardStatus[],
   backups: readonly Promise<OpenBackup>[],
-): Promise<{ files: { file: string; header: Header; summary: string }[]; skipped: ShardStatus[] }> {
+): Promise<{ files: Written[]; skipped: ShardStatus[] }> {
   const fetching = backups.map(async (backup, at) => {
     const file = `${encodeURIComponent(shards[at]?.name ?? '')}.backup`;
-    return { file, ...(await fetchInto(join(directory, file), () => backup)) };
+    return { ...(await fetchInto(join(directory, file), () => backup)), file };
   });
   const results = await Promise.allSettled(fetching);
   const files = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
@@ -263,10 +301,7 @@ async function sourcesOf(
   return new Set(direct ? given : [...(await followersOf(members)), ...members, ...given]);
 }
 
-async function fetchInto(
-  file: string,
-  open: () => Promise<OpenBackup>,
-): Promise<{ header: Header; summary: string }> {
+async function fetchInto(file: string, open: () => Promise<OpenBackup>): Promise<Written> {
   const sink = file === '-' ? new StandardOutput() : await FileSink.open(file, 'private');
   return orDiscard(sink, async () => {
     const { url, pieces } = await open();
@@ -279,10 +314,7 @@ async function fetchInto(
     }
     const header = check.finish();
     await sink.finish(null);
-    return {
-      header,
-      summary: `as of ${timeText(header.clock ?? header.time)}, entry ${header.last}, ${bytes} bytes, from ${url}`,
-    };
+    return { file, header, bytes, url };
   });
 }
 
@@ -310,10 +342,7 @@ async function statusOf(url: string): Promise<Partial<NodeStatus>> {
 }
 
 function headersOf({ secret, user, password }: DownloadOptions): Record<string, string> {
-  const headers = secretHeaders(secret);
-  if (password !== null)
-    headers['authorization'] ??= `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
-  return headers;
+  return secret === null && password !== null ? userHeaders({ user, password }) : secretHeaders(secret);
 }
 
 /** `lock`: the id of the lock that the shard must still hold. */
@@ -343,8 +372,7 @@ async function firstBackup(
       if (response.status === 401 || response.status === 403) break;
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      const remedy =
-        shard === undefined ? 'specify the HTTP address of a running node with --url' : START_SHARD;
+      const remedy = shard === undefined ? ADDRESS_REMEDY : START_SHARD;
       problems.push(`${url}: ${error.message}; ${remedy}`);
     }
   }

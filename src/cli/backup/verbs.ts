@@ -13,8 +13,10 @@ import { holdsSeveral, withShardSources } from '../../backup/shard-sources.ts';
 import { columns } from '../columns.ts';
 import { CommandError } from '../command-error.ts';
 import { quoted } from '../recover.ts';
-import { say } from '../visible.ts';
+import { type JsonFlag, print } from '../visible.ts';
 import { hostOf } from '../../server/addresses.ts';
+
+const TABLES = ['users', 'settings', 'libraries', 'scripts'] as const;
 
 /** The backup to read. */
 export interface Source {
@@ -23,7 +25,7 @@ export interface Source {
   readonly until: number | null;
 }
 
-export interface RestoreOptions {
+export interface RestoreOptions extends JsonFlag {
   readonly directory: string;
   readonly node: Parameters<typeof restoreInto>[2];
   /** The shard to restore as a part of the whole cluster, and the address of the restored first shard. */
@@ -39,13 +41,13 @@ interface Restored {
   readonly next: readonly string[];
 }
 
-export async function verify(source: Source): Promise<void> {
+export async function verify(source: Source, flags: JsonFlag): Promise<void> {
   const { locations, until } = source;
   const isWhole = locations.length > 1 || (await holdsSeveral(locations[0], process.env));
-  const lines = isWhole
+  const { lines, ...contents } = isWhole
     ? await withCut(source, describedCut)
-    : described(await load(locations[0], until, process.env));
-  say([`${locations.join(' ')} is valid`, ...lines].join('\n'));
+    : describedAlone(await load(locations[0], until, process.env));
+  print(flags, { valid: true, ...contents }, [`${locations.join(' ')} is valid`, ...lines]);
 }
 
 export async function restore(source: Source, options: RestoreOptions): Promise<void> {
@@ -53,7 +55,7 @@ export async function restore(source: Source, options: RestoreOptions): Promise<
   // Check before loading the backup, which may take a long time.
   await assertEmpty(directory);
   const { loaded, next } = await loadForRestore(source, options);
-  const content = described(loaded);
+  const [content, backup] = [described(loaded), contentsOf(loaded)];
   const clusterId = await restoreInto(directory, loaded.store, node, loaded.clusterId);
   const { id, url } = node;
   const lines = [
@@ -65,7 +67,7 @@ export async function restore(source: Source, options: RestoreOptions): Promise<
     `  kvorum serve --id <name> --data-dir <new> --host <address> --join ${url}`,
     ...next,
   ];
-  say(lines.join('\n'));
+  print(options, { directory, id, url, clusterId, backup }, lines);
 }
 
 async function loadForRestore(source: Source, options: RestoreOptions): Promise<Restored> {
@@ -107,10 +109,12 @@ function withCut<T>({ locations, until }: Source, use: (cut: Cut) => Promise<T>)
   return withShardSources(locations, until, process.env, async (sources) => use(await Cut.read(sources)));
 }
 
-export function list(location: string): Promise<void> {
+export function list(location: string, flags: JsonFlag): Promise<void> {
   return withTarget(location, process.env, async (target) => {
     const [wanted, found] = [new Set<string>(), new Set<string>()];
     const owners: { name: string; catalogue: Catalogue }[] = [];
+    const archives: object[] = [];
+    const lines: string[] = [];
     for (const archive of await Archive.allIn(target)) {
       const catalogue = await archive.catalogue();
       const shard = (await archive.readWriterStatus())?.shard;
@@ -125,19 +129,34 @@ export function list(location: string): Promise<void> {
         ['  moments', catalogue.restorableRanges()],
         ['  complete', completeText([catalogue])],
       ];
-      say([archive.path, ...columns(rows)].join('\n'));
+      lines.push(archive.path, ...columns(rows));
+      archives.push({
+        path: archive.path,
+        shard: shard?.name ?? null,
+        backups: catalogue.backups.map((backup) => ({
+          file: nameOf(backup),
+          time: backup.time,
+          entry: backup.last,
+        })),
+        logFiles: catalogue.logs.length,
+        ranges: catalogue.chains().map(({ backup, time }) => ({ from: backup.time, to: time })),
+        completeUntil: completeTimeOf([catalogue]),
+      });
     }
     const missing = [...wanted].filter((name) => !found.has(name));
     if (missing.length > 0)
-      say(
+      lines.push(
         `this location has no backup of these shards: ${missing.join(', ')}; start their nodes with --backup-to, too`,
       );
     else if (new Set(owners.map(({ name }) => name)).size < owners.length)
-      say(
+      lines.push(
         'to see how far all shards of one cluster are complete, pass their folders to kvorum backup verify',
       );
     else if (owners.length > 0)
-      say(`all shards together are complete ${completeText(owners.map(({ catalogue }) => catalogue))}`);
+      lines.push(
+        `all shards together are complete ${completeText(owners.map(({ catalogue }) => catalogue))}`,
+      );
+    print(flags, { archives, missingShards: missing }, lines);
   });
 }
 
@@ -146,18 +165,45 @@ function completeText(catalogues: readonly Catalogue[]): string {
   return time === null ? 'until an unknown time; run kvorum backup verify' : `until ${timeText(time)}`;
 }
 
-async function describedCut(cut: Cut): Promise<string[]> {
-  const shards: string[] = [];
-  let keys = 0;
-  const add = (loaded: Loaded): void => {
-    keys += loaded.store.size;
-    shards.push('', ...described(loaded));
+/** What `verify` reports. */
+interface Description {
+  readonly keys: number;
+  readonly completeUntil: number;
+  readonly shards: readonly object[];
+  readonly lines: readonly string[];
+}
+
+function describedAlone(loaded: Loaded): Description {
+  const { store, completeUntil } = loaded;
+  return { keys: store.size, completeUntil, shards: [contentsOf(loaded)], lines: described(loaded) };
+}
+
+async function describedCut(cut: Cut): Promise<Description> {
+  // Only descriptions are kept, so that one shard at a time is in memory.
+  const parts: Description[] = [];
+  for (const name of cut.names) parts.push(await cut.load(name).then(describedAlone));
+  const keys = parts.reduce((sum, part) => sum + part.keys, 0);
+  const { completeUntil } = cut;
+  const total = `  ${keys} keys in the shards ${cut.names.join(', ')}, as of ${timeText(completeUntil)}`;
+  const lines = [total, ...parts.flatMap((part) => ['', ...part.lines])];
+  return { keys, completeUntil, shards: parts.flatMap(({ shards }) => shards), lines };
+}
+
+/** The facts of {@link described}, for `--json`. */
+function contentsOf({ store, clusterId, time, completeUntil }: Loaded): object {
+  const { visible } = store.databases;
+  return {
+    clusterId,
+    shard: partOf(store) ?? null,
+    time,
+    completeUntil,
+    entry: store.appliedIndex,
+    keys: visible,
+    hiddenKeys: store.size - visible,
+    keysWithExpiry: store.expiring,
+    leases: store.leases.size,
+    ...Object.fromEntries(TABLES.map((table) => [table, store.meta.entries(table).size])),
   };
-  for (const name of cut.names) add(await cut.load(name));
-  return [
-    `  ${keys} keys in the shards ${cut.names.join(', ')}, as of ${timeText(cut.completeUntil)}`,
-    ...shards,
-  ];
 }
 
 function described({ store, clusterId, time, completeUntil, hint = '' }: Loaded): string[] {
@@ -193,9 +239,6 @@ function described({ store, clusterId, time, completeUntil, hint = '' }: Loaded)
         : `${visible}, and ${store.size - visible} hidden keys of a slot migration`,
     ],
     ...(leases.size === 0 ? [] : [['  leases', `${leases.size}`]]),
-    ...(['users', 'settings', 'libraries', 'scripts'] as const).map((table) => [
-      `  ${table}`,
-      `${store.meta.entries(table).size}`,
-    ]),
+    ...TABLES.map((table) => [`  ${table}`, `${store.meta.entries(table).size}`]),
   ]);
 }

@@ -37,7 +37,7 @@ export async function joinShards(
 
 async function disableCrossSlot({ url, port }: DevNodeAddress, password: string | null): Promise<void> {
   const bytes = password === null ? null : utf8Of(password);
-  const server = new ServerTarget({ host: hostOf(url), port }, 'default', bytes);
+  const server = new ServerTarget([{ host: hostOf(url), port }], 'default', bytes);
   const outcome = await server
     .run(['CONFIG', 'SET', 'cross-slot-requests', 'no'])
     .finally(() => server.close());

@@ -1,24 +1,16 @@
 import { expect, test } from 'vitest';
-import { replTarget } from './repl.ts';
+import { replArgumentsOf } from './repl.ts';
 
-test.each(['21602', ':21602', 'redis://127.0.0.1:21602', 'redis://127.0.0.1:21602/0'])(
+test.each(['21602', ':21602', 'redis://127.0.0.1:21602/0', 'rediss://:secret@a:1', 'http://a:1', 'a:1,b:1'])(
   'the argument %s is recognised as a server address',
-  async (first) => {
-    expect(await replTarget(null, first, ['PING'])).toMatchObject({
-      address: { host: '127.0.0.1', port: 21602 },
-      words: ['PING'],
-    });
+  async (address) => {
+    expect(await replArgumentsOf([address, 'PING'])).toEqual({ address, words: ['PING'] });
   },
 );
 
-test.each([
-  '99999',
-  'localhost',
-  'db.example',
-  '::1:6380',
-  'rediss://a:1',
-  'redis://a:1/x',
-  'redis://:secret@a:1',
-])('the argument %s is not sent to the server as a command', async (first) => {
-  await expect(replTarget(null, first, ['PING'])).rejects.toThrow(/^(?!.*secret).*host:port/);
-});
+test.each(['99999', 'localhost', 'db.example', '::1:6380', ':secret@a'])(
+  'the argument %s is not sent to the server as a command',
+  async (first) => {
+    await expect(replArgumentsOf([first, 'PING'])).rejects.toThrow(/^(?!.*secret).*host:port/);
+  },
+);

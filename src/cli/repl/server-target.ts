@@ -63,9 +63,9 @@ export class ServerTarget implements ReplTarget {
   /**
    * `password` belongs to `user`. If it is null, the user is prompted when the server requires a password.
    */
-  constructor(address: Address, user: string, password: string | null, database = '0') {
+  constructor(addresses: readonly Address[], user: string, password: string | null, database = '0') {
     this.#database = database;
-    this.#addresses = [address];
+    this.#addresses = addresses;
     this.#user = user;
     this.#credentials = password === null ? null : { user, password };
   }

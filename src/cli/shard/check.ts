@@ -14,7 +14,8 @@ import { HEALTH } from '../status.ts';
 import type { ShardsStatus } from '../../server/shards/admin/status-types.ts';
 import type { ShardFlags } from './flags.ts';
 import { shardsOf } from './follow.ts';
-import { counted, print } from './text.ts';
+import { counted } from './text.ts';
+import { print } from '../visible.ts';
 
 const UNSUPPORTED: Readonly<Record<Unsupported, readonly [problem: string, repair: string]>> = {
   undeclaredKey: ['in a script without declared keys', 'Pass the keys of each script as KEYS, not as ARGV.'],

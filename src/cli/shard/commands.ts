@@ -3,7 +3,9 @@
  * it runs.
  */
 import { Command } from 'commander';
-import { targetOf, addClusterCommand } from '../options.ts';
+import { jsonOption } from '../options.ts';
+import { withTargetOptions } from '../target/options.ts';
+import { clusterTargetOf, READ_ONLY } from '../target/target.ts';
 import type { ShardFlags } from './flags.ts';
 
 export function shardCommand(): Command {
@@ -11,7 +13,7 @@ export function shardCommand(): Command {
     'Spread the keys of a running cluster over several shards: see docs/operations/shards.md.',
   );
   const verb = (usage: string, description: string): Command =>
-    addClusterCommand(shard, usage, description).option('--json', 'print JSON instead of text');
+    shard.command(usage).description(description).addOption(jsonOption());
   const moving = (text: string, description: string): Command =>
     verb(text, description)
       .option(
@@ -27,30 +29,34 @@ export function shardCommand(): Command {
   verb(
     'check',
     'List the requests and clients that would break with several shards. Exits with 0 when there are none, 1 when there are some or a node does not respond, 3 when nothing was checked.',
-  ).action(async (flags: ShardFlags) => (await import('./check.ts')).check(targetOf(flags), flags));
+  ).action(async (flags: ShardFlags) =>
+    (await import('./check.ts')).check(await clusterTargetOf(flags, READ_ONLY), flags),
+  );
   verb(
     'add <name> <node-url>',
     'Add the empty cluster at this HTTP address as a shard without slots.',
   ).action(async (name: string, nodeUrl: string, flags: ShardFlags) =>
-    (await import('./verbs.ts')).add(targetOf(flags), name, nodeUrl, flags),
+    (await import('./verbs.ts')).add(await clusterTargetOf(flags), name, nodeUrl, flags),
   );
   moving('remove <name>', "Migrate a shard's slots to the other shards, then remove it.").action(
     async (name: string, flags: ShardFlags) =>
-      (await import('./verbs.ts')).remove(targetOf(flags), name, flags),
+      (await import('./verbs.ts')).remove(await clusterTargetOf(flags), name, flags),
   );
   verb('status', 'Show the shards and the slot migrations. Exits with 1 if no node responds.')
     .option(
       '--check',
       'for monitoring: exit with 0 when all shards serve, 2 when one does not, 3 when nothing was checked',
     )
-    .action(async (flags: ShardFlags) => (await import('./verbs.ts')).status(targetOf(flags), flags));
+    .action(async (flags: ShardFlags) =>
+      (await import('./verbs.ts')).status(await clusterTargetOf(flags, READ_ONLY), flags),
+    );
   moving(
     'move <slots> <name>',
     'Migrate slots, such as 0-999,4000, to a shard. Exits with 1 if any migration fails.',
   )
     .option(...noWait)
     .action(async (slots: string, name: string, flags: ShardFlags) =>
-      (await import('./verbs.ts')).move(targetOf(flags), slots, name, flags),
+      (await import('./verbs.ts')).move(await clusterTargetOf(flags), slots, name, flags),
     );
   moving(
     'rebalance',
@@ -63,21 +69,26 @@ export function shardCommand(): Command {
       'shards to leave without slots',
       (text, before: readonly string[] | undefined) => [...(before ?? []), ...text.split(',')],
     )
-    .action(async (flags: ShardFlags) => (await import('./verbs.ts')).rebalance(targetOf(flags), flags));
+    .action(async (flags: ShardFlags) =>
+      (await import('./verbs.ts')).rebalance(await clusterTargetOf(flags), flags),
+    );
   verb(
     'cancel [id]',
     'Cancel all migrations, or those whose id starts with this prefix. Slots whose cutover is complete stay with the target, and a target that is down keeps its queued migrations.',
   ).action(async (id: string | undefined, flags: ShardFlags) =>
-    (await import('./verbs.ts')).cancel(targetOf(flags), id, flags),
+    (await import('./verbs.ts')).cancel(await clusterTargetOf(flags), id, flags),
   );
   verb(
     'recover <node-url...>',
     'After a restore, or when a shard is permanently lost: join the shards into one cluster. Pass the HTTP address of one node of each.',
   )
     .option('--yes-i-accept-data-loss', 'make the change; without this flag, only show what would be lost')
-    .action(async (nodeUrls: string[], flags: ShardFlags) =>
-      // Do not use the default address: it may belong to the cluster from which the backups were taken.
-      (await import('./verbs.ts')).recover(targetOf({ url: nodeUrls, ...flags }), nodeUrls, flags),
-    );
+    .action(async (nodeUrls: string[], flags: ShardFlags) => {
+      // Use neither KVORUM_URL nor the default address: they may belong to the cluster from which the backups
+      // were taken.
+      const given = flags.url === undefined ? { name: '<node-url>', texts: nodeUrls } : undefined;
+      await (await import('./verbs.ts')).recover(await clusterTargetOf(flags, { given }), nodeUrls, flags);
+    });
+  shard.commands.forEach(withTargetOptions);
   return shard;
 }

@@ -5,14 +5,19 @@ import { obstacleToFinalize, supportsShards } from '../../server/health/upgrade.
 import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
 import { CommandError } from '../command-error.ts';
-import { say } from '../visible.ts';
+import { type JsonFlag, print, say } from '../visible.ts';
 import type { ShardStatus } from '../../server/shards/admin/status-types.ts';
 import { shardsOf } from './follow.ts';
 
 /** Changes nothing unless every shard is ready. `isOneShard`: finalize only the shard at `target`. */
-export async function finalize(target: ClusterTarget, isOneShard: boolean): Promise<void> {
+export async function finalize(target: ClusterTarget, isOneShard: boolean, flags: JsonFlag): Promise<void> {
   const shards = isOneShard ? [] : await shardsAt(target);
-  if (shards.length <= 1) return say(await finalizeAt(target, 'the cluster'));
+  if (shards.length <= 1) {
+    const clusterVersion = await finalizeAt(target);
+    return print(flags, { finalized: [{ shard: null, clusterVersion }] }, [
+      textOf('the cluster', clusterVersion),
+    ]);
+  }
   const obstacles = (await Promise.all(shards.map((shard) => obstacleOf(target, shard)))).flat();
   if (obstacles.length > 0)
     throw new CommandError(
@@ -22,7 +27,17 @@ export async function finalize(target: ClusterTarget, isOneShard: boolean): Prom
         'Start and upgrade their nodes, or finalize only the shard at --url with --this-shard.',
       ].join('\n'),
     );
-  for (const { name, urls } of shards) say(await finalizeAt({ ...target, urls }, `the shard ${name}`));
+  const finalized: { shard: string; clusterVersion: number }[] = [];
+  try {
+    for (const { name, urls } of shards) {
+      const clusterVersion = await finalizeAt({ ...target, urls });
+      finalized.push({ shard: name, clusterVersion });
+      if (flags.json !== true) say(textOf(`the shard ${name}`, clusterVersion));
+    }
+  } finally {
+    // After a failure, too: it does not undo the shards before it.
+    print(flags, { finalized }, []);
+  }
 }
 
 /**
@@ -49,7 +64,10 @@ async function obstacleOf(target: ClusterTarget, { name, urls, problem }: ShardS
   }
 }
 
-async function finalizeAt(target: ClusterTarget, what: string): Promise<string> {
-  const { clusterVersion } = (await ask(target, 'POST', `${CLUSTER_PATH}/finalize`, {})) as ClusterView;
+async function finalizeAt(target: ClusterTarget): Promise<number> {
+  return ((await ask(target, 'POST', `${CLUSTER_PATH}/finalize`, {})) as ClusterView).clusterVersion;
+}
+
+function textOf(what: string, clusterVersion: number): string {
   return `${what} has version ${clusterVersion}; only releases that support it can be members`;
 }

@@ -1,8 +1,8 @@
 /** The options of `kvorum shard`. */
-import type { TargetOptions } from '../options.ts';
+import type { TargetFlags } from '../target/options.ts';
 
 /** Flags as commander parses them. */
-export interface ShardFlags extends TargetOptions {
+export interface ShardFlags extends TargetFlags {
   readonly json?: true;
   readonly check?: true;
   readonly wait?: boolean;

@@ -4,7 +4,6 @@ import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import { RESTORED_REMEDY } from '../../server/shards/admin/summary.ts';
 import { countOfSlots } from '../../server/shards/admin/status.ts';
 import { columns } from '../columns.ts';
-import { say } from '../visible.ts';
 import type { MoveStatus, ShardStatus } from '../../server/shards/admin/status-types.ts';
 
 export const ID_CHARACTERS = 8;
@@ -12,10 +11,6 @@ const RANGES_SHOWN = 6;
 
 /** A planned or queued migration. */
 export type Planned = Pick<MoveStatus, 'from' | 'to' | 'slots'> & Partial<Pick<MoveStatus, 'id' | 'bytes'>>;
-
-export function print({ json }: { readonly json?: true }, result: object, lines: readonly string[]): void {
-  say(json === true ? JSON.stringify(result, null, 2) : lines.join('\n'));
-}
 
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;

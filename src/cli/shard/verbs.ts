@@ -12,12 +12,12 @@ import { ask, type ClusterTarget } from '../cluster.ts';
 import { columns } from '../columns.ts';
 import { CommandError } from '../command-error.ts';
 import { HEALTH } from '../status.ts';
-import { note, say } from '../visible.ts';
+import { note, print, say } from '../visible.ts';
 import { readFlag, size, wholeNumber } from '../../server/config-values.ts';
 import type { MoveStatus, ShardsStatus } from '../../server/shards/admin/status-types.ts';
 import type { ShardFlags } from './flags.ts';
 import { follow, type QueuedMigration, shardsOf } from './follow.ts';
-import { counted, moveLine, planTable, print, shardTable, problemLines } from './text.ts';
+import { counted, moveLine, planTable, shardTable, problemLines } from './text.ts';
 import { readUrl } from '../read-url.ts';
 
 /** The slowest request measures the size of all keys, and then writes to several shards. */
@@ -80,7 +80,7 @@ export async function remove(target: ClusterTarget, name: string, flags: ShardFl
   const opened = hasSlots ? (await post<{ moves: QueuedMigration[] }>(target, '/rebalance', body)).moves : [];
   const moves = await awaitMigrations(target, opened, flags);
   if (moves.some(({ phase }) => phase !== 'done')) {
-    if (flags.json === true) print(flags, { moves }, []);
+    print(flags, { moves }, []);
     throw new CommandError(`${name} is not removed: it still owns slots; run the command again`);
   }
   const found = (await ask(target, 'DELETE', `${SHARDS_PATH}/${name}`)) as ShardsStatus;

@@ -1,11 +1,19 @@
-/** Defines `kvorum lock` and `kvorum watch`, the subcommands for shell scripts. */
+/** Defines `kvorum lock`, `locks` and `watch`, the subcommands for shell scripts. */
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { UNREACHABLE_ADVICE } from '../../client/errors.ts';
 import { ConfigError } from '../../server/config-values.ts';
 import { CommandError } from '../command-error.ts';
-import { passwordOption, urlOption, userOption } from '../options.ts';
+import { jsonOption } from '../options.ts';
+import { withTargetOptions } from '../target/options.ts';
 import { note } from '../visible.ts';
-import { EXIT, type LockFlags, type WatchFlags } from './flags.ts';
+import {
+  EXIT,
+  LISTED_LOCKS_MAX,
+  type LockFlags,
+  type LocksFlags,
+  LOGIN_ADVICE,
+  type WatchFlags,
+} from './flags.ts';
 
 const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 /** A shorter TTL leaves no time to stop the command. The maximum fits into one timer. */
@@ -13,7 +21,7 @@ const TTL_MS_MIN = 1000;
 const DURATION_MS_MAX: number = 24 * 86_400_000;
 
 export function lockCommand(): Command {
-  return clientCommand('lock')
+  const command = clientCommand('lock')
     .description(
       `Run a command while holding a lock, with the fencing token in KVORUM_TOKEN. Exits with the code of the command, with ${EXIT.locked} if the lock was not acquired in time, with ${EXIT.lost} if it was lost, and with ${EXIT.failed} on other errors.`,
     )
@@ -46,10 +54,29 @@ export function lockCommand(): Command {
         await (await import('./lock.ts')).lock(name, argv, flags);
       }),
     );
+  return withTargetOptions(command);
+}
+
+export function locksCommand(): Command {
+  const command = new Command('locks')
+    .description('List the locks that are held, with their holders and the number of waiters.')
+    .argument('[prefix]', 'only locks whose names start with this')
+    .option(
+      '--count <number>',
+      'how many locks to list at most',
+      (text) => readInteger(text, 1, LISTED_LOCKS_MAX),
+      100,
+    )
+    .addOption(databaseOption())
+    .addOption(jsonOption())
+    .action(async (prefix: string | undefined, flags: LocksFlags) =>
+      (await import('./locks.ts')).listLocks(prefix ?? '', flags),
+    );
+  return withTargetOptions(command);
 }
 
 export function watchCommand(): Command {
-  return clientCommand('watch')
+  const command = clientCommand('watch')
     .description(
       'Print the changes of all keys with a prefix, or run a command after them. Continues at another node when one fails.',
     )
@@ -74,21 +101,23 @@ export function watchCommand(): Command {
         await (await import('./watch.ts')).watchPrefix(prefix, argv, flags);
       }),
     );
+  return withTargetOptions(command);
+}
+
+function databaseOption(): Option {
+  return new Option('--db <number>', 'the database (default: that of the URL, or 0)').argParser((text) =>
+    readInteger(text, 0, 2 ** 16),
+  );
 }
 
 function clientCommand(name: string): Command {
   const self = new Command(name);
-  return self
-    .addOption(urlOption())
-    .addOption(userOption())
-    .addOption(passwordOption())
-    .option('--db <number>', 'the database', (text) => readInteger(text, 0, 2 ** 16), 0)
-    .exitOverride(({ exitCode }) => {
-      // The parser may have stopped at an option of the command, even at its -h.
-      const isSeparatorMissing = lacksSeparator(self.parent?.args ?? [], self.options);
-      if (isSeparatorMissing) note(`kvorum: ${separatorAdvice(self)}`);
-      process.exit(exitCode === 0 && !isSeparatorMissing ? 0 : EXIT.failed);
-    });
+  return self.addOption(databaseOption()).exitOverride(({ exitCode }) => {
+    // The parser may have stopped at an option of the command, even at its -h.
+    const isSeparatorMissing = lacksSeparator(self.parent?.args ?? [], self.options);
+    if (isSeparatorMissing) note(`kvorum: ${separatorAdvice(self)}`);
+    process.exit(exitCode === 0 && !isSeparatorMissing ? 0 : EXIT.failed);
+  });
 }
 
 /** Whether the subcommand, its first argument and a command all come before any `--`. */
@@ -117,8 +146,7 @@ async function reportingErrors(run: () => Promise<void>): Promise<void> {
 }
 
 function messageOf({ code, message }: Error & { code?: unknown }): string {
-  if (code === 'NOAUTH')
-    return 'the user or password is missing or wrong; check --user, and KVORUM_PASSWORD or --password';
+  if (code === 'NOAUTH') return LOGIN_ADVICE;
   if (code === 'UNREACHABLE') return `${message}; ${UNREACHABLE_ADVICE}`;
   if (code === 'COMMAND' && message.includes('WRONGTYPE'))
     return 'a key with the name of the lock holds other data; choose another name for the lock';

@@ -11,11 +11,11 @@ import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type Grant } from '../../client/index.ts';
 import { CommandError } from '../command-error.ts';
+import { apiTargetOf } from '../target/target.ts';
 import { note } from '../visible.ts';
 import { EXIT, type LockFlags } from './flags.ts';
 import { Runner } from './runner.ts';
 import { exitAs, type ExitStatus, onSignals, statusOf, STOP_SIGNALS } from './signals.ts';
-import { clusterOf } from './target.ts';
 import { type Deadline, monotonicNow } from './watchdog/messages.ts';
 
 /** Shares of the TTL: between SIGTERM and SIGKILL, and after SIGKILL. */
@@ -54,7 +54,7 @@ async function acquireAndRun(
   interrupted: AbortSignal,
 ): Promise<ExitStatus> {
   const { ttl, wait, limit } = flags;
-  const { urls, ...options } = await clusterOf(flags);
+  const { urls, ...options } = await apiTargetOf(flags);
   // Once the command runs, it decides what a signal means, and the lock is kept until it exits.
   const waiting = new AbortController();
   const stopWaiting = (): void => waiting.abort();

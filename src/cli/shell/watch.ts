@@ -1,13 +1,12 @@
 /** `kvorum watch`: prints changes, or passes them to a command. */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Bytes, type Change, watch } from '../../client/watch.ts';
-import { quoted } from '../../server/resp/quoted.ts';
-import { note, visible } from '../visible.ts';
+import { type Change, watch } from '../../client/watch.ts';
+import { apiTargetOf } from '../target/target.ts';
+import { note, quotedBytes, visible } from '../visible.ts';
 import type { WatchFlags } from './flags.ts';
 import { Runner } from './runner.ts';
 import { exitAs, type ExitStatus, onSignals, statusOf, STOP_SIGNALS } from './signals.ts';
-import { clusterOf } from './target.ts';
 
 /** How long the cluster may be unavailable at the start. Later outages are waited out. */
 const START_MS_MAX = 10_000;
@@ -30,7 +29,7 @@ async function changesOf(
   signal: AbortSignal,
 ): Promise<AsyncIterable<Change>> {
   const { state = false, previous = false, after } = flags;
-  const cluster = await clusterOf(flags);
+  const cluster = await apiTargetOf(flags);
   const probe = await watch({ prefix }, { ...cluster, previous, patienceMs: START_MS_MAX });
   // Starting a second watch would miss nothing that the caller could know of.
   await probe.return?.();
@@ -130,16 +129,10 @@ function jsonLineOf(change: Change): string {
 function textLineOf(change: Change): string {
   if (change.type !== 'set' && change.type !== 'delete') return `${change.type}\n`;
   const { type, key, previous } = change;
-  const words = [type, shown(key)];
-  if (change.type === 'set') words.push(change.value === null ? `(${change.keyType})` : shown(change.value));
+  const words = [type, quotedBytes(key)];
+  if (change.type === 'set')
+    words.push(change.value === null ? `(${change.keyType})` : quotedBytes(change.value));
   else if (change.reason !== undefined) words.push(`(${change.reason})`);
-  if (previous !== undefined && previous !== null) words.push('was', shown(previous));
+  if (previous !== undefined && previous !== null) words.push('was', quotedBytes(previous));
   return `${words.join(' ')}\n`;
-}
-
-/** Quotes a key or value, so that it stays on one line and cannot control a terminal. */
-function shown(bytes: Bytes): string {
-  return typeof bytes === 'string'
-    ? visible(JSON.stringify(bytes))
-    : quoted(Buffer.from(bytes).toString('latin1'));
 }

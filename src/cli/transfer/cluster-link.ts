@@ -17,6 +17,7 @@ import {
 } from '../address.ts';
 import { itemsOf, type Reply, ReplyError, pipeline, IDLE_TIMEOUT_MS } from './replies.ts';
 import { Connection } from '../resp/connection.ts';
+import type { Credentials } from '../target/login.ts';
 import type { Command } from '../../formats/commands.ts';
 import { utf8Of } from '../../formats/text.ts';
 
@@ -42,12 +43,6 @@ export const ALREADY_APPLIED_CODES: ReadonlySet<string> = new Set(['APPLIED', 'S
 export const PAUSE_MS = 50;
 /** Retries stop if the cluster accepts nothing for this long. */
 export const RETRY_TIMEOUT_MS = 60_000;
-
-/** Credentials as text, not yet encoded as byte strings. */
-export interface Credentials {
-  readonly user: string;
-  readonly password: string | null;
-}
 
 /** A slot range and the nodes of its shard, with the leader first. */
 export interface SlotRange {

@@ -16,7 +16,7 @@ import { encoderOf } from '../../formats/formats.ts';
 import { rdbEncoder, versionOfAll } from '../../formats/rdb/encoder.ts';
 import { portable } from '../../formats/rdb/values.ts';
 import { CommandError } from '../command-error.ts';
-import { note } from '../visible.ts';
+import { type JsonFlag, note, print } from '../visible.ts';
 import { Progress } from './progress.ts';
 import type { Origin } from './origin.ts';
 import { toCommandError, throwCommandError } from '../system-error.ts';
@@ -24,7 +24,9 @@ import { toCommandError, throwCommandError } from '../system-error.ts';
 /** File name that stands for the standard output. */
 const STANDARD = '-';
 
-export interface ExportOptions {
+export const JSON_NEEDS_FILE = '--json and - both need the standard output; specify a file, or omit --json';
+
+export interface ExportOptions extends JsonFlag {
   readonly format: Format;
   /** Whether to leave out entries that the format can't represent. */
   readonly lossy: boolean;
@@ -71,10 +73,15 @@ export async function exportFile(origin: Origin, file: string, options: ExportOp
   } finally {
     progress.end();
   }
+  const others = [...origin.sizes].filter(([database]) => database !== (only ?? database));
+  if (options.json === true) {
+    const otherDatabases = others.map(([database, keys]) => ({ database, keys }));
+    const isPointInTime = origin.caveat === null;
+    return print(options, { file, format, entries: written, leftOut, otherDatabases, isPointInTime }, []);
+  }
   // Goes to stderr, because stdout may carry the data.
   note(`${file} (${format}): ${written} entries were written`);
   if (leftOut.count > 0) note(`left out: ${listOf(leftOut)}`);
-  const others = [...origin.sizes].filter(([database]) => database !== (only ?? database));
   if (others.length > 0)
     note(
       `left out: ${others.map(([database, size]) => `database ${database} (${size} keys)`).join(', ')}; --db <number> exports another database, and without that flag rdb and resp hold all databases`,

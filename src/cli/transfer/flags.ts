@@ -1,13 +1,10 @@
 /** The options of `kvorum import` and `kvorum export`. */
 import type { Format, ImportFormat, TextOptions } from '../../formats/format.ts';
-
-export interface CredentialFlags {
-  readonly user: string;
-  readonly password?: string;
-}
+import type { TargetFlags } from '../target/options.ts';
+import type { JsonFlag } from '../visible.ts';
 
 /** Flags as commander parses them. */
-export interface ImportFlags extends CredentialFlags, TextOptions {
+export interface ImportFlags extends TargetFlags, JsonFlag, TextOptions {
   readonly format?: ImportFormat;
   readonly to?: string;
   readonly into?: string;
@@ -17,7 +14,7 @@ export interface ImportFlags extends CredentialFlags, TextOptions {
   readonly tornEnd?: true;
 }
 
-export interface ExportFlags extends CredentialFlags, Pick<TextOptions, 'key' | 'delimiter'> {
+export interface ExportFlags extends TargetFlags, JsonFlag, Pick<TextOptions, 'key' | 'delimiter'> {
   readonly format?: Format;
   readonly from?: string;
   readonly db?: string;

@@ -32,7 +32,7 @@ import { runsAnywhere } from '../../formats/replay/databases.ts';
 import { PostponedExpiries } from '../../formats/replay/postponed-expiries.ts';
 import { isAlreadyRecorded } from '../../formats/replay/producers.ts';
 import { CommandError } from '../command-error.ts';
-import { note, say } from '../visible.ts';
+import { type JsonFlag, note, print } from '../visible.ts';
 import { type Reply, ReplyError } from './replies.ts';
 import { Progress } from './progress.ts';
 import { counted, Tally } from '../../files/tally.ts';
@@ -41,7 +41,7 @@ import { toCommandError } from '../system-error.ts';
 
 const OOM_REMEDY = 'free memory or disk space on the target, or raise its maxmemory or --memory';
 
-export interface ImportOptions extends Taking {
+export interface ImportOptions extends Taking, JsonFlag {
   readonly format: ImportFormat | null;
   readonly text?: TextOptions;
 }
@@ -93,11 +93,11 @@ export async function importFile(
   await warnOfRepeatedKeys(whole, tally);
   const { format, skipped, leftOut, empty, parts } = whole;
   const encoding = parts[0]?.encoding?.toUpperCase();
-  say(
+  print(options, { file, format, encoding, ...tally.counts, commands: run, skipped, empty, leftOut }, [
     `${file} (${format}${encoding === undefined ? '' : `, ${encoding}`}): ${tally.summary}; ${run} commands were run${skipped > 0 ? `, ${skipped} of other databases were not` : ''}`,
-  );
-  if (empty > 0) say(`${empty} keys without elements were skipped, as Redis skips them`);
-  if (leftOut.count > 0) say(`left out: ${listOf(leftOut)}`);
+    ...(empty > 0 ? [`${empty} keys without elements were skipped, as Redis skips them`] : []),
+    ...(leftOut.count > 0 ? [`left out: ${listOf(leftOut)}`] : []),
+  ]);
 }
 
 async function warnOfRepeatedKeys(

@@ -387,7 +387,7 @@ test('the help explains the password option', () => {
   for (const name of ['import', 'export']) {
     const command = program().commands.find((one) => one.name() === name);
     const option = command?.options.find((one) => one.long === '--password');
-    expect(option?.description).toBe('password of that user (KVORUM_PASSWORD, default: none)');
+    expect(option?.description).toBe('password of that user (KVORUM_PASSWORD)');
   }
 });
 

@@ -5,13 +5,15 @@ import { delimiterNamed, FORMATS, type Format, formatNamed, type TextOptions } f
 import { FileError } from '../../formats/input.ts';
 import { addressOf, ConnectionLost } from '../address.ts';
 import { CommandError } from '../command-error.ts';
+import { splitUrls } from '../redact.ts';
+import { DEFAULT_HOST } from '../target/defaults.ts';
+import { type ClientTarget, clientTargetOf } from '../target/target.ts';
 import { note } from '../visible.ts';
 import { readFlag, readPath } from '../../server/config-values.ts';
 import { abilitiesOf } from './abilities.ts';
-import { DEFAULT_CLIENT_ADDRESS, DEFAULT_HOST } from './addresses.ts';
-import { ClusterLink, type Credentials } from './cluster-link.ts';
+import { ClusterLink } from './cluster-link.ts';
 import { Directory } from './directory.ts';
-import { exportFile } from './export.ts';
+import { exportFile, JSON_NEEDS_FILE } from './export.ts';
 import type { ExportFlags, ImportFlags } from './flags.ts';
 import { importFile } from './import.ts';
 import { offlineOrigin, serverOrigin } from './origin.ts';
@@ -20,16 +22,11 @@ import type { Connection } from '../resp/connection.ts';
 
 const DATABASE = /^\d{1,9}$/;
 
-export async function importInto(file: string, flags: ImportFlags, credentials: Credentials): Promise<void> {
+export async function importInto(file: string, flags: ImportFlags): Promise<void> {
   const { into, toDb } = flags;
   if (into !== undefined && flags.to !== undefined)
     throw new CommandError('--into is a directory and --to a cluster: pass only one of them');
   if (into !== undefined) checkDirectory(into);
-  const to = addressOf(flags.to ?? DEFAULT_CLIENT_ADDRESS, DEFAULT_HOST);
-  if (to === null)
-    throw new CommandError(
-      `--to: "${flags.to}" is not a valid address; use <host>:<port>, for example 127.0.0.1:6380`,
-    );
   if (toDb !== undefined && !DATABASE.test(toDb))
     throw new CommandError(`--to-db: "${toDb}" is not a valid database; use a number`);
   const options = {
@@ -39,22 +36,24 @@ export async function importInto(file: string, flags: ImportFlags, credentials: 
     toDatabase: toDb === undefined ? null : Number(toDb),
     lossy: flags.lossy ?? false,
     tornEnd: flags.tornEnd ?? false,
+    json: flags.json,
   };
   if (into !== undefined) return importFile(file, options, () => Directory.create(into));
+  const target = await serverOf(flags, '--to', flags.to);
   // Checking a large file may take so long that an idle connection is closed, so the import opens a new one.
   const asked: ClusterLink[] = [];
   try {
     await importFile(
       file,
-      options,
+      { ...options, toDatabase: options.toDatabase ?? target.database ?? null },
       async ({ bySlot }) => {
-        const link = await ClusterLink.to(to, credentials);
+        const link = await ClusterLink.to(target.addresses[0], target);
         if (bySlot === true) return new SlotWriter(link);
         await link.openSession();
         return link;
       },
       async () => {
-        const link = await ClusterLink.to(to, credentials);
+        const link = await ClusterLink.to(target.addresses[0], target);
         asked.push(link);
         return abilitiesOf(link);
       },
@@ -62,6 +61,11 @@ export async function importInto(file: string, flags: ImportFlags, credentials: 
   } finally {
     for (const link of asked) await link.close();
   }
+}
+
+/** `address`: the value of the flag `name`, which stands for `--url`. */
+function serverOf(flags: ImportFlags | ExportFlags, name: string, address?: string): Promise<ClientTarget> {
+  return clientTargetOf(flags, address === undefined ? {} : { given: { name, texts: splitUrls(address) } });
 }
 
 function checkDirectory(into: string): void {
@@ -111,23 +115,28 @@ function tableOf(file: string, format: Format, { key, delimiter }: ExportFlags):
   return { delimiter: character, key };
 }
 
-export async function exportFrom(file: string, flags: ExportFlags, credentials: Credentials): Promise<void> {
+export async function exportFrom(file: string, flags: ExportFlags): Promise<void> {
   const format = flags.format ?? formatOf(file);
   const table = tableOf(file, format, flags);
-  const from = flags.from ?? DEFAULT_CLIENT_ADDRESS;
-  const database = databaseOf(flags.db);
-  if (database === 'all')
+  const { from, lossy = false, json } = flags;
+  if (json === true && file === '-') throw new CommandError(JSON_NEEDS_FILE);
+  const chosen = databaseOf(flags.db);
+  if (chosen === 'all')
     throw new CommandError('--db: specify a number; without it rdb and resp hold all databases');
-  const address = addressOf(from, DEFAULT_HOST);
+  const isDirectory = from !== undefined && !from.includes('://') && addressOf(from, DEFAULT_HOST) === null;
+  const target = isDirectory ? null : await serverOf(flags, '--from', from);
+  const database = chosen ?? target?.database ?? null;
   const source =
-    address !== null ? await ClusterLink.to(address, credentials) : await Directory.existing(from);
+    target === null
+      ? await Directory.existing(from ?? '')
+      : await ClusterLink.to(target.addresses[0], target);
   const opened: Connection[] = [];
   try {
     const origin =
       source instanceof ClusterLink
         ? await serverOrigin(source, opened)
         : await offlineOrigin((requests) => source.read(requests));
-    await exportFile(origin, file, { format, lossy: flags.lossy ?? false, database, table });
+    await exportFile(origin, file, { format, lossy, database, table, json });
   } catch (error) {
     if (!(error instanceof ConnectionLost || error instanceof FileError)) throw error;
     throw new CommandError(`${error.message}; the export was aborted`, { cause: error });

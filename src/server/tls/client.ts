@@ -14,10 +14,10 @@ export type Secure = (socket: Socket, host: string, msMax: number) => Promise<So
 
 /**
  * Enables TLS for all HTTP requests from this process to nodes, and returns a function that does the same for
- * a connection to the client port. Without `tlsCa`, Node's default CAs are trusted.
+ * a connection to the client port. Without `ca`, Node's default CAs are trusted.
  */
-export async function useTls(files: TlsFiles): Promise<Secure> {
-  const context = contextOf(await tlsOptionsOf(files));
+export function useTls(options: SecureContextOptions): Secure {
+  const context = contextOf(options);
   const how = { context: () => context };
   dialWith(how);
   return (socket, host, msMax) => performHandshake(socket, host, how, msMax);

@@ -1,0 +1,74 @@
+/** The examples that end each help page, and the sections of `kvorum serve --help`. */
+import type { Command } from 'commander';
+import type { Config } from '../server/config.ts';
+
+/** By the words after `kvorum`. `command-tree.test.ts` parses every example. */
+const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
+  '': ['dev', 'status --url 127.0.0.1:6381', 'repl --url 127.0.0.1:6381 SET greeting hello'],
+  serve: [
+    'serve --data-dir ./data',
+    'serve --id n2 --port 6382 --data-dir ./data-n2 --join http://127.0.0.1:7380',
+  ],
+  dev: ['dev', 'dev --shards 2 -- --proxy'],
+  status: ['status', 'status --check --url 10.0.0.1:7380,10.0.0.2:7380'],
+  doctor: ['doctor --url 10.0.0.1:7380', 'doctor --data-dir /var/lib/kvorum'],
+  cluster: ['cluster alarms', 'cluster transfer n2 --url 10.0.0.1:7380'],
+  'cluster status': ['cluster status --json'],
+  'cluster alarms': ['cluster alarms --url 10.0.0.1:7380'],
+  'cluster add': ['cluster add http://10.0.0.4:7380 --replace n2'],
+  'cluster remove': ['cluster remove n2'],
+  'cluster move': ['cluster move n2 http://10.0.0.9:7380'],
+  'cluster promote': ['cluster promote n4'],
+  'cluster transfer': ['cluster transfer n2'],
+  'cluster finalize': ['cluster finalize'],
+  'cluster skip': ['cluster skip 4711'],
+  'cluster retry': ['cluster retry --url 10.0.0.2:7380'],
+  shard: ['shard add s2 http://10.0.1.1:7380', 'shard rebalance'],
+  'shard check': ['shard check'],
+  'shard add': ['shard add s2 http://10.0.1.1:7380'],
+  'shard remove': ['shard remove s2 --rate 20mb'],
+  'shard status': ['shard status --check'],
+  'shard move': ['shard move 0-999,4000 s2'],
+  'shard rebalance': ['shard rebalance --dry-run'],
+  'shard cancel': ['shard cancel'],
+  'shard recover': ['shard recover http://10.0.0.1:7380 http://10.0.1.1:7380'],
+  check: ['check ./data'],
+  recover: ['recover ./data --force-new-cluster --id n1 --url http://10.0.0.1:7380'],
+  backup: ['backup shop.backup', 'backup verify shop.backup'],
+  'backup verify': [
+    'backup verify shop.backup',
+    'backup verify s3://bucket/shop --until 2026-03-01T14:30:00Z',
+  ],
+  'backup list': ['backup list s3://bucket/shop'],
+  restore: ['restore shop.backup --data-dir ./restored --http-url http://10.0.0.1:7380'],
+  repl: ['repl GET greeting', 'repl --url redis://10.0.0.1:6380/1', 'repl --file data.json'],
+  lock: ['lock billing -- ./job.sh', 'lock billing --wait 0 -E 0 -- ./job.sh'],
+  locks: ['locks', 'locks jobs/ --json'],
+  watch: ['watch config/', 'watch config/ --state -- ./reload.sh'],
+  import: ['import dump.rdb --url 10.0.0.1:6380', 'import users.csv --key id --into ./store'],
+  export: ['export all.rdb --url 10.0.0.1:6380', 'export strings.json --from ./store'],
+};
+
+/** Adds the examples to a command and all its subcommands. */
+export function addExamples(command: Command, path: readonly string[] = []): void {
+  const lines = (EXAMPLES[path.join(' ')] ?? []).map((line) => `  kvorum ${line}`);
+  if (lines.length > 0) command.addHelpText('after', `\nExamples:\n${lines.join('\n')}`);
+  for (const verb of command.commands) addExamples(verb, [...path, verb.name()]);
+}
+
+/** A setting without a section of its own stays in that of the previous row of the settings table. */
+export const SECTIONS: Readonly<Partial<Record<keyof Config, string>>> = {
+  id: 'Node:',
+  peers: 'Cluster:',
+  announce: 'Clients:',
+  fsync: 'Storage:',
+  backupTo: 'Backups:',
+  compareEveryMs: 'Cluster:',
+  memory: 'Node:',
+  clusterSecret: 'Passwords:',
+  tlsCert: 'TLS:',
+  maxClients: 'Clients:',
+  sentinelPort: 'Sentinel:',
+  proxy: 'Clients:',
+  logLevel: 'Logging:',
+};

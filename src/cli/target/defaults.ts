@@ -1,0 +1,14 @@
+/** Where a command looks for its cluster if it has no address. */
+import type { Address } from '../address.ts';
+
+/** The two ports of a node. */
+export type PortKind = 'client' | 'http';
+
+export const URL_VARIABLE = 'KVORUM_URL';
+export const DEFAULT_HOST = '127.0.0.1';
+
+/** The ports of a node with default settings. */
+export const DEFAULT_ADDRESSES: Readonly<Record<PortKind, Address>> = {
+  client: { host: DEFAULT_HOST, port: 6380 },
+  http: { host: DEFAULT_HOST, port: 7380 },
+};

@@ -1,0 +1,65 @@
+/**
+ * The credentials of a command. Each is read at its first use, because a command must not fail on a file that
+ * it does not need, and only once, because the file may be a pipe.
+ */
+import { messageOf } from '../../backup/errors.ts';
+import { SETTINGS, variableOf } from '../../server/config.ts';
+import { readOne } from '../../server/read-config.ts';
+import { readSecretFile } from '../../server/secret-text.ts';
+import { CommandError } from '../command-error.ts';
+import type { TargetFlags } from './options.ts';
+import type { ClusterUrl } from './urls.ts';
+
+/** Credentials as text, not yet encoded as byte strings. */
+export interface Credentials {
+  readonly user: string;
+  readonly password: string | null;
+}
+
+/** A flag overrides the URL, which overrides a variable. */
+export class Login implements Credentials {
+  readonly user: string;
+  readonly #flags: TargetFlags;
+  readonly #url: ClusterUrl;
+  #password: string | null | undefined;
+  #secret: string | null | undefined;
+
+  constructor(flags: TargetFlags, url: ClusterUrl) {
+    this.user = flags.user ?? url.user ?? 'default';
+    this.#flags = flags;
+    this.#url = url;
+  }
+
+  get password(): string | null {
+    return (this.#password ??= this.#readPassword());
+  }
+
+  /** The cluster secret. */
+  get secret(): string | null {
+    return (this.#secret ??= readOne('clusterSecret', this.#flags.clusterSecret, process.env));
+  }
+
+  /** Unlike the `--password` of a node, the password of a user may contain any character. */
+  #readPassword(): string | null {
+    const { password, passwordFile } = this.#flags;
+    if (passwordFile !== undefined) return passwordIn(passwordFile);
+    const variable = process.env[variableOf(SETTINGS.password)];
+    const found = password ?? this.#url.password ?? (variable || readOne('password', undefined, process.env));
+    // An empty variable logs in a user that has `nopass`.
+    return found ?? (variable === '' && this.user !== 'default' ? '' : null);
+  }
+}
+
+function passwordIn(file: string): string {
+  try {
+    return readSecretFile(file).replace(/[\r\n]+$/, '');
+  } catch (error) {
+    throw new CommandError(`--password-file: ${messageOf(error)}`);
+  }
+}
+
+/** Returns the HTTP header that logs a user in. Without one, a node takes the user from the certificate. */
+export function userHeaders({ user, password }: Credentials): Record<string, string> {
+  if (password === null && user === 'default') return {};
+  return { authorization: `Basic ${Buffer.from(`${user}:${password ?? ''}`).toString('base64')}` };
+}

@@ -1,0 +1,183 @@
+/**
+ * Turns the connection options of a command into addresses of the port that it needs, and credentials. Also
+ * enables TLS for all connections of this process, if it is asked for.
+ */
+import type { SecureContextOptions } from 'node:tls';
+import type { ClusterOptions } from '../../client/cluster/http.ts';
+import { ConfigError } from '../../server/config-values.ts';
+import { readOne } from '../../server/read-config.ts';
+import { type Address, nameOf, secureWith } from '../address.ts';
+import type { ClusterTarget } from '../cluster.ts';
+import { CommandError, NoResponse } from '../command-error.ts';
+import { splitUrls } from '../redact.ts';
+import { DEFAULT_ADDRESSES, type PortKind, URL_VARIABLE } from './defaults.ts';
+import { type Credentials, Login, userHeaders } from './login.ts';
+import type { TargetFlags } from './options.ts';
+import type { Access } from './other-port.ts';
+import { probe } from './probe.ts';
+import { type ClusterUrl, type NodeUrl, readUrls } from './urls.ts';
+
+export interface Use {
+  /** An address that the command got in a form of its own, such as `--to`, and that form's name. */
+  readonly given?: { readonly name: string; readonly texts: readonly string[] } | undefined;
+  /** Whether `KVORUM_URL` applies without the check in `default-node.ts`. */
+  readonly trustsVariable?: boolean;
+}
+
+/** For commands that change nothing. */
+export const READ_ONLY: Use = { trustsVariable: true };
+
+export interface ClientTarget extends Credentials {
+  /** Client ports, those that have responded first. */
+  readonly addresses: readonly [Address, ...Address[]];
+  readonly database: number | undefined;
+}
+
+/** For commands that manage a cluster. */
+export async function clusterTargetOf(flags: TargetFlags, use: Use = {}): Promise<ClusterTarget> {
+  const { urls, login } = await operatorTargetOf(flags, use);
+  return { urls, secret: login.secret };
+}
+
+/** Like {@link clusterTargetOf}, for a command that decides which credentials it reads. */
+export async function operatorTargetOf(
+  flags: TargetFlags,
+  use: Use = {},
+): Promise<{ readonly urls: readonly string[]; readonly login: Login }> {
+  const { nodes, login, access } = await locate(flags, 'http', use, true);
+  const { setDefaultHeaders } = await import('../../transport/node-request.ts');
+  setDefaultHeaders(access.statusHeaders());
+  return { urls: nodes.map((node) => urlOf(node, node.isSecure)), login };
+}
+
+/** For commands that send Redis commands. */
+export async function clientTargetOf(flags: TargetFlags, use: Use = {}): Promise<ClientTarget> {
+  const { nodes, login, database } = await locate(flags, 'client', use);
+  const [first = DEFAULT_ADDRESSES.client, ...others] = nodes.map(({ host, port }) => ({ host, port }));
+  return { addresses: [first, ...others], user: login.user, password: login.password, database };
+}
+
+/** For commands that use the HTTP API as a user. Returns the options of `kvorum/client`. */
+export async function apiTargetOf(
+  flags: TargetFlags & { readonly db?: number },
+): Promise<ClusterOptions & { readonly database: number }> {
+  const { nodes, login, tls, database } = await locate(flags, 'http', { trustsVariable: true });
+  const { user, password } = login;
+  return {
+    urls: nodes.map((node) => urlOf(node, node.isSecure || tls !== null)),
+    database: flags.db ?? database ?? 0,
+    // Without credentials, the node takes the user from the client certificate.
+    ...((password !== null || user !== 'default') && { user, password: password ?? '' }),
+    ...(tls !== null && { tls }),
+  };
+}
+
+interface Located extends Pick<ClusterUrl, 'nodes' | 'database'> {
+  readonly login: Login;
+  readonly access: Access;
+  /** Null unless a flag or variable asks for TLS. */
+  readonly tls: SecureContextOptions | null;
+}
+
+async function locate(flags: TargetFlags, kind: PortKind, use: Use, ignoresPath = false): Promise<Located> {
+  const given = use.given ?? (flags.url && { name: '--url', texts: flags.url });
+  const variable = given === undefined ? (process.env[URL_VARIABLE] ?? '').trim() : '';
+  let url: ClusterUrl = { nodes: [{ ...DEFAULT_ADDRESSES[kind], kind, isSecure: false }] };
+  if (given !== undefined) url = readUrls(given.name, given.texts, ignoresPath);
+  else if (variable !== '') url = readUrls(URL_VARIABLE, splitUrls(variable));
+  const login = new Login(flags, url);
+  const tls = await tlsOf(flags);
+  let access = tls === null ? plainAccess(login) : await enableTls(tls, login);
+  const guard = variable === '' || use.trustsVariable === true ? null : await import('./default-node.ts');
+  // Before the variable enables TLS, which would hide a node without it.
+  const local = (await guard?.findDefaultNode(kind, access)) ?? null;
+  if (tls === null && url.nodes.some(({ isSecure }) => isSecure)) access = await enableTls({}, login);
+  const isDefault = given === undefined && variable === '';
+  const nodes = isDefault ? url.nodes : await portsOf(url.nodes, kind, access);
+  if (local !== null) await guard?.requireSameShard(local, nodes, kind, access);
+  return { nodes, database: url.database, login, access, tls };
+}
+
+function urlOf(address: Address, isSecure: boolean): string {
+  const url = `${isSecure ? 'https' : 'http'}://${nameOf(address)}`;
+  return URL.parse(url)?.origin ?? url;
+}
+
+// --- TLS ---------------------------------------------------------------------------------------------------
+
+async function tlsOf(flags: TargetFlags): Promise<SecureContextOptions | null> {
+  const files = {
+    tlsCa: readOne('tlsCa', flags.tlsCa, process.env),
+    tlsCert: readOne('tlsCert', flags.tlsCert, process.env),
+    tlsKey: readOne('tlsKey', flags.tlsKey, process.env),
+  };
+  if (flags.tls !== true && Object.values(files).every((file) => file === null)) return null;
+  return (await import('../../server/tls/client.ts')).tlsOptionsOf(files);
+}
+
+function plainAccess(login: Login): Access {
+  return { isSecure: false, credentials: login, statusHeaders: () => ({}) };
+}
+
+/** With TLS, even the status of a node needs the secret, a certificate or a password. */
+async function enableTls(tls: SecureContextOptions, login: Login): Promise<Access> {
+  const { useTls } = await import('../../server/tls/client.ts');
+  const { secretHeaders } = await import('../../transport/node-request.ts');
+  secureWith(useTls(tls));
+  const statusHeaders = (): Record<string, string> => {
+    if (login.secret !== null) return secretHeaders(login.secret);
+    try {
+      return userHeaders(login);
+    } catch (error) {
+      // The certificate may be enough, so an unreadable KVORUM_PASSWORD_FILE is no reason to stop.
+      if (error instanceof ConfigError && tls.cert !== undefined) return {};
+      throw error;
+    }
+  };
+  return { isSecure: true, credentials: login, statusHeaders };
+}
+
+// --- Ports -------------------------------------------------------------------------------------------------
+
+/**
+ * Returns the nodes with their port `wanted`. What responds at an address counts more than its scheme. A node
+ * is left out if that port can't be found, unless this holds for all.
+ */
+async function portsOf(nodes: readonly NodeUrl[], wanted: PortKind, access: Access): Promise<NodeUrl[]> {
+  const kinds = await probeAll(nodes, wanted);
+  const probed = nodes.map((node, at) => ({ ...node, kind: kinds[at] ?? node.kind ?? wanted }));
+  const responding = probed.filter((_, at) => kinds[at] !== null);
+  const silent = probed.filter(({ kind }, at) => kinds[at] === null && kind === wanted);
+  if (responding.length > 0 && responding.every(({ kind }) => kind === wanted))
+    // HTTP requests keep the user's order, because it selects the node for commands such as `cluster retry`.
+    return wanted === 'http' ? probed.filter(({ kind }) => kind === wanted) : [...responding, ...silent];
+  const results = await Promise.allSettled(
+    (responding.length > 0 ? responding : probed).map(async (node) => {
+      if (node.kind === wanted) return node;
+      const { otherPortOf } = await import('./other-port.ts');
+      return { ...node, ...(await otherPortOf(node, wanted, access)), kind: wanted };
+    }),
+  );
+  const errors = results.flatMap((result): unknown[] =>
+    result.status === 'rejected' ? [result.reason] : [],
+  );
+  const unexpected = errors.find((error) => !(error instanceof CommandError));
+  if (unexpected !== undefined) throw unexpected;
+  if (errors.length < results.length)
+    return results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
+  const Failure = errors.every((error) => error instanceof NoResponse) ? NoResponse : CommandError;
+  throw new Failure([...new Set(errors.map((error) => (error as Error).message))].join('\nkvorum: '));
+}
+
+/** One response confirms a list of `http://` URLs, so that a node that hangs does not delay a command. */
+async function probeAll(nodes: readonly NodeUrl[], wanted: PortKind): Promise<(PortKind | null)[]> {
+  const isOneEnough = wanted === 'http' && nodes.every(({ kind }) => kind === wanted);
+  const confirmed = new AbortController();
+  return Promise.all(
+    nodes.map(async (node) => {
+      const kind = await probe(node, node.kind ?? wanted, confirmed.signal);
+      if (isOneEnough && kind === wanted) confirmed.abort();
+      return kind;
+    }),
+  );
+}
