@@ -139,8 +139,10 @@ async function examineAddress(client: HostPort, url: string, { development }: Ex
   const sent = `clients are sent to ${nameOf(client)}`;
   const remedy =
     'unless all clients can reach the node there, set an address that they can reach with --announce';
+  // This may be a port that the host publishes, which a container can't reach.
+  if (isLoopback(client.host) && development === true) return finding('addresses', sent, false, remedy);
   if (isLoopback(client.host) && !isLoopback(hostOf(url)))
-    return finding('addresses', `${sent}, which is each client's own machine`, development !== true, remedy);
+    return finding('addresses', `${sent}, which is each client's own machine`, true, remedy);
   const problem = await new Promise<string | null>((done) => {
     const socket = connect({ host: client.host, port: client.port, timeout: CONNECT_MS_MAX });
     const end = (reason: string | null): void => {
