@@ -22,11 +22,12 @@ RUN ln -s /app/dist/cli/main.js /usr/local/bin/kvorum
 USER node
 VOLUME /data
 EXPOSE 6380 7380
-# Whether the node lives, as Docker Swarm replaces a container that is unhealthy. /readyz: whether it serves clients.
+# Liveness, because Docker Swarm replaces a container that is unhealthy. /readyz: whether it serves clients.
 ENV HEALTH_PATH=/livez
-# Asked where the node listens. Not with fetch, which refuses some ports. A port with TLS answers plain text with 400.
-HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=3 \
+# Each check starts Node, which can take seconds while many containers start.
+# Does not use fetch, which rejects some ports. A port with TLS responds to plain text with 400.
+HEALTHCHECK --interval=5s --timeout=10s --start-period=120s --retries=3 \
   CMD ["node", "-e", "const { env, exit } = process; const ask = (way) => require(way).get({ host: env.KVORUM_HOST, port: +env.KVORUM_HTTP_PORT || 7380, path: env.HEALTH_PATH, rejectUnauthorized: false }, (r) => r.statusCode === 400 && way === 'http' ? ask('https') : exit(r.statusCode === 200 ? 0 : 1)).on('error', () => exit(1)); ask('http')"]
-# In exec form, so that SIGTERM reaches the node, which then hands its leadership over.
+# In exec form, so that SIGTERM reaches the node, which then transfers leadership.
 ENTRYPOINT ["node", "/app/dist/cli/main.js"]
 CMD ["serve"]

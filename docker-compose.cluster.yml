@@ -1,8 +1,10 @@
-# Three nodes on this machine:
+# Three nodes on this machine (docs/operations/docker.md):
 #
 #   docker compose -f docker-compose.cluster.yml up --build --wait
-#   redis-cli -c -p 6381 -a kvorum-dev set greeting hello
+#   redis-cli -p 6381 -a kvorum-dev set greeting hello
 #   docker compose -f docker-compose.cluster.yml exec n1 kvorum status
+#
+# Other services of this project connect to kvorum:6380.
 #
 # A second `up --build` would replace all nodes at once. Upgrade one at a time (docs/operations/upgrading.md):
 #
@@ -17,12 +19,21 @@ name: kvorum
 x-node: &node
   image: kvorum:local
   restart: unless-stopped
-  # Time to hand leadership over and to close the log.
+  # Time to transfer leadership and to close the log.
   stop_grace_period: 20s
+  # About half of it is for data.
+  mem_limit: ${KVORUM_MEMORY:-1gb}
+  # One name for all running nodes.
+  networks:
+    default: { aliases: [kvorum] }
 
 x-settings: &settings
   # So that `up --wait` waits until the nodes serve clients.
   HEALTH_PATH: /readyz
+  # Followers forward requests, because a redirect can't name an address that works both on the host and in a container.
+  KVORUM_PROXY: 'true'
+  KVORUM_UNKNOWN_OUTCOME: ${KVORUM_UNKNOWN_OUTCOME:-disconnect}
+  KVORUM_DEVELOPMENT: ${KVORUM_DEVELOPMENT:-true}
   KVORUM_PEERS: n1=http://n1:7380,n2=http://n2:7380,n3=http://n3:7380
   KVORUM_CLUSTER_SECRET: ${KVORUM_CLUSTER_SECRET:-kvorum-dev-cluster}
   KVORUM_PASSWORD: ${KVORUM_PASSWORD:-kvorum-dev}
@@ -30,7 +41,7 @@ x-settings: &settings
 services:
   n1:
     <<: *node
-    # Here alone: three builds of one image at a time are in each other's way. The others must not look for it in a registry.
+    # Only here, because concurrent builds of one image conflict. The others must not look for it in a registry.
     build:
       context: .
       network: ${BUILD_NETWORK:-default}
@@ -39,7 +50,7 @@ services:
     environment:
       <<: *settings
       KVORUM_ID: n1
-      # Redirects name the published address, so that they work from this machine.
+      # The published address, so that cluster clients work on the host.
       KVORUM_ANNOUNCE: 127.0.0.1:6381
     ports: ['127.0.0.1:6381:6380', '127.0.0.1:7381:7380']
     volumes: ['n1:/data']

@@ -3,15 +3,24 @@
  * node, and stops it.
  */
 import { afterAll, beforeAll, describe, expect, inject, test } from 'vitest';
+import type { Finding } from '../../src/server/health/finding.ts';
 import { hasTool } from '../integration/tools.ts';
-import { run } from '../support/processes.ts';
-import { ioredisClusterOf, ioredisOf } from '../support/resources.ts';
-import { statusOf } from './machines.ts';
-import { compose, composeShards } from './setup.ts';
+import { Program, run } from '../support/processes.ts';
+import { ioredisClusterOf, stopAfterTest } from '../support/resources.ts';
+import { leaderAmong, statusOf } from './machines.ts';
+import { COMPOSE, compose, composeShards } from './setup.ts';
 
 /** Ports as published by the compose file. */
 const NODES = [1, 2, 3].map((at) => ({ id: `n${at}`, port: 6380 + at, httpPort: 7380 + at }));
 const PASSWORD = 'kvorum-dev';
+
+/** Returns the warnings and errors of `kvorum doctor`, except those that depend on the machine's load. */
+async function problemsOf(): Promise<Finding[]> {
+  const doctor = [...COMPOSE, 'exec', '-T', 'n1', 'kvorum', 'doctor', '--json'];
+  const { out } = await new Program('docker', doctor, { input: '' }).ended;
+  const { findings } = JSON.parse(out) as { findings: Finding[] };
+  return findings.filter(({ level, topic }) => level !== 'ok' && !/^(?:disk|network|clock)$/.test(topic));
+}
 
 describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
   let follower: (typeof NODES)[number];
@@ -25,9 +34,10 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     compose('down', '--volumes', '--timeout', '0');
   });
 
-  test('a follower redirects to a leader address that is reachable from the host', async () => {
-    const client = ioredisOf(follower, { password: PASSWORD });
-    await expect(client.set('greeting', 'hello')).rejects.toThrow(/^MOVED \d+ 127\.0\.0\.1:638[123]$/);
+  test.skipIf(!hasTool('nc'))('nc on the host can write and read at a follower', async () => {
+    const input = `AUTH ${PASSWORD}\nSET typed 1\nGET typed\nQUIT\n`;
+    const replies = await run('nc', ['127.0.0.1', `${follower.port}`], { input });
+    expect(replies.split('\r\n')).toEqual(['+OK', '+OK', '$1', '1', '+OK', '']);
   });
 
   test('a cluster client that starts from a follower can write and read', async () => {
@@ -36,15 +46,16 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
     expect(await client.get('greeting')).toBe('hello');
   });
 
-  test.skipIf(!hasTool('redis-cli'))('redis-cli -c works when connected to a follower', async () => {
-    const cli = ['-c', '-p', `${follower.port}`, '-a', PASSWORD, '--no-auth-warning'];
+  test.skipIf(!hasTool('redis-cli'))('redis-cli works at a follower, with and without -c', async () => {
+    const cli = ['-p', `${follower.port}`, '-a', PASSWORD, '--no-auth-warning'];
     expect(await run('redis-cli', [...cli, 'INCR', 'visits'])).toBe('1\n');
-    expect(await run('redis-cli', [...cli, 'GET', 'visits'])).toBe('1\n');
+    expect(await run('redis-cli', [...cli, '-c', 'GET', 'visits'])).toBe('1\n');
   });
 
-  test('kvorum status inside one container shows all three nodes', () => {
-    const table = compose('exec', '-T', 'n1', 'kvorum', 'status');
+  test('kvorum status shows three healthy nodes, and kvorum doctor finds no problem', async () => {
+    const table = compose('exec', '-T', 'n1', 'kvorum', 'status', '--check');
     expect(table.match(/^n[123] +(leader|follower) .* ok$/gm)).toHaveLength(3);
+    expect(await problemsOf()).toEqual([]);
   });
 
   test('containers can be recreated one at a time while the others keep running', () => {
@@ -56,6 +67,15 @@ describe.skipIf(inject('machines') === 'processes')('docker compose', () => {
       const table = compose('exec', '-T', id, 'kvorum', 'status');
       expect(table.match(/^n[123] +(leader|follower) /gm)).toHaveLength(3);
     }
+  });
+
+  test('an application in the network keeps writing when the leader is killed, and loses nothing', async () => {
+    const service = ['-f', 'test/cluster/application.yml', 'run', '--rm', '-T', 'application'];
+    const application = stopAfterTest(new Program('docker', [...COMPOSE, ...service]));
+    await application.prints('writing');
+    compose('kill', (await leaderAmong(NODES)).id);
+    application.child.stdin.end();
+    expect(await application.ended).toMatchObject({ code: 0, out: 'writing\nlost: 0\n' });
   });
 
   test('data survives a restart of all containers', async () => {

@@ -17,7 +17,13 @@ declare module 'vitest' {
 }
 
 /** A separate project name, so that a cluster that the user started from the same file keeps its data. */
-const COMPOSE = ['compose', '-p', 'kvorum-test', '-f', 'docker-compose.cluster.yml'];
+export const COMPOSE: readonly string[] = [
+  'compose',
+  '-p',
+  'kvorum-test',
+  '-f',
+  'docker-compose.cluster.yml',
+];
 const COMPOSE_SHARDS = ['compose', '-p', 'kvorum-test-shards', '-f', 'docker-compose.shards.yml'];
 
 /** Runs `docker compose` on the project's compose file. Returns the output. */
@@ -62,7 +68,7 @@ function removeLeftovers(): void {
   composeShards('down', '--volumes');
   const networks = docker('network', 'ls', '-q', '--filter', `name=${NETWORK_PREFIX}`);
   if (networks.length > 0) docker('network', 'rm', ...networks);
-  compose('down', '--volumes');
+  compose('down', '--volumes', '--remove-orphans');
 }
 
 function docker(...args: readonly string[]): string[] {
