@@ -161,6 +161,8 @@ async function* follow(
   const { after, state = false, patienceMs = UNREACHABLE_TIMEOUT_MS } = options;
   let id = after ?? (state ? NO_POSITION : '');
   let lastEventAt = performance.now();
+  /** Consecutive attempts that a proxy has rejected. Each goes to the next address. */
+  let denials = 0;
   while (!signal.aborted) {
     const { node, failure } = nodes.current;
     // A node responds with 410 if it no longer has the changes after `id`. A restarted node retains fewer
@@ -173,14 +175,16 @@ async function* follow(
       for await (const event of serverEvents(node.stream(resumed, SILENT_MS_MAX, signal, errorOf))) {
         id = event.id;
         nodes.recordSuccess();
+        denials = 0;
         yield event;
         lastEventAt = performance.now();
       }
       throw new Error('the node closed the stream');
     } catch (cause) {
-      // The rejection of a proxy is final only after the other addresses have been tried.
-      if (cause instanceof WatchError && isFinal(cause) && (cause.code !== NO_CODE || failure !== undefined))
-        throw cause;
+      const isRejected = cause instanceof WatchError && isFinal(cause);
+      denials = isRejected ? denials + 1 : 0;
+      // The rejection of a proxy is final only if all addresses respond that way.
+      if (isRejected && (cause.code !== NO_CODE || denials >= nodes.size)) throw cause;
       if (signal.aborted) return;
       nodes.recordFailure(node, new Error(node.describe(cause as Error), { cause }));
     }
@@ -195,8 +199,8 @@ async function* follow(
 function errorOf(status: number, body: string, location: string | undefined): WatchError {
   const fallback = `the node responded with ${statusText(status, location)}`;
   try {
-    const { code = NO_CODE, detail = fallback } = JSON.parse(body) as Partial<Problem>;
-    return new WatchError(code, detail, status);
+    const { code, detail = fallback } = JSON.parse(body) as Partial<Problem>;
+    return new WatchError(typeof code === 'string' ? code : NO_CODE, detail, status);
   } catch {
     return new WatchError(NO_CODE, fallback, status);
   }

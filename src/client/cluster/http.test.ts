@@ -113,7 +113,8 @@ test('a stream fails when the node is silent', async () => {
 test('a watch resumes after its last complete event, and tries every node before a reset', async () => {
   const gone = 'HTTP/1.1 410\r\n\r\n';
   const events = `${OK}\r\nevent: clear\nid: 7\ndata: {}\n\nid: 8\ndata: {}\n`;
-  const texts = [events, gone, gone, 'HTTP/1.1 403\r\nTransfer-Encoding: chunked\r\n\r\n<html>\r\n'];
+  const denied = 'HTTP/1.1 403\r\nTransfer-Encoding: chunked\r\n\r\n<html>\r\n';
+  const texts = [events, gone, gone, denied, denied];
   const queries: unknown[] = [];
   const respond = (socket: Socket, text: string) => {
     queries.push(/reset=(\S+)/.exec(text)?.[1]);
@@ -123,7 +124,7 @@ test('a watch resumes after its last complete event, and tries every node before
   const changes = await watch('k', { urls });
   expect((await changes.next()).value).toEqual({ type: 'clear', id: '7' });
   await expect(changes.next()).rejects.toMatchObject({ name: 'WatchError', code: 'failed', status: 403 });
-  expect(queries).toEqual(['false&after=', 'false&after=7', 'false&after=7', 'true&after=7']);
+  expect(queries).toEqual(['false&after=', 'false&after=7', 'false&after=7', 'true&after=7', 'true&after=7']);
 });
 
 test('the status of a proxy is reported even if its page only claims to be JSON', async () => {
