@@ -139,6 +139,16 @@ describe.runIf(process.platform === 'linux')('the job of kvorum lock', () => {
     },
   );
 
+  test('gets one Ctrl-C once under nested locks', async () => {
+    const program = `process.on('SIGINT', () => console.log('interrupted')).on('SIGUSR2', () => process.exit());
+      console.log('held'); process.stdin.resume()`;
+    const holder = await holding('lock outer', [...lockArgv('inner'), process.execPath, '-e', program]);
+    holder.child.kill('SIGINT');
+    await holder.prints('interrupted');
+    // This signal passes through both runners, behind the first one.
+    expect(await holder.stop('SIGUSR2')).toMatchObject({ code: 0, out: 'held\ninterrupted\n' });
+  });
+
   test('runs for longer than the TTL, and leaves background processes alone after a normal exit', async () => {
     const { code, out } = await start('lock long --ttl 3s', sh('sleep 200 >&- 2>&- & echo $!; sleep 4'))
       .ended;
@@ -247,6 +257,14 @@ describe('kvorum lock', () => {
     holder.child.stdin.end('\n');
     expect((await holder.ended).code).toBe(3);
     expect(await run('EXISTS', 'signal')).toBe(0);
+  });
+
+  test('says so if the name belongs to other data', async () => {
+    await run('SET', 'text', '1');
+    expect(await start('lock text', ['true']).ended).toMatchObject({
+      code: 125,
+      err: expect.stringContaining('holds other data'),
+    });
   });
 
   test('ends by SIGINT if the command does, so that a calling script stops', async () => {

@@ -1,6 +1,6 @@
 /** Defines `kvorum lock`, `locks` and `watch`, the subcommands for shell scripts. */
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { UNREACHABLE_ADVICE } from '../../client/errors.ts';
+import { replyCodeOf, UNREACHABLE_ADVICE } from '../../client/errors.ts';
 import { ConfigError } from '../../server/config-values.ts';
 import { CommandError } from '../command-error.ts';
 import { jsonOption } from '../options.ts';
@@ -145,10 +145,11 @@ async function reportingErrors(run: () => Promise<void>): Promise<void> {
   }
 }
 
-function messageOf({ code, message }: Error & { code?: unknown }): string {
+function messageOf(error: Error & { code?: unknown }): string {
+  const { code, message } = error;
   if (code === 'NOAUTH') return LOGIN_ADVICE;
   if (code === 'UNREACHABLE') return `${message}; ${UNREACHABLE_ADVICE}`;
-  if (code === 'COMMAND' && message.includes('WRONGTYPE'))
+  if (replyCodeOf(error) === 'WRONGTYPE')
     return 'a key with the name of the lock holds other data; choose another name for the lock';
   return message;
 }

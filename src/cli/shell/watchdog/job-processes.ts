@@ -4,10 +4,12 @@
  */
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { STOP_SIGNALS } from '../signals.ts';
 import { HAS_PROC, liveProcesses, type ProcessStat, statOf } from './proc.ts';
 
 /** The ids of all jobs that a process belongs to; jobs can be nested. */
 export const JOB_VARIABLE = '_KVORUM_JOB';
+export const WATCHDOG_TITLE = 'job-watchdog';
 export const PROCESS_CHECK_MS = 50;
 /** Reading the environment of a process blocks while that process waits for a hung file system. */
 const ENVIRONMENT_READ_MS_MAX = 500;
@@ -32,8 +34,11 @@ export class JobProcesses {
 
   async signalAll(signal: NodeJS.Signals): Promise<void> {
     const members = await this.#search();
+    // The runner of a nested job forwards these, and many programs skip their cleanup at a second one.
+    const isNested = STOP_SIGNALS.includes(signal) ? nestedJobsIn(members) : () => false;
     this.signalGroup(signal);
-    for (const { pid, group } of members) if (group !== this.leader) send(pid, signal);
+    for (const member of members)
+      if (member.group !== this.leader && !isNested(member)) send(member.pid, signal);
   }
 
   async isRunning(): Promise<boolean> {
@@ -83,18 +88,28 @@ export class JobProcesses {
 
   #list(): ProcessStat[] {
     const all = liveProcesses();
-    const children = Map.groupBy(all, ({ parent }) => parent);
-    const members = new Set(all.filter((each) => this.#isMember(each)));
-    for (const { pid, startedAt } of members) {
-      this.#members.set(pid, startedAt);
-      for (const child of children.get(pid) ?? []) members.add(child);
-    }
-    return [...members];
+    const members = withDescendants(all, (each) => this.#isMember(each));
+    for (const { pid, startedAt } of members) this.#members.set(pid, startedAt);
+    return members;
   }
 
   #isMember({ pid, session, startedAt }: ProcessStat): boolean {
     return session === this.leader || this.#members.get(pid) === startedAt;
   }
+}
+
+function withDescendants(all: readonly ProcessStat[], isRoot: (each: ProcessStat) => boolean): ProcessStat[] {
+  const children = Map.groupBy(all, ({ parent }) => parent);
+  const found = new Set(all.filter(isRoot));
+  for (const { pid } of found) for (const child of children.get(pid) ?? []) found.add(child);
+  return [...found];
+}
+
+/** Returns a test for the processes in the sessions of other watchdogs and of their descendants. */
+function nestedJobsIn(members: readonly ProcessStat[]): (each: ProcessStat) => boolean {
+  const nested = withDescendants(members, ({ name }) => name === WATCHDOG_TITLE);
+  const sessions = new Set(nested.map(({ session }) => session));
+  return ({ session }) => sessions.has(session);
 }
 
 /** Returns the error code, or `null` on success. */

@@ -12,6 +12,7 @@
 import { Worker } from 'node:worker_threads';
 import { type ExitStatus, onSignals, OTHER_SIGNALS, statusOf, STOP_SIGNALS } from '../signals.ts';
 import { Job } from './job.ts';
+import { WATCHDOG_TITLE } from './job-processes.ts';
 import type { JobSpec, SpawnerEvent, WatchdogEvent, WatchdogRequest } from './messages.ts';
 import { statOf } from './proc.ts';
 
@@ -19,7 +20,7 @@ import { statOf } from './proc.ts';
 const SPAWNER_CODE_RANGE_MB = 8;
 
 // Signals that are sent by name, to `node` or `kvorum`, must not hit both the runner and the watchdog.
-process.title = 'job-watchdog';
+process.title = WATCHDOG_TITLE;
 
 const mayReap = new Int32Array(new SharedArrayBuffer(4));
 const spawner = new Worker(process.argv[2] ?? '', {

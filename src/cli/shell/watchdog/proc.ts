@@ -3,6 +3,8 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 
 export interface ProcessStat {
   readonly pid: number;
+  /** The first 15 bytes of the program's name or of its title. */
+  readonly name: string;
   readonly parent: number;
   readonly group: number;
   readonly session: number;
@@ -29,11 +31,13 @@ export function statOf(pid: number): ProcessStat | null {
   const text = HAS_PROC ? tryRead(() => readFileSync(`/proc/${pid}/stat`, 'latin1')) : null;
   if (text === null) return null;
   // The second field is the program's name in parentheses, and may contain any character.
-  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
+  const nameEnd = text.lastIndexOf(')');
+  const fields = text.slice(nameEnd + 2).split(' ');
   const field = (number: number): number => Number(fields[number - 3]);
   const threads = field(20);
   return {
     pid,
+    name: text.slice(text.indexOf('(') + 1, nameEnd),
     parent: field(4),
     group: field(5),
     session: field(6),
