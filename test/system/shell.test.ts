@@ -156,6 +156,15 @@ describe.runIf(process.platform === 'linux')('the job of kvorum lock', () => {
     process.kill(Number(out));
   });
 
+  test.each([
+    ['timeout', 'exit 124', 124],
+    ['a signal', 'kill -KILL $$', 137],
+  ])('has exited completely at the release if %s has ended the command', async (_, end, expected) => {
+    const script = `read line < <(exec timeout 200 ${STUBBORN} 2>&-); echo "$line"; ${end}`;
+    const { code, out } = await start('lock interrupted --ttl 5s', ['bash', '--norc', '-c', script]).ended;
+    expect([code, ...pidsIn(out).map(stateOf)]).toEqual([expected, 'exited']);
+  });
+
   test('runs in a working directory that has been deleted', async () => {
     expect(await bash('mkdir gone; cd gone; rmdir ../gone; "$@" ls')).toEqual({ code: 0, out: '', err: '' });
   });

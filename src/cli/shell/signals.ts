@@ -15,6 +15,14 @@ export function statusOf(signal: NodeJS.Signals): ExitStatus {
   return { code: 128 + constants.signals[signal], signal };
 }
 
+const TIMEOUT_CODE = 124;
+const SIGNAL_MAX = 64;
+
+/** Whether a signal or the program `timeout` has ended the command before it was done. */
+export function isInterrupted({ code }: ExitStatus): boolean {
+  return code === TIMEOUT_CODE || (code > 128 && code <= 128 + SIGNAL_MAX);
+}
+
 /**
  * Sets the exit code. After SIGINT, ends by that signal instead, because a shell continues its script
  * otherwise. Call when nothing listens for it.

@@ -57,11 +57,15 @@ export class Job {
     ));
   }
 
-  /** Call when the command has exited or failed to start. After a stop signal, ends its other processes. */
-  async finish(): Promise<void> {
+  /**
+   * Call when the command has exited or failed to start. After a stop signal, or if the command was
+   * interrupted, ends the job's other processes.
+   */
+  async finish(wasInterrupted: boolean): Promise<void> {
     this.#spawned.resolve();
     // The whole machine may have been paused.
     this.#checkDeadline();
+    if (wasInterrupted && !this.#isStopping) this.signal('SIGTERM');
     await this.#signalsSent;
     if (this.#isStopping) {
       const until = monotonicNow() + this.#graceMs;

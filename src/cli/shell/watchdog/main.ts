@@ -10,7 +10,14 @@
  * no network, so neither can block it. Its argument is the path of the spawner.
  */
 import { Worker } from 'node:worker_threads';
-import { type ExitStatus, onSignals, OTHER_SIGNALS, statusOf, STOP_SIGNALS } from '../signals.ts';
+import {
+  type ExitStatus,
+  isInterrupted,
+  onSignals,
+  OTHER_SIGNALS,
+  statusOf,
+  STOP_SIGNALS,
+} from '../signals.ts';
 import { Job } from './job.ts';
 import { WATCHDOG_TITLE } from './job-processes.ts';
 import type { JobSpec, SpawnerEvent, WatchdogEvent, WatchdogRequest } from './messages.ts';
@@ -60,7 +67,7 @@ function withExitSignal(status: ExitStatus): ExitStatus {
 }
 
 async function finish(event: WatchdogEvent): Promise<void> {
-  await job?.finish();
+  await job?.finish(event.type === 'ended' && isInterrupted(event.status));
   job = undefined;
   emit(event);
 }
