@@ -89,24 +89,24 @@ test('a leader that shuts down redirects busy clients before it closes their con
   onTestFinished(() => client.destroy());
   let written = 0;
   const stop = new AbortController();
-  const errors: string[] = [];
   const writing = (async () => {
     while (!stop.signal.aborted) {
       try {
         await client.incr('n');
         written += 1;
       } catch (error) {
-        errors.push(String(error));
+        if (!/^Error: (CLUSTERDOWN|UNKNOWN)/.test(String(error))) throw error;
       }
     }
   })();
-  await until('writes', () => written > 100);
-  await cluster.kill(leader, 'SIGTERM');
-  const before = written;
-  await until('more writes', () => written > before + 100);
-  stop.abort();
-  await writing;
-  for (const message of errors) expect(message).toMatch(/^Error: (CLUSTERDOWN|UNKNOWN)/);
+  const shutDown = async () => {
+    await until('writes', () => written > 100);
+    await cluster.kill(leader, 'SIGTERM');
+    const before = written;
+    await until('more writes', () => written > before + 100);
+    stop.abort();
+  };
+  await Promise.all([writing, shutDown()]);
   expect(Number(await client.get('n'))).toBeGreaterThanOrEqual(written);
 });
 
