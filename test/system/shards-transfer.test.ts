@@ -143,7 +143,9 @@ test('a backup of a single shard must be requested explicitly', async () => {
   expect((await fetch(`${urlOf(main)}/v1/snapshot`)).status).toBe(409);
   await expect(kvorum('backup', '-', '--url', urlOf(main))).rejects.toThrow('several shards');
   await kvorum('backup', path('s2.backup'), '--shard', 's2', '--url', urlOf(main));
-  expect(await kvorum('backup', 'verify', path('s2.backup'))).toContain('only s2 of main, s2');
+  const verified = await kvorum('backup', 'verify', path('s2.backup'));
+  expect(verified).toContain('is valid for one shard only, and has no backup of main;');
+  expect(verified).toContain('only s2 of main, s2');
   await call(second, 'SAVE');
   const snapshot = readdirSync(second.directory).find((name) => name.endsWith('.snap'))!;
   const store = await open();

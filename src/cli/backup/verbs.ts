@@ -47,7 +47,12 @@ export async function verify(source: Source, flags: JsonFlag): Promise<void> {
   const { lines, ...contents } = isWhole
     ? await withCut(source, describedCut)
     : describedAlone(await load(locations[0], until, process.env));
-  print(flags, { valid: true, ...contents }, [`${locations.join(' ')} is valid`, ...lines]);
+  const { missingShards } = contents;
+  const verdict =
+    missingShards.length === 0
+      ? 'is valid'
+      : `is valid for one shard only, and has no backup of ${missingShards.join(', ')}; to verify the whole cluster, pass the backups of all shards`;
+  print(flags, { valid: true, ...contents }, [`${locations.join(' ')} ${verdict}`, ...lines]);
 }
 
 export async function restore(source: Source, options: RestoreOptions): Promise<void> {
@@ -170,12 +175,16 @@ interface Description {
   readonly keys: number;
   readonly completeUntil: number;
   readonly shards: readonly object[];
+  readonly missingShards: readonly string[];
   readonly lines: readonly string[];
 }
 
 function describedAlone(loaded: Loaded): Description {
   const { store, completeUntil } = loaded;
-  return { keys: store.size, completeUntil, shards: [contentsOf(loaded)], lines: described(loaded) };
+  const part = partOf(store);
+  const missingShards = part?.all.filter((name) => name !== part.name) ?? [];
+  const shards = [contentsOf(loaded)];
+  return { keys: store.size, completeUntil, shards, missingShards, lines: described(loaded) };
 }
 
 async function describedCut(cut: Cut): Promise<Description> {
@@ -186,7 +195,7 @@ async function describedCut(cut: Cut): Promise<Description> {
   const { completeUntil } = cut;
   const total = `  ${keys} keys in the shards ${cut.names.join(', ')}, as of ${timeText(completeUntil)}`;
   const lines = [total, ...parts.flatMap((part) => ['', ...part.lines])];
-  return { keys, completeUntil, shards: parts.flatMap(({ shards }) => shards), lines };
+  return { keys, completeUntil, shards: parts.flatMap(({ shards }) => shards), missingShards: [], lines };
 }
 
 /** The facts of {@link described}, for `--json`. */
