@@ -1,5 +1,28 @@
-# Three nodes of kvorum, in any namespace. Needs the Secret "kvorum" and an image: see docs/operations/kubernetes.md.
+# Three nodes of kvorum, in any namespace. Needs the Secret "kvorum", an image and three machines.
+# Generated from deploy/helm/kvorum by deploy/helm/generate.sh. See docs/operations/kubernetes.md.
 
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kvorum
+  labels: { app.kubernetes.io/name: kvorum }
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: kvorum }
+---
+# For clients: any node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvorum
+  labels: { app.kubernetes.io/name: kvorum }
+spec:
+  selector: { app.kubernetes.io/name: kvorum }
+  ports:
+    - { name: redis, port: 6380 }
+    - { name: http, port: 7380 }
+---
 # Gives each pod its DNS name.
 apiVersion: v1
 kind: Service
@@ -14,28 +37,6 @@ spec:
   ports:
     - { name: redis, port: 6380 }
     - { name: http, port: 7380 }
----
-# For clients: any node that is ready.
-apiVersion: v1
-kind: Service
-metadata:
-  name: kvorum
-  labels: { app.kubernetes.io/name: kvorum }
-spec:
-  selector: { app.kubernetes.io/name: kvorum }
-  ports:
-    - { name: redis, port: 6380 }
-    - { name: http, port: 7380 }
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: kvorum
-  labels: { app.kubernetes.io/name: kvorum }
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: { app.kubernetes.io/name: kvorum }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -60,17 +61,20 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 40
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
+      terminationGracePeriodSeconds: 40
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
+          # While fewer machines are available, as during a drain, a pod waits instead of joining another one.
+          minDomains: 3
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
           labelSelector:
@@ -83,6 +87,11 @@ spec:
       containers:
         - name: kvorum
           image: kvorum:local
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+            readOnlyRootFilesystem: true
           # --proxy: the Service routes to any node, and non-cluster clients do not follow redirects.
           args: [serve, --id, auto, --proxy]
           env:
@@ -129,17 +138,12 @@ spec:
           resources:
             requests: { cpu: 250m, memory: 1Gi }
             limits: { memory: 1Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /secrets, readOnly: true }
       volumes:
         - name: secrets
-          secret: { secretName: kvorum }
+          secret: { secretName: "kvorum" }
   volumeClaimTemplates:
     - metadata:
         name: data

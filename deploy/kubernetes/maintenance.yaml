@@ -1,27 +1,31 @@
-# A pod for kvorum check, recover and restore on the volume of a stopped node: see docs/operations/kubernetes.md.
+# A pod for kvorum check, recover and restore on the volume of a stopped node.
+# Generated from deploy/helm/kvorum by deploy/helm/generate.sh. See docs/operations/kubernetes.md.
+
 apiVersion: v1
 kind: Pod
 metadata:
   name: kvorum-maintenance
 spec:
-  restartPolicy: Never
   automountServiceAccountToken: false
   enableServiceLinks: false
-  terminationGracePeriodSeconds: 1
   securityContext:
-    runAsNonRoot: true
-    runAsUser: 1000
-    runAsGroup: 1000
     fsGroup: 1000
     fsGroupChangePolicy: OnRootMismatch
-    seccompProfile: { type: RuntimeDefault }
+    runAsGroup: 1000
+    runAsNonRoot: true
+    runAsUser: 1000
+    seccompProfile:
+      type: RuntimeDefault
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 1
   containers:
     - name: kvorum
       image: kvorum:local
-      command: [sleep, '86400']
+      terminationMessagePolicy: FallbackToLogsOnError
       securityContext:
         allowPrivilegeEscalation: false
         capabilities: { drop: [ALL] }
+      command: [sleep, '86400']
       volumeMounts:
         - { name: data, mountPath: /data }
   volumes:

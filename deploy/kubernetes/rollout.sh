@@ -6,12 +6,15 @@
 # Pods are evicted, not deleted, so the API server checks each step against the disruption budget.
 set -eu
 
+# The first shard's StatefulSet, which a Helm release may name differently.
+main=${ROLLOUT_NAME:-kvorum}
 # Longest wait for one pod, in seconds.
 timeout=${ROLLOUT_TIMEOUT:-600}
 set_fields='{.metadata.namespace} {.metadata.generation} {.spec.replicas} '
 set_fields=$set_fields'_{.status.observedGeneration} _{.status.availableReplicas} {.status.updateRevision}'
 pod_fields='{range .items[*]}{.metadata.name} {.metadata.uid} {.metadata.labels.controller-revision-hash} '
-pod_fields=$pod_fields'_{.status.conditions[?(@.type=="Ready")].status}{.metadata.deletionTimestamp}{"\n"}{end}'
+pod_fields=$pod_fields'_{.status.conditions[?(@.type=="Ready")].status}{.metadata.deletionTimestamp} '
+pod_fields=$pod_fields'{.status.conditions[?(@.type=="PodScheduled")].message}{"\n"}{end}'
 
 # Rolls out the StatefulSet $set.
 roll_out() {
@@ -25,9 +28,10 @@ roll_out() {
 $state
 END
     ready=0 down='' next='' next_down=''
-    while read -r name uid pod_revision condition; do
+    while read -r name uid pod_revision condition unscheduled; do
       [ -n "$condition" ] || continue
       if [ "$condition" = _True ]; then ready=$((ready + 1)); else down="$down $name"; fi
+      [ -z "$unscheduled" ] || down="$down (no machine for it, see docs/operations/kubernetes.md#placement: $unscheduled)"
       [ "$pod_revision" != "$revision" ] || continue
       case $condition in
         _True) next="$name $uid" ;;
@@ -73,9 +77,9 @@ END
 }
 
 # Without permission to list StatefulSets, kubectl prints an error, and only the first shard is rolled out.
-shards=$(kubectl "$@" get statefulsets -l app.kubernetes.io/part-of=kvorum -o 'jsonpath={.items[*].metadata.name}') ||
+shards=$(kubectl "$@" get statefulsets -l "app.kubernetes.io/part-of=$main" -o 'jsonpath={.items[*].metadata.name}') ||
   case $(kubectl "$@" auth can-i list statefulsets) in
     no*) shards= ;;
     *) exit 1 ;;
   esac
-for set in kvorum $shards; do roll_out "$@"; done
+for set in "$main" $shards; do roll_out "$@"; done

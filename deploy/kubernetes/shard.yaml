@@ -1,6 +1,29 @@
-# The shard s2, with three nodes, for the cluster of kvorum.yaml: see docs/operations/kubernetes.md.
+# The shard s2, with three nodes, for the cluster of kvorum.yaml.
 # For each further shard, replace the name in `kvorum-s2` and `shard=s2`.
+# Generated from deploy/helm/kvorum by deploy/helm/generate.sh. See docs/operations/kubernetes.md.
 
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kvorum-s2
+  labels: { app.kubernetes.io/name: kvorum-s2 }
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: kvorum-s2 }
+---
+# For clients: any ready node of any shard.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvorum-shards
+  labels: { app.kubernetes.io/part-of: kvorum }
+spec:
+  selector: { app.kubernetes.io/part-of: kvorum }
+  ports:
+    - { name: redis, port: 6380 }
+    - { name: http, port: 7380 }
+---
 # Gives each pod its DNS name.
 apiVersion: v1
 kind: Service
@@ -15,28 +38,6 @@ spec:
   ports:
     - { name: redis, port: 6380 }
     - { name: http, port: 7380 }
----
-# For clients: any ready node of any shard. The same for every shard.
-apiVersion: v1
-kind: Service
-metadata:
-  name: kvorum-shards
-  labels: { app.kubernetes.io/part-of: kvorum }
-spec:
-  selector: { app.kubernetes.io/part-of: kvorum }
-  ports:
-    - { name: redis, port: 6380 }
-    - { name: http, port: 7380 }
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: kvorum-s2
-  labels: { app.kubernetes.io/name: kvorum-s2 }
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: { app.kubernetes.io/name: kvorum-s2 }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -62,17 +63,20 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 40
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
+      terminationGracePeriodSeconds: 40
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
+          # While fewer machines are available, as during a drain, a pod waits instead of joining another one.
+          minDomains: 3
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
           labelSelector:
@@ -85,6 +89,11 @@ spec:
       containers:
         - name: kvorum
           image: kvorum:local
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+            readOnlyRootFilesystem: true
           # --proxy: the Service routes to any node, and non-cluster clients do not follow redirects.
           args: [serve, --id, auto, --proxy]
           env:
@@ -132,17 +141,12 @@ spec:
           resources:
             requests: { cpu: 250m, memory: 1Gi }
             limits: { memory: 1Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /secrets, readOnly: true }
       volumes:
         - name: secrets
-          secret: { secretName: kvorum }
+          secret: { secretName: "kvorum" }
   volumeClaimTemplates:
     - metadata:
         name: data

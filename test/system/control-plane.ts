@@ -1,11 +1,13 @@
 /**
- * A real Kubernetes control plane on loopback: etcd, the API server, and the controllers of StatefulSets and
- * disruption budgets. There is no kubelet, so no pod runs, and a test sets the status of pods itself.
+ * A real Kubernetes control plane on loopback: etcd, the API server, the controllers of StatefulSets,
+ * disruption budgets and volumes, and optionally the scheduler. There is no kubelet, so no pod runs, and a
+ * test sets the status of pods itself.
  */
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Agent, fetch } from 'undici';
 import { freePort } from '../support/ports.ts';
 import { hasExited, Program, run } from '../support/processes.ts';
 import { until } from '../support/wait.ts';
@@ -14,12 +16,18 @@ export const CONTROL_PLANE_TOOLS: readonly string[] = [
   'etcd',
   'kube-apiserver',
   'kube-controller-manager',
+  'kube-scheduler',
   'kubectl',
 ];
+
+const CLIENT_FLAGS = { kubeconfig: 'config', 'leader-elect': false, 'secure-port': 0 };
 
 export class ControlPlane {
   readonly #folder = mkdtempSync(join(tmpdir(), 'kvorum-kubernetes-'));
   readonly #programs: Program[] = [];
+  readonly #token = randomUUID();
+  #url = '';
+  #agent: Agent | undefined;
 
   /** Environment that makes kubectl use this control plane and ignore the user's settings. */
   get environment(): NodeJS.ProcessEnv {
@@ -28,13 +36,10 @@ export class ControlPlane {
 
   async start(): Promise<void> {
     const port = await freePort(3);
-    const [etcd, peer, token] = [
-      `http://127.0.0.1:${port + 1}`,
-      `http://127.0.0.1:${port + 2}`,
-      randomUUID(),
-    ];
+    const [etcd, peer, token] = [`http://127.0.0.1:${port + 1}`, `http://127.0.0.1:${port + 2}`, this.#token];
+    this.#url = `https://127.0.0.1:${port}`;
     const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
-    const server = { server: `https://127.0.0.1:${port}`, 'certificate-authority': 'apiserver.crt' };
+    const server = { server: this.#url, 'certificate-authority': 'apiserver.crt' };
     const files = {
       'accounts.key': privateKey.export({ type: 'pkcs1', format: 'pem' }),
       tokens: `${token},admin,admin,system:masters\n`,
@@ -69,18 +74,38 @@ export class ControlPlane {
       'service-account-issuer': server.server,
       'service-account-key-file': 'accounts.key',
       'service-account-signing-key-file': 'accounts.key',
-      'disable-admission-plugins': 'ServiceAccount',
+      'disable-admission-plugins': 'ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection',
     });
     await until('the API server', async () => {
       for (const { child, err } of this.#programs) if (hasExited(child)) throw new Error(err.slice(-3000));
-      return (await this.kubectl(['get', '--raw', '/readyz']).catch(() => '')) === 'ok';
+      return (await this.get('/readyz').catch(() => '')) === 'ok';
     });
     this.#launch('kube-controller-manager', {
-      kubeconfig: 'config',
-      controllers: 'statefulset,disruption',
-      'leader-elect': false,
-      'secure-port': 0,
+      ...CLIENT_FLAGS,
+      controllers: 'statefulset,disruption,persistentvolume-binder',
     });
+  }
+
+  /** Resolves to the body of the response. For polling, which takes much more CPU time with kubectl. */
+  async get(path: string): Promise<string> {
+    const ca = readFileSync(join(this.#folder, 'apiserver.crt'), 'utf8');
+    // The API server writes the file while it starts.
+    if (ca === '') return '';
+    this.#agent ??= new Agent({ connect: { ca } });
+    const headers = { authorization: `Bearer ${this.#token}` };
+    return (await fetch(this.#url + path, { dispatcher: this.#agent, headers })).text();
+  }
+
+  startScheduler(): void {
+    this.#launch('kube-scheduler', CLIENT_FLAGS);
+  }
+
+  /** Sets the pod's readiness, as a kubelet would. */
+  async setReady(namespace: string, pod: string, isReady: boolean): Promise<void> {
+    const lastTransitionTime = new Date().toISOString();
+    const conditions = [{ type: 'Ready', status: isReady ? 'True' : 'False', lastTransitionTime }];
+    const patch = JSON.stringify({ status: { phase: 'Running', conditions } });
+    await this.kubectl(['-n', namespace, 'patch', 'pod', pod, '--subresource=status', '-p', patch]);
   }
 
   /** Resolves to the output. */

@@ -8,16 +8,7 @@ import { Cluster, jsonOf, type NodeProcess, urlOf } from '../integration/cluster
 import { kvorum } from '../support/processes.ts';
 import { folder } from '../support/resources.ts';
 import { waitFor } from '../support/wait.ts';
-import {
-  addPod,
-  environmentOf,
-  loseVolume,
-  resourcesOf,
-  SECRET,
-  setOf,
-  startPod,
-  waitForReadiness,
-} from './pods.ts';
+import { addPod, environmentOf, loseVolume, SECRET, setOf, startPod, waitForReadiness } from './pods.ts';
 
 const WITH_SECRET = ['--cluster-secret', SECRET];
 const [main, second] = [new Cluster(WITH_SECRET), new Cluster(WITH_SECRET)];
@@ -50,12 +41,6 @@ beforeAll(async () => {
     while (cluster.nodes.length < setOf(name).spec.replicas) await addPod(cluster, setOf(name));
 });
 afterAll(() => Promise.all([main.stop(), second.stop()]));
-
-test('a further shard differs from the first only in its names and its readiness probe', () => {
-  const specsOf = (shard: string): string =>
-    JSON.stringify(resourcesOf(shard).flatMap(({ spec }, at) => (at === 1 ? [] : [spec])));
-  expect(specsOf('s3').replaceAll('kvorum-s3', 'kvorum').replace('?shard=s3', '')).toBe(specsOf('main'));
-});
 
 test('the pods of a new shard are not ready until it has been added', async () => {
   for (const [, cluster] of SHARDS) for (const pod of cluster.nodes) startPod(cluster, pod);

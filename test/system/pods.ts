@@ -1,25 +1,29 @@
 /**
- * The pods of the manifests in `deploy/kubernetes` as processes, with the manifests' own arguments, variables
- * and probes. A loopback port stands in for each name and port of a pod, and a directory for each volume.
+ * The pods of the manifests in `deploy/kubernetes`, or of the chart, as processes, with their own arguments,
+ * variables and probes. A loopback port stands in for each name and port of a pod, and a directory for each
+ * volume.
  */
 import { spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Agent, fetch } from 'undici';
 import { parseAllDocuments } from 'yaml';
 import { type Cluster, type NodeProcess, urlOf } from '../integration/cluster.ts';
 import { MAIN } from '../support/build.ts';
+import { run } from '../support/processes.ts';
 import { until } from '../support/wait.ts';
 
 type Probe = 'livenessProbe' | 'readinessProbe';
 
-interface Container extends Record<Probe, { httpGet: { path: string; port: string } }> {
+interface Container extends Record<Probe, { httpGet: { path: string; port: string; scheme?: string } }> {
+  command?: string[];
   args: string[];
   env: { name: string; value?: string; valueFrom?: { fieldRef: { fieldPath: string } } }[];
   ports: { name: string; containerPort: number }[];
   volumeMounts: { name: string; mountPath: string }[];
 }
 
-interface Resource {
+export interface Resource {
   kind: string;
   metadata: { name: string };
   spec: { replicas: number; serviceName: string; template: { spec: { containers: [Container] } } };
@@ -32,18 +36,27 @@ export function manifestOf(shard: string): string {
   return text.replaceAll(/(?<=kvorum-|shard=)s2/g, shard);
 }
 
-export function resourcesOf(shard: string): Resource[] {
-  return parseAllDocuments(manifestOf(shard)).map((one) => one.toJS() as Resource);
+export function resourcesIn(manifest: string): Resource[] {
+  return parseAllDocuments(manifest).map((one) => one.toJS() as Resource);
+}
+
+export const CHART = 'deploy/helm/kvorum';
+
+/** Returns the manifest that the chart renders with these values. */
+export function render(values: object, release: string = 'kvorum'): Promise<string> {
+  return run('helm', ['template', release, CHART, '--values', '-'], { input: JSON.stringify(values) });
 }
 
 export function setOf(shard: string): Resource {
-  return resourcesOf(shard).find(({ kind }) => kind === 'StatefulSet')!;
+  return resourcesIn(manifestOf(shard)).find(({ kind }) => kind === 'StatefulSet')!;
 }
 
-export const RESOURCES: Resource[] = resourcesOf('main');
+export const RESOURCES: Resource[] = resourcesIn(manifestOf('main'));
 export const SET: Resource = setOf('main');
 export const SECRET = 'of-the-test';
 const NAMESPACE = 'shop';
+/** Like a kubelet, it does not verify certificates. */
+const KUBELET = new Agent({ connect: { rejectUnauthorized: false } });
 const SETS = new WeakMap<NodeProcess, Resource>();
 
 /** `cluster`: the pods of one StatefulSet. */
@@ -74,6 +87,8 @@ export function environmentOf({ nodes }: Cluster, pod: NodeProcess): Record<stri
     if (mount === undefined && text.startsWith('/')) throw new Error(`${name}: ${text} is not on a volume`);
     env[name] = mount ? text.replace(mount.mountPath, join(pod.directory, mount.name)) : text;
   }
+  if ('KVORUM_SENTINEL_PORT' in env)
+    env['KVORUM_SENTINEL_PORT'] = `${portOf(pod, Number(env['KVORUM_SENTINEL_PORT']))}`;
   for (const more of nodes.slice(replicas)) env['KVORUM_PEERS'] += `,${more.id}=${urlOf(more)}`;
   return env;
 }
@@ -99,9 +114,9 @@ export async function loseVolume(cluster: Cluster, pod: NodeProcess): Promise<vo
 
 /** Returns the status and body of the probe's response, or '' if there is no response. */
 export function probe(pod: NodeProcess, which: Probe): Promise<string> {
-  const { path, port } = containerOf(pod)[which].httpGet;
+  const { path, port, scheme = 'HTTP' } = containerOf(pod)[which].httpGet;
   const { containerPort } = containerOf(pod).ports.find(({ name }) => name === port)!;
-  return fetch(`http://127.0.0.1:${portOf(pod, containerPort)}${path}`)
+  return fetch(`${scheme}://127.0.0.1:${portOf(pod, containerPort)}${path}`, { dispatcher: KUBELET })
     .then(async (response) => `${response.status} ${await response.text()}`)
     .catch(() => '');
 }
@@ -115,7 +130,9 @@ export function waitForReadiness(cluster: Cluster, pod: NodeProcess, pattern: Re
 }
 
 /** Returns the port that stands in for a port of the image. */
-function portOf({ port, httpPort }: NodeProcess, inImage: number): number {
-  if (inImage !== 6380 && inImage !== 7380) throw new Error(`the image does not listen on ${inImage}`);
-  return inImage === 6380 ? port : httpPort;
+export function portOf({ port, httpPort }: NodeProcess, inImage: number): number {
+  // `freePort` also reserves the port that is 1000 higher.
+  const found = { 6380: port, 7380: httpPort, 26379: port + 1000 }[inImage];
+  if (found === undefined) throw new Error(`the image does not listen on ${inImage}`);
+  return found;
 }

@@ -42,13 +42,7 @@ function podsHave(...tags: string[]): Promise<void> {
   return until(images, async () => (await field('pods', '.items[*].spec.containers[0].image')) === images);
 }
 
-/** Sets the pod's readiness, as a kubelet would. */
-async function setReady(pod: string, isReady: boolean): Promise<void> {
-  const lastTransitionTime = new Date().toISOString();
-  const conditions = [{ type: 'Ready', status: isReady ? 'True' : 'False', lastTransitionTime }];
-  const patch = JSON.stringify({ status: { phase: 'Running', conditions } });
-  await kubectl('patch', 'pod', pod, '--subresource=status', '-p', patch);
-}
+const setReady = (pod: string, isReady: boolean): Promise<void> => plane.setReady('shop', pod, isReady);
 
 async function rollout(timeoutS: number): Promise<{ code: unknown; output: string }> {
   const env = { ...plane.environment, ROLLOUT_TIMEOUT: `${timeoutS}` };

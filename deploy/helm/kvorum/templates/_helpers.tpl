@@ -1,0 +1,136 @@
+{{/* The prefix of all names, and the name of the first shard's StatefulSet. */}}
+{{- define "kvorum.name" -}}
+{{- $release := .Release.Name -}}
+{{- .Values.fullnameOverride | default (ternary $release (print $release "-kvorum") (contains "kvorum" $release)) -}}
+{{- end }}
+
+{{/* The names of the shards after the first, separated by spaces. */}}
+{{- define "kvorum.furtherShards" -}}
+{{- range $number := untilStep 2 (int (add1 .Values.shards)) 1 }}{{ if gt $number 2 }} {{ end }}s{{ $number }}{{ end -}}
+{{- end }}
+
+{{- define "kvorum.secretName" -}}
+{{- .Values.secrets.name | default (include "kvorum.name" .) -}}
+{{- end }}
+
+{{/* A value of a variable. Kubernetes would expand $(NAME), and Go would print 1000000 as 1e+06. */}}
+{{- define "kvorum.text" -}}
+{{- ternary . (toJson .) (kindIs "string" .) | replace "$" "$$" | quote -}}
+{{- end }}
+
+{{- define "kvorum.ports" -}}
+- { name: redis, port: 6380 }
+- { name: http, port: 7380 }
+{{- if .Values.sentinel.enabled }}
+- { name: sentinel, port: 26379 }
+{{- end }}
+{{- end }}
+
+{{/* A Service for clients. Takes root, name and label. */}}
+{{- define "kvorum.clientService" -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .name }}
+  labels: { {{ .label }} }
+  {{- with .root.Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  {{- if ne .root.Values.service.type "ClusterIP" }}
+  type: {{ .root.Values.service.type }}
+  {{- end }}
+  selector: { {{ .label }} }
+  ports: {{- include "kvorum.ports" .root | nindent 4 }}
+{{- end }}
+
+{{/* What the nodes, the Job and the maintenance pod have in common. */}}
+{{- define "kvorum.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- range $field, $value := omit .Values.placement "minMachines" "minZones" }}
+{{- if $value }}
+{{ toYaml (dict $field $value) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "kvorum.container" -}}
+name: kvorum
+image: {{ .Values.image.repository }}:{{ .Values.image.tag }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  capabilities: { drop: [ALL] }
+{{- end }}
+
+{{/* The secrets and certificates with which nodes and commands connect: variables, mounts and volumes. */}}
+{{- define "kvorum.credentialEnv" -}}
+- name: KVORUM_CLUSTER_SECRET_FILE
+  value: /secrets/cluster-secret
+- name: KVORUM_PASSWORD_FILE
+  value: /secrets/password
+{{- if .Values.tls.secret }}
+- name: KVORUM_TLS_CERT
+  value: /tls/tls.crt
+- name: KVORUM_TLS_KEY
+  value: /tls/tls.key
+- name: KVORUM_TLS_CA
+  value: /tls/ca.crt
+{{- end }}
+{{- end }}
+
+{{- define "kvorum.credentialMounts" -}}
+- { name: secrets, mountPath: /secrets, readOnly: true }
+{{- if .Values.tls.secret }}
+- { name: tls, mountPath: /tls, readOnly: true }
+{{- end }}
+{{- end }}
+
+{{- define "kvorum.credentialVolumes" -}}
+- name: secrets
+  secret: { secretName: {{ include "kvorum.secretName" . | quote }} }
+{{- with .Values.tls.secret }}
+- name: tls
+  secret: { secretName: {{ quote . }} }
+{{- end }}
+{{- end }}
+
+{{/* Access to the backups, and the extra* values: for the nodes and the maintenance pod. */}}
+{{- define "kvorum.backupEnvFrom" -}}
+{{- with .Values.backup.secret -}}
+envFrom:
+  - secretRef: { name: {{ quote . }} }
+{{- end }}
+{{- end }}
+
+{{- define "kvorum.dataMounts" -}}
+- { name: data, mountPath: /data }
+{{- if .Values.backup.claim }}
+- { name: backups, mountPath: /backups }
+{{- end }}
+{{- with .Values.extraVolumeMounts }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* Empty, or starts with a line break. */}}
+{{- define "kvorum.optionalVolumes" -}}
+{{- with .Values.backup.claim }}
+- name: backups
+  persistentVolumeClaim: { claimName: {{ quote . }} }
+{{- end }}
+{{- with .Values.extraVolumes }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,22 @@
+{{- if .Values.maintenance -}}
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ include "kvorum.name" . }}-maintenance
+spec:
+  {{- include "kvorum.pod" . | nindent 2 }}
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 1
+  containers:
+    - {{ include "kvorum.container" . | indent 6 | trim }}
+      command: [sleep, '86400']
+      {{- with include "kvorum.backupEnvFrom" . }}{{ nindent 6 . }}{{ end }}
+      {{- with .Values.extraEnv }}
+      env: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      volumeMounts: {{- include "kvorum.dataMounts" . | nindent 8 }}
+  volumes:
+    - name: data
+      persistentVolumeClaim: { claimName: data-{{ .Values.maintenance }} }
+    {{- with include "kvorum.optionalVolumes" . | trim }}{{ nindent 4 . }}{{ end }}
+{{- end }}

@@ -1,0 +1,90 @@
+# See docs/operations/kubernetes.md. A change takes effect when deploy/kubernetes/rollout.sh replaces the pods.
+
+image:
+  repository: kvorum
+  tag: local
+  # Default: that of Kubernetes.
+  pullPolicy: ''
+  # Names of Secrets.
+  pullSecrets: []
+
+# The prefix of all names. Default: the release's name, followed by "-kvorum" unless it contains that word.
+fullnameOverride: ''
+
+# Voters in each shard: 1, 3, 5, 7 or 9.
+nodes: 3
+# The shards are named main, s2, s3 and so on.
+shards: 1
+
+# For each node. About half of the memory is for data.
+memory: 1Gi
+cpu: 250m
+# Kubernetes does not let you change these in an existing StatefulSet.
+storage:
+  size: 10Gi
+  # Default: the default storage class.
+  className: ''
+
+placement:
+  # A shard's pods are spread over at least this many machines, or wait until they can be.
+  # With fewer than 3, one machine may host a majority.
+  minMachines: 3
+  # The same for zones. With 1, pods are spread over zones where possible.
+  minZones: 1
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ''
+
+secrets:
+  # A Secret with the keys cluster-secret and password. Default: the prefix of all names.
+  name: ''
+  # Set both to have the chart create that Secret. Helm stores values in the release's history.
+  clusterSecret: ''
+  password: ''
+
+# Close a client's connection instead of replying -UNKNOWN, as applications written for one Redis server expect.
+standalone: false
+
+sentinel:
+  # Serve Sentinel clients on port 26379.
+  enabled: false
+  name: mymaster
+
+tls:
+  # A Secret with the keys tls.crt, tls.key and ca.crt. Turns TLS on.
+  secret: ''
+  # Also accept plain connections, while a running cluster changes to TLS.
+  allowPlain: false
+
+backup:
+  # Either s3://bucket/prefix, and a Secret with the AWS_* variables,
+  to: ''
+  secret: ''
+  # or a PersistentVolumeClaim that all pods can write to (ReadWriteMany).
+  claim: ''
+  every: 1h
+  keep: 24
+
+# Further flags of kvorum serve, such as { heartbeat: 200, follower-reads: true }.
+settings: {}
+
+# For the Services that clients connect to.
+service:
+  type: ClusterIP
+  annotations: {}
+
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The name of a pod, such as kvorum-0. Stops ALL nodes, and mounts that pod's volume in a maintenance pod.
+maintenance: ''

@@ -1,0 +1,168 @@
+/** What the Helm chart renders, and its pods and its Job as processes. */
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import type { ShardsStatus } from '../../src/server/shards/admin/status-types.ts';
+import { type NodeProcess, urlOf } from '../integration/cluster.ts';
+import { hasTool } from '../integration/tools.ts';
+import { MAIN } from '../support/build.ts';
+import { Program, run } from '../support/processes.ts';
+import { emptyCluster, folder, ioredisOf, stopAfterTest } from '../support/resources.ts';
+import { until } from '../support/wait.ts';
+import {
+  addPod,
+  environmentOf,
+  portOf,
+  render,
+  type Resource,
+  resourcesIn,
+  SECRET,
+  startPod,
+  waitForReadiness,
+} from './pods.ts';
+import { AS_CA, AS_NODE, issue } from './tls/certificates.ts';
+
+const hasHelm = hasTool('helm');
+
+async function rendered(kind: string, values: object, release?: string): Promise<Resource[]> {
+  return resourcesIn(await render(values, release)).filter((resource) => resource.kind === kind);
+}
+
+describe.runIf(hasHelm)('the chart', () => {
+  test('generates the plain manifests; if not, run deploy/helm/generate.sh', async () => {
+    const directory = folder();
+    await run('deploy/helm/generate.sh', [directory]);
+    const manifestsIn = (path: string): string[] =>
+      readdirSync(path)
+        .filter((name) => name.endsWith('.yaml'))
+        .map((name) => readFileSync(join(path, name), 'utf8'));
+    expect(manifestsIn('deploy/kubernetes')).toEqual(manifestsIn(directory));
+  });
+
+  test.each<[object, RegExp]>([
+    [{ nodes: 4 }, /nodes/],
+    [{ shards: 65 }, /shards/],
+    [{ replicas: 5 }, /replicas/],
+    [{ memory: '512m' }, /memory/],
+    [{ backup: { to: '/data/backups' } }, /backup.to/],
+    [{ backup: { to: 's3://bucket', claim: 'backups' } }, /both to and claim/],
+    [{ backup: { secret: 'aws' } }, /no place for the backups/],
+    [{ secrets: { password: 'only-this' } }, /only one of password and clusterSecret/],
+    [{ tls: { allowPlain: true } }, /set tls.secret/],
+    [{ settings: { 'data-dir': '/tmp' } }, /settings.data-dir: the chart controls/],
+    [{ fullnameOverride: 'shop.eu' }, /"shop.eu" is not a valid prefix/],
+    [{ maintenance: 'kvorum-3' }, /no pod kvorum-3/],
+  ])('rejects %j', async (values, message) => {
+    await expect(render(values)).rejects.toThrow(message);
+  });
+
+  test('passes values on unchanged', async () => {
+    const text = `a"b'#c:{d}\\`;
+    const values = {
+      secrets: { password: text, clusterSecret: 'true' },
+      sentinel: { enabled: true, name: text },
+      backup: { to: 's3://bucket/$(POD)' },
+      settings: { 'snapshot-entries': 10_000_000, 'follower-reads': false },
+    };
+    const [set] = await rendered('StatefulSet', values);
+    const { env } = set!.spec.template.spec.containers[0];
+    expect(Object.fromEntries(env.map(({ name, value }) => [name, value]))).toMatchObject({
+      KVORUM_SENTINEL_NAME: text,
+      // Kubernetes reads $$ as a literal $.
+      KVORUM_BACKUP_TO: 's3://bucket/$$(POD)',
+      KVORUM_SNAPSHOT_ENTRIES: '10000000',
+      KVORUM_FOLLOWER_READS: 'false',
+    });
+    expect(await rendered('Secret', values)).toMatchObject([
+      { data: { password: btoa(text), 'cluster-secret': btoa('true') } },
+    ]);
+  });
+
+  test('gives another release no name or label of the first', async () => {
+    const manifest = await render({ shards: 2 }, 'shop');
+    expect(manifest.match(/(?:name|part-of|Name): "?kvorum\b.*/g)).toEqual(Array(3).fill('name: kvorum'));
+  });
+});
+
+describe.runIf(hasHelm && hasTool('openssl'))('the pods of the chart', () => {
+  /** Starts one pod for each shard, with a certificate. */
+  async function install(values: object) {
+    const root = folder();
+    const authority = issue(root, null, 'ca', AS_CA);
+    const { cert, key } = issue(root, authority, 'node', AS_NODE);
+    const shards = [];
+    for (const set of await rendered('StatefulSet', { ...values, nodes: 1 })) {
+      const cluster = emptyCluster();
+      const pod = await addPod(cluster, set);
+      mkdirSync(join(pod.directory, 'tls'), { recursive: true });
+      for (const [name, text] of Object.entries({
+        'tls.crt': cert,
+        'tls.key': key,
+        'ca.crt': authority.cert,
+      }))
+        writeFileSync(join(pod.directory, 'tls', name), text);
+      startPod(cluster, pod);
+      shards.push({ cluster, pod });
+    }
+    const { cluster, pod } = shards[0]!;
+    await waitForReadiness(cluster, pod, /^200/);
+    const env = environmentOf(cluster, pod);
+    const exec = (...args: string[]): Promise<string> => run(process.execPath, [MAIN, ...args], { env });
+    return { shards, pods: shards.map((shard) => shard.pod), main: pod, exec };
+  }
+
+  /** Runs the Job's command. It finds the secrets in the volumes of the first pod. */
+  async function startJob(values: object, pods: readonly NodeProcess[]): Promise<Program> {
+    const [job] = await rendered('Job', values);
+    const { command, env } = job!.spec.template.spec.containers[0];
+    const [program, ...args] = command!.map((word) =>
+      word.replaceAll(/([\w-]+)\.[\w-]+-nodes:(\d+)/g, (_, host, port) => {
+        const pod = pods.find(({ id }) => id === host)!;
+        return `127.0.0.1:${portOf(pod, Number(port))}`;
+      }),
+    );
+    const bin = folder();
+    writeFileSync(join(bin, 'kvorum'), `#!/bin/sh\nexec "${process.execPath}" "${MAIN}" "$@"\n`, {
+      mode: 0o755,
+    });
+    const files = Object.fromEntries(env.map(({ name, value }) => [name, pods[0]!.directory + value]));
+    return stopAfterTest(new Program(program!, args, { env: { ...files, PATH: `${bin}:/usr/bin:/bin` } }));
+  }
+
+  test('become three shards with TLS and backups', async () => {
+    const values = {
+      shards: 3,
+      standalone: true,
+      tls: { secret: 'certificate' },
+      sentinel: { enabled: true, name: 'shop' },
+      backup: { claim: 'backups' },
+    };
+    const { shards, pods, main, exec } = await install(values);
+    expect(await (await startJob(values, pods)).ended).toMatchObject({ code: 0 });
+    for (const { cluster, pod } of shards) await waitForReadiness(cluster, pod, /^200/);
+    const status = JSON.parse(await exec('shard', 'status', '--json', '--url', urlOf(main))) as ShardsStatus;
+    expect(status.shards.map(({ name, slotCount }) => [name, slotCount > 5000])).toEqual([
+      ['main', true],
+      ['s2', true],
+      ['s3', true],
+    ]);
+
+    await until(
+      'a backup',
+      () => readdirSync(join(main.directory, 'backups'), { recursive: true }).length > 1,
+    );
+  });
+
+  test('are not added as a shard if that would break an application, until the operator allows it', async () => {
+    const { shards, pods, main } = await install({ shards: 2 });
+    const client = ioredisOf(main, { password: SECRET });
+    await client.sunion('a', 'b');
+    const job = await startJob({ shards: 2 }, pods);
+    await until('the Job to be rejected', () => job.err.includes('cross-slot-requests'));
+    expect(job.out).toMatch(/sunion/i);
+    expect(await client.sunion('a', 'b')).toEqual([]);
+    await client.config('SET', 'cross-slot-requests', 'no');
+    expect(await job.ended).toMatchObject({ code: 0 });
+    for (const { cluster, pod } of shards) await waitForReadiness(cluster, pod, /^200/);
+  });
+});
