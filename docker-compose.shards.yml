@@ -4,6 +4,8 @@
 #   redis-cli -c -p 6391 -a kvorum-dev set greeting hello
 #   docker compose -f docker-compose.shards.yml exec n1 kvorum shard status
 #
+# `--profile proxies` adds two proxies for all other clients: kvorum:6380 in a service, 127.0.0.1:6397 on the host.
+#
 # Upgrades and secrets are as in docker-compose.cluster.yml. Both can run at the same time.
 name: kvorum-shards
 
@@ -11,43 +13,56 @@ x-node: &node
   image: kvorum:local
   pull_policy: never
   restart: unless-stopped
-  # Time to hand leadership over and to close the log.
+  # Time to transfer leadership and to close the log.
   stop_grace_period: 20s
+  # About half of it is for data.
+  mem_limit: ${KVORUM_MEMORY:-512mb}
 
 x-secrets: &secrets
   KVORUM_CLUSTER_SECRET: ${KVORUM_CLUSTER_SECRET:-kvorum-dev-cluster}
   KVORUM_PASSWORD: ${KVORUM_PASSWORD:-kvorum-dev}
 
-# Each shard is founded as a cluster of its own.
-x-main: &main
+x-settings: &settings
   <<: *secrets
   HEALTH_PATH: /readyz
+  KVORUM_DEVELOPMENT: ${KVORUM_DEVELOPMENT:-true}
+
+# Each shard is bootstrapped as a cluster of its own.
+x-main: &main
+  <<: *settings
   KVORUM_PEERS: n1=http://n1:7380,n2=http://n2:7380,n3=http://n3:7380
 
 x-s2: &s2
-  <<: *secrets
-  HEALTH_PATH: /readyz
+  <<: *settings
   KVORUM_PEERS: n4=http://n4:7380,n5=http://n5:7380,n6=http://n6:7380
+
+# The proxies are learners, which never lead: a cluster client would count keys twice if a shard's leader were a proxy.
+x-proxy: &proxy
+  <<: *settings
+  KVORUM_LEARNER: 'true'
+  KVORUM_PROXY: 'true'
+  KVORUM_UNKNOWN_OUTCOME: ${KVORUM_UNKNOWN_OUTCOME:-disconnect}
 
 services:
   # Joins the shards at the first start. Then it idles, because `up --wait` takes a container's end for a failure.
   setup:
     image: kvorum:local
-    # Here alone: several builds of one image at a time are in each other's way.
+    # Only here, because concurrent builds of one image conflict.
     build:
       context: .
       network: ${BUILD_NETWORK:-default}
       args:
         BASE_IMAGE: ${BASE_IMAGE:-node:24-bookworm-slim}
     init: true
+    mem_limit: 256mb
     environment: *secrets
     entrypoint: [sh, -c]
-    # A follower redirects to a published address, which leads nowhere from here. So each node is tried.
+    # A follower redirects to a published address, which a container can't reach. So each node is tried.
     command:
       - |
-        refuse() { kvorum repl "$$1:6380" CONFIG SET cross-slot-requests no; }
+        restrict() { kvorum repl "$$1:6380" CONFIG SET cross-slot-requests no; }
         until [ -e /data/joined ]; do
-          { refuse n1 || refuse n2 || refuse n3; } &&
+          { restrict n1 || restrict n2 || restrict n3; } &&
             kvorum shard add s2 http://n4:7380 --url http://n1:7380 &&
             kvorum shard rebalance --url http://n1:7380 &&
             touch /data/joined || sleep 1
@@ -63,7 +78,7 @@ services:
     environment:
       <<: *main
       KVORUM_ID: n1
-      # Redirects name the published address, so that they work from this machine.
+      # The published address, so that cluster clients work on the host.
       KVORUM_ANNOUNCE: 127.0.0.1:6391
     ports: ['127.0.0.1:6391:6380', '127.0.0.1:7391:7380']
     volumes: ['n1:/data']
@@ -107,6 +122,32 @@ services:
       KVORUM_ANNOUNCE: 127.0.0.1:6396
     ports: ['127.0.0.1:6396:6380', '127.0.0.1:7396:7380']
     volumes: ['n6:/data']
+  p1:
+    <<: *node
+    profiles: [proxies]
+    environment:
+      <<: *proxy
+      KVORUM_ID: p1
+      KVORUM_JOIN: http://n1:7380
+      KVORUM_HTTP_URL: http://p1:7380
+      KVORUM_ANNOUNCE: 127.0.0.1:6397
+    networks:
+      default: { aliases: [kvorum] }
+    ports: ['127.0.0.1:6397:6380', '127.0.0.1:7397:7380']
+    volumes: ['p1:/data']
+  p2:
+    <<: *node
+    profiles: [proxies]
+    environment:
+      <<: *proxy
+      KVORUM_ID: p2
+      KVORUM_JOIN: http://n4:7380
+      KVORUM_HTTP_URL: http://p2:7380
+      KVORUM_ANNOUNCE: 127.0.0.1:6398
+    networks:
+      default: { aliases: [kvorum] }
+    ports: ['127.0.0.1:6398:6380', '127.0.0.1:7398:7380']
+    volumes: ['p2:/data']
 
 volumes:
   setup:
@@ -116,3 +157,5 @@ volumes:
   n4:
   n5:
   n6:
+  p1:
+  p2:
