@@ -1,0 +1,51 @@
+/** `node sentinel-program.ts ioredis|node-redis|BullMQ PORT…`: see `sentinel.test.ts`. */
+import { setTimeout as sleep } from 'node:timers/promises';
+
+const [library, ...ports] = process.argv.slice(2);
+const sentinels = ports.map((port) => ({ host: '127.0.0.1', port: Number(port) }));
+
+const IOREDIS = {
+  sentinels,
+  name: 'mymaster',
+  password: 'secret',
+  socketTimeout: 2000,
+  sentinelCommandTimeout: 1000,
+};
+
+function report(event: string, number: number): void {
+  console.log(`${event} ${number} ${Date.now()}`);
+}
+
+function logError(error: unknown): void {
+  console.error(String(error));
+}
+
+async function repeat(write: (number: number) => Promise<unknown>): Promise<never> {
+  for (let number = 0; ; number++) {
+    await write(number).then(() => report('acknowledged', number), logError);
+    await sleep(100);
+  }
+}
+
+if (library === 'ioredis') {
+  const { Redis } = await import('ioredis');
+  const redis = new Redis(IOREDIS).on('error', logError);
+  await repeat((number) => redis.rpush('ioredis', number));
+} else if (library === 'node-redis') {
+  const { createSentinel } = await import('redis');
+  const redis = createSentinel({
+    name: 'mymaster',
+    sentinelRootNodes: sentinels,
+    nodeClientOptions: { password: 'secret' },
+    sentinelClientOptions: { pingInterval: 250, socket: { socketTimeout: 1000 } },
+  });
+  await redis.on('error', logError).connect();
+  await repeat((number) => redis.rPush('node-redis', `${number}`));
+} else {
+  const { Queue, Worker } = await import('bullmq');
+  const options = { connection: IOREDIS };
+  const queue = new Queue('jobs', options).on('error', logError);
+  const work = async ({ data }: { data: number }) => report('done', data);
+  new Worker<number>('jobs', work, { ...options, drainDelay: 1 }).on('error', logError);
+  await repeat((number) => queue.add('work', number, { jobId: `job-${number}` }));
+}

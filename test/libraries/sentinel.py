@@ -1,0 +1,57 @@
+"""`sentinel.py redis-py|celery|celery-worker PORT...`: see sentinel.test.ts."""
+
+import itertools
+import os
+import sys
+import time
+
+import redis
+from redis.sentinel import Sentinel
+
+program, *ports = sys.argv[1:]
+
+
+def report(event, number):
+    # A Celery worker redirects sys.stdout.
+    os.write(1, f"{event} {number} {time.time() * 1000}\n".encode())
+
+
+def repeat(write, errors):
+    for number in itertools.count():
+        try:
+            write(number)
+            report("acknowledged", number)
+        except errors as error:
+            print(repr(error), file=sys.stderr)
+        time.sleep(0.1)
+
+
+if program == "redis-py":
+    sentinel = Sentinel([("127.0.0.1", int(port)) for port in ports], socket_timeout=1)
+    master = sentinel.master_for("mymaster", password="secret")
+    repeat(lambda number: master.rpush("redis-py", number), (redis.ConnectionError, redis.TimeoutError))
+
+from celery import Celery
+from kombu.exceptions import OperationalError
+
+app = Celery(broker=";".join(f"sentinel://:secret@127.0.0.1:{port}" for port in ports))
+app.conf.broker_transport_options = {
+    "master_name": "mymaster",
+    "socket_timeout": 1,
+    "sentinel_kwargs": {"socket_timeout": 1},
+}
+
+
+@app.task(name="work")
+def work(number):
+    report("done", number)
+
+
+def enqueue(number):
+    app.send_task("work", [number], queue="Celery", task_id=f"job-{number}")
+    app.send_task("work", [number])
+
+
+if program == "celery":
+    repeat(enqueue, (OperationalError, redis.ConnectionError, redis.TimeoutError))
+app.worker_main(["worker", "-P", "solo", "--without-gossip", "--without-mingle"])
