@@ -13,8 +13,15 @@ export interface LockLibrary {
   close(): Promise<void>;
 }
 
-/** The errors that faults can cause. */
-const EXPECTED: ReadonlySet<unknown> = new Set(['LOCKED', 'UNAVAILABLE', 'UNKNOWN', 'APPLIED', 'NOLEASE']);
+/** The errors that faults can cause. A full disk causes `MEMORY`. */
+const EXPECTED: ReadonlySet<unknown> = new Set([
+  'LOCKED',
+  'UNAVAILABLE',
+  'UNKNOWN',
+  'APPLIED',
+  'NOLEASE',
+  'MEMORY',
+]);
 const LONG_HOLD_RATE = 0.1;
 const LATE_WRITE_RATE = 0.2;
 
