@@ -75,6 +75,8 @@ const rows: readonly DataCommand[] = [
       audit: 'flush',
       databases: (at) => at > 0,
       scope: 'databases',
+      scriptSteps: newKeyspace,
+      estimate: newKeyspace,
       keys: NO_KEYS,
       categories: ['keyspace', 'write', 'fast', 'dangerous'],
       usage: '<index1> <index2>',
@@ -88,7 +90,6 @@ const rows: readonly DataCommand[] = [
 export const databaseCommands: readonly DataCommand[] = rows.map((command) => ({
   ...command,
   clusterVersion: FORMAT_OF.databases,
-  ...(command.run === runSwap && { scriptSteps: newKeyspace, estimate: newKeyspace }),
 }));
 
 /**
