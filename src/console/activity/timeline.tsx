@@ -49,7 +49,7 @@ export function Timeline(): VNode {
                 </td>
                 <td>{nodes.sort().join(', ')}</td>
                 <td>
-                  {visible(message)}{' '}
+                  <span class={kind === 'audit' ? 'data' : undefined}>{visible(message)}</span>{' '}
                   <small class={kind === 'election' ? 'causes' : 'data'}>{visible(details)}</small>
                 </td>
               </tr>
