@@ -222,7 +222,11 @@ test('the port has limits, and shares --max-clients with the client port', async
       () => false,
     );
   const clients = await Promise.all(Array.from({ length: 8 }, () => connectTo({ port })));
-  await until('the port to be full', async () => !(await hasRoom()));
+  await until('the port to be full', async () => {
+    // A connection is rejected if an earlier one still counts, such as that of the last check.
+    clients.push(await connectTo({ port }));
+    return !(await hasRoom());
+  });
   for (const client of clients) client.close();
   await until('the port to have room', hasRoom);
 });
