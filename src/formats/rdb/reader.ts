@@ -14,9 +14,14 @@ import { decode, relabelled } from './values.ts';
  */
 const LARGE_IN_MEMORY_BYTES: number = 16 * LARGE_BYTES;
 
-export async function* readRdb(input: Input, reading: ReaderOptions): AsyncGenerator<ReadCommand> {
+/** A collection other than a stream is decoded in pieces of `pieceBytes`, which bounds the memory. */
+export async function* readRdb(
+  input: Input,
+  reading: ReaderOptions,
+  pieceBytes: number = LARGE_BYTES,
+): AsyncGenerator<ReadCommand> {
   try {
-    for await (const part of readParts(input, await readVersion(input), LARGE_BYTES)) {
+    for await (const part of readParts(input, await readVersion(input), pieceBytes)) {
       const { offset } = part;
       if (part.kind === 'foreign') reading.leaveOut(part.what, offset);
       else if (part.kind === 'library')

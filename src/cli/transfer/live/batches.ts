@@ -12,7 +12,7 @@ import type { Copier, Rejection } from './copier.ts';
 import type { Reporter } from './reporter.ts';
 
 const BATCH_COMMANDS_MAX = 2000;
-const BATCH_BYTES_MAX: number = 1024 * 1024;
+export const BATCH_BYTES_MAX: number = 1024 * 1024;
 /** A larger command is checked against the cluster's limit on the size of a request. */
 const SMALL_BYTES_MAX = 1024;
 

@@ -8,7 +8,7 @@ import { RequestParser } from '../../../server/resp/parser.ts';
 import { requestBytes } from '../../../formats/commands.ts';
 import { type Address, ConnectionLost, nameOf } from '../../address.ts';
 import { CommandError } from '../../command-error.ts';
-import { Batches, type ImportSession, type Position } from './batches.ts';
+import { BATCH_BYTES_MAX, Batches, type ImportSession, type Position } from './batches.ts';
 import { CONFIRMED_CUTOVER } from './copier.ts';
 import { loginOf, type Primary, Redis } from './redis.ts';
 import { Interrupted, Replica } from './replica.ts';
@@ -181,10 +181,8 @@ async function applySnapshot(
   const batches = new Batches(session, source, COPYING);
   let lastKey: string | undefined;
   try {
-    for await (const { args, database } of readRdb(
-      new Input('the snapshot of Redis', snapshot),
-      batches.reading,
-    )) {
+    const input = new Input('the snapshot of Redis', snapshot);
+    for await (const { args, database } of readRdb(input, batches.reading, BATCH_BYTES_MAX)) {
       const isLibrary = args[0] === 'FUNCTION';
       if (!isLibrary || takesFunctions) batches.add(args, database);
       if (!isLibrary && args[0] !== 'XGROUP' && args[1] !== lastKey) {
