@@ -49,6 +49,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
       shards: 'bench/shards.ts',
       start: 'bench/start.ts',
       transactions: 'bench/transactions.ts',
+      transfer: 'bench/transfer.ts',
     },
   },
 };
