@@ -6,6 +6,7 @@ import { rmSync } from 'node:fs';
 import { delimiter } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
+import { connect } from '../../src/client/index.ts';
 import { serverVersion } from '../differential/redis-server.ts';
 import { contentsOf, mixedLoad, SHORT_TTL_MS } from '../formats/mixed-load.ts';
 import { type NodeProcess, request, scrape } from '../integration/cluster.ts';
@@ -168,6 +169,30 @@ describe.runIf(hasRedis)('an import', () => {
     expect(await fullCopies(redis)).toBe(1);
   });
 
+  test('rejects writes through a proxy, HTTP and connect(), also at a leader that has restarted', async () => {
+    const [redis, cluster] = [await startRedis(), await startCluster(3, ['--proxy'])];
+    await call(redis, 'SET', 'key', 'copied');
+    await (await new Transfer(redis.url, await cluster.leader()).follow('import')).stop();
+    for (const node of cluster.running) await call(node, 'SAVE');
+    await Promise.all(cluster.running.map((node) => cluster.restart(node)));
+    const proxy = (await cluster.followers())[0]!;
+    await holds(proxy, 'key', 'copied');
+    for (const write of [
+      ['SET', 'key', '1'],
+      ['FLUSHALL'],
+      ['BLPOP', 'queue', '0'],
+      ['FUNCTION', 'LOAD', LIBRARY],
+      ['EVAL', "return redis.call('DEL', KEYS[1])", '1', 'key'],
+    ])
+      expect(await call(proxy, ...write), write[0]).toMatch(/^-READONLY/);
+    expect((await send(proxy, ...lines('MULTI', 'DEL key', 'EXEC'))).at(-1)).toMatch(/READONLY/);
+    expect((await request(proxy, 'PUT /v1/kv/key', 1)).status).toBe(409);
+    await using kv = await connect(`http://127.0.0.1:${proxy.httpPort}`);
+    await expect(kv.set('key', '1')).rejects.toThrow('importing from Redis');
+    await expect(kv.lock('job', () => {})).rejects.toThrow('importing from Redis');
+    expect([await kv.get('key'), await call(proxy, 'DBSIZE')]).toEqual(['copied', 1]);
+  });
+
   test('leaves Redis paused if two cutovers race', async () => {
     const [redis, , transfer] = await pair();
     const copier = await transfer.follow('import');
@@ -270,7 +295,7 @@ describe.runIf(hasRedis)('an import', () => {
     expect(await call(node, 'STRLEN', 'string')).toBe(value.length);
   });
 
-  test('stops at a database that the cluster lacks', async () => {
+  test('stops at a database that the cluster does not have', async () => {
     const [redis, node, transfer] = await pair(['databases 32']);
     const copier = await transfer.follow('import', '--follow', '--lossy');
     await send(redis, ...lines('MULTI', 'SET first 1', 'SELECT 20', 'SET second 1', 'EXEC'));

@@ -68,7 +68,7 @@ const MEANINGS = {
   401: 'NOAUTH: the password is missing or wrong.',
   403: 'NOPERM: the user does not have permission.',
   404: 'There is no such key or lock, or the lease has ended (NOLEASE).',
-  409: 'APPLIED: the write was run under this Idempotency-Key, and its response was not kept. locked: the lock was not acquired.',
+  409: 'APPLIED: the write was run under this Idempotency-Key, and its response was not kept. locked: the lock was not acquired. READONLY: a move from or to Redis keeps the cluster read-only.',
   410: 'The node can’t resume from this event or cursor.',
   412: 'If-Match or If-None-Match does not hold, or the lock is not held with the token (NOTHELD). Nothing was changed.',
   413: 'The body is too long.',

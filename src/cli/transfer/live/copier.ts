@@ -54,7 +54,7 @@ export async function requireTransfers(link: ClusterLink): Promise<string> {
   const id = info.get('raft_cluster_id');
   if (id === undefined)
     throw new CommandError(
-      `${nameOf(link.address)} is no node of kvorum, or its user may not run INFO; Redis is the first argument, and the cluster --url`,
+      `${nameOf(link.address)} is not a kvorum node, or its user may not run INFO; Redis is the first argument, and the cluster --url`,
     );
   if (((await link.shardCount()) ?? 1) > 1)
     throw new CommandError(

@@ -15,8 +15,8 @@ const WARNINGS_MAX = 100;
 /** Each full copy is a burden on the source. */
 const FULL_COPIES_MAX = 3;
 const COPY_REMEDIES = {
-  import: 'look at the log of Redis, which may need a larger repl-backlog-size or client-output-buffer-limit',
-  export: 'look at the log of Redis, or write fewer different keys: the cluster tracks 64 MiB of their names',
+  import: 'check the log of Redis, which may need a larger repl-backlog-size or client-output-buffer-limit',
+  export: 'check the log of Redis, or write fewer different keys: the cluster tracks 64 MiB of their names',
 };
 
 export function formatCount(count: number): string {
