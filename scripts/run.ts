@@ -39,6 +39,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
     builds: true,
     programs: {
       '': 'bench/main.ts',
+      commands: 'bench/commands/main.ts',
       failover: 'bench/failover.ts',
       jobs: 'bench/jobs.ts',
       library: '--expose-gc bench/library.ts',

@@ -9,23 +9,21 @@ import { callOf } from '../../src/store/table.ts';
 import { Harness } from '../../src/store/testing/harness.ts';
 
 const PART = 10_000;
+/** The most consumer groups, consumers, leases and locks. */
+const NAMES_MAX = 2000;
 /** The first lease has the time of its entry as its id. */
-const LEASE = String(new Harness().now);
+export const LEASE: string = String(new Harness().now);
 
 const scattered = (at: number): number => Math.imul(at + 1, 0x9e37_79b1) >>> 8;
 
-/** Returns a store whose values have `size` elements each, and which has as many keys. */
-export function filled(format: number, size: number): Harness {
-  const harness = new Harness(format);
-  const run = (...args: string[]): void => runOk(args);
-  const runOk = (args: readonly string[]): void => {
-    const reply = harness.runLong(args);
-    if (reply instanceof Error) throw reply;
-  };
-  const fill = (head: string, each: (at: number) => (string | number)[], count = size): void => {
-    for (let from = 0; from < count; from += PART) {
-      const part = Array.from({ length: Math.min(PART, count - from) }, (_, at) => each(from + at));
-      runOk([...head.split(' '), ...part.flat().map(String)]);
+/** Returns the requests that create values of `size` elements each, and as many keys. */
+export function fillRequests(size: number): string[][] {
+  const requests: string[][] = [];
+  const run = (...args: string[]): void => void requests.push(args);
+  const fill = (head: string, each: (at: number) => (string | number)[]): void => {
+    for (let from = 0; from < size; from += PART) {
+      const part = Array.from({ length: Math.min(PART, size - from) }, (_, at) => each(from + at));
+      requests.push([...head.split(' '), ...part.flat().map(String)]);
     }
   };
   fill('MSET', (at) => [`key:${scattered(at)}`, at]);
@@ -52,12 +50,25 @@ export function filled(format: number, size: number): Harness {
   for (const group of ['read', 'unread']) run('XGROUP', 'CREATE', 'stream', group, '0');
   run('XREADGROUP', 'GROUP', 'read', 'first', 'STREAMS', 'stream', '>');
   run('XGROUP', 'CREATE', 'groups', 'many', '$', 'MKSTREAM');
-  for (let at = 0; at < Math.min(size, 2000); at++) {
+  for (let at = 0; at < Math.min(size, NAMES_MAX); at++) {
     run('XGROUP', 'CREATE', 'groups', `group:${at}`, '$');
     run('XGROUP', 'CREATECONSUMER', 'groups', 'many', `consumer:${at}`);
-    const lease = String(harness.run('KVORUM.LEASE', 'GRANT', '100000'));
-    run('KVORUM.LOCK', 'lock', lease, 'QUEUE');
-    run('KVORUM.LOCK', `lock:${at}`, LEASE);
+  }
+  return requests;
+}
+
+/** Returns a store that has run {@link fillRequests}, and has leases and locks. */
+export function filled(format: number, size: number): Harness {
+  const harness = new Harness(format);
+  const run = (args: readonly string[]): string => {
+    const reply = harness.runLong(args);
+    if (reply instanceof Error) throw reply;
+    return String(reply);
+  };
+  for (const args of fillRequests(size)) run(args);
+  for (let at = 0; at < Math.min(size, NAMES_MAX); at++) {
+    run(['KVORUM.LOCK', 'lock', run(['KVORUM.LEASE', 'GRANT', '100000']), 'QUEUE']);
+    run(['KVORUM.LOCK', `lock:${at}`, LEASE]);
   }
   harness.payloads.length = 0;
   return harness;
