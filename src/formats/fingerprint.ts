@@ -6,7 +6,7 @@ import { addingCommands } from './commands.ts';
 import { decode } from './rdb/values.ts';
 import { dumpOf } from '../store/rdb/dump.ts';
 import { Hash } from '../store/types/hash.ts';
-import { isSketch, mergeInto, REGISTERS } from '../store/types/hyperloglog.ts';
+import { isSketch, mergeInto, newRegisters } from '../store/types/hyperloglog.ts';
 import { MemberSet } from '../store/types/set.ts';
 import { Stream } from '../store/types/stream.ts';
 import { isString, textOf, typeOf, type Value } from '../store/types/value.ts';
@@ -62,8 +62,12 @@ function addContents(value: Value, now: number, add: (text: string) => void): vo
   if (isString(value)) {
     const text = textOf(value);
     // A HyperLogLog has two encodings, and Redis caches its count in it.
-    const registers = isSketch(text) ? Buffer.alloc(REGISTERS) : null;
-    add(registers !== null && mergeInto(registers, text) ? registers.toString('latin1') : text);
+    const registers = isSketch(text) ? newRegisters() : null;
+    add(
+      registers !== null && mergeInto(registers, text)
+        ? Buffer.from(registers.buffer).toString('latin1')
+        : text,
+    );
   } else if (value instanceof MemberSet) value.visit((name) => void unordered.push(name));
   else if (value instanceof Hash)
     value.visit(

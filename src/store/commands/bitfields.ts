@@ -6,7 +6,7 @@ import type { DataCommand, Run } from '../command.ts';
 import { rejectWith, SYNTAX_ERROR, WRONG_TYPE } from '../errors.ts';
 import { replyIntegerOrNull } from '../reply.ts';
 import { editString } from './in-place.ts';
-import { type Integer, parseInteger } from '../base/integer.ts';
+import { type Integer, multiplyIntegers, parseInteger } from '../base/integer.ts';
 import { keyReference, type KeyReference, keysAt } from '../key-specs.ts';
 import type { Bytes } from '../types/bytes.ts';
 import { byteAt, isString, MAX_STRING_BYTES, plainOf, type PlainString } from '../types/value.ts';
@@ -28,6 +28,13 @@ const NUMBER_BITS_MAX = 40;
 const NUMBER_MAX = 2 ** 52;
 /** Steps to parse an argument, and its share of the operation. */
 const ARGUMENT_STEPS = 150;
+
+/** The powers of two, which `**` takes ten times as long to compute. */
+const POWERS: Float64Array = Float64Array.from({ length: NUMBER_BITS_MAX + 1 }, (_, bits) => 2 ** bits);
+
+function power(bits: number): number {
+  return POWERS[bits] as number;
+}
 
 type Overflow = 'wrap' | 'sat' | 'fail';
 
@@ -55,7 +62,9 @@ function parseField(type: string, position: string): Field {
   const number = parseInteger(counted ? position.slice(1) : position);
   if (number === undefined) rejectWith(BAD_BIT_OFFSET);
   // Uses 64-bit arithmetic, as Redis does, so a product that overflows wraps around.
-  const offset = counted ? BigInt.asIntN(64, BigInt(number) * BigInt(bits)) : number;
+  const offset = counted
+    ? (multiplyIntegers(number, bits) ?? BigInt.asIntN(64, BigInt(number) * BigInt(bits)))
+    : number;
   if (offset < 0 || offset >= BITS_MAX) rejectWith(BAD_BIT_OFFSET);
   return { signed, bits: Number(bits), offset: Number(offset) };
 }
@@ -91,50 +100,50 @@ function endOf({ offset, bits }: Field): number {
 
 // --- Fields ------------------------------------------------------------------------------------------------
 
-function readField(value: PlainString, field: Field): Integer {
-  const { signed, bits, offset } = field;
-  const start = Math.floor(offset / 8);
-  const end = endOf(field);
-  const trailingBits = 8 * end - offset - bits;
-  if (bits <= NUMBER_BITS_MAX) {
-    let bytes = 0;
-    for (let at = start; at < end; at++) bytes = bytes * 256 + byteAt(value, at);
-    const number = Math.floor(bytes / 2 ** trailingBits) % 2 ** bits;
-    return signed && number >= 2 ** (bits - 1) ? number - 2 ** bits : number;
-  }
-  let bytes = 0n;
-  for (let at = start; at < end; at++) bytes = (bytes << 8n) | BigInt(byteAt(value, at));
-  const shifted = bytes >> BigInt(trailingBits);
-  return signed ? BigInt.asIntN(bits, shifted) : BigInt.asUintN(bits, shifted);
+function readField(value: PlainString, { signed, bits, offset }: Field): Integer {
+  if (bits <= NUMBER_BITS_MAX) return readNumber(value, offset, bits, signed);
+  // Read in two parts: the lower 32 bits, and the remaining upper bits.
+  const upper = bits - 32;
+  const high = BigInt(readNumber(value, offset, upper, signed));
+  return (high << 32n) + BigInt(readNumber(value, offset + upper, 32, false));
 }
 
-function writeField(bytes: Bytes, field: Field, number: Integer): void {
+function readNumber(value: PlainString, offset: number, bits: number, signed: boolean): number {
+  let at = Math.floor(offset / 8);
+  const leadingBits = offset - 8 * at;
+  let number = byteAt(value, at) & (0xff >> leadingBits);
+  let read = 8 - leadingBits;
+  for (; read < bits; read += 8) number = number * 256 + byteAt(value, ++at);
+  number = Math.floor(number / power(read - bits));
+  return signed && number >= power(bits - 1) ? number - power(bits) : number;
+}
+
+function writeField(bytes: Bytes, { bits, offset }: Field, number: Integer): void {
   if (typeof number === 'bigint') {
-    // Written in two parts: the lower 32 bits, and the remaining upper bits.
-    const rest = BigInt.asUintN(field.bits, number);
-    const upper = field.bits - 32;
-    writeNumber(bytes, { ...field, bits: upper }, Number(rest >> 32n));
-    writeNumber(
-      bytes,
-      { signed: false, bits: 32, offset: field.offset + upper },
-      Number(rest & 0xffff_ffffn),
-    );
-  } else writeNumber(bytes, field, number < 0 ? number + 2 ** field.bits : number);
+    const rest = BigInt.asUintN(bits, number);
+    const upper = bits - 32;
+    writeNumber(bytes, offset, upper, Number(rest >> 32n));
+    writeNumber(bytes, offset + upper, 32, Number(rest & 0xffff_ffffn));
+  } else writeNumber(bytes, offset, bits, number < 0 ? number + power(bits) : number);
 }
 
-function writeNumber(bytes: Bytes, field: Field, number: number): void {
-  const end = endOf(field);
+function writeNumber(bytes: Bytes, offset: number, bits: number, number: number): void {
+  const last = Math.floor((offset + bits - 1) / 8);
   let rest = number;
-  let left = field.bits;
-  let trailingBits = 8 * end - field.offset - field.bits;
-  for (let at = end - 1; left > 0; at--) {
+  let left = bits;
+  let trailingBits = 8 * (last + 1) - offset - bits;
+  for (let at = last; left > 0; at--) {
     const count = Math.min(left, 8 - trailingBits);
     const mask = (1 << count) - 1;
-    bytes.set(at, (bytes.at(at) & ~(mask << trailingBits)) | (((rest % 256) & mask) << trailingBits));
-    rest = Math.floor(rest / 2 ** count);
+    bytes.set(at, (bytes.at(at) & ~(mask << trailingBits)) | ((rest & mask) << trailingBits));
+    rest = Math.floor(rest / (1 << count));
     left -= count;
     trailingBits = 0;
   }
+}
+
+function isExact(number: Integer): number is number {
+  return typeof number === 'number' && Math.abs(number) <= NUMBER_MAX;
 }
 
 /**
@@ -143,14 +152,12 @@ function writeNumber(bytes: Bytes, field: Field, number: number): void {
  */
 function fitted(field: Field, before: Integer, by: Integer, overflow: Overflow): Integer | null {
   const { signed, bits } = field;
-  const exact = (number: Integer): number is number =>
-    typeof number === 'number' && Math.abs(number) <= NUMBER_MAX;
   // For SET, `before` is the client's operand rather than the field's value, so it can be of any size.
-  if (bits > NUMBER_BITS_MAX || !exact(before) || !exact(by) || (!signed && before < 0)) {
+  if (bits > NUMBER_BITS_MAX || !isExact(before) || !isExact(by) || (!signed && before < 0)) {
     const result = fittedBig(field, BigInt(before), BigInt(by), overflow);
     return result === null || bits > NUMBER_BITS_MAX ? result : Number(result);
   }
-  const size = 2 ** bits;
+  const size = power(bits);
   const max = signed ? size / 2 - 1 : size - 1;
   const min = signed ? -size / 2 : 0;
   const sum = before + by;
@@ -203,7 +210,7 @@ function resultOf(
 }
 
 function differ(one: Integer, other: Integer): boolean {
-  return one !== other && BigInt(one) !== BigInt(other);
+  return typeof one === typeof other ? one !== other : BigInt(one) !== BigInt(other);
 }
 
 // --- The commands ------------------------------------------------------------------------------------------

@@ -5,6 +5,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { keysOf } from '../command.ts';
+import { FORMAT_MAX } from '../entry-format.ts';
 import type { EventClass } from '../keyspace/listener.ts';
 import { call, Harness, restored, snapshotOf } from '../testing/harness.ts';
 import { Bytes } from '../types/bytes.ts';
@@ -161,6 +162,75 @@ describe('a long bitmap', () => {
         expect(harness.follower().digest()).toBe(harness.store.digest());
       }),
       { numRuns: 60 },
+    );
+  });
+});
+
+describe('random bits', () => {
+  const bytes = fc
+    .tuple(fc.uint8Array({ minLength: 1, maxLength: 61 }), fc.constantFrom(1, 7, 33, 100, 4097, 8200))
+    .map(([pattern, length]) => Buffer.alloc(length, pattern).toString('latin1'));
+
+  test('are counted as by a naive implementation', () => {
+    fc.assert(
+      fc.property(bytes, fc.nat(70), fc.nat(70), (text, start, fromEnd) => {
+        const harness = new Harness();
+        harness.run('SETRANGE', 'key', '0', text);
+        const range = bitsOf(text).slice(start, Math.max(1, 8 * text.length - fromEnd));
+        expect(harness.run('BITCOUNT', 'key', String(start), String(-1 - fromEnd), 'BIT')).toBe(
+          range.replaceAll('0', '').length,
+        );
+      }),
+    );
+  });
+
+  test.each<[string, (first: boolean, others: number) => boolean]>([
+    ['DIFF', (first, others) => first && others === 0],
+    ['DIFF1', (first, others) => !first && others > 0],
+    ['ANDOR', (first, others) => first && others > 0],
+    ['ONE', (first, others) => others === (first ? 0 : 1)],
+  ])('are combined by BITOP %s as by a naive implementation', (operation, isSet) => {
+    const operand = fc.tuple(fc.constantFrom(0, 0, 4096), bytes);
+    fc.assert(
+      fc.property(fc.array(operand, { minLength: 2, maxLength: 4 }), (operands) => {
+        const harness = new Harness(FORMAT_MAX);
+        const keys = operands.map((_, at) => `key ${at}`);
+        const rows = operands.map(([offset, text], at) => {
+          harness.run('SETRANGE', keys[at]!, String(offset), text);
+          return bitsOf('\0'.repeat(offset) + text);
+        });
+        const expected = Array.from({ length: Math.max(...rows.map(({ length }) => length)) }, (_, at) =>
+          Number(isSet(rows[0]![at] === '1', rows.slice(1).filter((row) => row[at] === '1').length)),
+        );
+        harness.run('BITOP', operation, 'result', ...keys);
+        expect(bitsOf(harness.run('GET', 'result') as string)).toBe(expected.join(''));
+      }),
+      { numRuns: 10 },
+    );
+  });
+
+  test('are read and replaced by BITFIELD as by a naive implementation', () => {
+    const text = fc
+      .uint8Array({ minLength: 12, maxLength: 12 })
+      .map((all) => Buffer.from(all).toString('latin1'));
+    const width = fc.integer({ min: 1, max: 64 });
+    fc.assert(
+      fc.property(text, width, fc.boolean(), fc.nat(31), fc.bigInt(), (before, bits, signed, offset, any) => {
+        const harness = new Harness();
+        const type = signed || bits === 64 ? 'i' : 'u';
+        const wrap = (number: bigint): bigint =>
+          type === 'i' ? BigInt.asIntN(bits, number) : BigInt.asUintN(bits, number);
+        harness.run('SET', 'key', before);
+        const old = bitsOf(before);
+        expect(
+          String(harness.run('BITFIELD', 'key', 'SET', type + bits, String(offset), String(wrap(any)))),
+        ).toBe(String(wrap(BigInt(`0b${old.slice(offset, offset + bits)}`))));
+        const field = BigInt.asUintN(bits, any).toString(2).padStart(bits, '0');
+        expect(bitsOf(harness.run('GET', 'key') as string)).toBe(
+          old.slice(0, offset) + field + old.slice(offset + bits),
+        );
+      }),
+      { numRuns: 500 },
     );
   });
 });

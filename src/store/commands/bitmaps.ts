@@ -89,64 +89,96 @@ function parseUnit(word = 'byte'): 1 | 8 {
   return unit === 'bit' ? 1 : unit === 'byte' ? 8 : rejectWith(SYNTAX_ERROR);
 }
 
-const BITS_OF_BYTE: Uint8Array = Uint8Array.from({ length: 256 }, (_, byte) => {
-  let count = 0;
-  for (let rest = byte; rest > 0; rest >>= 1) count += rest & 1;
-  return count;
-});
+/** Parallel bit count: sums adjacent bits, then pairs, then nibbles, then all four bytes. */
+function onesIn(word: number): number {
+  const pairs = (word - ((word >>> 1) & 0x5555_5555)) | 0;
+  const nibbles = (pairs & 0x3333_3333) + ((pairs >>> 2) & 0x3333_3333);
+  return Math.imul((nibbles + (nibbles >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
+}
 
-/** Counts the set bits in the bytes `[from, to)` of a chunk. */
-function countOnes(chunk: Buffer, from: number, to: number): number {
+/** The carries of adding three words bit by bit. */
+function carries(a: number, b: number, c: number): number {
+  return (a & b) | ((a ^ b) & c);
+}
+
+/**
+ * Counts the set bits in the words `[from, to)`. Adds eight words at a time in binary counters for each bit
+ * position, and counts only their overflow (Harley and Seal's method).
+ */
+function countOnes(words: Int32Array, from: number, to: number): number {
   let count = 0;
+  let ones = 0;
+  let twos = 0;
+  let fours = 0;
   let at = from;
-  for (; at < to && at % 4 !== 0; at++) count += BITS_OF_BYTE[chunk[at] ?? 0] ?? 0;
-  const words = wordsOf(chunk);
-  for (; at + 4 <= to; at += 4) {
-    // Parallel bit count: sums adjacent bits, then pairs, then nibbles, then all four bytes.
-    let word = words[at >> 2] ?? 0;
-    word -= (word >>> 1) & 0x5555_5555;
-    word = (word & 0x3333_3333) + ((word >>> 2) & 0x3333_3333);
-    count += Math.imul((word + (word >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
+  for (; at + 8 <= to; at += 8) {
+    const a = words[at] as number;
+    const b = words[at + 1] as number;
+    const c = words[at + 2] as number;
+    const d = words[at + 3] as number;
+    const e = words[at + 4] as number;
+    const f = words[at + 5] as number;
+    const g = words[at + 6] as number;
+    const h = words[at + 7] as number;
+    const ab = carries(a, b, ones);
+    const cd = carries(c, d, (ones ^= a ^ b));
+    const ef = carries(e, f, (ones ^= c ^ d));
+    const gh = carries(g, h, (ones ^= e ^ f));
+    ones ^= g ^ h;
+    const low = carries(ab, cd, twos);
+    const high = carries(ef, gh, (twos ^= ab ^ cd));
+    twos ^= ef ^ gh;
+    count += onesIn(carries(low, high, fours));
+    fours ^= low ^ high;
   }
-  for (; at < to; at++) count += BITS_OF_BYTE[chunk[at] ?? 0] ?? 0;
+  count = 8 * count + 4 * onesIn(fours) + 2 * onesIn(twos) + onesIn(ones);
+  for (; at < to; at++) count += onesIn(words[at] as number);
   return count;
 }
 
-/**
- * Reused buffer for chunks of JavaScript strings. Allocating one per chunk would cost more than all the other
- * work.
- */
-const COPY: Buffer = Buffer.alloc(CHUNK_BYTES);
+/** One chunk as bytes and as words. Copying a chunk here costs about as much as creating a view of it. */
+class Scratch {
+  readonly bytes: Buffer = Buffer.alloc(CHUNK_BYTES);
+  readonly words: Int32Array = new Int32Array(this.bytes.buffer, this.bytes.byteOffset, CHUNK_BYTES / 4);
 
-/**
- * Returns a chunk of the string, padded with zeros; `null` if the chunk is all zeros. The buffer is valid
- * until the next call.
- */
-function chunkOf(value: PlainString, at: number): Buffer | null {
-  meter.progress(CHUNK_BYTES);
-  if (typeof value !== 'string') return value.chunk(at);
-  const piece = value.slice(at * CHUNK_BYTES, (at + 1) * CHUNK_BYTES);
-  if (piece.length === 0) return null;
-  COPY.write(piece, 0, 'latin1');
-  return COPY.fill(0, piece.length);
+  /**
+   * Copies a chunk of the string, padded with zeros. Returns false and does nothing if it has no such chunk.
+   */
+  load(value: PlainString, at: number): boolean {
+    meter.progress(CHUNK_BYTES);
+    if (typeof value !== 'string') {
+      const chunk = value.chunk(at);
+      if (chunk !== null) this.bytes.set(chunk);
+      return chunk !== null;
+    }
+    const piece = value.slice(at * CHUNK_BYTES, (at + 1) * CHUNK_BYTES);
+    if (piece.length === 0) return false;
+    if (piece.length < CHUNK_BYTES) this.words.fill(0, piece.length >> 2);
+    this.bytes.latin1Write(piece, 0);
+    return true;
+  }
 }
+
+const SOURCE = new Scratch();
 
 /**
  * Calls `visit` for each chunk that overlaps the byte range `[from, to)`, until `visit` returns false. Passes
- * the start and end of the overlap within the chunk, and the chunk's offset in the string.
+ * the chunk, or null if it is all zeros, the start and end of the overlap within the chunk, and the chunk's
+ * offset in the string.
  */
 function visitChunks(
   value: PlainString,
   from: number,
   to: number,
-  visit: (chunk: Buffer | null, from: number, to: number, start: number) => boolean | void,
+  visit: (chunk: Scratch | null, from: number, to: number, start: number) => boolean | void,
 ): void {
   for (let at = Math.floor(from / CHUNK_BYTES); at * CHUNK_BYTES < to; at++) {
     const start = at * CHUNK_BYTES;
-    const [first, last] = [Math.max(0, from - start), Math.min(CHUNK_BYTES, to - start)];
+    const first = Math.max(0, from - start);
+    const last = Math.min(CHUNK_BYTES, to - start);
     // Zeros cost the same, because only some nodes may have allocated them.
     meter.work(CHUNK_STEPS + BYTE_STEPS * (last - first));
-    if (visit(chunkOf(value, at), first, last, start) === false) return;
+    if (visit(SOURCE.load(value, at) ? SOURCE : null, first, last, start) === false) return;
   }
 }
 
@@ -158,11 +190,15 @@ function countBits(value: PlainString, { from, to }: BitRange): number {
   const [first, last] = [Math.floor(from / 8), Math.floor(to / 8)];
   let count = 0;
   visitChunks(value, first, last, (chunk, start, end) => {
-    if (chunk !== null) count += countOnes(chunk, start, end);
+    if (chunk === null) return;
+    // Clears the bytes outside the range in its first and its last word.
+    for (let at = start & ~3; at < start; at++) chunk.bytes[at] = 0;
+    for (let at = end; at % 4 !== 0; at++) chunk.bytes[at] = 0;
+    count += countOnes(chunk.words, start >> 2, (end + 3) >> 2);
   });
   // Subtract the bits before the range in its first byte, and add the bits of the range in its last byte.
-  count -= BITS_OF_BYTE[byteAt(value, first) & ~maskFrom(from % 8)] ?? 0;
-  return count + (BITS_OF_BYTE[byteAt(value, last) & ~maskFrom(to % 8)] ?? 0);
+  count -= onesIn(byteAt(value, first) & ~maskFrom(from % 8));
+  return count + onesIn(byteAt(value, last) & ~maskFrom(to % 8));
 }
 
 const runBitCount: Run = (context, args, reply) => {
@@ -185,16 +221,22 @@ const runBitCount: Run = (context, args, reply) => {
   reply.integer(countBits(plainOf(value), range));
 };
 
+/** Returns the index of the first word in `[from, to)` that is not `skipped`, or `to`. */
+function skipWords(words: Int32Array, skipped: number, from: number, to: number): number {
+  let at = from;
+  while (at < to && words[at] === skipped) at++;
+  return at;
+}
+
 /** Returns the first bit of the range that equals `bit`; -1 if there is none. */
 function findBit(value: PlainString, bit: number, { from, to }: BitRange): number {
   const skipped = bit === 1 ? 0 : 0xff;
   let found = -1;
   visitChunks(value, Math.floor(from / 8), Math.ceil(to / 8), (chunk, start, end, before) => {
     if (chunk === null && bit === 1) return true;
-    const words = chunk === null ? null : wordsOf(chunk);
     for (let at = start; at < end; at++) {
-      if (words !== null && at % 4 === 0) while (at + 4 < end && words[at >> 2] === bit - 1) at += 4;
-      const byte = chunk === null ? 0 : chunk[at];
+      if (chunk !== null && at % 4 === 0) at = 4 * skipWords(chunk.words, bit - 1, at >> 2, (end - 1) >> 2);
+      const byte = chunk === null ? 0 : chunk.bytes[at];
       if (byte === skipped) continue;
       let candidates = (byte ?? 0) ^ skipped;
       if (8 * (before + at) < from) candidates &= maskFrom(from % 8);
@@ -239,114 +281,131 @@ const runBitPos: Run = (context, args, reply) => {
 
 // --- Whole bitmaps -----------------------------------------------------------------------------------------
 
-type BitOperation = 'and' | 'or' | 'xor' | 'not';
+/** Changes the first `count` words of `into`. Each operation has its own loop, so that V8 optimizes it. */
+type Merge = (into: Int32Array, words: Int32Array, count: number) => void;
 
-const OPERATIONS: ReadonlySet<string> = new Set<BitOperation>(['and', 'or', 'xor', 'not']);
+const and: Merge = (into, words, count) => {
+  for (let at = 0; at < count; at++) into[at] = (into[at] as number) & (words[at] as number);
+};
+const or: Merge = (into, words, count) => {
+  for (let at = 0; at < count; at++) into[at] = (into[at] as number) | (words[at] as number);
+};
+const xor: Merge = (into, words, count) => {
+  for (let at = 0; at < count; at++) into[at] = (into[at] as number) ^ (words[at] as number);
+};
+const andNot: Merge = (into, words, count) => {
+  for (let at = 0; at < count; at++) into[at] = (into[at] as number) & ~(words[at] as number);
+};
+const notAnd: Merge = (into, words, count) => {
+  for (let at = 0; at < count; at++) into[at] = ~(into[at] as number) & (words[at] as number);
+};
 
-/** Combines the sources bit by bit. Shorter sources are padded with zeros. */
-function combine(operation: BitOperation, sources: readonly PlainString[]): Bytes {
-  const result = new Bytes();
-  const length = sources.reduce((longest, source) => Math.max(longest, source.length), 0);
-  meter.charge(length);
-  result.grow(length);
-  for (let at = 0; at * CHUNK_BYTES < length; at++) {
-    let into: Int32Array | null = null;
-    for (const source of sources) {
-      const chunk = chunkOf(source, at);
-      meter.progress(chunk === null ? VISIT_STEPS : BYTE_STEPS * CHUNK_BYTES);
-      if (chunk === null) {
-        // A chunk of zeros makes an AND zero, and has no effect on an OR or XOR.
-        if (operation === 'or' || operation === 'xor') continue;
-        into?.fill(0);
-        if (operation === 'and') break;
-      }
-      if (into === null) {
-        into = wordsOf(result.writable(at));
-        if (chunk !== null) into.set(wordsOf(chunk));
-      } else if (chunk !== null) merge(operation, into, wordsOf(chunk));
-    }
-    if (operation !== 'not' || into === null) continue;
-    for (let index = 0; index < into.length; index++) into[index] = ~(into[index] ?? 0);
-    // Bytes after the end of the string must stay zero.
-    result.writable(at).fill(0, Math.min(CHUNK_BYTES, length - at * CHUNK_BYTES));
-  }
-  return result;
-}
-
-function merge(operation: BitOperation, into: Int32Array, words: Int32Array): void {
-  const { length } = into;
-  if (operation === 'and') for (let at = 0; at < length; at++) into[at] = (into[at] ?? 0) & (words[at] ?? 0);
-  else if (operation === 'or')
-    for (let at = 0; at < length; at++) into[at] = (into[at] ?? 0) | (words[at] ?? 0);
-  else for (let at = 0; at < length; at++) into[at] = (into[at] ?? 0) ^ (words[at] ?? 0);
-}
-
-function wordsOf(chunk: Buffer): Int32Array {
-  return new Int32Array(chunk.buffer, chunk.byteOffset, CHUNK_BYTES / 4);
-}
-
-/**
- * Computes 32 bits of the result from three masks: the bits that are set in the first source, in at least one
- * other source, and in at least two other sources.
- */
-type Selection = (first: number, any: number, several: number) => number;
-
-const SELECTIONS: ReadonlyMap<string, Selection> = new Map<string, Selection>([
-  ['diff', (first, any) => first & ~any],
-  ['diff1', (first, any) => ~first & any],
-  ['andor', (first, any) => first & any],
-  ['one', (first, any, several) => (first ^ any) & ~several],
-]);
-
-const ANY = new Int32Array(CHUNK_BYTES / 4);
+const RESULT = new Scratch();
+const ONES = new Int32Array(CHUNK_BYTES / 4).fill(-1);
+/** For ONE: the bits that are set in at least two sources. */
 const SEVERAL = new Int32Array(CHUNK_BYTES / 4);
-const ZEROS = new Int32Array(CHUNK_BYTES / 4);
 
-function select(selection: Selection, [first = '', ...others]: readonly PlainString[]): Bytes {
-  const result = new Bytes();
-  result.grow(others.reduce((longest, source) => Math.max(longest, source.length), first.length));
-  meter.charge(result.length);
-  for (let at = 0; at * CHUNK_BYTES < result.length; at++) {
-    const found = tally(others, at);
-    const chunk = chunkOf(first, at);
-    if (chunk === null && !found) continue;
-    const words = chunk === null ? ZEROS : wordsOf(chunk);
-    const into = wordsOf(result.writable(at));
-    for (let index = 0; index < into.length; index++)
-      into[index] = selection(words[index] ?? 0, ANY[index] ?? 0, SEVERAL[index] ?? 0);
+const xorAndTally: Merge = (into, words, count) => {
+  const several = SEVERAL;
+  for (let at = 0; at < count; at++) {
+    const before = into[at] as number;
+    const word = words[at] as number;
+    several[at] = (several[at] as number) | (before & word);
+    into[at] = before ^ word;
   }
-  return result;
-}
+};
 
 /**
- * Fills {@link ANY} and {@link SEVERAL} from one chunk of each source. Returns false if no source has that
- * chunk.
+ * Computes `count` words of one chunk in {@link RESULT}. Shorter sources are padded with zeros. Returns false
+ * if the chunk stays unallocated.
  */
-function tally(sources: readonly PlainString[], at: number): boolean {
-  ANY.fill(0);
-  SEVERAL.fill(0);
+type Operation = (sources: readonly PlainString[], at: number, count: number) => boolean;
+
+/** Merges the sources from index `from` on, for an operation on which zeros have no effect. */
+function fold(
+  merge: Merge,
+  sources: readonly PlainString[],
+  from: number,
+  at: number,
+  count: number,
+): boolean {
   let found = false;
-  for (const source of sources) {
-    const chunk = chunkOf(source, at);
-    meter.progress(chunk === null ? VISIT_STEPS : BYTE_STEPS * CHUNK_BYTES);
-    if (chunk === null) continue;
-    found = true;
-    const words = wordsOf(chunk);
-    for (let index = 0; index < words.length; index++) {
-      const word = words[index] ?? 0;
-      const before = ANY[index] ?? 0;
-      SEVERAL[index] = (SEVERAL[index] ?? 0) | (before & word);
-      ANY[index] = before | word;
-    }
+  for (let index = from; index < sources.length; index++) {
+    const source = sources[index] ?? '';
+    if (!found) found = RESULT.load(source, at);
+    else if (SOURCE.load(source, at)) merge(RESULT.words, SOURCE.words, count);
   }
   return found;
+}
+
+/** Merges the first source into the union of the others. */
+function againstOthers(merge: Merge): Operation {
+  return (sources, at, count) => {
+    const hasOthers = fold(or, sources, 1, at, count);
+    const hasFirst = SOURCE.load(sources[0] ?? '', at);
+    if (!hasOthers && !hasFirst) return false;
+    if (!hasOthers) RESULT.words.fill(0);
+    if (!hasFirst) SOURCE.words.fill(0);
+    merge(RESULT.words, SOURCE.words, count);
+    return true;
+  };
+}
+
+const intersection: Operation = (sources, at, count) => {
+  if (!RESULT.load(sources[0] ?? '', at)) return false;
+  for (let index = 1; index < sources.length; index++) {
+    if (!SOURCE.load(sources[index] ?? '', at)) {
+      RESULT.words.fill(0);
+      break;
+    }
+    and(RESULT.words, SOURCE.words, count);
+  }
+  return true;
+};
+
+const complement: Operation = (sources, at, count) => {
+  if (!RESULT.load(sources[0] ?? '', at)) RESULT.words.fill(0);
+  xor(RESULT.words, ONES, count);
+  return true;
+};
+
+const exactlyOne: Operation = (sources, at, count) => {
+  SEVERAL.fill(0);
+  if (!fold(xorAndTally, sources, 0, at, count)) return false;
+  andNot(RESULT.words, SEVERAL, count);
+  return true;
+};
+
+const OPERATIONS: ReadonlyMap<string, Operation> = new Map<string, Operation>([
+  ['and', intersection],
+  ['or', (sources, at, count) => fold(or, sources, 0, at, count)],
+  ['xor', (sources, at, count) => fold(xor, sources, 0, at, count)],
+  ['not', complement],
+]);
+
+/** The operations that Redis 7.0 lacks. */
+const SELECTIONS: ReadonlyMap<string, Operation> = new Map([
+  ['diff', againstOthers(notAnd)],
+  ['diff1', againstOthers(andNot)],
+  ['andor', againstOthers(and)],
+  ['one', exactlyOne],
+]);
+
+/** Writes the result of the operation into `result`, which has its final length. */
+function combine(operation: Operation, sources: readonly PlainString[], result: Bytes): void {
+  for (let at = 0; at * CHUNK_BYTES < result.length; at++) {
+    const length = Math.min(CHUNK_BYTES, result.length - at * CHUNK_BYTES);
+    if (!operation(sources, at, (length + 3) >> 2)) continue;
+    // Bytes after the end of the string must stay zero.
+    result.writable(at).set(length === CHUNK_BYTES ? RESULT.bytes : RESULT.bytes.subarray(0, length));
+  }
 }
 
 const runBitOp: Run = (context, args, reply) => {
   const [, name = '', to = '', ...keys] = args;
   const operation = name.toLowerCase();
   const selection = hasNewOptions(context) ? SELECTIONS.get(operation) : undefined;
-  if (selection === undefined && !OPERATIONS.has(operation)) rejectWith(SYNTAX_ERROR);
+  const compute = selection ?? OPERATIONS.get(operation) ?? rejectWith(SYNTAX_ERROR);
   if (selection !== undefined && operation !== 'one' && keys.length < 2)
     rejectWith(`ERR BITOP ${name.toUpperCase()} must be called with at least two source keys.`);
   if (operation === 'not' && keys.length !== 1)
@@ -362,8 +421,10 @@ const runBitOp: Run = (context, args, reply) => {
   const chunks = Math.ceil(longest / CHUNK_BYTES);
   for (const { length } of sources) meter.work(VISIT_STEPS * chunks + BYTE_STEPS * (length + CHUNK_BYTES));
   meter.work(BYTE_STEPS * longest);
-  const result =
-    selection === undefined ? combine(operation as BitOperation, sources) : select(selection, sources);
+  const result = new Bytes();
+  meter.charge(longest);
+  result.grow(longest);
+  combine(compute, sources, result);
   const existed = keyspace.getForWrite(to, now) !== undefined;
   if (result.length > 0) {
     keyspace.set(to, stringOf(result), 0);

@@ -4,8 +4,11 @@
  */
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { meter } from '../base/meter.ts';
 import { Murmur64 } from '../base/murmur.ts';
-import { Harness, restored, snapshotOf } from '../testing/harness.ts';
+import { rollbackCommand } from './conditions.ts';
+import { FORMAT_MAX } from '../entry-format.ts';
+import { call, Harness, restored, snapshotOf } from '../testing/harness.ts';
 
 /** Reference implementation of MurmurHash64A. */
 function murmur(text: string, seed: bigint): bigint {
@@ -101,6 +104,68 @@ describe('counting', () => {
     expect(harness.run('PFCOUNT', 'key')).toBe(1);
     expect([harness.store.digest(), harness.run('GET', 'key'), harness.store.version('key')]).toEqual(before);
   });
+});
+
+/** Returns a dense sketch with these registers, one bit at a time. */
+function denseOf(registerAt: (register: number) => number): string {
+  const bytes = Buffer.alloc(12_288);
+  for (let bit = 0; bit < 8 * bytes.length; bit++)
+    bytes[bit >> 3]! |= ((registerAt(Math.floor(bit / 6)) >> (bit % 6)) & 1) << (bit % 8);
+  return `HYLL${'\0'.repeat(11)}\x80${bytes.toString('latin1')}`;
+}
+
+test('PFMERGE keeps the maximum of each register, like a naive implementation', () => {
+  const pattern = fc.array(fc.nat(63), { minLength: 1, maxLength: 23 });
+  fc.assert(
+    fc.property(pattern, pattern, (one, other) => {
+      const harness = new Harness();
+      harness.run(
+        'SET',
+        'one',
+        denseOf((at) => one[at % one.length]!),
+      );
+      harness.run(
+        'SET',
+        'other',
+        denseOf((at) => other[at % other.length]!),
+      );
+      const union = harness.run('PFCOUNT', 'one', 'other');
+      harness.run('PFMERGE', 'one', 'other');
+      expect(harness.run('GET', 'one')).toBe(
+        denseOf((at) => Math.max(one[at % one.length]!, other[at % other.length]!)),
+      );
+      expect(harness.run('PFCOUNT', 'one')).toBe(union);
+    }),
+    { numRuns: 30 },
+  );
+});
+
+test.each([50, 5000])('the cached count of %i elements is invisible, whatever changes the key', (size) => {
+  const harness = new Harness(FORMAT_MAX);
+  const expectFreshCount = (): void => {
+    const fresh = new Harness(FORMAT_MAX);
+    fresh.run('SET', 'other', harness.run('GET', 'key') as string);
+    // A union is never cached.
+    const expected = fresh.run('PFCOUNT', 'other', 'other');
+    expect(harness.run('PFCOUNT', 'key')).toBe(expected);
+    const { steps } = meter;
+    harness.run('PFCOUNT', 'key');
+    expect(meter.steps).toBe(steps);
+  };
+  harness.run('PFADD', 'more', ...elements(10 * size, 11 * size));
+  const rollback = { command: rollbackCommand, args: [rollbackCommand.name, 'always'] };
+  for (const change of [
+    () => harness.run('PFADD', 'key', ...elements(0, size)),
+    () => harness.run('PFADD', 'key', ...elements(size, 2 * size)),
+    () => harness.transaction([call('PFMERGE', 'key', 'more'), call('PFCOUNT', 'key'), rollback]),
+    () => harness.run('COPY', 'key', 'copy'),
+    () => harness.run('PFMERGE', 'key', 'more'),
+    () => size > 3000 && harness.run('SETRANGE', 'key', '5000', '\0'.repeat(3000)),
+    () => harness.run('RENAME', 'copy', 'key'),
+  ]) {
+    change();
+    expectFreshCount();
+  }
 });
 
 describe('a corrupt HyperLogLog', () => {

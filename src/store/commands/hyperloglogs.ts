@@ -7,22 +7,25 @@ import {
   cachedCardinality,
   cardinality,
   cardinalityOf,
+  chargeForReading,
   denseRegister,
   EMPTY_SKETCH,
   isDense,
   isSketch,
   type Mark,
   markOf,
+  marksBetween,
   mergeInto,
+  newRegisters,
   raiseDense,
-  REGISTERS,
+  raiseDenseTo,
+  type Registers,
   REGISTERS_STEPS,
   SparseSketch,
 } from '../types/hyperloglog.ts';
 import { editString, putString } from './in-place.ts';
 import type { Entry } from '../keyspace/entry.ts';
 import { allRegisters } from '../scripts/costs.ts';
-import type { Bytes } from '../types/bytes.ts';
 import { isString, plainOf, type PlainString, type StringValue, textOf, type Value } from '../types/value.ts';
 import { ALL_KEYS } from './positions.ts';
 import { commandsOf } from './rows.ts';
@@ -40,10 +43,10 @@ function sketchOf(value: Value = EMPTY_SKETCH): PlainString {
 }
 
 const runPfAdd: Run = (context, args, reply) => {
-  const [, key = '', ...elements] = args;
+  const key = args[1] ?? '';
   const entry = context.keyspace.getForWrite(key, context.now);
   if (entry !== undefined) sketchOf(entry.value);
-  const result = raise(context, key, entry, elements.map(markOf), entry === undefined);
+  const result = raise(context, key, entry, args.slice(2).map(markOf), entry === undefined);
   if (result === 'corrupt') rejectWith(CORRUPT);
   if (result === 'raised') context.notify('$', 'pfadd', key);
   reply.integer(result === 'raised' ? 1 : 0);
@@ -68,8 +71,8 @@ function raise(
   }
   const sketch = new SparseSketch(textOf(value));
   let raised = always;
-  for (const [at, mark] of marks.entries()) {
-    const result = sketch.raise(mark);
+  for (let at = 0; at < marks.length; at++) {
+    const result = sketch.raise(marks[at] ?? 0);
     if (result === 'corrupt') return 'corrupt';
     if (result === 'full') {
       const dense = sketch.toDense();
@@ -86,12 +89,8 @@ function raise(
   return 'raised';
 }
 
-/** Returns the maximum of each register across all sketches, and whether any sketch is dense. */
-function merged(
-  context: Context,
-  keys: readonly string[],
-): { readonly registers: Uint8Array; readonly dense: boolean } {
-  const registers = new Uint8Array(REGISTERS);
+/** Raises `registers` to those of the sketches under the keys. Returns whether any sketch is dense. */
+function mergeKeys(context: Context, keys: readonly string[], registers: Registers): boolean {
   let dense = false;
   for (const key of keys) {
     const value = context.keyspace.get(key, context.now)?.value;
@@ -100,14 +99,20 @@ function merged(
     if (!mergeInto(registers, sketch)) rejectWith(CORRUPT);
     dense ||= isDense(sketch);
   }
-  return { registers, dense };
+  return dense;
 }
 
+/** Reused, because allocating them takes as long as merging a sketch. */
+const [UNION, EXISTING] = [newRegisters(), newRegisters()];
+
 const runPfCount: Run = (context, args, reply) => {
-  const [, key = '', ...others] = args;
-  if (others.length > 0) return reply.integer(cardinality(merged(context, args.slice(1)).registers));
+  const key = args[1] ?? '';
+  if (args.length > 2) {
+    mergeKeys(context, args.slice(1), UNION.fill(0));
+    return reply.integer(cardinality(UNION));
+  }
   const sketch = sketchOf(context.keyspace.get(key, context.now)?.value);
-  reply.integer(cachedCardinality(sketch) ?? cardinalityOf(sketch) ?? rejectWith(CORRUPT));
+  reply.integer(cachedCardinality(sketch) ?? cardinalityOf(key, sketch) ?? rejectWith(CORRUPT));
 };
 
 /**
@@ -119,21 +124,19 @@ function keysOfMerge(args: readonly string[]): KeyReference[] {
 
 const runPfMerge: Run = (context, args, reply) => {
   const [, key = ''] = args;
-  const all = merged(context, args.slice(1));
+  mergeKeys(context, [key], EXISTING.fill(0));
+  UNION.set(EXISTING);
+  const hasDense = mergeKeys(context, args.slice(2), UNION);
   const entry = context.keyspace.getForWrite(key, context.now);
   const value = plainOf((entry?.value ?? EMPTY_SKETCH) as StringValue);
   meter.work(3 * REGISTERS_STEPS);
-  const existing = new Uint8Array(REGISTERS);
-  mergeInto(existing, value);
-  const marks: Mark[] = [];
-  for (const [register, highest] of all.registers.entries())
-    if (highest > (existing[register] ?? 0)) marks.push((register << 6) | highest);
-  const dense: Bytes | null = all.dense && !isDense(value) ? new SparseSketch(textOf(value)).toDense() : null;
-  if (dense === null) raise(context, key, entry, marks, true);
-  else {
-    raiseDense(dense, marks);
+  chargeForReading(value);
+  if (isDense(value)) editString(context, key, entry, 0, (bytes) => raiseDenseTo(bytes, EXISTING, UNION));
+  else if (hasDense) {
+    const dense = new SparseSketch(textOf(value)).toDense() ?? rejectWith(CORRUPT);
+    raiseDenseTo(dense, EXISTING, UNION);
     putString(context, key, entry, dense);
-  }
+  } else raise(context, key, entry, marksBetween(EXISTING, UNION), true);
   // Redis reports a merge as an addition of elements.
   context.notify('$', 'pfadd', key);
   reply.ok();
@@ -174,7 +177,7 @@ export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperlogl
     summary: 'Estimates the number of distinct elements added to HyperLogLogs',
     differs: 'Never writes, not even the cached count.',
     since: '2.8.9',
-    complexity: 'O(N) where N is the number of keys; 0.2 ms each',
+    complexity: 'O(1) for one unchanged key, otherwise O(N) where N is the number of keys',
     run: runPfCount,
   },
   {
@@ -190,7 +193,7 @@ export const hyperLogLogCommands: readonly DataCommand[] = commandsOf('hyperlogl
     usage: '<destkey> [<sourcekey> ...]',
     summary: 'Merges HyperLogLogs into the one at the destination key; creates a missing one',
     since: '2.8.9',
-    complexity: 'O(N) where N is the number of keys; 0.2 ms each',
+    complexity: 'O(N) where N is the number of keys',
     run: runPfMerge,
   },
 ]);

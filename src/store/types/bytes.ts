@@ -17,6 +17,8 @@
  */
 import { type ByteReader, type ByteWriter, MAX_STRING_BYTES } from '../base/bytes.ts';
 import { type Collection, COLLECTION_OVERHEAD_BYTES } from './collection.ts';
+import type { Integer } from '../base/integer.ts';
+import { writeLatin1 } from '../base/latin1.ts';
 import { meter } from '../base/meter.ts';
 import { COPIED_PER_STEP, VISIT_STEPS } from '../base/steps.ts';
 
@@ -40,6 +42,8 @@ export class Bytes implements Collection {
   readonly expiring = null;
   /** An empty string does not remove its key. */
   readonly vanishes = false;
+  /** The result of PFCOUNT, until the next change. Not replicated, and not passed on to forks. */
+  cardinality: Integer | null = null;
   #length = 0;
   #chunks: (Chunk | null)[] = [];
   /** Whether `#chunks` is shared with a copy-on-write fork. If so, the next change copies it first. */
@@ -101,10 +105,9 @@ export class Bytes implements Collection {
     const last = Math.floor((end - 1) / CHUNK_BYTES);
     if (first === last) {
       const start = first * CHUNK_BYTES;
-      return (this.chunk(first) ?? ZEROS).toString('latin1', from - start, end - start);
+      return (this.chunk(first) ?? ZEROS).latin1Slice(from - start, end - start);
     }
-    meter.charge(2 * (end - from));
-    meter.work(end - from);
+    chargeForCopy(end - from);
     const all = Buffer.allocUnsafeSlow(end - from);
     for (let at = first; at <= last; at++) {
       meter.progress(CHUNK_BYTES);
@@ -124,14 +127,28 @@ export class Bytes implements Collection {
     return this.slice();
   }
 
+  /** Copies all bytes to the start of `target`, which must have room for whole chunks. Charges nothing. */
+  copyTo(target: Uint8Array): void {
+    for (let at = 0; at < this.#chunks.length; at++) target.set(this.chunk(at) ?? ZEROS, at * CHUNK_BYTES);
+  }
+
+  /** Charges what `toString` does. */
+  chargeForText(): void {
+    if (this.#length > CHUNK_BYTES) chargeForCopy(this.#length);
+  }
+
   // --- Writing ---------------------------------------------------------------------------------------------
 
   /** Replaces all bytes by those of `text`. Reuses the first chunk unless a fork shares it. */
   renew(text: string): void {
     const first = this.#shared ? null : this.#chunks[0];
-    this.#chunks = first?.mark === this.#mark ? [first] : [];
-    this.#chunks[0]?.bytes.fill(0);
+    if (first?.mark !== this.#mark) this.#chunks = [];
+    else {
+      if (this.#chunks.length > 1) this.#chunks = [first];
+      if (text.length < this.#length) first.bytes.fill(0, Math.min(text.length, CHUNK_BYTES));
+    }
     this.#shared = false;
+    this.cardinality = null;
     this.#length = 0;
     this.write(0, text);
   }
@@ -160,7 +177,7 @@ export class Bytes implements Collection {
       meter.progress(CHUNK_BYTES / COPIED_PER_STEP);
       const place = (offset + done) % CHUNK_BYTES;
       const piece = text.slice(done, done + CHUNK_BYTES - place);
-      this.writable(Math.floor((offset + done) / CHUNK_BYTES)).write(piece, place, 'latin1');
+      writeLatin1(this.writable(Math.floor((offset + done) / CHUNK_BYTES)), place, piece);
       done += piece.length;
     }
   }
@@ -177,7 +194,9 @@ export class Bytes implements Collection {
     return bytes;
   }
 
+  /** Call before every change. */
   #own(): void {
+    this.cardinality = null;
     if (!this.#shared) return;
     meter.charge(REFERENCE_BYTES * this.#chunks.length);
     this.#shared = false;
@@ -215,6 +234,11 @@ export class Bytes implements Collection {
       if (bytes.length > 0) this.writable(start / CHUNK_BYTES).set(bytes);
     }
   }
+}
+
+function chargeForCopy(length: number): void {
+  meter.charge(2 * length);
+  meter.work(length);
 }
 
 function isZeros(chunk: Buffer | null): boolean {

@@ -18,14 +18,18 @@
  *
  * Only the 8 bytes of the cardinality can differ. In Redis, PFCOUNT stores the cardinality there. Here a read
  * changes nothing: PFCOUNT uses a stored number that is up to date (from a sketch made by Redis), and
- * otherwise computes the cardinality (0.2 ms).
+ * otherwise computes the cardinality, which each node caches outside the value.
+ *
+ * Charges are those of a pass over all registers, whatever a node has cached or can skip.
  */
+import { fnv1a } from '../base/fnv.ts';
+import type { Integer } from '../base/integer.ts';
 import { Murmur64 } from '../base/murmur.ts';
-import { Bytes } from './bytes.ts';
-import { byteAt, type PlainString, textOf } from './value.ts';
+import { Bytes, CHUNK_BYTES } from './bytes.ts';
+import { byteAt, type PlainString } from './value.ts';
 import { meter } from '../base/meter.ts';
 
-export const REGISTERS = 16_384;
+const REGISTERS = 16_384;
 const HEAD_BYTES = 16;
 /**
  * Steps for an element, for a byte of an element or of a sparse sketch, and for a pass over all registers.
@@ -55,8 +59,13 @@ export const EMPTY_SKETCH: string = `HYLL\x01${'\0'.repeat(HEAD_BYTES - 5)}\x7f\
 
 /** Whether the string looks like a sketch. The registers are not checked. */
 export function isSketch(value: PlainString): boolean {
-  if (value.length < HEAD_BYTES || value.slice(0, 4) !== 'HYLL') return false;
+  if (value.length < HEAD_BYTES || !startsWith(value, 'HYLL')) return false;
   return isDense(value) ? value.length === DENSE_BYTES : byteAt(value, 4) === 1;
+}
+
+function startsWith(value: PlainString, text: string): boolean {
+  for (let at = 0; at < text.length; at++) if (byteAt(value, at) !== text.charCodeAt(at)) return false;
+  return true;
 }
 
 export function isDense(value: PlainString): boolean {
@@ -96,16 +105,101 @@ export function denseRegister(sketch: PlainString, register: number): number {
 /** Raises registers of a dense sketch and marks its cardinality as out of date. */
 export function raiseDense(sketch: Bytes, marks: readonly Mark[]): void {
   meter.work(ELEMENT_STEPS * marks.length);
-  for (const mark of marks) {
-    const [register, value] = [mark >> 6, mark & 63];
-    if (denseRegister(sketch, register) >= value) continue;
-    const at = HEAD_BYTES + ((register * 6) >> 3);
-    const shift = (register * 6) & 7;
-    const word = (sketch.at(at) | (sketch.at(at + 1) << 8)) & ~(63 << shift);
-    sketch.set(at, (word | (value << shift)) & 0xff);
-    if (shift > 2) sketch.set(at + 1, (word | (value << shift)) >> 8);
-  }
+  for (const mark of marks) raiseRegister(sketch, mark >> 6, mark & 63);
   sketch.set(STALE_AT, sketch.at(STALE_AT) | STALE);
+}
+
+function raiseRegister(sketch: Bytes, register: number, value: number): void {
+  if (denseRegister(sketch, register) >= value) return;
+  const at = HEAD_BYTES + ((register * 6) >> 3);
+  const shift = (register * 6) & 7;
+  const word = (sketch.at(at) | (sketch.at(at + 1) << 8)) & ~(63 << shift);
+  sketch.set(at, (word | (value << shift)) & 0xff);
+  if (shift > 2) sketch.set(at + 1, (word | (value << shift)) >> 8);
+}
+
+// --- Unpacked registers ------------------------------------------------------------------------------------
+
+/**
+ * All registers, one in each byte and the first in the lowest byte of a word. A word holds the four registers
+ * that take three bytes in a dense sketch, and arithmetic works on all four at once.
+ */
+export type Registers = Int32Array;
+
+const WORDS: number = REGISTERS / 4;
+const HIGH_BITS = 0x8080_8080 | 0;
+
+export function newRegisters(): Registers {
+  return new Int32Array(WORDS);
+}
+
+function unpacked(bits: number): number {
+  return (bits & 63) | ((bits << 2) & 0x3f00) | ((bits << 4) & 0x3f_0000) | ((bits << 6) & 0x3f00_0000);
+}
+
+function packed(word: number): number {
+  return (word & 63) | ((word >> 2) & 0xfc0) | ((word >> 4) & 0x3_f000) | ((word >> 6) & 0xfc_0000);
+}
+
+/** Returns 1 in each byte in which `word` is at least `other`, and 0 in the others. */
+function atLeast(word: number, other: number): number {
+  return (((word | HIGH_BITS) - other) & HIGH_BITS) >>> 7;
+}
+
+function maximum(word: number, other: number): number {
+  return other ^ ((word ^ other) & Math.imul(atLeast(word, other), 63));
+}
+
+/** Returns the marks that raise the registers `from` to those of `to`, in order. */
+export function marksBetween(from: Registers, to: Registers): Mark[] {
+  const marks: Mark[] = [];
+  for (let at = 0; at < WORDS; at++) {
+    const old = from[at] ?? 0;
+    const word = to[at] ?? 0;
+    if (word === old) continue;
+    for (let place = 0; place < 4; place++) {
+      const value = (word >> (8 * place)) & 63;
+      if (value > ((old >> (8 * place)) & 63)) marks.push(((4 * at + place) << 6) | value);
+    }
+  }
+  return marks;
+}
+
+/**
+ * Like {@link raiseDense} with the {@link marksBetween} its registers `from` and `to`, none of them lower.
+ */
+export function raiseDenseTo(sketch: Bytes, from: Registers, to: Registers): void {
+  let raised = 0;
+  for (let at = 0; at < WORDS; at++)
+    if (from[at] !== to[at])
+      raised += 4 - (Math.imul(atLeast(from[at] ?? 0, to[at] ?? 0), 0x0101_0101) >>> 24);
+  meter.work(ELEMENT_STEPS * raised);
+  if (raised > 0) writeChanges(sketch, from, to);
+  sketch.set(STALE_AT, sketch.at(STALE_AT) | STALE);
+}
+
+function writeChanges(sketch: Bytes, from: Registers, to: Registers): void {
+  let chunk: Buffer | null = null;
+  let end = 0;
+  for (let at = 0; at < WORDS; at++) {
+    const word = to[at] ?? 0;
+    if (word === from[at]) continue;
+    const offset = HEAD_BYTES + 3 * at;
+    const place = offset % CHUNK_BYTES;
+    if (place + 3 > CHUNK_BYTES) {
+      // Only a chunk that holds a raised register may be copied, because that is charged.
+      for (let each = 0; each < 4; each++) raiseRegister(sketch, 4 * at + each, (word >> (8 * each)) & 63);
+      continue;
+    }
+    if (chunk === null || offset >= end) {
+      chunk = sketch.writable((offset - place) / CHUNK_BYTES);
+      end = offset - place + CHUNK_BYTES;
+    }
+    const bits = packed(word);
+    chunk[place] = bits;
+    chunk[place + 1] = bits >> 8;
+    chunk[place + 2] = bits >> 16;
+  }
 }
 
 // --- Sparse ------------------------------------------------------------------------------------------------
@@ -115,9 +209,12 @@ const isLong = (opcode: number): boolean => (opcode & 0xc0) === 0x40;
 const valueOf = (opcode: number): number => ((opcode >> 2) & 31) + 1;
 const valueOpcode = (value: number, run: number): number => 0x80 | ((value - 1) << 2) | (run - 1);
 
-/** Opcode for a run of zeros, one or two bytes. */
-function zeroOpcode(run: number): number[] {
-  return run > ZEROS_SHORT_MAX ? [0x40 | ((run - 1) >> 8), (run - 1) & 0xff] : [run - 1];
+/** Adds the opcode for a run of registers with this value, if the run has any. */
+function pushRun(opcodes: number[], value: number, run: number): void {
+  if (run === 0) return;
+  if (value > 0) opcodes.push(valueOpcode(value, run));
+  else if (run > ZEROS_SHORT_MAX) opcodes.push(0x40 | ((run - 1) >> 8), (run - 1) & 0xff);
+  else opcodes.push(run - 1);
 }
 
 /** Number of registers that the opcode at `at` describes. */
@@ -127,9 +224,12 @@ function runAt(bytes: Uint8Array, at: number): number {
   return (isLong(opcode) ? ((opcode & 63) << 8) | (bytes[at + 1] ?? 0) : opcode) + 1;
 }
 
+function chargeForRuns({ length }: { readonly length: number }): void {
+  meter.work(2 * BYTE_STEPS * length);
+}
+
 /** Calls `visit` for every opcode with its registers' value. False if the number of registers is wrong. */
 function visitRuns(bytes: Uint8Array, visit: (first: number, run: number, value: number) => void): boolean {
-  meter.work(2 * BYTE_STEPS * bytes.length);
   let first = 0;
   for (let at = HEAD_BYTES; at < bytes.length; ) {
     const opcode = bytes[at] ?? 0;
@@ -159,11 +259,11 @@ export class SparseSketch {
     // `SPARSE_BYTES_MAX`.
     meter.work(text.length);
     this.#bytes = text.length + 8 <= SCRATCH.length ? SCRATCH : Buffer.alloc(text.length + 8);
-    this.#length = this.#bytes.write(text, 'latin1');
+    this.#length = this.#bytes.latin1Write(text, 0);
   }
 
   toString(): string {
-    return this.#bytes.toString('latin1', 0, this.#length);
+    return this.#bytes.latin1Slice(0, this.#length);
   }
 
   /** Converts to a dense sketch whose cardinality is out of date. Null if this one is corrupt. */
@@ -173,6 +273,7 @@ export class SparseSketch {
     dense.write(0, `HYLL\0${bytes.toString('latin1', 5, HEAD_BYTES)}`);
     dense.grow(DENSE_BYTES);
     const marks: Mark[] = [];
+    chargeForRuns(bytes);
     const valid = visitRuns(bytes, (first, run, value) => {
       if (value === 0) return;
       for (let register = first; register < first + run; register++) marks.push((register << 6) | value);
@@ -184,11 +285,15 @@ export class SparseSketch {
 
   /** Raises one register. Returns `full` if a sparse sketch can't hold the new value. */
   raise(mark: Mark): 'raised' | 'same' | 'full' | 'corrupt' {
-    const [register, value] = [mark >> 6, mark & 63];
+    const register = mark >> 6;
+    const value = mark & 63;
     if (value > VALUE_MAX) return 'full';
     const bytes = this.#bytes;
     // The opcode of the register, the opcode before it, and the first register of the opcode.
-    let [at, before, first, run] = [HEAD_BYTES, -1, 0, 0];
+    let at = HEAD_BYTES;
+    let before = -1;
+    let first = 0;
+    let run = 0;
     // The scratch buffer is reused, so clear the byte after the end, which an earlier sketch may have left.
     bytes[this.#length] = 0;
     for (; at < this.#length; first += run) {
@@ -204,15 +309,15 @@ export class SparseSketch {
     if (there >= value) return 'same';
     if (run === 1 && !isLong(opcode)) bytes[at] = valueOpcode(value, 1);
     else {
-      const [left, right] = [register - first, first + run - 1 - register];
-      const split = (registers: number): number[] =>
-        registers === 0 ? [] : there > 0 ? [valueOpcode(there, registers)] : zeroOpcode(registers);
-      const opcodes = [...split(left), valueOpcode(value, 1), ...split(right)];
+      const opcodes: number[] = [];
+      pushRun(opcodes, there, register - first);
+      pushRun(opcodes, value, 1);
+      pushRun(opcodes, there, first + run - 1 - register);
       const old = isLong(opcode) ? 2 : 1;
       const growth = opcodes.length - old;
       if (growth > 0 && this.#length + growth > SPARSE_BYTES_MAX) return 'full';
       bytes.copyWithin(at + opcodes.length, at + old, this.#length);
-      bytes.set(opcodes, at);
+      for (let each = 0; each < opcodes.length; each++) bytes[at + each] = opcodes[each] ?? 0;
       this.#length += growth;
     }
     this.#join(before === -1 ? HEAD_BYTES : before);
@@ -248,26 +353,46 @@ export class SparseSketch {
 
 // --- Counting ----------------------------------------------------------------------------------------------
 
+/** Holds the sketch that is being read. */
+const COPY = Buffer.alloc(CHUNK_BYTES * Math.ceil((DENSE_BYTES + 1) / CHUNK_BYTES));
+const COPY_NUMBERS = new DataView(COPY.buffer, COPY.byteOffset, COPY.length);
+
+/** Returns the bytes of a sketch, which are valid until the next call. */
+function bytesOf(sketch: PlainString): Uint8Array {
+  const { length } = sketch;
+  const bytes =
+    length <= COPY.length ? COPY : Buffer.allocUnsafeSlow(CHUNK_BYTES * Math.ceil(length / CHUNK_BYTES));
+  if (typeof sketch === 'string') bytes.latin1Write(sketch, 0);
+  else sketch.copyTo(bytes);
+  return bytes.subarray(0, length);
+}
+
+export function chargeForReading(sketch: PlainString): void {
+  if (typeof sketch !== 'string') sketch.chargeForText();
+  if (isDense(sketch)) meter.work(REGISTERS_STEPS);
+  else chargeForRuns(sketch);
+}
+
 /** Raises `registers` to the values in the sketch. Returns false if the sketch is corrupt. */
-export function mergeInto(registers: Uint8Array, sketch: PlainString): boolean {
-  const bytes = Buffer.from(textOf(sketch), 'latin1');
+export function mergeInto(registers: Registers, sketch: PlainString): boolean {
+  chargeForReading(sketch);
+  const bytes = bytesOf(sketch);
   if (isDense(sketch)) {
-    meter.work(REGISTERS_STEPS);
-    for (let register = 0, at = HEAD_BYTES; register < REGISTERS; register += 4, at += 3) {
-      // Four registers take three bytes.
-      const word = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8) | ((bytes[at + 2] ?? 0) << 16);
-      for (let index = 0; index < 4; index++) {
-        const value = (word >> (6 * index)) & 63;
-        if (value > (registers[register + index] ?? 0)) registers[register + index] = value;
-      }
-    }
+    mergeCopy(registers);
     return true;
   }
   return visitRuns(bytes, (first, run, value) => {
     if (value === 0) return;
-    for (let register = first; register < first + run; register++)
-      if (value > (registers[register] ?? 0)) registers[register] = value;
+    for (let at = first; at < first + run; at++)
+      registers[at >> 2] = maximum(registers[at >> 2] ?? 0, value << (8 * (at & 3)));
   });
+}
+
+/** Raises `registers` to the values of the dense sketch in {@link COPY}. */
+function mergeCopy(registers: Registers): void {
+  const numbers = COPY_NUMBERS;
+  for (let at = 0; at < WORDS; at++)
+    registers[at] = maximum(registers[at] ?? 0, unpacked(numbers.getInt32(HEAD_BYTES + 3 * at, true)));
 }
 
 /** The stored cardinality. Null if it is out of date. */
@@ -276,25 +401,52 @@ export function cachedCardinality(sketch: PlainString): bigint | null {
   return Buffer.from(sketch.slice(8, HEAD_BYTES), 'latin1').readBigUInt64LE();
 }
 
-/** Approximate number of distinct elements. Null if the sketch is corrupt. */
-export function cardinalityOf(sketch: PlainString): number | bigint | null {
-  const counts = new Uint32Array(64);
+/**
+ * The cardinalities of the immutable sketches that were counted last, by the hash of their keys. A mutable
+ * one has its own.
+ */
+const counted = Array.from({ length: 64 }, () => ({ sketch: '', cardinality: null as Integer | null }));
+/** The number of registers with each value. */
+const COUNTS = new Int32Array(64);
+
+/** Approximate number of distinct elements in the sketch under a key. Null if the sketch is corrupt. */
+export function cardinalityOf(key: string, sketch: PlainString): Integer | null {
+  chargeForReading(sketch);
+  if (isDense(sketch)) meter.work(REGISTERS_STEPS);
+  if (typeof sketch !== 'string') return (sketch.cardinality ??= count(sketch));
+  const known = counted[fnv1a(key) & (counted.length - 1)];
+  if (known === undefined || sketch.length > DENSE_BYTES) return count(sketch);
+  if (known.sketch !== sketch) known.cardinality = count(sketch);
+  known.sketch = sketch;
+  return known.cardinality;
+}
+
+function count(sketch: PlainString): Integer | null {
+  const bytes = bytesOf(sketch);
+  const counts = COUNTS.fill(0);
   if (isDense(sketch)) {
-    const registers = new Uint8Array(REGISTERS);
-    mergeInto(registers, sketch);
-    return cardinality(registers);
+    for (let at = HEAD_BYTES; at < DENSE_BYTES; at += 3)
+      tally(counts, unpacked(COPY_NUMBERS.getInt32(at, true)));
+    return estimate(counts);
   }
-  const valid = visitRuns(Buffer.from(textOf(sketch), 'latin1'), (_, run, value) => {
+  const valid = visitRuns(bytes, (_, run, value) => {
     counts[value] = (counts[value] ?? 0) + run;
   });
   return valid ? estimate(counts) : null;
 }
 
-export function cardinality(registers: Uint8Array): number | bigint {
+export function cardinality(registers: Registers): Integer {
   meter.work(REGISTERS_STEPS);
-  const counts = new Uint32Array(64);
-  for (const value of registers) counts[value] = (counts[value] ?? 0) + 1;
+  const counts = COUNTS.fill(0);
+  for (let at = 0; at < WORDS; at++) tally(counts, registers[at] ?? 0);
   return estimate(counts);
+}
+
+function tally(counts: Int32Array, word: number): void {
+  if (word === 0) counts[0] = (counts[0] ?? 0) + 4;
+  else
+    for (let shift = 0; shift < 32; shift += 8)
+      counts[(word >> shift) & 63] = (counts[(word >> shift) & 63] ?? 0) + 1;
 }
 
 /** 0.5 / ln 2. */
@@ -306,7 +458,7 @@ const NO_ESTIMATE = -(2n ** 63n);
  * Estimates the cardinality from the number of registers with each value. See Otmar Ertl, "New cardinality
  * estimation algorithms for HyperLogLog sketches", arXiv:1702.01284, algorithm 6.
  */
-function estimate(counts: Uint32Array): number | bigint {
+function estimate(counts: Int32Array): Integer {
   const of = (value: number): number => counts[value] ?? 0;
   let z = REGISTERS * tau((REGISTERS - of(RUN_BITS + 1)) / REGISTERS);
   for (let value = RUN_BITS; value >= 1; value--) z = (z + of(value)) * 0.5;
