@@ -83,7 +83,8 @@ type Fields = Readonly<Record<string, string | number | bigint | null>>;
  * as integers.
  */
 export function replyFields(reply: ReplyWriter, fields: Fields): void {
-  for (const [name, value] of Object.entries(fields)) {
+  for (const name in fields) {
+    const value = fields[name] ?? null;
     reply.bulk(name);
     if (typeof value === 'string') reply.bulk(value);
     else replyIntegerOrNull(reply, value);

@@ -5,7 +5,6 @@ import { NO_SUCH_KEY, rejectWith, wrongSubcommand } from '../errors.ts';
 import { clampInteger } from '../base/integer.ts';
 import { replyFields, type ReplyWriter } from '../reply.ts';
 import { payForElements } from '../scripts/costs.ts';
-import { radixNodes } from '../types/radix-tree.ts';
 import {
   type Consumer,
   type ReadonlyPending,
@@ -13,7 +12,7 @@ import {
   UNKNOWN_READS,
   NEVER_ACTIVE,
 } from '../types/stream-group.ts';
-import { formatId, MAX_ID, type StreamId, ZERO_ID } from '../types/stream-id.ts';
+import { formatId, MAX_ID, ZERO_ID } from '../types/stream-id.ts';
 import { lagOf, lagBeforeFormat8 } from '../types/stream-lag.ts';
 import type { StreamEntry } from '../types/stream-entries.ts';
 import { Stream } from '../types/stream.ts';
@@ -22,6 +21,7 @@ import { commandsOf } from './rows.ts';
 import { noSuchGroup } from './stream-arguments.ts';
 import { replyEntries, replyEntry, replyId } from './stream-replies.ts';
 import { followsRedis8 } from '../entry-format.ts';
+import { wholeValues } from '../estimate.ts';
 import { StreamProducers } from '../types/stream-producers.ts';
 
 /** Returns the stream that the arguments refer to. Rejects a missing key. */
@@ -40,6 +40,8 @@ function replyProgress(context: Context, reply: ReplyWriter, stream: Stream, gro
 // --- STREAM ------------------------------------------------------------------------------------------------
 
 const FULL_COUNT_DEFAULT = 10;
+/** The estimate for a call without FULL. */
+const SUMMARY_STEPS = 10_000;
 
 /**
  * Returns how many items of each list XINFO STREAM FULL shows, where 0 means all. Returns null without FULL.
@@ -80,14 +82,12 @@ const runStream: Run = (context, args, reply) => {
   const stream = streamOf(context, args);
   const count = parseFull(args);
   payForElements(context, stream.nodes.size);
-  const firsts: StreamId[] = [];
-  stream.nodes.visit(0, stream.nodes.size, ({ first }) => void firsts.push(first));
   const hasProducers = followsRedis8(context);
   reply.map((count === null ? 10 : 9) + (hasProducers ? 6 : 0));
   replyFields(reply, {
     length: stream.size,
-    'radix-tree-keys': firsts.length,
-    'radix-tree-nodes': radixNodes(firsts),
+    'radix-tree-keys': stream.nodes.size,
+    'radix-tree-nodes': stream.radixNodes,
     'last-generated-id': formatId(stream.lastId),
     'max-deleted-entry-id': formatId(stream.maxDeletedId),
     'entries-added': stream.entriesAdded,
@@ -183,10 +183,12 @@ export const streamInfoSubcommands: readonly DataCommand[] = commandsOf('stream'
   {
     ...shared,
     name: 'xinfo|stream',
+    estimate: (command, args, keyspace) =>
+      args.length > 3 ? wholeValues(command, args, keyspace) : SUMMARY_STEPS,
     usage: '<key> [FULL [COUNT <count>]]',
     arity: -3,
     summary: 'Describes a stream; FULL adds its entries, consumer groups and consumers.',
-    complexity: 'O(N) in the pieces of up to 100 entries that it consists of',
+    complexity: 'O(log N); with FULL, O(N) in what it returns',
     run: runStream,
   },
   {

@@ -422,4 +422,29 @@ describe('the nodes of a radix tree', () => {
       }),
     );
   });
+
+  test('stay up to date while a stream gains and loses nodes, also in its forks', () => {
+    const step = fc.constantFrom(1, 2, 255, 256, 65_536, 2 ** 24, 2 ** 40);
+    const change = fc.tuple(fc.constantFrom('add', 'add', 'next', 'delete', 'fork'), step);
+    // Each entry fills a node.
+    const values = ['v'.repeat(5000)];
+    fc.assert(
+      fc.property(fc.array(change, { maxLength: 30 }), (changes) => {
+        let stream = new Stream();
+        let [milliseconds, sequence] = [1, 0];
+        const ids: StreamId[] = [];
+        for (const [kind, by] of changes) {
+          if (kind === 'fork') stream = stream.fork();
+          else if (kind === 'delete') for (const id of ids.splice(by % ids.length, 1)) stream.delete(id);
+          else {
+            [milliseconds, sequence] =
+              kind === 'add' ? [milliseconds + by, 0] : [milliseconds, sequence + by];
+            ids.push(idOf(milliseconds, sequence));
+            stream.add(ids.at(-1)!, ['field'], values);
+          }
+          expect(stream.radixNodes).toBe(radixNodes(ids));
+        }
+      }),
+    );
+  });
 });

@@ -16,6 +16,7 @@ import { compareNames } from '../base/compare.ts';
 import { type Collection, COLLECTION_OVERHEAD_BYTES } from './collection.ts';
 import { addWrapping, type Integer } from '../base/integer.ts';
 import { Tree } from '../base/tree.ts';
+import { radixNodes, radixNodesAdded } from './radix-tree.ts';
 import { StreamDecoder, encodeStream } from './stream-codec.ts';
 import { charactersOf, type StreamEntries, type StreamEntry } from './stream-entries.ts';
 import { StreamGroup } from './stream-group.ts';
@@ -65,6 +66,8 @@ export class Stream implements Collection {
   /** The sums of `objectBytes` and of `packedBytes` over all nodes. */
   #objectBytes = 0;
   #packedBytes = 0;
+  /** Null until a client asks for it, so that only such streams pay for keeping it up to date. */
+  #radixNodes: number | null = null;
   /** The decoder while a snapshot is read. */
   #decoder: StreamDecoder | null = null;
 
@@ -96,6 +99,7 @@ export class Stream implements Collection {
     fork.#size = this.#size;
     fork.#objectBytes = this.#objectBytes;
     fork.#packedBytes = this.#packedBytes;
+    fork.#radixNodes = this.#radixNodes;
     this.#owner = { groupBytes };
     return fork;
   }
@@ -105,6 +109,16 @@ export class Stream implements Collection {
   /** The nodes, for comparing with those of Redis. Read-only. */
   get nodes(): Pick<Tree<StreamNode>, 'size' | 'at' | 'visit'> {
     return this.#nodes;
+  }
+
+  /** The size of Redis's index of the nodes: see `radix-tree.ts`. */
+  get radixNodes(): number {
+    if (this.#radixNodes !== null) return this.#radixNodes;
+    const firsts = this.#nodes.slice().map(({ first }) => first);
+    const count = radixNodes(firsts);
+    // Nodes without entries can be out of order after XSETID, and then cannot be searched.
+    if (firsts.every((first, at) => first > (firsts[at - 1] ?? ''))) this.#radixNodes = count;
+    return count;
   }
 
   /** Id of the first entry. `0-0` if the stream is empty. */
@@ -236,9 +250,17 @@ export class Stream implements Collection {
       last.entries.shrink();
       node.entries.reserveLike(last.entries);
     }
+    this.#pushNode(node);
+    return node;
+  }
+
+  #pushNode(node: StreamNode): void {
+    if (this.#radixNodes !== null) {
+      const isInOrder = node.first > (this.#nodes.at(this.#nodes.size - 1)?.first ?? '');
+      this.#radixNodes = isInOrder ? this.#radixNodes + radixNodesAdded(this.#nodes, node.first) : null;
+    }
     this.#nodes.push(node);
     this.#count(node, 1);
-    return node;
   }
 
   #ownNode(at: number, node: StreamNode): StreamNode {
@@ -249,6 +271,7 @@ export class Stream implements Collection {
 
   #removeNode(at: number, node: StreamNode): void {
     this.#nodes.deleteAt(at);
+    if (this.#radixNodes !== null) this.#radixNodes -= radixNodesAdded(this.#nodes, node.first);
     // The space that the last node has reserved is not counted, so a short stream must not keep it.
     if (this.#nodes.size === 1) this.#nodes.at(0)?.entries.shrink();
     this.#count(node, -1);
@@ -328,8 +351,6 @@ export class Stream implements Collection {
 
   /** Adds a node from a snapshot after the others. */
   restoreNode(state: NodeState): void {
-    const node = StreamNode.restore(this.#owner, state);
-    this.#nodes.push(node);
-    this.#count(node, 1);
+    this.#pushNode(StreamNode.restore(this.#owner, state));
   }
 }
