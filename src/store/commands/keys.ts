@@ -41,6 +41,8 @@ const SMALL_BUCKET_KEYS = 4;
  */
 const RANDOM_PLACES = 6;
 const RANDOM_TRIES = 64;
+/** Up to this many keys, a loop sorts faster than `Array.sort`. */
+const INSERTION_SORT_MAX = 8;
 /** Steps to read a key and its expiry time during a scan. */
 export const SCANNED_KEY_STEPS = 400;
 
@@ -98,7 +100,7 @@ function collectKeys(
   if (isWholeBucket && context.shard.hidesBucket(table, bucket, size)) return size;
   const entries = table.entriesByRank(bucket, from, to);
   if (!isWholeBucket) meter.work(SCANNED_KEY_STEPS * entries.length);
-  const matches: string[] = [];
+  const first = found.length;
   for (const entry of entries) {
     const { key } = entry;
     if (isExpired(entry, context.now) || context.shard.hides(key)) continue;
@@ -106,12 +108,32 @@ function collectKeys(
     if (names !== null && !names.matches(key)) continue;
     // A key that is stored off-heap (packed) is copied into a new string when it is read.
     meter.charge(2 * SLOT_BYTES + key.length);
-    matches.push(key);
+    found.push(key);
   }
-  meter.work(sortSteps(matches.length) / 2);
-  if (matches.length > 1) matches.sort();
-  for (const key of matches) found.push(key);
+  meter.work(sortSteps(found.length - first) / 2);
+  sortFrom(found, first);
   return entries.length;
+}
+
+/** Sorts the keys from index `first` on. */
+function sortFrom(keys: string[], first: number): void {
+  if (keys.length - first > INSERTION_SORT_MAX) {
+    for (const key of keys.splice(first).sort()) keys.push(key);
+    return;
+  }
+  for (let next = first + 1; next < keys.length; next++) {
+    const key = keys[next] ?? '';
+    let at = next;
+    for (; at > first && (keys[at - 1] ?? '') > key; at--) keys[at] = keys[at - 1] ?? '';
+    keys[at] = key;
+  }
+}
+
+/** Returns the first bucket from `from` on that has a key, and charges `steps` for each one before it. */
+function skipEmptyBuckets({ keyspace }: Context, from: number, steps: number): number {
+  const bucket = keyspace.table.nextOccupied(from);
+  meter.work(steps * (bucket - from));
+  return bucket;
 }
 
 /**
@@ -125,7 +147,8 @@ function scannedType({ format }: Context, type: string): string {
 const runKeys: Run = (context, args, reply) => {
   const names = new NameFilter(context, args[1] ?? '');
   const found: string[] = [];
-  for (let bucket = 0; bucket < BUCKET_COUNT; bucket++) collectKeys(context, bucket, names, null, found);
+  for (let bucket = 0; (bucket = skipEmptyBuckets(context, bucket, VISIT_STEPS)) < BUCKET_COUNT; bucket++)
+    collectKeys(context, bucket, names, null, found);
   if (names.error !== null) rejectWith(names.error);
   replyStrings(reply, found);
 };
@@ -151,6 +174,10 @@ export function scanKeys(
     isOldFormat && context.isInScript && cursor >= BUCKET_COUNT ? END_POSITION : positionAt(cursor);
   for (let left = options.count; position < END_POSITION && left > 0; ) {
     const bucket = Math.floor(position / RANK_COUNT);
+    if (table.sizeOf(bucket) === 0) {
+      position = skipEmptyBuckets(context, bucket, VISIT_STEPS) * RANK_COUNT;
+      continue;
+    }
     const from = position % RANK_COUNT;
     const share = splitsBuckets ? Math.max(left, SMALL_BUCKET_KEYS) / table.sizeOf(bucket) : 1;
     const to = Math.min(from + Math.ceil(share * RANK_COUNT), RANK_COUNT);
@@ -159,8 +186,7 @@ export function scanKeys(
   }
   if (names.error !== null) rejectWith(names.error);
   // Skip any empty buckets that follow, which could otherwise cost the client a useless round trip.
-  let bucket = Math.floor(position / RANK_COUNT);
-  for (; bucket < BUCKET_COUNT && table.sizeOf(bucket) === 0; bucket++) meter.work(VISIT_STEPS / 2);
+  const bucket = skipEmptyBuckets(context, Math.floor(position / RANK_COUNT), VISIT_STEPS / 2);
   return { next: cursorAt(Math.max(position, bucket * RANK_COUNT)), found };
 }
 
@@ -174,21 +200,16 @@ const runScan: Run = (context, args, reply) => {
 
 const runRandomKey: Run = (context, _args, reply) => {
   // Choose the bucket by a random index among all keys, so that every key is equally likely.
-  let place = Math.floor(context.random() * context.keyspace.size);
-  const { table } = context.keyspace;
+  const start = context.keyspace.table.bucketAt(Math.floor(context.random() * context.keyspace.size));
   meter.work((VISIT_STEPS * BUCKET_COUNT) / 2);
-  let start = 0;
-  for (; start < BUCKET_COUNT - 1; start++) {
-    const size = table.sizeOf(start);
-    if (place < size) break;
-    place -= size;
-  }
   const drawn = context.format < FORMAT_OF.keyOrder ? undefined : drawKey(context, start);
   if (drawn !== undefined) return reply.bulk(drawn);
   // If all keys in the bucket have expired, use the next bucket that has an unexpired key.
   const found: string[] = [];
-  for (let step = 0; step < BUCKET_COUNT && found.length === 0; step++)
-    collectKeys(context, (start + step) % BUCKET_COUNT, null, null, found);
+  if (context.keyspace.size === 0) meter.work(VISIT_STEPS * BUCKET_COUNT);
+  else
+    for (let step = 0; step < BUCKET_COUNT && found.length === 0; step++)
+      collectKeys(context, (start + step) % BUCKET_COUNT, null, null, found);
   reply.bulk(found[Math.floor(context.random() * found.length)] ?? null);
 };
 

@@ -12,6 +12,7 @@
  *   all fall into one chain, whereas the hash function of a `Map` is secret.
  * - Long keys. Resizing a bucket hashes its linked keys again, whereas the overflow stores the hashes.
  */
+import { BucketSizes } from './bucket-sizes.ts';
 import type { HeapEntry } from './entry.ts';
 import { fnv1a } from '../base/fnv.ts';
 import { invariant } from '../base/invariant.ts';
@@ -54,19 +55,20 @@ const EMPTY_BUCKETS = Array.from({ length: BUCKET_COUNT }, () => NO_CHAINS);
  * callers have already computed.
  */
 export class EntryTable {
+  readonly sizes: BucketSizes = new BucketSizes();
   readonly #buckets: Chains[] = EMPTY_BUCKETS.slice();
-  readonly #sizes = new Uint32Array(BUCKET_COUNT);
   /** The overflow entries, which are not linked, by bucket. */
   readonly #overflow = new Map<number, Map<string, Unlinked>>();
 
   /** Number of entries in the bucket. */
   sizeOf(bucket: number): number {
-    return this.#sizes[bucket] ?? 0;
+    return this.sizes.of(bucket);
   }
 
   /** Returns the bucket's current entries, in no particular order. */
   entriesOf(bucket: number): HeapEntry[] {
     const entries: HeapEntry[] = [];
+    if (this.sizeOf(bucket) === 0) return entries;
     for (const head of this.#buckets[bucket] ?? NO_CHAINS)
       for (let each = head; each !== undefined; each = each.next) entries.push(each);
     for (const { entry } of this.#overflow.get(bucket)?.values() ?? []) entries.push(entry);
@@ -117,8 +119,7 @@ export class EntryTable {
   /** Adds an entry. The key must be new. */
   add(entry: HeapEntry, hash: number): void {
     const bucket = bucketOf(hash);
-    const size = this.sizeOf(bucket) + 1;
-    this.#sizes[bucket] = size;
+    const size = this.sizes.add(bucket, 1);
     let chains = this.#chainsOf(hash);
     if (size > LOAD_MAX * chains.length || chains === NO_CHAINS)
       chains = this.#resize(bucket, Math.max(2 * chains.length, CHAINS_MIN));
@@ -130,8 +131,7 @@ export class EntryTable {
     const bucket = bucketOf(hash);
     const chains = this.#chainsOf(hash);
     if (!unlink(chains, indexOfHash(hash, chains.length), entry)) this.#deleteFromOverflow(bucket, entry);
-    const size = this.sizeOf(bucket) - 1;
-    this.#sizes[bucket] = size;
+    const size = this.sizes.add(bucket, -1);
     if (size < LOAD_MIN * chains.length && chains.length > CHAINS_MIN)
       this.#resize(bucket, chains.length / 2);
   }

@@ -14,6 +14,7 @@ import { fnv1a, fnv1aOfBytes } from '../base/fnv.ts';
 import type { Collection } from '../types/collection.ts';
 import { Lock } from '../types/lock.ts';
 import { PACKED_STRING_BYTES_MAX, savedBytesOf, type Value } from '../types/value.ts';
+import { BucketSizes } from './bucket-sizes.ts';
 import type { Address } from './cells.ts';
 import { bucketOf, RANK_COUNT } from './scan-order.ts';
 import type { StoredString } from './stored-string.ts';
@@ -32,6 +33,7 @@ const KEY_BYTES_MAX = 1024;
  * stale.
  */
 const TIMERS_TRIED = 4;
+const NO_KEYS = new BucketSizes();
 
 /** The keys of one database. The `hash` parameter of its methods must be {@link fnv1a} of the key. */
 export class KeyTable {
@@ -64,6 +66,16 @@ export class KeyTable {
     return this.#heap.sizeOf(bucket) + (this.packed?.index.sizeOf(bucket) ?? 0);
   }
 
+  /** Returns the first bucket from `from` on that has a key, or the number of buckets. */
+  nextOccupied(from: number): number {
+    return this.#heap.sizes.nextOccupied(from, this.packed?.index.sizes ?? NO_KEYS);
+  }
+
+  /** Returns the bucket of the key at an index, in the order of buckets. */
+  bucketAt(index: number): number {
+    return this.#heap.sizes.bucketAt(index, this.packed?.index.sizes ?? NO_KEYS);
+  }
+
   get(key: string, hash: number): Entry | undefined {
     const { packed } = this;
     const address = packed === null ? 0 : packed.find(key, hash);
@@ -77,10 +89,12 @@ export class KeyTable {
   entriesOf(bucket: number): Entry[] {
     const entries: Entry[] = this.#heap.entriesOf(bucket);
     const { packed } = this;
-    if (packed !== null && packed.index.sizeOf(bucket) > 0)
-      packed.index.visit(bucket, (hash, address) =>
-        entries.push(new PackedEntry(packed, this.#heap, address, hash)),
-      );
+    if (packed === null || packed.index.sizeOf(bucket) === 0) return entries;
+    const slots = packed.index.slotsOf(bucket);
+    for (let at = 0; at < slots.length; at += 2) {
+      const address = slots[at + 1] ?? 0;
+      if (address !== 0) entries.push(new PackedEntry(packed, this.#heap, address, slots[at] ?? 0));
+    }
     return entries;
   }
 

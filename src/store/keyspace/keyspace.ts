@@ -73,7 +73,7 @@ export class Keyspace {
    * although a GET in between had seen it. One number per removed key would take unbounded memory. With one
    * per bucket, some watches on missing keys fail spuriously when another key of the bucket is removed.
    */
-  readonly #removals: Float64Array = new Float64Array(BUCKET_COUNT);
+  #removals: Float64Array = new Float64Array(BUCKET_COUNT);
   #parts = new PartExpiries();
   #size = 0;
   /** The sums of `bytesOf` and of `savedBytesOf` over all keys. */
@@ -419,8 +419,7 @@ export class Keyspace {
     for (const view of this.#views) view.beforeClear();
     // Set the removal versions as if every key had just been written. Finding each bucket's actual highest
     // version would require visiting every key.
-    for (let bucket = 0; bucket < BUCKET_COUNT; bucket++)
-      if (this.#table.sizeOf(bucket) > 0) this.#removals[bucket] = this.writeNumber;
+    this.#raiseRemovalsOf(this.#table);
     const { table, size } = this;
     this.#table = this.newTable();
     this.#parts = new PartExpiries();
@@ -441,12 +440,17 @@ export class Keyspace {
     [this.database, other.database] = [other.database, this.database];
     this.swappedAt = this.writeNumber;
     other.swappedAt = this.writeNumber;
-    for (let bucket = 0; bucket < BUCKET_COUNT; bucket++) {
-      const isEmpty = this.#table.sizeOf(bucket) + other.#table.sizeOf(bucket) === 0;
-      const own = this.#removals[bucket] ?? 0;
-      this.#removals[bucket] = isEmpty ? (other.#removals[bucket] ?? 0) : this.writeNumber;
-      other.#removals[bucket] = isEmpty ? own : this.writeNumber;
+    [this.#removals, other.#removals] = [other.#removals, this.#removals];
+    for (const table of [this.#table, other.#table]) {
+      this.#raiseRemovalsOf(table);
+      other.#raiseRemovalsOf(table);
     }
+  }
+
+  /** Gives a new version to the missing keys of each bucket in which the table has a key. */
+  #raiseRemovalsOf(table: KeyTable): void {
+    for (let bucket = 0; (bucket = table.nextOccupied(bucket)) < BUCKET_COUNT; bucket++)
+      this.#removals[bucket] = this.writeNumber;
   }
 
   /** Reports a keyspace event. */
@@ -478,9 +482,8 @@ export class Keyspace {
 
   /** Returns the first non-empty bucket from `start` on. */
   #nextNonEmptyBucket(start: number): number {
-    for (let at = start; at < start + BUCKET_COUNT; at++)
-      if (this.#table.sizeOf(at % BUCKET_COUNT) > 0) return at % BUCKET_COUNT;
-    return start;
+    const bucket = this.#table.nextOccupied(start);
+    return bucket < BUCKET_COUNT ? bucket : this.#table.nextOccupied(0) % BUCKET_COUNT;
   }
 
   /** Inserts a key that is migrating from another shard, and keeps the attributes that it has there. */

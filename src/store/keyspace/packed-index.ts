@@ -6,6 +6,7 @@
  * An attacker can compute the hash and craft keys that all map to one slot. So the probe distance is limited:
  * a key that finds no free slot within it is rejected, and stays on the heap.
  */
+import { BucketSizes } from './bucket-sizes.ts';
 import type { Address } from './cells.ts';
 import { BUCKET_COUNT, bucketOf, endIndexOf, firstIndexOf, hasRankIn, indexOfHash } from './scan-order.ts';
 
@@ -32,13 +33,13 @@ export interface Keys {
 
 export class PackedIndex {
   bytes = 0;
+  readonly sizes: BucketSizes = new BucketSizes();
   readonly #buckets: Int32Array[] = EMPTY_BUCKETS.slice();
-  readonly #sizes = new Uint32Array(BUCKET_COUNT);
   /** Longest probe distance so far. */
   #distanceMax = 0;
 
   sizeOf(bucket: number): number {
-    return this.#sizes[bucket] ?? 0;
+    return this.sizes.of(bucket);
   }
 
   find(key: string, hash: number, keys: Keys): Address {
@@ -88,7 +89,7 @@ export class PackedIndex {
   }
 
   add(hash: number, address: Address): void {
-    this.#sizes[bucketOf(hash)] = this.sizeOf(bucketOf(hash)) + 1;
+    this.sizes.add(bucketOf(hash), 1);
     this.#put(this.#slotsOf(hash), hash, address);
   }
 
@@ -111,9 +112,14 @@ export class PackedIndex {
     }
     slots[gap + 1] = 0;
     const bucket = bucketOf(hash);
-    this.#sizes[bucket] = this.sizeOf(bucket) - 1;
+    this.sizes.add(bucket, -1);
     if (2 * this.sizeOf(bucket) < LOAD_MIN * slots.length && slots.length > NO_SLOTS.length)
       this.#resize(bucket, slots.length / 2);
+  }
+
+  /** Returns pairs of a hash and an address, which is 0 in a free slot. */
+  slotsOf(bucket: number): Readonly<Int32Array> {
+    return this.#slotsOf(bucket);
   }
 
   visit(bucket: number, visit: (hash: number, address: Address) => void): void {
