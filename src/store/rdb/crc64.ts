@@ -6,10 +6,12 @@
 const POLYNOMIAL_HIGH = 0x95ac_9329;
 const POLYNOMIAL_LOW = 0xac4b_c9b5;
 
-const HIGH = new Uint32Array(256);
-const LOW = new Uint32Array(256);
-for (let byte = 0; byte < 256; byte++) {
-  let [high, low] = [0, byte];
+/** Eight tables of 256 checksums: of a byte that is followed by 0 to 7 zero bytes. */
+const HIGH = new Int32Array(8 * 256);
+const LOW = new Int32Array(8 * 256);
+for (let at = 0; at < HIGH.length; at++) {
+  let high = at < 256 ? 0 : (HIGH[at - 256] ?? 0);
+  let low = at < 256 ? at : (LOW[at - 256] ?? 0);
   for (let bit = 0; bit < 8; bit++) {
     const odd = (low & 1) === 1;
     low = (low >>> 1) | (high << 31);
@@ -19,8 +21,19 @@ for (let byte = 0; byte < 256; byte++) {
       high ^= POLYNOMIAL_HIGH;
     }
   }
-  HIGH[byte] = high;
-  LOW[byte] = low;
+  HIGH[at] = high;
+  LOW[at] = low;
+}
+
+/** Returns one half of the checksum of four bytes that are followed by `zeros` zero bytes. */
+function ofWord(table: Int32Array, word: number, zeros: number): number {
+  const at = 256 * zeros;
+  return (
+    (table[at + 768 + (word & 0xff)] ?? 0) ^
+    (table[at + 512 + ((word >>> 8) & 0xff)] ?? 0) ^
+    (table[at + 256 + ((word >>> 16) & 0xff)] ?? 0) ^
+    (table[at + (word >>> 24)] ?? 0)
+  );
 }
 
 /** Computes the checksum incrementally. */
@@ -29,8 +42,17 @@ export class Crc64 {
   #low = 0;
 
   add(bytes: Uint8Array): this {
-    let [high, low] = [this.#high, this.#low];
-    for (let at = 0; at < bytes.length; at++) {
+    const numbers = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    let high = this.#high;
+    let low = this.#low;
+    let at = 0;
+    for (; at + 8 <= bytes.length; at += 8) {
+      const first = low ^ numbers.getInt32(at, true);
+      const second = high ^ numbers.getInt32(at + 4, true);
+      low = ofWord(LOW, first, 4) ^ ofWord(LOW, second, 0);
+      high = ofWord(HIGH, first, 4) ^ ofWord(HIGH, second, 0);
+    }
+    for (; at < bytes.length; at++) {
       const index = (low ^ (bytes[at] ?? 0)) & 0xff;
       low = ((low >>> 8) | (high << 24)) ^ (LOW[index] ?? 0);
       high = (high >>> 8) ^ (HIGH[index] ?? 0);

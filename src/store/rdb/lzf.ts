@@ -69,22 +69,6 @@ export function compress(bytes: Uint8Array, lengthMax: number): Buffer | null {
   let at = 0;
   // Output position. It starts after the control byte of the first piece.
   let to = 1;
-  const endPiece = (): void => {
-    if (literals === 0) to--;
-    else out[to - literals - 1] = literals - 1;
-    literals = 0;
-  };
-  /** Writes one literal byte. Returns false if the output is full. */
-  const literal = (): boolean => {
-    if (to >= lengthMax) return false;
-    out[to++] = bytes[at++] ?? 0;
-    literals++;
-    if (literals === LITERALS_MAX) {
-      endPiece();
-      to++;
-    }
-    return true;
-  };
   while (at < end - 2) {
     const slot = slotOf(bytes, at);
     const from = (slots[slot] ?? 0) - base;
@@ -97,11 +81,17 @@ export function compress(bytes: Uint8Array, lengthMax: number): Buffer | null {
       bytes[from + 1] !== bytes[at + 1] ||
       bytes[from + 2] !== bytes[at + 2]
     ) {
-      if (!literal()) return null;
+      if (to >= lengthMax) return null;
+      out[to++] = bytes[at++] ?? 0;
+      if (++literals === LITERALS_MAX) {
+        to = endPiece(out, to, literals) + 1;
+        literals = 0;
+      }
       continue;
     }
     if (to - (literals === 0 ? 1 : 0) + RESERVED_BYTES >= lengthMax) return null;
-    endPiece();
+    to = endPiece(out, to, literals);
+    literals = 0;
     const count = equalBytes(bytes, from, at);
     const distance = at - from - 1;
     if (count <= SHORT_COPIED_MAX) out[to++] = ((count - 2) << 5) | (distance >> 8);
@@ -114,12 +104,24 @@ export function compress(bytes: Uint8Array, lengthMax: number): Buffer | null {
     at += count;
     if (at >= end - 2) break;
     // Only the last two positions of a match are added to the hash table.
-    for (const before of [at - 2, at - 1]) slots[slotOf(bytes, before)] = base + before;
+    for (let before = at - 2; before < at; before++) slots[slotOf(bytes, before)] = base + before;
   }
   if (to + 3 > lengthMax) return null;
-  for (let left = end - at; left > 0; left--) literal();
-  endPiece();
-  return out.subarray(0, to);
+  while (at < end && to < lengthMax) {
+    out[to++] = bytes[at++] ?? 0;
+    if (++literals === LITERALS_MAX) {
+      to = endPiece(out, to, literals) + 1;
+      literals = 0;
+    }
+  }
+  return out.subarray(0, endPiece(out, to, literals));
+}
+
+/** Fills in the control byte of the literals before `to`, or drops it if there are none. Returns the end. */
+function endPiece(out: Buffer, to: number, literals: number): number {
+  if (literals === 0) return to - 1;
+  out[to - literals - 1] = literals - 1;
+  return to;
 }
 
 /** Decompresses to exactly `length` bytes; null if the input is malformed or yields another length. */
@@ -133,9 +135,7 @@ export function decompress(compressed: Uint8Array, length: number): Buffer | nul
     if (control < LITERALS_MAX) {
       const count = control + 1;
       if (at + count > compressed.length || to + count > length) return null;
-      bytes.set(compressed.subarray(at, at + count), to);
-      at += count;
-      to += count;
+      for (let left = count; left > 0; left--) bytes[to++] = compressed[at++] ?? 0;
       continue;
     }
     let count = control >> 5;

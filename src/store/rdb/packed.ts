@@ -13,16 +13,15 @@
  * intset   := 2, 4 or 8:u32le  integers:u32le  integer*
  * ```
  */
-import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { ByteReader } from '../base/bytes.ts';
 import { type Integer, parseInteger } from '../base/integer.ts';
+import { writeLatin1 } from '../base/latin1.ts';
 import { LISTPACK_BYTES } from '../types/listpack.ts';
 import type { DumpReader } from './primitives.ts';
 
 const END = 0xff;
 /** The element count that means "unknown": the reader has to count the elements. */
 const UNKNOWN_COUNT = 0xffff;
-/** A longer string cannot be a 64-bit integer. */
-const INTEGER_CHARACTERS_MAX = 20;
 
 // --- Listpacks ---------------------------------------------------------------------------------------------
 
@@ -38,15 +37,26 @@ export function readListpack(bytes: Buffer, dump: DumpReader): string[] {
     const start = reader.offset;
     elements.push(readElement(reader));
     const length = reader.offset - start;
-    for (const byte of backLength(length))
-      if (reader.byte('the length of an element') !== byte)
-        reader.fail('corrupt listpack: invalid element length');
+    if (length < 0x80) expectLengthByte(reader, length);
+    else for (const byte of backLength(length)) expectLengthByte(reader, byte);
   }
   reader.byte('the end of a listpack');
   if (reader.remaining > 0) reader.fail('corrupt listpack: trailing bytes');
   if (count !== UNKNOWN_COUNT && count !== elements.length)
     reader.fail(`corrupt listpack: expected ${count} elements, found ${elements.length}`);
   return elements;
+}
+
+function expectLengthByte(reader: ByteReader, byte: number): void {
+  if (reader.byte('the length of an element') !== byte)
+    reader.fail('corrupt listpack: invalid element length');
+}
+
+/** Reads a signed little-endian integer of up to four bytes. */
+function readSmallInteger(reader: ByteReader, size: number, what: string): number {
+  let word = 0;
+  for (let at = 4 - size; at < 4; at++) word |= reader.byte(what) << (8 * at);
+  return word >> (8 * (4 - size));
 }
 
 function readElement(reader: ByteReader): string {
@@ -63,11 +73,9 @@ function readElement(reader: ByteReader): string {
     case 0xf0:
       return reader.characters(reader.view(4, what).readUInt32LE(), what);
     case 0xf1:
-      return String(reader.view(2, what).readInt16LE());
     case 0xf2:
-      return String(reader.view(3, what).readIntLE(0, 3));
     case 0xf3:
-      return String(reader.view(4, what).readInt32LE());
+      return String(readSmallInteger(reader, first - 0xef, what));
     case 0xf4:
       return String(reader.view(8, what).readBigInt64LE());
     default:
@@ -93,49 +101,63 @@ function backLength(length: number): number[] {
   return bytes;
 }
 
+/** Upper bound of the encoding and the back length of an element, apart from its characters. */
+const ELEMENT_OVERHEAD_BYTES_MAX = 10;
+
 export function listpackOf(elements: readonly string[]): Buffer {
-  const writer = new ByteWriter(64);
-  writer.bytes(Buffer.alloc(LISTPACK_BYTES - 1));
+  let bytesMax = LISTPACK_BYTES;
+  for (const { length } of elements) bytesMax += length + ELEMENT_OVERHEAD_BYTES_MAX;
+  const bytes = Buffer.allocUnsafe(bytesMax);
+  let at = LISTPACK_BYTES - 1;
   for (const element of elements) {
-    const start = writer.length;
-    const number = element.length <= INTEGER_CHARACTERS_MAX ? parseInteger(element) : undefined;
-    if (number === undefined) writeString(writer, element);
-    else writeNumber(writer, number);
-    for (const byte of backLength(writer.length - start)) writer.byte(byte);
+    const start = at;
+    const number = parseInteger(element);
+    at = number === undefined ? writeString(bytes, at, element) : writeNumber(bytes, at, number);
+    const length = at - start;
+    if (length < 0x80) bytes[at++] = length;
+    else for (const byte of backLength(length)) bytes[at++] = byte;
   }
-  writer.byte(END);
-  const listpack = Buffer.from(writer.view());
-  listpack.writeUInt32LE(listpack.length, 0);
-  listpack.writeUInt16LE(Math.min(elements.length, UNKNOWN_COUNT), 4);
-  return listpack;
+  bytes[at++] = END;
+  bytes.writeUInt32LE(at, 0);
+  bytes.writeUInt16LE(Math.min(elements.length, UNKNOWN_COUNT), 4);
+  return bytes.subarray(0, at);
 }
 
-function writeString(writer: ByteWriter, text: string): void {
+/** Returns the offset after the string. */
+function writeString(bytes: Buffer, from: number, text: string): number {
   const { length } = text;
-  if (length < 0x40) writer.byte(0x80 | length);
-  else if (length < 0x1000) {
-    writer.byte(0xe0 | (length >> 8));
-    writer.byte(length & 0xff);
-  } else {
-    writer.byte(0xf0);
-    for (const shift of [0, 8, 16, 24]) writer.byte((length >>> shift) & 0xff);
+  let at = from;
+  if (length < 0x40) bytes[at++] = 0x80 | length;
+  else if (length < 0x1000) at = bytes.writeUInt16BE(0xe000 | length, at);
+  else {
+    bytes[at] = 0xf0;
+    at = bytes.writeUInt32LE(length, at + 1);
   }
-  writer.characters(text);
+  writeLatin1(bytes, at, text);
+  return at + length;
 }
 
-function writeNumber(writer: ByteWriter, number: Integer): void {
-  if (typeof number === 'number' && number >= 0 && number < 0x80) writer.byte(number);
-  else if (typeof number === 'number' && number >= -0x1000 && number < 0x1000) {
-    writer.byte(0xc0 | ((number >> 8) & 0x1f));
-    writer.byte(number & 0xff);
-  } else {
-    const bytes = Buffer.alloc(8);
-    bytes.writeBigInt64LE(BigInt(number));
-    const fits = (bits: number): boolean => number >= -(2 ** (bits - 1)) && number < 2 ** (bits - 1);
-    const size = fits(16) ? 2 : fits(24) ? 3 : fits(32) ? 4 : 8;
-    writer.byte(size === 8 ? 0xf4 : 0xef + size);
-    writer.bytes(bytes.subarray(0, size));
+/** Returns the offset after the number. */
+function writeNumber(bytes: Buffer, at: number, number: Integer): number {
+  if (typeof number === 'bigint' || (number | 0) !== number) {
+    bytes[at] = 0xf4;
+    return bytes.writeBigInt64LE(BigInt(number), at + 1);
   }
+  if (number >= 0 && number < 0x80) {
+    bytes[at] = number;
+    return at + 1;
+  }
+  // Includes the sign.
+  const bits = 33 - Math.clz32(number < 0 ? ~number : number);
+  if (bits <= 13) {
+    bytes[at] = 0xc0 | ((number >> 8) & 0x1f);
+    bytes[at + 1] = number;
+    return at + 2;
+  }
+  const size = (bits + 7) >> 3;
+  bytes[at] = 0xef + size;
+  for (let each = 0; each < size; each++) bytes[at + 1 + each] = number >> (8 * each);
+  return at + 1 + size;
 }
 
 // --- Ziplists ----------------------------------------------------------------------------------------------

@@ -115,7 +115,9 @@ export function readCount(reader: ByteReader, what: string, itemBytes: number): 
 }
 
 export function readText(reader: DumpReader, what: string): string {
-  return readString(reader, what).toString('latin1');
+  const length = reader.peek() ?? 0x40;
+  if (length >= 0x40 || length >= reader.remaining) return readString(reader, what).latin1Slice();
+  return reader.characters(reader.byte(what), what);
 }
 
 /** Reads a string. May return a view of the reader's bytes. */
@@ -187,11 +189,9 @@ export function writeText(writer: ByteWriter, text: string): void {
 
 /** Writes a 32-bit integer in the string encoding. */
 function writeNumber(writer: ByteWriter, number: number): void {
-  const bytes = Buffer.allocUnsafe(4);
-  bytes.writeInt32LE(number);
   const size = number >= -0x80 && number <= 0x7f ? 0 : number >= -0x8000 && number <= 0x7fff ? 1 : 2;
   writer.byte(ENCODED | size);
-  writer.bytes(bytes.subarray(0, 1 << size));
+  for (let at = 0; at < 1 << size; at++) writer.byte((number >> (8 * at)) & 0xff);
 }
 
 /** Writes a string that is not the decimal form of an integer. */
