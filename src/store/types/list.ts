@@ -135,12 +135,21 @@ export class List implements Collection {
   }
 
   /**
-   * Deletes the elements from `from` to before `to`. O(number of elements), only to subtract their lengths.
+   * Deletes the elements from `from` to before `to`. Visits them or the others, whichever are fewer, only to
+   * count their lengths.
    */
   deleteRange(from: number, to: number): void {
     meter.work(COMPARISON_STEPS * (to - from));
-    this.#elements.visit(from, to, ({ length }) => void (this.#characters -= length));
+    const { size } = this;
+    if (2 * (to - from) <= size) this.#characters -= this.#lengthOf(from, to);
+    else this.#characters = this.#lengthOf(0, from) + this.#lengthOf(to, size);
     this.#elements.deleteRange(from, to);
+  }
+
+  #lengthOf(from: number, to: number): number {
+    let total = 0;
+    this.#elements.visit(from, to, ({ length }) => void (total += length));
+    return total;
   }
 
   /** Deletes the elements at `positions`, which must ascend. */

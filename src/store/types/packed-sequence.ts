@@ -155,11 +155,29 @@ export class PackedSequence<E> {
   visit(from: number, to: number, visit: (element: E) => boolean | void): void {
     const end = Math.min(to, this.#size);
     if (from >= end) return;
+    if (from <= 0 && this.#codec.value === null && this.#elements !== null)
+      return this.#visitNames(this.#elements, end, visit);
     for (let index = Math.max(0, from), at = this.#offsetOf(index); index < end; index++) {
       // `visit` may have used another sequence.
       this.#load();
       const element = this.#read(at);
       at = this.#after(at);
+      if (visit(element) === false) return;
+    }
+  }
+
+  /** Reads short names from the string, so that `visit` can keep another sequence in the working buffer. */
+  #visitNames(elements: string, count: number, visit: (element: E) => boolean | void): void {
+    const codec = this.#codec;
+    for (let index = 0, at = 0; index < count; index++) {
+      const length = elements.charCodeAt(at);
+      let element: E;
+      if (length < SLICED_MIN) element = codec.read(elements.slice(at + 1, (at += 1 + length)), work, 0, 0);
+      else {
+        this.#load();
+        element = this.#read(at);
+        at = this.#after(at);
+      }
       if (visit(element) === false) return;
     }
   }
@@ -182,18 +200,25 @@ export class PackedSequence<E> {
     this.#load();
     const { length } = name;
     const size = this.#size;
-    const skipped = lengthBytes(length);
+    const bytes = work;
+    const starts = offsets;
+    const hasValues = this.#codec.value !== null;
+    // Compares from the end, because names often share a prefix.
+    const last = length === 0 ? 0 : name.charCodeAt(length - 1);
     for (let index = 0, at = 0; index < size; index++) {
-      if (lengthAt(at) === length) {
-        // Compares from the end, because names often share a prefix.
-        let left = length - 1;
-        while (left >= 0 && work[at + skipped + left] === name.charCodeAt(left)) left--;
+      let own = bytes[at++] as number;
+      if (own >= LONG_LENGTH) own = ((own - LONG_LENGTH) << 8) | (bytes[at++] as number);
+      if (own === length && bytes[at + length - 1] === last) {
+        let left = length - 2;
+        while (left >= 0 && bytes[at + left] === name.charCodeAt(left)) left--;
         if (left < 0) {
           known = Math.max(known, index);
           return index;
         }
       }
-      offsets[index + 1] = at = this.#after(at);
+      at += own;
+      if (hasValues) at += 1 + (bytes[at] as number);
+      starts[index + 1] = at;
     }
     known = size;
     return -1;

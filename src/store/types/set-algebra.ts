@@ -1,5 +1,6 @@
 /** Intersections, unions and differences of sets. */
 import type { Named } from './member-table.ts';
+import { KEPT_ELEMENTS_MAX } from './packed-sequence.ts';
 import { INTSET_MEMBERS_MAX, MemberSet } from './set.ts';
 
 /**
@@ -34,9 +35,16 @@ export function differenceOf(first: MemberSet, others: readonly MemberSet[]): Me
   }
   const difference = new MemberSet();
   const largestFirst = others.toSorted((a, b) => b.size - a.size);
+  // Adds members in batches, because alternating between two packed sets copies each of them every time.
+  const batch: string[] = [];
+  const addBatch = (): void => {
+    for (const name of batch.splice(0)) difference.add(name);
+  };
   first.visit((name) => {
-    if (!largestFirst.some((other) => other.has(name))) difference.add(name);
+    for (const other of largestFirst) if (other.has(name)) return;
+    if (batch.push(name) === KEPT_ELEMENTS_MAX) addBatch();
   });
+  addBatch();
   return difference;
 }
 

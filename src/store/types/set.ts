@@ -64,6 +64,13 @@ function memberOf(name: string): Named {
   return { name, hash: hashOf(name) };
 }
 
+/** `name`: the integer as text. */
+function hasInteger(integers: Sequence<Integer>, integer: Integer, name: string): boolean {
+  return integers instanceof PackedSequence
+    ? integers.indexOf(name) !== -1
+    : integers.get(integer) !== undefined;
+}
+
 function newTable(packed?: PackedValue): MemberTable<Named> {
   return new MemberTable(new PackedSequence(NAMES, packed));
 }
@@ -129,7 +136,7 @@ export class MemberSet implements Collection {
     meter.work(searchSteps(this.size, name));
     if (this.#integers === null) return this.#table.has(name);
     const integer = parseInteger(name);
-    return integer !== undefined && this.#integers.get(integer) !== undefined;
+    return integer !== undefined && hasInteger(this.#integers, integer, name);
   }
 
   /** Returns false if the member was there already. */
@@ -138,7 +145,7 @@ export class MemberSet implements Collection {
     if (this.#integers !== null) {
       const integer = parseInteger(name);
       if (integer !== undefined) {
-        if (this.#integers.get(integer) !== undefined) return false;
+        if (hasInteger(this.#integers, integer, name)) return false;
         this.#integers = withSpaceFor(this.#integers, integer);
         this.#integers.put(integer);
         this.#characters += name.length;
