@@ -93,8 +93,12 @@ export const commandCommands: readonly LocalCommand[] = [
 ];
 
 /** Returns every command once; the table holds each under two names. */
-function allOf(commands: CommandTable): Command[] {
-  return [...new Set(commands.values())].filter(({ absent }) => absent !== true);
+const listed = new WeakMap<CommandTable, readonly Command[]>();
+
+function allOf(commands: CommandTable): readonly Command[] {
+  const all = listed.get(commands) ?? [...new Set(commands.values())].filter(({ absent }) => absent !== true);
+  listed.set(commands, all);
+  return all;
 }
 
 function subcommandsOf(command: CommandSpec): readonly CommandSpec[] {
@@ -128,7 +132,7 @@ function commandNamed(
 function requested(
   { port: { commands } }: ClientConnection,
   args: readonly string[],
-): (CommandSpec | undefined)[] {
+): readonly (CommandSpec | undefined)[] {
   return args.length > 2 ? args.slice(2).map((name) => find(commands, name)) : allOf(commands);
 }
 

@@ -27,34 +27,33 @@ export const KEEPALIVE_SECONDS: number = Number(fixedSettings.get('tcp-keepalive
 
 const FSYNC = { always: 'always', interval: 'everysec', never: 'no' } as const;
 
-function parameters({ engine, settings, memory }: PortContext): [string, string][] {
-  const found: [string, string][] = [
-    ['appendfsync', FSYNC[engine.status().fsync]],
-    ['bind', settings.host],
-    ['client-query-buffer-limit', String(settings.maxRequestBytes)],
-    ['cluster-databases', String(engine.databases)],
-    ['cluster-enabled', 'yes'],
-    ['databases', String(engine.databases)],
-    ['maxclients', String(settings.maxClients)],
-    ['maxmemory-clients', Number.isFinite(memory.max) ? String(memory.max) : '0'],
-    ['port', String(settings.port)],
-    ['proto-max-bulk-len', String(Math.min(BULK_BYTES_MAX, settings.maxRequestBytes))],
-    ...[...fixedSettings].flatMap(([name, value]): [string, string][] =>
-      value === null ? [] : [[name, value]],
-    ),
-    ...constantSettings,
-    ...[...replicated.values(), ...inertSettings.values()].map(({ name, initial }): [string, string] => [
-      name,
-      displayedValue(
-        name,
-        engine.store.meta.get('settings', name) ?? initialValue({ name, initial }, engine.store.format),
-      ),
-    ]),
-  ];
-  const values = new Map(found);
-  for (const [alias, name] of aliases) found.push([alias, values.get(name) ?? '']);
-  return found.sort(([one], [other]) => (one < other ? -1 : 1));
+type Parameter = (port: PortContext) => string;
+
+function allParameters(): ReadonlyMap<string, Parameter> {
+  const found = new Map<string, Parameter>([
+    ['appendfsync', ({ engine }) => FSYNC[engine.status().fsync]],
+    ['bind', ({ settings }) => settings.host],
+    ['client-query-buffer-limit', ({ settings }) => String(settings.maxRequestBytes)],
+    ['cluster-databases', ({ engine }) => String(engine.databases)],
+    ['cluster-enabled', () => 'yes'],
+    ['databases', ({ engine }) => String(engine.databases)],
+    ['maxclients', ({ settings }) => String(settings.maxClients)],
+    ['maxmemory-clients', ({ memory }) => (Number.isFinite(memory.max) ? String(memory.max) : '0')],
+    ['port', ({ settings }) => String(settings.port)],
+    ['proto-max-bulk-len', ({ settings }) => String(Math.min(BULK_BYTES_MAX, settings.maxRequestBytes))],
+  ]);
+  for (const [name, value] of [...fixedSettings, ...constantSettings])
+    if (value !== null) found.set(name, () => value);
+  for (const { name, initial } of [...replicated.values(), ...inertSettings.values()])
+    found.set(name, ({ engine: { store } }) =>
+      displayedValue(name, store.meta.get('settings', name) ?? initialValue({ name, initial }, store.format)),
+    );
+  for (const [alias, name] of aliases) found.set(alias, found.get(name) ?? (() => ''));
+  return new Map([...found].sort(([one], [other]) => (one < other ? -1 : 1)));
 }
+
+/** In the order of their names. */
+const PARAMETERS = allParameters();
 
 function setsPassword(args: readonly string[]): boolean {
   return args.length === 4 && args[2]?.toLowerCase() === 'requirepass';
@@ -95,12 +94,15 @@ export const configCommands: readonly LocalCommand[] = [
         complexity: 'O(n) in the parameters, times the patterns',
         run(connection, args, reply) {
           const patterns = args.slice(2).map((pattern) => pattern.toLowerCase());
-          const found = parameters(connection.port).flatMap(([name, value]): [string, string][] => {
+          const found: [string, string][] = [];
+          const [first = ''] = patterns;
+          for (const name of patterns.length === 1 && PARAMETERS.has(first) ? patterns : PARAMETERS.keys()) {
             const which = patterns.findIndex((pattern) => matchesGlob(pattern, name));
-            if (which < 0) return [];
+            if (which < 0) continue;
             // The name as the client wrote it: a client that asks for one parameter looks for that name.
-            return [[patterns[which] === name ? (args[which + 2] ?? name) : name, value]];
-          });
+            const shown = patterns[which] === name ? (args[which + 2] ?? name) : name;
+            found.push([shown, PARAMETERS.get(name)?.(connection.port) ?? '']);
+          }
           writeValue(reply, asMap(found));
         },
       },

@@ -9,7 +9,7 @@ import type { LocalCommand, PortContext } from './context.ts';
 import { VERSION } from '../version.ts';
 import { nodeName } from './cluster-map.ts';
 import { localCommands } from './container.ts';
-import { clientBytes, usedMemory } from './memory.ts';
+import { clientBytes } from './memory.ts';
 import { moduleFields } from './modules.ts';
 import { modeOf, PROXY_IS_PRIMARY } from './replication.ts';
 import { REDIS_VERSION } from '../../store/base/redis-version.ts';
@@ -95,8 +95,9 @@ export function infoText(
   for (const [title, fields] of sections) {
     const name = title.toLowerCase();
     if (!all && !wanted.includes(name) && (!usual || LONG.includes(name))) continue;
-    const lines = fields().map(([field, value]) => `${field}:${value}\r\n`);
-    texts.push(`# ${title}\r\n${lines.join('')}`);
+    let text = `# ${title}\r\n`;
+    for (const field of fields()) text += `${field[0]}:${field[1]}\r\n`;
+    texts.push(text);
   }
   return texts.join('\r\n');
 }
@@ -149,13 +150,14 @@ function clients(port: PortContext): Fields {
 }
 
 function memory(port: PortContext): Fields {
-  const { rss, heapTotal, heapUsed, external } = process.memoryUsage();
-  const [allocated, active] = [heapUsed + external, heapTotal + external];
+  const [rss, heap] = [process.memoryUsage.rss(), getHeapStatistics()];
+  const allocated = heap.used_heap_size + heap.external_memory;
+  const active = heap.total_heap_size + heap.external_memory;
   const { engine, statistics } = port;
   const { memoryLimit } = engine;
   const { bytes: dataBytes, census } = engine.store;
   // The estimated size of the data may exceed the memory in use.
-  const used = Math.max(usedMemory(), dataBytes);
+  const used = Math.max(allocated, dataBytes);
   const peak = Math.max(statistics.peakMemory, used);
   const limit = Number.isFinite(memoryLimit) ? Math.floor(memoryLimit) : 0;
   return [
@@ -181,7 +183,7 @@ function memory(port: PortContext): Fields {
     ['maxmemory', limit],
     ['maxmemory_human', human(limit)],
     ['maxmemory_policy', engine.store.setting('maxmemory-policy')],
-    ['heap_size_limit', getHeapStatistics().heap_size_limit],
+    ['heap_size_limit', heap.heap_size_limit],
     ['mem_fragmentation_ratio', (rss / used).toFixed(2)],
     ['mem_fragmentation_bytes', rss - used],
     ['mem_clients_slaves', 0],

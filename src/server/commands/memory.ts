@@ -61,8 +61,9 @@ export const memoryCommands: readonly LocalCommand[] = [
 
 /** Bytes of the process that are in use, as INFO shows them. */
 export function usedMemory(): number {
-  const { heapUsed, external } = process.memoryUsage();
-  return heapUsed + external;
+  // `process.memoryUsage` would also read the resident size from the kernel.
+  const { used_heap_size, external_memory } = getHeapStatistics();
+  return used_heap_size + external_memory;
 }
 
 /**
