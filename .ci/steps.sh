@@ -49,7 +49,7 @@ as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 install_packages() {
   as_root apt-get update -qq &&
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-      git redis-server redis-tools netcat-openbsd "$@" >/dev/null
+      git curl redis-server redis-tools netcat-openbsd "$@" >/dev/null
 }
 
 # with_npm_ci COMMAND...: runs the command while npm installs.

@@ -8,6 +8,7 @@ import * as vitest from 'vitest';
 import { open } from '../../src/embedded/index.ts';
 import { KeyvKvorum } from '../../src/embedded/keyv.ts';
 import { folder, opened } from '../../src/embedded/testing/stores.ts';
+import { Reader, sourcesOf } from '../support/examples.ts';
 
 type Suite = (runner: typeof vitest, keyv: typeof Keyv, adapter: () => KeyvKvorum) => void;
 
@@ -30,6 +31,11 @@ const { default: suite, keyvIteratorTests } = await unpackSuite();
 const { afterAll, describe, expect, test } = vitest;
 const shared = await open();
 afterAll(() => shared.close());
+
+test('the example of docs/library.md runs', async () => {
+  const [source] = sourcesOf('docs/library.md', 'Keyv', 'ts');
+  await new Reader({}, ['test/libraries/node_modules/keyv']).runProgram(source);
+});
 
 describe("Keyv's own suite", () => {
   for (const tests of [suite, keyvIteratorTests]) tests(vitest, Keyv, () => new KeyvKvorum(shared));

@@ -13,10 +13,10 @@ def write(file, job):
         lines.write(f"{job}\n")
 
 
-def client(port):
+def client(port, host="localhost"):
     # Without retries, an RQ worker exits when its connection breaks, unless the worker was waiting for a job.
     retry = Retry(ExponentialBackoff(cap=1, base=0.05), 30)
-    return redis.Redis(port=port, retry=retry, retry_on_error=[OSError, ConnectionError, TimeoutError])
+    return redis.Redis(host, port, retry=retry, retry_on_error=[OSError, ConnectionError, TimeoutError])
 
 
 def rq(port, *job):

@@ -1,20 +1,16 @@
 /** Runs the programs of docs/guides/locks.md, as they are printed there, against three nodes. */
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { urlOf } from '../integration/cluster.ts';
 import { hasPythonModule, hasTool, PYTHON } from '../integration/tools.ts';
-import { Program, run } from '../support/processes.ts';
-import { connectTo, folder, stopAfterTest, suiteCluster } from '../support/resources.ts';
+import { Reader, sourcesOf } from '../support/examples.ts';
+import { type Program, run } from '../support/processes.ts';
+import { connectTo, suiteCluster } from '../support/resources.ts';
 import { until } from '../support/wait.ts';
 
-const ROOT = join(import.meta.dirname, '../..');
-const SECTIONS = readFileSync(join(ROOT, 'docs/guides/locks.md'), 'utf8').split('\n## ');
 const cluster = suiteCluster(3);
 
 function recipe(title: string, language = 'ts', number = 1): string {
-  const section = SECTIONS.find((each) => each.startsWith(`${title}\n`))!;
-  return section.split(`\`\`\`${language}\n`)[number]!.split('```')[0]!;
+  return sourcesOf('docs/guides/locks.md', title, language)[number - 1]!;
 }
 
 function start(title: string, ...args: string[]): Program {
@@ -32,12 +28,7 @@ function startWithTtl(title: string, ttl: number, argument: string): Program {
 
 /** Starts a TypeScript program in an application that has the package installed. */
 function startSource(source: string, ...args: string[]): Program {
-  const cwd = folder();
-  mkdirSync(join(cwd, 'node_modules'));
-  symlinkSync(ROOT, join(cwd, 'node_modules/kvorum'));
-  writeFileSync(join(cwd, 'recipe.mts'), source);
-  const env = { KV: cluster.nodes.map(urlOf).join() };
-  return stopAfterTest(new Program(process.execPath, ['recipe.mts', ...args], { cwd, env }));
+  return new Reader({ KV: cluster.nodes.map(urlOf).join() }).startProgram(source, ...args);
 }
 
 async function outputOf(program: Program): Promise<string> {
@@ -80,6 +71,13 @@ test.runIf(hasTool('curl') && hasTool('jq'))('so does the lock in curl, at a fol
   const [follower] = await cluster.followers();
   const script = recipe(LOCK, 'sh').replace('localhost:7380', urlOf(follower!));
   await expectInvoices(() => run('bash', ['-c', script]));
+});
+
+test('the Redis commands take and release the lock, and create a user for it', async () => {
+  for (const title of [LOCK, 'Permissions'])
+    await new Reader().send(recipe(title, 'redis'), await cluster.leader());
+  expect(await call('ACL', 'DRYRUN', 'cron', 'KVORUM.LOCK', 'locks/a', '1')).toBe('OK');
+  expect([await call('EXISTS', 'billing'), await call('ACL', 'DELUSER', 'cron')]).toEqual([0, 1]);
 });
 
 async function candidatesWait(count: number): Promise<void> {
