@@ -25,12 +25,8 @@ const TAIL = `
 | duration | an integer with a unit: \`90s\`, \`15m\`, \`1h\`, \`7d\` |
 | switch | the bare flag; in a variable \`true\`, \`yes\`, \`on\`, \`1\` or \`false\`, \`no\`, \`off\`, \`0\` |
 
-Some environment file loaders, such as \`docker run --env-file\`, keep quotes, trailing spaces, comments or Windows carriage returns in the
-value. The node rejects such a value and reports the cause. It also rejects a path that is a URL, starts with \`~\` or contains an unexpanded
-variable, unless a file or directory with that name exists.
-
-The node logs every unknown variable that starts with \`KVORUM_\`, because it may be misspelt. It ignores those that Kubernetes sets for a
-Service called \`kvorum\` or \`kvorum-…\`, such as \`KVORUM_PORT=tcp://…\`.
+Some environment file loaders, such as \`docker run --env-file\`, keep quotes, trailing spaces or comments in a value. The node rejects such a
+value, and likewise a path with an unexpanded \`~\` or variable. It logs every unknown variable that starts with \`KVORUM_\`, because it may be misspelt.
 
 ## Memory
 
@@ -78,8 +74,7 @@ ${Object.values(SETTINGS)
   .filter(({ secret }) => secret === true)
   .map((setting) => `\`${variableOf(setting)}_FILE\``)
   .join(' and ')} specify files that contain the secret, as container platforms provide them.
-A file may be UTF-8 or UTF-16; a byte order mark and surrounding white space are ignored. A secret that appears to be wrapped over several
-lines, as \`base64\` does with long output, is rejected: put it on one line.
+Put the secret on one line; white space around it is ignored.
 
 **To rotate the cluster secret without downtime**, do two rolling restarts. In each, wait until \`kvorum status\` reports no problems before you
 restart the next node.
@@ -91,10 +86,8 @@ restart the next node.
 \`kvorum cluster\` and the other commands accept one or two secrets in the same way.
 You cannot add the first secret with a rolling restart: stop all nodes, and start them with it.
 
-**To change the password**, run \`ACL SETUSER default >new\` on one node, and later \`ACL SETUSER default <old\`. Each change applies to the whole
-cluster (see [Users](../operations/users.md#the-first-user-default-and---password)). Do not restart the nodes with a different \`--password\` instead:
-until the last restart, some nodes would accept only the old password and the others only the new one. Nodes that share a cluster secret detect
-this, and raise the [alarm](../operations/monitoring.md#alarms) \`settings-differ\`.
+**To change the password**, use [\`ACL SETUSER default\`](../operations/users.md#the-first-user-default-and---password). Do not restart the nodes with a
+different \`--password\` instead: until the last restart, some would accept only the old password and the others only the new one.
 
 ## Addresses and required secrets
 
@@ -110,10 +103,8 @@ cluster, it needs \`--http-url\` as well, which is its address for the other nod
 With only a password, any process that can reach the HTTP port (on loopback, any local account) can join the cluster and read all data. The node
 warns at startup if only one of the two is set.
 
-Without a secret, only the address keeps out unauthenticated clients, and a web page can bypass that by resolving its own host name to a loopback
-address (DNS rebinding). Such a node therefore responds with 403 to browser requests on the routes between nodes, and to changes through
-\`/v1/cluster\` and \`/v1/join\` from a page with its own host name. On those two routes, no page may send a \`POST\` without a body. If no password is
-set, such a page cannot [read or write keys](../guides/http.md#users) either.
+A web page can reach a loopback address through its own host name (DNS rebinding). A node without secrets therefore responds with 403 when such
+a page tries to change the cluster, or to [read or write keys](../guides/http.md#users).
 
 ## Signals and logging
 
@@ -122,8 +113,7 @@ set, such a page cannot [read or write keys](../guides/http.md#users) either.
 | \`SIGTERM\`, \`SIGINT\` (Ctrl-C) | The node transfers leadership, completes in-flight requests, and exits with code 0. A second signal at least half a second later makes it exit immediately with code 1 |
 | \`SIGHUP\` (a closed terminal) | Ignored, as in Redis |
 
-If the node is process 1 of a container, the kernel drops signals that arrive while Node.js is loading: for about 50 ms at startup, and again half
-a second later. If that matters, run an init process with \`docker run --init\`, or \`init: true\` in a Compose file.
+As process 1 of a container, a node can miss a signal in its first second. If that matters, use \`docker run --init\`, or \`init: true\` in a Compose file.
 
 The node logs to standard output. On a terminal it writes text with local timestamps, and otherwise one line of JSON per message, with a
 [numeric level](../operations/monitoring.md#alarms); \`--log-format\` overrides this. A slow log reader or a full disk does not block the node. It
@@ -137,7 +127,7 @@ The nodes also compare ${Object.values(SETTINGS)
   .filter(({ otherwise }) => otherwise !== undefined)
   .map(({ flag }) => `\`--${flag}\``)
   .join(', ')},
-and raise an [alarm](../operations/monitoring.md#alarms) if one differs. For the password, they exchange only whether one is set and 16 bits of a keyed hash.
+and raise an [alarm](../operations/monitoring.md#alarms) if one differs.
 
 ## Choosing the heartbeat
 
@@ -146,13 +136,7 @@ nodes, and ten heartbeats should be at least three times the slowest disk sync. 
 nodes on two continents. A shorter heartbeat detects a failed machine sooner, but can mistake a busy one for a failed one.
 
 To change the heartbeat of a running cluster, restart the nodes one at a time with the new value. The alarm \`settings-differ\` is raised until the
-last one has restarted.
-
-### When the leader is lost
-
-[Benchmarks](benchmarks.md#failover) has failover times for different disk and network latencies. Between the election timeout and the first write,
-there are six syncs and four round trips in sequence. If they take longer than the timeout, two candidates can disrupt each other. The election
-then restarts with a longer timeout, so a cluster with slow disks or links still elects a leader, but writes wait for more than 5 s.
+last one has restarted. [Benchmarks](benchmarks.md#failover) has failover times for different disk and network latencies.
 `;
 
 /** The whole text of the file. */

@@ -1,7 +1,8 @@
 """Makes a Celery worker leave a master that hangs: `celery worker --include follow_master`.
 
 A worker polls for the reply to BRPOP without a timeout, and asks Sentinel only when it connects.
-See docs/guides/sentinel.md.
+socket_timeout, health_check_interval and broker_heartbeat do not apply to that poll. TCP keep-alive does not
+help either, because the kernel of a frozen process still responds. See docs/guides/sentinel.md.
 """
 
 import contextlib

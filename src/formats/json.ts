@@ -1,5 +1,6 @@
 /**
- * The JSON format, laid out as by Go's `json.MarshalIndent` with two spaces.
+ * The JSON format, laid out and escaped as by `json.MarshalIndent` with two spaces before Go 1.22. The
+ * timestamp is in RFC 3339 and UTC, and the keys are not sorted.
  *
  * ```json
  * {

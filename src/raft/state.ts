@@ -124,7 +124,11 @@ export const BYTES_PER_MS_MIN = 5_000;
  */
 export type StepDownReason = 'silence' | 'disk' | 'stalled';
 
-/** Failed elections multiply the election timeout by at most this factor. */
+/**
+ * Failed elections multiply the election timeout by at most this factor. From the timeout to the first write
+ * there are six syncs and four round trips in sequence. If they outlast the timeout, two candidates can
+ * disrupt each other, so slow disks or links need the longer one.
+ */
 const ELECTION_GROWTH_MAX = 8;
 
 export type ProgressState =

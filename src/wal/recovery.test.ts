@@ -104,8 +104,8 @@ describe('term, log and snapshots', () => {
   });
 });
 
-test('docs/operations/recovery.md lists every rule in the order of evaluation', () => {
-  const docs = readFileSync(join(import.meta.dirname, '../../docs/operations/recovery.md'), 'utf8');
+test('docs/reference/data-directory.md lists every rule in the order of evaluation', () => {
+  const docs = readFileSync(join(import.meta.dirname, '../../docs/reference/data-directory.md'), 'utf8');
   for (const rules of [TAIL_RULES, STATE_RULES]) {
     const rows = rules.map(({ label }) => docs.indexOf(`\n| \`${label}\` | `));
     expect(rows.every((row) => row >= 0)).toBe(true);

@@ -12,7 +12,7 @@ import { until } from '../support/wait.ts';
 import { type NodeProcess, urlOf } from './cluster.ts';
 import { hasTool } from './tools.ts';
 
-/** Steps by section and language, such as `Watch sh`. */
+/** Steps by section and language, such as `Keyv ts`. */
 type Steps = Readonly<Record<string, (source: string, reader: Reader) => unknown>>;
 
 const cluster = suiteCluster(1);
@@ -83,6 +83,13 @@ test.each(['events', 'json', 'scripting'])('%s.md', async (name) => {
   await follow(`docs/guides/${name}.md`);
 });
 
+test('the Redis commands of users.md and slow-requests.md', async () => {
+  for (const name of ['users', 'slow-requests'])
+    for (const { language, source } of examplesOf(`docs/operations/${name}.md`))
+      if (language === 'redis') await newReader().send(source, node());
+  expect(await call(node(), 'ACL', 'DELUSER', 'shop')).toBe(1);
+});
+
 withCurl('sessions.md', async () => {
   await follow('docs/guides/sessions.md');
 });
@@ -112,11 +119,15 @@ test('library.md', async () => {
 withCurl('http.md', async () => {
   const reader = newReader();
   writeFileSync(join(reader.cwd, 'README.md'), '# kvorum\n');
-  const steps: Steps = {
-    'Watch sh': (source) => reader.startCommand(source).prints('"key":"config/colour"'),
-    'From Node.js js': (source) => reader.startProgram(source).prints("key: 'config/colour'"),
-  };
-  await follow('docs/guides/http.md', steps, reader);
+  await follow('docs/guides/http.md', {}, reader);
+});
+
+withCurl('watch.md', async () => {
+  await call(node(), 'SET', 'config/colour', 'blue');
+  await follow('docs/guides/watch.md', {
+    sh: (source, reader) => reader.startCommand(source).prints('"key":"config/colour"'),
+    'From Node.js js': (source, reader) => reader.startProgram(source).prints("key: 'config/colour'"),
+  });
 });
 
 test('repl.md', async () => {

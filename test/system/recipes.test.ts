@@ -1,16 +1,17 @@
-/** Runs the programs of docs/guides/locks.md, as they are printed there, against three nodes. */
+/** Runs the programs of docs/guides/locks.md and recipes.md, as they are printed, against three nodes. */
 import { expect, test } from 'vitest';
 import { urlOf } from '../integration/cluster.ts';
 import { hasPythonModule, hasTool, PYTHON } from '../integration/tools.ts';
-import { Reader, sourcesOf } from '../support/examples.ts';
+import { examplesOf, Reader } from '../support/examples.ts';
 import { type Program, run } from '../support/processes.ts';
 import { connectTo, suiteCluster } from '../support/resources.ts';
 import { until } from '../support/wait.ts';
 
+const EXAMPLES = ['locks', 'recipes'].flatMap((name) => examplesOf(`docs/guides/${name}.md`));
 const cluster = suiteCluster(3);
 
 function recipe(title: string, language = 'ts', number = 1): string {
-  return sourcesOf('docs/guides/locks.md', title, language)[number - 1]!;
+  return EXAMPLES.filter((each) => each.section === title && each.language === language)[number - 1]!.source;
 }
 
 function start(title: string, ...args: string[]): Program {
