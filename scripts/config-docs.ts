@@ -9,7 +9,13 @@ const HEAD = `# Configuration: settings, memory, secrets, heartbeat
 
 <!-- Written by scripts/config-docs.ts from src/server/config.ts: change the table there, then run npm run docs. -->
 
-You can pass every setting of \`kvorum serve\` as a flag or as an environment variable. A flag overrides a variable, which overrides the
+You can pass every setting of \`kvorum serve\` as a flag or as an environment variable. To size a node, see [Memory](#memory).
+
+\`\`\`sh
+KVORUM_MEMORY=4gb kvorum serve --port 6380 --data-dir ./data
+\`\`\`
+
+A flag overrides a variable, which overrides the
 default, and an empty variable counts as unset. The node validates all settings before it touches its data. If one is invalid, it exits
 with code 1 and prints one line with the setting, its value and the fix. Settings of the whole cluster, such as \`request-step-limit\`, are
 changed with [\`CONFIG SET\`](commands.md) instead.
