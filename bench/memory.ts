@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- memory`: the memory that each data type uses, per key and per element, compared with
- * Redis if a redis-server is on the PATH. The column `told` is what `MEMORY USAGE` reports; its sum triggers
- * eviction at `maxmemory`.
+ * `npm run bench -- memory [text]`: the memory that each data type uses, per key and per element, compared
+ * with Redis if a redis-server is on the PATH. `text` selects the rows that contain it. The column `told` is
+ * what `MEMORY USAGE` reports; its sum triggers eviction at `maxmemory`.
  */
 import { execFileSync, spawn } from 'node:child_process';
 import { connect } from 'node:net';
@@ -9,9 +9,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { FORMAT_MAX } from '../src/store/entry-format.ts';
 import { noReply } from '../src/store/reply.ts';
 import { StateMachine } from '../src/store/state-machine.ts';
 import { dataCommandOf } from '../src/store/table.ts';
+import { documentOf } from './workloads.ts';
 
 type Command = readonly string[];
 
@@ -52,6 +54,11 @@ const shapes: readonly {
     per: KEYS,
     command: (at) => ['ZADD', `key:${at}`, ...small((each) => [String(each), `member ${each}`])],
   },
+  {
+    what: 'JSON of 200 bytes, per key',
+    per: KEYS,
+    command: (at) => ['JSON.SET', `key:${at}`, '$', documentOf(String(at).padStart(8, '0'))],
+  },
   { what: 'one list, per element', per: MEMBERS, command: (at) => ['RPUSH', 'key', `element ${at}`] },
   {
     what: 'one hash, per field',
@@ -72,7 +79,7 @@ const shapes: readonly {
 ];
 
 console.log(`${'bytes'.padEnd(34)}${'kvorum'.padStart(10)}${'told'.padStart(10)}${'redis'.padStart(10)}`);
-for (const { what, per, command } of shapes) {
+for (const { what, per, command } of shapes.filter((shape) => shape.what.includes(process.argv[2] ?? ''))) {
   const ours = await memoryOfOurs(per, command);
   const theirs = await memoryOfRedis(per, command);
   const cell = (bytes: number | null): string =>
@@ -87,7 +94,7 @@ async function memoryOfOurs(
   const before = await settled();
   const store = new StateMachine();
   for (let at = 0; at < count; at += BATCH_SIZE) {
-    store.beginEntry(at + 1, 1_700_000_000_000);
+    store.beginEntry(at + 1, 1_700_000_000_000, FORMAT_MAX);
     for (let each = at; each < at + BATCH_SIZE; each++) {
       // Fresh flat strings, like those that the RESP parser produces.
       const args = command(each).map((arg) => Buffer.from(arg, 'latin1').toString('latin1'));
@@ -111,8 +118,9 @@ async function settled(): Promise<number> {
   return heapUsed + external;
 }
 
-/** Returns null without a redis-server. */
+/** Returns null without a redis-server, and for JSON, which needs a module. */
 async function memoryOfRedis(count: number, command: (at: number) => Command): Promise<number | null> {
+  if (command(0)[0] === 'JSON.SET') return null;
   try {
     execFileSync('redis-server', ['--version']);
   } catch {

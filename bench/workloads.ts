@@ -26,7 +26,7 @@ interface Operation {
    * Command that runs once for every key number beforehand, so that fast and slow systems work on the same
    * data.
    */
-  readonly filledBy?: 'SET' | 'HSET' | 'ZADD' | 'LPUSH';
+  readonly filledBy?: 'SET' | 'HSET' | 'ZADD' | 'LPUSH' | 'JSON.SET';
   /**
    * A second connection that receives one reply per operation. It sends `once` when it connects, and `each`
    * for every operation.
@@ -42,6 +42,12 @@ const SWAP = "local old = redis.call('GET', KEYS[1]) redis.call('SET', KEYS[1], 
 /** The elements of a small collection, of 19 and of 14 bytes each. */
 const TEN = Array.from({ length: 10 }, (_, at) => `element:0${at}:${RANDOM}`);
 const TEN_SHORT = Array.from({ length: 10 }, (_, at) => `item${at}:${RANDOM}`);
+
+/** Returns a JSON document of 200 bytes, given an id of 8 digits. */
+export function documentOf(id: string): string {
+  return `{"id":1${id},"name":"Ada Example","email":"ada.${id}@example.com","age":36,"active":true,"score":91.5,"tags":["admin","beta","eu"],"address":{"city":"Lisbon","street":"Rua Aberta","zip":"1100"}}`;
+}
+const DOCUMENT = `document:${NUMBER}`;
 
 export type Verb =
   | 'SET'
@@ -61,6 +67,9 @@ export type Verb =
   | 'ZADD ten'
   | 'RPUSH ten'
   | 'XADD small'
+  | 'JSON.SET'
+  | 'JSON.SET path'
+  | 'JSON.GET path'
   | 'EVAL'
   | 'EVAL empty'
   | 'MULTI'
@@ -85,6 +94,12 @@ export const OPERATIONS: Readonly<Record<Verb, Operation>> = {
   'ZADD ten': { commands: ({ key }) => [['ZADD', key, ...TEN.flatMap((each, at) => [`${at}`, each])]] },
   'RPUSH ten': { commands: ({ key }) => [['RPUSH', key, ...TEN_SHORT]] },
   'XADD small': { commands: () => [['XADD', COLLECTION, '*', 'user', MEMBER, 'event', `view:${RANDOM}`]] },
+  'JSON.SET': { commands: () => [['JSON.SET', DOCUMENT, '$', documentOf(RANDOM)]] },
+  'JSON.SET path': {
+    commands: () => [['JSON.SET', DOCUMENT, '$.address.zip', `"${RANDOM}"`]],
+    filledBy: 'JSON.SET',
+  },
+  'JSON.GET path': { commands: () => [['JSON.GET', DOCUMENT, '$.address.zip']], filledBy: 'JSON.SET' },
   'EVAL empty': { commands: () => [['EVAL', 'return 1', '0']] },
   EVAL: { commands: ({ key, value }) => [['EVAL', SWAP, '1', key, value]], filledBy: 'SET' },
   MULTI: {

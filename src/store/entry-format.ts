@@ -73,6 +73,8 @@ export const FORMAT_OF = {
   queueWithdrawals: 9,
   /** Live imports from Redis, and live exports to it. */
   transfers: 9,
+  /** Small JSON documents count at their packed size. */
+  packedDocuments: 9,
 } as const;
 
 /** Newest format that this release reads. */

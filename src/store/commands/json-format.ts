@@ -34,7 +34,7 @@ export function formatted(value: Json, format: ReplyFormat, work: Work, layout?:
 
 export function writeFormatted(reply: ReplyWriter, value: Json): void {
   if (value instanceof Container) {
-    const named = value.names !== null;
+    const named = value.isNamed;
     if (named) reply.map(value.size);
     else reply.array(value.size);
     value.forEach((each, position) => {

@@ -165,7 +165,7 @@ const runIndex: JsonRun = (call, reply) => {
 
 function writeNested(reply: ReplyWriter, value: Json): void {
   if (value instanceof Container) {
-    const named = value.names !== null;
+    const named = value.isNamed;
     reply.array(1 + value.size * (named ? 2 : 1));
     reply.simple(named ? '{' : '[');
     value.forEach((each, position) => {

@@ -1,4 +1,5 @@
 /** Commands that set, merge and remove values of any type in JSON documents. */
+import { meter } from '../base/meter.ts';
 import type { DataCommand } from '../command.ts';
 import { followsRedis8 } from '../entry-format.ts';
 import { rejectWith, SYNTAX_ERROR, wrongArity } from '../errors.ts';
@@ -118,7 +119,9 @@ const runMultiSet: JsonRun = (call, reply) => {
   for (let at = 1; at < args.length; at += 3) {
     const key = args[at] ?? '';
     const changed = roots.get(key);
-    const original = changed === undefined || maySkip ? call.readForWrite(key)?.root : undefined;
+    const document = changed === undefined || maySkip ? call.readForWrite(key) : undefined;
+    const original = document?.root;
+    if (changed === undefined) meter.charge(call.context.keyspace.documentCopyBytes(document));
     const [path, value] = [call.path(at + 1), call.json(at + 2)];
     if (changed !== undefined && original !== undefined && hasLostTarget(original, changed, path, work))
       continue;

@@ -47,7 +47,7 @@ class Printer {
 
   #container(container: Container, depth: number): void {
     const { writer } = this;
-    const named = container.names !== null;
+    const named = container.isNamed;
     writer.characters(named ? '{' : '[');
     container.forEach((value, position) => {
       if (position > 0) writer.characters(',');

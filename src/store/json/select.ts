@@ -64,7 +64,7 @@ class Search {
     this.#work.steps(1);
     const container = parent.value;
     if (!(container instanceof Container)) return;
-    const elements = container.names === null ? container.size : 0;
+    const elements = container.isNamed ? 0 : container.size;
     const add = (value: Json, position: number): void => {
       this.#work.steps(MATCH_STEPS);
       this.#work.holds(MATCH_BYTES);

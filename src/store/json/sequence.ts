@@ -25,8 +25,10 @@ export function spliced<E>(
   count: number,
   added: readonly E[],
 ): Sequence<E> {
-  if (!(sequence instanceof Tree))
+  if (!(sequence instanceof Tree)) {
+    if (count === 1 && added.length === 1) return sequence.with(from, added[0] as E);
     return sequenceOf(sequence.slice(0, from).concat(added, sequence.slice(from + count)));
+  }
   const tree = sequence.fork();
   if (count > added.length) tree.deleteRange(from + added.length, from + count);
   for (const [at, element] of added.entries()) {

@@ -8,7 +8,7 @@
  * character.
  *
  * `parse.ts` and `print.ts` convert from and to JSON text, `path.ts` parses a path, `select.ts` finds its
- * matches, and `rewrite.ts` modifies them.
+ * matches, and `rewrite.ts` modifies them. `packed.ts` stores small documents as bytes.
  */
 import { Tree } from '../base/tree.ts';
 import type { Work } from './limits.ts';
@@ -26,17 +26,41 @@ export const NAME_BYTES = 80;
 export const CONTAINER_BYTES = 128;
 
 /** An array or an object. In both, values are addressed by position. */
-export class Container {
+export abstract class Container {
+  /** True for an object. */
+  abstract readonly isNamed: boolean;
+  abstract readonly size: number;
+  /** Memory size as objects, including all nested values. It depends only on the content. */
+  abstract readonly bytes: number;
+  abstract at(position: number): Json;
+  abstract nameAt(position: number): string;
+  /** Returns -1 if there is no such member. */
+  abstract positionOf(name: string): number;
+  abstract forEach(visit: (value: Json, position: number) => void): void;
+  abstract with(position: number, value: Json): Container;
+  abstract without(position: number): Container;
+  /** Objects only. The name must be new. */
+  abstract withMember(name: string, value: Json): Container;
+  /** Arrays only. */
+  abstract spliced(from: number, count: number, added: readonly Json[]): Container;
+}
+
+/** A container whose names and values are JavaScript values. */
+class PlainContainer extends Container {
   /** Null for an array. */
   readonly names: Names | null;
   readonly values: Sequence<Json>;
-  /** Memory size, including all nested values. It depends only on the content. */
   readonly bytes: number;
 
   constructor(names: Names | null, values: Sequence<Json>, bytes: number) {
+    super();
     this.names = names;
     this.values = values;
     this.bytes = bytes;
+  }
+
+  get isNamed(): boolean {
+    return this.names !== null;
   }
 
   get size(): number {
@@ -51,7 +75,6 @@ export class Container {
     return this.names?.at(position) ?? '';
   }
 
-  /** Returns -1 if there is no such member. */
   positionOf(name: string): number {
     return this.names?.indexOf(name) ?? -1;
   }
@@ -65,31 +88,33 @@ export class Container {
 
   with(position: number, value: Json): Container {
     const bytes = this.bytes + memoryOf(value) - memoryOf(this.at(position));
-    return new Container(this.names, spliced(this.values, position, 1, [value]), bytes);
+    return new PlainContainer(this.names, spliced(this.values, position, 1, [value]), bytes);
   }
 
   without(position: number): Container {
     if (this.names === null) return this.spliced(position, 1, []);
     const bytes = this.bytes - NAME_BYTES - this.nameAt(position).length - memoryOf(this.at(position));
-    return new Container(this.names.toSpliced(position, 1), spliced(this.values, position, 1, []), bytes);
+    return new PlainContainer(
+      this.names.toSpliced(position, 1),
+      spliced(this.values, position, 1, []),
+      bytes,
+    );
   }
 
-  /** Objects only. The name must be new. */
   withMember(name: string, value: Json): Container {
     const names = indexed(this.names?.concat(name) ?? [name]);
     const bytes = this.bytes + NAME_BYTES + name.length + memoryOf(value);
-    return new Container(names, spliced(this.values, this.size, 0, [value]), bytes);
+    return new PlainContainer(names, spliced(this.values, this.size, 0, [value]), bytes);
   }
 
-  /** Arrays only. */
   spliced(from: number, count: number, added: readonly Json[]): Container {
     const bytes = this.bytes + memoryOfAll(added) - memoryOfAll(this.values.slice(from, from + count));
-    return new Container(null, spliced(this.values, from, count, added), bytes);
+    return new PlainContainer(null, spliced(this.values, from, count, added), bytes);
   }
 }
 
-export const EMPTY_ARRAY: Container = new Container(null, [], CONTAINER_BYTES);
-export const EMPTY_OBJECT: Container = new Container([] as string[], [], CONTAINER_BYTES);
+export const EMPTY_ARRAY: Container = new PlainContainer(null, [], CONTAINER_BYTES);
+export const EMPTY_OBJECT: Container = new PlainContainer([] as string[], [], CONTAINER_BYTES);
 
 /** Collects the values of a new container. */
 export class Builder {
@@ -137,7 +162,7 @@ export class Builder {
     const values = this.#values;
     if (lengthOf(values) === 0) return names === null ? EMPTY_ARRAY : EMPTY_OBJECT;
     // Copy the arrays to drop their spare capacity.
-    return new Container(
+    return new PlainContainer(
       names === null || names instanceof ManyNames ? names : names.slice(),
       values instanceof Tree ? values : values.slice(),
       this.#bytes,
@@ -149,12 +174,12 @@ export function arrayOf(values: readonly Json[]): Container {
   return EMPTY_ARRAY.spliced(0, 0, values);
 }
 
-export function isArray(value: Json): value is Container & { readonly names: null } {
-  return value instanceof Container && value.names === null;
+export function isArray(value: Json): value is Container & { readonly isNamed: false } {
+  return value instanceof Container && !value.isNamed;
 }
 
-export function isObject(value: Json): value is Container & { readonly names: Names } {
-  return value instanceof Container && value.names !== null;
+export function isObject(value: Json): value is Container & { readonly isNamed: true } {
+  return value instanceof Container && value.isNamed;
 }
 
 export function isNumber(value: Json): value is number | bigint {
@@ -163,7 +188,7 @@ export function isNumber(value: Json): value is number | bigint {
 
 /** The type name that JSON.TYPE returns. */
 export function kindOf(value: Json): string {
-  if (value instanceof Container) return value.names === null ? 'array' : 'object';
+  if (value instanceof Container) return value.isNamed ? 'object' : 'array';
   return value === null ? 'null' : typeof value === 'bigint' ? 'integer' : typeof value;
 }
 
@@ -194,7 +219,7 @@ export function isEqual(a: Json, b: Json, work: Work): boolean {
   if (!(a instanceof Container && b instanceof Container)) return a === b;
   if (a.size !== b.size || kindOf(a) !== kindOf(b)) return false;
   for (let at = 0; at < a.size; at++) {
-    const position = a.names === null ? at : lookUp(b, a.nameAt(at), work);
+    const position = a.isNamed ? lookUp(b, a.nameAt(at), work) : at;
     if (position === -1 || !isEqual(a.at(at), b.at(position), work)) return false;
   }
   return true;
@@ -205,6 +230,6 @@ const SEARCH_STEPS = 16;
 /** Like {@link Container.positionOf}, but also charges for the work. */
 export function lookUp(container: Container, name: string, work: Work): number {
   work.bytes(name.length);
-  if (container.names !== null && container.size > SHORT_MAX) work.steps(SEARCH_STEPS);
+  if (container.isNamed && container.size > SHORT_MAX) work.steps(SEARCH_STEPS);
   return container.positionOf(name);
 }

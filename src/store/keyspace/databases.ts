@@ -8,13 +8,13 @@
 import { ScriptHistory } from './script-history.ts';
 import { invariant } from '../base/invariant.ts';
 import { DATABASES_MAX, FORMAT_OF } from '../entry-format.ts';
-import type { Common } from './common.ts';
+import { type Common, countedBytes } from './common.ts';
 import { Keyspace } from './keyspace.ts';
 import type { StoreListener } from './listener.ts';
 import { UsageClock } from './usage.ts';
 import { UndoLog } from './undo-log.ts';
 import { meter } from '../base/meter.ts';
-import { bytesOf, savedBytesOf, type Value } from '../types/value.ts';
+import { bytesOf, isDocument, savedBytesOf, type Value } from '../types/value.ts';
 import type { SlotOwnership } from './ownership.ts';
 
 export interface DatabaseKey {
@@ -42,7 +42,7 @@ export interface PackedSize {
   readonly allocated: number;
   /** Size of the cells in use, including those of old values that snapshots still need. */
   readonly used: number;
-  /** Equal to `counted` if no member can be of an older release, which packs less. Otherwise 0. */
+  /** The part of `counted` that every member packs. Members of older releases pack less. */
   readonly onAllNodes: number;
 }
 
@@ -58,6 +58,7 @@ export class Databases implements Common {
   copiedBytes = 0;
   reportsOverwrites = false;
   countsPacked = false;
+  countsPackedDocuments = false;
   keepsLayouts = false;
   recordsCreation = false;
   readonly usage: UsageClock = new UsageClock();
@@ -84,13 +85,17 @@ export class Databases implements Common {
   }
 
   get packed(): PackedSize {
-    const size = { counted: 0, allocated: 0, used: 0 };
+    const size = { counted: 0, allocated: 0, used: 0, onAllNodes: 0 };
     for (const { table, packedBytes } of this.#all) {
-      size.counted += (table.packed?.counted ?? 0) - (this.countsPacked ? (table.packed?.saved ?? 0) : 0);
-      size.allocated += table.packed?.allocated ?? 0;
       size.used += packedBytes;
+      if (table.packed === null) continue;
+      const { counted, saved, documents, allocated } = table.packed;
+      const all = countedBytes(this, counted, saved, documents.saved);
+      size.counted += all;
+      size.allocated += allocated;
+      if (this.countsPacked) size.onAllNodes += all - (this.countsPackedDocuments ? 0 : documents.counted);
     }
-    return { ...size, onAllNodes: this.countsPacked ? size.counted : 0 };
+    return size;
   }
 
   /**
@@ -136,20 +141,23 @@ export class Databases implements Common {
 
   /**
    * Call with the newest format in the log, between requests. From format 8 on, collections count at their
-   * packed size. Before, they must count as they do on members of older releases, which store them as
-   * objects.
+   * packed size, and from format 9 on JSON documents do. Before, they must count as they do on members of
+   * older releases, which store them as objects.
    */
   useFormat(format: number): void {
     this.keepsLayouts = format < FORMAT_OF.layoutIndependence;
     this.recordsCreation = format >= FORMAT_OF.createVersions;
-    if (this.countsPacked || format < FORMAT_OF.packedSizes) return;
+    if (this.countsPackedDocuments) return;
+    if (format < (this.countsPacked ? FORMAT_OF.packedDocuments : FORMAT_OF.packedSizes)) return;
     this.countsPacked = true;
+    this.countsPackedDocuments = format >= FORMAT_OF.packedDocuments;
     this.bytes = this.#all.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
   /** The part of `bytes` that a key with this value accounts for. */
   bytesOf(key: string, value: Value): number {
-    return bytesOf(key, value) - (this.countsPacked ? savedBytesOf(value) : 0);
+    const saved = savedBytesOf(value);
+    return countedBytes(this, bytesOf(key, value), saved, isDocument(value) ? saved : 0);
   }
 
   at(database: number): Keyspace {

@@ -1,7 +1,7 @@
 import type { Timer } from './expiry-heap.ts';
 import { PLAIN } from './usage.ts';
 import type { CollectionType, Expiring } from '../types/collection.ts';
-import { bytesOf, savedBytesOf, typeOf, type Value } from '../types/value.ts';
+import { bytesOf, isDocument, savedBytesOf, typeOf, type Value } from '../types/value.ts';
 
 /** The replicated state of a key besides its value. */
 export type KeyAttributes = Readonly<Pick<Entry, 'version' | 'createVersion' | 'expiresAt' | 'lease'>>;
@@ -18,6 +18,8 @@ export interface Entry<V extends Value = Value> {
   readonly bytes: number;
   /** See `Collection.savedBytes`. */
   readonly savedBytes: number;
+  /** See {@link isDocument}. */
+  readonly isDocument: boolean;
   /** Expiry time in ms since 1970, 0 for none. */
   readonly expiresAt: number;
   /** Expiry times of the value's parts, such as hash fields. */
@@ -73,6 +75,10 @@ export class HeapEntry implements Entry {
 
   get savedBytes(): number {
     return savedBytesOf(this.value);
+  }
+
+  get isDocument(): boolean {
+    return isDocument(this.value);
   }
 
   get expiring(): Expiring | null {

@@ -4,7 +4,7 @@
  * An expired key is missing for every command. Reads leave its entry in place. The entry is
  * removed by the next write to the key, or by an expiry operation in the log.
  */
-import type { Common } from './common.ts';
+import { type Common, countedBytes } from './common.ts';
 import type { ScriptHistory } from './script-history.ts';
 import { type Entry, type KeyAttributes, TimedEntry } from './entry.ts';
 import { isPacked, KeyTable, onHeap } from './key-table.ts';
@@ -19,7 +19,15 @@ import { ownObjectBytes, SavedKey } from './saved-key.ts';
 import type { StoredString } from './stored-string.ts';
 import { PLAIN, type UsageClock } from './usage.ts';
 import type { Collection } from '../types/collection.ts';
-import { bytesOf, isString, KEY_OVERHEAD_BYTES, savedBytesOf, type Value, typeOf } from '../types/value.ts';
+import {
+  bytesOf,
+  isDocument,
+  isString,
+  KEY_OVERHEAD_BYTES,
+  savedBytesOf,
+  type Value,
+  typeOf,
+} from '../types/value.ts';
 import { keySteps } from '../base/steps.ts';
 
 /**
@@ -76,9 +84,10 @@ export class Keyspace {
   #removals: Float64Array = new Float64Array(BUCKET_COUNT);
   #parts = new PartExpiries();
   #size = 0;
-  /** The sums of `bytesOf` and of `savedBytesOf` over all keys. */
+  /** The sums of `bytesOf` and of `savedBytesOf` over all keys, and of the latter over JSON documents. */
   #bytes = 0;
   #savedBytes = 0;
+  #savedByDocuments = 0;
   /** Open point-in-time views of all keys. Usually none, and never many. */
   #views: readonly View[] = [];
   /** Entries whose collections the current command is changing. `#bytes` doesn't count their values. */
@@ -104,7 +113,7 @@ export class Keyspace {
 
   /** Approximate memory of all keys and values in bytes. The same on every node. */
   get bytes(): number {
-    return this.#counted(this.#bytes, this.#savedBytes);
+    return countedBytes(this.#common, this.#bytes, this.#savedBytes, this.#savedByDocuments);
   }
 
   /** Records stream data that members of older releases keep on their heaps: see `Databases.copiedBytes`. */
@@ -113,8 +122,19 @@ export class Keyspace {
   }
 
   /** The part of `bytes` that a key accounts for. */
-  bytesOf({ bytes, savedBytes }: Entry): number {
-    return this.#counted(bytes, savedBytes);
+  bytesOf(entry: Entry): number {
+    const { bytes, savedBytes } = entry;
+    return countedBytes(this.#common, bytes, savedBytes, entry.isDocument ? savedBytes : 0);
+  }
+
+  /**
+   * Like `readCopyBytes`, for a JSON document; 0 for other values. While a document counts at its size as
+   * objects, that size covers the copy.
+   */
+  documentCopyBytes(value: Value | undefined): number {
+    if (!this.#common.countsPackedDocuments || typeof value !== 'object' || !isDocument(value)) return 0;
+    const saved = savedBytesOf(value);
+    return saved === 0 ? 0 : value.bytes - saved;
   }
 
   /** Number of keys. As in Redis, includes expired keys that are not removed yet. */
@@ -362,7 +382,7 @@ export class Keyspace {
     for (const entry of changed) {
       const { key, value } = entry;
       this.#table.storeChanges(entry, value);
-      this.#count(bytesOf(key, value), savedBytesOf(value));
+      this.#countKey(key, value);
       this.#parts.track(key, value);
       if (typeof value === 'string' || !value.vanishes) continue;
       this.delete(key);
@@ -424,7 +444,7 @@ export class Keyspace {
     this.#table = this.newTable();
     this.#parts = new PartExpiries();
     this.#size = 0;
-    this.#count(-this.#bytes, -this.#savedBytes);
+    this.#count(-this.#bytes, -this.#savedBytes, -this.#savedByDocuments);
     this.#changing = [];
     const { database } = this;
     this.#common.undo.whenApplied(() => {
@@ -514,7 +534,7 @@ export class Keyspace {
     if (this.#table.get(key, hash) !== undefined) return false;
     this.#table.insert(key, hash, value, attributes, usage);
     this.#size++;
-    this.#count(bytesOf(key, value), savedBytesOf(value));
+    this.#countKey(key, value);
     if (typeof value !== 'string') this.#common.copiedBytes += value.unwrittenBytes ?? 0;
     if (typeOf(value) === 'stream') this.streamGrew(bytesOf(key, value));
     this.#parts.track(key, value);
@@ -526,7 +546,7 @@ export class Keyspace {
     if (!this.#table.addStored(stored, this.usage.first()))
       return this.restore(stored.key, stored.value, stored);
     this.#size++;
-    this.#count(KEY_OVERHEAD_BYTES + stored.keyLength + stored.valueLength, 0);
+    this.#count(KEY_OVERHEAD_BYTES + stored.keyLength + stored.valueLength, 0, 0);
     return true;
   }
 
@@ -575,6 +595,7 @@ export class Keyspace {
     this.#size = saved.size;
     this.#bytes = saved.bytes;
     this.#savedBytes = saved.savedBytes;
+    this.#savedByDocuments = saved.savedByDocuments;
     this.#changing = [];
     for (const view of this.#views) view.afterUndo();
   }
@@ -593,14 +614,16 @@ export class Keyspace {
     return this.#common.recordsCreation ? this.writeNumber : 0;
   }
 
-  #counted(bytes: number, savedBytes: number): number {
-    return this.#common.countsPacked ? bytes - savedBytes : bytes;
+  #countKey(key: string, value: Value): void {
+    const saved = savedBytesOf(value);
+    this.#count(bytesOf(key, value), saved, isDocument(value) ? saved : 0);
   }
 
-  #count(bytes: number, savedBytes: number): void {
+  #count(bytes: number, savedBytes: number, savedByDocuments: number): void {
     this.#bytes += bytes;
     this.#savedBytes += savedBytes;
-    this.#common.bytes += this.#counted(bytes, savedBytes);
+    this.#savedByDocuments += savedByDocuments;
+    this.#common.bytes += countedBytes(this.#common, bytes, savedBytes, savedByDocuments);
   }
 
   /** Returns the key's index in `#changing`, or -1. A packed key can have several entry objects. */
@@ -622,14 +645,15 @@ export class Keyspace {
     entry.usage &= ~PLAIN;
     const at = this.#changing.length === 0 ? -1 : this.#changingAt(entry);
     // A collection that is being changed was already subtracted when the change started.
-    if (at === -1) this.#count(0 - entry.bytes, 0 - entry.savedBytes);
-    else this.#changing.splice(at, 1);
+    if (at !== -1) return void this.#changing.splice(at, 1);
+    const saved = entry.savedBytes;
+    this.#count(0 - entry.bytes, 0 - saved, saved !== 0 && entry.isDocument ? 0 - saved : 0);
   }
 
   /** Adds the new value to the data size and reports the change. */
   #countValue(key: string, entry: Entry, value: Value): void {
     if (typeOf(value) === 'stream') this.streamGrew(bytesOf(key, value));
-    this.#count(bytesOf(key, value), savedBytesOf(value));
+    this.#countKey(key, value);
     this.#parts.track(key, value);
     this.changed(key, entry);
   }
@@ -655,8 +679,16 @@ export class Keyspace {
     const { undo } = this.#common;
     if (entry !== undefined && entry.version > undo.writeNumber) return;
     const removal = this.#removals[bucketOf(fnv1a(key))] ?? 0;
-    const saved = new SavedKey(this, key, entry, this.#bytes, this.#savedBytes, removal);
-    undo.add(saved, saved.heldBytes);
+    const saved = new SavedKey(
+      this,
+      key,
+      entry,
+      this.#bytes,
+      this.#savedBytes,
+      this.#savedByDocuments,
+      removal,
+    );
+    undo.add(saved, saved.heldBytes + this.documentCopyBytes(saved.value));
   }
 
   /**
@@ -665,7 +697,7 @@ export class Keyspace {
   #saveAll(): void {
     if (!this.#common.undo.isOpen) return;
     const { database, swappedAt, table, size } = this;
-    const [bytes, savedBytes] = [this.#bytes, this.#savedBytes];
+    const [bytes, savedBytes, savedByDocuments] = [this.#bytes, this.#savedBytes, this.#savedByDocuments];
     const [parts, removals] = [this.#parts, this.#removals.slice()];
     const undo = (): void => {
       this.database = database;
@@ -674,6 +706,7 @@ export class Keyspace {
       this.#size = size;
       this.#bytes = bytes;
       this.#savedBytes = savedBytes;
+      this.#savedByDocuments = savedByDocuments;
       this.#parts = parts;
       this.#removals.set(removals);
     };

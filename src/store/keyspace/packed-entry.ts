@@ -77,6 +77,11 @@ export class PackedEntry implements Entry {
     return address === 0 ? this.unpacked.savedBytes : this.table.savedAt(address);
   }
 
+  get isDocument(): boolean {
+    const { address } = this;
+    return address === 0 ? this.unpacked.isDocument : this.table.hasDocument(address);
+  }
+
   get expiring(): Expiring | null {
     return this.address === 0 ? this.unpacked.expiring : null;
   }

@@ -14,7 +14,7 @@ import type { ByteWriter } from '../base/bytes.ts';
 import { fnv1aOfBytes } from '../base/fnv.ts';
 import { writeLatin1 } from '../base/latin1.ts';
 import type { ReplyWriter } from '../reply.ts';
-import type { PackedValue } from '../types/collection.ts';
+import { PACKED_KIND, type PackedValue } from '../types/collection.ts';
 import { KEY_OVERHEAD_BYTES, type Value } from '../types/value.ts';
 import { type Address, cellBytesFor, Cells, type Page } from './cells.ts';
 import { PackedExpiryHeap, unsuspended } from './packed-expiry-heap.ts';
@@ -91,6 +91,8 @@ export class PackedTable {
   /** The sums of `bytesOf` and of `savedBytesOf` over all keys. */
   counted = 0;
   saved = 0;
+  /** The parts of these sums that JSON documents account for. */
+  readonly documents = { counted: 0, saved: 0 };
   /**
    * The collections that the current command is changing, and whose cells are therefore outdated: see
    * `PackedEntry.open`.
@@ -265,6 +267,13 @@ export class PackedTable {
     return this.#uint16(address, VALUE_LENGTH) >= IS_COLLECTION;
   }
 
+  hasDocument(address: Address): boolean {
+    if (!this.hasCollection(address)) return false;
+    const page = this.#cells.pageOf(address);
+    const at = page.offsetOf(address) + KEY + this.keyLengthAt(address);
+    return page.numbers.getUint8(at + KIND) === PACKED_KIND.document;
+  }
+
   collectionAt(address: Address): PackedValue {
     const page = this.#cells.pageOf(address);
     const { numbers } = page;
@@ -401,8 +410,13 @@ export class PackedTable {
   }
 
   #uncount(address: Address): void {
-    this.counted -= this.countedAt(address);
-    this.saved -= this.savedAt(address);
+    const counted = this.countedAt(address);
+    const saved = this.savedAt(address);
+    this.counted -= counted;
+    this.saved -= saved;
+    if (saved === 0 || !this.hasDocument(address)) return;
+    this.documents.counted -= counted;
+    this.documents.saved -= saved;
   }
 
   #writeValue(address: Address, keyLength: number, value: CellValue): void {
@@ -426,6 +440,9 @@ export class PackedTable {
     writeLatin1(page.bytes, at + ELEMENTS, packed.elements);
     this.counted += KEY_OVERHEAD_BYTES + keyLength + bytes;
     this.saved += savedBytes;
+    if (packed.kind !== PACKED_KIND.document) return;
+    this.documents.counted += KEY_OVERHEAD_BYTES + keyLength + bytes;
+    this.documents.saved += savedBytes;
   }
 
   #text(address: Address, field: number, length: number): string {

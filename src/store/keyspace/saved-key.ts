@@ -37,6 +37,7 @@ export class SavedKey implements UndoStep {
   readonly size: number;
   readonly bytes: number;
   readonly savedBytes: number;
+  readonly savedByDocuments: number;
   readonly removal: number;
 
   constructor(
@@ -45,6 +46,7 @@ export class SavedKey implements UndoStep {
     entry: Entry | undefined,
     bytes: number,
     savedBytes: number,
+    savedByDocuments: number,
     removal: number,
   ) {
     const value = entry?.value;
@@ -61,6 +63,7 @@ export class SavedKey implements UndoStep {
     this.size = keyspace.size;
     this.bytes = bytes;
     this.savedBytes = savedBytes;
+    this.savedByDocuments = savedByDocuments;
     this.removal = removal;
   }
 

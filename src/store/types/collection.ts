@@ -37,8 +37,8 @@ export interface Collection {
   /** Approximate memory in bytes if the elements are objects. The same on every node. O(1). */
   readonly bytes: number;
   /**
-   * How much less than `bytes` the collection counts from log format 8 on, because it is packed. Depends only
-   * on the contents, not on how this node stores them. O(1).
+   * How much less than `bytes` the collection counts from log format 8 on (a JSON document: 9), because it is
+   * packed. Depends only on the contents, not on how this node stores them. O(1).
    */
   readonly savedBytes?: number;
   /** Upper bound of the part of `bytes` that is not allocated until it is written. Differs between nodes. */
@@ -85,9 +85,11 @@ export interface Expiring {
 }
 
 /** The kinds of packed collections. */
-export const PACKED_KIND = { list: 0, hash: 1, set: 2, integers: 3, zset: 4 } as const;
+export const PACKED_KIND = { list: 0, hash: 1, set: 2, integers: 3, zset: 4, document: 5 } as const;
+/** What a packed collection counts besides its elements. */
+export const PACKED_HEADER_BYTES = 8;
 
-/** All that is needed to rebuild a packed collection: see `packed-sequence.ts`. */
+/** All that is needed to rebuild a packed collection: see `packed-sequence.ts` and `json/packed.ts`. */
 export interface PackedValue {
   /** One of {@link PACKED_KIND}. */
   readonly kind: number;

@@ -9,8 +9,9 @@
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { DEPTH_MAX } from '../json/limits.ts';
 import { numberOf } from '../json/numbers.ts';
+import { packedValueAt, packJson } from '../json/packed.ts';
 import { Builder, Container, type Json, memoryOf } from '../json/value.ts';
-import type { Collection } from './collection.ts';
+import { type Collection, PACKED_HEADER_BYTES, PACKED_KIND, type PackedValue } from './collection.ts';
 
 const TAG = { null: 0, false: 1, true: 2, integer: 3, float: 4, string: 5, array: 6, object: 7 } as const;
 const DOCUMENT_OVERHEAD_BYTES = 80;
@@ -29,12 +30,20 @@ export class JsonDocument implements Collection {
   readonly expiring = null;
   /** Undefined until decoding has ended. A write replaces the whole `JsonDocument`. */
   #root: Json | undefined;
+  /** Null if the document is too large to be packed, and undefined until that is known. */
+  #packed: string | null | undefined;
   #open: Open[] | null = null;
   /** Where the last `encode` ended, so that the next one need not search. */
   #walk: Walk | null = null;
 
   constructor(root?: Json) {
     this.#root = root;
+  }
+
+  static ofPacked({ elements }: PackedValue): JsonDocument {
+    const document = new JsonDocument(packedValueAt(elements, 0));
+    document.#packed = elements;
+    return document;
   }
 
   get root(): Json {
@@ -49,8 +58,20 @@ export class JsonDocument implements Collection {
     return DOCUMENT_OVERHEAD_BYTES + memoryOf(this.root);
   }
 
+  get savedBytes(): number {
+    const packed = this.#packOnce();
+    return packed === null ? 0 : this.bytes - PACKED_HEADER_BYTES - packed.length;
+  }
+
+  pack(): PackedValue | null {
+    const elements = this.#packOnce();
+    return elements === null ? null : { kind: PACKED_KIND.document, size: 0, characters: 0, elements };
+  }
+
   fork(): JsonDocument {
-    return new JsonDocument(this.#root);
+    const fork = new JsonDocument(this.#root);
+    fork.#packed = this.#packed;
+    return fork;
   }
 
   encode(cursor: number, writer: ByteWriter, bytesMax: number): number | null {
@@ -84,6 +105,14 @@ export class JsonDocument implements Collection {
     }
   }
 
+  #packOnce(): string | null {
+    if (this.#packed === undefined && this.#root !== undefined) {
+      this.#packed = packJson(this.#root);
+      if (this.#packed !== null) this.#root = packedValueAt(this.#packed, 0);
+    }
+    return this.#packed ?? null;
+  }
+
   #add(name: string, value: Json): void {
     const last = this.#open?.at(-1);
     if (last === undefined) {
@@ -113,7 +142,7 @@ class Walk {
     if (this.value instanceof Container) this.#above.push({ container: this.value, position: 0 });
     for (let last = this.#above.at(-1); last !== undefined; last = this.#above.at(-1)) {
       if (last.position < last.container.size) {
-        this.name = last.container.names?.at(last.position);
+        this.name = last.container.isNamed ? last.container.nameAt(last.position) : undefined;
         this.value = last.container.at(last.position++);
         return true;
       }
@@ -125,7 +154,7 @@ class Walk {
 
 function writeItem(value: Json, writer: ByteWriter): void {
   if (value instanceof Container) {
-    writer.byte(value.names === null ? TAG.array : TAG.object);
+    writer.byte(value.isNamed ? TAG.object : TAG.array);
     writer.varint(value.size);
   } else if (typeof value === 'number') {
     writer.byte(TAG.float);

@@ -15,7 +15,7 @@
  */
 import { writeLatin1 } from '../base/latin1.ts';
 import { Tree } from '../base/tree.ts';
-import type { PackedValue } from './collection.ts';
+import { PACKED_HEADER_BYTES, type PackedValue } from './collection.ts';
 
 /** A collection is packed if it has at most this many elements, and this many bytes of names and values. */
 const ELEMENTS_MAX = 128;
@@ -26,8 +26,6 @@ const CHARACTERS_MAX = 4096;
  */
 export const KEPT_ELEMENTS_MAX = 160;
 export const KEPT_BYTES_MAX = 6144;
-/** What a packed collection counts besides its elements. */
-const HEADER_BYTES = 8;
 const LONG_LENGTH = 0x80;
 /** From this length on, a substring keeps the whole original string in memory in V8. */
 const SLICED_MIN = 13;
@@ -340,7 +338,7 @@ export function savedByPacking<E>(
   bytes: number,
 ): number {
   if (!isPackable(size, characters)) return 0;
-  return Math.max(0, bytes - (HEADER_BYTES + size * overheadBytes + characters));
+  return Math.max(0, bytes - (PACKED_HEADER_BYTES + size * overheadBytes + characters));
 }
 
 /** Returns the sequence, or its elements as objects if `element` would not fit. */

@@ -47,6 +47,8 @@ export function collectionOf(packed: PackedValue): Collection {
       return new Hash(packed);
     case PACKED_KIND.zset:
       return new SortedSet(packed);
+    case PACKED_KIND.document:
+      return JsonDocument.ofPacked(packed);
     default:
       return new MemberSet(packed);
   }

@@ -67,6 +67,11 @@ export function savedBytesOf(value: string | Collection): number {
   return typeof value === 'string' ? 0 : (value.savedBytes ?? 0);
 }
 
+/** Whether the value is a JSON document, whose `savedBytes` apply from a later log format on. */
+export function isDocument(value: string | Collection): boolean {
+  return typeof value !== 'string' && value.type === 'ReJSON-RL';
+}
+
 /** Longer strings are never packed. */
 export const PACKED_STRING_BYTES_MAX = 4096;
 /** No packed collection has larger `bytes`. */
@@ -76,12 +81,13 @@ const WRAPPER_BYTES = 192;
 
 /**
  * Returns the memory that reading the value takes if it is stored off-heap. Charge this wherever a request
- * holds the values of many keys. It is the same on every node, wherever the value is stored.
+ * holds the values of many keys. It is the same on every node, wherever the value is stored. For JSON
+ * documents, see `Keyspace.documentCopyBytes`.
  */
 export function readCopyBytes(value: Value | undefined): number {
   if (value === undefined) return 0;
   if (isString(value)) return value.length <= PACKED_STRING_BYTES_MAX ? value.length : 0;
-  if (value.pack === undefined || value.bytes > PACKED_COLLECTION_BYTES_MAX) return 0;
+  if (value.pack === undefined || isDocument(value) || value.bytes > PACKED_COLLECTION_BYTES_MAX) return 0;
   return WRAPPER_BYTES + value.bytes - savedBytesOf(value);
 }
 
