@@ -16,6 +16,11 @@ import { signalsHandled } from './process-one.ts';
 const NO_DEBUGGER = '--disable-sigusr1';
 /** Growing the young generation from V8's default takes 8 % of the CPU time of a start. */
 const INITIAL_SEMI_SPACE = '--min-semi-space-size=4';
+/**
+ * V8 may conclude from one collection that the objects of requests are long-lived, and allocate all later
+ * ones in the old generation, which then fills with 60 MB of garbage.
+ */
+const NO_PRETENURING = '--no-allocation-site-pretenuring';
 const HEAP_FLAGS = ['--max-old-space-size', '--max-old-space-size-percentage', '--max-heap-size'];
 
 /** Returns the flag that has set Node's heap size, if any. */
@@ -42,8 +47,8 @@ export async function withNodeFlags(memory: number | null): Promise<string | nul
   const bytes = memory ?? defaultMemory(getHeapStatistics().heap_size_limit);
   const heap = heapFlags(bytes);
   const given = heapFlagGiven();
-  if (given === undefined) flags.push(...heap, INITIAL_SEMI_SPACE);
-  else if (memory !== null && !heap.every((flag) => process.execArgv.includes(flag)))
+  if (given === undefined) flags.push(...heap, INITIAL_SEMI_SPACE, NO_PRETENURING);
+  else if (memory !== null && !process.execArgv.includes(heap[0]))
     throw new CommandError(
       `--memory: Node was started with ${given}, which also sets the heap size; specify only one of them`,
     );

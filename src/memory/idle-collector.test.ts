@@ -43,3 +43,20 @@ test.each([
   expect(collect).toHaveBeenCalledTimes(given.blocking);
   expect(collectSoon).toHaveBeenCalledTimes(given.incremental);
 });
+
+test.each([
+  { busySeconds: 4, percentAfter: 2, collections: 1 },
+  { busySeconds: 0, percentAfter: 2, collections: 0 },
+  { busySeconds: 4, percentAfter: 8, collections: 0 },
+])('after $busySeconds s of load and at $percentAfter % of a core, collects $collections times', (given) => {
+  vi.useFakeTimers({ now: 0 });
+  onTestFinished(() => void vi.useRealTimers().restoreAllMocks().resetAllMocks());
+  const percent = () => (Date.now() <= given.busySeconds * 1000 ? 100 : given.percentAfter);
+  vi.spyOn(process, 'cpuUsage').mockImplementation(() => ({ user: 20_000 * percent(), system: 0 }));
+  vi.spyOn(process.memoryUsage, 'rss').mockImplementation(() => (Date.now() === 0 ? 100 : 160) * MIB);
+  collectWhenIdle({ bytes: 0, packedBytes: 0 });
+  vi.advanceTimersByTime((given.busySeconds + 8) * 1000);
+  expect(collect).toHaveBeenCalledTimes(given.collections);
+  vi.advanceTimersByTime(3_600_000);
+  expect(collect).toHaveBeenCalledTimes(given.collections);
+});

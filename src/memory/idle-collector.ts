@@ -9,12 +9,18 @@ const CHECK_EVERY_MS = 2000;
 /** A process is idle while it uses less than this fraction of a core. */
 const BUSY_SHARE = 1 / 10;
 /**
- * Amounts of deleted data, of added data and of process growth that justify a collection. A collection also
- * discards compiled code, so the growth that any load causes is ignored.
+ * Amounts of deleted data, of added data and of process growth that justify a collection at once.
  */
 const DELETED_BYTES_MIN: number = 32 * MIB;
 const ADDED_BYTES_MIN: number = 64 * MIB;
 const GROWN_BYTES_MIN: number = 192 * MIB;
+/**
+ * A load leaves about 20 MiB of working memory behind. A collection takes about 0.1 s, which neither light
+ * traffic nor a short pause should pay for. So the load must have taken `busyMs` of CPU time or added `bytes`
+ * of data, the process must have grown by `bytes`, and it must have used less than `share` of a core for
+ * `checks` checks in a row.
+ */
+const AFTER_LOAD = { bytes: 16 * 2 ** 20, busyMs: 2000, share: 1 / 20, checks: 3 } as const;
 /**
  * A collection blocks only if little data is on the heap, or if the whole heap is small. Otherwise it is
  * incremental, which frees less memory.
@@ -42,6 +48,8 @@ export function collectWhenIdle(data: Data): NodeJS.Timeout {
   let residentExpected = Infinity;
   let attempts = 0;
   let checksToSkip = 0;
+  let busyMs = 0;
+  let quietChecks = 0;
   return setInterval(() => {
     const { user, system } = process.cpuUsage(cpu);
     const resident = process.memoryUsage.rss();
@@ -49,13 +57,19 @@ export function collectWhenIdle(data: Data): NodeJS.Timeout {
     residentMin = Math.min(residentMin, resident);
     dataPeak = Math.max(dataPeak, data.bytes);
     dataMin = Math.min(dataMin, data.bytes);
-    if ((user + system) / 1000 > BUSY_SHARE * CHECK_EVERY_MS) return;
+    const cpuMs = (user + system) / 1000;
+    quietChecks = cpuMs > AFTER_LOAD.share * CHECK_EVERY_MS ? 0 : quietChecks + 1;
+    if (cpuMs > BUSY_SHARE * CHECK_EVERY_MS) return void (busyMs += cpuMs);
+    const hasLoadEnded =
+      quietChecks >= AFTER_LOAD.checks &&
+      (busyMs >= AFTER_LOAD.busyMs || data.bytes - dataMin >= AFTER_LOAD.bytes);
+    const grownMin = hasLoadEnded ? AFTER_LOAD.bytes : GROWN_BYTES_MIN;
     const deleted = dataPeak - data.bytes;
     if (resident <= residentExpected || attempts === ATTEMPTS_MAX) residentExpected = Infinity;
     if (deleted >= DELETED_BYTES_MIN) {
       residentExpected = resident - deleted / 2;
       attempts = 0;
-    } else if (resident - residentMin < GROWN_BYTES_MIN && data.bytes - dataMin < ADDED_BYTES_MIN) {
+    } else if (resident - residentMin < grownMin && data.bytes - dataMin < ADDED_BYTES_MIN) {
       checksToSkip -= 1;
       if (residentExpected === Infinity || checksToSkip > 0) return;
     }
@@ -65,6 +79,7 @@ export function collectWhenIdle(data: Data): NodeJS.Timeout {
       collect('shrink');
     else collectSoon();
     residentMin = resident;
+    busyMs = 0;
     dataPeak = dataMin = data.bytes;
   }, CHECK_EVERY_MS).unref();
 }

@@ -1,7 +1,6 @@
 /** Determines the memory limit of a node's process, and the part of it for V8's heap. */
 import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
-import { isAddressSpaceLimited } from './address-space.ts';
 import { cgroupMemoryLimit } from './cgroup.ts';
 
 const MIB: number = 2 ** 20;
@@ -12,11 +11,13 @@ const SHARE_OF_MACHINE = 1 / 2;
  * client and peer I/O.
  */
 const HEAP_SHARE = 3 / 4;
-/**
- * The young generation has three semi-spaces of at most this size. Larger ones waste memory, because few
- * objects outlive their request.
- */
+/** The heap's share has room for three semi-spaces of the young generation, of at most this size. */
 const SEMI_SPACE_MIB_MAX = 16;
+/**
+ * The size that a semi-space really gets. Larger ones save little time, because few objects outlive a
+ * request.
+ */
+const SEMI_SPACE_MIB_USED = 8;
 const SEMI_SPACES = 3;
 const SEMI_SPACE_SHARE = 1 / 16;
 /** A node needs about 30 MiB before it has any data. */
@@ -40,8 +41,9 @@ export function allocatorVariables(memory: number): Record<string, string> {
   return {
     MALLOC_MMAP_THRESHOLD_: `${threshold}`,
     MALLOC_TRIM_THRESHOLD_: `${4 * threshold}`,
-    // Each thread would reserve 64 MiB for an arena of its own, until nothing is left for the heap.
-    ...(isAddressSpaceLimited() && { MALLOC_ARENA_MAX: '1' }),
+    // In an arena of its own, each thread would keep what V8's compiler has freed, and reserve 64 MiB of
+    // address space.
+    MALLOC_ARENA_MAX: '1',
   };
 }
 
@@ -87,9 +89,12 @@ export function privateBytes(): number {
 }
 
 /** Returns the flags that keep a Node process within `memory` bytes. */
-export function heapFlags(memory: number): string[] {
+export function heapFlags(memory: number): [oldSpace: string, semiSpace: string] {
   const { oldSpace, semiSpace } = spacesOf(memory);
-  return [`--max-old-space-size=${oldSpace}`, `--max-semi-space-size=${semiSpace}`];
+  return [
+    `--max-old-space-size=${oldSpace}`,
+    `--max-semi-space-size=${Math.min(semiSpace, SEMI_SPACE_MIB_USED)}`,
+  ];
 }
 
 /** Returns the `--memory` needed for a heap of `heap` bytes, rounded up to a multiple of 32 MiB. */
