@@ -6,13 +6,15 @@
  * --suite a,b          the suites to run
  *     core             SET and GET with 1 and 50 clients and in pipelines; LPUSH, ZADD and HSET
  *     size             one node with 1M keys: memory, restart, a snapshot and the latency during it
+ *     resident         the memory of each node with 100,000 keys: under load, and ten seconds later
  *     restart          the same node's restart from the files as written, and from a snapshot alone
- *     collections      memory and the longest stall while a node is filled with small collections
+ *     collections      memory and the longest stall while a node is filled with collections
  *     costs            RANDOMKEY, SCAN, INFO, SORT and SINTERSTORE at two sizes; listing; idle nodes
  *     scripts          an empty script, and one with GET and SET
  *     clients          SET and GET with 1 to 1,000 clients
  *     features         follower reads, scripts, transactions, PUBLISH and BLPOP
  *     types            one large value of each type; many counters and small hashes
+ *     json             documents of 200 bytes: writing one, and reading and writing a path; kvorum only
  *     values           SET and GET of 16 B to 1 MiB
  *     wide             clients, features, types and values
  *     catch-up         a follower that has missed 1M keys

@@ -20,7 +20,7 @@ export interface Result {
 
 export type Figure =
   | 'resident MB'
-  | 'resident MB when idle'
+  | `resident MB ${'when empty' | 'at the peak' | 'when idle'}`
   | `restart${'' | ' from a snapshot'}${'' | ' CPU'} s`
   | 'resident MB after the restart'
   | 'snapshot s'

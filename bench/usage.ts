@@ -33,8 +33,9 @@ export function watchUsage(pid: number | undefined): (operations: number) => Usa
   };
 }
 
-export function residentMb(pid: number | undefined): number {
-  return (Number(/^VmRSS:\s*(\d+)/m.exec(read(`${pid}/status`))?.[1]) * 1024) / 1e6;
+/** `VmHWM`: the peak since the process started. */
+export function residentMb(pid: number | undefined, field: 'VmRSS' | 'VmHWM' = 'VmRSS'): number {
+  return (Number(new RegExp(`^${field}:\\s*(\\d+)`, 'm').exec(read(`${pid}/status`))?.[1]) * 1024) / 1e6;
 }
 
 /** Returns the CPU time of each live thread, in µs. */

@@ -1,4 +1,4 @@
-/** The memory of many small collections and of a long stream, and the stalls while a server fills up. */
+/** The memory of many small collections and of a few large ones, and the stalls while a server fills up. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { call, RespClient } from '../../test/support/resp-client.ts';
 import { eachKey, withClients } from '../load.ts';
@@ -18,7 +18,8 @@ export const COLLECTIONS: readonly Scenario[] = [
   filledWith('SADD ten', 300_000, 'sets'),
   filledWith('ZADD ten', 300_000, 'sorted sets'),
   filledWith('RPUSH ten', 300_000, 'lists'),
-  filledWith('XADD small', 2_000_000, 'stream entries'),
+  filledWith('XADD small', 2_000_000, 'stream entries', ['XLEN', COLLECTION]),
+  filledWith('ZADD', 2_000_000, 'sorted set members', ['ZCARD', COLLECTION]),
 ];
 
 export const CAPACITY: Scenario = {
@@ -39,19 +40,23 @@ export const CAPACITY: Scenario = {
   },
 };
 
-function filledWith(verb: Verb, count: number, unit: string): Scenario {
+function filledWith(
+  verb: Verb,
+  count: number,
+  unit: string,
+  counter: readonly string[] = ['DBSIZE'],
+): Scenario {
   return {
     nodes: 1,
     keys: count,
     unit,
     async measure(running, keys, seconds) {
+      await sleep(IDLE_MS * seconds);
+      const empty = residentMb(running.leader.process.pid);
       const stall = await longestStall(running, () => fill(running, verb, keys));
-      const stored = await call(
-        running.leader,
-        ...(verb === 'XADD small' ? ['XLEN', COLLECTION] : ['DBSIZE']),
-      );
+      const stored = await call(running.leader, ...counter);
       if (stored !== keys) throw new Error(`${keys} ${unit} were written, but ${Number(stored)} are stored`);
-      return footprint(running, stall, seconds);
+      return { 'resident MB when empty': empty, ...(await footprint(running, stall, seconds)) };
     },
   };
 }

@@ -79,6 +79,7 @@ function shareCore({ leader, followers }: Running): void {
 }
 
 function supports({ kind, nodes }: System, { verb, atFollowers }: Workload): boolean {
+  if (verb.startsWith('JSON.')) return kind === 'kvorum';
   return (kind !== 'etcd' || verb === 'SET' || verb === 'GET') && (nodes > 1 || !atFollowers);
 }
 

@@ -1,6 +1,7 @@
 /**
  * The cost of many keys: memory, restarts, snapshots, catch-up and stalls. Each scenario gets fresh servers.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { stopProcess } from '../../test/support/processes.ts';
 import { eachKey, randomKeysFor, randomKeysWhile, withClients } from '../load.ts';
 import { until } from '../processes.ts';
@@ -12,6 +13,12 @@ import { workloadOf } from '../workloads.ts';
 
 /** Maximum number of attempts to measure a period in which the server starts no snapshot automatically. */
 const CALM_TRIES_MAX = 5;
+const IDLE_MS = 10_000;
+/** Operations for each key and each of `--seconds`, by the length of the pipelines. */
+const OPERATIONS_PER_KEY = new Map([
+  [1, 1 / 5],
+  [16, 2],
+]);
 
 export type Figures = Partial<Record<Figure, number>>;
 
@@ -50,6 +57,26 @@ export async function runScenario(
       console.error(`  ${name} ${title}, ${figure}: ${value.toFixed(2)}`);
     }
   }
+}
+
+/**
+ * The memory of the largest node under GETs and SETs, and ten seconds later. The load is a number of
+ * operations, so that it fills all buffers on a slow machine too.
+ */
+export async function residentUnderLoad(running: Running, keys: number, seconds: number): Promise<Figures> {
+  const servers = [running.leader, ...running.followers];
+  const largest = (field?: 'VmHWM'): number =>
+    Math.max(...servers.map(({ process }) => residentMb(process.pid, field)));
+  await running.fillKeys(workloadOf('SET', { keys }));
+  for (const verb of ['GET', 'SET'] as const)
+    for (const [pipeline, perKey] of OPERATIONS_PER_KEY) {
+      const { grant, nextKey } = eachKey(0, Math.ceil(keys * perKey * seconds));
+      await withClients(workloadOf(verb, { pipeline }), running.connect, (run) =>
+        run({ grant, nextKey: () => (nextKey(), Math.floor(Math.random() * keys)) }),
+      );
+    }
+  await sleep(IDLE_MS);
+  return { 'resident MB at the peak': largest('VmHWM'), 'resident MB when idle': largest() };
 }
 
 export async function restartAndSnapshot(running: Running, keys: number, seconds: number): Promise<Figures> {

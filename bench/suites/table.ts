@@ -2,7 +2,7 @@
 import { type Verb, type Workload, workloadOf } from '../workloads.ts';
 import { CAPACITY, COLLECTIONS } from './collections.ts';
 import { COSTS } from './costs.ts';
-import { catchUp, growth, restartAndSnapshot, restarts, type Scenario } from './sizes.ts';
+import { catchUp, growth, residentUnderLoad, restartAndSnapshot, restarts, type Scenario } from './sizes.ts';
 
 export interface Suite {
   readonly workloads?: readonly Workload[];
@@ -41,6 +41,17 @@ export const SUITES: ReadonlyMap<string, Suite> = new Map<string, Suite>([
     },
   ],
   ['size', { scenarios: [{ nodes: 1, keys: 1e6, measure: restartAndSnapshot }] }],
+  [
+    'resident',
+    {
+      scenarios: [1, 3].map((nodes) => ({
+        nodes,
+        keys: 1e5,
+        unit: 'keys under load',
+        measure: residentUnderLoad,
+      })),
+    },
+  ],
   ['restart', { scenarios: [{ nodes: 1, keys: 1e6, unit: 'keys to load', measure: restarts }] }],
   ['collections', { scenarios: [...COLLECTIONS, CAPACITY] }],
   ['costs', { scenarios: COSTS }],
@@ -48,6 +59,7 @@ export const SUITES: ReadonlyMap<string, Suite> = new Map<string, Suite>([
   ['clients', { workloads: clients }],
   ['features', { workloads: features }],
   ['types', { workloads: types }],
+  ['json', { workloads: cross(['JSON.SET', 'JSON.SET path', 'JSON.GET path'], PIPELINED) }],
   ['values', { workloads: values }],
   ['wide', { workloads: [...clients, ...features, ...types, ...values] }],
   ['catch-up', { scenarios: [{ nodes: 3, keys: 1e6, measure: catchUp }] }],
