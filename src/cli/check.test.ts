@@ -87,7 +87,7 @@ test('check exits with 1 for a corrupt log tail that other nodes can restore, an
   spoilEnd();
   await kvorum('check', directory);
   expect(process.exitCode).toBe(1);
-  expect(out[0]).toMatch(/recover \[lost end\] .*\.log at 8704\n +batch 2 is corrupt \(entries 2 to 2\)/);
+  expect(out[0]).toMatch(/recover \[lost end\] .*\.log at 15872\n +batch 16 is corrupt \(entries 2 to 2\)/);
   expect(out[0]).toContain('verdict      recovering:');
   rmSync(directory, { recursive: true });
 
@@ -98,7 +98,7 @@ test('check exits with 1 for a corrupt log tail that other nodes can restore, an
   const found = JSON.parse(out[1] ?? '') as Inspection;
   expect(found).toMatchObject({
     decision: 'refused',
-    findings: [{ action: 'refuse', label: 'nobody to ask', offset: 8704 }],
+    findings: [{ action: 'refuse', label: 'nobody to ask', offset: 15872 }],
     remedy: expect.stringContaining('kvorum recover') as unknown,
     content: { entries: { first: 1, last: 1 } },
   });

@@ -41,6 +41,8 @@ const TERM = asTerm(1);
 const SEGMENT_BYTES = 4 * 1024 * 1024;
 /** Size of the first segment, and of all segments of a store that only writes snapshots. */
 const SMALL_SEGMENT_BYTES = 64 * 1024;
+/** The oldest and the newest segment may hold almost nothing that is newer than the last snapshot. */
+const PARTIAL_SEGMENTS = 2;
 /** Time between two attempts to lock a directory. */
 const LOCK_RETRY_MS = 50;
 /** Maximum bytes queued for writing to disk. */
@@ -62,8 +64,10 @@ export class Journal {
   #turn: Entry[] = [];
   #queue: Entry[] = [];
   #queueBytes = 0;
-  /** Bytes logged since the last snapshot, and the size of that snapshot. */
-  bytesSinceSnapshot = 0;
+  /** Bytes of entries since the last snapshot. */
+  #entryBytes = 0;
+  /** Segments that do not count towards the next snapshot. */
+  #segmentsIgnored = PARTIAL_SEGMENTS;
   lastSnapshotBytes: number;
   /** The disk write in progress. */
   #work: Promise<void> | null = null;
@@ -75,6 +79,11 @@ export class Journal {
     this.#logs = settings.persistence !== 'snapshot';
     this.#keep = settings.keepSnapshots;
     this.lastSnapshotBytes = snapshot?.bytes ?? 0;
+  }
+
+  /** Bytes logged since the last snapshot. Small writes are padded, so their segments can be much larger. */
+  get bytesSinceSnapshot(): number {
+    return Math.max(this.#entryBytes, (this.#wal.segmentCount - this.#segmentsIgnored) * SEGMENT_BYTES);
   }
 
   /** Opens the directory and restores its contents into the state machine. */
@@ -146,7 +155,7 @@ export class Journal {
     while (next <= this.#wal.lastIndex) {
       const entries = await this.#wal.read(asIndex(next), this.#wal.lastIndex, REPLAY_BYTES);
       replay.apply(machine, entries);
-      for (const { payload } of entries) this.bytesSinceSnapshot += payload.length;
+      for (const { payload } of entries) this.#entryBytes += payload.length;
       next += entries.length;
       fit.check(next / (this.#wal.lastIndex + 1), machine.bytes);
     }
@@ -171,7 +180,7 @@ export class Journal {
     if (!this.#logs) return;
     this.#turn.push({ index: asIndex(index), term: TERM, type: EntryType.batch, payload });
     this.#queueBytes += payload.length;
-    this.bytesSinceSnapshot += payload.length;
+    this.#entryBytes += payload.length;
   }
 
   /** Writes the entries of this turn atomically; resolves when they are as durable as `sync` requires. */
@@ -236,7 +245,8 @@ export class Journal {
    * every write would trigger another attempt.
    */
   snapshotLater(): void {
-    this.bytesSinceSnapshot = 0;
+    this.#entryBytes = 0;
+    this.#segmentsIgnored = this.#wal.segmentCount + 1;
   }
 
   /**
@@ -250,7 +260,7 @@ export class Journal {
   }
 
   async #snapshot(index: number, blocks: AsyncIterable<Uint8Array>): Promise<DirectorySnapshot> {
-    const since = this.bytesSinceSnapshot;
+    const since = this.#entryBytes;
     const writer = await this.#wal.createSnapshot(snapshotStateAt(index));
     await writeBlocks(writer, blocks);
     const meta = await writer.finish().catch(async (error: unknown) => {
@@ -264,7 +274,8 @@ export class Journal {
       await this.#wal.resetToSnapshot(meta);
     }
     await this.#wal.purgeSnapshots(this.#keep);
-    this.bytesSinceSnapshot = Math.max(0, this.bytesSinceSnapshot - since);
+    this.#entryBytes = Math.max(0, this.#entryBytes - since);
+    this.#segmentsIgnored = PARTIAL_SEGMENTS;
     this.lastSnapshotBytes = meta.bytes;
     return { path: join(this.#directory, snapshotName(meta)), bytes: meta.bytes };
   }
@@ -281,7 +292,8 @@ export class Journal {
       const meta = await writer.finish();
       await this.#wal.resetToSnapshot(meta);
       await this.#wal.purgeSnapshots(this.#keep);
-      this.bytesSinceSnapshot = 0;
+      this.#entryBytes = 0;
+      this.#segmentsIgnored = PARTIAL_SEGMENTS;
       this.lastSnapshotBytes = meta.bytes;
     } catch (error) {
       // The next start may find the new snapshot, which would discard later writes. So no further write may

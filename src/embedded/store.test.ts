@@ -1204,6 +1204,15 @@ describe('on disk', () => {
     create.mockRestore();
   });
 
+  test('counts the padding of small synced writes towards snapshotBytes', async () => {
+    const directory = fresh();
+    {
+      await using store = await open({ directory, sync: 'always', snapshotBytes: 1024 * 1024 });
+      for (let at = 0; at < 1100; at++) await store.set('a', String(at));
+    }
+    expect((await readdir(directory)).filter((name) => name.endsWith('.snap'))).toHaveLength(1);
+  }, 60_000);
+
   test('writes continue during a snapshot, which holds a single point in time', async () => {
     await using store = await open();
     for (let at = 0; at < 20_000; at++) void store.set(`k${at}`, 'x'.repeat(100));

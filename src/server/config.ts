@@ -277,8 +277,8 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'snapshot-entries',
     argument: '<count>',
     description:
-      'Take a snapshot and compact the log after this many log entries, or after entries that took 10 s to apply. An entry is a batch of writes.',
-    default: '100000',
+      'Take a snapshot and compact the log after this many log entries, or after entries that took 10 s to apply. An entry is a batch of writes, and takes up to 4 KiB more on disk.',
+    default: '25000',
     read: wholeNumber(1, 1_000_000_000),
   },
   snapshotBytes: {

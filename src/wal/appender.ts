@@ -2,6 +2,10 @@
  * The write path of the log: appends batches to the newest segment, syncs them, writes durability markers and
  * starts new segments. wal.ts describes the format and its guarantees.
  *
+ * **A power loss can destroy every block that is being written.** So with `always`, a batch shares no block
+ * with an earlier one (record.ts), and is not written together with the block of the durability markers. The
+ * other modes write too often to afford the padding, and do not promise to survive a power loss.
+ *
  * **When a segment is full**, the next one, prepared in the background, gets its header and name (synced).
  * Then the full segment is marked as sealed (synced), and the batch goes into the new one. So a sealed
  * segment is completely durable, and a missing successor is noticed.
@@ -41,6 +45,7 @@ import {
 import {
   alignToSector,
   makeZeros,
+  SECTOR_BYTES,
   writeZeros,
   type OnDurable,
   type Storage,
@@ -75,6 +80,8 @@ export class Appender {
   readonly #identity: Identity;
   readonly #fsync: FsyncMode;
   readonly #segmentBytes: number;
+  /** Batches are padded to a multiple of this. */
+  readonly #blockBytes: number;
   readonly #hardState: HardStateFiles;
   readonly #index: LogIndex;
   readonly #encoder = new BatchEncoder();
@@ -104,6 +111,7 @@ export class Appender {
     this.#identity = identity;
     this.#fsync = fsync;
     this.#segmentBytes = segmentBytesOf(options);
+    this.#blockBytes = fsync === 'always' ? storage.blockBytes : SECTOR_BYTES;
     this.#hardState = hardState;
     this.#index = log.index;
     this.#tail = tail;
@@ -137,7 +145,7 @@ export class Appender {
    */
   append({ hardState, entries, commit }: Append): Promise<void> {
     return this.exclusively(async () => {
-      const size = batchBytes(entries);
+      const size = batchBytes(entries, this.#blockBytes);
       if (size > BATCH_BYTES_MAX)
         throw new WalError('WAL_TOO_LARGE', `batch of ${size} bytes exceeds the limit of ${BATCH_BYTES_MAX}`);
       if (hardState !== null) await this.#hardState.write(hardState);
@@ -151,12 +159,12 @@ export class Appender {
    * or with the error that `append` would reject with. For `mayBlock`, see {@link StorageFile.writeDirect}.
    */
   appendDirect({ hardState, entries, commit }: Append, mayBlock: boolean, done: OnDurable): boolean {
-    const { file, end, fileBytes } = this.#tail;
+    const { file, end } = this.#tail;
     if (this.#fsync !== 'always' || hardState !== null || entries.length === 0) return false;
     if (!this.isWritable || this.#appending || this.#marking !== null || this.#unfinishedEnd > end)
       return false;
-    const size = batchBytes(entries);
-    if (end + size > fileBytes || file.canWriteDirect?.(size) !== true) return false;
+    const size = batchBytes(entries, this.#blockBytes);
+    if (!this.#fits(size) || file.canWriteDirect?.(size) !== true) return false;
     const batch = this.#encode(this.#positionBefore(entries), entries, commit);
     this.#appending = true;
     file.writeDirect?.(batch.bytes, end, mayBlock, (error) => {
@@ -193,8 +201,9 @@ export class Appender {
 
   async #writeBatch(entries: readonly Entry[], commit: Index, size: number): Promise<void> {
     const after = this.#positionBefore(entries);
+    if (this.#fsync === 'always' && this.#marking !== null) await this.#markerWritten();
     await this.#clearUnfinished();
-    if (this.#tail.end + size > this.#tail.fileBytes) await this.rotate(null, size);
+    if (!this.#fits(size)) await this.rotate(null, size);
     const tail = this.#tail;
     const batch = this.#encode(after, entries, commit);
     try {
@@ -206,19 +215,30 @@ export class Appender {
     this.#batchWritten(batch);
   }
 
-  #encode(after: Position, entries: readonly Entry[], commit: Index): EncodedBatch {
-    const { batch, sequence, end, chain: previous } = this.#tail;
-    const { bytes, chain, offsets } = this.#encoder.encode(
-      { number: batch + 1, durable: this.#durable, after, entries, commit },
-      { sequence, offset: end, chain: previous },
-    );
-    return { after, entries, bytes, chain, offsets };
+  /**
+   * Whether the tail can take `size` bytes. It ends inside a block after a torn write, or if it was written
+   * without padding.
+   */
+  #fits(size: number): boolean {
+    const { end, fileBytes } = this.#tail;
+    return end % this.#blockBytes === 0 && end + size <= fileBytes;
   }
 
-  #batchWritten({ after, entries, bytes, chain, offsets }: EncodedBatch): void {
+  #encode(after: Position, entries: readonly Entry[], commit: Index): EncodedBatch {
+    const { batch, sequence, end, chain: previous } = this.#tail;
+    const last = { index: this.#index.last, term: this.#index.lastTerm };
+    const { bytes, chain, offsets, number } = this.#encoder.encode(
+      { number: batch + 1, durable: this.#durable, after, entries, commit },
+      { sequence, offset: end, chain: previous, last },
+      this.#blockBytes,
+    );
+    return { after, entries, bytes, chain, offsets, number };
+  }
+
+  #batchWritten({ after, entries, bytes, chain, offsets, number }: EncodedBatch): void {
     const tail = this.#tail;
     tail.end += bytes.length;
-    tail.batch += 1;
+    tail.batch = number;
     tail.chain = chain;
     if (this.#fsync === 'always') this.#durable = tail.batch;
     if (after.index < this.#index.last) this.#index.truncate(after);
@@ -278,6 +298,11 @@ export class Appender {
   /** Makes everything durable that was written, and records that in a durability marker. */
   async markDurable(): Promise<void> {
     this.#markDurableInBackground();
+    await this.#markerWritten();
+  }
+
+  /** Waits for the durability marker in flight, if any. Throws if the log has failed. */
+  async #markerWritten(): Promise<void> {
     await this.#marking;
     if (this.#failure !== null) throw this.#failure;
   }
@@ -355,8 +380,7 @@ export class Appender {
   async rotate(base: Position | null, size = 0): Promise<void> {
     this.#rotating = true;
     try {
-      await this.#marking;
-      if (this.#failure !== null) throw this.#failure;
+      await this.#markerWritten();
       await this.#nextSegment(base, size);
     } finally {
       this.#rotating = false;

@@ -6,7 +6,7 @@
  * A direct write makes only its own bytes durable, and bypasses the page cache. So it never overlaps with a
  * buffered write, and starts only when a sync has covered all of those, including any of an earlier process.
  * No dirty page can then overwrite it later. The kernel drops the clean pages that it covers, so buffered
- * reads see its bytes. Every batch starts a new sector, so a direct write covers no byte of an earlier one.
+ * reads see its bytes. Every batch starts a new block, so a direct write covers no byte of an earlier one.
  */
 import { constants } from 'node:fs';
 import { type FileHandle, open, statfs } from 'node:fs/promises';
@@ -149,7 +149,7 @@ class DirectFile extends NodeFile {
       else done(null);
       return;
     }
-    // The device has logical blocks of more than one sector, and has written nothing.
+    // The device has logical blocks of more than 4 KiB, and has written nothing.
     if (result === -osConstants.errno.EINVAL) void disable(this.#shared);
     else if (result < 0) return done(systemError(result));
     // A short write has no error code. Writing the same bytes again either completes it or reports one.

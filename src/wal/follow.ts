@@ -196,7 +196,7 @@ export class LogFollower {
         cursor.chain = crc;
         cursor.chainAt = offset;
         cursor.index = Math.max(cursor.index, index);
-        reader.batch(entries);
+        if (entries.length > 0) reader.batch(entries);
       }
       if (!isZero(bytes.subarray(cursor.offset - base))) await this.#checkEnd(cursor, size);
     }

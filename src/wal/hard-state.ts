@@ -83,6 +83,8 @@ export class HardStateFiles {
     const modes = copies.map((copy): OpenMode => (copy.state === 'missing' ? 'create' : 'update'));
     const files = new HardStateFiles(directory, await openFiles(storage, directory, modes), newest);
     try {
+      // A killed process may have left a write in the kernel, which must not be torn together with the next.
+      for (const file of files.#files) await file.sync();
       // Write the other copy first, because the newest one may be the only valid copy until that write
       // completes.
       const newestAt = copies.findIndex((copy) => copy.state === 'sound' && copy.stored === newest);

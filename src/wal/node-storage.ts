@@ -8,7 +8,7 @@ import { dirname, resolve } from 'node:path';
 import { spaceOf } from './file-system-space.ts';
 import type { Lease } from './lease.ts';
 import { leaseOver, lockDirectory } from './lock.ts';
-import type { OpenMode, Storage, StorageFile } from './storage.ts';
+import { BLOCK_BYTES, type OpenMode, type Storage, type StorageFile } from './storage.ts';
 
 const FLAGS: Readonly<Record<OpenMode, string>> = { read: 'r', update: 'r+', create: 'w+' };
 /** Maximum bytes of a single read or write. The limit of the kernel is just below 2 GiB. */
@@ -18,6 +18,7 @@ const TRANSFER_BYTES_MAX = 256 * 1024 * 1024;
  * The real disk. In a directory locked by this process, files are changed only while the lease is confirmed.
  */
 export const nodeStorage: Storage = {
+  blockBytes: BLOCK_BYTES,
   makeDirectory: (path) => makeDirectory(resolve(path)),
   list: (path) => readdir(path),
   open: (path, mode) => openFile(path, mode, (handle, lease) => new NodeFile(handle, lease)),

@@ -9,7 +9,7 @@ import type { LogTail, ReplayedLog } from './replay.ts';
 import { DATA_START, type Ring } from './segment.ts';
 import { claim, removeAll, setUp } from './setup.ts';
 import { Snapshots } from './snapshots.ts';
-import type { Storage, StorageFile } from './storage.ts';
+import { type Storage, type StorageFile, withFile } from './storage.ts';
 import { segmentBytesOf, type WalOptions } from './options.ts';
 
 /** The segment for new batches. */
@@ -54,24 +54,24 @@ export async function openDirectory(storage: Storage, options: WalOptions): Prom
   for (const name of await storage.list(directory))
     if (name.endsWith('.tmp') || name.endsWith('.part')) await storage.remove(join(directory, name));
   const hardState = await HardStateFiles.open(storage, directory, found.hardState, notes);
-  let file: StorageFile | undefined;
   try {
     await removeAll(storage, directory, log.replaced);
     await sealEarlier(storage, directory, log);
-    file = await storage.open(join(directory, log.tail.name), 'update');
-    const ring = await repairTail(storage, directory, file, found.tail, log, hardState, notes);
+    const path = join(directory, log.tail.name);
+    const ring = await withFile(storage, path, 'update', (file) =>
+      repairTail(storage, directory, file, found.tail, log, hardState, notes),
+    );
     const valid = found.snapshots.flatMap(({ meta }) => meta ?? []);
     const snapshots = new Snapshots(storage, directory, identity.group, valid);
     for (const { name } of found.snapshots.filter(({ meta }) => meta === null)) {
       const aside = await snapshots.setAside(name);
       notes.push(`${name} is corrupt and was renamed to ${aside}; the log covers its entries`);
     }
-    const tail: Tail = { ...log.tail, file, slot: ring.next };
-    await confirmEnd(tail, ring.newest?.end ?? DATA_START);
+    await confirmEnd(storage, directory, log.tail, ring.newest?.end ?? DATA_START);
+    const tail: Tail = { ...log.tail, file: await storage.open(path, 'update'), slot: ring.next };
     const installs = snapshot !== null && found.state?.verdict === 'install';
     return { storage, identity, hardState, snapshots, log, tail, ring, snapshot, installs, notes };
   } catch (error) {
-    await file?.close().catch(() => undefined);
     await hardState.close().catch(() => undefined);
     throw error;
   }

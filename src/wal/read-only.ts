@@ -107,6 +107,7 @@ export function readOnly(storage: Storage): Storage {
     };
   };
   return {
+    blockBytes: storage.blockBytes,
     list: (path) => storage.list(path),
     freeBytes: (directory) => storage.freeBytes(directory),
     random: (bytes) => storage.random(bytes),

@@ -11,11 +11,14 @@
  * record's offset, so a valid record in the wrong place counts as corrupt. `chain` is the CRC of the previous
  * record. A missing or substituted record breaks the chain even if every CRC is correct.
  *
- * Every batch begins on a new sector, so that a torn write of batch n+1 can't corrupt the durable batch n.
+ * A torn write must not corrupt the durable batch before it, so a write fills whole blocks of the disk. The
+ * format allows no gap between batches. The padding therefore consists of batches without entries, one per
+ * sector, which every release can read. They come first, so that a write is recovered completely or not at
+ * all.
  */
 import * as zlib from 'node:zlib';
 import type { Entry, EntryType, Index, Term } from '../raft/types.ts';
-import { alignToSector } from './storage.ts';
+import { alignToSector, SECTOR_BYTES } from './storage.ts';
 
 export const RecordKind = {
   /** Index and term of the entry that this batch follows. Later entries of the log are replaced. */
@@ -75,11 +78,20 @@ export function recordBytes(payloadBytes: number): number {
   return Math.ceil((RECORD_HEAD_BYTES + payloadBytes) / ALIGNMENT) * ALIGNMENT;
 }
 
-/** Returns the size of a batch with these entries: whole sectors. */
-export function batchBytes(entries: readonly Entry[]): number {
+/** The end of the log, where a batch is written. */
+export interface Place {
+  readonly sequence: number;
+  readonly offset: number;
+  readonly chain: number;
+  /** The last entry of the log before the batch. */
+  readonly last: Position;
+}
+
+/** Returns the size of a batch with these entries, padded to a multiple of `blockBytes`. */
+export function batchBytes(entries: readonly Entry[], blockBytes: number = SECTOR_BYTES): number {
   let bytes = 2 * recordBytes(MARK_BYTES);
   for (const entry of entries) bytes += recordBytes(entry.payload.length);
-  return alignToSector(bytes);
+  return Math.ceil(bytes / blockBytes) * blockBytes;
 }
 
 /** Encodes batches into one shared buffer. The bytes of an `encode` are valid until the next call. */
@@ -91,20 +103,29 @@ export class BatchEncoder {
   #base = 0;
 
   /**
-   * Returns the bytes of `batch` for the given position, the chain value for the next batch, and the offset
-   * of each entry's record.
+   * Returns the bytes of `batch` and its padding for the given place, the chain value for the next batch,
+   * and the offset of each entry's record. `number`: that of the batch, which its padding has raised.
    */
   encode(
     batch: Batch,
-    place: { readonly sequence: number; readonly offset: number; readonly chain: number },
-  ): { bytes: Buffer; chain: number; offsets: number[] } {
-    const size = batchBytes(batch.entries);
+    place: Place,
+    blockBytes: number,
+  ): { bytes: Buffer; chain: number; offsets: number[]; number: number } {
+    const size = batchBytes(batch.entries, blockBytes);
+    const padding = size - batchBytes(batch.entries);
     this.#reserve(size);
     this.#at = 0;
     this.#chain = place.chain;
     this.#sequence = place.sequence;
     this.#base = place.offset;
-    this.#mark(RecordKind.begin, batch.after, batch.number, batch.durable);
+    this.#buffer.fill(0, 0, padding);
+    let { number } = batch;
+    for (; this.#at < padding; this.#at = alignToSector(this.#at), number += 1) {
+      this.#mark(RecordKind.begin, place.last, number, batch.durable);
+      // No commit index, because it may refer to entries that `batch` is yet to replace.
+      this.#mark(RecordKind.end, place.last, number, 0);
+    }
+    this.#mark(RecordKind.begin, batch.after, number, batch.durable);
     const offsets: number[] = [];
     let last: Position = batch.after;
     for (const entry of batch.entries) {
@@ -113,9 +134,9 @@ export class BatchEncoder {
       this.#seal(RecordKind.entry, entry.type, entry, entry.payload.length);
       last = entry;
     }
-    this.#mark(RecordKind.end, last, batch.number, batch.commit);
+    this.#mark(RecordKind.end, last, number, batch.commit);
     this.#buffer.fill(0, this.#at, size);
-    return { bytes: this.#buffer.subarray(0, size), chain: this.#chain, offsets };
+    return { bytes: this.#buffer.subarray(0, size), chain: this.#chain, offsets, number };
   }
 
   /** Larger buffers are not kept, so that one huge batch does not occupy its memory forever. */
@@ -149,7 +170,7 @@ export class BatchEncoder {
     this.#chain = zlib.crc32(buffer.subarray(at + 4, end), crcStart(this.#sequence, this.#base + at));
     buffer.writeUInt32LE(this.#chain, at);
     this.#at = at + recordBytes(payloadBytes);
-    buffer.fill(0, end, this.#at);
+    if (end < this.#at) buffer.fill(0, end, this.#at);
   }
 }
 

@@ -3,11 +3,20 @@
  * analysis. Segments that a crash left unsealed are sealed.
  */
 import { join } from 'node:path';
+import { isFull } from './errors.ts';
 import type { HardStateFiles } from './hard-state.ts';
 import type { TailRule } from './recovery.ts';
-import type { ReplayedLog } from './replay.ts';
-import { clearSlotsAfter, writeMarker, type Ring, digits } from './segment.ts';
-import { readExactly, writeZeros, type Storage, type StorageFile, writeWhole, withFile } from './storage.ts';
+import type { LogTail, ReplayedLog } from './replay.ts';
+import { clearSlotsAfter, PREPARED_NAME, writeMarker, type Ring, digits } from './segment.ts';
+import {
+  readExactly,
+  readWhole,
+  writeZeros,
+  type Storage,
+  type StorageFile,
+  writeWhole,
+  withFile,
+} from './storage.ts';
 
 /** Maximum number of saved copies of truncated bytes, per kind. The oldest are removed first. */
 const COPIES_MAX = 8;
@@ -78,17 +87,34 @@ export async function truncateTail(
 }
 
 /**
- * Writes the end of the log again, from the newest durability marker on, and syncs it. After a failed sync,
- * the kernel may show bytes that are not on disk, and only a new write makes the kernel try again. A crash in
- * between is harmless, because the same bytes go into the same sectors.
+ * Writes the newest segment again if it has batches after `from`, the end of its newest durability marker.
+ * After a failed sync, the kernel may show bytes that are not on disk, and only a new write makes the kernel
+ * try again. Those batches may be acknowledged, and a torn write would destroy them, so a copy replaces the
+ * segment.
  */
 export async function confirmEnd(
-  { file, end }: { readonly file: StorageFile; readonly end: number },
+  storage: Storage,
+  directory: string,
+  { name, end }: LogTail,
   from: number,
 ): Promise<void> {
   if (end <= from) return;
-  await file.write([await readExactly(file, from, end)], from);
-  await file.sync();
+  const path = join(directory, name);
+  const copy = join(directory, PREPARED_NAME);
+  const bytes = await readWhole(storage, path);
+  try {
+    await writeWhole(storage, copy, bytes);
+    await storage.rename(copy, path);
+  } catch (error) {
+    // A node must start on a full disk to free space, and Windows can't replace a file that a reader has
+    // open.
+    if (!isFull(error) && (error as NodeJS.ErrnoException).code !== 'EPERM') throw error;
+    await storage.remove(copy).catch(() => undefined);
+    await withFile(storage, path, 'update', (file) =>
+      file.write([bytes.subarray(from, end)], from).then(() => file.sync()),
+    );
+  }
+  await storage.syncDirectory(directory);
 }
 
 /**

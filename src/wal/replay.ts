@@ -58,7 +58,7 @@ export interface ReplayedSegment {
   readonly name: string;
   readonly sequence: number;
   readonly bytes: number;
-  /** Number of valid batches. */
+  /** Number of valid batches, without those that are padding. */
   readonly batches: number;
   readonly ring: Ring;
   /** The durability marker that would describe the end of the segment. */
@@ -134,6 +134,7 @@ class Replay {
   #types: EntryType[] = [];
   #commit = asIndex(0);
   #batch = 0;
+  #batchesWithEntries = 0;
   #chain = 0;
   /** The segment that was read last. */
   #bytes: Buffer | undefined;
@@ -197,7 +198,7 @@ class Replay {
     const path = join(this.#directory, name);
     const bytes = await this.#content(path);
     const mismatch = this.#begin(segment);
-    const before = this.#batch;
+    const before = this.#batchesWithEntries;
     const sequence = mismatch === null ? (sequenceOf(name) ?? 0) : 0;
     const { offset, inconsistent } =
       mismatch === null ? this.#batches(bytes, sequence) : { offset: 0, inconsistent: null };
@@ -220,7 +221,7 @@ class Replay {
     const end: LogEnd = { path, offset, usedEnd: scan.used, what, promised, facts };
     const { length: fileBytes } = bytes;
     const tail = { sequence, name, fileBytes, end: offset, batch: this.#batch, chain: this.#chain };
-    return { end, ring, tail, batches: this.#batch - before };
+    return { end, ring, tail, batches: this.#batchesWithEntries - before };
   }
 
   /**
@@ -280,6 +281,7 @@ class Replay {
       const inconsistent = this.#apply(begin, batch);
       if (inconsistent !== null) return { offset, inconsistent };
       this.#batch += 1;
+      if (batch.entries.length > 0) this.#batchesWithEntries += 1;
       this.#chain = batch.end.crc;
       offset = batch.next;
     }

@@ -25,8 +25,15 @@ import {
 } from './identity.ts';
 import { nodeStorage } from './node-storage.ts';
 import { batchBytes, BatchEncoder } from './record.ts';
-import { DATA_START, nameSegment, PREPARED_NAME, sequenceOf, type SegmentHead } from './segment.ts';
-import { alignToSector, makeZeros, type Storage } from './storage.ts';
+import {
+  DATA_START,
+  nameSegment,
+  PREPARED_NAME,
+  sequenceOf,
+  type SegmentHead,
+  writeMarker,
+} from './segment.ts';
+import { makeZeros, type Storage } from './storage.ts';
 
 /** Initial state of an empty directory. */
 export interface Bootstrap {
@@ -116,14 +123,18 @@ export async function setUp(
   await HardStateFiles.create(storage, directory, hardState);
   const after = { index: asIndex(0), term: asTerm(0) };
   const head: SegmentHead = { sequence: 1, after, batch: 0, chain: 0, begins: true };
-  const size = Math.max(segmentBytes, alignToSector(DATA_START + batchBytes(entries)));
+  const size = Math.max(segmentBytes, DATA_START + batchBytes(entries, storage.blockBytes));
   // Sync once rather than in steps, because no append can be waiting for this file's sync yet.
   const file = await makeZeros(storage, join(directory, PREPARED_NAME), size, false);
   try {
     if (entries.length > 0) {
       const batch = { number: 1, durable: 0, after, entries, commit: asIndex(0) };
-      const { bytes } = new BatchEncoder().encode(batch, { sequence: 1, offset: DATA_START, chain: 0 });
+      const place = { sequence: 1, offset: DATA_START, chain: 0, last: after };
+      const { bytes, number } = new BatchEncoder().encode(batch, place, storage.blockBytes);
       await file.write([bytes], DATA_START);
+      // The batch is durable before the file becomes a segment, so opening need not confirm it.
+      const end = DATA_START + bytes.length;
+      await writeMarker(file, 1, 0, { batch: number, last: asIndex(entries.length), end, sealed: false });
     }
     await nameSegment(storage, directory, { file, name: PREPARED_NAME }, head, identity);
     await storage.syncDirectory(directory);

@@ -10,14 +10,19 @@
  * - A direct write makes its own bytes durable, and no others.
  * - `syncDirectory` makes creations, renames and removals in its directory durable.
  * - A rename is atomic.
- * - After a write that is interrupted by a power loss, each 512-byte sector is either old or new, in any
- *   combination.
+ * - After a write that is interrupted by a power loss, each sector that it covers is old or new, in any
+ *   combination, or the whole block around that sector is destroyed. Other blocks are unchanged.
  */
 
 import { ioError, type WalError, failedTo } from './errors.ts';
 
-/** Bytes that are written completely or not at all. A torn write does not corrupt adjacent sectors. */
+/** The unit of the file formats, and the smallest that a disk writes. */
 export const SECTOR_BYTES = 512;
+/**
+ * The physical sector of 512e and 4Kn disks, which rewrite all of it to change any part. It is assumed for
+ * every real disk, because virtual disks and controllers often report 512 bytes regardless of the medium.
+ */
+export const BLOCK_BYTES = 4096;
 
 /** Rounds up to whole sectors. */
 export function alignToSector(bytes: number): number {
@@ -57,6 +62,8 @@ export interface StorageFile {
 export type OpenMode = 'read' | 'update' | 'create';
 
 export interface Storage {
+  /** Bytes that a torn write may destroy together: a multiple of a sector, and at most `BLOCK_BYTES`. */
+  readonly blockBytes: number;
   /** Creates the directory and missing parents, durably. */
   makeDirectory(path: string): Promise<void>;
   /** Returns the names in a directory, in no order. */

@@ -134,9 +134,12 @@ export class Wal {
   async #start({ log, snapshot, installs, ring, tail, notes }: OpenDirectory): Promise<OpenedWal> {
     const index = this.#index;
     if (installs && snapshot !== null) await this.#install(snapshot, notes);
-    await this.#appender.markDurable();
     // An installed snapshot has replaced that segment.
-    if (!installs) for (const slot of ring.bad) await clearSlot(tail.file, slot);
+    if (!installs && ring.bad.length > 0) {
+      for (const slot of ring.bad) await clearSlot(tail.file, slot);
+      await tail.file.sync();
+    }
+    await this.#appender.markDurable();
     const recovered: Recovered = {
       hardState: this.hardState,
       snapshot,
@@ -162,6 +165,10 @@ export class Wal {
 
   get lastIndex(): Index {
     return this.#index.last;
+  }
+
+  get segmentCount(): number {
+    return this.#index.segments.length;
   }
 
   /** Free bytes on the device. */

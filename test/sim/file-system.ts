@@ -1,6 +1,7 @@
 /**
  * An in-memory file system that tracks what is durable. Data that is written but not synced survives a power
- * loss sector by sector, and directory changes that are not synced survive change by change.
+ * loss sector by sector, or is destroyed together with the rest of its block. Directory changes that are not
+ * synced survive change by change.
  *
  * All operations are synchronous. Two implementations of `Storage` add timing and faults: the simulator's
  * disk (`node-world/storage.ts`) and the one for unit tests of the log (`test/unit/wal/faulty-storage.ts`).
@@ -19,6 +20,13 @@ export interface Flush {
   readonly images: readonly Image[];
   readonly length: number;
   readonly upTo: number;
+}
+
+/** How a power loss destroys the blocks that are being written. */
+export interface Tearing {
+  readonly blockBytes: number;
+  /** Called for each such block. Returns the byte that the whole block then holds; `null` spares it. */
+  readonly remains: () => number | null;
 }
 
 export class Inode {
@@ -124,7 +132,7 @@ export class Inode {
    * Sectors that do not survive revert to their old contents. Newly written ones become zeros, or end up
    * beyond the end of the file.
    */
-  losePower(survives: () => boolean): void {
+  losePower(survives: () => boolean, tearing?: Tearing): void {
     const surviving = [...this.dirty.keys()].filter(() => survives());
     let length = Math.min(this.durable.length, this.content.length);
     for (const at of surviving)
@@ -133,10 +141,19 @@ export class Inode {
     this.durable.copy(after);
     for (const at of surviving)
       this.content.copy(after, at * SECTOR_BYTES, at * SECTOR_BYTES, (at + 1) * SECTOR_BYTES);
+    if (tearing !== undefined) this.#tear(after, tearing);
     this.content = after;
     this.durable = Buffer.from(after);
     this.dirty.clear();
     this.dropped.clear();
+  }
+
+  #tear(bytes: Buffer, { blockBytes, remains }: Tearing): void {
+    const offsets = [...this.dirty.keys()].map((sector) => sector * SECTOR_BYTES);
+    for (const at of new Set(offsets.map((offset) => offset - (offset % blockBytes)))) {
+      const byte = remains();
+      if (byte !== null) bytes.subarray(at, at + blockBytes).fill(byte);
+    }
   }
 
   #revert(sector: number): void {
@@ -212,9 +229,9 @@ export class FileSystem {
   }
 
   /** Calls `survives` for each unsynced sector and directory change. Returns the number of lost changes. */
-  losePower(survives: () => boolean): number {
+  losePower(survives: () => boolean, tearing?: Tearing): number {
     for (const inode of new Set([...this.names.values(), ...this.#durableNames.values()]))
-      inode.losePower(survives);
+      inode.losePower(survives, tearing);
     const changes = this.unsyncedChanges.splice(0);
     const surviving = changes.filter(() => survives());
     for (const change of surviving) change(this.#durableNames);

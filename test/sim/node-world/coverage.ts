@@ -31,6 +31,7 @@ export const NODE_SCENARIOS = [
   'disks full',
   'writes to a full disk',
   'directory changes lost',
+  'blocks destroyed by a power loss',
   'disks corrupted',
   'corruption that prevented startup',
   'harmless corruption',

@@ -108,6 +108,7 @@ export class Machine implements Subject, Process {
     const { schedule, random, coverage } = world;
     const disturbed = (): void => world.disturb();
     this.storage = new Disk({ schedule, random, coverage, disturbed });
+    this.storage.blockBytes = world.options.blockBytes ?? this.storage.blockBytes;
     this.clock = new MachineClock({ schedule, random, disturbed });
     const term = asTerm(1);
     this.#bootstrap = {

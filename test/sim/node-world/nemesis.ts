@@ -3,6 +3,7 @@
  * faults ("swarm testing"), because a cluster that suffers all faults together rarely makes enough progress
  * to reach the rare bugs.
  */
+import { BLOCK_BYTES, SECTOR_BYTES } from '../../../src/wal/storage.ts';
 import type { Effect } from '../../../src/raft/types.ts';
 import { HEALTHY_NETWORK } from '../network.ts';
 import { Random } from '../random.ts';
@@ -56,6 +57,7 @@ export function planNodes(
   const electionMs = heartbeatMs * ELECTION_HEARTBEATS;
   const others = Random.of(seed, 'other clients');
   const wild = others.chance(0.15);
+  const blockBytes = Random.of(seed, 'blocks').pick([SECTOR_BYTES, BLOCK_BYTES]);
   const options: NodeWorldOptions = {
     seed,
     // Mostly three or five voters. The unusual sizes have their own corner cases.
@@ -64,7 +66,8 @@ export function planNodes(
     majorityHasCorrectClocks: Random.of(seed, 'clocks').chance(0.5),
     heartbeatMs,
     // Very small segments, so that the log rolls over to new ones all the time.
-    segmentBytes: random.pick([12_288, 16_384, 65_536]),
+    segmentBytes: random.pick([12_288, 16_384, 65_536]) + 2 * (blockBytes - SECTOR_BYTES),
+    blockBytes,
     snapshotEntries: random.pick([8, 20, 60, 200]),
     snapshotBytes: random.pick([3000, 30_000, 1_000_000]),
     chunkBytes: random.pick([300, 3000, 100_000]),

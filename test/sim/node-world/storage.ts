@@ -1,7 +1,8 @@
 /**
  * A node's disk in virtual time. Reads and writes take time and can fail. Data survives the process only as
  * far as `src/wal/storage.ts` guarantees:
- * - Data that is written but not synced: each sector may or may not survive a power loss.
+ * - Data that is written but not synced: each sector may or may not survive a power loss, which may
+ *   also destroy the whole block around it.
  * - A directory change that is not synced: it may or may not have happened.
  * - A write that is interrupted by the death of the process: a part of it may have been written.
  * - After a failed sync, the kernel considers pages clean that never reached the disk.
@@ -88,6 +89,8 @@ export type Corruption = (typeof CORRUPTIONS)[number];
 
 export class Disk {
   speed: Speed = FAST;
+  /** Blocks of more than one sector can be destroyed by a power loss while they are written. */
+  blockBytes: number = SECTOR_BYTES;
   /** The next sync takes this much longer. */
   stallMs = 0;
   /** Free space, in bytes. */
@@ -123,6 +126,7 @@ export class Disk {
     const operate = <T>(operation: Operation, path: string, work: Work<T>): Promise<T> =>
       this.#operate(process, operation, path, work);
     return {
+      blockBytes: this.blockBytes,
       makeDirectory: async () => undefined,
       list: (directory) => operate('list', directory, { run: () => this.#files.list(directory) }),
       open: (path, mode) => {
@@ -168,7 +172,13 @@ export class Disk {
     // Some power losses drop all or none of the unsynced data, which would be rare with one fixed probability
     // per sector.
     const rate = this.#random.pick([0, 0.5, 0.5, 0.9, 1]);
-    const lost = this.#files.losePower(() => this.#random.chance(rate));
+    const { blockBytes } = this;
+    const remains = (): number | null => {
+      if (blockBytes === SECTOR_BYTES || this.#random.chance(0.5)) return null;
+      this.#coverage.count('blocks destroyed by a power loss');
+      return this.#random.pick([0, 0xa5]);
+    };
+    const lost = this.#files.losePower(() => this.#random.chance(rate), { blockBytes, remains });
     this.#coverage.count('directory changes lost', lost);
   }
 
@@ -274,8 +284,10 @@ export class Disk {
   }
 
   #rename(from: string, to: string): void {
+    const replaced = this.#files.names.get(to);
     this.#files.rename(from, to);
-    if (to.endsWith('.log')) this.#coverage.count('log segments begun');
+    if (replaced !== undefined) this.freeBytes += replaced.content.length;
+    else if (to.endsWith('.log')) this.#coverage.count('log segments begun');
   }
 
   #remove(path: string): void {

@@ -62,6 +62,8 @@ export interface NodeWorldOptions {
   readonly majorityHasCorrectClocks: boolean;
   readonly heartbeatMs: number;
   readonly segmentBytes: number;
+  /** The physical sector size of the disks. Default: 512. */
+  readonly blockBytes?: number;
   /** Entries and bytes between two snapshots. */
   readonly snapshotEntries: number;
   readonly snapshotBytes: number;

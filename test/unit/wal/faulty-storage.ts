@@ -2,8 +2,8 @@
  * Storage for unit tests of the log, on the simulator's in-memory file system. A test can cut the power, stop
  * the process at any operation, make an operation fail, and change bytes without the log's knowledge.
  */
-import type { OpenMode, Storage, StorageFile } from '../../../src/wal/storage.ts';
-import { FileSystem, Inode, withDirectWrites } from '../../sim/file-system.ts';
+import { type OpenMode, SECTOR_BYTES, type Storage, type StorageFile } from '../../../src/wal/storage.ts';
+import { FileSystem, Inode, type Tearing, withDirectWrites } from '../../sim/file-system.ts';
 
 /** Thrown by the operation at which the process stops, and by all later ones. */
 export class Stopped extends Error {}
@@ -13,6 +13,8 @@ export class FaultyStorage implements Storage {
   #generation = 0;
   #drawn = 0;
   readonly #timers = new Set<() => void>();
+  /** By default a sector, so that the log needs no padding and small segments hold several batches. */
+  blockBytes: number = SECTOR_BYTES;
   /** Reported free space, in bytes. */
   free: number = 2 ** 40;
   /** Number of operations so far. */
@@ -48,8 +50,8 @@ export class FaultyStorage implements Storage {
   }
 
   /** Cuts the power and restores it. Open files belong to a process that no longer exists. */
-  losePower(survives: () => boolean): void {
-    this.#files.losePower(survives);
+  losePower(survives: () => boolean, remains: Tearing['remains'] = () => null): void {
+    this.#files.losePower(survives, { blockBytes: this.blockBytes, remains });
     this.killProcess();
   }
 
@@ -65,6 +67,7 @@ export class FaultyStorage implements Storage {
   /** Returns an independent copy of the disk as a process sees it. */
   clone(): FaultyStorage {
     const copy = new FaultyStorage();
+    copy.blockBytes = this.blockBytes;
     for (const [path, content] of this.contents())
       copy.#files.put(path, Object.assign(new Inode(), { content, durable: Buffer.from(content) }));
     return copy;

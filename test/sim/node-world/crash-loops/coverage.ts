@@ -4,6 +4,7 @@ export const SITUATIONS = [
   'abort in a request',
   'kill',
   'power loss',
+  'power loss during a write',
   'partition',
   'stuck after crashes',
   'stuck after diverging',

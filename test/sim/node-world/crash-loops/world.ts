@@ -121,7 +121,22 @@ export class CrashWorld extends NodeWorld {
     const kind = random.pick(['kill', 'power loss', 'partition'] as const);
     this.reach(kind);
     if (kind === 'partition') this.#cutOff(node.machine);
+    else if (kind === 'power loss' && random.chance(0.5)) this.#losePowerInNextWrite(node);
     else node.kill(random.spread(50, DOWN_MS_MAX), kind === 'power loss');
+  }
+
+  /** Writes are so short that a power loss at a random time would hardly ever tear one. */
+  #losePowerInNextWrite(node: CrashingNode): void {
+    const { machine } = node;
+    machine.storage.onDone = (operation, path) => {
+      if (operation !== 'write' || !path.endsWith('.log')) return;
+      machine.storage.onDone = null;
+      this.schedule.after(0, machine, () => {
+        if (!this.#hasFaults) return;
+        this.reach('power loss during a write');
+        node.kill(this.random.spread(50, DOWN_MS_MAX), true);
+      });
+    };
   }
 
   /**
