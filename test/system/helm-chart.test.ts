@@ -85,6 +85,18 @@ describe.runIf(hasHelm)('the chart', () => {
     ]);
   });
 
+  test('outdates the pods of all shards when a secret changes, and only then', async () => {
+    const templatesWith = async (clusterSecret: string, password: string): Promise<string[]> => {
+      const values = { shards: 2, secrets: { clusterSecret, password }, podAnnotations: { own: 'kept' } };
+      return (await rendered('StatefulSet', values)).map(({ spec }) => JSON.stringify(spec.template));
+    };
+    const first = await templatesWith('old', 'p');
+    expect(first).toEqual([expect.stringContaining('"own":"kept"'), expect.stringContaining('"own":"kept"')]);
+    expect(await templatesWith('old', 'p')).toEqual(first);
+    const changed = [...(await templatesWith('old new', 'p')), ...(await templatesWith('old', 'q'))];
+    expect(new Set([...first, ...changed]).size).toBe(6);
+  });
+
   test('turns annotations and labels into strings', async () => {
     const given = { internal: true, bytes: 10_000_000, text: '$(a): b' };
     const texts = { internal: 'true', bytes: '10000000', text: '$(a): b' };

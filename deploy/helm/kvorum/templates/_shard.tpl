@@ -58,7 +58,12 @@ spec:
   template:
     metadata:
       labels: { {{ $label }}, app.kubernetes.io/part-of: {{ $name }} }
-      {{- with $values.podAnnotations }}
+      {{- $annotations := deepCopy ($values.podAnnotations | default dict) }}
+      {{- if $values.secrets.password }}
+      {{- /* Nodes read their secrets only at startup, so a change must outdate the pods. */}}
+      {{- $_ := set $annotations "checksum/secrets" (list $values.secrets.clusterSecret $values.secrets.password | toJson | sha256sum) }}
+      {{- end }}
+      {{- with $annotations }}
       annotations: {{- include "kvorum.texts" . | trim | nindent 8 }}
       {{- end }}
     spec:
