@@ -176,10 +176,10 @@ describe.runIf(process.platform === 'linux')('the job of kvorum lock', () => {
   test('inherits exactly the descriptors and variables of the caller', async () => {
     // Without `env -i`, Node may be reading NODE_EXTRA_CA_CERTS, and leaks that descriptor.
     const script = `exec 3< <(echo pipe) 7>file 9>&1 16<file 17<file 200</dev/null
-      set -- env -i PATH="$PATH" 'a.b=\ufffd' "$@"
+      set -- env -i PATH="$PATH" 'a.b=\ufffd' 1=2 "$@"
       "$@" sh -c 'cat <&3; echo file >&7; cat file >&9'
       ls /proc/self/fd >direct; "$@" ls /proc/self/fd | diff direct -
-      diff <("$1" "$2" "$3" "$4" env | sort) <("$@" env | sort) | grep -o '^[<>][^=]*' | LC_ALL=C sort`;
+      diff <("$1" "$2" "$3" "$4" "$5" env | sort) <("$@" env | sort) | grep -o '^[<>][^=]*' | LC_ALL=C sort`;
     expect(await bash(script)).toMatchObject({
       out: 'pipe\nfile\n> KVORUM_TOKEN\n> _KVORUM_JOB\n',
       err: '',
@@ -301,6 +301,19 @@ describe('kvorum lock', () => {
     const { holders } = (await send(node, 'GET /v1/locks/revoked')).json as { holders: { lease: number }[] };
     await run('KVORUM.LEASE', 'KILL', holders[0]!.lease);
     expect((await holder.ended).code).toBe(76);
+  });
+
+  test('exits with 76 if the lock was deleted shortly before the command ended', async () => {
+    const holder = start('lock deleted --ttl 60s', [
+      process.execPath,
+      MAIN,
+      'repl',
+      '--url',
+      urlOf(node),
+      'DEL',
+      'deleted',
+    ]);
+    expect(await holder.ended).toMatchObject({ code: 76, err: expect.stringContaining('was lost while') });
   });
 
   test('takes the command with it when it is killed directly after starting it', async () => {

@@ -30,6 +30,15 @@ export function inheritedStdio(): ('inherit' | 'ignore')[] {
   }
 }
 
+/** Returns all variables. `process.env` lists those whose name is a number, but can't read them. */
+export function inheritedVariables(): NodeJS.ProcessEnv {
+  const variables = { ...process.env };
+  if (Object.getOwnPropertyNames(process.env).every((name) => Object.hasOwn(variables, name)))
+    return variables;
+  const report = process.report.getReport() as { readonly environmentVariables: NodeJS.ProcessEnv };
+  return { ...report.environmentVariables, ...variables };
+}
+
 /** If the working directory has been deleted, returns a path that still leads to it. */
 export function deletedWorkingDirectory(): string | undefined {
   return HAS_PROC && tryRead(() => process.cwd()) === null ? `/proc/${process.pid}/cwd` : undefined;

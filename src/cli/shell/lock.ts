@@ -9,6 +9,7 @@
  */
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { hasCode } from '../../client/errors.ts';
 import { connect, type Grant } from '../../client/index.ts';
 import { CommandError } from '../command-error.ts';
 import { apiTargetOf } from '../target/target.ts';
@@ -24,6 +25,8 @@ const MARGIN_SHARE = 0.1;
 /** How often to look for a confirmed renewal: a share of the TTL, up to a maximum. */
 const RENEWAL_CHECK_SHARE = 0.01;
 const RENEWAL_CHECK_MS_MAX = 100;
+/** How long the cluster may take to confirm that the lock outlasted the command. */
+const CONFIRM_MS_MAX = 2000;
 
 export async function lock(name: string, argv: readonly string[], flags: LockFlags): Promise<void> {
   if (name === '') throw new CommandError('the name of the lock is empty');
@@ -71,8 +74,13 @@ async function acquireAndRun(
       signal,
     });
     interrupted.removeEventListener('abort', stopWaiting);
+    const isGone = (): Promise<boolean> =>
+      kv.execute(['KVORUM.GUARD', name, grant.token], { signal: AbortSignal.timeout(CONFIRM_MS_MAX) }).then(
+        () => false,
+        (error: unknown) => hasCode(error, 'NOTHELD'),
+      );
     try {
-      return await runWhileHeld(name, runner, grant, ttl, interrupted);
+      return await runWhileHeld(name, runner, grant, ttl, interrupted, isGone);
     } finally {
       await grant.release();
     }
@@ -87,6 +95,7 @@ async function runWhileHeld(
   grant: Grant,
   ttl: number,
   interrupted: AbortSignal,
+  isGone: () => Promise<boolean>,
 ): Promise<ExitStatus> {
   const graceMs = GRACE_SHARE * ttl;
   const msUntilKill = (): number => grant.validUntil - MARGIN_SHARE * ttl - performance.now();
@@ -126,5 +135,10 @@ async function runWhileHeld(
   });
   clearInterval(timer);
   grant.signal.removeEventListener('abort', update);
-  return isLost ? lost : result;
+  if (isLost) return lost;
+  // The grant notices a deleted lock only after some seconds. Once the lease may have expired, a missing lock
+  // says nothing about the command, which the watchdog has seen end before its deadline.
+  if (!(await isGone()) || performance.now() >= grant.validUntil) return result;
+  note(`kvorum: the lock ${JSON.stringify(name)} was lost while the command ran`);
+  return lost;
 }

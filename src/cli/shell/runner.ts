@@ -8,7 +8,7 @@ import { programFile } from '../../server/package-files.ts';
 import { CommandError } from '../command-error.ts';
 import { note } from '../visible.ts';
 import { EXIT } from './flags.ts';
-import { deletedWorkingDirectory, inheritedStdio, requireUtf8 } from './inheritance.ts';
+import { deletedWorkingDirectory, inheritedStdio, inheritedVariables, requireUtf8 } from './inheritance.ts';
 import { type ExitStatus, onSignals, OTHER_SIGNALS, statusOf, STOP_SIGNALS } from './signals.ts';
 import { JOB_VARIABLE, JobProcesses } from './watchdog/job-processes.ts';
 import type { Deadline, WatchdogEvent, WatchdogRequest } from './watchdog/messages.ts';
@@ -34,6 +34,7 @@ export class Runner {
   readonly program: string;
   readonly #argv: readonly string[];
   readonly #stdio = inheritedStdio();
+  readonly #variables = inheritedVariables();
   readonly #cwd = deletedWorkingDirectory();
   readonly #watchdog: ChildProcess;
   /** Why the watchdog is gone. */
@@ -81,7 +82,7 @@ export class Runner {
     const { variables, input, graceMs, deadline, onExpired } = options;
     const id = randomUUID();
     const ids = `${process.env[JOB_VARIABLE] ?? ''} ${id}`.trim();
-    const env = { ...process.env, ...variables, [JOB_VARIABLE]: ids };
+    const env = { ...this.#variables, ...variables, [JOB_VARIABLE]: ids };
     const stopForwarding = onSignals([...STOP_SIGNALS, 'SIGTSTP'], (signal) => {
       if (signal !== 'SIGTSTP') return this.#send({ type: 'signal', signal });
       // Ctrl-Z reaches only this process. `kill` returns when it is continued.
