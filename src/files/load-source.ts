@@ -3,7 +3,7 @@
  * of several files, which its manifest lists.
  */
 import { createReadStream } from 'node:fs';
-import { readdir, stat } from 'node:fs/promises';
+import { open, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import {
   FORMATS,
@@ -181,6 +181,19 @@ async function* chunksOf({ file, end }: Part, advance: (bytes: number) => void):
     advance(chunk.length);
     yield chunk;
   }
+}
+
+/** Returns the offset of the zeros at the end of a part; its end if there are none. */
+export async function trailingZerosAt({ file, end }: Part): Promise<number> {
+  await using handle = await open(file);
+  const chunk = Buffer.alloc(CHUNK_BYTES);
+  for (let to = end; to > 0; to -= CHUNK_BYTES) {
+    const from = Math.max(0, to - CHUNK_BYTES);
+    const { bytesRead } = await handle.read(chunk, 0, to - from, from);
+    const last = chunk.subarray(0, bytesRead).findLastIndex((byte) => byte !== 0);
+    if (last !== -1) return from + last + 1;
+  }
+  return 0;
 }
 
 /** Describes an offset for a message. Lines are counted only here, so that valid files don't pay for it. */

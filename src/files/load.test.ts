@@ -207,6 +207,20 @@ describe('snapshots', () => {
     await expect(check(file(bytes(`REDIS0009${A}\0`)), torn)).rejects.toThrow('corrupt');
   });
 
+  test.each([1, 100, 100_000])('the option tornEnd accepts a log that ends with %i zeros', async (count) => {
+    const whole = `${snapshot(A)}*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$1\r\n2\r\n`;
+    const next = '*3\r\n$3\r\nSET\r\n$1\r\nc\r\n$2\r\n34\r\n';
+    const zeros = '\0'.repeat(count);
+    for (let cut = 0; cut < next.length; cut++) {
+      const path = file(bytes(whole + next.slice(0, cut) + zeros));
+      expect((await load(path, { tornEnd: true })).strings(), `cut at ${cut}`).toEqual({ a: '1', b: '2' });
+      await expect(check(path)).rejects.toThrow('--torn-end');
+    }
+    await expect(check(file(bytes(`${whole}*x\r\n${next}${zeros}`)), { tornEnd: true })).rejects.toThrow(
+      'expected a number of arguments',
+    );
+  });
+
   test('streams and Bloom filters are rebuilt by commands', () => {
     const [origin, copy] = [new Target(), new Target()];
     for (let id = 1; id < 7; id++) origin.run(`XADD s ${id} f v`);

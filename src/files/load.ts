@@ -9,7 +9,7 @@ import { existsSync } from 'node:fs';
 import { splitCommand, requestBytes } from '../formats/commands.ts';
 import { type ImportFormat, quoted, type ReadCommand, type ReaderOptions } from '../formats/format.ts';
 import { readFormat } from '../formats/formats.ts';
-import { CorruptFile, UnreadableFile } from '../formats/input.ts';
+import { CorruptFile, FileError, UnreadableFile } from '../formats/input.ts';
 import { described, type CommandCheck, checkOwnCommand, strayWord } from '../formats/replay/checks.ts';
 import { type Choice, DatabaseChoice } from '../formats/replay/databases.ts';
 import { PostponedExpiries, RELEASING } from '../formats/replay/postponed-expiries.ts';
@@ -19,7 +19,15 @@ import { DryRun } from '../formats/replay/trial.ts';
 import { inUsualForm } from '../formats/replay/usual-forms.ts';
 import { toBuffer } from '../store/base/bytes.ts';
 import { StoreError } from './errors.ts';
-import { inputOf, located, type Part, type Source, sourceOf, totalOf } from './load-source.ts';
+import {
+  inputOf,
+  located,
+  type Part,
+  type Source,
+  sourceOf,
+  totalOf,
+  trailingZerosAt,
+} from './load-source.ts';
 
 /**
  * Maximum commands in one batch. The limits on commands and bytes keep a batch from delaying other clients of
@@ -29,6 +37,8 @@ const BATCH_COMMANDS_MAX = 500;
 const BATCH_BYTES_MAX: number = 1024 * 1024;
 /** Memory that a key takes besides its name and value. */
 const KEY_BYTES = 128;
+/** The longest RESP line that holds a length. An error in such a line has the offset of its start. */
+const LENGTH_LINE_BYTES_MAX = 13;
 /** Maximum number of omitted items to name. */
 const NAMED_MAX = 10;
 /** The ending that Redis and Valkey give the parts of an append-only file. */
@@ -178,6 +188,18 @@ export async function restoreExpiryTimes(
   }
 }
 
+/**
+ * Returns where to cut a log whose error a crash can explain, otherwise null. Besides truncating the file, a
+ * crash can leave zeros in place of its last bytes.
+ */
+async function tornAt(part: Part, error: unknown): Promise<number | null> {
+  if (!(error instanceof FileError)) return null;
+  if (error instanceof CorruptFile && error.wholeTo !== null) return error.wholeTo;
+  const zeros = await trailingZerosAt(part);
+  // Zeros before the error belong to a complete record.
+  return error.offset + LENGTH_LINE_BYTES_MAX < zeros ? null : Math.max(zeros, error.offset);
+}
+
 /** Performs the first pass. Rejects with a `StoreError` if the file is corrupt or can't be loaded. */
 export async function checkSource(
   source: Source,
@@ -204,7 +226,7 @@ export async function checkSource(
       // Only the last file of a multi-part append-only file can be incomplete after a crash.
       const mayBeTorn =
         part === parts.at(-1) && part.encoding === null && ['resp', 'rdb', 'kvlg'].includes(format);
-      const end = mayBeTorn && error instanceof CorruptFile ? error.wholeTo : null;
+      const end = mayBeTorn ? await tornAt(part, error) : null;
       if (end === null || end >= part.end) throw await located(error, part);
       if (!taking.tornEnd)
         throw await located(
