@@ -89,8 +89,10 @@ export async function transfer(
   to: string | null,
   flags: JsonFlag = {},
 ): Promise<void> {
-  await ask(target, 'POST', `${CLUSTER_PATH}/transfer`, to === null ? {} : { to });
-  print(flags, { transferred: true, to }, [`${to ?? 'another node'} is now the leader`]);
+  const reply = await ask(target, 'POST', `${CLUSTER_PATH}/transfer`, to === null ? {} : { to });
+  // A leader of an older release does not name its successor.
+  const chosen = to ?? (reply as { readonly to?: string | null }).to ?? null;
+  print(flags, { transferred: true, to: chosen }, [`${chosen ?? 'another node'} is now the leader`]);
 }
 
 /** `finalizes`: the operator accepts that the skip also finalizes an upgrade. */

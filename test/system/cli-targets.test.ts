@@ -250,7 +250,7 @@ test('membership changes and scheduled backups are reported as JSON', async () =
     archives: [{ shard: null }],
     missingShards: [],
   });
-  expect(await change('transfer n2')).toEqual({ transferred: true, to: 'n2' });
+  expect(await change('transfer')).toEqual({ transferred: true, to: 'n2' });
   expect(await change('remove n1')).toMatchObject({ removed: 'n1', voters: [{ id: 'n2' }] });
   await cluster.discard(first);
 });
@@ -273,11 +273,14 @@ test('backups and upgrades of several shards are reported as one JSON object', a
 
 test('a Sentinel port is reported as such', async () => {
   const { port } = sentinelOf(await (await startWithSentinels(1)).leader());
-  expect(await cli(`status --url ${port}`, {})).toEqual({
-    code: 1,
-    out: '',
-    err: `kvorum: 127.0.0.1:${port} is a Sentinel port; specify the client port or the HTTP port with --url\n`,
-  });
+  const file = `${folder()}/in.resp`;
+  writeFileSync(file, 'SET a 1\n');
+  for (const line of ['status', `import ${file}`, `import ${file} --password other`, `export ${file}.rdb`])
+    expect(await cli(`${line} --url ${port}`, {}), line).toEqual({
+      code: 1,
+      out: '',
+      err: `kvorum: 127.0.0.1:${port} is a Sentinel port; specify the client port or the HTTP port with --url\n`,
+    });
 });
 
 test('a port that a node names is not used if another cluster responds there', async () => {

@@ -66,13 +66,7 @@ async function httpPortOf(given: Address, access: Access): Promise<Address> {
   const remedy = `specify the HTTP port with --url (by default the client port plus ${HTTP_PORT_OFFSET})`;
   if (typeof shard !== 'string' || typeof node !== 'string' || port === undefined) {
     const error = replies.find((reply) => reply instanceof ReplyError);
-    if (
-      error?.text.startsWith('ERR unknown command') &&
-      itemsOf((await ask([['ROLE']]))[0])[0] === 'sentinel'
-    )
-      throw new CommandError(
-        `${nameOf(given)} is a Sentinel port; specify the client port or the HTTP port with --url`,
-      );
+    if (error?.text.startsWith('ERR unknown command')) rejectSentinel(given, await ask([['ROLE']]));
     const login = isDenial(error) ? 'check --user, and KVORUM_PASSWORD or --password, or ' : '';
     throw new CommandError(`${problem}, which the server did not name (${error?.text}); ${login}${remedy}`);
   }
@@ -82,6 +76,14 @@ async function httpPortOf(given: Address, access: Access): Promise<Address> {
   const found = await choose(candidates, { shard, node }, 'http', access);
   if (found !== null) return found;
   throw new CommandError(`${problem}, but ${noneOf(candidates, access)}; ${remedy}`);
+}
+
+/** Throws if the reply to ROLE is that of a Sentinel port. */
+export function rejectSentinel(address: Address, [role]: readonly Reply[]): void {
+  if (itemsOf(role)[0] === 'sentinel')
+    throw new CommandError(
+      `${nameOf(address)} is a Sentinel port; specify the client port or the HTTP port with --url`,
+    );
 }
 
 async function clientPortOf(given: Address, access: Access): Promise<Address> {

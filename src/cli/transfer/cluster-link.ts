@@ -18,6 +18,7 @@ import {
 import { itemsOf, type Reply, ReplyError, pipeline, IDLE_TIMEOUT_MS } from './replies.ts';
 import { Connection } from '../resp/connection.ts';
 import type { Credentials } from '../target/login.ts';
+import { rejectSentinel } from '../target/other-port.ts';
 import type { Command } from '../../formats/commands.ts';
 import { utf8Of } from '../../formats/text.ts';
 
@@ -216,11 +217,13 @@ export class ClusterLink {
   /** Authenticates, and learns the addresses of the other nodes in case this one fails. */
   async #handshake(node: Connection, address: Address): Promise<void> {
     const { user, password } = this.#credentials;
-    if (password !== null) {
-      const [reply] = await pipeline(node, [['AUTH', utf8Of(user), utf8Of(password)]], CONNECT_MS_MAX);
-      if (reply instanceof ReplyError) throw new CommandError(`${nameOf(address)} replied: ${reply.text}`);
-    }
-    const [slots] = await pipeline(node, [['CLUSTER', 'SLOTS']], CONNECT_MS_MAX);
+    const ask = (...request: string[]): Promise<readonly Reply[]> =>
+      pipeline(node, [request], CONNECT_MS_MAX);
+    const [login] = password === null ? [] : await ask('AUTH', utf8Of(user), utf8Of(password));
+    const [slots] = await ask('CLUSTER', 'SLOTS');
+    if (slots instanceof ReplyError && slots.text.startsWith('ERR unknown command'))
+      rejectSentinel(address, await ask('ROLE'));
+    if (login instanceof ReplyError) throw new CommandError(`${nameOf(address)} replied: ${login.text}`);
     if (slots instanceof ReplyError && slots.code === 'NOAUTH')
       throw new CommandError(`${nameOf(address)} replied: ${slots.text} Pass --password.`);
     if (slots instanceof ReplyError && slots.text.startsWith(NEEDS_TLS))

@@ -456,7 +456,10 @@ async function transfer(driver: Driver, to: NodeId | null): Promise<NodeResponse
     const what = `the disk of ${to} is nearly full, so it would reject every write as the leader`;
     return errorResponse(409, 'transferFailed', `${what}; free space there, or choose another voter`);
   }
-  if (to === driver.id || (await driver.transfer(to))) return { status: 200, body: driver.view.cluster() };
+  const transferred = to === driver.id ? Promise.resolve(true) : driver.transfer(to);
+  // The transfer ends when the next term begins, and the view has no leader then.
+  const chosen = to ?? driver.successor;
+  if (await transferred) return { status: 200, body: { ...driver.view.cluster(), to: chosen } };
   const message =
     to === null
       ? 'no other voter took over; check that one is up, has caught up, and has no trouble with its disk or clock (kvorum status)'
