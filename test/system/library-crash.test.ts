@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { open } from '../../src/embedded/index.ts';
 import { DATA_START } from '../../src/wal/segment.ts';
+import { alignToSector, SECTOR_BYTES } from '../../src/wal/storage.ts';
 import { hasExited } from '../support/processes.ts';
 import { folder } from '../support/resources.ts';
 
@@ -60,10 +61,12 @@ test.each(COMPRESSIONS)(
     // Skip the file header: it contains an identifier that is written later.
     for (from = DATA_START; now[from] === old[from]; ) from++;
     for (to = old.length; now[to - 1] === old[to - 1]; ) to--;
-    expect(to - from).toBeGreaterThan(60);
+    // The batch fits into the last sector of the write. The sectors before it are padding.
+    const batchAt = alignToSector(to) - SECTOR_BYTES;
+    expect(to - batchAt).toBeGreaterThan(60);
     const copy = join(root, 'copy');
     const seen = new Set<number>();
-    for (let cut = from; cut <= to; cut++) {
+    for (let cut = batchAt; cut <= to; cut++) {
       await rm(copy, { recursive: true, force: true });
       await copyFiles(before, copy);
       const file = await openFile(join(copy, name), 'r+');
