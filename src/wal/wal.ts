@@ -75,6 +75,8 @@ export class Wal {
   readonly identity: Identity;
   /** Size of a segment file, the disk space that the log allocates at a time. */
   readonly segmentBytes: number;
+  /** The disk space that the smallest append can take. */
+  readonly blockBytes: number;
   readonly #storage: Storage;
   readonly #directory: string;
   readonly #hardState: HardStateFiles;
@@ -92,6 +94,7 @@ export class Wal {
   private constructor(options: WalOptions, opened: OpenDirectory, unlock: () => Promise<void>) {
     this.identity = opened.identity;
     this.segmentBytes = segmentBytesOf(options);
+    this.blockBytes = opened.storage.blockBytes;
     this.#storage = opened.storage;
     this.#directory = options.directory;
     this.#hardState = opened.hardState;

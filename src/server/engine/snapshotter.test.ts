@@ -52,7 +52,8 @@ function onFailingDisk(code: WalErrorCode): {
       return Promise.resolve();
     },
   };
-  const wal = { createSnapshot: () => Promise.resolve(writer), segmentBytes: 100 } as unknown as Wal;
+  const createSnapshot = (): unknown => Promise.resolve(writer);
+  const wal = { createSnapshot, segmentBytes: 100, blockBytes: 10 } as unknown as Wal;
   const snapshotter = snapshotterWith({
     store,
     wal,
@@ -83,6 +84,15 @@ test('on a nearly full disk, a snapshot is due if it fits and frees a segment, a
   expect(snapshotter.isDue(room + 99)).toBe(false);
   expect(snapshotter.isDue(room + 100)).toBe(true);
   expect(snapshotter.isDue(null)).toBe(false);
+});
+
+test('on a nearly full disk, small entries count with their padding', () => {
+  const wal = { segmentBytes: 8192, blockBytes: 4096 } as Wal;
+  const snapshotter = snapshotterWith({ wal, snapshotEntries: 1000 });
+  snapshotter.applied(10, 0);
+  expect(snapshotter.isDue(1e9)).toBe(false);
+  snapshotter.applied(10, 0);
+  expect(snapshotter.isDue(1e9)).toBe(true);
 });
 
 test('a requested snapshot joins the one in progress, and is skipped if nothing has changed', async () => {

@@ -89,7 +89,7 @@ export class Snapshotter {
   #entriesSince = 0;
   #bytesSince = 0;
   #applyMsSince = 0;
-  /** Bytes of entries since the last snapshot that is on the disk. */
+  /** Bytes of entries since the last snapshot that is on the disk. Each may be padded to a whole block. */
   #bytesUncovered = 0;
   /**
    * Free bytes needed before another snapshot is tried to free disk space. Set when a snapshot ran out of
@@ -131,7 +131,7 @@ export class Snapshotter {
     this.#applyMsSince += ms;
     this.#entriesSince += 1;
     this.#bytesSince += bytes;
-    this.#bytesUncovered += bytes;
+    this.#bytesUncovered += Math.max(bytes, this.#options.wal.blockBytes);
     if (this.#taking?.holdsTooMuch?.(this.#options.store.bytes) === true) this.dropOldValues();
   }
 
