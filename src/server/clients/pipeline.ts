@@ -162,8 +162,9 @@ export class Pipeline {
 
   /** Calls `run` when all earlier requests have their replies. */
   whenIdle(run: () => void): void {
-    if (this.idle) run();
-    else this.#connection.backPressure.hold(run);
+    if (this.idle) return run();
+    this.#connection.backPressure.hold(run);
+    this.#connection.port.engine.expediteRenewals();
   }
 
   /**
@@ -211,7 +212,8 @@ export class Pipeline {
     const writes = this.#hasBufferedWrites && (end === length || requests.some(isWrite));
     const route = connection.port.router.route(requests, writes, connection);
     if (this.#pending === 0) this.#route = route;
-    else if (route !== this.#route && (route !== 'read' || this.#route !== 'log')) return;
+    else if (route !== this.#route && (route !== 'read' || this.#route !== 'log'))
+      return connection.port.engine.expediteRenewals();
     this.#isSplit = end < length;
     this.#buffered = this.#isSplit ? this.#buffered.slice(end) : [];
     this.#hasBufferedWrites &&= this.#isSplit;

@@ -77,11 +77,7 @@ export class WriteBatch extends Batch {
    * request changes a user or the shard, so that later requests run by other rules, or a heavy slice follows.
    */
   isBarrier = false;
-  /**
-   * How many of the requests only join the queue of a lock behind other waiters. Their clients wait anyway,
-   * so they share the entry of the next release instead of making that release wait for an entry of their
-   * own.
-   */
+  /** How many of the requests linger: see `lingering.ts`. */
   lingering = 0;
   /** Bytes by which the requests made the data grow in their dry run: see `dry-run.ts`. */
   growth = 0;

@@ -527,6 +527,10 @@ export class Driver implements Engine {
     this.#requests.pauseLeases(isPaused);
   }
 
+  expediteRenewals(): void {
+    this.#requests.expediteRenewals();
+  }
+
   announceCommit(): void {
     this.#step({ type: 'commitAwaited' });
   }

@@ -2,7 +2,7 @@
 import { keySlot } from '../../store/slots/slot.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { Lock } from '../../store/types/lock.ts';
-import type { Request } from './request.ts';
+import type { CommandRequest } from './request.ts';
 
 /** A lease's token, or why it has none. `absent`: the lease is alive, but not in the queue. */
 export type Standing = number | 'queued' | 'absent' | 'ended';
@@ -43,8 +43,8 @@ export function viewOfLock(store: StateMachine, { key, database, leases }: LockQ
 }
 
 /** Whether the request is a KVORUM.LOCK that may linger, and would join a queue behind other waiters. */
-export function lingers(store: StateMachine, request: Request): boolean {
-  if (request.kind !== 'command' || request.waits?.mayLinger !== true) return false;
+export function joinsLockQueue(store: StateMachine, request: CommandRequest): boolean {
+  if (request.waits?.mayLinger !== true) return false;
   const lock = store.databases.at(request.database ?? 0).peek(request.args[1] ?? '')?.value;
   return lock instanceof Lock && lock.waiting > 0;
 }

@@ -140,7 +140,7 @@ export interface Waits {
   readonly inEntry?: readonly string[] | undefined;
   /**
    * Set for a KVORUM.LOCK whose delay would hold up no other client, unlike that of a forwarded request: see
-   * `WriteBatch.lingering`.
+   * `lingering.ts`.
    */
   readonly mayLinger?: boolean;
   /**

@@ -10,6 +10,7 @@ import { PENDING_BYTES_MAX } from './admission.ts';
 import { BATCH_BYTES_MAX } from './batch.ts';
 import { BlockedClients } from './blocked-clients.ts';
 import { type Clock, systemClock } from '../clock.ts';
+import { RENEWAL_INTERVAL_MS } from './lingering.ts';
 import type { Client, CommandRequest, Request } from './request.ts';
 import { Requests } from './requests.ts';
 import { StoreEvents } from './store-events.ts';
@@ -300,6 +301,70 @@ describe('requests that go through the log', () => {
 
     test('is not delayed if it was forwarded', () => {
       join(false);
+      expect(proposals).toHaveLength(1);
+    });
+  });
+
+  describe('lease renewals', () => {
+    let lease: string;
+    let shortLease: string;
+    const renew = (id = lease, order: Client['order'] = null): void => {
+      const sender = Object.assign(new RecordingClient(), { order });
+      requests.submit('log', command(`KVORUM.LEASE RENEW ${id}`, sender));
+      requests.flush();
+    };
+
+    beforeEach(() => {
+      for (const line of ['SET raises the-version', 'KVORUM.LEASE GRANT 100000', 'KVORUM.LEASE GRANT 900']) {
+        send(line);
+        requests.flush();
+        commit();
+      }
+      [lease = '', shortLease = ''] = client.replies.slice(1).map((reply) => reply.replace(':', ''));
+      pace = 0;
+      renew();
+      expect(proposals).toHaveLength(1);
+      commit();
+    });
+
+    test('share one entry in each interval', () => {
+      for (let count = 0; count < 3; count++) renew();
+      timers.pass(RENEWAL_INTERVAL_MS - 1);
+      expect(proposals).toEqual([]);
+      timers.pass(1);
+      expect(proposals).toHaveLength(1);
+      const { operations } = decodeBatch(proposals[0]!.payload);
+      expect(operations.filter((each) => 'args' in each && each.args[1] === 'RENEW')).toHaveLength(3);
+    });
+
+    test('do not delay another write', () => {
+      renew();
+      send('SET a 1');
+      timers.pass(0);
+      expect(proposals).toHaveLength(1);
+    });
+
+    test('do not delay an entry that advances the time', () => {
+      renew();
+      requests.advanceTime();
+      timers.pass(0);
+      expect(proposals).toHaveLength(1);
+    });
+
+    test('do not wait once a request of their client waits for them', () => {
+      renew();
+      requests.expediteRenewals();
+      timers.pass(0);
+      expect(proposals).toHaveLength(1);
+    });
+
+    test('do not wait if the lease could end meanwhile', () => {
+      renew(shortLease);
+      expect(proposals).toHaveLength(1);
+    });
+
+    test('do not wait if they were forwarded', () => {
+      renew(lease, { isForwarded: true, isCut: false });
       expect(proposals).toHaveLength(1);
     });
   });

@@ -119,7 +119,12 @@ export class Requests {
       else this.#reads.add(accepted, bytes);
     }
     this.#admission.reserve(bytes);
-    this.#scheduleFlush();
+    if (lane === 'read' || !this.#writes.isLingering) this.#scheduleFlush();
+  }
+
+  /** See `Engine.expediteRenewals`. */
+  expediteRenewals(): void {
+    this.#writes.expediteRenewals();
   }
 
   /** Whether the request goes before held requests. */

@@ -20,7 +20,7 @@ import { Batch, BATCH_BYTES_MAX, isBarrier, PendingBatches, WriteBatch } from '.
 import { Cohort } from './cohort.ts';
 import { EntryWaits } from './entry-waits.ts';
 import { LeaseClock } from './lease-clock.ts';
-import { lingers } from './lock-view.ts';
+import { Lingering } from './lingering.ts';
 import type { QueueContext } from './queue-context.ts';
 import {
   type CommandRequest,
@@ -37,13 +37,12 @@ import { WriteSlices } from './write-slices.ts';
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;
-/** A batch of only lingering requests waits this long for others: see `WriteBatch.lingering`. */
-const LINGER_MS = 2;
 
 export class WriteBatcher {
   readonly leaseClock: LeaseClock;
   readonly #context: QueueContext;
   readonly #cohort: Cohort;
+  readonly #lingering: Lingering;
   readonly #slices: WriteSlices;
   readonly #encoder = new BatchEncoder();
   /** Batches that are not proposed yet. The last one accepts new requests. */
@@ -60,8 +59,6 @@ export class WriteBatcher {
   readonly #flushLater: () => void;
   #lastProposedIndex = 0;
   #proposedAt = 0;
-  /** When the first lingering request of the last batch arrived. */
-  #lingersSince = 0;
   #isDiskFull = false;
   /** Whether the next batch is proposed even if it has no requests. */
   #isEntryDue = false;
@@ -69,6 +66,7 @@ export class WriteBatcher {
   constructor(context: QueueContext) {
     this.#context = context;
     this.#cohort = new Cohort(context.clock);
+    this.#lingering = new Lingering(context.store, context.clock, context.flush);
     this.#slices = new WriteSlices(context, (request, bytes) => this.#enqueue(request, bytes), [
       this.#queued,
       this.#inFlight,
@@ -110,9 +108,20 @@ export class WriteBatcher {
       this.#queued.push((batch = new WriteBatch()));
     batch.add(request, bytes);
     batch.isBarrier = isBarrier(request);
-    const { store, clock } = this.#context;
-    if (lingers(store, request) && batch.lingering++ === 0) this.#lingersSince = clock.monotonic();
+    if (this.#lingering.add(request)) batch.lingering++;
     return batch;
+  }
+
+  /** Whether nothing but lingering requests needs an entry, so that a flush would do nothing. */
+  get isLingering(): boolean {
+    if (!this.#lingering.isWaiting || this.#isEntryDue || this.#queuedRequests() > 0) return false;
+    return this.backlog.size === 0 && !this.#context.admission.slotWaits.has('log');
+  }
+
+  expediteRenewals(): void {
+    const { isWaiting } = this.#lingering;
+    this.#lingering.expediteRenewals();
+    if (isWaiting) this.#context.scheduleFlush();
   }
 
   addRetry(request: CommandRequest): void {
@@ -132,8 +141,8 @@ export class WriteBatcher {
   }
 
   #ensureBatch(): void {
-    if (this.#queued.length > 0) return;
-    this.#queued.push(new WriteBatch());
+    if (this.#queued.length === 0) this.#queued.push(new WriteBatch());
+    else if (!this.#lingering.isWaiting) return;
     this.#context.scheduleFlush();
   }
 
@@ -153,6 +162,7 @@ export class WriteBatcher {
       if (proposer.isLeading() && this.#shouldWait()) return;
       const batch = this.#nextBatch();
       if (batch === undefined) return;
+      if (batch.lingering > 0) this.#lingering.end();
       if (blocked.size > 0 && store.format >= FORMAT_OF.waitsInEntries) this.#addBlockedClients(batch);
       const limit = admission.slotWaits.has('log') ? this.#slices.limitFor(batch) : null;
       // Waiting requests that did not fit get the next batch to themselves.
@@ -183,7 +193,7 @@ export class WriteBatcher {
   /** Whether the next batch should wait for more requests: see `cohort.ts`. */
   #shouldWait(): boolean {
     const { proposer, clock, scheduleFlush } = this.#context;
-    if (proposer.isDiskBusy()) return true;
+    if (proposer.isDiskBusy() || this.isLingering) return true;
     if (!proposer.isDiskFull() && this.#inFlight.some((batch) => batch.isBarrier)) return true;
     const now = clock.monotonic();
     const canGrow = this.#queued[0]?.isBarrier !== true;
@@ -194,10 +204,6 @@ export class WriteBatcher {
     const next = this.#queued[0]?.requests ?? [];
     if (!proposer.isDiskFull() && this.#inFlight.some(({ waits }) => waits?.areFedBy(next))) return true;
     const count = this.#queuedRequests();
-    if (count === 0 && next.length > 0 && !this.#isEntryDue && now - this.#lingersSince < LINGER_MS) {
-      this.#flushLater();
-      return true;
-    }
     // A batch without requests is there only to advance the log's time, for reads that wait for a key to
     // expire.
     if (count === 0 || !canGrow || !this.#cohort.isAwaited(count, now)) return false;
@@ -383,6 +389,7 @@ export class WriteBatcher {
   leadershipLost(): void {
     const { executor, admission } = this.#context;
     this.leaseClock.leadershipLost();
+    this.#lingering.end();
     for (const batch of this.#inFlight.splice(0)) {
       if (batch.rejection === null) executor.abandon(batch);
       else executor.reject(batch, batch.rejection);

@@ -208,6 +208,7 @@ export const leaseSubcommands: readonly DataCommand[] = commandsOf('lock', [
   {
     ...ofLease,
     name: 'kvorum.lease|renew',
+    renewsLease: true,
     flags: ['write', 'noscript', 'fast'],
     anywhere: true,
     direct: 'bounded',
