@@ -18,6 +18,7 @@ import { PROGRAMS } from '../../src/server/package-files.ts';
 import { luaBinary } from '../../src/store/scripts/lua-binary.ts';
 import { componentsOf } from './components.ts';
 import { licensesOf } from './licenses.ts';
+import { privateMembers } from './private-members.ts';
 import { sbomOf } from './sbom.ts';
 
 /**
@@ -56,6 +57,12 @@ const LAZY_REQUIRE = new RegExp(
   `createRequire\\(import\\.meta\\.url\\)(?=\\('(?:${LAZY_PACKAGES.join('|')})'\\))`,
   'g',
 );
+
+/** As globals, these are getters that V8 calls on each use. */
+const IMPORTED_GLOBALS: Record<string, [module: string, name: string]> = {
+  Buffer: ['node:buffer', 'Buffer'],
+  performance: ['node:perf_hooks', 'performance'],
+};
 
 /** Redirects `require` of one of the `LAZY_PACKAGES` to that package's own file. */
 const lazyPackages: Plugin = {
@@ -105,13 +112,13 @@ const swaggerFiles: Plugin = {
 /** Builds the checkout at `root`. Leaves the type declarations in `dist` alone. */
 export async function bundle(root: string): Promise<void> {
   const dist = join(root, 'dist');
-  const generate = ({ output, ...options }: BuildOptions): Promise<RolldownOutput> =>
+  const generate = ({ output, transform, ...options }: BuildOptions): Promise<RolldownOutput> =>
     build({
       ...options,
       cwd: root,
       platform: 'node',
       // Node 22 has no `await using`.
-      transform: { target: 'es2024' },
+      transform: { ...transform, target: 'es2024' },
       onLog: (level, log, report) => report(level === 'warn' ? 'error' : level, log),
       checks: { pluginTimings: false },
       output: {
@@ -127,7 +134,8 @@ export async function bundle(root: string): Promise<void> {
     ...GROUPS.map((names) =>
       generate({
         input: Object.fromEntries(names.map((name) => [name, join(root, 'src', `${name}.ts`)])),
-        plugins: [lazyPackages, inlineLua, swaggerFiles],
+        plugins: [lazyPackages, inlineLua, swaggerFiles, names === PROGRAMS && privateMembers],
+        transform: { inject: names === PROGRAMS ? IMPORTED_GLOBALS : {} },
         // Chunks must be exactly one folder below `dist`, because `package-files.ts` locates files relative
         // to them.
         output: {

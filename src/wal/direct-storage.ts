@@ -17,7 +17,7 @@ import { invariant } from '../raft/types.ts';
 import type { Lease } from './lease.ts';
 import { NodeFile, nodeStorage, openFile } from './node-storage.ts';
 import type { OnDurable, Storage } from './storage.ts';
-import { WRITE_BYTES_MAX, WriteThread } from './write-thread.ts';
+import { type NextTick, WRITE_BYTES_MAX, WriteThread } from './write-thread.ts';
 
 /** Writes before the thread starts, so that it delays no startup and takes no memory on an unused node. */
 const START_WRITES = 100;
@@ -43,9 +43,12 @@ export async function canWriteDirectIn(path: string): Promise<boolean> {
 }
 
 /** Returns the storage for one log. `memory`: the memory limit of the process in bytes. */
-export function directStorage(memory: number): Storage {
+export function directStorage(
+  memory: number,
+  nextTick: NextTick = (task) => process.nextTick(task),
+): Storage {
   if (memory < MEMORY_BYTES_MIN || !hasDirectWrites()) return nodeStorage;
-  const shared: Shared = { writes: 0, thread: null, isSupported: true };
+  const shared: Shared = { writes: 0, thread: null, isSupported: true, nextTick };
   return {
     ...nodeStorage,
     open: (path, mode) => openFile(path, mode, (handle, lease) => new DirectFile(handle, lease, shared)),
@@ -62,6 +65,7 @@ interface Shared {
   writes: number;
   thread: WriteThread | null;
   isSupported: boolean;
+  readonly nextTick: NextTick;
 }
 
 async function disable(shared: Shared): Promise<void> {
@@ -133,7 +137,7 @@ class DirectFile extends NodeFile {
       // A thread reserves hundreds of megabytes, and V8 aborts the process if that fails.
       if (!(await canWriteDirectIn(path)) || isAddressSpaceLimited()) return;
       this.#direct = await open(path, constants.O_WRONLY | constants.O_DIRECT | constants.O_DSYNC);
-      this.#shared.thread ??= new WriteThread();
+      this.#shared.thread ??= new WriteThread(this.#shared.nextTick);
     } catch {
       // The thread pool writes instead.
     }

@@ -44,10 +44,17 @@ interface Shared {
 /** Receives the number of bytes written, or a negative errno. If the thread has died, it receives 0. */
 export type OnWritten = (result: number) => void;
 
+/** Like `process.nextTick`: how the process schedules its writes to sockets. */
+export type NextTick = (task: () => void) => void;
+
+const RESOLVED = Promise.resolve();
+
 /** The program of the thread. It is passed as source text, so it must not refer to anything in this file. */
 function threadMain(states: typeof STATES, fields: typeof FIELDS): void {
   const fs = process.getBuiltinModule('node:fs');
   const { parentPort, workerData } = process.getBuiltinModule('node:worker_threads');
+  // The build turns a use of the global into an import.
+  const { performance } = globalThis;
   const { state, job, bytes } = workerData as Shared;
   // The first message signals that the thread is ready.
   parentPort?.postMessage(null, []);
@@ -81,13 +88,15 @@ export function isAnyThreadWriting(): boolean {
 export class WriteThread {
   readonly #shared: Shared;
   readonly #worker: Worker;
+  readonly #nextTick: NextTick;
   #status: 'starting' | 'running' | 'ended' = 'starting';
   #onWritten: OnWritten | null = null;
   /** Whether the callback of an awaited write is running. */
   #hasJustWaited = false;
 
   /** Throws if the process may not create threads or WebAssembly memory. */
-  constructor() {
+  constructor(nextTick: NextTick) {
+    this.#nextTick = nextTick;
     const pages = WRITE_BYTES_MAX / WASM_PAGE_BYTES;
     this.#shared = {
       state: new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)),
@@ -129,7 +138,7 @@ export class WriteThread {
     writesInFlight += 1;
     Atomics.store(state, 0, waits ? STATES.awaited : STATES.detached);
     Atomics.notify(state, 0);
-    if (waits) process.nextTick(this.#waitAfterTicks);
+    if (waits) this.#nextTick(this.#waitAfterTicks);
     else this.#worker.ref();
   }
 
@@ -141,9 +150,10 @@ export class WriteThread {
 
   /**
    * Frames for other nodes and replies to clients are sent in `nextTick` callbacks, and must not wait for the
-   * disk. A microtask that is queued by such a callback runs after all of them.
+   * disk. A microtask that is queued by such a callback runs after all of them. `queueMicrotask` would also
+   * create an async resource.
    */
-  readonly #waitAfterTicks = (): void => queueMicrotask(this.#wait);
+  readonly #waitAfterTicks = (): void => void RESOLVED.then(this.#wait);
 
   readonly #wait = (): void => {
     const { state, job } = this.#shared;
