@@ -1,4 +1,6 @@
 /** The clock of a node, in one place so that tests can replace it. */
+import { afterRead } from '../transport/callback-end.ts';
+
 export interface Clock {
   /** Monotonic time in milliseconds, for timeouts. */
   monotonic(): number;
@@ -15,6 +17,10 @@ export interface Clock {
   every(this: void, ms: number, callback: () => void): () => void;
   /** Calls back after the callbacks that are pending in this turn of the event loop. */
   soon(callback: () => void): void;
+  /**
+   * Calls back when the data of the current socket read has been handled. Returns false outside of a read.
+   */
+  afterRead?(callback: () => void): boolean;
   /** Blocks the thread for a time that is too short for a timer. */
   nap?(ms: number): void;
 }
@@ -29,7 +35,7 @@ let sharedTimer: NodeJS.Timeout | undefined;
 
 export const systemClock: Clock = {
   monotonic: () => performance.now(),
-  waited: () => performance.eventLoopUtilization().idle,
+  waited: () => performance.nodeTiming.idleTime,
   wall: () => Date.now(),
   after: (ms, callback) => {
     const timer = setTimeout(callback, ms).unref();
@@ -41,6 +47,7 @@ export const systemClock: Clock = {
     return () => clearInterval(timer);
   },
   soon: (callback) => void setImmediate(callback),
+  afterRead,
   nap: (ms) => void Atomics.wait(NEVER_NOTIFIED, 0, 0, ms),
 };
 

@@ -22,6 +22,7 @@ import { StateMachine } from '../store/state-machine.ts';
 import { type ClientAddress, Guard } from '../transport/identity.ts';
 import { Transport } from '../transport/transport.ts';
 import { markerFileIn } from '../wal/crash-marker.ts';
+import { atCallbackEnd } from '../transport/callback-end.ts';
 import { directStorage } from '../wal/direct-storage.ts';
 import { claimDirectory, type OpenedWal, Wal } from '../wal/wal.ts';
 import { Api } from './api/api.ts';
@@ -528,7 +529,7 @@ class Server {
     const { id, dataDir, fsync, fsyncIntervalMs, memory } = this.#config;
     const opened = await Wal.open({
       directory: dataDir,
-      storage: { ...directStorage(memory ?? machineMemoryShare()), every: systemClock.every },
+      storage: { ...directStorage(memory ?? machineMemoryShare(), atCallbackEnd), every: systemClock.every },
       fsync,
       fsyncIntervalMs,
       identity: { clusterId: beginning?.clusterId ?? '', nodeId: id, group: GROUP },

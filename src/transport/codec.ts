@@ -252,7 +252,7 @@ class Writer {
   }
 
   number(value: number): void {
-    if (!Number.isSafeInteger(value) || value < 0) throw invalidField(value, 'an integer ≥ 0');
+    if (!Number.isSafeInteger(value) || value < 0) throw invalidNumber(value);
     this.#reserve(8);
     const low = value >>> 0;
     putU32(this.#buffer, this.#at, low);
@@ -293,7 +293,6 @@ class Writer {
   }
 
   #id(id: NodeId): void {
-    if (!isValidId(id)) throw invalidField(`"${id}"`, 'a node id');
     this.u8(id.length);
     this.#reserve(id.length);
     for (let at = 0; at < id.length; at++) this.#buffer[this.#at++] = id.charCodeAt(at);
@@ -315,8 +314,8 @@ function putU32(buffer: Buffer, at: number, value: number): void {
   buffer[at + 3] = value >>> 24;
 }
 
-function invalidField(value: string | number, expected: string): InvariantError {
-  return new InvariantError(`invariant broken: ${value} in a message is not ${expected}`);
+function invalidNumber(value: number): InvariantError {
+  return new InvariantError(`invariant broken: ${value} in a message is not an integer ≥ 0`);
 }
 
 // --- Decoding ----------------------------------------------------------------------------------------------

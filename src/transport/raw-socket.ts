@@ -5,6 +5,7 @@
  */
 import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { withTasks } from './callback-end.ts';
 
 /** Sentinel for a socket that has no usable file descriptor. */
 export const NO_DESCRIPTOR = -1;
@@ -41,7 +42,7 @@ export function readFrom(socket: Socket, onBytes: (length: number, bytes: Buffer
 export function divertReads(socket: Socket, onBytes: (length: number, bytes: Buffer) => void): void {
   const handle = plainHandle(socket);
   if (BUFFER === undefined || CALLBACK === undefined || typeof handle?.useUserBuffer !== 'function') return;
-  Object.assign(socket, { [BUFFER]: READ_BUFFER, [CALLBACK]: onBytes });
+  Object.assign(socket, { [BUFFER]: READ_BUFFER, [CALLBACK]: withTasks(onBytes) });
   handle.useUserBuffer(READ_BUFFER);
 }
 

@@ -53,6 +53,7 @@ import type {
   RawRequestDefaultExpression,
   RawServerDefault,
 } from 'fastify';
+import { atCallbackEnd } from './callback-end.ts';
 import { EMPTY_CONFIGURATION, type Standing, standingOf } from '../raft/configuration.ts';
 import type { Configuration, Member, Message, NodeId, SnapshotMeta } from '../raft/types.ts';
 import { RpcError } from './rpc.ts';
@@ -280,10 +281,9 @@ export class Transport {
     const peer = this.#peers.get(to);
     if (peer === undefined || !peer.send(message)) this.#reportUnreachable(to);
     else if (!this.#flushScheduled) {
-      // Use `nextTick`: `setImmediate` costs 1.4 µs instead of 77 ns, and would make the frames wait for all
-      // other sockets of this turn.
+      // `setImmediate` would make the frames wait for all other sockets of this turn.
       this.#flushScheduled = true;
-      process.nextTick(this.#endTurn);
+      atCallbackEnd(this.#endTurn);
     }
   }
 

@@ -135,7 +135,8 @@ export class BatchEncoder {
       last = entry;
     }
     this.#mark(RecordKind.end, last, number, batch.commit);
-    this.#buffer.fill(0, this.#at, size);
+    // The `fill` of a Buffer first checks its many kinds of arguments.
+    Uint8Array.prototype.fill.call(this.#buffer, 0, this.#at, size);
     return { bytes: this.#buffer.subarray(0, size), chain: this.#chain, offsets, number };
   }
 
@@ -170,7 +171,7 @@ export class BatchEncoder {
     this.#chain = zlib.crc32(buffer.subarray(at + 4, end), crcStart(this.#sequence, this.#base + at));
     buffer.writeUInt32LE(this.#chain, at);
     this.#at = at + recordBytes(payloadBytes);
-    if (end < this.#at) buffer.fill(0, end, this.#at);
+    for (let padding = end; padding < this.#at; padding++) buffer[padding] = 0;
   }
 }
 

@@ -7,6 +7,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
+import { atCallbackEnd } from '../../transport/callback-end.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { NOTIFY_SETTING, TIMEOUT_SETTING } from '../../store/replicated/settings.ts';
 import { ACL_LOG_SETTING, AclLog } from '../access/acl-log.ts';
@@ -330,7 +331,7 @@ export class ClientPort implements ConnectionOwner<Connection>, ClientPortHooks 
     if (connection.touched) return;
     connection.touched = true;
     this.totals.changed(connection);
-    if (this.#touched.length === 0) process.nextTick(this.#turn);
+    if (this.#touched.length === 0) atCallbackEnd(this.#turn);
     this.#touched.push(connection);
   }
 

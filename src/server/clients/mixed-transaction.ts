@@ -11,6 +11,7 @@
  * Only data commands go into the log. Local commands run once its replies have arrived. They do not run if
  * a watched key has changed or the transaction was not run.
  */
+import { atCallbackEnd } from '../../transport/callback-end.ts';
 import { ByteReader } from '../../store/base/bytes.ts';
 import { ReplyEncoder, writeEncodedElement, writeEncodedReply } from '../../store/encoding/encoded-reply.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
@@ -45,7 +46,7 @@ export class MixedTransaction extends ClientWrapper {
     if (outcome.kind !== 'replied') return this.client.complete(request, outcome);
     // The log entry is still being applied here. Local commands run later, because they may request a
     // snapshot.
-    process.nextTick(() => {
+    atCallbackEnd(() => {
       const { reply } = this.client;
       if (this.reply.overflowed) reply.error(replyTooLong(OUTPUT_BYTES_MAX));
       else this.#merge(new ByteReader(this.reply.view()), reply);

@@ -134,7 +134,9 @@ export class BlockedClients {
     this.#clock = options.clock;
     const noteAll = (database: number): void => this.#byDatabase.get(database)?.noteAll();
     options.events.watch({
-      changed: (key, _entry, database) => this.#byDatabase.get(database)?.note(key),
+      changed: (key, _entry, database) => {
+        if (this.#byDatabase.size > 0) this.#byDatabase.get(database)?.note(key);
+      },
       cleared: noteAll,
       swapped: noteAll,
       restored: () => this.#byDatabase.forEach((lines) => lines.recheckAll()),

@@ -71,7 +71,10 @@ const ENTRY_COPIES = 3;
 /** Election timeouts are this many heartbeats, up to twice as many. */
 export const ELECTION_HEARTBEATS = 10;
 
-type Plain<T> = T extends unknown ? Omit<T, 'now'> : never;
+/**
+ * An event before `#step` sets its time. Frequent ones have the property already, which saves growing them.
+ */
+type Plain<T> = T extends unknown ? Omit<T, 'now'> & { now?: number } : never;
 
 export class Driver implements Engine {
   readonly id: NodeId;
@@ -189,7 +192,7 @@ export class Driver implements Engine {
         isDiskFull: () => this.diskSpace.outage,
         propose: (batch, payload) => {
           if (this.isStuck) this.#requests.rejected(batch, 'notLeader');
-          else this.#step({ type: 'propose', id: batch, payload });
+          else this.#step({ type: 'propose', id: batch, payload, now: 0 });
         },
         read: (batch) => this.#step({ type: 'read', id: batch }),
       },
@@ -386,7 +389,7 @@ export class Driver implements Engine {
 
   onMessage(from: NodeId, message: Message): void {
     if (from === this.#node.leader) this.#log.countRequest();
-    this.#step({ type: 'message', from, message });
+    this.#step({ type: 'message', from, message, now: 0 });
   }
 
   /** Returns the health report that this node sends to its peers. */
@@ -713,7 +716,7 @@ export class Driver implements Engine {
 
   #persisted(work: Persist): void {
     for (const { to, message } of work.replies) this.#peers.send(to, message);
-    this.#step({ type: 'persisted', sequence: work.sequence });
+    this.#step({ type: 'persisted', sequence: work.sequence, now: 0 });
   }
 
   async #readLog(read: LogRead): Promise<void> {

@@ -38,6 +38,8 @@ let alarms: (() => void)[];
 let soon: (() => void)[];
 /** Holds the timers of the engine. */
 let timers: ManualClock;
+/** The callbacks for the end of the socket read that is being handled, if any. */
+let readTasks: (() => void)[] | null;
 let client: RecordingClient;
 let index: number;
 /** The format that all members read. */
@@ -56,6 +58,7 @@ beforeEach(() => {
   hasPeers = false;
   rejection = null;
   diskBusy = false;
+  readTasks = null;
   proposals = [];
   reads = [];
   index = 0;
@@ -86,6 +89,7 @@ beforeEach(() => {
     wall: () => wall,
     after: (ms, callback) => engineClock.after(ms, callback),
     soon: (callback) => engineClock.soon(callback),
+    afterRead: (callback) => readTasks?.push(callback) !== undefined,
   };
   [alarms, soon] = [[], []];
   blocked = new BlockedClients({
@@ -303,6 +307,25 @@ describe('requests that go through the log', () => {
       join(false);
       expect(proposals).toHaveLength(1);
     });
+  });
+
+  test('only the sole client of the previous entry does not wait for the end of the turn', () => {
+    send('SET a 1');
+    requests.flush();
+    commit();
+    timers.turn();
+    readTasks = [];
+    send('SET a 2');
+    send('SET a 3');
+    expect(readTasks).toHaveLength(1);
+    readTasks.pop()!();
+    expect(proposals).toHaveLength(1);
+    commit();
+    requests.submit('log', command('SET b 1', new RecordingClient()));
+    timers.turn();
+    commit();
+    send('SET a 4');
+    expect(readTasks).toEqual([]);
   });
 
   describe('lease renewals', () => {

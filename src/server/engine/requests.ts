@@ -119,7 +119,8 @@ export class Requests {
       else this.#reads.add(accepted, bytes);
     }
     this.#admission.reserve(bytes);
-    if (lane === 'read' || !this.#writes.isLingering) this.#scheduleFlush();
+    if (lane === 'read') this.#scheduleFlush();
+    else this.#writes.scheduleFlushFor(request);
   }
 
   /** See `Engine.expediteRenewals`. */

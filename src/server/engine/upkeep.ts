@@ -1,4 +1,5 @@
 /** Maintenance operations that the leader adds to an entry, before the client requests. */
+import type { Allowance } from '../../store/budget.ts';
 import type { Call } from '../../store/command.ts';
 import type { BatchEncoder, Operation } from '../../store/encoding/batch.ts';
 import type { DatabaseKey } from '../../store/keyspace/databases.ts';
@@ -15,6 +16,11 @@ const EXPIRED_BYTES_PER_ENTRY: number = 1024 * 1024;
 export type Upkeep =
   | Extract<Operation, { kind: 'allowance' | 'databases' | 'select' | 'expire' | 'evict' }>
   | ({ readonly kind: 'command'; readonly once: null } & Call);
+
+/** A spread would call into V8's runtime. */
+export function allowanceOf({ dataBytes, memoryBytes, heldBytes, offHeapBytes }: Allowance): Upkeep {
+  return { kind: 'allowance', dataBytes, memoryBytes, heldBytes, offHeapBytes };
+}
 
 /** Returns expired keys, with an equal quota for each database. */
 export function expiredKeys(store: StateMachine, time: number): DatabaseKey[] {

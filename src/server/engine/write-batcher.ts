@@ -1,7 +1,7 @@
 /**
  * Batches the requests of the `log` lane into entries, proposes them, and tracks them until they are applied.
  *
- * All requests of one event-loop turn share an entry, unless they are too slow: see `write-slices.ts`. While
+ * The requests of one event-loop turn share an entry, unless they are too slow: see `write-slices.ts`. While
  * the disk writes one batch, the next one stays open, so all waiting clients share the cost of one sync.
  * Reads in this lane are not part of the entry. They run on this node between the writes of their batch, in
  * the order of submission. That is linearizable: the entry was proposed after the reads arrived, and its
@@ -23,6 +23,7 @@ import { LeaseClock } from './lease-clock.ts';
 import { Lingering } from './lingering.ts';
 import type { QueueContext } from './queue-context.ts';
 import {
+  type Client,
   type CommandRequest,
   dropIfCancelled,
   inOneDatabase,
@@ -32,7 +33,7 @@ import {
   sizeOf,
 } from './request.ts';
 import type { LockChanges } from './slot-locks.ts';
-import { encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
+import { allowanceOf, encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
 import { WriteSlices } from './write-slices.ts';
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
@@ -62,6 +63,9 @@ export class WriteBatcher {
   #isDiskFull = false;
   /** Whether the next batch is proposed even if it has no requests. */
   #isEntryDue = false;
+  /** The client of the last applied batch, if that had one request and nothing else was waiting. */
+  #onlyClient: Client | null = null;
+  #isFlushImminent = false;
 
   constructor(context: QueueContext) {
     this.#context = context;
@@ -112,8 +116,25 @@ export class WriteBatcher {
     return batch;
   }
 
+  /**
+   * Call after a request was added. If the previous entry had only one request, of the same client, no other
+   * is likely to arrive in this turn of the event loop, and the batch does not wait for its end.
+   */
+  scheduleFlushFor({ client }: Request): void {
+    const { clock, scheduleFlush } = this.#context;
+    if (this.#isLingering() || this.#isFlushImminent) return;
+    // Only after a read: on a single node, a long pipeline could otherwise keep the event loop from turning.
+    this.#isFlushImminent = client === this.#onlyClient && clock.afterRead?.(this.#flushNow) === true;
+    if (!this.#isFlushImminent) scheduleFlush();
+  }
+
+  readonly #flushNow = (): void => {
+    this.#isFlushImminent = false;
+    this.#context.flush();
+  };
+
   /** Whether nothing but lingering requests needs an entry, so that a flush would do nothing. */
-  get isLingering(): boolean {
+  #isLingering(): boolean {
     if (!this.#lingering.isWaiting || this.#isEntryDue || this.#queuedRequests() > 0) return false;
     return this.backlog.size === 0 && !this.#context.admission.slotWaits.has('log');
   }
@@ -193,7 +214,7 @@ export class WriteBatcher {
   /** Whether the next batch should wait for more requests: see `cohort.ts`. */
   #shouldWait(): boolean {
     const { proposer, clock, scheduleFlush } = this.#context;
-    if (proposer.isDiskBusy() || this.isLingering) return true;
+    if (proposer.isDiskBusy() || this.#isLingering()) return true;
     if (!proposer.isDiskFull() && this.#inFlight.some((batch) => batch.isBarrier)) return true;
     const now = clock.monotonic();
     const canGrow = this.#queued[0]?.isBarrier !== true;
@@ -269,9 +290,9 @@ export class WriteBatcher {
     if (format < FORMAT_OF.databases)
       requests.forEach((request, at) => (requests[at] = inOneDatabase(request)));
     const tick = proposer.isLeading() ? this.leaseClock.nextTick() : null;
-    if (tick !== null) upkeep.push({ kind: 'command', once: null, ...tick });
+    if (tick !== null) upkeep.push({ kind: 'command', once: null, command: tick.command, args: tick.args });
     const allowance = requests.length === 0 ? null : eviction.allowance();
-    if (allowance !== null && format >= FORMAT_OF.budgets) upkeep.push({ kind: 'allowance', ...allowance });
+    if (allowance !== null && format >= FORMAT_OF.budgets) upkeep.push(allowanceOf(allowance));
     else if (allowance !== null && proposer.isLeading()) admission.dryRun(batch, this.#inFlight);
     if (count !== 0) upkeep.push({ kind: 'databases', count });
     // A batch of one huge request is already as large as an entry may be.
@@ -379,7 +400,9 @@ export class WriteBatcher {
     this.#endSlice(batch);
     this.#completeRejected();
     const replied = batch.requests.length - batch.lingering - (batch.waits?.unserved ?? 0);
-    this.#cohort.expect(replied + this.#queuedRequests());
+    const expected = replied + this.#queuedRequests();
+    this.#cohort.expect(expected);
+    this.#onlyClient = expected === 1 && replied === 1 ? (batch.requests[0]?.client ?? null) : null;
     if (this.#queued.length > 0 || this.#retries.length > 0) scheduleFlush();
     else if (proposer.isLeading()) this.leaseClock.check();
     return true;

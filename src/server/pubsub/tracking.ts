@@ -31,6 +31,7 @@
  * remember the keys that they read before they run ({@link Tracker.following}). The store is watched only
  * while there are such connections.
  */
+import { atCallbackEnd } from '../../transport/callback-end.ts';
 import { INDEXED_BYTES, PrefixIndex } from '../../store/base/prefix-index.ts';
 import { type DataCommand, keysOf, runCommand } from '../../store/command.ts';
 import type { Context } from '../../store/context.ts';
@@ -451,7 +452,7 @@ export class Tracking {
     const { changed } = broadcast;
     // Once for all changes that one turn of the event loop has applied.
     if (changed.size === 0 && this.#dueBroadcasts.push(broadcast) === 1)
-      process.nextTick(() => this.#broadcast());
+      atCallbackEnd(() => this.#broadcast());
     const before = changed.get(key);
     changed.set(key, before === undefined || before === this.writer ? this.writer : null);
     return false;

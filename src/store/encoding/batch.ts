@@ -82,6 +82,8 @@ export const ONCE_BITS: number = FLAG.session | FLAG.key;
 /** Initial size of the buffer, and the payload size above which a grown buffer is discarded. */
 const BUFFER_BYTES = 64 * 1024;
 const BUFFER_BYTES_KEPT_MAX = 4 * 1024 * 1024;
+const SHARED_BUFFER_BYTES = 16 * 1024;
+const SHARED_PAYLOAD_BYTES_MAX = 1024;
 
 /** Identifies a request by its entry and its position among the operations of that entry. */
 export interface RequestId {
@@ -129,6 +131,8 @@ export interface Batch {
 export class BatchEncoder {
   #writer = new ByteWriter(BUFFER_BYTES);
   #operations = 0;
+  #shared: Buffer | null = null;
+  #sharedEnd = 0;
   #puts = false;
   #database = 0;
   /** Format of the next entries. Change this only between entries. */
@@ -247,7 +251,7 @@ export class BatchEncoder {
 
   /** Returns the payload, stamped with the leader's time in ms since 1970, and empties the encoder. */
   finish(time: number): Uint8Array {
-    const payload = Buffer.allocUnsafeSlow(this.#writer.length);
+    const payload = this.#allocate(this.#writer.length);
     payload.set(this.#writer.view());
     payload.writeUInt8(this.#puts ? Math.max(this.format, FORMAT_OF.compressedPuts) : this.format, 0);
     payload.writeDoubleLE(time, 1);
@@ -255,6 +259,18 @@ export class BatchEncoder {
     if (payload.length > BUFFER_BYTES_KEPT_MAX) this.#writer = new ByteWriter(BUFFER_BYTES);
     this.#reset();
     return payload;
+  }
+
+  /**
+   * Small payloads share a buffer. Unlike in Node's pool, its other bytes are freed at about the same time.
+   */
+  #allocate(bytes: number): Buffer {
+    if (bytes > SHARED_PAYLOAD_BYTES_MAX) return Buffer.allocUnsafeSlow(bytes);
+    if (this.#shared === null || this.#sharedEnd + bytes > SHARED_BUFFER_BYTES) {
+      this.#shared = Buffer.allocUnsafeSlow(SHARED_BUFFER_BYTES);
+      this.#sharedEnd = 0;
+    }
+    return this.#shared.subarray(this.#sharedEnd, (this.#sharedEnd += bytes));
   }
 
   #reset(): void {

@@ -21,6 +21,7 @@ export class Meta implements StateKind {
   readonly #tables: Map<string, Map<string, string>> = new Map(
     META_TABLES.map((table) => [table, new Map()]),
   );
+  readonly #settings = this.#table('settings');
   /** Total length of the values in each table. */
   readonly #bytes = new Map<string, number>();
   /** Number of changes of each table since this object was made. Differs between nodes. */
@@ -29,7 +30,8 @@ export class Meta implements StateKind {
   readonly #copiedFor = new Map<string, number>();
 
   get(table: MetaTable, key: string): string | undefined {
-    return this.#table(table).get(key);
+    // Each write reads a setting.
+    return (table === 'settings' ? this.#settings : this.#table(table)).get(key);
   }
 
   /** All entries of a table, oldest first. Don't keep the map while the table changes. */
