@@ -2,6 +2,7 @@
 import { CATEGORIES } from '../acl/catalogue.ts';
 import { type CommandFlag, type CommandSpec, type DataCommand, type Estimate, type Run } from '../command.ts';
 import { type KeySpec, keysFrom, type KeyUse } from '../key-specs.ts';
+import { blankRow } from './blank-row.ts';
 import { NO_KEYS, ONE_KEY } from './positions.ts';
 import { wholeValues } from '../estimate.ts';
 
@@ -87,16 +88,19 @@ function categoriesOf({ group, flags }: Facts): readonly string[] {
 /** Builds the data commands that these rows declare. */
 export function commandsOf(group: string, rows: readonly DataRow[]): readonly DataCommand[] {
   return rows.map((row) =>
-    complete({
-      kind: 'data',
-      group,
-      write: row.flags.includes('write') || row.flags.includes('may_replicate'),
-      keys: ONE_KEY,
-      direct: undefined,
-      ...row,
-      estimate: estimateOf(row),
-      run: row.audit === undefined ? row.run : audited(row.run),
-    }),
+    Object.assign(
+      blankRow(),
+      complete({
+        kind: 'data' as const,
+        group,
+        write: row.flags.includes('write') || row.flags.includes('may_replicate'),
+        keys: ONE_KEY,
+        direct: undefined,
+        ...row,
+        estimate: estimateOf(row),
+        run: row.audit === undefined ? row.run : audited(row.run),
+      }),
+    ),
   );
 }
 
