@@ -13,7 +13,7 @@
  * close.
  */
 import { allocating } from '../../memory/garbage.ts';
-import { arrayFor, commandName } from '../../store/base/arguments.ts';
+import { argumentAt, arrayFor, commandName } from '../../store/base/arguments.ts';
 import { BYTE_STRING_MAX } from '../../store/base/latin1.ts';
 import { splitWords } from '../../store/base/split-words.ts';
 
@@ -238,7 +238,7 @@ export class RequestParser {
       this.#arguments[this.#arrived] =
         this.#arrived === 0
           ? commandName(this.#buffer, this.#at, end)
-          : this.#buffer.latin1Slice(this.#at, end);
+          : argumentAt(this.#buffer, this.#at, end);
       this.#at = end + 2;
     } else {
       if (length > LONG_BULK_BYTES) this.#startLong();

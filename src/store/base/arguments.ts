@@ -5,6 +5,11 @@ const NAME_BYTES_MAX = 24;
 /** Size of the direct-mapped cache of command names. Must be a power of two. */
 const CACHE_SIZE = 1024;
 
+const SHORT_BYTES_MAX = 20;
+const codesByLength: readonly number[][] = Array.from({ length: SHORT_BYTES_MAX + 1 }, (_, length) =>
+  Array.from({ length }, () => 0),
+);
+
 const names: string[] = Array.from({ length: CACHE_SIZE }, () => '');
 
 /**
@@ -20,6 +25,14 @@ export function commandName(bytes: Buffer, start: number, end: number): string {
   let same = known.length === length;
   for (let at = 0; same && at < length; at++) same = known.charCodeAt(at) === bytes[start + at];
   return same ? known : (names[place] = bytes.latin1Slice(start, end));
+}
+
+/** Returns the bytes as a string. For a short one, a native call would take up to twice as long. */
+export function argumentAt(bytes: Buffer, start: number, end: number): string {
+  if (end - start > SHORT_BYTES_MAX) return bytes.latin1Slice(start, end);
+  const codes = codesByLength[end - start] as number[];
+  for (let at = 0; at < codes.length; at++) codes[at] = bytes[start + at] ?? 0;
+  return String.fromCharCode.apply(null, codes);
 }
 
 /**
