@@ -83,6 +83,7 @@ import { addGate } from './http/gate.ts';
 import { deferDuringBursts, listen } from './http/listen.ts';
 import { AcceptBursts } from './sockets/accept-bursts.ts';
 import { NodeTls } from './tls/node-tls.ts';
+import type { History } from './watch/history.ts';
 import { allocating, limitGarbage } from '../memory/garbage.ts';
 import { meter } from '../store/base/meter.ts';
 import { type HostPort, httpUrlOf } from './addresses.ts';
@@ -171,6 +172,7 @@ class Server {
   #transport: Transport | null = null;
   #wal: Wal | null = null;
   #notes: Notes | null = null;
+  #history: History | null = null;
   #driver: Driver | null = null;
   #forwarder: Forwarder | null = null;
   #router: Router | null = null;
@@ -261,7 +263,9 @@ class Server {
     meter.onProgress = driver.whileBusy;
     meter.onStepLimit = driver.activity.stopped;
     this.#users.attach(driver);
-    api.attach(driver, store, wal.identity.clusterId);
+    this.#history = api.attach(driver, store, wal.identity.clusterId);
+    this.#history.onWatched = () => notes.noteWatcher();
+    if (notes.isWatched) this.#history.grow();
     const forwarder = new Forwarder({
       self: id,
       engine: driver,
@@ -383,8 +387,13 @@ class Server {
         open: (index, checksum, offset) =>
           this.#driver?.snapshotter.pieces({ index, checksum }, offset) ?? null,
       },
-      condition: () => driver().condition(),
-      onCondition: (from, condition) => driver().onCondition(from, condition),
+      condition: () => driver().condition(this.#notes?.isWatched),
+      onCondition: (from, condition) => {
+        const isWatched = driver().onCondition(from, condition)?.isWatched;
+        // A member of an older release does not tell whether it has watchers.
+        if (isWatched === undefined) this.#history?.grow();
+        else if (isWatched) this.#history?.markWatched();
+      },
       onMessage: (from, message) => driver().onMessage(from, message),
       onPeerDown: (peer) => driver().onPeerDown(peer),
       onUnreachable: (peer) => driver().onUnreachable(peer),

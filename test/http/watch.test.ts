@@ -3,8 +3,10 @@ import { text as readAll } from 'node:stream/consumers';
 import { EventSource } from 'undici';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { type Change, watch } from '../../src/client/index.ts';
+import { Notes } from '../../src/server/health/notes.ts';
 import { type NodeProcess, urlOf } from '../integration/cluster.ts';
-import { suiteCluster } from '../support/resources.ts';
+import { startCluster, suiteCluster } from '../support/resources.ts';
+import { waitFor } from '../support/wait.ts';
 import { open, send } from './send.ts';
 
 const cluster = suiteCluster(3, ['--heartbeat', '300', '--memory', '512mb']);
@@ -63,6 +65,20 @@ test('every node reports reasons, previous values and creation versions, also af
   expect((await take(await watch('prev', { urls, after: changes[0]!.id }), 1))[0]).not.toHaveProperty(
     'previous',
   );
+});
+
+test('a watcher can resume far behind on a node that has never had one', async () => {
+  const fresh = await startCluster(3, ['--heartbeat', '300', '--memory', '1gb']);
+  const [leader, follower] = [await fresh.leader(), await fresh.follower()];
+  const [, ready] = await take(await watch('far', { urls: [urlOf(leader)], state: true }), 2);
+  await waitFor('the follower learns of the watcher', async () =>
+    (await Notes.open(follower.directory)).isWatched ? true : null,
+  );
+  const script = "redis.call('SET', 'far', 'first') for i = 1, 20000 do redis.call('SET', i, i) end";
+  expect((await send(leader, 'POST /v1/command', ['EVAL', script, '0'])).status).toBe(200);
+  expect(await take(await watch('far', { urls: [urlOf(follower)], after: ready!.id }), 1)).toMatchObject([
+    { type: 'set', value: 'first' },
+  ]);
 });
 
 test('a watch ends on abort or return(), and fails on bad credentials or an unreachable node', async () => {

@@ -97,8 +97,8 @@ export class Api {
     });
   }
 
-  /** Call before the first entry is applied. */
-  attach(engine: Engine, store: StateMachine, clusterId: string): void {
+  /** Call before the first entry is applied. Returns the changes for watchers. */
+  attach(engine: Engine, store: StateMachine, clusterId: string): History {
     const history = new History(store, HISTORY_BYTES);
     engine.events.watch(history);
     const orders: KeyOrder[] = [];
@@ -118,6 +118,7 @@ export class Api {
       lockRequests: { waiting: 0, max: this.#lockRequestsMax },
       streams: new Streams(keys, () => upToDate(engine), longResponses),
     };
+    return history;
   }
 
   #add(scope: FastifyInstance, routes: readonly Route[]): void {

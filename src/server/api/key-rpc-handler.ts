@@ -89,6 +89,7 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
         result: await inOrder(() => (order.isBuilt ? share(() => findKeyOfCursor(rpc.cursor, order)) : null)),
       };
     case 'page': {
+      history.markWatched();
       await awaitUnlocked(slotOfPrefix(rpc.prefix));
       const find = (): ShardResult<PagePart> | null => {
         const { slots, found } = share(() => partOfPage(services, rpc));
@@ -102,6 +103,7 @@ async function handleRpc(shards: Shards, services: ApiServices, rpc: KeyRpcReque
     case 'moment': {
       const { after, exact, prefix = '', previous = false } = rpc;
       if (after === null) await awaitUnlocked(exact ? keySlot(prefix) : slotOfPrefix(prefix));
+      history.markWatched();
       if (previous) history.wantPrevious();
       const find = (): string | null => {
         if (after === null) return eventIdOf(clusterId, store.appliedIndex);

@@ -134,6 +134,7 @@ function pageOf(caller: Caller, keys: Keys): ResponseChunk | null {
     },
   );
   if (end === 'sorting') return null;
+  keys.history.markWatched();
   return endPage(page, end && cursorBetween(...end), eventIdOf(clusterId, store.appliedIndex));
 }
 

@@ -33,6 +33,7 @@ import { FORMAT_OF } from '../../store/entry-format.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { PeerFacts } from '../../transport/identity.ts';
 import { Activity } from '../activity/activity.ts';
+import type { HealthReport } from '../health/health-report.ts';
 import { MemberHealth } from '../health/member-health.ts';
 import { LeadershipLog } from '../health/leadership-log.ts';
 import { Members } from '../health/members.ts';
@@ -393,14 +394,16 @@ export class Driver implements Engine {
   }
 
   /** Returns the health report that this node sends to its peers. */
-  condition(): Uint8Array {
-    return this.#memberHealth.condition(this.#healing.report, this.#preferredLeader.report);
+  condition(isWatched = false): Uint8Array {
+    return this.#memberHealth.condition(this.#healing.report, this.#preferredLeader.report, isWatched);
   }
 
-  onCondition(from: NodeId, condition: Uint8Array): void {
+  /** Returns the member's latest report. */
+  onCondition(from: NodeId, condition: Uint8Array): HealthReport | undefined {
     this.#memberHealth.onReport(from, condition);
-    const report = this.#memberHealth.reportOf(from)?.apply;
-    if (report !== undefined && !this.#stopped) this.#healing.onReport(from, report);
+    const report = this.#memberHealth.reportOf(from);
+    if (report?.apply !== undefined && !this.#stopped) this.#healing.onReport(from, report.apply);
+    return report;
   }
 
   onPeerDown(peer: NodeId): void {

@@ -14,6 +14,8 @@ export interface HealthReport {
   readonly apply?: ApplyReport | undefined;
   /** Missing from older releases, and if the node has neither a priority nor a choice to report. */
   readonly preference?: Preference | undefined;
+  /** See `Notes.isWatched`. Missing from older releases. */
+  readonly isWatched?: boolean | undefined;
 }
 
 /** What decides whether leadership moves to the node: see `preferred-leader.ts`. */
@@ -57,7 +59,10 @@ export function decodeHealthReport(bytes: Uint8Array): HealthReport | null {
   } catch {
     return null;
   }
-  const { time, trouble, syncMs, apply, preference } = (fields ?? {}) as Record<keyof HealthReport, unknown>;
+  const { time, trouble, syncMs, apply, preference, isWatched } = (fields ?? {}) as Record<
+    keyof HealthReport,
+    unknown
+  >;
   if (typeof time !== 'number' || !Number.isSafeInteger(time) || time < 0) return null;
   return {
     time,
@@ -65,6 +70,7 @@ export function decodeHealthReport(bytes: Uint8Array): HealthReport | null {
     syncMs: typeof syncMs === 'number' && syncMs >= 0 ? syncMs : 0,
     ...(isApplyReport(apply) && { apply }),
     ...(isPreference(preference) && { preference }),
+    ...(typeof isWatched === 'boolean' && { isWatched }),
   };
 }
 

@@ -164,13 +164,14 @@ export class MemberHealth {
   }
 
   /** Returns this node's encoded health report. */
-  condition(apply?: ApplyReport, preference?: Preference): Uint8Array {
+  condition(apply?: ApplyReport, preference?: Preference, isWatched?: boolean): Uint8Array {
     const condition: HealthReport = {
       time: this.#options.clock.wall(),
       trouble: this.trouble,
       syncMs: Math.round(this.#syncMs),
       apply,
       preference,
+      isWatched,
     };
     return encodeHealthReport(condition);
   }

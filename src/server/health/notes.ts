@@ -1,7 +1,8 @@
 /**
  * Hints that a node persists next to its log: the other members' client addresses, so that it can report them
- * before it has reconnected, and a new cluster's initial version, until that is in the log. No guarantee
- * depends on this file. A missing or corrupt file counts as empty, and write errors are ignored.
+ * before it has reconnected; a new cluster's initial version, until that is in the log; and whether the
+ * cluster has had a watcher. No guarantee depends on this file. A missing or corrupt file counts as empty,
+ * and write errors are ignored.
  */
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,20 +15,23 @@ const FILE = 'notes.json';
 interface Content {
   readonly clients: Readonly<Record<string, ClientAddress>>;
   readonly beginsAt: number | null;
+  readonly isWatched: boolean;
 }
 
 export class Notes {
   readonly #path: string;
   readonly #clients: Map<string, ClientAddress>;
   #beginsAt: number | null;
+  #isWatched: boolean;
   /** The latest write. At most one write is queued after the one in progress. */
   #writing: Promise<void> = Promise.resolve();
   #isWriteQueued = false;
 
-  private constructor(directory: string, { clients, beginsAt }: Content) {
+  private constructor(directory: string, { clients, beginsAt, isWatched }: Content) {
     this.#path = join(directory, FILE);
     this.#clients = new Map(Object.entries(clients));
     this.#beginsAt = beginsAt;
+    this.#isWatched = isWatched;
   }
 
   static async open(directory: string): Promise<Notes> {
@@ -61,6 +65,17 @@ export class Notes {
     this.#write();
   }
 
+  /** Whether any member has had a watcher, which may resume on this node: see `watch/history.ts`. */
+  get isWatched(): boolean {
+    return this.#isWatched;
+  }
+
+  noteWatcher(): void {
+    if (this.#isWatched) return;
+    this.#isWatched = true;
+    this.#write();
+  }
+
   /** Resolves when all pending writes have finished or failed. */
   saved(): Promise<void> {
     return this.#writing;
@@ -71,7 +86,11 @@ export class Notes {
     this.#isWriteQueued = true;
     this.#writing = this.#writing.then(async () => {
       this.#isWriteQueued = false;
-      const content: Content = { clients: Object.fromEntries(this.#clients), beginsAt: this.#beginsAt };
+      const content: Content = {
+        clients: Object.fromEntries(this.#clients),
+        beginsAt: this.#beginsAt,
+        isWatched: this.#isWatched,
+      };
       try {
         await writeFile(`${this.#path}.tmp`, `${JSON.stringify(content)}\n`, { mode: 0o600, flush: true });
         await rename(`${this.#path}.tmp`, this.#path);
@@ -85,15 +104,19 @@ export class Notes {
 function contentOf(text: string): Content {
   const clients: Record<string, ClientAddress> = {};
   try {
-    const { clients: given, beginsAt } = JSON.parse(text) as Record<string, unknown>;
+    const { clients: given, beginsAt, isWatched } = JSON.parse(text) as Record<string, unknown>;
     for (const [id, value] of Object.entries(given ?? {})) {
       const { host, port, ...optional } = (value ?? {}) as Record<string, unknown>;
       const ports = Object.entries(optional).filter(([, number]) => typeof number === 'number');
       if (typeof host === 'string' && typeof port === 'number')
         clients[id] = clientAddressIn({ ...Object.fromEntries(ports), host, port });
     }
-    return { clients, beginsAt: typeof beginsAt === 'number' ? beginsAt : null };
+    return {
+      clients,
+      beginsAt: typeof beginsAt === 'number' ? beginsAt : null,
+      isWatched: isWatched === true,
+    };
   } catch {
-    return { clients: {}, beginsAt: null };
+    return { clients: {}, beginsAt: null, isWatched: false };
   }
 }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Harness } from '../../store/testing/harness.ts';
 import { StoreEvents } from '../engine/store-events.ts';
-import { History } from './history.ts';
+import { History, UNWATCHED_BYTES } from './history.ts';
 import { TextRing } from './text-ring.ts';
 
 test.each([30_000, 700_000])(
@@ -18,6 +18,33 @@ test.each([30_000, 700_000])(
         expect(history.at(position)).toMatchObject({ key: `key:${position}`, value: valueAt(position) });
     }
     expect(history.end - history.start).toBeGreaterThan(6);
+  },
+);
+
+test.each([0, 8192, 12_000])(
+  'the history is short until a watcher appears after %i changes, and loses none of the later ones',
+  (before) => {
+    const harness = new Harness();
+    const history = new History(harness.store, 2 * UNWATCHED_BYTES);
+    new StoreEvents(harness.store).watch(history);
+    history.wantPrevious();
+    const valueAt = (at: number) => `${at}`.padEnd(20 + (at % 19), '.');
+    const write = (from: number, to: number): void => {
+      // The second value replaces the first.
+      for (let at = from; at < to; at++) harness.run('MSET', 'key', 'replaced', 'key', valueAt(at));
+    };
+    write(0, before);
+    expect(history.end - history.start).toBe(Math.min(before, 8192));
+    history.markWatched();
+    write(before, before + 17_000);
+    expect(history.end - history.start).toBe(16_384);
+    const wrong = [];
+    for (let at = history.start; at < history.end; at++) {
+      const previous = history.isLost(at, 0, true) ? 'lost' : history.previousAt(at);
+      if (history.at(at).value !== valueAt(at) || (at >= before && previous !== valueAt(at - 1)))
+        wrong.push(at);
+    }
+    expect(wrong).toEqual([]);
   },
 );
 

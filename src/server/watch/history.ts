@@ -1,7 +1,7 @@
 /**
  * The most recent key changes, from which all watchers read. Every node keeps them even without watchers,
- * because a watcher may fail over from another node. All nodes see the same changes in the same order, so an
- * entry's index and a count identify the same point on each.
+ * because a watcher may fail over from another node, but only a few until some member has had one. All nodes
+ * see the same changes in the same order, so an entry's index and a count identify the same point on each.
  *
  * Stored as a ring buffer with one array per field, because this runs on every write and must not allocate. A
  * *position* is the sequence number of a change in this process.
@@ -19,6 +19,8 @@ import { TextRing } from './text-ring.ts';
 export const SHOWN_BYTES_MAX: number = 2 ** 20;
 /** The ring has one slot per this many bytes of capacity. */
 const BYTES_PER_SLOT = 256;
+/** The capacity while no member has had a watcher. */
+export const UNWATCHED_BYTES: number = 2 * 2 ** 20;
 /** Previous values get this share of the capacity in addition. */
 const PREVIOUS_SHARE: number = 1 / 8;
 /**
@@ -52,8 +54,17 @@ export class History {
   end = 0;
   /** Called in the middle of a command. */
   onChange: ((position: number) => void) | null = null;
+  /** Called whenever a client gets a position from which it can watch. */
+  onWatched: (() => void) | null = null;
   readonly #store: StateMachine;
-  readonly #slots: number;
+  readonly #bytesMax: number;
+  /** The current capacity. The rest of each array is untouched, so it takes no memory. */
+  #bytes: number;
+  #slots: number;
+  /** The number of slots that the ring grows to when it next reaches its end. */
+  #slotsWanted: number;
+  /** A position whose slot is 0. */
+  #base = 0;
   readonly #kinds: Change['kind'][] = [];
   readonly #texts: TextRing;
   readonly #indexes: Float64Array;
@@ -83,17 +94,37 @@ export class History {
   /** `bytes`: limit of the keys and values. */
   constructor(store: StateMachine, bytes: number) {
     this.#store = store;
-    this.#bytesLeft = bytes;
-    this.#slots = Math.ceil(bytes / BYTES_PER_SLOT);
-    this.#indexes = new Float64Array(this.#slots);
-    this.#databases = new Uint16Array(this.#slots);
-    this.#counts = new Uint32Array(this.#slots);
-    this.#versions = new Float64Array(this.#slots);
-    this.#createVersions = new Float64Array(this.#slots);
-    this.#leases = new Float64Array(this.#slots);
-    this.#previous = new PreviousValues(this.#slots, Math.ceil(bytes * PREVIOUS_SHARE));
-    this.#texts = new TextRing(this.#slots, bytes);
+    this.#bytesMax = bytes;
+    this.#bytesLeft = this.#bytes = Math.min(bytes, UNWATCHED_BYTES);
+    this.#slotsWanted = this.#slots = slotsFor(this.#bytes);
+    const slots = slotsFor(bytes);
+    this.#indexes = new Float64Array(slots);
+    this.#databases = new Uint16Array(slots);
+    this.#counts = new Uint32Array(slots);
+    this.#versions = new Float64Array(slots);
+    this.#createVersions = new Float64Array(slots);
+    this.#leases = new Float64Array(slots);
+    this.#previous = new PreviousValues(
+      slots,
+      Math.ceil(this.#bytes * PREVIOUS_SHARE),
+      Math.ceil(bytes * PREVIOUS_SHARE),
+    );
+    this.#texts = new TextRing(slots, bytes);
     this.#beginning = { index: store.appliedIndex, count: Infinity };
+  }
+
+  /** Call before a client gets a position. */
+  markWatched(): void {
+    this.grow();
+    this.onWatched?.();
+  }
+
+  /** Retains all further changes up to the full capacity. */
+  grow(): void {
+    this.#bytesLeft += this.#bytesMax - this.#bytes;
+    this.#bytes = this.#bytesMax;
+    this.#slotsWanted = slotsFor(this.#bytes);
+    this.#previous.grow();
   }
 
   replacing(previous: PreviousValue, reason: RemovalReason | null): void {
@@ -149,7 +180,7 @@ export class History {
   isLost(position: number, database: number, withPrevious: boolean): boolean {
     if (position < Math.max(this.start, this.#swaps[database] ?? 0)) return true;
     if (!withPrevious || position === this.end) return false;
-    return position < this.#previousStart || this.#previous.isLost(position % this.#slots);
+    return position < this.#previousStart || this.#previous.isLost(this.#slotOf(position));
   }
 
   /** Whether a `clear` is among the changes from the position on. */
@@ -158,7 +189,7 @@ export class History {
   }
 
   databaseAt(position: number): number {
-    return this.#databases[position % this.#slots] ?? 0;
+    return this.#databases[this.#slotOf(position)] ?? 0;
   }
 
   /** The changes that led to a snapshot are unknown, so they are represented by one dropped change. */
@@ -171,12 +202,12 @@ export class History {
 
   /** Returns the key of a change; `null` if it concerns all keys. */
   keyAt(position: number): string | null {
-    const slot = position % this.#slots;
+    const slot = this.#slotOf(position);
     return this.#kinds[slot] === 'clear' ? null : this.#texts.keyAt(slot);
   }
 
   at(position: number): Change {
-    const slot = position % this.#slots;
+    const slot = this.#slotOf(position);
     return {
       index: this.#indexes[slot] ?? 0,
       count: this.#counts[slot] ?? 0,
@@ -191,7 +222,7 @@ export class History {
 
   /** Returns the value that a change has replaced or removed; `null` unless that was a short string. */
   previousAt(position: number): string | null {
-    return this.#previous.at(position % this.#slots);
+    return this.#previous.at(this.#slotOf(position));
   }
 
   /** Returns the position of the first change after `moment`; `null` if that is too old or in the future. */
@@ -206,13 +237,22 @@ export class History {
     return low;
   }
 
+  #slotOf(position: number): number {
+    return (position - this.#base) % this.#slots;
+  }
+
   /** Returns the slot of the change. */
   #add(kind: Change['kind'], key: string, value: string | null, database: number): number {
+    if (this.#slots < this.#slotsWanted && this.#slotOf(this.end) === 0) {
+      // The ring continues beyond its old end instead of wrapping around, so no change has to move.
+      this.#base = Math.max(0, this.end - this.#slots);
+      this.#slots = this.#slotsWanted;
+    }
     const index = this.#store.appliedIndex + 1;
     const version = this.#store.writeNumber;
     let count = 1;
     let keepsPrevious = false;
-    const last = (this.end - 1) % this.#slots;
+    const last = this.#slotOf(this.end - 1);
     if (this.start < this.end && this.#indexes[last] === index) {
       count = this.#counts[last] ?? 0;
       // The steps of one command on one key are merged into one change.
@@ -227,7 +267,7 @@ export class History {
     this.#bytesLeft -= size;
     while (this.start < this.end && (this.#bytesLeft < 0 || this.end - this.start === this.#slots))
       this.#dropOldest();
-    const slot = this.end++ % this.#slots;
+    const slot = this.#slotOf(this.end++);
     this.#kinds[slot] = kind;
     this.#texts.put(slot, key, value);
     this.#indexes[slot] = index;
@@ -251,11 +291,15 @@ export class History {
   }
 
   #dropOldest(): void {
-    const slot = this.start++ % this.#slots;
+    const slot = this.#slotOf(this.start++);
     this.#beginning.index = this.#indexes[slot] ?? 0;
     this.#beginning.count = this.#counts[slot] ?? 0;
     this.#bytesLeft += this.#texts.empty(slot, 'oldest');
   }
+}
+
+function slotsFor(bytes: number): number {
+  return Math.ceil(bytes / BYTES_PER_SLOT);
 }
 
 function isBefore(one: LogPosition, other: LogPosition): boolean {

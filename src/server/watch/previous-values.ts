@@ -14,7 +14,11 @@ const NO_VALUE = -1;
 
 /** A value is first staged, and then either assigned to the slot of its change or discarded. */
 export class PreviousValues {
-  readonly #capacity: number;
+  #capacity: number;
+  /** The capacity that the ring grows to when it next reaches its end. */
+  #capacityWanted: number;
+  /** A value of `#written` at which the ring was at its start. Earlier values are lost. */
+  #base = 0;
   readonly #ring: { readonly bytes: Buffer; readonly numbers: DataView };
   /** The total size of all values so far, and its remainder in the ring, where the next value starts. */
   #written = 0;
@@ -24,15 +28,19 @@ export class PreviousValues {
   readonly #starts: Float64Array;
   readonly #lengths: Int16Array;
 
-  /** `bytes`: the total size of the values that are retained. */
-  constructor(slots: number, bytes: number) {
+  /** `bytes`: the total size of the values that are retained; `bytesMax`: the same after {@link grow}. */
+  constructor(slots: number, bytes: number, bytesMax: number = bytes) {
     // The staged value overwrites the oldest bytes. A value that starts at the end of the ring extends beyond
     // it, so that it is never split.
-    this.#capacity = bytes + PREVIOUS_BYTES_MAX;
-    const ring = Buffer.allocUnsafeSlow(this.#capacity + PREVIOUS_BYTES_MAX);
+    this.#capacityWanted = this.#capacity = bytes + PREVIOUS_BYTES_MAX;
+    const ring = Buffer.allocUnsafeSlow(bytesMax + 2 * PREVIOUS_BYTES_MAX);
     this.#ring = { bytes: ring, numbers: new DataView(ring.buffer, ring.byteOffset, ring.length) };
     this.#starts = new Float64Array(slots);
     this.#lengths = new Int16Array(slots);
+  }
+
+  grow(): void {
+    this.#capacityWanted = this.#ring.bytes.length - PREVIOUS_BYTES_MAX;
   }
 
   stage(value: PreviousValue): void {
@@ -52,6 +60,10 @@ export class PreviousValues {
     if (length === NO_VALUE) return;
     this.#written += length;
     this.#end += length;
+    if (this.#end >= this.#capacity && this.#capacity < this.#capacityWanted) {
+      this.#base = this.#written - this.#end;
+      this.#capacity = this.#capacityWanted;
+    }
     if (this.#end >= this.#capacity) this.#end -= this.#capacity;
     this.discard();
   }
@@ -62,12 +74,13 @@ export class PreviousValues {
 
   /** Whether the value of this slot or of a later one may have been overwritten. */
   isLost(slot: number): boolean {
-    return this.#written - (this.#starts[slot] ?? 0) > this.#capacity - PREVIOUS_BYTES_MAX;
+    const start = this.#starts[slot] ?? 0;
+    return start < this.#base || this.#written - start > this.#capacity - PREVIOUS_BYTES_MAX;
   }
 
   at(slot: number): string | null {
     const length = this.#lengths[slot] ?? NO_VALUE;
-    const from = (this.#starts[slot] ?? 0) % this.#capacity;
+    const from = ((this.#starts[slot] ?? 0) - this.#base) % this.#capacity;
     return length === NO_VALUE ? null : this.#ring.bytes.latin1Slice(from, from + length);
   }
 }

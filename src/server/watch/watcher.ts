@@ -59,6 +59,7 @@ export class Watcher {
     this.#keys = keys;
     this.#interest = interest;
     this.position = position ?? -1;
+    keys.history.markWatched();
     if (interest.previous) keys.history.wantPrevious();
   }
 
