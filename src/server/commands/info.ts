@@ -1,6 +1,5 @@
 /** INFO: facts about a node for tools and libraries, in Redis's sections and names, and a section on Raft. */
 import { machine, release, totalmem, type } from 'node:os';
-import { getHeapStatistics } from 'node:v8';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import { countOf } from '../../store/slots/ranges.ts';
 import { lockStatistics } from '../locks/lock-statistics.ts';
@@ -9,7 +8,7 @@ import type { LocalCommand, PortContext } from './context.ts';
 import { VERSION } from '../version.ts';
 import { nodeName } from './cluster-map.ts';
 import { localCommands } from './container.ts';
-import { clientBytes } from './memory.ts';
+import { clientBytes, processMemory } from './memory.ts';
 import { moduleFields } from './modules.ts';
 import { modeOf, PROXY_IS_PRIMARY } from './replication.ts';
 import { REDIS_VERSION } from '../../store/base/redis-version.ts';
@@ -57,6 +56,17 @@ const NONE = {
 
 function zero(names: string): Fields {
   return names.split(/\s+/).map((name) => [name, 0]);
+}
+
+const SYSTEM = `${type()} ${release()} ${machine()}`;
+const SYSTEM_BYTES = totalmem();
+/** Holds two names for each node of this process. */
+const hashedNames = new Map<string, string>();
+
+function hashedName(text: string): string {
+  const name = hashedNames.get(text) ?? nodeName(text);
+  hashedNames.set(text, name);
+  return name;
 }
 
 /** Sections that are shown only if they, or all sections, are asked for. */
@@ -111,13 +121,13 @@ export function serverFields(port: PortContext, status: NodeStatus, mode: string
     ['redis_git_sha1', '00000000'],
     ['redis_git_dirty', 0],
     ['redis_mode', mode],
-    ['os', `${type()} ${release()} ${machine()}`],
+    ['os', SYSTEM],
     ['arch_bits', 64],
     ['multiplexing_api', 'libuv'],
     ['node_version', process.versions.node],
     ['process_id', process.pid],
     ['process_supervised', 'no'],
-    ['run_id', nodeName(`${status.id} ${process.pid} ${port.statistics.startedAt}`)],
+    ['run_id', hashedName(`${status.id} ${process.pid} ${port.statistics.startedAt}`)],
     ['tcp_port', tcpPort],
     ['server_time_usec', now * 1000],
     ['uptime_in_seconds', uptime],
@@ -150,9 +160,7 @@ function clients(port: PortContext): Fields {
 }
 
 function memory(port: PortContext): Fields {
-  const [rss, heap] = [process.memoryUsage.rss(), getHeapStatistics()];
-  const allocated = heap.used_heap_size + heap.external_memory;
-  const active = heap.total_heap_size + heap.external_memory;
+  const { used: allocated, active, rss, heapMax } = processMemory();
   const { engine, statistics } = port;
   const { memoryLimit } = engine;
   const { bytes: dataBytes, census } = engine.store;
@@ -176,14 +184,14 @@ function memory(port: PortContext): Fields {
     ['allocator_frag_bytes', active - allocated],
     ['allocator_rss_ratio', (rss / active).toFixed(2)],
     ['allocator_rss_bytes', rss - active],
-    ...bytes('total_system_memory', totalmem()),
+    ...bytes('total_system_memory', SYSTEM_BYTES),
     ['number_of_cached_scripts', census.scripts],
     ['number_of_functions', census.functions],
     ['number_of_libraries', census.libraries],
     ['maxmemory', limit],
     ['maxmemory_human', human(limit)],
     ['maxmemory_policy', engine.store.setting('maxmemory-policy')],
-    ['heap_size_limit', heap.heap_size_limit],
+    ['heap_size_limit', heapMax],
     ['mem_fragmentation_ratio', (rss / used).toFixed(2)],
     ['mem_fragmentation_bytes', rss - used],
     ['mem_clients_slaves', 0],
@@ -283,7 +291,7 @@ function stats({ statistics, engine, subscriptions, tracking, memory, shards }: 
 function replication({ engine, isPrimary }: PortContext, status: NodeStatus): Fields {
   const common: Fields = [
     ['master_failover_state', 'no-failover'],
-    ['master_replid', nodeName(status.clusterId)],
+    ['master_replid', hashedName(status.clusterId)],
     ['master_replid2', '0'.repeat(40)],
     ['master_repl_offset', status.commitIndex],
     ['second_repl_offset', -1],

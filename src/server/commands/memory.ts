@@ -66,6 +66,25 @@ export function usedMemory(): number {
   return used_heap_size + external_memory;
 }
 
+/** Redis also samples its resident size this often. Reading it costs as much as Redis's whole INFO. */
+const RESIDENT_SAMPLE_MS = 100;
+const resident = { bytes: 0, sampledAt: -Infinity };
+
+/** The memory of the process in bytes: in use, reserved by V8, and resident. `heapMax`: V8's limit. */
+export function processMemory(): Record<'used' | 'active' | 'rss' | 'heapMax', number> {
+  const { used_heap_size, total_heap_size, external_memory, heap_size_limit } = getHeapStatistics();
+  if (performance.now() - resident.sampledAt >= RESIDENT_SAMPLE_MS) {
+    resident.bytes = process.memoryUsage.rss();
+    resident.sampledAt = performance.now();
+  }
+  return {
+    used: used_heap_size + external_memory,
+    active: total_heap_size + external_memory,
+    rss: resident.bytes,
+    heapMax: heap_size_limit,
+  };
+}
+
 /**
  * Bytes of state, of requests that are not yet run and of replies that are not yet fetched, for all clients.
  */
@@ -75,11 +94,10 @@ export function clientBytes(port: PortContext): number {
 
 function stats({ port }: ClientConnection, _args: readonly string[], reply: ReplyWriter): void {
   const { engine, statistics } = port;
-  const { heapTotal, rss, heapUsed, external } = process.memoryUsage();
-  const used = heapUsed + external;
+  const { used, active, rss } = processMemory();
   const peak = Math.max(statistics.peakMemory, used);
   const data = engine.store.bytes;
-  const keys = engine.status().keys;
+  const keys = engine.store.databases.all.reduce((sum, { visible }) => sum + visible, 0);
   writeValue(reply, {
     'peak.allocated': peak,
     'total.allocated': used,
@@ -98,7 +116,7 @@ function stats({ port }: ClientConnection, _args: readonly string[], reply: Repl
     'dataset.percentage': asDouble((100 * data) / used),
     'peak.percentage': asDouble((100 * used) / peak),
     'allocator.allocated': used,
-    'allocator.active': heapTotal + external,
+    'allocator.active': active,
     'allocator.resident': rss,
     fragmentation: asDouble(rss / used),
     'fragmentation.bytes': rss - used,

@@ -94,11 +94,12 @@ const lastSums = new DataView(new ArrayBuffer(STRIPE_BYTES));
 
 function long(input: DataView, length: number): bigint {
   sums.set(FIRST_SUMS);
-  for (let stripe = 0; (stripe + 1) * STRIPE_BYTES < length; stripe++) {
-    accumulate(input, stripe * STRIPE_BYTES, 8 * (stripe % STRIPES_PER_BLOCK));
-    if ((stripe + 1) % STRIPES_PER_BLOCK === 0) scramble();
+  const stripes = Math.floor((length - 1) / STRIPE_BYTES);
+  for (let stripe = 0; stripe < stripes; stripe += STRIPES_PER_BLOCK) {
+    accumulate(input, stripe * STRIPE_BYTES, 0, Math.min(STRIPES_PER_BLOCK, stripes - stripe));
+    if (stripe + STRIPES_PER_BLOCK <= stripes) scramble();
   }
-  accumulate(input, length - STRIPE_BYTES, 121);
+  accumulate(input, length - STRIPE_BYTES, 121, 1);
   for (let lane = 0; lane < LANES; lane++) lastSums.setBigUint64(8 * lane, sums[lane] as bigint, true);
   let sum = BigInt(length) * PRIME64_1;
   for (let at = 0; at < STRIPE_BYTES; at += 16) sum += mix(lastSums, at, at + 11);
@@ -109,18 +110,30 @@ function long(input: DataView, length: number): bigint {
  * V8 keeps 64-bit BigInt arithmetic in registers only if the expression is directly inside
  * `BigInt.asUintN(64, …)`.
  */
-function accumulate(input: DataView, at: number, key: number): void {
-  for (let lane = 0; lane < LANES; lane++) {
-    const value = input.getBigUint64(at + 8 * lane, true);
-    const keyed = BigInt.asUintN(64, value ^ secret.getBigUint64(key + 8 * lane, true));
-    sums[lane ^ 1] = BigInt.asUintN(64, (sums[lane ^ 1] as bigint) + value);
-    sums[lane] = BigInt.asUintN(64, (sums[lane] as bigint) + (keyed & 0xffff_ffffn) * (keyed >> 32n));
-  }
+function accumulate(input: DataView, from: number, key: number, stripes: number): void {
+  const keys = secret;
+  const lanes = sums;
+  for (let stripe = 0; stripe < stripes; stripe++)
+    for (let lane = 0; lane < LANES; lane += 2) {
+      const at = from + stripe * STRIPE_BYTES + 8 * lane;
+      const keyAt = key + 8 * (stripe + lane);
+      const even = input.getBigUint64(at, true);
+      const odd = input.getBigUint64(at + 8, true);
+      const evenLow = BigInt((input.getInt32(at, true) ^ keys.getInt32(keyAt, true)) >>> 0);
+      const evenHigh = BigInt((input.getInt32(at + 4, true) ^ keys.getInt32(keyAt + 4, true)) >>> 0);
+      const oddLow = BigInt((input.getInt32(at + 8, true) ^ keys.getInt32(keyAt + 8, true)) >>> 0);
+      const oddHigh = BigInt((input.getInt32(at + 12, true) ^ keys.getInt32(keyAt + 12, true)) >>> 0);
+      lanes[lane] = BigInt.asUintN(64, (lanes[lane] as bigint) + odd + evenLow * evenHigh);
+      lanes[lane + 1] = BigInt.asUintN(64, (lanes[lane + 1] as bigint) + even + oddLow * oddHigh);
+    }
 }
 
 function scramble(): void {
   for (let lane = 0; lane < LANES; lane++) {
     const sum = sums[lane] as bigint;
-    sums[lane] = BigInt.asUintN(64, (sum ^ (sum >> 47n) ^ word(secret, 128 + 8 * lane)) * PRIME32_1);
+    sums[lane] = BigInt.asUintN(
+      64,
+      (sum ^ (sum >> 47n) ^ secret.getBigUint64(128 + 8 * lane, true)) * PRIME32_1,
+    );
   }
 }
