@@ -462,6 +462,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'rename',
+    direct: 'short',
     estimate: movedValue,
     feeds: 'any',
     arity: 3,
@@ -476,6 +477,7 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'renamenx',
+    direct: 'short',
     estimate: movedValue,
     feeds: 'any',
     arity: 3,
