@@ -6,9 +6,10 @@
  * call to call, and `@name` for something that only the server knows: see `measure.ts`. A case of
  * several requests separates them with `; `.
  */
+import type { Command } from '../../src/server/commands/context.ts';
 import { type Part, partsOf } from '../../src/server/commands/syntax.ts';
 import { commandTable, resolve } from '../../src/server/commands/table.ts';
-import type { CommandSpec } from '../../src/store/command.ts';
+import { type CommandSpec, mayWait } from '../../src/store/command.ts';
 import { hasKeys, keyReferences } from '../../src/store/key-specs.ts';
 import { sha1 } from '../../src/store/scripts/sha1.ts';
 import { FUNCTION, library, LIBRARY } from '../../test/memory/payloads.ts';
@@ -18,7 +19,7 @@ export interface Case {
   readonly title: string;
   readonly requests: readonly (readonly string[])[];
   /** The command of each request. */
-  readonly commands: readonly CommandSpec[];
+  readonly commands: readonly Command[];
 }
 
 export const ROWS: readonly CommandSpec[] = [...new Set(commandTable.values())]
@@ -111,6 +112,7 @@ const KEYS: Readonly<Record<string, string>> = Object.fromEntries([
   ...named('bitmap', 'bits'),
   ...named('bf', 'bloom'),
   ...named('json', 'document'),
+  ...named('kvorum.lockinfo', 'new'),
   ...named('sort sort_ro', 'list'),
   ...named('setnx msetnx bf.reserve restore', 'new'),
 ]);
@@ -157,7 +159,7 @@ const VALUES: Readonly<Record<string, string>> = Object.fromEntries([
 
 /** Cases that the usage would give, but that fail, block or do the same work as a sample. */
 const ONLY_SAMPLES =
-  /^(?:[sz](?:inter|union|diff)|lcs|sort|geosearch|bitop|l(?:trim|insert|rem|pos)|xread|x(?:rev)?range|json\.strappend)/;
+  /^(?:[sz](?:inter|union|diff)|lcs|sort|geosearch|bitop|l(?:trim|insert|rem|pos)|xread|x(?:rev)?range|json\.(?:str|arrlen|arrpop))/;
 
 function named(names: string, value: string): [string, string][] {
   return names.split(' ').map((name) => [name, value]);
@@ -208,6 +210,22 @@ export function allCases(): Case[] {
 
 export function removesData({ title }: Case): boolean {
   return LAST.includes(title);
+}
+
+/**
+ * Whether a call holds back the rest of its pipeline until it is committed, or until a ReadIndex round has
+ * ended. It then shares the cost of that with no other call.
+ */
+export function isSerial({ requests, commands }: Case): boolean {
+  return commands.some((command, at) => {
+    const args = requests[at] ?? [];
+    if (command.kind === 'data') return mayWait(command, args);
+    return (
+      (command.kind === 'local' && command.fresh?.(args) === true) ||
+      command.name === 'watch' ||
+      command.name === 'config|set'
+    );
+  });
 }
 
 /** Whether the cost of a case may depend on the stored data. */

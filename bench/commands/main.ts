@@ -53,6 +53,11 @@ const peer = await startRedis();
 const [kvorum, redis] = [new Subject(node.leader), new Subject(peer)];
 await warmUp();
 const results = cases.map((each): Measured => ({ case: each, bySize: new Map() }));
+// An interrupted run still reports what it has measured.
+process.on('exit', () => {
+  console.log(`Redis ${version}, Node ${process.version}\n`);
+  console.log(reportOf(results, sizes, { listsAll: options.all, isComplete: options.match === '' }));
+});
 for (const size of sizes) {
   console.error(`${size} elements, after ${Math.round(process.uptime())} s`);
   const due = results.filter((result) => size === sizes[0] || usesData(result.case));
@@ -63,8 +68,6 @@ for (const size of sizes) {
       setting,
     );
 }
-console.log(`Redis ${version}, Node ${process.version}\n`);
-console.log(reportOf(results, sizes, { listsAll: options.all, isComplete: options.match === '' }));
 await Promise.all([node.stop(), stopProcess(peer.process)]);
 for (const subject of [kvorum, redis]) subject.close();
 
@@ -105,5 +108,6 @@ async function fill(size: number): Promise<Setting> {
   await redis.send(pipeline);
   const error = /^-.*/m.exec(await kvorum.send(pipeline, Infinity));
   if (error !== null) fail(`cannot create values of ${size} elements: ${error[0]}`);
+  await kvorum.settle();
   return { kvorum, redis, size, lease: await kvorum.call('KVORUM.LEASE', 'GRANT', '3600000') };
 }

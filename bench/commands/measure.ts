@@ -30,10 +30,16 @@ const SIZE_TOLERANCE = 0.1;
 const STRIDE = 7919;
 /** A cost is the median of the last pipelines. The earlier ones find their length, and warm up V8. */
 const ROUNDS = 3;
-const ROUNDS_MAX = 12;
+const ROUNDS_MAX = 16;
 /** Copying may take this many times as long as a pipeline should. */
 const RENEWAL_FACTOR = 3;
 const GROWTH_MAX = 50;
+/**
+ * The cost of a round trip dominates a shorter pipeline. It grows even if the other server's takes up to this
+ * many times as long as it should.
+ */
+const PIPELINE_US_MIN = 300;
+const SHORT_FACTOR = 5;
 const STEADY_FACTOR = 1.3;
 /** A call that takes as long as this many pipelines should is measured only once after the warm-up. */
 const SLOW_FACTOR = 3;
@@ -188,20 +194,27 @@ async function timeCalls(calls: Calls, subjects: readonly Subject[], pipelineUs:
   const samples = subjects.map((): number[] => []);
   for (let count = 1, round = 1; subjects.length > 0 && round <= ROUNDS_MAX; round++) {
     const { renewal, calls: pipeline } = calls.next(count);
-    let spentUs = 0;
+    let [spentUs, shortestUs] = [0, Infinity];
     for (const [at, subject] of subjects.entries()) {
       const renewalUs = renewal.length > 0 ? await subject.time(renewal) : 0;
       const us = await subject.time(pipeline);
       samples[at]?.push(us / count);
+      shortestUs = Math.min(shortestUs, us);
       // A copy that can serve many more calls is no reason to keep a pipeline short.
       spentUs += count >= calls.uses ? us + renewalUs / RENEWAL_FACTOR : us;
+    }
+    if (shortestUs < PIPELINE_US_MIN && spentUs < SHORT_FACTOR * pipelineUs && count < CALLS_MAX) {
+      count = Math.min(CALLS_MAX, Math.ceil(count * Math.max(2, Math.min(GROWTH_MAX, pipelineUs / spentUs))));
+      for (const each of samples) each.splice(0, each.length - 1);
+      continue;
     }
     if (spentUs > SLOW_FACTOR * pipelineUs && count === 1 && round > 1) {
       for (const each of samples) each.splice(0, each.length - 1);
       break;
     }
     if (isSteady(samples[0] ?? []) && (spentUs > pipelineUs / 2 || count === CALLS_MAX)) break;
-    count = Math.min(CALLS_MAX, GROWTH_MAX * count, Math.ceil((count * pipelineUs) / spentUs));
+    // A pipeline never gets shorter, because its time may include a rare garbage collection.
+    count = Math.min(CALLS_MAX, Math.ceil(count * Math.max(1, Math.min(GROWTH_MAX, pipelineUs / spentUs))));
   }
   const costs: Cost[] = [];
   for (const [at, subject] of subjects.entries()) {

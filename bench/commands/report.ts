@@ -1,7 +1,7 @@
 /** Judges the costs of commands against Redis's, and prints them. */
 import { short, table } from '../report/text.ts';
 import { median } from '../results.ts';
-import { type Case, NOT_REPEATABLE, ROWS } from './cases.ts';
+import { type Case, isSerial, NOT_REPEATABLE, ROWS } from './cases.ts';
 import type { Costs } from './measure.ts';
 
 export interface Measured {
@@ -35,7 +35,7 @@ function shareOf({ case: each, bySize }: Measured): number {
 }
 
 export function isNearLimit({ case: each, bySize }: Measured, size: number): boolean {
-  return ratioOf(bySize.get(size)) > 0.85 * limitOf(each);
+  return !isSerial(each) && ratioOf(bySize.get(size)) > 0.85 * limitOf(each);
 }
 
 /**
@@ -75,6 +75,8 @@ function gapsOf(results: readonly Measured[], isComplete: boolean): string {
         add(`Measured only in kvorum: ${reason}`, each.requests[0]?.[0] ?? '');
       }
     }
+  for (const { case: each, bySize } of results)
+    if (bySize.size === 0) add('Not measured: interrupted', each.title);
   const covered = new Set(results.flatMap((result) => result.case.commands.map(({ name }) => name)));
   for (const { name } of isComplete ? ROWS : [])
     if (!covered.has(name)) add(`Not measured: ${NOT_REPEATABLE.get(name) ?? 'HAS NO CASE'}`, name);
@@ -99,7 +101,15 @@ export function reportOf(
   return [
     `Median ratios: ${medians.join('; ')}.`,
     `## Above ${RATIO_MAX} times Redis's CPU time, or ${VECTOR_RATIO_MAX} for bitmaps and HyperLogLogs`,
-    tableOf(above, sizes),
+    tableOf(
+      above.filter((each) => !isSerial(each.case)),
+      sizes,
+    ),
+    '### Also above, because each call waits for its own commit or ReadIndex round',
+    tableOf(
+      above.filter((each) => isSerial(each.case)),
+      sizes,
+    ),
     '## Growing faster than in Redis',
     tableOf(sorted.filter(growsFaster), sizes),
     listsAll ? '## The others' : '## The next worst',

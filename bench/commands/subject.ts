@@ -15,6 +15,8 @@ const MARK_REQUEST = Buffer.from(encode(['PING', MARK]));
 const MARK_REPLY = `$${MARK.length}\r\n${MARK}\r\n`;
 const KEPT_BYTES = 4096;
 const REPLY_TIMEOUT_MS = 120_000;
+/** An idle server takes at most this much CPU time in this period. */
+const IDLE = { cpuUs: 20_000, ms: 400 };
 const READ_BUFFER = Buffer.allocUnsafe(2 ** 20);
 
 export function pipelineOf(requests: Requests): Buffer {
@@ -70,6 +72,14 @@ export class Subject {
     const before = await this.#mainThreadUs();
     await this.send(pipeline, 0);
     return (await this.#mainThreadUs()) - before;
+  }
+
+  /** Waits until the main thread has ended its background work, such as a garbage collection. */
+  async settle(): Promise<void> {
+    for (let before = -Infinity, now = await this.#mainThreadUs(); now - before > IDLE.cpuUs; ) {
+      await sleep(IDLE.ms);
+      [before, now] = [now, await this.#mainThreadUs()];
+    }
   }
 
   /** Waits until the thread sleeps, because Linux updates the time of a running one only every few ms. */

@@ -18,14 +18,16 @@ test('the report lists slow commands, those that grow faster than in Redis, and 
   const results = [
     measured('RANDOMKEY', [9, 1], [9, 1]),
     measured('BITCOUNT bits', [9, 1], [900, 100]),
+    measured('BLPOP list 1', [99, 1], [99, 1]),
     measured('LLEN list', [1, 1], [5, 1]),
     measured('DBSIZE', ['ERR no', 1]),
   ];
-  const [, above, growing, , gaps] = reportOf(results, [0, 1], { listsAll: false, isComplete: true }).split(
-    '## ',
-  );
+  const [, above, serial, growing, , gaps] = reportOf(results, [0, 1], {
+    listsAll: false,
+    isComplete: true,
+  }).split('## ');
   const titles = (section = ''): unknown => section.match(/(?<=^\| )[A-Z]+/gm);
-  expect([titles(above), titles(growing)]).toEqual([['RANDOMKEY'], ['LLEN']]);
+  expect([above, serial, growing].map(titles)).toEqual([['RANDOMKEY'], ['BLPOP'], ['LLEN']]);
   expect(gaps).toContain('Not measured: ERR no: DBSIZE');
   expect(gaps).toMatch(/HAS NO CASE: get, /);
 });
