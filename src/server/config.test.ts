@@ -50,7 +50,7 @@ describe('precedence of flags, variables and defaults', () => {
       announce: null,
       fsync: 'always',
       fsyncIntervalMs: 1000,
-      snapshotEntries: 25_000,
+      snapshotEntries: 100_000,
       snapshotBytes: 64 * 2 ** 20,
       backupTo: null,
       backupEveryMs: 3_600_000,

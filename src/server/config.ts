@@ -277,15 +277,15 @@ export const SETTINGS: { readonly [Name in keyof Config]: Setting<NonNullable<Co
     flag: 'snapshot-entries',
     argument: '<count>',
     description:
-      'Take a snapshot and compact the log after this many log entries, or after entries that took 10 s to apply. An entry is a batch of writes, and takes up to 4 KiB more on disk.',
-    default: '25000',
+      'Take a snapshot and compact the log after this many log entries, or after entries that took 10 s to apply. An entry is a batch of writes.',
+    default: '100000',
     read: wholeNumber(1, 1_000_000_000),
   },
   snapshotBytes: {
     flag: 'snapshot-bytes',
     argument: '<size>',
     description:
-      'Take a snapshot and compact the log after this many bytes of log entries. If the last snapshot was larger than this, all snapshot limits grow in proportion.',
+      'Take a snapshot and compact the log after this many bytes of log entries, of which each counts at least 4 KiB with --fsync always. If the last snapshot was larger than this, all snapshot limits grow in proportion.',
     default: '64mb',
     read: size(1024, 2 ** 40),
   },

@@ -81,7 +81,7 @@ export class Appender {
   readonly #fsync: FsyncMode;
   readonly #segmentBytes: number;
   /** Batches are padded to a multiple of this. */
-  readonly #blockBytes: number;
+  readonly blockBytes: number;
   readonly #hardState: HardStateFiles;
   readonly #index: LogIndex;
   readonly #encoder = new BatchEncoder();
@@ -111,7 +111,7 @@ export class Appender {
     this.#identity = identity;
     this.#fsync = fsync;
     this.#segmentBytes = segmentBytesOf(options);
-    this.#blockBytes = fsync === 'always' ? storage.blockBytes : SECTOR_BYTES;
+    this.blockBytes = fsync === 'always' ? storage.blockBytes : SECTOR_BYTES;
     this.#hardState = hardState;
     this.#index = log.index;
     this.#tail = tail;
@@ -145,7 +145,7 @@ export class Appender {
    */
   append({ hardState, entries, commit }: Append): Promise<void> {
     return this.exclusively(async () => {
-      const size = batchBytes(entries, this.#blockBytes);
+      const size = batchBytes(entries, this.blockBytes);
       if (size > BATCH_BYTES_MAX)
         throw new WalError('WAL_TOO_LARGE', `batch of ${size} bytes exceeds the limit of ${BATCH_BYTES_MAX}`);
       if (hardState !== null) await this.#hardState.write(hardState);
@@ -163,7 +163,7 @@ export class Appender {
     if (this.#fsync !== 'always' || hardState !== null || entries.length === 0) return false;
     if (!this.isWritable || this.#appending || this.#marking !== null || this.#unfinishedEnd > end)
       return false;
-    const size = batchBytes(entries, this.#blockBytes);
+    const size = batchBytes(entries, this.blockBytes);
     if (!this.#fits(size) || file.canWriteDirect?.(size) !== true) return false;
     const batch = this.#encode(this.#positionBefore(entries), entries, commit);
     this.#appending = true;
@@ -221,7 +221,7 @@ export class Appender {
    */
   #fits(size: number): boolean {
     const { end, fileBytes } = this.#tail;
-    return end % this.#blockBytes === 0 && end + size <= fileBytes;
+    return end % this.blockBytes === 0 && end + size <= fileBytes;
   }
 
   #encode(after: Position, entries: readonly Entry[], commit: Index): EncodedBatch {
@@ -230,7 +230,7 @@ export class Appender {
     const { bytes, chain, offsets, number } = this.#encoder.encode(
       { number: batch + 1, durable: this.#durable, after, entries, commit },
       { sequence, offset: end, chain: previous, last },
-      this.#blockBytes,
+      this.blockBytes,
     );
     return { after, entries, bytes, chain, offsets, number };
   }

@@ -94,13 +94,13 @@ export class Wal {
   private constructor(options: WalOptions, opened: OpenDirectory, unlock: () => Promise<void>) {
     this.identity = opened.identity;
     this.segmentBytes = segmentBytesOf(options);
-    this.blockBytes = opened.storage.blockBytes;
     this.#storage = opened.storage;
     this.#directory = options.directory;
     this.#hardState = opened.hardState;
     this.#snapshots = opened.snapshots;
     this.#index = opened.log.index;
     this.#appender = new Appender(options, opened);
+    this.blockBytes = this.#appender.blockBytes;
     this.#unlock = unlock;
   }
 

@@ -20,7 +20,7 @@ const state = {
 function snapshotterWith(options: Partial<SnapshotterOptions>): Snapshotter {
   return new Snapshotter({
     store: new StateMachine(),
-    wal: {} as Wal,
+    wal: { blockBytes: 1 } as Wal,
     node: {} as SnapshotterOptions['node'],
     disk: { freeBytesWhileLow: null },
     peers: { fetchSnapshot: () => Promise.resolve() },
@@ -93,6 +93,15 @@ test('on a nearly full disk, small entries count with their padding', () => {
   expect(snapshotter.isDue(1e9)).toBe(false);
   snapshotter.applied(10, 0);
   expect(snapshotter.isDue(1e9)).toBe(true);
+});
+
+test('the padding of small entries counts towards the bytes between two snapshots', () => {
+  const wal = { blockBytes: 4096 } as Wal;
+  const snapshotter = snapshotterWith({ wal, snapshotEntries: 1000, snapshotBytes: 8192 });
+  snapshotter.applied(10, 0);
+  expect(snapshotter.isDue(null)).toBe(false);
+  snapshotter.applied(10, 0);
+  expect(snapshotter.isDue(null)).toBe(true);
 });
 
 test('a requested snapshot joins the one in progress, and is skipped if nothing has changed', async () => {

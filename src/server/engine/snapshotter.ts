@@ -89,7 +89,7 @@ export class Snapshotter {
   #entriesSince = 0;
   #bytesSince = 0;
   #applyMsSince = 0;
-  /** Bytes of entries since the last snapshot that is on the disk. Each may be padded to a whole block. */
+  /** Bytes of entries since the last snapshot that is on the disk. */
   #bytesUncovered = 0;
   /**
    * Free bytes needed before another snapshot is tried to free disk space. Set when a snapshot ran out of
@@ -126,12 +126,13 @@ export class Snapshotter {
     return { ...this.#history, inProgress: this.#taking !== null };
   }
 
-  /** Counts an applied entry, which took `ms`. */
-  applied(bytes: number, ms: number): void {
+  /** Counts an applied entry, which took `ms`. A small one may be padded to a whole block of the log. */
+  applied(payloadBytes: number, ms: number): void {
+    const bytes = Math.max(payloadBytes, this.#options.wal.blockBytes);
     this.#applyMsSince += ms;
     this.#entriesSince += 1;
     this.#bytesSince += bytes;
-    this.#bytesUncovered += Math.max(bytes, this.#options.wal.blockBytes);
+    this.#bytesUncovered += bytes;
     if (this.#taking?.holdsTooMuch?.(this.#options.store.bytes) === true) this.dropOldValues();
   }
 

@@ -69,7 +69,7 @@ export function planNodes(
     segmentBytes: random.pick([12_288, 16_384, 65_536]) + 2 * (blockBytes - SECTOR_BYTES),
     blockBytes,
     snapshotEntries: random.pick([8, 20, 60, 200]),
-    snapshotBytes: random.pick([3000, 30_000, 1_000_000]),
+    snapshotBytes: random.pick([30, 300, 10_000]) * blockBytes,
     chunkBytes: random.pick([300, 3000, 100_000]),
     clients: 1 + random.below(8),
     client: {
