@@ -4,7 +4,6 @@ import { allowanceFor, REQUEST_BYTES_MIN } from './budget.ts';
 import { BatchEncoder } from './encoding/batch.ts';
 import { FORMAT_MAX, FORMAT_OF } from './entry-format.ts';
 import { call, eventsOf, Harness, Recorder } from './testing/harness.ts';
-import { MemberSet } from './types/set.ts';
 
 const MIB = 2 ** 20;
 const NOT_APPLIED = /^OOM the request .*; not applied\./;
@@ -23,34 +22,6 @@ function smallStore(): Harness {
   harness.allowance = allowanceFor(harness.store.bytes, 0, harness.store.bytes + 8 * MIB);
   return harness;
 }
-
-describe('a short call that may make the data grow', () => {
-  /** A set that is packed only without one more member, and a set with that member. */
-  function withSets(format: number, room: number): Harness {
-    const harness = new Harness(format);
-    harness.run('SADD', 'to', ...numbers(128).map((at) => `m${at}`));
-    harness.run('SADD', 'from', 'a', 'b');
-    harness.allowance = allowanceFor(harness.store.bytes, 0, harness.store.bytes + room);
-    return harness;
-  }
-
-  test.each([
-    [FORMAT_MAX, 0],
-    [FORMAT_OF.budgets, 2],
-  ])('in log format %i, forks %i values if there is room', (format, count) => {
-    const harness = withSets(format, MIB);
-    using forks = vi.spyOn(MemberSet.prototype, 'fork');
-    expect(harness.run('SMOVE', 'from', 'to', 'a')).toBe(1);
-    expect(forks).toHaveBeenCalledTimes(count);
-  });
-
-  test('is rolled back on a full node', () => {
-    const harness = withSets(FORMAT_MAX, 0);
-    const before = harness.store.digest();
-    expect(messageOf(harness.run('SMOVE', 'from', 'to', 'a'))).toMatch(NOT_APPLIED);
-    expect([harness.store.digest(), harness.follower().digest()]).toEqual([before, before]);
-  });
-});
 
 describe('a request that needs too much memory', () => {
   test.each([

@@ -24,7 +24,7 @@ import { meter, RequestStopped } from './base/meter.ts';
 import {
   type Allowance,
   isBounded,
-  needsUndoLog,
+  needsStepLimit,
   ReadBudget,
   REQUEST_BYTES_MAX,
   reportStop,
@@ -232,7 +232,7 @@ export class StateMachine extends StoreState {
     const isDirect =
       !this.#isDryRun &&
       isBounded(command, args, allowance.dataBytes - databases.bytes) &&
-      !needsUndoLog(command, args, this.writes.format);
+      !needsStepLimit(command, args, this.writes.format);
     try {
       if (isDirect) {
         budget.beginDirect(allowance, databases);

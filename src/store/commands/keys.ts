@@ -462,7 +462,6 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'rename',
-    direct: 'short',
     estimate: movedValue,
     feeds: 'any',
     arity: 3,
@@ -477,7 +476,6 @@ export const keyCommands: readonly DataCommand[] = commandsOf('generic', [
   },
   {
     name: 'renamenx',
-    direct: 'short',
     estimate: movedValue,
     feeds: 'any',
     arity: 3,

@@ -180,7 +180,6 @@ export const streamGroupSubcommands: readonly DataCommand[] = commandsOf('stream
   {
     ...shared,
     name: 'xgroup|create',
-    direct: 'short',
     usage: '<key> <groupname> <id>|$ [MKSTREAM] [ENTRIESREAD <entries-read>]',
     arity: -5,
     flags: ['write', 'denyoom'],
@@ -193,7 +192,6 @@ export const streamGroupSubcommands: readonly DataCommand[] = commandsOf('stream
   {
     ...shared,
     name: 'xgroup|createconsumer',
-    direct: 'short',
     usage: '<key> <groupname> <consumername>',
     arity: 5,
     flags: ['write', 'denyoom'],
@@ -217,7 +215,6 @@ export const streamGroupSubcommands: readonly DataCommand[] = commandsOf('stream
   {
     ...shared,
     name: 'xgroup|destroy',
-    direct: 'short',
     usage: '<key> <groupname>',
     arity: 4,
     flags: ['write'],
@@ -229,7 +226,6 @@ export const streamGroupSubcommands: readonly DataCommand[] = commandsOf('stream
   {
     ...shared,
     name: 'xgroup|setid',
-    direct: 'short',
     feeds: 'any',
     usage: '<key> <groupname> <id>|$ [ENTRIESREAD <entries-read>]',
     arity: -5,

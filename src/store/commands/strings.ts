@@ -240,10 +240,9 @@ const runGetEx: Run = (context, args, reply) => {
     replyValue(entry, reply);
     return;
   }
-  const { unit, time } = options;
-  const deadline = unit === null ? null : parsePositiveExpiry(time, unit, context.now, 'getex');
-  const text = textOf(entry.value);
-  if (deadline !== null) {
+  const { value } = entry;
+  if (options.unit !== null) {
+    const deadline = parsePositiveExpiry(options.time, options.unit, context.now, 'getex');
     if (deadline <= context.now) removeKey(context, key);
     else {
       context.keyspace.setExpiry(key, entry, deadline);
@@ -253,7 +252,7 @@ const runGetEx: Run = (context, args, reply) => {
     context.keyspace.setExpiry(key, entry, 0);
     context.notify('g', 'persist', key);
   }
-  reply.bulk(text);
+  reply.bulk(textOf(value));
 };
 
 // --- Multiple keys -----------------------------------------------------------------------------------------
@@ -552,7 +551,6 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'getex',
-    direct: 'short',
     // Unlike GET, it can't be deferred while its client has unsent replies.
     estimate: wholeValues,
     arity: -2,
@@ -608,7 +606,6 @@ export const stringCommands: readonly DataCommand[] = commandsOf('string', [
   },
   {
     name: 'msetex',
-    direct: 'short',
     split: { layout: counted(2, 0), repeats: true, strategy: 'ifAllOne' },
     estimate: null,
     arity: -4,
