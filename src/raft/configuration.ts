@@ -108,14 +108,14 @@ export function isMember(configuration: Configuration, id: NodeId): boolean {
 /**
  * A node's status in a configuration, determined by its id and its data directory's `incarnation`. An
  * `impostor` has a member's id but a different data directory. That directory has no record of the member's
- * votes and acknowledgements, so the node must not participate. A `stranger` has an unknown id.
+ * votes and acknowledgements, so the node must not participate.
  */
-export type Standing = 'member' | 'impostor' | 'removed' | 'stranger';
+export type Standing = 'member' | 'impostor' | 'removed' | 'unknown';
 
 export function standingOf(configuration: Configuration, id: NodeId, incarnation: string): Standing {
   const member = membersOf(configuration).find((one) => one.id === id);
   if (member !== undefined) return member.incarnation === incarnation ? 'member' : 'impostor';
-  return configuration.removed.includes(id) ? 'removed' : 'stranger';
+  return configuration.removed.includes(id) ? 'removed' : 'unknown';
 }
 
 export function has(members: readonly Member[], id: NodeId): boolean {

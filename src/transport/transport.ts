@@ -241,7 +241,7 @@ export class Transport {
     this.#known = { voters: members, outgoing: [], learners: [], removed };
     this.#newcomer = newcomer;
     for (const { member } of this.#guests.values()) {
-      if (this.#standing(member) !== 'stranger') this.#guests.delete(member.id);
+      if (this.#standing(member) !== 'unknown') this.#guests.delete(member.id);
     }
     this.#connect();
   }
@@ -439,7 +439,7 @@ export class Transport {
     if (standing === 'impostor' || standing === 'removed') return standing;
     if (!mayBeNodeAt(socket, standing === 'member' ? this.#urlsOf(caller.id) : [caller.url]))
       return 'certificate';
-    if (standing === 'stranger' && (this.#options.knowsAll() || !this.#admitGuest(caller))) return 'unknown';
+    if (standing === 'unknown' && (this.#options.knowsAll() || !this.#admitGuest(caller))) return 'unknown';
     const peer = this.#peers.get(caller.id);
     if (peer?.hasTwin(caller.url) === true) return 'twin';
     peer?.recordFacts(caller.facts);
@@ -453,13 +453,13 @@ export class Transport {
 
   /**
    * The caller's status in the configuration. A newcomer's configuration may be outdated, so there a member
-   * counts as one only at its known URL, and every other node that was not removed counts as a `stranger`.
+   * counts as one only at its known URL, and every other node that was not removed counts as `unknown`.
    */
   #standing({ id, url, incarnation }: Pick<Member, 'id' | 'url' | 'incarnation'>): Standing {
     const standing = standingOf(this.#known, id, incarnation);
     if (!this.#newcomer || standing === 'removed') return standing;
     const asKnown = this.#known.voters.some((member) => member.id === id && member.url === url);
-    return standing === 'member' && asKnown ? 'member' : 'stranger';
+    return standing === 'member' && asKnown ? 'member' : 'unknown';
   }
 
   /**

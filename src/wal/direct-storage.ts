@@ -31,7 +31,7 @@ export function directStorage(
   nextTick: NextTick = (task) => process.nextTick(task),
 ): Storage {
   if (memory < MEMORY_BYTES_MIN || !hasDirectWrites()) return nodeStorage;
-  const shared: Shared = { writes: 0, thread: null, isSupported: true, nextTick };
+  const shared: DirectWriteState = { writes: 0, thread: null, isSupported: true, nextTick };
   return {
     ...nodeStorage,
     open: (path, mode) => openFile(path, mode, (handle, lease) => new DirectFile(handle, lease, shared)),
@@ -43,7 +43,7 @@ export function directStorage(
 }
 
 /** The state that the files of one storage share. */
-interface Shared {
+interface DirectWriteState {
   /** Counts up to `START_WRITES`. */
   writes: number;
   thread: WriteThread | null;
@@ -51,7 +51,7 @@ interface Shared {
   readonly nextTick: NextTick;
 }
 
-async function disable(shared: Shared): Promise<void> {
+async function disable(shared: DirectWriteState): Promise<void> {
   shared.isSupported = false;
   await shared.thread?.stop();
 }
@@ -59,7 +59,7 @@ async function disable(shared: Shared): Promise<void> {
 class DirectFile extends NodeFile {
   readonly #fd: number;
   readonly #lease: Lease | null;
-  readonly #shared: Shared;
+  readonly #shared: DirectWriteState;
   /** A second descriptor of the file, with the flags for direct writes. */
   #direct: FileHandle | null = null;
   #opening: Promise<void> | null = null;
@@ -68,7 +68,7 @@ class DirectFile extends NodeFile {
   /** The direct write in flight. */
   #write: { readonly bytes: Uint8Array; readonly position: number; readonly done: OnDurable } | null = null;
 
-  constructor(handle: FileHandle, lease: Lease | null, shared: Shared) {
+  constructor(handle: FileHandle, lease: Lease | null, shared: DirectWriteState) {
     super(handle, lease);
     this.#fd = handle.fd;
     this.#lease = lease;

@@ -21,10 +21,10 @@ export const WRITE_BYTES_MAX: number = 1024 * 1024;
 export const WAIT_MS_MAX = 1;
 
 const STATES = { idle: 0, awaited: 1, detached: 2 } as const;
-/** Indexes in `Shared.job`. `result`: the number of bytes written, or a negative errno. */
+/** Indexes in `SharedBuffers.job`. `result`: the number of bytes written, or a negative errno. */
 const FIELDS = { fd: 0, length: 1, position: 2, result: 3, durationMs: 4 } as const;
 
-interface Shared {
+interface SharedBuffers {
   readonly state: Int32Array;
   readonly job: Float64Array;
   readonly bytes: Uint8Array;
@@ -44,7 +44,7 @@ function threadMain(states: typeof STATES, fields: typeof FIELDS): void {
   const { parentPort, workerData } = process.getBuiltinModule('node:worker_threads');
   // The build turns a use of the global into an import.
   const { performance } = globalThis;
-  const { state, job, bytes } = workerData as Shared;
+  const { state, job, bytes } = workerData as SharedBuffers;
   // The first message signals that the thread is ready.
   parentPort?.postMessage(null, []);
   for (;;) {
@@ -75,7 +75,7 @@ export function isAnyThreadWriting(): boolean {
 }
 
 export class WriteThread {
-  readonly #shared: Shared;
+  readonly #shared: SharedBuffers;
   readonly #worker: Worker;
   readonly #nextTick: NextTick;
   #status: 'starting' | 'running' | 'ended' = 'starting';

@@ -837,7 +837,7 @@ export class Cluster {
     if (!host.isUp) return true;
     switch (standingOf(host.configuration, peer.id, peer.incarnation)) {
       case 'member':
-      case 'stranger':
+      case 'unknown':
         return true;
       case 'impostor':
         this.coverage.count('messages of impostors refused');

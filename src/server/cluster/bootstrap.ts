@@ -178,7 +178,7 @@ export class Bootstrap {
       );
     }
     if (standing === 'removed') throw new RefusedError(REJECTIONS.removed.text);
-    if (standing === 'stranger') {
+    if (standing === 'unknown') {
       throw new RefusedError(
         `the cluster was bootstrapped without ${self.id}: --peers can't add a node to it; start this one with --join <url of a member>`,
       );

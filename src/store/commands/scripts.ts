@@ -98,7 +98,7 @@ function runDebug(_context: Context, args: readonly string[], reply: ReplyWriter
 }
 
 /** Fields shared by the commands that run scripts or functions. */
-type Shared = Omit<DataRow, 'name' | 'usage' | 'summary' | 'since' | 'run'>;
+type ScriptRowFields = Omit<DataRow, 'name' | 'usage' | 'summary' | 'since' | 'run'>;
 
 const RUN_FLAGS = ['noscript', 'stale', 'skip_monitor', 'no_mandatory_keys', 'movablekeys'] as const;
 const evaluation = {
@@ -114,13 +114,13 @@ const worst = (spec: KeySpec, flags: string): KeySpec => ({
   ...spec,
   notes: `We cannot tell how the keys will be used so we assume the worst, ${flags}`,
 });
-export const WRITING: Shared = {
+export const WRITING: ScriptRowFields = {
   ...evaluation,
   flags: [...RUN_FLAGS, 'may_replicate'],
   keySpecs: [worst(WRITTEN, 'RW and UPDATE')],
   takesLittle: true,
 };
-export const READING: Shared = {
+export const READING: ScriptRowFields = {
   ...evaluation,
   flags: ['readonly', ...RUN_FLAGS],
   keySpecs: [worst(READ, 'RO and ACCESS')],
