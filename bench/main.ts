@@ -1,6 +1,6 @@
 /**
  * The command `npm run bench` compares kvorum with Redis and etcd on this machine.
- * docs/reference/benchmarks.md describes the method. The report goes to stdout, and progress to stderr.
+ * docs/internals/benchmarking.md describes the method. The report goes to stdout, and progress to stderr.
  *
  * ```
  * --suite a,b          the suites to run
