@@ -15,7 +15,12 @@ const PROCESSES = {
 };
 
 /** Tests that leave no timer, socket or mock behind can share a worker, and load the sources only once. */
-const SHARING = ['src/{raft,store,formats,wal,common}/**/*.test.ts', 'test/unit/**/*.test.ts'];
+const SHARING = [
+  'src/{backup,common,files,formats,raft,store,wal}/**/*.test.ts',
+  'src/cli/{backup,dev,repl,shard}/**/*.test.ts',
+  'src/server/{access,activity,console,health,rescue,sentinel,shards,transactions,watch}/**/*.test.ts',
+  'test/unit/**/*.test.ts',
+];
 /** Left out of `npm test`; `.ci/full` runs them. */
 const SLOW = '**/*.slow.test.ts';
 
@@ -24,8 +29,8 @@ const PROJECTS: readonly Project[] = [
   { name: 'unit-shared', include: SHARING, exclude: [SLOW], ...IN_PROCESS, isolate: false },
   {
     name: 'unit',
-    include: ['src/{backup,cli,client,console,embedded,files,memory,server,transport}/**/*.test.ts'],
-    exclude: [SLOW],
+    include: ['src/**/*.test.ts'],
+    exclude: [SLOW, ...SHARING],
     ...IN_PROCESS,
   },
   { name: 'sim', include: ['test/sim/**/*.test.ts'], exclude: [SLOW], ...IN_PROCESS, isolate: false },

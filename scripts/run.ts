@@ -55,7 +55,7 @@ const GROUPS: Readonly<Record<string, Group>> = {
   },
 };
 
-const DEFAULT_PROJECTS = ['unit-shared', 'unit', 'sim', 'integration'];
+const DEFAULT_PROJECTS = ['unit-shared', 'unit', 'integration'];
 /** The Vitest projects that have a package of their own in `test/`. */
 const PACKAGES = ['libraries', 'console', 'cluster'];
 
