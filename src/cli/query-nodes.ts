@@ -8,6 +8,9 @@ import { note } from './visible.ts';
 
 /** A node that takes longer than this to return its status counts as unreachable. */
 const RESPONSE_TIMEOUT_MS = 2000;
+const TIMED_OUT = `no response within ${RESPONSE_TIMEOUT_MS} ms`;
+/** A node serves no route during a slow request, so a timeout does not mean that the address is wrong. */
+const TIMEOUT_REMEDY = `the node may be busy with a slow request (docs/operations/slow-requests.md); try again, or ${ADDRESS_REMEDY}`;
 
 /**
  * Tries the addresses in order, and returns the reports for the cluster of the first node that returns its
@@ -23,7 +26,7 @@ export async function queryFirstResponding(urls: readonly string[]): Promise<Nod
     silent.push(
       responded
         ? `kvorum: no status from ${url}: ${reason}`
-        : `kvorum: no response from ${url} (${reason}); ${ADDRESS_REMEDY}`,
+        : `kvorum: no response from ${url} (${reason}); ${reason === TIMED_OUT ? TIMEOUT_REMEDY : ADDRESS_REMEDY}`,
     );
   }
   for (const text of silent) note(text);

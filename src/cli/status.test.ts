@@ -292,6 +292,20 @@ test('exits with 1 and gives advice if no node is reachable', async () => {
   );
 });
 
+test('names a slow request as a possible cause if a node accepts the connection and stays silent', async () => {
+  const error = vi.spyOn(console, 'error').mockReturnValue();
+  const before = process.exitCode;
+  const server = createServer();
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  onTestFinished(() => {
+    error.mockRestore();
+    process.exitCode = before;
+    server.close().closeAllConnections();
+  });
+  await status([`http://127.0.0.1:${(server.address() as AddressInfo).port}`], false);
+  expect(error.mock.calls[0]?.[0]).toMatch(/within 2000 ms\); the node may be busy with a slow request/);
+});
+
 test('tries several addresses in order until one responds', async () => {
   const log = vi.spyOn(console, 'log').mockReturnValue();
   const error = vi.spyOn(console, 'error').mockReturnValue();

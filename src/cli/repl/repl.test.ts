@@ -14,3 +14,7 @@ test.each(['99999', 'localhost', 'db.example', '::1:6380', ':secret@a'])(
     await expect(replArgumentsOf([first, 'PING'])).rejects.toThrow(/^(?!.*secret).*host:port/);
   },
 );
+
+test('a path in place of an address is rejected with the option that opens it', async () => {
+  await expect(replArgumentsOf(['./cache', 'KEYS', '*'])).rejects.toThrow('kvorum repl --file');
+});

@@ -38,7 +38,7 @@ export async function replArgumentsOf(args: readonly string[]): Promise<ReplArgu
   const isAddress = /^\d|^localhost$|[:/]/.test(first) || commandTable.has(others[0]?.toLowerCase() ?? '');
   if ((others.length === 0 || isAddress) && !commandTable.has(first.toLowerCase()))
     throw new CommandError(
-      `"${first.replace(/.*@/s, '(redacted)@')}" is neither host:port nor a command; for example: kvorum repl 127.0.0.1:6380`,
+      `"${first.replace(/.*@/s, '(redacted)@')}" is neither host:port nor a command; for example: kvorum repl 127.0.0.1:6380, or kvorum repl --file ./store`,
     );
   return { words: args };
 }
