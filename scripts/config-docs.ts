@@ -9,7 +9,7 @@ const HEAD = `# Configuration: settings, memory, secrets, heartbeat
 
 <!-- Written by scripts/config-docs.ts from src/server/config.ts: change the table there, then run npm run docs. -->
 
-You can pass every setting of \`kvorum serve\` as a flag or as an environment variable. To size a node, see [Memory](#memory).
+You can pass every setting of \`kvorum serve\` as a flag or as an environment variable. See also [Size a node](memory.md#size-a-node).
 
 \`\`\`sh
 KVORUM_MEMORY=4gb kvorum serve --port 6380 --data-dir ./data
@@ -38,8 +38,7 @@ value, and likewise a path with an unexpanded \`~\` or variable. It logs every u
 
 Every node holds all data in memory. \`--memory\` limits the process's [resident memory](memory.md#resident-memory), excluding the Node
 executable, and defaults to the container's limit in a container. Data may fill about half of it, and more if the values are small enough to be
-[packed](memory.md#packed-values). A key counts as 128 bytes plus its name and value, and a collection
-[adds a few bytes for each element](memory.md#packed-values):
+[packed](memory.md#packed-values). [Size a node](memory.md#size-a-node) gets from your keys to this table, and to the RAM and disk:
 
 | \`--memory\` | any keys and values | packed values | keys with values of 100 bytes |
 |---|---|---|---|
