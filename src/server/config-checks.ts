@@ -13,6 +13,8 @@ export function isAutoId({ id, peers }: Pick<Config, 'id' | 'peers'>): boolean {
 
 export function checkCombinations(config: Config): void {
   const { id, port, httpPort, host, peers, announce, join, httpUrl } = config;
+  // First, because a joining node with a leftover --peers must not be told to add itself to that list.
+  checkJoin(config);
   const own = peers?.find((peer) => (isAutoId(config) ? peer.url === httpUrl : peer.id === id));
   if (peers !== null && own === undefined && isAutoId(config)) {
     throw new ConfigError(
@@ -32,7 +34,6 @@ export function checkCombinations(config: Config): void {
       `--http-url: ${httpUrl} is not the URL of ${id} in --peers, ${own.url}; specify only one of the two`,
     );
   }
-  checkJoin(config);
   checkTls(config);
   checkSentinel(config);
   if (port !== 0 && port === httpPort) {

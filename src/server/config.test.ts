@@ -383,6 +383,11 @@ describe('joining', () => {
   test.each<[string, Flags, string]>([
     ['a path', { join: 'http://a:1/x' }, '--join: "http://a:1/x" is not an http:// or https:// URL'],
     ['founding, too', { join: 'http://a:1', peers: THREE }, '--join: --peers is specified too'],
+    [
+      'a replacement with the --peers of the old node',
+      { id: 'n4', join: 'http://a:1', replace: 'n2', peers: THREE },
+      '--join: --peers is specified too',
+    ],
     ['a learner that replaces', { join: 'http://a:1', learner: true, replace: 'n2' }, '--learner: a learner'],
     ['no cluster for a learner', { learner: true }, '--learner: has no effect without --join'],
     ['no cluster for a replacement', { replace: 'n2' }, '--replace: has no effect without --join'],
