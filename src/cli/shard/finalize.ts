@@ -3,6 +3,7 @@ import { CLUSTER_PATH } from '../../server/cluster/membership.ts';
 import type { ClusterView } from '../../server/engine/status-view.ts';
 import { obstacleToFinalize, supportsShards } from '../../server/health/upgrade.ts';
 import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
+import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { ask, type ClusterTarget } from '../cluster.ts';
 import { CommandError } from '../command-error.ts';
 import { type JsonFlag, print, say } from '../visible.ts';
@@ -68,6 +69,9 @@ async function finalizeAt(target: ClusterTarget): Promise<number> {
   return ((await ask(target, 'POST', `${CLUSTER_PATH}/finalize`, {})) as ClusterView).clusterVersion;
 }
 
-function textOf(what: string, clusterVersion: number): string {
+/** A leader of an older release reports success for its own version, although the upgrade is incomplete. */
+export function textOf(what: string, clusterVersion: number): string {
+  if (clusterVersion < FORMAT_MAX)
+    return `${what} has version ${clusterVersion}, not yet ${FORMAT_MAX}, because its leader runs an older release; upgrade all nodes, then finalize again`;
   return `${what} has version ${clusterVersion}; only releases that support it can be members`;
 }

@@ -2,7 +2,9 @@ import { expect, test } from 'vitest';
 import type { CrossSlotReport } from '../../server/shards/cross-slot.ts';
 import { NOT_ASKED } from '../../server/shards/admin/operator.ts';
 import type { ShardStatus } from '../../server/shards/admin/status-types.ts';
+import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { findingsOf, linesOf, nextSteps } from './check.ts';
+import { textOf } from './finalize.ts';
 import { find } from './follow.ts';
 import { problemLines } from './text.ts';
 
@@ -70,4 +72,9 @@ test('the advice for a restored shard covers a restore of all shards, whose addr
     expect.stringMatching(/start all shards.*connect automatically; otherwise run kvorum shard recover/),
     expect.stringMatching(/use --url <one of its nodes>$/),
   ]);
+});
+
+test('finalize reports an incomplete upgrade if a leader of an older release has replied', () => {
+  expect(textOf('the cluster', FORMAT_MAX - 1)).toMatch(/not yet .* finalize again$/);
+  expect(textOf('the cluster', FORMAT_MAX)).not.toContain('again');
 });
