@@ -15,6 +15,6 @@ test.each(['99999', 'localhost', 'db.example', '::1:6380', ':secret@a'])(
   },
 );
 
-test('a path in place of an address is rejected with the option that opens it', async () => {
+test('a path instead of an address is rejected with the option that opens it', async () => {
   await expect(replArgumentsOf(['./cache', 'KEYS', '*'])).rejects.toThrow('kvorum repl --file');
 });
