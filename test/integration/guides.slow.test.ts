@@ -1,5 +1,5 @@
 /** The examples of the guides that are too slow for `guides.test.ts`. */
-import { rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { commandsOf, examplesOf, Reader, ROOT, sourcesOf } from '../support/examples.ts';
@@ -75,4 +75,21 @@ test('the commands of install.md put the kvorum command into an application', as
   writeFileSync(join(reader.cwd, 'package.json'), '{}');
   await reader.runCommands(commands.join('\n').replace('/path/to/kvorum', checkout));
   expect((await reader.type('node_modules/.bin/kvorum --version')).out).toMatch(/^\d+\.\d+\.\d+\n$/);
+});
+
+test.runIf(['openssl', 'curl', 'redis-cli'].every(hasTool))('tls.md', async () => {
+  const page = 'docs/operations/tls.md';
+  const reader = new Reader();
+  const output = join(reader.cwd, 'output');
+  for (const section of ['Create certificates', 'Start a cluster']) {
+    // The nodes run in the background, and their logs must not mix with the output of later commands.
+    const { code } = await reader.type(`{ ${sourcesOf(page, section, 'sh')[0]}\n} >>'${output}' 2>&1`);
+    expect(code, readFileSync(output, 'utf8')).toBe(0);
+  }
+  for (const section of ['Connect', 'Certificates that name a user'])
+    await reader.runCommands(sourcesOf(page, section, 'sh')[0]);
+  const { out } = await reader.type(
+    'redis-cli --tls --cacert ca.crt --cert shop.crt --key shop.key -p 6402 FLUSHALL',
+  );
+  expect(out).toMatch(/^NOPERM/);
 });
