@@ -39,6 +39,8 @@ const REQUIRED = [
   'dist/server/console/files.json',
   'dist/THIRD-PARTY-LICENSES.txt',
   'dist/sbom.cdx.json',
+  // The manual links to it for the edge cases that differ from Redis.
+  'test/differential/README.md',
 ];
 
 /** HTTP paths to request from a node, each with a text that its response must contain. */
@@ -283,7 +285,8 @@ try {
   const tarball = pack();
   await step('contains the expected files', () => checkContents(tarball));
   await step('publint', () => run(join(TOOLS, 'publint'), ['--strict', tarball]) && '');
-  const types = ['--profile', 'esm-only', '--no-definitely-typed'];
+  // Includes the resolution of `module: commonjs`, which ignores `exports`. Node can `require` an ES module.
+  const types = ['--ignore-rules', 'cjs-resolves-to-esm', '--no-definitely-typed'];
   await step('arethetypeswrong', () => run(join(TOOLS, 'attw'), [tarball, ...types]) && '');
   await step('other runtimes', installRuntimes);
   await step('installs from the package', () => install(tarball));
