@@ -210,3 +210,15 @@ test('OOM is returned without a retry', async () => {
   const full = await node(() => (attempts++ === 0 ? '-OOM full\r\n' : '+OK\r\n'));
   expect(await (await linkTo(full)).run([['SET', 'a', '1']])).toEqual([new ReplyError('OOM full')]);
 });
+
+// A new connection would keep the process from exiting.
+test('a closed link does not reconnect for a request that is in flight or comes later', async () => {
+  const fake = await node(([name]) => (name === 'GET' && fake.asked.length === 1 ? '' : '+OK\r\n'));
+  const link = await linkTo(fake);
+  const inFlight = link.ask([['GET', 'a']]).catch((error) => error.message);
+  await expect.poll(() => fake.asked).toEqual(['GET a']);
+  await link.close();
+  expect(await inFlight).toBe('the connection to the cluster is closed');
+  await expect(link.ask([['GET', 'b']])).rejects.toThrow('is closed');
+  expect(fake.asked).toEqual(['GET a']);
+});

@@ -57,6 +57,7 @@ export class ClusterLink {
   /** Addresses of nodes, the next to try first. */
   #addresses: Address[];
   #node: Connection | null = null;
+  #isClosed = false;
   /** Null without a session. Not every server supports sessions. */
   #session: { readonly id: string; next: number } | null = null;
   #shards: readonly Address[] = [];
@@ -140,8 +141,9 @@ export class ClusterLink {
     }
   }
 
-  /** `others`: the ids of other sessions to close. */
+  /** Rejects the requests that are left. `others`: the ids of other sessions to close. */
   async close(others: readonly string[] = []): Promise<void> {
+    this.#isClosed = true;
     for (const id of this.#session === null ? others : [this.#session.id, ...others])
       await this.#node?.send(['KVORUM.SESSION', 'CLOSE', id], IDLE_TIMEOUT_MS).catch(() => {});
     this.#node?.close();
@@ -166,8 +168,7 @@ export class ClusterLink {
       let lastError: string;
       let mayHaveRun: boolean;
       try {
-        this.#node ??= await this.direct();
-        const replies = await pipeline(this.#node, requests);
+        const replies = await pipeline(await this.#connection(), requests);
         const retryable = errorsIn(replies).find(({ code }) => RETRYABLE_CODES.has(code) || code === UNKNOWN);
         if (retryable === undefined) return replies;
         [lastError, mayHaveRun] = [retryable.text, retryable.code === UNKNOWN];
@@ -185,6 +186,14 @@ export class ClusterLink {
         );
       await sleep(PAUSE_MS);
     }
+  }
+
+  /** Throws after {@link close}, because a new connection would keep the process from exiting. */
+  async #connection(): Promise<Connection> {
+    const node = this.#node ?? (this.#isClosed ? null : await this.direct());
+    if (node !== null && !this.#isClosed) return (this.#node = node);
+    node?.close();
+    throw new CommandError('the connection to the cluster is closed');
   }
 
   /** Disconnects. If the error is a redirect, the next attempt goes to the node that it names. */
