@@ -222,7 +222,10 @@ describe('waiters', () => {
           : (await connectTo(each)).call('KVORUM.LOCK', 'fair', `${lease}`, 'WAIT', '0');
       await queued('fair', waiters.push({ lease, token }));
     }
-    expect([await metric('lock_waiters'), await metric('lock_waiting_clients')]).toEqual([6, 2]);
+    // A follower's metrics describe what it has applied, which can lag behind the leader's replies.
+    await expect
+      .poll(async () => [await metric('lock_waiters'), await metric('lock_waiting_clients')])
+      .toEqual([6, 2]);
     expect((await cluster.request(await cluster.leader(), 'POST /v1/cluster/transfer', {})).status).toBe(200);
     for (const { lease, token } of waiters) {
       expect(await outcome(`DELETE /v1/locks/fair?lease=${holder}`)).toBe('204');
