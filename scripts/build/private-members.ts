@@ -17,6 +17,7 @@ const FOLDERS = [
   'wal',
   ...['base', 'encoding', 'keyspace', 'replicated', 'types'].map((name) => `store/${name}`),
   ...['activity', 'clients', 'engine', 'resp', 'routing', 'sockets', 'watch'].map((name) => `server/${name}`),
+  ...['batching', 'blocking', 'slices'].map((name) => `server/engine/${name}`),
 ];
 
 export const privateMembers: Plugin = {

@@ -586,7 +586,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'database-in-the-log',
     fault: 'followers write to a different database from the leader',
-    file: 'server/engine/write-batcher.ts',
+    file: 'server/engine/batching/write-batcher.ts',
     find: '      encoder.select(request.database ?? 0);\n',
     replace: '',
     world: 'node',
@@ -602,7 +602,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'eviction-in-the-log',
     fault: 'the leader evicts keys without recording them in the log',
-    file: 'server/engine/upkeep.ts',
+    file: 'server/engine/batching/upkeep.ts',
     find: '  else encoder.addEvict(operation.keys);\n',
     replace: '',
     world: 'node',
@@ -629,7 +629,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'waiting-gone',
     fault: 'a client that disconnected while blocked still consumes an element',
-    file: 'server/engine/blocked-clients.ts',
+    file: 'server/engine/blocking/blocked-clients.ts',
     find: "    if (ending.kind === 'timeout') this.client.reply.nullArray();",
     replace:
       "    if (ending.kind === 'cancelled') return;\n    if (ending.kind === 'timeout') this.client.reply.nullArray();",

@@ -13,14 +13,14 @@ export const SHARD_GUARDS: readonly Edit[] = [
   {
     name: 'shard-gate-reads',
     fault: 'a shard serves reads for slots that it does not own',
-    file: 'server/engine/read-queue.ts',
+    file: 'server/engine/batching/read-queue.ts',
     find: '    admission.checkSlots(batch, limit);\n',
     replace: '',
   },
   {
     name: 'shard-gate-exact',
     fault: 'writes are proposed after a slot release that is not applied yet',
-    file: 'server/engine/batch.ts',
+    file: 'server/engine/batching/batch.ts',
     find: ': changesShard(request);',
     replace: ': false;',
   },

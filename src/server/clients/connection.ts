@@ -28,7 +28,7 @@ import { heapBytes } from '../../memory/heap.ts';
 import { type DataCommand, runCommand } from '../../store/command.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { Command, LocalCommand, ClientConnection, ReplicaRequest } from '../commands/context.ts';
-import type { Ending } from '../engine/blocked-clients.ts';
+import type { Ending } from '../engine/blocking/blocked-clients.ts';
 import { CANCELLED, LOST, type Outcome } from '../engine/outcome.ts';
 import type { Client, FlowControl, Request } from '../engine/request.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';

@@ -1,12 +1,12 @@
 /**
  * Blocking commands, such as BLPOP. Such a command is submitted once all earlier requests have their replies,
- * and no later request is parsed until it has its own. `engine/blocked-clients.ts` holds the queues of
- * blocked clients, and `locks/lock-waits.ts` those that wait for a lock.
+ * and no later request is parsed until it has its own. `engine/blocking/blocked-clients.ts` holds the queues
+ * of blocked clients, and `locks/lock-waits.ts` those that wait for a lock.
  */
 import { type DataCommand, keysOf, type Watch } from '../../store/command.ts';
 import { queuedLock } from '../../store/commands/lock-arguments.ts';
 import type { Wait } from '../../store/context.ts';
-import { type Ending, type Waiter, waiterBytes } from '../engine/blocked-clients.ts';
+import { type Ending, type Waiter, waiterBytes } from '../engine/blocking/blocked-clients.ts';
 import type { Blocked } from '../engine/outcome.ts';
 import type { CommandRequest, Request, Waits } from '../engine/request.ts';
 import { busy } from '../errors.ts';
@@ -25,9 +25,9 @@ const DELAYED_MS = 1000;
 export class KeyWait {
   readonly #connection: PipelinedConnection;
   /**
-   * `held`: the command is not submitted yet. `away`: the command is submitted, and may be blocked by now.
+   * `held`: the command is not submitted yet. `submitted`: the command is submitted, and may be blocked by now.
    */
-  #state: 'none' | 'held' | 'away' = 'none';
+  #state: 'none' | 'held' | 'submitted' = 'none';
   /** The command in progress, as the client sent it. */
   #request: CommandRequest | null = null;
   /** The pending request, while it is blocked on a key. */
@@ -46,7 +46,7 @@ export class KeyWait {
 
   /** Whether that command is submitted, so that everything before it has run. */
   get begun(): boolean {
-    return this.#state === 'away';
+    return this.#state === 'submitted';
   }
 
   /** The keys that the client is blocked on. */
@@ -80,7 +80,7 @@ export class KeyWait {
         once: null,
         waits,
       };
-      this.#state = 'away';
+      this.#state = 'submitted';
       this.#request = request;
       pipeline.add(isLock ? { ...request, args: queuedLock(args) } : request, command.write);
       backPressure.hold();
@@ -153,7 +153,7 @@ export class KeyWait {
   onReplied(): void {
     this.waiter = null;
     // A command that was deferred is buffered again.
-    if (this.#state !== 'away' || this.#connection.pipeline.hasBuffered) return;
+    if (this.#state !== 'submitted' || this.#connection.pipeline.hasBuffered) return;
     this.#request = null;
     this.#state = 'none';
     this.#ending = null;

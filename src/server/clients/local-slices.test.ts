@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { SLICE_MS } from '../engine/time-budget.ts';
+import { SLICE_MS } from '../engine/slices/time-budget.ts';
 import { FakeEngine } from '../testing/engine.ts';
 import { connectTo, openPort } from '../testing/port.ts';
 

@@ -3,7 +3,7 @@
  * connection whose next command is a local one stops parsing during the pause between two slices.
  */
 import type { Clock } from '../clock.ts';
-import { TimeBudget } from '../engine/time-budget.ts';
+import { TimeBudget } from '../engine/slices/time-budget.ts';
 
 export class LocalSlices<Connection> {
   readonly #budget: TimeBudget;

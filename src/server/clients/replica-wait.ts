@@ -4,7 +4,7 @@
  * those writes first, and then asks the leader.
  */
 import type { ReplyWriter } from '../../store/reply.ts';
-import { type Ending, TIMED_OUT } from '../engine/blocked-clients.ts';
+import { type Ending, TIMED_OUT } from '../engine/blocking/blocked-clients.ts';
 import type { ReplicaRequest } from '../commands/context.ts';
 import { awaitReadRound } from '../engine/read-round.ts';
 import { canCountReplicas } from '../routing/replica-count.ts';

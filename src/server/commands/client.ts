@@ -7,7 +7,7 @@ import { NOT_AN_INTEGER, SYNTAX_ERROR, rejectWith } from '../../store/errors.ts'
 import { parseInteger } from '../../store/base/integer.ts';
 import { ONE_NODE } from '../../store/commands/rows.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
-import { TIMED_OUT, UNBLOCKED } from '../engine/blocked-clients.ts';
+import { TIMED_OUT, UNBLOCKED } from '../engine/blocking/blocked-clients.ts';
 import { wrongSubcommand } from '../errors.ts';
 import type { LocalCommand, ClientConnection } from './context.ts';
 import { redirectOf, trackingSubcommands } from './client-tracking.ts';

@@ -7,7 +7,7 @@ import type { TransactionCommand } from '../../store/commands/transaction.ts';
 import type { ReplyWriter } from '../../store/reply.ts';
 import type { AclLog } from '../access/acl-log.ts';
 import type { Copies } from '../backup/copies.ts';
-import type { Ending } from '../engine/blocked-clients.ts';
+import type { Ending } from '../engine/blocking/blocked-clients.ts';
 import type { ClientMemory } from '../client-memory.ts';
 import type { UnknownOutcome } from '../config.ts';
 import type { Engine } from '../engine/engine.ts';

@@ -14,7 +14,7 @@ import { UNLIMITED } from '../../store/budget.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import type { Clock } from '../clock.ts';
 import { busy, diskFull, versionError } from '../errors.ts';
-import { type Batch, BATCH_BYTES_MAX, isBarrier, type WriteBatch } from './batch.ts';
+import { type Batch, BATCH_BYTES_MAX, isBarrier, type WriteBatch } from './batching/batch.ts';
 import { Eviction, type HeapLimits } from './eviction.ts';
 import { checkOwnership, isMessage, isPrepare, mayBeStale } from './gate.ts';
 import { BACKPRESSURE, NOT_LEADER, type NotRun, WRONG_SHARD } from './outcome.ts';

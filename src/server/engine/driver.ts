@@ -47,7 +47,7 @@ import type { SkipRecord } from '../rescue/skip-records.ts';
 import type { NodeAddress, NodeStatus, Replication, SnapshotStatus, Stuck } from '../status.ts';
 import { ApplyLag, type Freshness, freshnessOf } from './apply-lag.ts';
 import { ApplyPacer, SLOW_ENTRY_STEPS } from './apply-pacer.ts';
-import { BlockedClients } from './blocked-clients.ts';
+import { BlockedClients } from './blocking/blocked-clients.ts';
 import { DiskSpace } from './disk-space.ts';
 import type { DriverOptions, Peers } from './driver-options.ts';
 import type { Engine } from './engine.ts';

@@ -8,7 +8,7 @@ import type { StateMachine } from '../../store/state-machine.ts';
 import type { Activity } from '../activity/activity.ts';
 import type { NodeAddress, NodeStatus, Replication, SnapshotStatus } from '../status.ts';
 import type { Freshness } from './apply-lag.ts';
-import type { BlockedClients } from './blocked-clients.ts';
+import type { BlockedClients } from './blocking/blocked-clients.ts';
 import type { Lane, Request } from './request.ts';
 import type { StoreEvents } from './store-events.ts';
 
@@ -66,7 +66,7 @@ export interface Engine {
   awaitUnlocked(slot: number | null, ms?: number): Promise<string | null>;
   /** Requests that wait for locked slots now; that ever have; and that got an error after the timeout. */
   readonly slotWaits: { readonly waiting: number; readonly total: number; readonly timedOut: number };
-  /** Requests that wait for a slice, or follow one that does: see `backlog.ts`. */
+  /** Requests that wait for a slice, or follow one that does: see `slices/backlog.ts`. */
   readonly heldRequests: number;
   /** Bytes of accepted requests that have no reply yet, for back-pressure. */
   readonly pendingBytes: number;
@@ -93,7 +93,10 @@ export interface Engine {
   replicateToAll(): void;
   /** Stops lease time while this node leads, or lets it run again. For CLIENT PAUSE. */
   pauseLeases(isPaused: boolean): void;
-  /** Call when a request has to wait for earlier ones of its client, which may linger: see `lingering.ts`. */
+  /**
+   * Call when a request has to wait for earlier ones of its client, which may linger: see
+   * `batching/lingering.ts`.
+   */
   expediteRenewals(): void;
   /** How many batches the log has stored with a direct write. */
   readonly directWrites: number;

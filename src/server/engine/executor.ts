@@ -10,12 +10,12 @@ import type { Clock } from '../clock.ts';
 import { busy, diskFull } from '../errors.ts';
 import type { Admission } from './admission.ts';
 import { AuditedChanges, callerOf } from './audited-changes.ts';
-import type { Batch, Slice, WriteBatch } from './batch.ts';
-import { runOrWait } from './blocked-clients.ts';
-import type { EntryWaits } from './entry-waits.ts';
+import type { Batch, Slice, WriteBatch } from './batching/batch.ts';
+import { runOrWait } from './blocking/blocked-clients.ts';
+import type { EntryWaits } from './blocking/entry-waits.ts';
 import { BACKPRESSURE, NOT_LEADER, type Outcome, REPLIED, replied, UNKNOWN } from './outcome.ts';
 import { type Client, isRetry, isWrite, permitted, type Request, slowCallsOf } from './request.ts';
-import { recordRun } from './write-costs.ts';
+import { recordRun } from './slices/write-costs.ts';
 
 /** Handles the request at a position of its batch. Returns null if `EntryWaits` completes it later. */
 type RunAt = (request: Request, at: number) => Outcome | null;

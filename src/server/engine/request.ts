@@ -130,7 +130,7 @@ export type Request = {
 
 export type CommandRequest = Extract<Request, { kind: 'command' }>;
 
-/** How a blocking command waits if it has nothing to return yet; see `blocked-clients.ts`. */
+/** How a blocking command waits if it has nothing to return yet; see `blocking/blocked-clients.ts`. */
 export interface Waits {
   /**
    * Whether the client is already blocked, so that this is a retry. If the retry can't run, the client stays
@@ -144,7 +144,7 @@ export interface Waits {
   readonly inEntry?: readonly string[] | undefined;
   /**
    * Set for a KVORUM.LOCK whose delay would hold up no other client, unlike that of a forwarded request: see
-   * `lingering.ts`.
+   * `batching/lingering.ts`.
    */
   readonly mayLinger?: boolean;
   /**

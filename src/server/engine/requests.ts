@@ -14,22 +14,22 @@
  * moves to a later batch, together with the later requests of its client: see `slot-waits.ts`.
  *
  * Many slow requests never share one turn of the event loop, by whichever route they came. They wait in the
- * `backlog.ts` of their lane, again with the later requests of their client, and run in slices: see
- * `write-slices.ts` and `read-slices.ts`.
+ * `slices/backlog.ts` of their lane, again with the later requests of their client, and run in slices: see
+ * `slices/write-slices.ts` and `slices/read-slices.ts`.
  */
 import type { Entry, Rejection } from '../../raft/types.ts';
 import { LogTime } from '../../store/keyspace/log-time.ts';
 import type { RequestFilter } from '../../store/skipping.ts';
 import { coalesced } from '../clock.ts';
 import { Admission, type AdmissionOptions } from './admission.ts';
-import { needsSlice } from './backlog.ts';
+import { needsSlice } from './slices/backlog.ts';
 import { Executor } from './executor.ts';
-import type { QueueContext, QueueOptions } from './queue-context.ts';
-import { ReadQueue } from './read-queue.ts';
+import type { QueueContext, QueueOptions } from './batching/queue-context.ts';
+import { ReadQueue } from './batching/read-queue.ts';
 import { isRetry, type Lane, rejectedWith, type Request, sizeOf } from './request.ts';
 import type { SlotWaits } from './slot-waits.ts';
-import { SLICE_MS, TimeBudget } from './time-budget.ts';
-import { WriteBatcher } from './write-batcher.ts';
+import { SLICE_MS, TimeBudget } from './slices/time-budget.ts';
+import { WriteBatcher } from './batching/write-batcher.ts';
 
 /** An entry that takes this long counts as the slice of its turn, on any node. */
 const LONG_ENTRY_MS: number = SLICE_MS / 4;

@@ -12,13 +12,13 @@ import type { Message, Prepare } from '../../store/transactions/messages.ts';
 import { EngineNode } from '../testing/engine-node.ts';
 import { RecordingClient, requestOf } from '../testing/requests.ts';
 import { PENDING_BYTES_MAX } from './admission.ts';
-import { BATCH_BYTES_MAX } from './batch.ts';
+import { BATCH_BYTES_MAX } from './batching/batch.ts';
 import { viewOfLock } from './lock-view.ts';
 import { submitNoop } from './read-round.ts';
 import type { Lane } from './request.ts';
 import type { Requests } from './requests.ts';
 import { RETRY_RESERVATION_MS, RETURN_MS, STALLED_MS, TIMEOUT_MS } from './slot-waits.ts';
-import { SLICE_MS, SLICE_STEPS } from './time-budget.ts';
+import { SLICE_MS, SLICE_STEPS } from './slices/time-budget.ts';
 
 class ForwardedClient extends RecordingClient {
   constructor(order = { isForwarded: true, isCut: false }) {

@@ -15,7 +15,7 @@
 import type { Call, Watch } from '../../store/command.ts';
 import { leavingLock, parseLock, queuedLock } from '../../store/commands/lock-arguments.ts';
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import { type Ending, TIMED_OUT, waiterBytes } from '../engine/blocked-clients.ts';
+import { type Ending, TIMED_OUT, waiterBytes } from '../engine/blocking/blocked-clients.ts';
 import { ClientWrapper } from '../engine/client-wrapper.ts';
 import type { LockView, Standing } from '../engine/lock-view.ts';
 import { type Outcome, REPLIED, UNKNOWN } from '../engine/outcome.ts';
@@ -37,7 +37,7 @@ export interface WaiterOwner {
   readonly router: Router;
   readonly clock: Clock;
   /** Calls `observe` of the lock's waiters soon. */
-  look(key: string, database: number): void;
+  recheckSoon(key: string, database: number): void;
   /** `ran`: whether the reply is that of a write, which the engine has counted. */
   remove(waiter: LockWaiter, ran: boolean): void;
 }
@@ -178,7 +178,7 @@ export class LockWaiter extends ClientWrapper implements Waits {
   #queuedAgain([seen]: readonly Watch[]): void {
     if (seen !== undefined) this.#queuedAt = writeNumberOf(seen.version);
     this.#state = 'queued';
-    if (this.#ending === null) this.#owner.look(this.key, this.database);
+    if (this.#ending === null) this.#owner.recheckSoon(this.key, this.database);
     else this.end(this.#ending);
   }
 }

@@ -21,7 +21,7 @@ const RETRY_MS = 100;
 
 /** See `shards/proxy/remote-keys.ts`. */
 export interface RemoteLocks {
-  addFollower(follower: Pick<LockWaits, 'has' | 'look'>): void;
+  addFollower(follower: Pick<LockWaits, 'has' | 'recheckSoon'>): void;
   follow(key: string, database: number): void;
   /** Resolves to a current view; null if there is none. */
   viewOfLock(query: LockQuery): Promise<LockView | null>;
@@ -129,7 +129,7 @@ export class LockWaits implements WaiterOwner {
     return this.#locks[database]?.has(key) === true;
   }
 
-  look(key: string, database: number): void {
+  recheckSoon(key: string, database: number): void {
     const watched = this.#locks[database]?.get(key);
     if (watched !== undefined) watched.createVersion = null;
     this.#checkLock(watched);
@@ -156,16 +156,16 @@ export class LockWaits implements WaiterOwner {
   }
 
   #watch(): () => void {
-    const lookAtAll = (): void => this.#all.forEach(({ key, database }) => this.look(key, database));
+    const recheckAll = (): void => this.#all.forEach(({ key, database }) => this.recheckSoon(key, database));
     const unwatch = this.#options.engine.events.watch({
       changed: (key, _entry, database) => this.#checkLock(this.#locks[database]?.get(key)),
-      cleared: lookAtAll,
-      swapped: lookAtAll,
-      restored: lookAtAll,
+      cleared: recheckAll,
+      swapped: recheckAll,
+      restored: recheckAll,
       shardChanged: () => {
         // A recovery may set a shard's write number back, so that all its views would seem outdated.
         if (this.#options.engine.store.shard.state?.clusterId === '') this.clock.soon(() => this.endAll());
-        else lookAtAll();
+        else recheckAll();
       },
     });
     const cancel = this.clock.every(PROGRESS_CHECK_MS, () => this.#checkProgress());
@@ -206,10 +206,10 @@ export class LockWaits implements WaiterOwner {
     remote.follow(key, database);
     const waiters = waitersOf(watched);
     void remote.viewOfLock(queryOf(watched, waiters)).then((view) => {
-      if (view === null) this.clock.after(RETRY_MS, () => this.look(key, database));
+      if (view === null) this.clock.after(RETRY_MS, () => this.recheckSoon(key, database));
       else {
         show(waiters, view);
-        if (watched.query === 'outdated') this.look(key, database);
+        if (watched.query === 'outdated') this.recheckSoon(key, database);
       }
       watched.query = 'none';
     });

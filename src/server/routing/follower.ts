@@ -37,7 +37,7 @@ import { noReply } from '../../store/reply.ts';
 import type { Interruptions } from '../abandonment/interruptions.ts';
 import { type Clock, coalesced } from '../clock.ts';
 import { exceedsPendingBytes } from '../engine/admission.ts';
-import { BATCH_BYTES_MAX } from '../engine/batch.ts';
+import { BATCH_BYTES_MAX } from '../engine/batching/batch.ts';
 import { type Engine, LEADER_WAIT_MS } from '../engine/engine.ts';
 import {
   BACKPRESSURE,

@@ -3,7 +3,7 @@ import type { Denial } from '../../store/acl/permissions.ts';
 import type { Call, CommandSpec } from '../../store/command.ts';
 import type { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
 import { loggedCommand } from '../../store/encoding/logged.ts';
-import { BATCH_BYTES_MAX } from '../engine/batch.ts';
+import { BATCH_BYTES_MAX } from '../engine/batching/batch.ts';
 import type { Engine } from '../engine/engine.ts';
 import { BACKPRESSURE, NOT_LEADER, type Outcome, UNKNOWN } from '../engine/outcome.ts';
 import {

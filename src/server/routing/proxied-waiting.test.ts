@@ -3,7 +3,7 @@ import { beforeEach, expect, test } from 'vitest';
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { RpcError } from '../../transport/rpc.ts';
-import { BlockedClients, TIMED_OUT } from '../engine/blocked-clients.ts';
+import { BlockedClients, TIMED_OUT } from '../engine/blocking/blocked-clients.ts';
 import { REPLIED } from '../engine/outcome.ts';
 import type { Request } from '../engine/request.ts';
 import { ERRORS, errorText } from '../errors.ts';

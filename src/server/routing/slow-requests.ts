@@ -6,11 +6,11 @@
  * sent beside the ordinary one. The forwarding node may not have the keys, so it has no estimates: the number
  * of slow calls in an RPC follows the time that earlier ones took.
  */
-import { AdaptiveLimit, type AdaptiveLimitOptions } from '../engine/adaptive-limit.ts';
-import { BATCH_BYTES_MAX } from '../engine/batch.ts';
+import { AdaptiveLimit, type AdaptiveLimitOptions } from '../engine/slices/adaptive-limit.ts';
+import { BATCH_BYTES_MAX } from '../engine/batching/batch.ts';
 import { LEADER_WAIT_MS } from '../engine/engine.ts';
 import { type Client, type Request, slowCallsOf } from '../engine/request.ts';
-import { kindOf } from '../engine/write-costs.ts';
+import { kindOf } from '../engine/slices/write-costs.ts';
 
 /** Maximum number of requests in one RPC. */
 export const RPC_REQUESTS_MAX = 4_096;

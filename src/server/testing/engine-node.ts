@@ -3,7 +3,7 @@ import { asIndex, asTerm, EntryType, type Rejection } from '../../raft/types.ts'
 import { FORMAT_MAX } from '../../store/entry-format.ts';
 import { StateMachine } from '../../store/state-machine.ts';
 import { Activity } from '../activity/activity.ts';
-import { BlockedClients } from '../engine/blocked-clients.ts';
+import { BlockedClients } from '../engine/blocking/blocked-clients.ts';
 import { Requests } from '../engine/requests.ts';
 import { StoreEvents } from '../engine/store-events.ts';
 import { ManualClock } from './clock.ts';

@@ -2,7 +2,7 @@
 import { noReply, type ReplyWriter } from '../../store/reply.ts';
 import type { StateMachine } from '../../store/state-machine.ts';
 import { call } from '../../store/testing/harness.ts';
-import type { BlockedClients, Waiter } from '../engine/blocked-clients.ts';
+import type { BlockedClients, Waiter } from '../engine/blocking/blocked-clients.ts';
 import type { Blocked, Outcome } from '../engine/outcome.ts';
 import { ERRORS, errorText, outcomeUnknown } from '../errors.ts';
 import {

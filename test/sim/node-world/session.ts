@@ -2,7 +2,7 @@
  * A client's connection to one process of a machine. It implements only the parts of the client port that the
  * simulated clients need.
  */
-import type { Waiter } from '../../../src/server/engine/blocked-clients.ts';
+import type { Waiter } from '../../../src/server/engine/blocking/blocked-clients.ts';
 import { type Blocked, CANCELLED, LOST, type Outcome, REPLIED } from '../../../src/server/engine/outcome.ts';
 import { writeOutcome } from '../../../src/server/testing/requests.ts';
 import {

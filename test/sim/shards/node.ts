@@ -8,7 +8,7 @@ import { Activity } from '../../../src/server/activity/activity.ts';
 import { ClientMemory } from '../../../src/server/client-memory.ts';
 import type { Clock } from '../../../src/server/clock.ts';
 import { catalogue } from '../../../src/server/commands/table.ts';
-import { BlockedClients } from '../../../src/server/engine/blocked-clients.ts';
+import { BlockedClients } from '../../../src/server/engine/blocking/blocked-clients.ts';
 import type { Lane, Request } from '../../../src/server/engine/request.ts';
 import { Requests } from '../../../src/server/engine/requests.ts';
 import { StoreEvents } from '../../../src/server/engine/store-events.ts';

@@ -41,7 +41,7 @@ interface PollQueue {
 interface Follower {
   has(key: string, database: number): boolean;
   /** Called when the key may have changed. */
-  look(key: string, database: number): void;
+  recheckSoon(key: string, database: number): void;
 }
 
 export class RemoteKeys {
@@ -103,7 +103,7 @@ export class RemoteKeys {
       const version = response?.result[at] ?? UNKNOWN;
       if (version !== UNKNOWN && (version !== followed.known || now - followed.triedAt >= POLL_TIMEOUT_MS)) {
         followed.triedAt = now;
-        for (const follower of this.#followers) follower.look(followed.key, followed.database);
+        for (const follower of this.#followers) follower.recheckSoon(followed.key, followed.database);
       }
       followed.known = version;
     });

@@ -1,12 +1,12 @@
 /** The dependencies of `write-batcher.ts` and `read-queue.ts`. */
-import type { StateMachine } from '../../store/state-machine.ts';
-import type { Activity } from '../activity/activity.ts';
-import type { Clock } from '../clock.ts';
-import type { Admission } from './admission.ts';
-import type { Weight } from './backlog.ts';
-import type { BlockedClients } from './blocked-clients.ts';
-import type { Executor } from './executor.ts';
-import type { TimeBudget } from './time-budget.ts';
+import type { StateMachine } from '../../../store/state-machine.ts';
+import type { Activity } from '../../activity/activity.ts';
+import type { Clock } from '../../clock.ts';
+import type { Admission } from '../admission.ts';
+import type { Weight } from '../slices/backlog.ts';
+import type { BlockedClients } from '../blocking/blocked-clients.ts';
+import type { Executor } from '../executor.ts';
+import type { TimeBudget } from '../slices/time-budget.ts';
 
 /** The interface to the driver, which owns the Raft core. */
 export interface Proposer {

@@ -6,7 +6,7 @@
  * requests of other clients, and the two groups keep alternating. So a batch waits for as long as the
  * expected requests keep arriving.
  */
-import type { Clock } from '../clock.ts';
+import type { Clock } from '../../clock.ts';
 
 /** The batch is dispatched once it holds this fraction of the expected requests. */
 const SHARE = 0.9;

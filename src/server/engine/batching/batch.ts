@@ -1,13 +1,13 @@
 /** Groups of requests that share an outcome: one log entry, or one ReadIndex round. */
-import type { Rejection } from '../../raft/types.ts';
-import type { CommandSpec } from '../../store/command.ts';
-import { changesShard } from '../../store/commands/shards.ts';
-import { userCommands } from '../../store/commands/users.ts';
-import { FORMAT_OF_ALL } from '../../store/entry-format.ts';
-import type { EntryWaits } from './entry-waits.ts';
-import type { NotRun } from './outcome.ts';
-import { type Request, sizeOf } from './request.ts';
-import type { LockChanges } from './slot-locks.ts';
+import type { Rejection } from '../../../raft/types.ts';
+import type { CommandSpec } from '../../../store/command.ts';
+import { changesShard } from '../../../store/commands/shards.ts';
+import { userCommands } from '../../../store/commands/users.ts';
+import { FORMAT_OF_ALL } from '../../../store/entry-format.ts';
+import type { EntryWaits } from '../blocking/entry-waits.ts';
+import type { NotRun } from '../outcome.ts';
+import { type Request, sizeOf } from '../request.ts';
+import type { LockChanges } from '../slot-locks.ts';
 import type { Upkeep } from './upkeep.ts';
 
 /** A write batch is sealed before it exceeds this size. Later requests wait for the next entry. */
@@ -41,13 +41,13 @@ export class Batch {
   }
 }
 
-/** The requests of a batch that may be slow: see `write-slices.ts`. */
+/** The requests of a batch that may be slow: see `../slices/write-slices.ts`. */
 export interface Slice {
   readonly shares: Record<'light' | 'heavy' | 'unlocked', number>;
   /** The memory of the requests, and the highest estimate of a write among them. */
   bytes: number;
   largestSteps: number;
-  /** By the kind of request: see `write-costs.ts`. */
+  /** By the kind of request: see `../slices/write-costs.ts`. */
   readonly usage: Map<string, SliceUsage>;
 }
 
@@ -79,7 +79,7 @@ export class WriteBatch extends Batch {
   isBarrier = false;
   /** How many of the requests linger: see `lingering.ts`. */
   lingering = 0;
-  /** Bytes by which the requests made the data grow in their dry run: see `dry-run.ts`. */
+  /** Bytes by which the requests made the data grow in their dry run: see `../dry-run.ts`. */
   growth = 0;
   /** The slots that the entry locks and unlocks; null if there are none. */
   lockChanges: LockChanges | null = null;

@@ -1,9 +1,9 @@
 /** Maintenance operations that the leader adds to an entry, before the client requests. */
-import type { Allowance } from '../../store/budget.ts';
-import type { Call } from '../../store/command.ts';
-import type { BatchEncoder, Operation } from '../../store/encoding/batch.ts';
-import type { DatabaseKey } from '../../store/keyspace/databases.ts';
-import type { StateMachine } from '../../store/state-machine.ts';
+import type { Allowance } from '../../../store/budget.ts';
+import type { Call } from '../../../store/command.ts';
+import type { BatchEncoder, Operation } from '../../../store/encoding/batch.ts';
+import type { DatabaseKey } from '../../../store/keyspace/databases.ts';
+import type { StateMachine } from '../../../store/state-machine.ts';
 
 /**
  * Limits on the expired keys that one entry removes, in number and in bytes. An entry always removes at least

@@ -10,10 +10,10 @@
  * under any key, so while there are such writes, every slow request is assumed to visit that value.
  */
 import { Backlog, HEAVY_STEPS, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
-import type { Slice, SliceUsage, WriteBatch } from './batch.ts';
-import type { QueueContext } from './queue-context.ts';
-import { dropIfCancelled, estimatedStepsOf, isWrite, type Request, sizeOf, slowCallsOf } from './request.ts';
-import type { SliceLimit } from './slot-waits.ts';
+import type { Slice, SliceUsage, WriteBatch } from '../batching/batch.ts';
+import type { QueueContext } from '../batching/queue-context.ts';
+import { dropIfCancelled, estimatedStepsOf, isWrite, type Request, sizeOf, slowCallsOf } from '../request.ts';
+import type { SliceLimit } from '../slot-waits.ts';
 import { kindOf, SLICE_SHARES, WriteCosts } from './write-costs.ts';
 
 /** `unlocked`: requests whose wait for a locked slot is over. Many slices may have gathered there. */

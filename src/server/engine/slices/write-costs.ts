@@ -6,12 +6,12 @@
  * too high for an LREM that finds its element early. So each *kind* of request, a command or one script,
  * has limits on its calls and on their estimated steps. Both start low and follow the measured time.
  */
-import { copyOf } from '../../store/base/latin1.ts';
-import type { Call } from '../../store/command.ts';
-import { mayBeSlow } from '../../store/estimate.ts';
+import { copyOf } from '../../../store/base/latin1.ts';
+import type { Call } from '../../../store/command.ts';
+import { mayBeSlow } from '../../../store/estimate.ts';
 import { AdaptiveLimit, type AdaptiveLimitOptions } from './adaptive-limit.ts';
-import type { Slice } from './batch.ts';
-import { type Request, slowCallsOf } from './request.ts';
+import type { Slice } from '../batching/batch.ts';
+import { type Request, slowCallsOf } from '../request.ts';
 import { SLICE_MS, SLICE_STEPS } from './time-budget.ts';
 
 /** The shares of a whole slice, which is also its maximum number of calls. */

@@ -1,11 +1,11 @@
 /** The clients that wait inside one entry of this leader: see `store/waiting-calls.ts`. */
-import { keysOf } from '../../store/command.ts';
-import type { Wait } from '../../store/context.ts';
-import type { StateMachine } from '../../store/state-machine.ts';
-import type { Activity } from '../activity/activity.ts';
+import { keysOf } from '../../../store/command.ts';
+import type { Wait } from '../../../store/context.ts';
+import type { StateMachine } from '../../../store/state-machine.ts';
+import type { Activity } from '../../activity/activity.ts';
 import { visitFeeds } from './feeds.ts';
-import { type Outcome, REPLIED } from './outcome.ts';
-import type { CommandRequest, Request } from './request.ts';
+import { type Outcome, REPLIED } from '../outcome.ts';
+import type { CommandRequest, Request } from '../request.ts';
 
 export class EntryWaits {
   readonly #store: StateMachine;

@@ -7,15 +7,15 @@
  * A follower cannot propose such an entry, and neither can a leader with a full disk. Their reads see the key
  * as it was just before its expiry time, for as long as the log has the key.
  */
-import type { Rejection } from '../../raft/types.ts';
-import type { Backlog } from './backlog.ts';
+import type { Rejection } from '../../../raft/types.ts';
+import type { Backlog } from '../slices/backlog.ts';
 import { Batch, PendingBatches, ReadBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
 import type { QueueContext } from './queue-context.ts';
-import { ReadSlices } from './read-slices.ts';
-import { mayReadAnyKey, type Request, slowCallsOf } from './request.ts';
+import { ReadSlices } from '../slices/read-slices.ts';
+import { mayReadAnyKey, type Request, slowCallsOf } from '../request.ts';
 import type { WriteBatcher } from './write-batcher.ts';
-import { footprintOf, KeyList } from '../../store/slots/footprint.ts';
+import { footprintOf, KeyList } from '../../../store/slots/footprint.ts';
 
 export class ReadQueue {
   readonly #context: QueueContext;

@@ -1,25 +1,25 @@
 /**
  * Batches the requests of the `log` lane into entries, proposes them, and tracks them until they are applied.
  *
- * The requests of one event-loop turn share an entry, unless they are too slow: see `write-slices.ts`. While
- * the disk writes one batch, the next one stays open, so all waiting clients share the cost of one sync.
- * Reads in this lane are not part of the entry. They run on this node between the writes of their batch, in
- * the order of submission. That is linearizable: the entry was proposed after the reads arrived, and its
- * commit proves that this node was still the leader.
+ * The requests of one event-loop turn share an entry, unless they are too slow: see
+ * `../slices/write-slices.ts`. While the disk writes one batch, the next one stays open, so all waiting
+ * clients share the cost of one sync. Reads in this lane are not part of the entry. They run on this node
+ * between the writes of their batch, in the order of submission. That is linearizable: the entry was proposed
+ * after the reads arrived, and its commit proves that this node was still the leader.
  *
- * Retries of blocked clients (`blocked-clients.ts`) go before new requests, because the data that they wait
- * for was there before those requests arrived.
+ * Retries of blocked clients (`../blocking/blocked-clients.ts`) go before new requests, because the data that
+ * they wait for was there before those requests arrived.
  */
-import { allocating } from '../../memory/garbage.ts';
-import type { Entry, Rejection } from '../../raft/types.ts';
-import { BatchEncoder } from '../../store/encoding/batch.ts';
-import { FORMAT_MAX, FORMAT_OF } from '../../store/entry-format.ts';
-import { coalesced } from '../clock.ts';
-import { type Backlog, needsSlice } from './backlog.ts';
+import { allocating } from '../../../memory/garbage.ts';
+import type { Entry, Rejection } from '../../../raft/types.ts';
+import { BatchEncoder } from '../../../store/encoding/batch.ts';
+import { FORMAT_MAX, FORMAT_OF } from '../../../store/entry-format.ts';
+import { coalesced } from '../../clock.ts';
+import { type Backlog, needsSlice } from '../slices/backlog.ts';
 import { Batch, BATCH_BYTES_MAX, isBarrier, PendingBatches, WriteBatch } from './batch.ts';
 import { Cohort } from './cohort.ts';
-import { EntryWaits } from './entry-waits.ts';
-import { LeaseClock } from './lease-clock.ts';
+import { EntryWaits } from '../blocking/entry-waits.ts';
+import { LeaseClock } from '../lease-clock.ts';
 import { Lingering } from './lingering.ts';
 import type { QueueContext } from './queue-context.ts';
 import {
@@ -31,10 +31,10 @@ import {
   isWrite,
   type Request,
   sizeOf,
-} from './request.ts';
-import type { LockChanges } from './slot-locks.ts';
+} from '../request.ts';
+import type { LockChanges } from '../slot-locks.ts';
 import { allowanceOf, encodeUpkeep, expiredKeys, removalOf } from './upkeep.ts';
-import { WriteSlices } from './write-slices.ts';
+import { WriteSlices } from '../slices/write-slices.ts';
 
 /** Longest wait for the entry in flight, whose clients are expected to join the next batch. */
 const IN_FLIGHT_MS = 2;

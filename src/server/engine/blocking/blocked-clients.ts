@@ -35,30 +35,30 @@
  * When this node stops leading, it ends the waits that only a leader can serve. A client whose requests are
  * forwarded stays blocked. Retries in flight have an unknown outcome.
  */
-import type { CollectionType } from '../../store/types/collection.ts';
-import { type DataCommand, keysOf, type Watch, forOneKey } from '../../store/command.ts';
-import { streamsOf } from '../../store/commands/stream-options.ts';
-import type { Wait } from '../../store/context.ts';
-import { ReplyEncoder } from '../../store/encoding/encoded-reply.ts';
-import { noReply, type ReplyWriter } from '../../store/reply.ts';
-import type { StateMachine } from '../../store/state-machine.ts';
-import { List } from '../../store/types/list.ts';
-import { SortedSet } from '../../store/types/sorted-set.ts';
-import { Stream } from '../../store/types/stream.ts';
-import { typeOf, type Value } from '../../store/types/value.ts';
-import { keySlot } from '../../store/slots/slot.ts';
-import { afterAnyTime, type Clock, coalesced } from '../clock.ts';
-import { type Blocked, LOST, type Outcome, REPLIED } from './outcome.ts';
-import { type CommandRequest, permitted, type Request, type Waits } from './request.ts';
-import { ERRORS, errorText } from '../errors.ts';
-import { awaitedBy, hasUnreadEntries } from '../../store/waiting-calls.ts';
+import type { CollectionType } from '../../../store/types/collection.ts';
+import { type DataCommand, keysOf, type Watch, forOneKey } from '../../../store/command.ts';
+import { streamsOf } from '../../../store/commands/stream-options.ts';
+import type { Wait } from '../../../store/context.ts';
+import { ReplyEncoder } from '../../../store/encoding/encoded-reply.ts';
+import { noReply, type ReplyWriter } from '../../../store/reply.ts';
+import type { StateMachine } from '../../../store/state-machine.ts';
+import { List } from '../../../store/types/list.ts';
+import { SortedSet } from '../../../store/types/sorted-set.ts';
+import { Stream } from '../../../store/types/stream.ts';
+import { typeOf, type Value } from '../../../store/types/value.ts';
+import { keySlot } from '../../../store/slots/slot.ts';
+import { afterAnyTime, type Clock, coalesced } from '../../clock.ts';
+import { type Blocked, LOST, type Outcome, REPLIED } from '../outcome.ts';
+import { type CommandRequest, permitted, type Request, type Waits } from '../request.ts';
+import { ERRORS, errorText } from '../../errors.ts';
+import { awaitedBy, hasUnreadEntries } from '../../../store/waiting-calls.ts';
 import { type FeedVisitor, visitFeeds } from './feeds.ts';
-import { argumentHeapBytes } from '../resp/parser.ts';
-import { ClientWrapper } from './client-wrapper.ts';
-import type { StoreEvents } from './store-events.ts';
-import { TimeBudget } from './time-budget.ts';
-import { WRONG_TYPE } from '../../store/errors.ts';
-import { noGroup } from '../../store/commands/stream-reads.ts';
+import { argumentHeapBytes } from '../../resp/parser.ts';
+import { ClientWrapper } from '../client-wrapper.ts';
+import type { StoreEvents } from '../store-events.ts';
+import { TimeBudget } from '../slices/time-budget.ts';
+import { WRONG_TYPE } from '../../../store/errors.ts';
+import { noGroup } from '../../../store/commands/stream-reads.ts';
 
 /** Bytes of the commands and keys of all blocked clients. Beyond this no further client may wait. */
 export const BLOCKED_BYTES_MAX: number = 64 * 1024 * 1024;
@@ -110,14 +110,14 @@ type Submit = (request: Request) => void;
 interface WaitQueue {
   readonly type: CollectionType;
   /**
-   * What the clients consume. `elements`: each client takes elements. `news`: the readers of the group share
-   * the new entries of a stream. `nothing`: all clients get the same reply.
+   * What the clients consume. `elements`: each client takes elements. `groupEntries`: the readers of the
+   * group share the new entries of a stream. `nothing`: all clients get the same reply.
    */
-  readonly takes: 'elements' | 'news' | 'nothing';
+  readonly takes: 'elements' | 'groupEntries' | 'nothing';
   readonly group: string;
   readonly waiters: Set<Waiter>;
   /** How many of the clients were woken for this key and have a retry pending. */
-  called: number;
+  pendingRetries: number;
   /** Cancels the next check for idle entries. */
   cancelIdleCheck?: () => void;
 }
@@ -134,14 +134,14 @@ export class BlockedClients {
   constructor(options: { store: StateMachine; clock: Clock; events: StoreEvents }) {
     this.#store = options.store;
     this.#clock = options.clock;
-    const noteAll = (database: number): void => this.#byDatabase.get(database)?.noteAll();
+    const markAllChanged = (database: number): void => this.#byDatabase.get(database)?.markAllChanged();
     options.events.watch({
       changed: (key, _entry, database) => {
-        if (this.#byDatabase.size > 0) this.#byDatabase.get(database)?.note(key);
+        if (this.#byDatabase.size > 0) this.#byDatabase.get(database)?.markChanged(key);
       },
-      cleared: noteAll,
-      swapped: noteAll,
-      restored: () => this.#byDatabase.forEach((lines) => lines.recheckAll()),
+      cleared: markAllChanged,
+      swapped: markAllChanged,
+      restored: () => this.#byDatabase.forEach((queues) => queues.recheckAll()),
     });
   }
 
@@ -152,7 +152,7 @@ export class BlockedClients {
 
   /** Number of keys that clients wait for. */
   get keys(): number {
-    return [...this.#byDatabase.values()].reduce((sum, lines) => sum + lines.keys, 0);
+    return [...this.#byDatabase.values()].reduce((sum, queues) => sum + queues.keys, 0);
   }
 
   /** Estimated memory of the blocked clients, in bytes. */
@@ -163,14 +163,14 @@ export class BlockedClients {
   /** Adds a blocked client. Returns `null` if that would exceed {@link BLOCKED_BYTES_MAX}. */
   add(waiting: Waiting): Waiter | null {
     const { database = 0 } = waiting.request;
-    const lines =
-      this.#byDatabase.get(database) ?? new WaitQueues(this.#store, this.#clock, database, this.#left);
-    this.#byDatabase.set(database, lines);
-    const waiter = new Waiter(lines, waiting, this.#arrivals++);
+    const queues =
+      this.#byDatabase.get(database) ?? new WaitQueues(this.#store, this.#clock, database, this.#onRemoved);
+    this.#byDatabase.set(database, queues);
+    const waiter = new Waiter(queues, waiting, this.#arrivals++);
     if (this.#bytes > 0 && this.#bytes + waiter.bytes > BLOCKED_BYTES_MAX) return null;
     this.#bytes += waiter.bytes;
     this.#waiters.add(waiter);
-    lines.add(waiter, waiting);
+    queues.add(waiter, waiting);
     return waiter;
   }
 
@@ -179,31 +179,31 @@ export class BlockedClients {
    * unblock. The retries count as in flight.
    */
   fedBy(requests: readonly Request[], bytesMax: number): CommandRequest[] {
-    const along = new Map<Waiter, CommandRequest>();
+    const retries = new Map<Waiter, CommandRequest>();
     /** For each wait queue, the clients not visited yet. */
     const rests = new Map<WaitQueue, Iterator<Waiter, undefined>>();
     let room = bytesMax;
-    const take = (line: WaitQueue, key: string, count: number): void => {
-      const rest = rests.get(line) ?? line.waiters.values();
-      rests.set(line, rest);
+    const take = (queue: WaitQueue, key: string, count: number): void => {
+      const rest = rests.get(queue) ?? queue.waiters.values();
+      rests.set(queue, rest);
       for (let left = count; left > 0; ) {
         const waiter = rest.next().value;
         if (waiter === undefined || (room -= waiter.bytes) < 0) return;
         const request = waiter.joinEntry(key);
         if (request === null) continue;
-        along.set(waiter, request);
+        retries.set(waiter, request);
         left--;
       }
     };
     const visit: FeedVisitor = (key, database, count) => {
-      for (const lines of this.#byDatabase.values())
-        if (database === null || database === lines.database)
-          for (const line of lines.of(key)) if (line.takes !== 'nothing') take(line, key, count);
+      for (const queues of this.#byDatabase.values())
+        if (database === null || database === queues.database)
+          for (const queue of queues.of(key)) if (queue.takes !== 'nothing') take(queue, key, count);
     };
     for (const request of requests) visitFeeds(request, visit);
     // A retried BLMOVE may unblock further clients, which are added during this iteration.
-    for (const request of along.values()) visitFeeds(request, visit);
-    return [...along].sort(([one], [other]) => one.arrival - other.arrival).map(([, request]) => request);
+    for (const request of retries.values()) visitFeeds(request, visit);
+    return [...retries].sort(([one], [other]) => one.arrival - other.arrival).map(([, request]) => request);
   }
 
   /** Whether a client waits for the key. */
@@ -212,13 +212,13 @@ export class BlockedClients {
   }
 
   /** Lets the clients of the key try again soon. */
-  look(key: string, database: number): void {
-    this.#byDatabase.get(database)?.look(key);
+  recheckSoon(key: string, database: number): void {
+    this.#byDatabase.get(database)?.recheckSoon(key);
   }
 
   /** Called when an entry is applied. */
   applied(): void {
-    for (const lines of this.#byDatabase.values()) lines.applied();
+    for (const queues of this.#byDatabase.values()) queues.applied();
   }
 
   /** Ends the waits that only a leader can serve. */
@@ -226,7 +226,7 @@ export class BlockedClients {
     for (const waiter of this.#waiters) if (!waiter.anyLeader) waiter.end(LOST);
   }
 
-  readonly #left = (waiter: Waiter): void => {
+  readonly #onRemoved = (waiter: Waiter): void => {
     if (this.#waiters.delete(waiter)) this.#bytes -= waiter.bytes;
   };
 }
@@ -236,9 +236,9 @@ class WaitQueues {
   readonly database: number;
   readonly #store: StateMachine;
   readonly #clock: Clock;
-  readonly #left: (waiter: Waiter) => void;
+  readonly #onRemoved: (waiter: Waiter) => void;
   /** By key, then by what the clients wait for. */
-  readonly #lines = new Map<string, Map<string, WaitQueue>>();
+  readonly #byKey = new Map<string, Map<string, WaitQueue>>();
   /** Keys to be checked, and how often each has changed. */
   #changed = new Map<string, number>();
   /** Keys whose retries were rejected. */
@@ -249,11 +249,11 @@ class WaitQueues {
   readonly #scheduleCheck: () => void;
   readonly #scheduleRetries: () => void;
 
-  constructor(store: StateMachine, clock: Clock, database: number, left: (waiter: Waiter) => void) {
+  constructor(store: StateMachine, clock: Clock, database: number, onRemoved: (waiter: Waiter) => void) {
     this.#store = store;
     this.#clock = clock;
     this.database = database;
-    this.#left = left;
+    this.#onRemoved = onRemoved;
     this.#scheduleCheck = coalesced(clock, () => this.applied());
     this.#scheduleRetries = coalesced(clock, () => this.#wakeAgain(this.#rejectedKeys), RETRY_DELAY_MS);
     this.#readBudget = new TimeBudget(clock, () => this.#wakeAgain(this.#pausedKeys));
@@ -261,13 +261,13 @@ class WaitQueues {
 
   add(waiter: Waiter, { wait, seen }: Waiting): void {
     for (const key of waiter.keys) {
-      const line = this.#line(key, waiter);
-      line.waiters.add(waiter);
-      if (waiter.claimMs !== Infinity) this.#checkIdleIn(0, key, line);
+      const queue = this.#queueFor(key, waiter);
+      queue.waiters.add(waiter);
+      if (waiter.claimMs !== Infinity) this.#checkIdleIn(0, key, queue);
     }
     if (wait.timeoutMs !== 0)
       waiter.cancelTimer = afterAnyTime(this.#clock, wait.timeoutMs, () => waiter.end(TIMED_OUT));
-    for (const { key } of seen) if (this.#isElsewhere(key)) this.look(key);
+    for (const { key } of seen) if (this.#isRemote(key)) this.recheckSoon(key);
     this.recheckNewer(seen);
   }
 
@@ -278,23 +278,24 @@ class WaitQueues {
   recheckNewer(seen: Waiting['seen']): void {
     const store = this.#store;
     for (const { key, version } of seen)
-      if (!this.#isElsewhere(key) && store.version(key, store.time, this.database) > version) this.look(key);
+      if (!this.#isRemote(key) && store.version(key, store.time, this.database) > version)
+        this.recheckSoon(key);
   }
 
   get keys(): number {
-    return this.#lines.size;
+    return this.#byKey.size;
   }
 
   of(key: string): Iterable<WaitQueue> {
-    return this.#lines.get(key)?.values() ?? [];
+    return this.#byKey.get(key)?.values() ?? [];
   }
 
   has(key: string): boolean {
-    return this.#lines.has(key);
+    return this.#byKey.has(key);
   }
 
   recheckAll(): void {
-    this.noteAll();
+    this.markAllChanged();
     this.#scheduleCheck();
   }
 
@@ -310,14 +311,15 @@ class WaitQueues {
   // --- For waiters -----------------------------------------------------------------------------------------
 
   /** Checks a key again soon. */
-  look(key: string): void {
-    this.note(key);
+  recheckSoon(key: string): void {
+    this.markChanged(key);
     this.#scheduleCheck();
   }
 
   /** Called when a retry has consumed data. For a local key, that is a change which wakes the next client. */
   served(key: string): void {
-    if (this.#isElsewhere(key)) for (let count = 0; count < REMOTE_WAKES_PER_SUCCESS; count++) this.look(key);
+    if (this.#isRemote(key))
+      for (let count = 0; count < REMOTE_WAKES_PER_SUCCESS; count++) this.recheckSoon(key);
   }
 
   /** Called when a retry for this key was rejected. Wakes the clients again later. */
@@ -327,30 +329,30 @@ class WaitQueues {
   }
 
   #wakeAgain(keys: Set<string>): void {
-    for (const key of keys) this.note(key);
+    for (const key of keys) this.markChanged(key);
     keys.clear();
     this.applied();
   }
 
   /** Counts a client whose retry starts (1) or ends (-1). */
-  counted(waiter: Waiter, key: string, difference: 1 | -1): void {
-    const line = this.#lines.get(key)?.get(waiter.line);
-    if (line !== undefined) line.called += difference;
+  countRetry(waiter: Waiter, key: string, difference: 1 | -1): void {
+    const queue = this.#byKey.get(key)?.get(waiter.queueName);
+    if (queue !== undefined) queue.pendingRetries += difference;
   }
 
   remove(waiter: Waiter): void {
-    this.#left(waiter);
+    this.#onRemoved(waiter);
     waiter.cancelTimer?.();
     for (const key of waiter.keys) {
-      const lines = this.#lines.get(key);
-      const line = lines?.get(waiter.line);
-      if (lines === undefined || line === undefined) continue;
-      line.waiters.delete(waiter);
-      if (line.waiters.size === 0) {
-        line.cancelIdleCheck?.();
-        lines.delete(waiter.line);
+      const queues = this.#byKey.get(key);
+      const queue = queues?.get(waiter.queueName);
+      if (queues === undefined || queue === undefined) continue;
+      queue.waiters.delete(waiter);
+      if (queue.waiters.size === 0) {
+        queue.cancelIdleCheck?.();
+        queues.delete(waiter.queueName);
       }
-      if (lines.size === 0) this.#lines.delete(key);
+      if (queues.size === 0) this.#byKey.delete(key);
     }
   }
 
@@ -367,15 +369,15 @@ class WaitQueues {
 
   // --- Which clients are woken -----------------------------------------------------------------------------
 
-  note(key: string): void {
-    if (this.#lines.has(key)) this.#changed.set(key, (this.#changed.get(key) ?? 0) + 1);
+  markChanged(key: string): void {
+    if (this.#byKey.has(key)) this.#changed.set(key, (this.#changed.get(key) ?? 0) + 1);
   }
 
-  noteAll(): void {
-    for (const key of this.#lines.keys()) this.note(key);
+  markAllChanged(): void {
+    for (const key of this.#byKey.keys()) this.markChanged(key);
   }
 
-  #isElsewhere(key: string): boolean {
+  #isRemote(key: string): boolean {
     const { shard } = this.#store;
     return shard.state !== null && !shard.owns(keySlot(key));
   }
@@ -385,16 +387,16 @@ class WaitQueues {
    * client. Successes wake further ones, so the retries double with each round trip until they find nothing.
    */
   #wakeForRemoteKey(key: string, changes: number): void {
-    for (const line of this.of(key)) {
-      let left = line.takes === 'nothing' ? Infinity : changes;
+    for (const queue of this.of(key)) {
+      let left = queue.takes === 'nothing' ? Infinity : changes;
       let isFirst = true;
-      for (const waiter of line.waiters) {
-        const way = waiter.wayElsewhere?.(key) ?? errorText(ERRORS.unblocked);
-        if (typeof way === 'string') waiter.end({ kind: 'error', text: way });
+      for (const waiter of queue.waiters) {
+        const route = waiter.remoteRoute?.(key) ?? errorText(ERRORS.unblocked);
+        if (typeof route === 'string') waiter.end({ kind: 'error', text: route });
         // Among consumers with a pending retry, only the first has to remember the change.
-        else if (isFirst || waiter.isWaiting || line.takes === 'nothing') {
+        else if (isFirst || waiter.isWaiting || queue.takes === 'nothing') {
           isFirst = false;
-          if (waiter.call(key, way) || changes === 1) left--;
+          if (waiter.wake(key, route) || changes === 1) left--;
           if (left === 0) break;
         }
       }
@@ -402,14 +404,14 @@ class WaitQueues {
   }
 
   #wakeFor(key: string, changes: number): void {
-    if (this.#isElsewhere(key)) return this.#wakeForRemoteKey(key, changes);
+    if (this.#isRemote(key)) return this.#wakeForRemoteKey(key, changes);
     const value = this.#store.peek(key, this.database);
-    for (const line of this.of(key)) {
-      const text = line.takes === 'news' ? whyGone(key, value, line.group) : null;
-      if (text !== null) for (const waiter of line.waiters) waiter.end({ kind: 'error', text });
-      else if (value === undefined || typeOf(value) !== line.type) continue;
-      else if (line.takes === 'nothing') this.#wakeReaders(line, key);
-      else call(line, key, quota(line, value, changes));
+    for (const queue of this.of(key)) {
+      const text = queue.takes === 'groupEntries' ? missingGroupError(key, value, queue.group) : null;
+      if (text !== null) for (const waiter of queue.waiters) waiter.end({ kind: 'error', text });
+      else if (value === undefined || typeOf(value) !== queue.type) continue;
+      else if (queue.takes === 'nothing') this.#wakeReaders(queue, key);
+      else wakeFirst(queue, key, quota(queue, value, changes));
     }
   }
 
@@ -417,36 +419,36 @@ class WaitQueues {
     for (const waiter of waiters) {
       if (this.#readBudget.isPaused) return void this.#pausedKeys.add(key);
       const startedAt = this.#clock.monotonic();
-      waiter.call(key);
+      waiter.wake(key);
       // Readers that find nothing stay first in the queue, and must not use up every slice.
       if (!waiters.has(waiter)) this.#readBudget.spend(this.#clock.monotonic() - startedAt);
     }
   }
 
-  #checkIdleIn(ms: number, key: string, line: WaitQueue): void {
-    line.cancelIdleCheck?.();
-    line.cancelIdleCheck = this.#clock.after(ms, () => {
-      const since = idleSince(this.#store.peek(key, this.database), line.group);
+  #checkIdleIn(ms: number, key: string, queue: WaitQueue): void {
+    queue.cancelIdleCheck?.();
+    queue.cancelIdleCheck = this.#clock.after(ms, () => {
+      const since = idleSince(this.#store.peek(key, this.database), queue.group);
       const idleMs = Math.max(this.#store.time, this.#clock.wall()) - since;
       let nextMs = Infinity;
-      for (const waiter of line.waiters) {
+      for (const waiter of queue.waiters) {
         const { claimMs } = waiter;
-        if (idleMs >= claimMs) waiter.call(key);
+        if (idleMs >= claimMs) waiter.wake(key);
         // Check again when the oldest pending entry has been idle for `claimMs`. An entry that is delivered
         // later can't reach that idle time sooner than `claimMs` from now.
         const dueMs = Math.min(claimMs - idleMs, Math.max(claimMs, RETRY_DELAY_MS));
         nextMs = Math.min(nextMs, dueMs > 0 ? dueMs : RETRY_DELAY_MS);
       }
-      if (nextMs !== Infinity) this.#checkIdleIn(Math.min(nextMs, IDLE_CHECK_MS_MAX), key, line);
+      if (nextMs !== Infinity) this.#checkIdleIn(Math.min(nextMs, IDLE_CHECK_MS_MAX), key, queue);
     });
   }
 
-  #line(key: string, waiter: Waiter): WaitQueue {
-    let lines = this.#lines.get(key);
-    if (lines === undefined) this.#lines.set(key, (lines = new Map()));
-    let line = lines.get(waiter.line);
-    if (line === undefined) lines.set(waiter.line, (line = emptyLine(waiter)));
-    return line;
+  #queueFor(key: string, waiter: Waiter): WaitQueue {
+    let queues = this.#byKey.get(key);
+    if (queues === undefined) this.#byKey.set(key, (queues = new Map()));
+    let queue = queues.get(waiter.queueName);
+    if (queue === undefined) queues.set(waiter.queueName, (queue = emptyQueue(waiter)));
+    return queue;
   }
 }
 
@@ -462,20 +464,20 @@ export class Waiter extends ClientWrapper implements Waits {
   readonly command: DataCommand;
   readonly retry: readonly string[];
   /** The name of the client's wait queue. */
-  readonly line: string;
+  readonly queueName: string;
   /** Minimum idle time at which the client claims pending entries of its group. Infinity: never. */
   readonly claimMs: number;
   readonly bytes: number;
   readonly anyLeader: boolean;
-  readonly wayElsewhere: Waiting['elsewhere'];
+  readonly remoteRoute: Waiting['elsewhere'];
   /** Cancels the timeout. */
   cancelTimer: (() => void) | null = null;
   readonly #request: CommandRequest;
-  readonly #table: WaitQueues;
+  readonly #queues: WaitQueues;
   readonly #ended: Waiting['ended'];
   readonly #submit: Waiting['submit'];
-  /** `called`: the retry is queued. `away`: the retry is in flight. */
-  #state: 'waiting' | 'called' | 'away' | 'done' = 'waiting';
+  /** `queued`: the retry is queued. `inFlight`: the retry is in flight. */
+  #state: 'waiting' | 'queued' | 'inFlight' | 'done' = 'waiting';
   /** The key that the client was woken for. */
   #wokenFor = '';
   /** Keys that changed during a retry. */
@@ -485,7 +487,7 @@ export class Waiter extends ClientWrapper implements Waits {
   #ending: Ending | null = null;
 
   constructor(
-    table: WaitQueues,
+    queues: WaitQueues,
     { request, wait, submit, anyLeader = false, elsewhere, ended }: Waiting,
     arrival: number,
   ) {
@@ -494,8 +496,8 @@ export class Waiter extends ClientWrapper implements Waits {
     this.#request = request;
     this.arrival = arrival;
     this.anyLeader = anyLeader;
-    this.wayElsewhere = elsewhere;
-    this.#table = table;
+    this.remoteRoute = elsewhere;
+    this.#queues = queues;
     this.#ended = ended;
     this.#submit = submit;
     this.command = command;
@@ -503,7 +505,7 @@ export class Waiter extends ClientWrapper implements Waits {
     this.retry = wait.retry;
     const group = command.consumerGroup?.(wait.retry) ?? null;
     this.claimMs = group === null ? Infinity : streamsOf(wait.retry).claimMs;
-    this.line = group === null ? command.group : `${command.group} ${group}`;
+    this.queueName = group === null ? command.group : `${command.group} ${group}`;
     this.bytes = waiterBytes(wait);
   }
 
@@ -513,18 +515,18 @@ export class Waiter extends ClientWrapper implements Waits {
   }
 
   /** Retries the command because the key may have data. Returns false if a retry is already pending. */
-  call(key: string, submit: Submit | null = this.#submit): boolean {
+  wake(key: string, submit: Submit | null = this.#submit): boolean {
     if (this.#state !== 'waiting') {
       (this.#missed ??= new Set()).add(key);
       return false;
     }
     if (submit === null) {
-      if (!this.#table.readHere(this, key)) return true;
+      if (!this.#queues.readHere(this, key)) return true;
       this.#ended?.();
       this.#done(REPLIED);
       return true;
     }
-    this.#state = 'called';
+    this.#state = 'queued';
     this.inEntry = undefined;
     submit(this.#runFor(key, forOneKey(this.command, this.retry, key)));
     return true;
@@ -535,27 +537,27 @@ export class Waiter extends ClientWrapper implements Waits {
    */
   joinEntry(key: string): CommandRequest | null {
     if (this.#state !== 'waiting') return null;
-    this.#state = 'away';
+    this.#state = 'inFlight';
     this.inEntry = this.keys;
     return this.#runFor(key, this.retry);
   }
 
   #runFor(key: string, args: readonly string[]): CommandRequest {
     this.#wokenFor = key;
-    this.#table.counted(this, key, 1);
-    const { database } = this.#table;
+    this.#queues.countRetry(this, key, 1);
+    const { database } = this.#queues;
     return { kind: 'command', client: this, database, command: this.command, args, once: null, waits: this };
   }
 
   /** Ends the wait. If a retry is in flight, this is deferred until it returns. */
   end(ending: Ending): void {
     if (this.#state === 'done') return;
-    if (this.#state === 'away') {
+    if (this.#state === 'inFlight') {
       this.#ending ??= ending;
       return;
     }
     // The next client in the queue is woken instead.
-    if (this.#state === 'called') this.#resetToWaiting();
+    if (this.#state === 'queued') this.#resetToWaiting();
     this.#ended?.();
     if (ending.kind === 'timeout') this.client.reply.nullArray();
     else if (ending.kind === 'error') this.client.reply.error(ending.text);
@@ -570,13 +572,13 @@ export class Waiter extends ClientWrapper implements Waits {
   }
 
   starts(): boolean {
-    if (this.#state === 'called') this.#state = 'away';
+    if (this.#state === 'queued') this.#state = 'inFlight';
     // Called a second time, because the first attempt was not run.
-    else if (this.#state === 'away' && this.#ending !== null) {
-      this.#table.look(this.#wokenFor);
+    else if (this.#state === 'inFlight' && this.#ending !== null) {
+      this.#queues.recheckSoon(this.#wokenFor);
       this.#resumeWaiting();
     }
-    return this.#state === 'away';
+    return this.#state === 'inFlight';
   }
 
   complete(_retry: Request, outcome: Outcome): void {
@@ -586,7 +588,7 @@ export class Waiter extends ClientWrapper implements Waits {
       case 'blocked':
         return this.#foundNothing(outcome);
       case 'notRun':
-        for (const key of [this.#wokenFor, ...(this.#missed ?? [])]) this.#table.retryLater(key);
+        for (const key of [this.#wokenFor, ...(this.#missed ?? [])]) this.#queues.retryLater(key);
         this.#missed = null;
         return this.#resumeWaiting();
       case 'replied':
@@ -594,12 +596,12 @@ export class Waiter extends ClientWrapper implements Waits {
       case 'unknown':
       case 'lost':
       case 'cancelled':
-        this.#table.counted(this, this.#wokenFor, -1);
+        this.#queues.countRetry(this, this.#wokenFor, -1);
         this.#done(outcome);
         // Unless the retry has certainly consumed data, there may be some for the next client.
         if (outcome.kind !== 'replied' || this.#replyEncoder?.failed === true)
-          this.#table.look(this.#wokenFor);
-        else this.#table.served(this.#wokenFor);
+          this.#queues.recheckSoon(this.#wokenFor);
+        else this.#queues.served(this.#wokenFor);
         return this.#recheckMissed();
       default:
         outcome satisfies never;
@@ -609,12 +611,12 @@ export class Waiter extends ClientWrapper implements Waits {
   #foundNothing({ wait, seen }: Blocked): void {
     // No other client was woken for an element that arrived during this retry, because this client was
     // expected to take it.
-    this.#table.recheckNewer(seen);
+    this.#queues.recheckNewer(seen);
     // A retry that found a value of another type reports no key version to compare, so always recheck the
     // key.
-    if (wait === null) this.#table.look(this.#wokenFor);
+    if (wait === null) this.#queues.recheckSoon(this.#wokenFor);
     // An earlier entry may have added data while this client's retry was in flight.
-    for (const key of this.inEntry ?? []) this.#table.look(key);
+    for (const key of this.inEntry ?? []) this.#queues.recheckSoon(key);
     this.#resumeWaiting();
   }
 
@@ -625,21 +627,21 @@ export class Waiter extends ClientWrapper implements Waits {
   }
 
   #resetToWaiting(): void {
-    if (this.#state === 'called') this.#table.look(this.#wokenFor);
-    this.#table.counted(this, this.#wokenFor, -1);
+    if (this.#state === 'queued') this.#queues.recheckSoon(this.#wokenFor);
+    this.#queues.countRetry(this, this.#wokenFor, -1);
     this.#state = 'waiting';
     this.#recheckMissed();
   }
 
   /** However a retry ends, the changes that it has missed must wake this client or the next one. */
   #recheckMissed(): void {
-    for (const key of this.#missed ?? []) this.#table.look(key);
+    for (const key of this.#missed ?? []) this.#queues.recheckSoon(key);
     this.#missed = null;
   }
 
   #done(outcome: Outcome): void {
     this.#state = 'done';
-    this.#table.remove(this);
+    this.#queues.remove(this);
     this.client.complete(this.#request, outcome);
   }
 }
@@ -652,7 +654,7 @@ export function runOrWait(
   now: number,
 ): Outcome {
   // As in Redis, a client that waits for a list is not told that the key now holds something else.
-  const muted = waits.again && holdsAnother(store.peek(keysOf(command, args)[0] ?? '', database), command);
+  const muted = waits.again && holdsOtherType(store.peek(keysOf(command, args)[0] ?? '', database), command);
   const reply = muted ? noReply : client.reply;
   const wait = command.write
     ? store.executeOrWait(command, args, reply, database)
@@ -663,22 +665,22 @@ export function runOrWait(
 }
 
 /** Whether the key holds another type than the command waits for. */
-function holdsAnother(value: Value | undefined, command: DataCommand): boolean {
+function holdsOtherType(value: Value | undefined, command: DataCommand): boolean {
   return value !== undefined && typeOf(value) !== (awaitedBy(command) ?? typeOf(value));
 }
 
-function emptyLine({ command, retry }: Waiter): WaitQueue {
+function emptyQueue({ command, retry }: Waiter): WaitQueue {
   const type = awaitedBy(command);
   if (type === undefined) throw new Error(`${command.name} is not a blocking command`);
   const group = command.consumerGroup?.(retry) ?? null;
-  const takes = group !== null ? 'news' : command.write ? 'elements' : 'nothing';
-  return { type, takes, group: group ?? '', waiters: new Set(), called: 0 };
+  const takes = group !== null ? 'groupEntries' : command.write ? 'elements' : 'nothing';
+  return { type, takes, group: group ?? '', waiters: new Set(), pendingRetries: 0 };
 }
 
 /**
  * Returns the error for blocked group readers if their stream or group no longer exists, otherwise `null`.
  */
-function whyGone(key: string, value: Value | undefined, group: string): string | null {
+function missingGroupError(key: string, value: Value | undefined, group: string): string | null {
   if (value !== undefined && !(value instanceof Stream)) return WRONG_TYPE;
   return value?.group(group) === undefined ? noGroup(key, group) : null;
 }
@@ -695,17 +697,17 @@ function idleSince(value: Value | undefined, group: string): number {
 }
 
 /** Returns how many consumers of the queue the value may be able to serve. */
-function quota({ takes, called, group }: WaitQueue, value: Value, changes: number): number {
-  if (takes === 'news') return hasUnreadEntries(value, group) ? changes : 0;
-  return (value instanceof List || value instanceof SortedSet ? value.size : 1) - called;
+function quota({ takes, pendingRetries, group }: WaitQueue, value: Value, changes: number): number {
+  if (takes === 'groupEntries') return hasUnreadEntries(value, group) ? changes : 0;
+  return (value instanceof List || value instanceof SortedSet ? value.size : 1) - pendingRetries;
 }
 
 /** Wakes the first `count` clients that have no retry pending. */
-function call(line: WaitQueue, key: string, count: number): void {
+function wakeFirst(queue: WaitQueue, key: string, count: number): void {
   let left = count;
-  for (const waiter of line.waiters) {
+  for (const waiter of queue.waiters) {
     if (left <= 0) return;
-    if (waiter.call(key)) left -= 1;
+    if (waiter.wake(key)) left -= 1;
   }
 }
 

@@ -1,12 +1,12 @@
 import * as fc from 'fast-check';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { BlockedClients, TIMED_OUT, UNBLOCKED } from './blocked-clients.ts';
-import { CANCELLED, LOST, REPLIED, replyWithError } from './outcome.ts';
-import type { Request } from './request.ts';
-import { SLICE_MS } from './time-budget.ts';
-import { ManualClock } from '../testing/clock.ts';
-import { FakeEngine } from '../testing/engine.ts';
-import { applyEntry, RecordingClient, requestOf } from '../testing/requests.ts';
+import { CANCELLED, LOST, REPLIED, replyWithError } from '../outcome.ts';
+import type { Request } from '../request.ts';
+import { SLICE_MS } from '../slices/time-budget.ts';
+import { ManualClock } from '../../testing/clock.ts';
+import { FakeEngine } from '../../testing/engine.ts';
+import { applyEntry, RecordingClient, requestOf } from '../../testing/requests.ts';
 
 let clock: ManualClock;
 let engine: FakeEngine;
@@ -71,7 +71,7 @@ describe('keys of another shard', () => {
   }
 
   function reportChange(key: string): void {
-    engine.blocked.look(key, 0);
+    engine.blocked.recheckSoon(key, 0);
     clock.turn();
   }
 

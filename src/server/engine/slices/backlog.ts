@@ -3,7 +3,7 @@
  * Senders take turns. Those whose next request is light wait apart from the others, so that a short HGETALL
  * or script does not queue behind hundreds of long ones.
  */
-import { type Request, senderOf, slowCallsOf } from './request.ts';
+import { type Request, senderOf, slowCallsOf } from '../request.ts';
 
 export type Weight = 'light' | 'heavy';
 

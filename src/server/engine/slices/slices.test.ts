@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import type { DataCommand } from '../../store/command.ts';
-import { FOR_USER } from '../../store/commands/on-behalf.ts';
-import { call } from '../../store/testing/harness.ts';
-import { EngineNode } from '../testing/engine-node.ts';
-import { RecordingClient, requestOf } from '../testing/requests.ts';
-import { PENDING_BYTES_MAX } from './admission.ts';
+import type { DataCommand } from '../../../store/command.ts';
+import { FOR_USER } from '../../../store/commands/on-behalf.ts';
+import { call } from '../../../store/testing/harness.ts';
+import { EngineNode } from '../../testing/engine-node.ts';
+import { RecordingClient, requestOf } from '../../testing/requests.ts';
+import { PENDING_BYTES_MAX } from '../admission.ts';
 import { HEAVY_STEPS } from './backlog.ts';
 import {
   type Client,
@@ -13,7 +13,7 @@ import {
   NODE_CLIENT,
   rejectedWith,
   type Request,
-} from './request.ts';
+} from '../request.ts';
 import { PAUSE_SHARE, SLICE_MS, SLICE_STEPS } from './time-budget.ts';
 import { CALLS, kindOf, STEPS } from './write-costs.ts';
 

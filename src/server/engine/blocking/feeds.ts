@@ -1,6 +1,6 @@
 /** Predicts from a write's arguments which blocked clients it may unblock. */
-import { type Call, keysOf } from '../../store/command.ts';
-import type { Request } from './request.ts';
+import { type Call, keysOf } from '../../../store/command.ts';
+import type { Request } from '../request.ts';
 
 /**
  * How many clients per key a write serves in its own entry, if its arguments don't show how many elements it

@@ -7,11 +7,11 @@
  * - Lease renewals of separate clients share one entry in each `RENEWAL_INTERVAL_MS`. A client that awaits
  *   each reply before it renews its next lease would fall behind at that rate, so it is not made to wait.
  */
-import { TICK_MS_MAX } from '../../store/commands/leases.ts';
-import type { StateMachine } from '../../store/state-machine.ts';
-import type { Clock } from '../clock.ts';
-import { joinsLockQueue } from './lock-view.ts';
-import type { CommandRequest, Request } from './request.ts';
+import { TICK_MS_MAX } from '../../../store/commands/leases.ts';
+import type { StateMachine } from '../../../store/state-machine.ts';
+import type { Clock } from '../../clock.ts';
+import { joinsLockQueue } from '../lock-view.ts';
+import type { CommandRequest, Request } from '../request.ts';
 
 const LOCK_MS = 2;
 export const RENEWAL_INTERVAL_MS = 8;

@@ -2,7 +2,7 @@
  * Limits the time that slow requests take in one turn of the event loop. After a slice they pause briefly,
  * so that other clients can connect, commit and get their replies before the next slice starts.
  */
-import { type Clock, coalesced } from '../clock.ts';
+import { type Clock, coalesced } from '../../clock.ts';
 
 /** The intended time of a slice. A single request may take longer. */
 export const SLICE_MS = 50;

@@ -4,10 +4,10 @@
  * round. Its slots and permissions are checked when it runs.
  */
 import { Backlog, needsSlice, type SliceIntake, type Weight, weightOf } from './backlog.ts';
-import { Batch, type ReadBatch } from './batch.ts';
-import type { QueueContext } from './queue-context.ts';
-import { dropIfCancelled, estimatedStepsOf, type Request, sizeOf } from './request.ts';
-import type { SliceLimit } from './slot-waits.ts';
+import { Batch, type ReadBatch } from '../batching/batch.ts';
+import type { QueueContext } from '../batching/queue-context.ts';
+import { dropIfCancelled, estimatedStepsOf, type Request, sizeOf } from '../request.ts';
+import type { SliceLimit } from '../slot-waits.ts';
 import { SLICE_STEPS } from './time-budget.ts';
 
 /** Light reads run in groups between two clock readings. A group doubles while it takes less than this. */
